@@ -26,6 +26,8 @@ mount -t devpts -o newinstance,ptmxmode=0666,mode=620 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
 ln -s /proc/self/fd dev/fd
 : > etc/machine-id
+# On a fast machine the test starts a unit more often than the five times in 10 s that systemd allows.
+echo DefaultStartLimitIntervalSec=0 >> etc/systemd/system.conf
 # Not chroot: systemd gives its services mount namespaces of their own, made of its root.
 mkdir -p old
 pivot_root . old

@@ -24,9 +24,8 @@ say() {
 }
 
 fail() {
-    say "$release: $*"
     in_it journalctl --no-pager -q -b -n 100 -u homing -u dovecot -u dovecot-backends >&2 2> /dev/null || true
-    say "FAILED"
+    say "FAILED: $release: $*"
     exit 1
 }
 
@@ -165,7 +164,7 @@ repeat() {
     done
 }
 
-# end_load WHAT [MOST]: none, or at most this many, may have failed, whatever happened meanwhile.
+# end_load WHAT [MOST]: none, or at most this many of each user, may have failed, whatever happened meanwhile.
 end_load() {
     touch "$work/enough"
     # shellcheck disable=SC2086 # a list of processes
@@ -173,9 +172,9 @@ end_load() {
     loads=
     say "$release: $(wc -l < "$work/done") logins and deliveries during $1, $(wc -l < "$work/failed") failed"
     [ -s "$work/done" ] || fail "nobody logged in during $1"
-    [ "$(wc -l < "$work/failed")" -le "${2:-0}" ] || {
+    sort "$work/failed" | uniq -c | awk -v most="${2:-0}" '$1 > most { exit 1 }' || {
         sort "$work/failed" | uniq -c >&2
-        tail -n 3 "$work/undelivered" >&2
+        [ -z "$recipients" ] || tail -n 3 "$work/undelivered" >&2
         fail "logins failed during $1"
     }
 }
@@ -240,13 +239,13 @@ use_it() {
     # What it keeps for a start after a power cut belongs to the main process, and to nobody else.
     must in_it homing state > "$work/state"
     [ "$(in_it stat -c '%U %a' /var/lib/homing/state)" = "dovecot 600" ] || fail "the state is not the director's"
-    must in_it systemctl kill -s KILL --kill-whom=main homing
-    wait_for "a start after a kill" login alice
+    kill_main
+    wait_for "login after a kill" login alice
     [ "$(backend_of alice)" = "$alice" ] || fail "alice has moved at a kill"
-    must in_it sh -c 'journalctl -u homing -b | grep -q "users stay where they were"'
+    wait_logged homing "users stay where they were"
     # Who changed that?
     must in_it homing update 127.0.0.11 100
-    must in_it sh -c "journalctl -u homing | grep 'admin client'" > "$work/orders"
+    wait_for "line of the order" in_it sh -c "journalctl -u homing | grep 'admin client'" > "$work/orders"
     must in_it sh -c 'journalctl -u dovecot | grep -q "starting up"'
     # The main process is nobody special, and confined.
     main=$(in_it systemctl show -P MainPID homing)
@@ -254,7 +253,7 @@ use_it() {
     must in_it grep -q "^Seccomp:	2" "/proc/$main/status"
     must in_it grep -q "^NoNewPrivs:	1" "/proc/$main/status"
     must in_it sh -c "kill -USR1 $main"
-    wait_for "counts of users" in_it sh -c 'journalctl -u homing -b | grep -q "users: total="'
+    wait_logged homing "users: total="
     exposure=$(in_it systemd-analyze security --no-pager homing.service | sed -n 's/.*exposure level for homing.service: \([0-9.]*\).*/\1/p')
     say "$release: exposure by systemd-analyze: $exposure (0 is best, 10 worst)"
     [ "$(printf '%.0f' "$exposure")" -le 3 ] || fail "the unit is too open: $exposure"
@@ -272,8 +271,6 @@ use_stock() {
         echo 'listen = 127.0.0.1'
         block migration.md 'In front of Dovecot 2.4' "dovecot-$version"
     } > "$conf/local.conf"
-    # More starts in 10 s are too many for systemd.
-    must in_it systemctl reset-failed dovecot
     must in_it systemctl restart dovecot
     wait_for "login with Debian's configuration" login dave
     [ -n "$(backend_of dave)" ] || fail "dave has no backend: he was not logged in by Homing"
@@ -287,12 +284,35 @@ use_stock() {
 restart_it() {
     begin_load alice
     for _ in 1 2 3 4 5; do
-        # More starts in 10 s are too many for systemd.
-        must in_it systemctl reset-failed homing
         must in_it systemctl restart homing
         sleep 1
     done
     end_load "restarts"
+}
+
+# Returns when systemd has started another one.
+kill_main() {
+    before=$(in_it systemctl show -P MainPID homing)
+    must in_it systemctl kill -s KILL --kill-whom=main homing
+    wait_for "start after a kill" listens_until_another "$before"
+}
+
+listens_until_another() {
+    must is_listening /run/dovecot/login/director/auth
+    is_another "$1"
+}
+
+# A director that dies during an upgrade was not taken over, though its unit has another process soon.
+die_in_upgrade() {
+    main=$(in_it systemctl show -P MainPID homing)
+    must in_it systemctl kill -s STOP --kill-whom=main homing
+    in_it homing-upgrade 2> "$work/upgrade" &
+    upgrade=$!
+    wait_for "SIGUSR2 that waits" in_it grep -q '^ShdPnd:.*[89a-f]..$' "/proc/$main/status"
+    kill_main
+    must_not wait "$upgrade"
+    must grep -q "process $main has ended without a takeover" "$work/upgrade"
+    wait_for "login after that" login alice
 }
 
 # lmtp keeps its connection to the director, and does not see that it has ended: its first delivery after a kill has to be
@@ -300,13 +320,10 @@ restart_it() {
 kill_it() {
     begin_load
     for _ in 1 2 3 4; do
-        before=$(in_it systemctl show -P MainPID homing)
-        must in_it systemctl reset-failed homing
-        must in_it systemctl kill -s KILL --kill-whom=main homing
-        wait_for "start after a kill" is_another "$before"
+        kill_main
         sleep 1
     done
-    # Of those that were just being answered nobody knows any more.
+    # Each kill may end the one login that a user has under way.
     end_load "kills" 4
     # Who stops it means it: nobody waits at its sockets.
     must in_it systemctl stop homing
@@ -359,7 +376,7 @@ take_ports() {
     must in_it sh -ex /root/steps 2>> "$work/console"
     must in_it systemctl is-enabled -q homing
     wait_for "login at Homing itself" login hugo
-    must in_it sh -c 'journalctl -u homing -b | grep -q "imap-login: .*user=<hugo>"'
+    wait_logged homing "imap-login: .*user=<hugo>"
     cp "$work/homing.toml" "$inside/etc/homing/"
     cp "$work/dovecot.conf" "$inside/etc/dovecot/"
     tail -n +4 "$work/steps" > "$inside/root/steps"
@@ -371,8 +388,19 @@ is_listening() {
     nsenter -t "$init_pid" -n ss -Hlx src "unix:$1" | grep -q .
 }
 
+# One question for both: a unit that was active a moment ago may have no process now.
 is_another() {
-    active homing && [ "$(in_it systemctl show -P MainPID homing)" != "$1" ]
+    state=$(in_it systemctl show -p ActiveState -p MainPID homing)
+    echo "$state" | grep -qx ActiveState=active && ! echo "$state" | grep -qxE "MainPID=(0|$1)"
+}
+
+# wait_logged UNIT TEXT: the journal has a line some time after it was written.
+wait_logged() {
+    wait_for "line with \"$2\"" has_logged "$@"
+}
+
+has_logged() {
+    in_it journalctl -b -u "$1" | grep -q "$2"
 }
 
 upgrade_it() {
@@ -385,7 +413,7 @@ upgrade_it() {
     [ "$(backend_of alice)" = "$alice" ] || fail "alice has moved at an upgrade"
     must active homing
     [ "$(in_it systemctl show -P NRestarts homing)" = "$restarts" ] || fail "it was restarted, not upgraded"
-    must in_it sh -c 'journalctl -u homing -b | grep -q "has taken over"'
+    wait_logged homing "has taken over"
     grep -q '127.0.0.11-127.0.0.13' "$inside/etc/homing/homing.toml" || fail "settings were lost in an upgrade"
     wait_for "login after an upgrade" login alice
     [ "$(in_it systemctl show -P MainPID homing)" != "$before" ] || fail "the old program still runs after an upgrade"
@@ -409,7 +437,7 @@ upgrade_released() {
     must in_it dpkg --force-confold -i /root/homing.deb > "$work/dpkg" 2>&1
     sleep 2
     end_load "the upgrade of a released package"
-    must in_it sh -c 'journalctl -u homing -b | grep -q "has taken over"'
+    wait_logged homing "has taken over"
     # systemd keeps its sockets and connections, wherever they are, also at the first restart.
     begin_load
     must in_it systemctl restart homing
@@ -481,6 +509,7 @@ for release in $releases; do
     restart_it
     upgrade_it
     kill_it
+    die_in_upgrade
     change_hash
     take_ports
     walk_it
