@@ -1,4 +1,4 @@
-//! Whether a backend has answered, by the last line of what it has said. Nothing else of a session is looked at.
+//! Whether a backend has answered, by the last lines of what it has said. Nothing else of a session is looked at.
 
 use super::Protocol;
 
@@ -17,14 +17,27 @@ impl Protocol {
     /// The same for the end of what a backend has said. `is_begin`: it begins with a new line. Only whole lines are judged
     /// by their words.
     pub fn last_word(self, said: &[u8], is_begin: bool) -> LastWord {
-        let Some(line) = said.strip_suffix(b"\r\n") else {
+        let Some(mut rest) = said.strip_suffix(b"\r\n") else {
             return LastWord::Open;
         };
-        let line = match memchr::memrchr(b'\n', line) {
-            Some(at) => &line[at + 1..],
-            None if is_begin => line,
-            None => return LastWord::Answer,
-        };
+        // News may stand behind an answer, as those of the mailbox behind `+ idling`.
+        let mut after_part = LastWord::Answer;
+        while let Some(at) = memchr::memrchr(b'\n', rest) {
+            match self.meaning(&rest[at + 1..]) {
+                LastWord::News => {
+                    (rest, after_part) = (rest[..at].trim_ascii_end(), LastWord::News)
+                }
+                word => return word,
+            }
+        }
+        match is_begin {
+            true => self.meaning(rest),
+            false => after_part,
+        }
+    }
+
+    /// What a whole line means, without its end.
+    fn meaning(self, line: &[u8]) -> LastWord {
         let first = line.split(|byte| *byte == b' ').next().unwrap_or_default();
         let is_answer = match self {
             Protocol::Imap if first == b"*" => return LastWord::News,
@@ -100,6 +113,21 @@ mod tests {
                 expected,
                 "{said}"
             );
+        }
+    }
+
+    #[test]
+    fn news_hide_no_answer_before_them() {
+        use LastWord::{Answer, News};
+        for (said, is_begin, expected) in [
+            ("+ idling\r\n* 5 EXISTS\r\n* 1 RECENT\r\n", true, Answer),
+            ("+\r\n* 5 EXISTS\r\n", true, Answer),
+            ("S ())\r\na1 OK Done.\r\n* 2 EXPUNGE\r\n", false, Answer),
+            ("* 5 EXISTS\r\n* 1 RECENT\r\n", true, News),
+            ("S ())\r\n* 2 FETCH (FLAGS ())\r\n", false, News),
+        ] {
+            let word = Protocol::Imap.last_word(said.as_bytes(), is_begin);
+            assert_eq!(word, expected, "{said}");
         }
     }
 
