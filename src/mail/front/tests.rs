@@ -107,6 +107,9 @@ fn imap_logs_in_in_every_form() {
         "a LOGIN ann secret\r\n",
         "a login \"ann\" \"secret\"\n",
         "a LOGIN {3+}\r\nann {6+}\r\nsecret\r\n",
+        "a LOGIN  ann  secret  \r\n",
+        "a LOGIN \"ann\"\"secret\"\r\n",
+        "a LOGIN ann \"se\\cret\"\r\n",
         "a AUTHENTICATE PLAIN AGFubgBzZWNyZXQ=\r\n",
         "a AUTHENTICATE PLAIN\r\nAGFubgBzZWNyZXQ=\r\n",
         "a AUTHENTICATE LOGIN\r\nYW5u\r\nc2VjcmV0\r\n",
@@ -268,5 +271,31 @@ proptest::proptest! {
             }
             assert!(front.waiting() <= pieces.iter().map(Vec::len).sum());
         }
+    }
+}
+
+#[test]
+fn sloppy_commands_get_dovecots_answers() {
+    let bad = "a BAD Error in IMAP command received by server.\r\n";
+    for (protocol, text, end) in [
+        (Protocol::Imap, "a\r\n", bad),
+        (Protocol::Imap, "a \r\n", bad),
+        (Protocol::Imap, "a NOOP x\r\n", "a OK NOOP completed.\r\n"),
+        (Protocol::Imap, "a ID\r\n", "a OK ID completed.\r\n"),
+        (Protocol::Imap, "a ENABLE\r\n", "authenticated state.\r\n"),
+        (
+            Protocol::Imap,
+            "a LOGIN {3}\r\nann {6}\r\ns",
+            "+ OK\r\n+ OK\r\n",
+        ),
+        (Protocol::Pop3, "AUTH PLAIN \r\n", "+ \r\n"),
+        (
+            Protocol::Submission,
+            "EHLO x\r\nAUTH PLAIN \r\n",
+            "334 \r\n",
+        ),
+    ] {
+        let said = answer(&mut front(protocol, true), text);
+        assert!(said.ends_with(end), "{text}: {said}");
     }
 }

@@ -14,8 +14,10 @@ pub struct Framing {
 /// What has come.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Framed {
-    /// No whole command. `true`: the client waits for leave to send a literal.
-    More(bool),
+    /// No whole command.
+    More,
+    /// The client asks for leave to send a literal. It may have sent the literal already.
+    Asks,
     /// One command with its literals and its line end.
     Command(Secret),
     /// A line without end.
@@ -27,15 +29,14 @@ pub enum Framed {
 impl Framing {
     /// Takes the next command out of `input`.
     pub fn next(&mut self, input: &mut Input) -> Framed {
-        let mut is_asked = false;
         loop {
             if input.len() < self.from {
-                return Framed::More(is_asked);
+                return Framed::More;
             }
             let Some(end) = input.line_end(self.from) else {
                 return match input.len() > MAX_COMMAND {
                     true => Framed::TooLong,
-                    false => Framed::More(is_asked),
+                    false => Framed::More,
                 };
             };
             let Some((size, waits)) = literal(&input.bytes()[self.from..end]) else {
@@ -46,8 +47,9 @@ impl Framing {
                 return Framed::TooLarge;
             }
             self.from = end + size;
-            // A client that has sent the literal without leave is not asked for it.
-            is_asked = waits && input.len() == end;
+            if waits {
+                return Framed::Asks;
+            }
         }
     }
 }
@@ -91,14 +93,17 @@ pub struct Command {
     pub arguments: Option<Vec<Argument>>,
 }
 
+/// What the answer to a command begins with. `None`: its first word is no tag.
+pub fn tag(command: &[u8]) -> Option<&[u8]> {
+    let tag = command.split(|byte| b" \r\n".contains(byte)).next()?;
+    let is_tag = |byte: &u8| byte.is_ascii_graphic() && !b"(){%*\"\\+".contains(byte);
+    (!tag.is_empty() && tag.iter().all(is_tag)).then_some(tag)
+}
+
 /// Reads a whole command. `None`: it has no tag and name.
 pub fn parse(command: &[u8]) -> Option<Command> {
-    let mut words = command.splitn(2, |&byte| byte == b' ');
-    let (tag, rest) = (words.next()?, words.next()?);
-    let is_tag = |byte: &u8| byte.is_ascii_graphic() && !b"(){%*\"\\+".contains(byte);
-    if tag.is_empty() || !tag.iter().all(is_tag) {
-        return None;
-    }
+    let tag = tag(command)?;
+    let rest = command[tag.len()..].strip_prefix(b" ")?;
     parse_untagged(rest).map(|command| Command {
         tag: tag.to_vec(),
         ..command
@@ -142,13 +147,9 @@ pub fn quoted(text: &[u8]) -> Secret {
 fn parse_arguments(mut rest: &[u8]) -> Option<Vec<Argument>> {
     let mut found = Vec::new();
     loop {
-        match rest {
-            [] | b"\n" | b"\r\n" => return Some(found),
-            [b' ', after @ ..] => rest = after,
-            _ => return None,
-        }
-        // Some clients end a line with a blank.
-        if matches!(rest, b"\n" | b"\r\n") {
+        // As Dovecot, this takes any number of blanks between arguments and behind them.
+        rest = &rest[rest.iter().take_while(|&&byte| byte == b' ').count()..];
+        if matches!(rest, b"" | b"\n" | b"\r\n") {
             return Some(found);
         }
         let (argument, after) = match rest.first()? {
@@ -213,7 +214,8 @@ fn unquoted(rest: &[u8]) -> Option<(Secret, &[u8])> {
             b'\r' | b'\n' | 0 => return None,
             b'\\' => {
                 let byte = *rest.get(at + 1)?;
-                if !matches!(byte, b'"' | b'\\') {
+                // As in Dovecot, a backslash may also stand before a byte that needs none.
+                if matches!(byte, b'\r' | b'\n' | 0) {
                     return None;
                 }
                 text.push(byte);
@@ -240,10 +242,8 @@ mod tests {
             loop {
                 match framing.next(&mut input) {
                     Framed::Command(command) => found.push(command.to_vec()),
-                    Framed::More(is_asked) => {
-                        asked += usize::from(is_asked);
-                        break;
-                    }
+                    Framed::Asks => asked += 1,
+                    Framed::More => break,
                     other => panic!("{other:?}"),
                 }
             }
@@ -281,9 +281,10 @@ mod tests {
         assert_eq!(texts(b"a ID (\"name\" \"x (y)\" \"v\" NIL) \n").len(), 1);
         for bad in [
             &b"a LOGIN \"open\r\n"[..],
-            b"a LOGIN \"a\"b\r\n",
+            b"a LOGIN a)b\r\n",
             b"a X (a (b))\r\n",
-            b"a X \"\\n\"\r\n",
+            b"a X \"\\\r\"\r\n",
+            b"a X \"\\\0\"\r\n",
         ] {
             assert_eq!(
                 parse(bad).unwrap().arguments,

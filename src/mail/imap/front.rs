@@ -1,6 +1,6 @@
 //! A mail reader that speaks IMAP, before its login.
 
-use super::command::{Argument, Command, Framed, Framing, parse};
+use super::command::{Argument, Command, Framed, Framing, parse, tag};
 use crate::dialogue::Welcome;
 use crate::dialogue::reader::{Dialogue, End, Fault, Talk, Wish};
 use crate::forwarded::Heard;
@@ -40,7 +40,7 @@ impl Imap {
             return bad(talk, tag);
         };
         match (command.name.as_slice(), arguments.as_slice()) {
-            (b"CAPABILITY", []) => {
+            (b"CAPABILITY", _) => {
                 self.has_asked |= !self.started_tls;
                 let list = capabilities(talk);
                 talk.say(&[b"* CAPABILITY ", &list]);
@@ -85,13 +85,14 @@ impl Imap {
             (b"ID", [Argument::Text(nil)]) if nil.eq_ignore_ascii_case(b"NIL") => {
                 identify(talk, tag, &[])
             }
+            (b"ID", []) => identify(talk, tag, &[]),
             (b"ID", _) => bad_identity(talk, tag),
-            (b"ENABLE", [_, ..]) => {
+            (b"ENABLE", _) => {
                 talk.say(&[b"* ENABLED"]);
                 ok(talk, tag, b"ENABLE ignored in non-authenticated state.")
             }
-            (b"NOOP", []) => ok(talk, tag, b"NOOP completed."),
-            (b"LOGOUT", []) => {
+            (b"NOOP", _) => ok(talk, tag, b"NOOP completed."),
+            (b"LOGOUT", _) => {
                 talk.say(&[b"* BYE Logging out"]);
                 talk.say(&[tag, b" OK Logout completed."]);
                 Some(Wish::Close(End::LoggedOut))
@@ -114,15 +115,14 @@ impl Dialogue for Imap {
                     Err(_) => too_long(talk, b"Authentication response too large"),
                 },
                 None => match self.framing.next(&mut talk.input) {
-                    Framed::More(is_asked) => {
-                        if is_asked {
-                            talk.say(&[b"+ OK"]);
-                        }
-                        return None;
+                    Framed::More => return None,
+                    Framed::Asks => {
+                        talk.say(&[b"+ OK"]);
+                        None
                     }
                     Framed::Command(text) => match parse(&text) {
                         Some(command) => self.obey(talk, command),
-                        None => bad(talk, b"*"),
+                        None => bad(talk, tag(&text).unwrap_or(b"*")),
                     },
                     Framed::TooLong => too_long(talk, b"Input buffer full, aborting"),
                     Framed::TooLarge => too_long(talk, b"Literal size too large"),

@@ -75,8 +75,9 @@ impl Dialogue for ManageSieve {
     fn next_wish(&mut self, talk: &mut Talk) -> Option<Wish> {
         loop {
             let wish = match self.framing.next(&mut talk.input) {
-                // Nobody asks for leave to send a literal here.
-                Framed::More(_) => return None,
+                Framed::More => return None,
+                // Nobody waits for leave to send a literal here.
+                Framed::Asks => None,
                 Framed::Command(text) => match talk.exchange.take() {
                     Some(exchange) => {
                         let text = parse_text(&text);

@@ -67,7 +67,7 @@ impl Pop3 {
                 talk.say(&[b"."]);
             }
             (b"AUTH", argument) => {
-                let (mechanism, initial) = split_word(argument);
+                let (mechanism, initial) = split_word(argument.trim_ascii_end());
                 return self.authenticate(talk, mechanism, initial);
             }
             (b"APOP", argument) => match apop(talk.timestamp.as_deref(), argument) {

@@ -56,7 +56,7 @@ impl Submission {
                 false => b"502 5.5.1 TLS support isn't enabled.",
             }]),
             b"AUTH" => {
-                let (mechanism, initial) = split_word(argument);
+                let (mechanism, initial) = split_word(argument.trim_ascii_end());
                 return self.authenticate(talk, mechanism, initial);
             }
             b"XCLIENT" => self.forwarded(talk, argument),
