@@ -1,7 +1,10 @@
 //! One connection: a socket of a driver, and TLS if it has any.
 
+use std::net::Shutdown;
+
 use homing_mail::Secret;
 use homing_mail::origin::Suite;
+use socket2::SockRef;
 
 use super::driver::{Driver, Sock};
 use super::{Tls, TlsFault};
@@ -34,6 +37,11 @@ impl Stream {
     /// Bytes can be sent: there is no TLS, or its handshake is done.
     pub fn is_ready(&self) -> bool {
         self.tls.as_ref().is_none_or(Tls::is_ready)
+    }
+
+    /// The other side has ended TLS. It may keep TCP open until it has an answer to that.
+    pub fn has_finished(&self) -> bool {
+        self.tls.as_ref().is_some_and(Tls::has_finished)
     }
 
     /// The server that a client has asked for in TLS.
@@ -109,6 +117,16 @@ impl Stream {
             tls.close();
             self.flush(io);
         }
+    }
+
+    /// Closes the sending side. False: not yet, since bytes wait; [`Event::Sent`](super::driver::Event::Sent) follows.
+    pub fn half_close(&self, io: &dyn Driver) -> bool {
+        let is_sent = io.waiting(self.sock) == 0;
+        if is_sent {
+            // The other side may be gone by now.
+            let _ = SockRef::from(&io.fd(self.sock)).shutdown(Shutdown::Write);
+        }
+        is_sent
     }
 
     /// Sends what TLS has to say.

@@ -60,6 +60,12 @@ impl Tls {
         !self.0.is_handshaking()
     }
 
+    /// The other side has said that nothing more comes (`close_notify`).
+    pub fn has_finished(&self) -> bool {
+        // All plain text is taken at once, so rustls has no other reason to want no more.
+        self.is_ready() && !self.0.wants_read()
+    }
+
     /// Takes what came, and appends what it means.
     ///
     /// # Errors

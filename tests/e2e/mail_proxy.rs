@@ -128,10 +128,21 @@ fn both(case: Case, director_settings: &'static str) {
     }
     let trust = "of 3 backends 2 trust this proxy, 1 do not, and 0 do not show it";
     tier.director.wait_log(trust);
+    readers_that_finish_are_answered(&tier, &mut client);
     backends_prove_themselves(&tier, &mut client);
     wrong_passwords_enter_nobody(&tier, &mut client);
     a_move_ends_the_session(&tier, &mut client);
     a_gentle_move_lets_a_message_be_stored(&tier, &mut client);
+}
+
+fn readers_that_finish_are_answered(tier: &Tier, client: &mut Client) {
+    let answer = client.ask(&order(tier, "imap.script", 1143, "cleo"));
+    let said = answer["said"].as_str().unwrap_or_default();
+    assert!(said.contains("\na OK "), "{answer}");
+    let mut order = order(tier, "imap.end_tls", 993, "cleo");
+    order["tls"] = json!(true);
+    let answer = client.ask(&order);
+    assert_eq!(answer["ok"], true, "{answer}");
 }
 
 /// By SCRAM reader and backend see that the other one knows the password, which the proxy never hears.

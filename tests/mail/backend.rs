@@ -2,12 +2,15 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::ops::DerefMut;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use rustls::{ConnectionCommon, ServerConfig, ServerConnection, SideData, StreamOwned};
 
 /// What is offered before a login.
 pub const OFFER: &str = "IMAP4rev1 SASL-IR ID AUTH=PLAIN";
@@ -18,9 +21,29 @@ const ONCE: &str = "\"once\"";
 /// Bytes that LAST has it send before it hangs up.
 pub const LAST: usize = 4 << 20;
 
-pub trait Stream: Read + Write {}
+pub trait Stream: Read + Write {
+    /// Says that nothing more comes. With TLS the sending side of TCP stays open.
+    fn finish(&mut self) -> std::io::Result<()>;
+}
 
-impl<T: Read + Write> Stream for T {}
+impl Stream for TcpStream {
+    fn finish(&mut self) -> std::io::Result<()> {
+        self.shutdown(Shutdown::Write)
+    }
+}
+
+impl Stream for UnixStream {
+    fn finish(&mut self) -> std::io::Result<()> {
+        self.shutdown(Shutdown::Write)
+    }
+}
+
+impl<C: DerefMut<Target = ConnectionCommon<S>>, S: SideData> Stream for StreamOwned<C, TcpStream> {
+    fn finish(&mut self) -> std::io::Result<()> {
+        self.conn.send_close_notify();
+        self.flush()
+    }
+}
 
 /// Its threads end with their connections, and with the test program.
 pub struct Backend {
@@ -159,8 +182,17 @@ impl Talk {
                 }
                 (Some("LAST"), _) => {
                     stream.get_mut().write_all(&vec![b'x'; LAST])?;
-                    socket.shutdown(Shutdown::Write)?;
+                    stream.get_mut().finish()?;
                     return std::io::copy(&mut stream, &mut std::io::sink()).map(drop);
+                }
+                // Slowly, so that bytes wait at the proxy.
+                (Some("COUNT"), _) => {
+                    let (mut buffer, mut count) = (vec![0; 64 << 10], 0);
+                    while let more @ 1.. = stream.read(&mut buffer)? {
+                        count += more;
+                        thread::sleep(Duration::from_millis(1));
+                    }
+                    return write!(stream.get_mut(), "* {count} bytes\r\n");
                 }
                 (Some("FLOOD"), _) => loop {
                     stream.get_mut().write_all(&[b'x'; 4096])?;

@@ -12,6 +12,7 @@ mod certificates;
 mod crowded;
 mod gentle;
 mod guessers;
+mod half_close;
 mod limits;
 #[path = "../takeover/line.rs"]
 #[allow(dead_code, reason = "not every program of tests needs all of it")]

@@ -2,6 +2,8 @@
 
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::PathBuf;
+use std::process::Command;
 use std::sync::Arc;
 
 use homing::net::trust::trusting;
@@ -72,6 +74,23 @@ impl Reader {
         self.socket
             .write_all(bytes)
             .expect("the connection is open");
+    }
+
+    /// Sends these bytes, and says that nothing more comes.
+    pub fn finish_with(&mut self, bytes: &[u8]) {
+        let stream = self.stream.get_mut();
+        let sent = stream.write_all(bytes).and_then(|()| stream.finish());
+        sent.expect("the connection is open");
+    }
+
+    /// The server's socket of this connection, as `/proc/PID/fd` names it.
+    pub fn other_end(&self) -> PathBuf {
+        let (own, server) = (self.socket.local_addr(), self.socket.peer_addr());
+        let filter = format!("src {} dst {}", server.unwrap(), own.unwrap());
+        let listed = Command::new("ss").args(["-Htne", &filter]).output();
+        let listed = String::from_utf8(listed.expect("ss").stdout).unwrap();
+        let inode = listed.split(' ').find_map(|it| it.strip_prefix("ino:"));
+        format!("socket:[{}]", inode.expect("a connection")).into()
     }
 
     /// The next line; empty at the end.

@@ -9,6 +9,19 @@ use crate::log::Ended;
 const LONG_WAIT: Duration = Duration::from_secs(3);
 
 impl Session {
+    /// The reader has closed its sending side, or both: TCP does not say which. A script closes right behind its
+    /// commands, and still gets their answers. A reader that has waited long, or waits for a penalty, counts as gone.
+    pub fn client_finished(&mut self, now: Duration) {
+        if std::mem::replace(&mut self.is_half_closed, true) {
+            return;
+        }
+        let waited = self.asked().and_then(|since| now.checked_sub(since));
+        match waited.is_some_and(|waited| waited < LONG_WAIT) {
+            true => self.read(now),
+            false => self.client_lost(now),
+        }
+    }
+
     /// The reader has gone. A password that is being checked is checked to the end: somebody who guesses would not wait
     /// for the answer, and nobody would learn of it.
     pub fn client_lost(&mut self, now: Duration) {
@@ -47,5 +60,63 @@ impl Session {
             self.end(Ended::Gone, now);
         }
         self.is_abandoned
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{WELCOME, at, logging_in, said, session};
+    use super::super::{Action, Claim};
+    use super::*;
+    use crate::Secret;
+
+    fn last_action(session: &mut Session) -> Option<Action> {
+        std::iter::from_fn(|| session.next_action()).last()
+    }
+
+    #[test]
+    fn a_script_that_closes_its_sending_side_is_logged_in() {
+        let mut session = logging_in();
+        session.client_finished(at(1));
+        // The end of TCP behind that of TLS.
+        session.client_finished(at(8));
+        session.from_backend(WELCOME, at(9));
+        session.claimed(Claim::Granted, at(9));
+        assert!(said(&mut session).starts_with("a OK "));
+        let behind = Secret::new(b"b NOOP\r\n".to_vec());
+        assert_eq!(last_action(&mut session), Some(Action::Relay(behind)));
+    }
+
+    #[test]
+    fn such_a_script_waits_for_a_refusal_as_long_as_others() {
+        let mut session = logging_in();
+        session.client_finished(at(1));
+        session.from_backend(b"L NO [AUTHENTICATIONFAILED] No\r\n", at(1));
+        session.delayed(at(4), at(1));
+        session.tick(at(4));
+        assert_eq!(said(&mut session), "");
+        session.tick(at(5));
+        assert_eq!(
+            said(&mut session),
+            "a NO [AUTHENTICATIONFAILED] Authentication failed.\r\nb OK NOOP completed.\r\n"
+        );
+        assert_eq!(last_action(&mut session), Some(Action::Close));
+    }
+
+    #[test]
+    fn other_readers_that_close_have_gone() {
+        let mut silent = session();
+        silent.client_finished(at(1));
+        let mut held = session();
+        held.from_client(b"a LOGIN ann guess\r\n", at(1));
+        assert!(held.hold(at(9)));
+        held.client_finished(at(1));
+        let mut impatient = logging_in();
+        impatient.client_finished(at(9));
+        impatient.from_backend(WELCOME, at(10));
+        for mut session in [silent, held, impatient] {
+            assert_eq!(last_action(&mut session), Some(Action::Close));
+            assert_eq!(said(&mut session), "");
+        }
     }
 }

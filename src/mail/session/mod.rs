@@ -169,6 +169,8 @@ pub struct Session {
     is_last: bool,
     /// The reader has gone, and its login is still being checked.
     is_abandoned: bool,
+    /// The reader sends nothing more, and may still read.
+    is_half_closed: bool,
     actions: VecDeque<Action>,
     events: Vec<Event>,
 }
@@ -194,6 +196,7 @@ impl Session {
             failures: 0,
             is_last: false,
             is_abandoned: false,
+            is_half_closed: false,
             actions: VecDeque::new(),
             events: Vec::new(),
         }
@@ -442,6 +445,7 @@ impl Session {
             return;
         }
         match self.next_wish() {
+            None | Some(Wish::StartTls) if self.is_half_closed => self.client_lost(now),
             None => {}
             Some(Wish::StartTls) => {
                 let behind = self.front.take_rest();

@@ -19,7 +19,7 @@ pub(super) fn place(n: u8) -> Destination {
     }
 }
 
-fn session() -> Session {
+pub(super) fn session() -> Session {
     session_by(Protocol::Imap)
 }
 
@@ -71,7 +71,7 @@ pub(super) fn said(session: &mut Session) -> String {
 }
 
 /// A session whose user waits for the first backend's answer.
-fn logging_in() -> Session {
+pub(super) fn logging_in() -> Session {
     let mut session = session();
     session.from_client(b"a LOGIN Ann secret\r\nb NOOP\r\n", at(1));
     assert_eq!(session.next_action(), Some(Action::Place(b"ann".to_vec())));

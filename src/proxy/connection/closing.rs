@@ -4,12 +4,11 @@ use homing_core::Mono;
 use homing_net::Stream;
 use homing_net::driver::Driver;
 use homing_net::io::unconfirmed;
-use socket2::SockRef;
 
 /// How long a reader that has no session may take for the last words.
 const LAST_WORDS: u64 = 30 * Mono::SECOND;
 /// After this long without taking anything the reader of a session is gone. It may be reading a long message until then.
-const PATIENCE: u64 = 120 * Mono::SECOND;
+pub(super) const PATIENCE: u64 = 120 * Mono::SECOND;
 /// How often that is looked at.
 const PAUSE: u64 = 5 * Mono::SECOND;
 /// Fewer bytes are with the reader in a moment, as the answer to its LOGOUT. The kernel delivers them after the close.
@@ -55,10 +54,7 @@ impl Closing {
         if !self.was_session {
             return;
         }
-        if io.waiting(client.sock) == 0 {
-            // The reader sees the end behind the last byte. It may be gone by now.
-            let _ = SockRef::from(&io.fd(client.sock)).shutdown(std::net::Shutdown::Write);
-        }
+        client.half_close(io);
         io.read(client.sock);
     }
 

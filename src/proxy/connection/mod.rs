@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use homing_mail::Secret;
 use homing_mail::check::Request;
-use homing_mail::log::{Trouble, Who, elements};
+use homing_mail::log::{Who, elements};
 use homing_mail::sasl::Mechanism;
 use homing_mail::session::{Action, Session};
 use rustls::ServerConnection;
 
 use self::closing::{Closing, untaken};
+use self::ending::Upstream;
 use super::Service;
 use super::backend_link::keep_alive;
 use super::checks::Ticket;
@@ -40,6 +41,7 @@ mod backend;
 mod banned;
 mod checked;
 mod closing;
+mod ending;
 mod reader;
 
 /// Which end of a connection.
@@ -102,6 +104,7 @@ struct Relay {
     is_kept_alive: bool,
     /// What the backend says next begins a line.
     begins_line: bool,
+    upstream: Upstream,
     /// For operators.
     entered: SessionGuard,
 }
@@ -136,6 +139,8 @@ pub(super) struct Conn {
     /// The owner of the reader's socket; the next number is the backend's.
     owner: u32,
     client: Stream,
+    /// Nothing more comes from the reader.
+    has_finished: bool,
     backend: Option<Stream>,
     stage: Stage,
 }
@@ -175,6 +180,7 @@ impl Conn {
             service,
             owner,
             client,
+            has_finished: false,
             backend: None,
             stage: Stage::Login(Box::new(login)),
         };
@@ -185,6 +191,7 @@ impl Conn {
     pub fn is_over(&self, io: &dyn Driver) -> bool {
         match &self.stage {
             Stage::Over => true,
+            Stage::Closing(_) if self.has_finished => io.waiting(self.client.sock) == 0,
             Stage::Closing(closing) => closing.is_over(&self.client, io),
             _ => false,
         }
@@ -220,7 +227,13 @@ impl Conn {
     }
 
     /// Asks for what is to come next. A side that does not take what it is sent holds back the other.
-    pub fn listen(&self, io: &mut dyn Driver) {
+    pub fn listen(&mut self, io: &mut dyn Driver) {
+        if let (Stage::Relay(relay), Some(backend)) = (&mut self.stage, &self.backend)
+            && relay.upstream == Upstream::Finishing
+            && backend.half_close(io)
+        {
+            relay.upstream = Upstream::Closed;
+        }
         let has_room = |io: &dyn Driver, end: &Stream| io.has_room(end.sock, MAX_WAITING);
         let (client, backend) = match &self.stage {
             Stage::Login(login) => (
@@ -257,66 +270,55 @@ impl Conn {
 
     /// Bytes came.
     pub fn received(&mut self, side: Side, context: &mut SessionContext<'_>) {
-        match (&mut self.stage, side) {
+        match (&self.stage, side) {
             (Stage::Login(_), Side::Client) => self.client_says(context),
             (Stage::Login(_), Side::Backend) => self.backend_says(context),
-            (Stage::Relay(relay), side) => {
-                let Some(backend) = &mut self.backend else {
-                    return;
-                };
-                let passed = match side {
-                    Side::Client => self.client.pass_to(backend, context.io, |_| None),
-                    Side::Backend => {
-                        let protocol = self.service.policy.protocol;
-                        let begins = &mut relay.begins_line;
-                        backend.pass_to(&mut self.client, context.io, |said| {
-                            let is_begin = std::mem::replace(begins, said.ends_with(b"\n"));
-                            Some(protocol.last_word(said, is_begin))
-                        })
-                    }
-                };
-                relay
-                    .entered
-                    .touch(context.now, backend.sent, self.client.sent);
-                match passed {
-                    Ok(None) => return,
-                    Ok(Some(word)) => return relay.entered.said(word),
-                    Err(_) => return self.ended(side, None, context),
-                }
-            }
+            (Stage::Relay(_), side) => self.pass_on(side, context),
             (Stage::Closing(_) | Stage::Over, _) => return,
         }
-        self.drive(context);
+        if self.is_login() {
+            self.drive(context);
+        }
+        let from = match side {
+            Side::Client => Some(&self.client),
+            Side::Backend => self.backend.as_ref(),
+        };
+        if from.is_some_and(Stream::has_finished) {
+            self.ended(side, None, context);
+        }
     }
 
-    /// One side has finished, or is gone.
-    pub fn ended(
-        &mut self,
-        side: Side,
-        error: Option<io::Error>,
-        context: &mut SessionContext<'_>,
-    ) {
-        match (&self.stage, side) {
-            (Stage::Login(_), Side::Client) => self.client_lost(context),
-            (Stage::Login(_), Side::Backend) => {
-                let why = match error {
-                    Some(error) => format!("connection failed: {error}"),
-                    None => backend::GONE.to_owned(),
-                };
-                self.backend_lost(why, Trouble::Connection, context);
-            }
-            (Stage::Relay(_), Side::Client) => self.end("Disconnected by client", context),
-            (Stage::Relay(_), Side::Backend) => self.end("Disconnected by server", context),
-            (Stage::Closing(_) | Stage::Over, Side::Client) => self.stage = Stage::Over,
-            (Stage::Closing(_) | Stage::Over, Side::Backend) => {}
+    /// Gives what came from one side of a session to the other.
+    fn pass_on(&mut self, side: Side, context: &mut SessionContext<'_>) {
+        let (Stage::Relay(relay), Some(backend)) = (&mut self.stage, &mut self.backend) else {
+            return;
+        };
+        let passed = match side {
+            Side::Client => self.client.pass_to(backend, context.io, |_| {
+                relay.upstream = Upstream::Open;
+                None
+            }),
+            Side::Backend => backend.pass_to(&mut self.client, context.io, |said| {
+                let is_begin = std::mem::replace(&mut relay.begins_line, said.ends_with(b"\n"));
+                Some(self.service.policy.protocol.last_word(said, is_begin))
+            }),
+        };
+        relay
+            .entered
+            .touch(context.now, backend.sent, self.client.sent);
+        match passed {
+            Ok(None) => {}
+            Ok(Some(word)) => relay.entered.said(word),
+            Err(fault) => self.ended(side, Some(io::Error::other(fault)), context),
         }
-        self.drive(context);
+        self.pass_half_close(context);
     }
 
     /// Time has passed.
     pub fn tick(&mut self, context: &mut SessionContext<'_>) {
         let now = context.now;
         self.keep_backend_alive(context);
+        self.pass_half_close(context);
         match &mut self.stage {
             Stage::Login(login) => {
                 login.session.tick(since(now));
@@ -393,44 +395,6 @@ impl Conn {
     /// Whether it is this session.
     pub fn is_session(&self, number: u64) -> bool {
         matches!(&self.stage, Stage::Relay(relay) if relay.entered.number() == number)
-    }
-
-    /// An operator or the ring ends it.
-    pub fn kick(&mut self, context: &mut SessionContext<'_>) {
-        self.end("Disconnected by proxy: Kicked by admin", context);
-    }
-
-    /// The process ends.
-    pub fn end_of_service(&mut self, context: &mut SessionContext<'_>) {
-        match &mut self.stage {
-            Stage::Relay(_) => self.end("Disconnected by proxy: Process shutting down", context),
-            Stage::Login(login) => {
-                login.session.dismiss(since(context.now));
-                self.drive(context);
-            }
-            Stage::Closing(_) | Stage::Over => {}
-        }
-    }
-
-    /// Ends a relay: the reader still gets what its backend has sent.
-    fn end(&mut self, how: &str, context: &mut SessionContext<'_>) {
-        if let Stage::Relay(relay) = &self.stage {
-            let name = self.service.policy.protocol.process_name();
-            let idle = context.now.since(relay.entered.live().active()) / Mono::SECOND;
-            let sent = self.backend.as_ref().map_or(0, |backend| backend.sent);
-            let out = self.client.sent;
-            let event = format_args!("{how} ({idle}s idle, in={sent}, out={out})");
-            tracing::info!("{name}: {}", relay.line(event));
-        }
-        self.finish(context);
-    }
-
-    fn finish(&mut self, context: &mut SessionContext<'_>) {
-        self.withdraw(context);
-        self.hang_up(context.io);
-        self.client.finish(context.io);
-        let was_session = matches!(self.stage, Stage::Relay(_));
-        self.stage = Stage::Closing(Box::new(Closing::new(was_session, context.now)));
     }
 
     /// Carries out what the session wants, and asks placement again if that could not decide.
@@ -556,6 +520,10 @@ impl Conn {
             ends_gently: false,
             is_kept_alive: false,
             begins_line: true,
+            upstream: match behind.is_empty() {
+                true => Upstream::Unused,
+                false => Upstream::Open,
+            },
             entered,
             key,
             typed,
@@ -568,6 +536,7 @@ impl Conn {
             backend.send(behind, context.io);
         }
         self.stage = Stage::Relay(Box::new(relay));
+        self.pass_half_close(context);
     }
 }
 

@@ -3,6 +3,7 @@
 import imaplib
 import re
 import select
+import socket
 import ssl
 import time
 
@@ -46,6 +47,21 @@ def visit(order):
         return {"backend": find_backend(connection)}
     finally:
         connection.logout()
+
+
+def script(order):
+    """Sends all commands at once and closes its sending side, as `nc -N` does."""
+    with socket.create_connection((order["host"], order["port"]), TIMEOUT) as server:
+        server.sendall(f"a LOGIN {order['user']} {order['password']}\r\nb LOGOUT\r\n".encode())
+        server.shutdown(socket.SHUT_WR)
+        return {"said": server.makefile().read()}
+
+
+def end_tls(order):
+    """Ends TLS without a LOGOUT, and waits until the server has ended it too."""
+    connection = login(order)
+    connection.noop()
+    connection.sock.unwrap().close()
 
 
 def open_session(order):
@@ -131,6 +147,8 @@ def logout(order):
 
 ORDERS = {
     "imap.visit": visit,
+    "imap.script": script,
+    "imap.end_tls": end_tls,
     "imap.open": open_session,
     "imap.whereami": whereami,
     "imap.noop": noop,

@@ -169,6 +169,7 @@ impl Scene {
                 self.now += Duration::from_secs(number.into());
                 self.session.tick(self.now);
             }
+            b'L' => self.session.client_finished(now),
             b'l' => self.session.client_lost(now),
             b'x' if self.link != Link::None => {
                 self.link = Link::None;

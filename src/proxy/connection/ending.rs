@@ -1,0 +1,111 @@
+//! Why a connection ends: one side closes it, or the proxy does.
+
+use std::io;
+
+use homing_core::Mono;
+use homing_mail::log::Trouble;
+
+use super::closing::{Closing, PATIENCE};
+use super::{Conn, SessionContext, Side, Stage, backend, since};
+
+const BY_CLIENT: &str = "Disconnected by client";
+
+/// What goes from the reader of a session to its backend.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Upstream {
+    /// Nothing since the login, so the backend owes no answer.
+    Unused,
+    Open,
+    /// The reader has closed its sending side. The backend sees that behind the bytes that wait.
+    Finishing,
+    /// The backend answers the last commands, and then closes.
+    Closed,
+}
+
+impl Conn {
+    /// One side has finished, or is gone.
+    pub fn ended(
+        &mut self,
+        side: Side,
+        error: Option<io::Error>,
+        context: &mut SessionContext<'_>,
+    ) {
+        self.has_finished |= side == Side::Client;
+        let may_read = error.is_none() && !context.io.is_deaf(self.client.sock);
+        match (&mut self.stage, side) {
+            (Stage::Login(login), Side::Client) if may_read && !login.handshakes.0 => {
+                login.session.client_finished(since(context.now));
+            }
+            (Stage::Login(_), Side::Client) => self.client_lost(context),
+            (Stage::Login(_), Side::Backend) => {
+                let why = match error {
+                    Some(error) => format!("connection failed: {error}"),
+                    None => backend::GONE.to_owned(),
+                };
+                self.backend_lost(why, Trouble::Connection, context);
+            }
+            (Stage::Relay(_), Side::Client) if may_read => self.pass_half_close(context),
+            (Stage::Relay(_), _) if self.has_finished => self.end(BY_CLIENT, context),
+            (Stage::Relay(_), _) => self.end("Disconnected by server", context),
+            (Stage::Closing(_), Side::Client) if !may_read => self.stage = Stage::Over,
+            (Stage::Closing(_) | Stage::Over, _) => {}
+        }
+        self.drive(context);
+    }
+
+    /// If the reader of a session has finished, its backend still gets all commands, and may answer them. The session
+    /// ends sooner if the reader is gone, or if no byte moves for long.
+    pub(super) fn pass_half_close(&mut self, context: &mut SessionContext<'_>) {
+        let (true, Stage::Relay(relay), Some(backend)) =
+            (self.has_finished, &mut self.stage, &mut self.backend)
+        else {
+            return;
+        };
+        if relay.upstream == Upstream::Unused || context.io.is_deaf(self.client.sock) {
+            self.end(BY_CLIENT, context);
+        } else if relay.upstream == Upstream::Open {
+            relay.upstream = Upstream::Finishing;
+            backend.finish(context.io);
+        } else if context.now.since(relay.entered.live().active()) >= PATIENCE {
+            self.end(BY_CLIENT, context);
+        }
+    }
+
+    /// An operator or the ring ends it.
+    pub fn kick(&mut self, context: &mut SessionContext<'_>) {
+        self.end("Disconnected by proxy: Kicked by admin", context);
+    }
+
+    /// The process ends.
+    pub fn end_of_service(&mut self, context: &mut SessionContext<'_>) {
+        match &mut self.stage {
+            Stage::Relay(_) => self.end("Disconnected by proxy: Process shutting down", context),
+            Stage::Login(login) => {
+                login.session.dismiss(since(context.now));
+                self.drive(context);
+            }
+            Stage::Closing(_) | Stage::Over => {}
+        }
+    }
+
+    /// Ends a relay: the reader still gets what its backend has sent.
+    pub(super) fn end(&mut self, how: &str, context: &mut SessionContext<'_>) {
+        if let Stage::Relay(relay) = &self.stage {
+            let name = self.service.policy.protocol.process_name();
+            let idle = context.now.since(relay.entered.live().active()) / Mono::SECOND;
+            let sent = self.backend.as_ref().map_or(0, |backend| backend.sent);
+            let out = self.client.sent;
+            let event = format_args!("{how} ({idle}s idle, in={sent}, out={out})");
+            tracing::info!("{name}: {}", relay.line(event));
+        }
+        self.finish(context);
+    }
+
+    pub(super) fn finish(&mut self, context: &mut SessionContext<'_>) {
+        self.withdraw(context);
+        self.hang_up(context.io);
+        self.client.finish(context.io);
+        let was_session = matches!(self.stage, Stage::Relay(_));
+        self.stage = Stage::Closing(Box::new(Closing::new(was_session, context.now)));
+    }
+}
