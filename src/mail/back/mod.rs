@@ -90,13 +90,15 @@ impl Back {
     /// Answers what can be answered. `None`: more must come.
     pub fn next_outcome(&mut self) -> Option<Outcome> {
         while !self.is_over {
+            let before = self.input.len();
             let Some(line) = self.input.take_line() else {
                 return (self.input.len() > MAX_LINE).then(|| {
                     self.is_over = true;
                     Outcome::failed("a line without end")
                 });
             };
-            self.read += line.len();
+            // With its end, or empty lines would not count.
+            self.read += before - self.input.len();
             let outcome = if self.read > MAX_BEFORE {
                 Some(Outcome::failed(
                     "no end of lines before the answer to the login",

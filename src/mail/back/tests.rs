@@ -255,6 +255,18 @@ fn a_backend_that_never_stops_is_left() {
     assert!(matches!(end, Some(Outcome::Failed { .. })));
 }
 
+#[test]
+fn empty_lines_without_end_are_a_flood_too() {
+    for protocol in Protocol::ALL {
+        let mut back = back(protocol, "ok", StartTls::Never);
+        let end = (0..=MAX_BEFORE / 2).find_map(|_| {
+            back.receive(b"\r\n");
+            back.next_outcome()
+        });
+        assert!(matches!(end, Some(Outcome::Failed { .. })), "{protocol:?}");
+    }
+}
+
 /// A login with a token of this many bytes, and its message.
 fn by_token(protocol: Protocol, length: usize) -> (Back, String) {
     let token = "T".repeat(length);
