@@ -126,8 +126,8 @@ pub(crate) struct Talk {
     pub exposures: u32,
     /// Logins that nobody had to check: without a name, or with a message that is none.
     pub refusals: u32,
-    /// Bad commands that may still come.
-    patience: u8,
+    /// Bad commands that count. As in Dovecot, a known command resets the count in POP3 and SMTP alone.
+    pub faults: u8,
 }
 
 impl Talk {
@@ -150,10 +150,7 @@ impl Talk {
             exchange: None,
             exposures: 0,
             refusals: 0,
-            patience: match protocol {
-                Protocol::Submission => MAX_FAULTS_IN_SMTP,
-                _ => MAX_FAULTS,
-            },
+            faults: 0,
         }
     }
 
@@ -184,8 +181,12 @@ impl Talk {
 
     /// Counts a bad command. `true`: it is one too many.
     pub fn is_last_fault(&mut self) -> bool {
-        self.patience = self.patience.saturating_sub(1);
-        self.patience == 0
+        let most = match self.protocol {
+            Protocol::Submission => MAX_FAULTS_IN_SMTP,
+            _ => MAX_FAULTS,
+        };
+        self.faults = self.faults.saturating_add(1);
+        self.faults >= most
     }
 
     /// What may be said of mechanisms now.

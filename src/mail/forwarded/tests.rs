@@ -124,6 +124,25 @@ fn xclient_names_the_client() {
 }
 
 #[test]
+fn xoip_names_the_clients_address() {
+    for (is_trusted, line, expected, client) in [
+        (true, "XOIP 192.0.2.9", "+OK Updated", "192.0.2.9"),
+        (true, "xoip 2001:db8::9", "+OK Updated", "2001:db8::9"),
+        (true, "XOIP", "-ERR Invalid parameters", "192.0.2.50"),
+        (
+            false,
+            "XOIP 192.0.2.9",
+            "+OK You are not from trusted IP - ignoring",
+            "192.0.2.50",
+        ),
+    ] {
+        let mut pop3 = front(Protocol::Pop3, is_trusted);
+        assert_eq!(answer(&mut pop3, line).trim_end(), expected);
+        assert_eq!(origin(&pop3).client.ip().to_string(), client);
+    }
+}
+
+#[test]
 fn others_cannot_name_a_client() {
     for (protocol, line, expected) in [
         (

@@ -289,6 +289,19 @@ fn sloppy_commands_get_dovecots_answers() {
             "+ OK\r\n+ OK\r\n",
         ),
         (Protocol::Pop3, "AUTH PLAIN \r\n", "+ \r\n"),
+        (Protocol::Pop3, "NOOP\r\n", "-ERR Unknown command.\r\n"),
+        (Protocol::Pop3, "CAPA x\r\n", "OAUTHBEARER\r\n.\r\n"),
+        (
+            Protocol::Pop3,
+            "USER\r\nPASS x\r\n",
+            "+OK\r\n-ERR [AUTH] Authentication failed.\r\n",
+        ),
+        (
+            Protocol::ManageSieve,
+            "NOOP\r\n",
+            "OK \"NOOP Completed\"\r\n",
+        ),
+        (Protocol::Submission, "EHLO\r\n", "501 Missing hostname\r\n"),
         (
             Protocol::Submission,
             "EHLO x\r\nAUTH PLAIN \r\n",
@@ -297,5 +310,31 @@ fn sloppy_commands_get_dovecots_answers() {
     ] {
         let said = answer(&mut front(protocol, true), text);
         assert!(said.ends_with(end), "{text}: {said}");
+    }
+    let mut pop3 = front(Protocol::Pop3, true);
+    pop3.receive(b"STLS x\r\n");
+    assert_eq!(pop3.next_wish(), Some(Wish::StartTls));
+}
+
+#[test]
+fn known_commands_reset_the_count_of_bad_ones_where_they_do_in_dovecot() {
+    for (protocol, between, last_round) in [
+        (Protocol::Imap, "a NOOP", Some(3)),
+        (Protocol::ManageSieve, "NOOP", Some(3)),
+        (Protocol::Pop3, "USER ann", None),
+        (Protocol::Pop3, "PASS secret", None),
+        (Protocol::Pop3, "AUTH", Some(3)),
+        (Protocol::Pop3, "AUTH FOO", Some(3)),
+        (Protocol::Submission, "NOOP", None),
+        (Protocol::Submission, "MAIL FROM:<ann@example.org>", None),
+        (Protocol::Submission, "AUTH FOO", None),
+        (Protocol::Submission, "EHLO", Some(6)),
+    ] {
+        let mut front = front(protocol, true);
+        let end = (1..=13).find(|_| {
+            front.receive(format!("X X\r\n{between}\r\n").as_bytes());
+            front.next_wish() == Some(Wish::Close(End::TooManyFaults))
+        });
+        assert_eq!(end, last_round, "{protocol:?}: {between}");
     }
 }

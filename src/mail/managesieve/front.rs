@@ -57,7 +57,7 @@ impl ManageSieve {
                     Heard::Invalid => answer(talk, b"NO", "Invalid parameters"),
                 }
             }
-            (b"NOOP", []) => answer(talk, b"OK", "NOOP completed."),
+            (b"NOOP", []) => answer(talk, b"OK", "NOOP Completed"),
             (b"NOOP", [Argument::Text(tag)]) if !tag.iter().any(u8::is_ascii_control) => {
                 talk.say(&[b"OK (TAG ", &quoted(tag), b") \"Done\""]);
             }

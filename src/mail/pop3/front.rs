@@ -11,7 +11,7 @@ use crate::text::split_word;
 #[derive(Debug, Default)]
 pub struct Pop3 {
     /// What USER has said.
-    user: Vec<u8>,
+    user: Option<Vec<u8>>,
 }
 
 impl Pop3 {
@@ -34,27 +34,32 @@ impl Pop3 {
 
     fn obey(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Wish> {
         let (name, argument) = split_word(line);
-        match (
-            name.to_ascii_uppercase().as_slice(),
-            argument.unwrap_or_default(),
-        ) {
-            (b"CAPA", b"") => capabilities(talk),
-            (b"STLS", b"") if talk.can_start_tls() => {
+        let name = name.to_ascii_uppercase();
+        let faults = talk.faults;
+        // As in Dovecot, AUTH is the one known command that keeps the count.
+        if name != b"AUTH" {
+            talk.faults = 0;
+        }
+        match (name.as_slice(), argument.unwrap_or_default()) {
+            (b"CAPA", _) => capabilities(talk),
+            (b"STLS", _) if talk.can_start_tls() => {
                 talk.say(&[b"+OK Begin TLS negotiation now."]);
                 return Some(Wish::StartTls);
             }
-            (b"STLS", b"") => talk.say(&[match talk.protection.tls {
+            (b"STLS", _) => talk.say(&[match talk.protection.tls {
                 true => b"-ERR TLS is already active.",
                 false => b"-ERR TLS support isn't enabled.",
             }]),
             (b"USER" | b"PASS", _) if !talk.protection.private => self.forbid(talk),
             (b"USER", user) => {
-                self.user = user.to_vec();
+                self.user = Some(user.to_vec());
                 talk.say(&[b"+OK"]);
             }
-            (b"PASS", _) if self.user.is_empty() => talk.say(&[b"-ERR No username given."]),
             (b"PASS", password) => {
-                let user = std::mem::take(&mut self.user);
+                let Some(user) = self.user.take() else {
+                    talk.say(&[b"-ERR No username given."]);
+                    return None;
+                };
                 let credentials = Credentials::of_password(Mechanism::Plain, b"", &user, password);
                 return self.log_in(talk, credentials);
             }
@@ -74,20 +79,15 @@ impl Pop3 {
                 Ok(credentials) => return self.log_in(talk, credentials),
                 Err(why) => talk.say(&[b"-ERR ", why.as_bytes()]),
             },
-            (b"XCLIENT", words) => {
-                let heard = talk.hear_xclient(words.split(|&byte| byte == b' '));
-                talk.say(&[match heard {
-                    Heard::Taken => b"+OK Updated",
-                    Heard::Untrusted => b"+OK You are not from trusted IP - ignoring",
-                    Heard::Invalid => b"-ERR Invalid parameters",
-                }]);
-            }
-            (b"NOOP", b"") => talk.say(&[b"+OK"]),
+            (b"XCLIENT", words) => forwarded(talk, words),
+            // Zimbra's nginx names its client this way.
+            (b"XOIP", address) => forwarded(talk, &[b"ADDR=", address].concat()),
             (b"QUIT", _) => {
                 talk.say(&[b"+OK Logging out"]);
                 return Some(Wish::Close(End::LoggedOut));
             }
             _ => {
+                talk.faults = faults;
                 talk.say(&[b"-ERR Unknown command."]);
                 if talk.is_last_fault() {
                     talk.say(&[b"-ERR Too many invalid bad commands."]);
@@ -154,6 +154,16 @@ impl Dialogue for Pop3 {
     fn part(&mut self, talk: &mut Talk, words: &str) {
         talk.say(&[b"-ERR ", words.as_bytes()]);
     }
+}
+
+/// A proxy names its client, in the words of XCLIENT.
+fn forwarded(talk: &mut Talk, words: &[u8]) {
+    let heard = talk.hear_xclient(words.split(|&byte| byte == b' '));
+    talk.say(&[match heard {
+        Heard::Taken => b"+OK Updated",
+        Heard::Untrusted => b"+OK You are not from trusted IP - ignoring",
+        Heard::Invalid => b"-ERR Invalid parameters",
+    }]);
 }
 
 /// A name, and MD5 of the greeting's timestamp and the password in 32 hex digits. `None`: no user can have that name.

@@ -36,8 +36,11 @@ impl Submission {
     fn obey(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Wish> {
         let (name, argument) = split_word(line);
         let argument = argument.unwrap_or_default().trim_ascii();
+        let faults = std::mem::take(&mut talk.faults);
         match name.to_ascii_uppercase().as_slice() {
-            b"EHLO" | b"HELO" if argument.is_empty() => talk.say(&[b"501 5.5.4 Missing hostname"]),
+            b"EHLO" | b"HELO" if argument.is_empty() => {
+                return bad(talk, faults, b"501 Missing hostname");
+            }
             b"EHLO" => {
                 self.introduced(argument, true);
                 capabilities(talk);
@@ -68,13 +71,7 @@ impl Submission {
             b"MAIL" | b"RCPT" | b"DATA" | b"BDAT" | b"BURL" | b"VRFY" | b"EXPN" => {
                 talk.say(&[b"530 5.7.0 Authentication required."]);
             }
-            _ if talk.is_last_fault() => {
-                let offer = talk.offer.clone();
-                let host = offer.host.as_bytes();
-                talk.say(&[b"421 4.7.0 ", host, b" Too many invalid commands."]);
-                return Some(Wish::Close(End::TooManyFaults));
-            }
-            _ => talk.say(&[b"500 5.5.1 Unknown command"]),
+            _ => return bad(talk, faults, b"500 5.5.1 Unknown command"),
         }
         None
     }
@@ -93,6 +90,19 @@ impl Submission {
             Heard::Invalid => talk.say(&[b"501 5.5.4 Invalid parameters"]),
         }
     }
+}
+
+/// Answers a bad command that follows `faults` other bad ones.
+fn bad(talk: &mut Talk, faults: u8, answer: &[u8]) -> Option<Wish> {
+    talk.faults = faults;
+    if talk.is_last_fault() {
+        let offer = talk.offer.clone();
+        let host = offer.host.as_bytes();
+        talk.say(&[b"421 4.7.0 ", host, b" Too many invalid commands."]);
+        return Some(Wish::Close(End::TooManyFaults));
+    }
+    talk.say(&[answer]);
+    None
 }
 
 impl Dialogue for Submission {
