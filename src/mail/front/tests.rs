@@ -338,3 +338,32 @@ fn known_commands_reset_the_count_of_bad_ones_where_they_do_in_dovecot() {
         assert_eq!(end, last_round, "{protocol:?}: {between}");
     }
 }
+
+#[test]
+fn a_syntax_error_is_named_and_leaves_the_connection_open() {
+    let mut imap = front(Protocol::Imap, true);
+    said(&mut imap);
+    for (password, why) in [
+        ("s(e", "Invalid characters in atom"),
+        ("s)e", "Unexpected ')'"),
+        ("s\re", "CR sent without LF"),
+        ("\"open", "Missing '\"'"),
+        ("\"open\\", "Missing '\"'"),
+        ("\"s\re\"", "Missing '\"'"),
+        ("\"s\\\re\"", "Missing '\"'"),
+        ("\"s\0e\"", "NULs not allowed in strings"),
+        ("\"s\\\0e\"", "NULs not allowed in strings"),
+        ("(open", "Missing ')'"),
+        ("(a (b))", "Too many '('"),
+        ("{x", "Invalid literal size"),
+        ("{x {6+}\r\nsecret", "Invalid literal size"),
+    ] {
+        let said = answer(&mut imap, &format!("a LOGIN ann {password}\r\n"));
+        assert_eq!(said, format!("a BAD {why}\r\n"), "{password:?}");
+    }
+    assert_eq!(login(&mut imap, "a LOGIN ann s{ä\"\r\n").user, b"ann");
+    let mut sieve = front(Protocol::ManageSieve, true);
+    said(&mut sieve);
+    let said = answer(&mut sieve, &"NOOP \"x\r\n".repeat(4));
+    assert_eq!(said, "NO \"Missing '\\\"'\"\r\n".repeat(4));
+}

@@ -1,6 +1,6 @@
 //! A mail reader that speaks IMAP, before its login.
 
-use super::command::{Argument, Command, Framed, Framing, parse, tag};
+use super::command::{Argument, Command, Framed, Framing, SyntaxError, parse, tag};
 use crate::dialogue::Welcome;
 use crate::dialogue::reader::{Dialogue, End, Fault, Talk, Wish};
 use crate::forwarded::Heard;
@@ -36,8 +36,12 @@ impl Imap {
 
     fn obey(&mut self, talk: &mut Talk, command: Command) -> Option<Wish> {
         let tag = &command.tag;
-        let Some(arguments) = command.arguments else {
-            return bad(talk, tag);
+        let arguments = match command.arguments {
+            Ok(arguments) => arguments,
+            Err(SyntaxError(why)) => {
+                talk.say(&[tag, b" BAD ", why.as_bytes()]);
+                return None;
+            }
         };
         match (command.name.as_slice(), arguments.as_slice()) {
             (b"CAPABILITY", _) => {

@@ -5,7 +5,7 @@ use crate::dialogue::Welcome;
 use crate::dialogue::reader::{Dialogue, End, Fault, Talk, Wish};
 use crate::forwarded::Heard;
 use crate::imap::command::{
-    Argument, Command, Framed, Framing, parse_text, parse_untagged, quoted,
+    Argument, Command, Framed, Framing, SyntaxError, parse_text, parse_untagged, quoted,
 };
 use crate::sasl::Mechanism;
 
@@ -26,8 +26,12 @@ impl ManageSieve {
     }
 
     fn obey(&mut self, talk: &mut Talk, command: Command) -> Option<Wish> {
-        let Some(arguments) = command.arguments else {
-            return bad(talk);
+        let arguments = match command.arguments {
+            Ok(arguments) => arguments,
+            Err(SyntaxError(why)) => {
+                answer(talk, b"NO", why);
+                return None;
+            }
         };
         match (command.name.as_slice(), arguments.as_slice()) {
             (b"CAPABILITY", []) => capabilities(talk, "Capability completed."),

@@ -7,8 +7,8 @@ use crate::imap::command::text;
 
 /// `"NAME" "value"`, or `"NAME"` alone: the name in upper case, and the value. `None`: the line is none of a list.
 pub fn capability(line: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
-    let (name, rest) = text(line).filter(|_| line.starts_with(b"\""))?;
-    let value = rest.strip_prefix(b" ").and_then(text);
+    let (name, rest) = text(line).ok().filter(|_| line.starts_with(b"\""))?;
+    let value = rest.strip_prefix(b" ").and_then(|it| text(it).ok());
     let value = value.map_or(Vec::new(), |(value, _)| value.to_vec());
     Some((name.to_ascii_uppercase(), value))
 }
