@@ -94,15 +94,15 @@ impl Back {
             let Some(line) = self.input.take_line() else {
                 return (self.input.len() > MAX_LINE).then(|| {
                     self.is_over = true;
-                    Outcome::failed("a line without end")
+                    Outcome::failed(format!("a line of more than {MAX_LINE} bytes"))
                 });
             };
             // With its end, or empty lines would not count.
             self.read += before - self.input.len();
             let outcome = if self.read > MAX_BEFORE {
-                Some(Outcome::failed(
-                    "no end of lines before the answer to the login",
-                ))
+                Some(Outcome::failed(format!(
+                    "more than {MAX_BEFORE} bytes before the answer to the login"
+                )))
             } else {
                 self.dialogue.line(&mut self.talk, &line)
             };

@@ -240,10 +240,8 @@ fn refusals_say_whose_fault_it_is() {
 fn a_backend_that_never_stops_is_left() {
     let mut endless = back(Protocol::Imap, "ok", StartTls::Never);
     endless.receive(&[b'x'; MAX_LINE + 1]);
-    assert!(matches!(
-        endless.next_outcome(),
-        Some(Outcome::Failed { .. })
-    ));
+    let too_long = Outcome::failed("a line of more than 8192 bytes");
+    assert_eq!(endless.next_outcome(), Some(too_long));
     assert_eq!(endless.next_outcome(), None);
     let mut chatty = back(Protocol::Imap, "ok", StartTls::Never);
     answer(&mut chatty, "* OK [CAPABILITY IMAP4rev1] ready\r\n");
@@ -252,7 +250,8 @@ fn a_backend_that_never_stops_is_left() {
         chatty.receive(line.as_bytes());
         chatty.next_outcome()
     });
-    assert!(matches!(end, Some(Outcome::Failed { .. })));
+    let flood = Outcome::failed("more than 65536 bytes before the answer to the login");
+    assert_eq!(end, Some(flood));
 }
 
 #[test]
