@@ -3,7 +3,7 @@
 use crate::authorities::Authority;
 use crate::backend::{Backend, LAST, OFFER};
 use crate::reader::Reader;
-use crate::rig::wait_until;
+use crate::rig::{SOON, wait_until};
 use crate::stage::{Stage, list, lone};
 
 /// With each driver, without TLS and with it on both sides. No session may be left.
@@ -100,4 +100,26 @@ fn a_reader_that_goes_in_the_middle_of_an_answer_leaves_no_connection() {
             wait_until("the proxy has closed its socket", || !has_socket());
         });
     }
+}
+
+/// This waits for the proxy's two minutes. Without that limit the user would keep its place for ever.
+#[test]
+fn a_hung_backend_loses_a_finished_reader_and_keeps_an_idle_one() {
+    let backend = |at, address| Backend::start(address, OFFER, at);
+    let stage = Stage::with_backends(1, backend, lone);
+    let [mut idle, mut finished] = ["ann", "bob"].map(|user| {
+        let (mut reader, _) = Reader::connect(stage.imap);
+        let answer = reader.ask(&format!("a LOGIN {user} secret"));
+        assert!(answer.starts_with("a OK"), "{answer}");
+        reader
+    });
+    let _hung = stage.backends[0].hold_logins();
+    finished.finish_with(b"b LOGIN bob again\r\n");
+    let waits = 240 / SOON.as_secs();
+    assert!((0..waits).any(|_| finished.is_cut_off()));
+    stage.homing.wait_said("Disconnected by client");
+    assert_eq!(idle.ask("b NOOP"), "b OK done NOOP");
+    wait_until("the idle session alone is left", || {
+        list(&stage.homing, &["sessions"]).len() == 1
+    });
 }
