@@ -435,8 +435,9 @@ def write(text: str, rounds: int) -> None:
     about = [f"Written by `make bench-proxy`, {rounds} rounds in turns. Figures are medians{behind}. The proxy has one CPU, "
              "clients and backends have the other. All proxies log each login. Memory is the slope between "
              f"{FEW:,} and {MANY:,} sessions.",
-             f"The {RELAY} knows no mail, writes no log and has no limits (`loadgen/examples/uring_relay`). Its "
-             "time is that of the kernel and of the TLS library, which no proxy can avoid.",
+             f"The {RELAY} knows no mail, writes no log and has no limits (`loadgen/examples/uring_relay`). For "
+             "logins and exchanges its time is that of the kernel and of the TLS library, which no proxy can avoid. "
+             "It is no lower limit for large bodies.",
              f"Machine: {figures.machine()}."]
     about = "\n\n".join(textwrap.fill(part, 120, break_on_hyphens=False) for part in about)
     RESULTS.write_text(f"{head.rstrip()}\n\n{HEADING}\n\n{about}\n\n{text}{mark}{rest}")
