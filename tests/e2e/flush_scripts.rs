@@ -110,7 +110,10 @@ fn answer(mut stream: TcpStream, program: &Path) -> io::Result<()> {
         .strip_prefix("VERSION\tscript\t4\t0\n-\n")
         .and_then(|rest| rest.strip_suffix("\n\r\n.\r\n"));
     let lines = lines.unwrap_or_else(|| panic!("{request:?} is no request over TCP"));
-    let mut child = Command::new(program)
+    // A script that hangs must end with the test.
+    let mut child = Command::new("setpriv")
+        .args(["--pdeathsig", "KILL"])
+        .arg(program)
         .args(lines.lines())
         .stdout(Stdio::piped())
         .spawn()?;
