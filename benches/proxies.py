@@ -24,6 +24,7 @@ import tempfile
 import textwrap
 import time
 from collections.abc import Iterator
+from typing import Self
 
 import figures
 
@@ -336,8 +337,7 @@ Measured = dict[tuple[str, str], list[float]]
 def turns(targets: list[Target], rounds: int) -> Iterator[Target]:
     """Forwards and backwards, so that a slow drift of the machine hits all."""
     for number in range(rounds):
-        for target in targets if number % 2 == 0 else reversed(targets):
-            yield target
+        yield from targets if number % 2 == 0 else reversed(targets)
 
 
 class Pair:
@@ -347,7 +347,7 @@ class Pair:
         self.proxy = Running(target, number)
         self.clients = Clients(program, self.proxy.address, tls)
 
-    def __enter__(self) -> "Pair":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -432,14 +432,14 @@ def write(text: str, rounds: int) -> None:
     head, _, rest = old.partition(f"\n{HEADING}\n")
     _, mark, rest = rest.partition("\n## ")
     behind = ". Behind them in brackets is where the median lies with 95 % confidence" if rounds >= 6 else ""
-    about = [f"Written by `make bench-proxy`, {rounds} rounds in turns. Figures are medians{behind}. The proxy has one CPU, "
-             "clients and backends have the other. All proxies log each login. Memory is the slope between "
-             f"{FEW:,} and {MANY:,} sessions.",
-             f"The {RELAY} knows no mail, writes no log and has no limits (`loadgen/examples/uring_relay`). For "
-             "logins and exchanges its time is that of the kernel and of the TLS library, which no proxy can avoid. "
-             "It is no lower limit for large bodies.",
+    parts = [(f"Written by `make bench-proxy`, {rounds} rounds in turns. Figures are medians{behind}. The proxy has one CPU, "
+              "clients and backends have the other. All proxies log each login. Memory is the slope between "
+              f"{FEW:,} and {MANY:,} sessions."),
+             (f"The {RELAY} knows no mail, writes no log and has no limits (`loadgen/examples/uring_relay`). For "
+              "logins and exchanges its time is that of the kernel and of the TLS library, which no proxy can avoid. "
+              "It is no lower limit for large bodies."),
              f"Machine: {figures.machine()}."]
-    about = "\n\n".join(textwrap.fill(part, 120, break_on_hyphens=False) for part in about)
+    about = "\n\n".join(textwrap.fill(part, 120, break_on_hyphens=False) for part in parts)
     RESULTS.write_text(f"{head.rstrip()}\n\n{HEADING}\n\n{about}\n\n{text}{mark}{rest}")
 
 

@@ -56,7 +56,7 @@ def start(first: int, command: list[str], log: int, status: int, death: int) -> 
 
 def report(log: int, status: int) -> None:
     """Lines of the log without what is Dovecot's own, and the first status."""
-    pid, generation, room = struct.unpack("=iII", os.read(status, 12))
+    _pid, generation, room = struct.unpack("=iII", os.read(status, 12))
     print(f"status: generation {generation}, room for {room}", flush=True)
     with open(log, "rb") as lines:
         for line in lines:
