@@ -9,13 +9,6 @@ use crate::rig::peer::host;
 use crate::rig::{EchoAuth, Peer, wait_until};
 use crate::stage::{Stage, lone, open_to_all, order};
 
-fn log_in(stage: &Stage, name: &str) -> Reader {
-    let (mut reader, _) = Reader::connect(stage.imap);
-    let answer = reader.ask(&format!("a LOGIN {name} secret"));
-    assert!(answer.starts_with("a OK"), "{answer}");
-    reader
-}
-
 fn give(stage: &Stage, words: &[&str]) {
     assert_eq!(order(&stage.homing.site, words), (0, String::new()));
 }
@@ -28,8 +21,8 @@ fn accepts(stage: &Stage) -> Vec<String> {
 fn a_proxy_that_leaves_lets_each_reader_finish_and_can_join_again() {
     let stage = Stage::start(lone);
     assert_eq!(accepts(&stage), ["homing_mail_accepts 1.0"]);
-    let mut quiet = log_in(&stage, "ann");
-    let mut busy = log_in(&stage, "ben");
+    let mut quiet = Reader::log_in(stage.imap, "ann");
+    let mut busy = Reader::log_in(stage.imap, "ben");
     busy.send_raw(b"b NO");
     let (mut late, _) = Reader::connect(stage.imap);
     give(&stage, &["leave", "--gentle", "8 s"]);
@@ -46,21 +39,25 @@ fn a_proxy_that_leaves_lets_each_reader_finish_and_can_join_again() {
     give(&stage, &["leave"]);
     give(&stage, &["join"]);
     assert_eq!(accepts(&stage), ["homing_mail_accepts 1.0"]);
-    let mut back = log_in(&stage, "ann");
+    let mut back = Reader::log_in(stage.imap, "ann");
     assert_eq!(back.ask("b NOOP"), "b OK done NOOP");
     give(&stage, &["join"]);
-    drop(log_in(&stage, "ben"));
+    drop(Reader::log_in(stage.imap, "ben"));
 }
 
 #[test]
 fn sessions_go_on_unless_they_are_given_a_time() {
     let stage = Stage::start(lone);
-    let mut stuck = log_in(&stage, "ann");
+    let mut stuck = Reader::log_in(stage.imap, "ann");
     let refuses = || TcpStream::connect(stage.imap).is_err();
     for _ in 0..20 {
         give(&stage, &["leave"]);
         give(&stage, &["join"]);
-        assert!(log_in(&stage, "ben").ask("b NOOP").starts_with("b OK"));
+        assert!(
+            Reader::log_in(stage.imap, "ben")
+                .ask("b NOOP")
+                .starts_with("b OK")
+        );
     }
     give(&stage, &["leave"]);
     wait_until("readers are refused", refuses);

@@ -26,17 +26,10 @@ fn talk(to: SocketAddr, bytes: &[u8]) -> String {
     String::from_utf8_lossy(&said).into_owned()
 }
 
-fn log_in(stage: &Stage) -> Reader {
-    let (mut reader, _) = Reader::connect(stage.imap);
-    let answer = reader.ask("a LOGIN ann secret");
-    assert!(answer.starts_with("a OK"), "{answer}");
-    reader
-}
-
 #[test]
 fn what_has_no_end_ends_the_connection() {
     let stage = Stage::start(|site| site);
-    let mut other = log_in(&stage);
+    let mut other = Reader::log_in(stage.imap, "ann");
     let before = stage.homing.memory();
     let endless = vec![b'x'; 8 << 20];
     for begin in [
@@ -58,7 +51,7 @@ fn what_has_no_end_ends_the_connection() {
 #[test]
 fn garbage_before_and_within_tls_ends_the_connection() {
     let stage = Stage::start(|site| site);
-    let mut other = log_in(&stage);
+    let mut other = Reader::log_in(stage.imap, "ann");
     let garbage: Vec<u8> = (0..20_000_u32).map(|n| ((n * 7919) >> 3) as u8).collect();
     talk(stage.imap, &garbage);
     talk(stage.imap, &[b"a STARTTLS\r\n", &garbage[..]].concat());
@@ -101,7 +94,7 @@ fn line_ends_in_names_and_passwords_reach_no_backend() {
 #[test]
 fn a_reader_that_never_reads_holds_back_its_backend() {
     let stage = Stage::start(|site| site);
-    let mut lazy = log_in(&stage);
+    let mut lazy = Reader::log_in(stage.imap, "ann");
     let before = stage.homing.memory();
     lazy.send_raw(b"b FLOOD\r\n");
     let sent = || stage.backends.iter().map(Backend::flooded).sum::<u64>();
@@ -113,7 +106,7 @@ fn a_reader_that_never_reads_holds_back_its_backend() {
     });
     let grown = stage.homing.memory().saturating_sub(before);
     assert!(grown < ROOM, "{grown} KiB more");
-    let mut other = log_in(&stage);
+    let mut other = Reader::log_in(stage.imap, "ann");
     assert_eq!(other.ask("b NOOP"), "b OK done NOOP");
 }
 

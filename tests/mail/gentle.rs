@@ -12,13 +12,6 @@ use crate::reader::Reader;
 use crate::rig::wait_until;
 use crate::stage::{Stage, lone, order};
 
-fn log_in(stage: &Stage, name: &str) -> Reader {
-    let (mut reader, _) = Reader::connect(stage.imap);
-    let answer = reader.ask(&format!("a LOGIN {name} secret"));
-    assert!(answer.starts_with("a OK"), "{answer}");
-    reader
-}
-
 fn homes(stage: &Stage, name: &str) -> Vec<String> {
     let (status, said) = order(&stage.homing.site, &["sessions", name, "--json"]);
     assert_eq!(status, 0, "{said}");
@@ -47,7 +40,10 @@ fn gently(stage: &Stage, words: &[&str], busy: &mut Reader, meanwhile: impl FnOn
 #[test]
 fn a_user_moves_with_all_sessions_when_the_last_command_is_over() {
     let stage = Stage::start(lone);
-    let (mut quiet, mut busy) = (log_in(&stage, "ann"), log_in(&stage, "ann"));
+    let (mut quiet, mut busy) = (
+        Reader::log_in(stage.imap, "ann"),
+        Reader::log_in(stage.imap, "ann"),
+    );
     let old = homes(&stage, "ann")[0].clone();
     let (_, list) = order(&stage.homing.site, &["status", "--json"]);
     let backends: Vec<Value> = serde_json::from_str(&list).unwrap();
@@ -56,7 +52,7 @@ fn a_user_moves_with_all_sessions_when_the_last_command_is_over() {
     let words = ["move", "--gentle", "5 min", "ann", target];
     let mut later = None;
     let said = gently(&stage, &words, &mut busy, || {
-        later = Some(log_in(&stage, "ann"));
+        later = Some(Reader::log_in(stage.imap, "ann"));
         assert_eq!(homes(&stage, "ann"), [&old, &old, &old].map(String::clone));
     });
     assert!(
@@ -66,14 +62,17 @@ fn a_user_moves_with_all_sessions_when_the_last_command_is_over() {
     for reader in [&mut quiet, &mut busy, &mut later.unwrap()] {
         assert_eq!(reader.line(), "");
     }
-    let _again = log_in(&stage, "ann");
+    let _again = Reader::log_in(stage.imap, "ann");
     assert_eq!(homes(&stage, "ann"), [target]);
 }
 
 #[test]
 fn a_kick_and_a_flush_wait_too() {
     let stage = Stage::start(lone);
-    let (mut ann, mut ben) = (log_in(&stage, "ann"), log_in(&stage, "ben"));
+    let (mut ann, mut ben) = (
+        Reader::log_in(stage.imap, "ann"),
+        Reader::log_in(stage.imap, "ben"),
+    );
     let words = ["kick", "--gentle", "5 min", "ann", "--verbose"];
     let said = gently(&stage, &words, &mut ann, || {});
     assert!(said.contains("1 session ended"), "{said}");
@@ -90,14 +89,14 @@ fn a_kick_and_a_flush_wait_too() {
         || {},
     );
     assert_eq!(ben.line(), "");
-    let _again = log_in(&stage, "ben");
+    let _again = Reader::log_in(stage.imap, "ben");
     assert_ne!(homes(&stage, "ben"), [home]);
 }
 
 #[test]
 fn a_kick_waits_for_the_mailbox_that_the_name_means() {
     let stage = Stage::start(|site| lone(site).set("auth_default_domain", "\"example.org\""));
-    let mut ann = log_in(&stage, "ann@example.org");
+    let mut ann = Reader::log_in(stage.imap, "ann@example.org");
     gently(
         &stage,
         &["kick", "--gentle", "5 min", "Ann"],
@@ -110,7 +109,7 @@ fn a_kick_waits_for_the_mailbox_that_the_name_means() {
 #[test]
 fn a_command_that_never_ends_is_cut_when_the_time_is_over() {
     let stage = Stage::start(lone);
-    let mut ann = log_in(&stage, "ann");
+    let mut ann = Reader::log_in(stage.imap, "ann");
     ann.send_raw(b"b NO");
     let (status, said) = order(&stage.homing.site, &["kick", "--gentle", "3", "ann"]);
     assert_eq!(status, 0, "{said}");
@@ -120,7 +119,7 @@ fn a_command_that_never_ends_is_cut_when_the_time_is_over() {
 #[test]
 fn a_search_that_says_how_far_it_has_come_is_under_way() {
     let stage = Stage::start(lone);
-    let mut ann = log_in(&stage, "ann");
+    let mut ann = Reader::log_in(stage.imap, "ann");
     assert!(ann.say("b SEARCH TEXT x").starts_with("* OK Searched 50%"));
     let words = ["kick", "--gentle", "5 min", "ann"];
     thread::scope(|scope| {

@@ -105,14 +105,9 @@ fn a_reader_that_goes_in_the_middle_of_an_answer_leaves_no_connection() {
 /// This waits for the proxy's two minutes. Without that limit the user would keep its place for ever.
 #[test]
 fn a_hung_backend_loses_a_finished_reader_and_keeps_an_idle_one() {
-    let backend = |at, address| Backend::start(address, OFFER, at);
-    let stage = Stage::with_backends(1, backend, lone);
-    let [mut idle, mut finished] = ["ann", "bob"].map(|user| {
-        let (mut reader, _) = Reader::connect(stage.imap);
-        let answer = reader.ask(&format!("a LOGIN {user} secret"));
-        assert!(answer.starts_with("a OK"), "{answer}");
-        reader
-    });
+    let stage = Stage::with_offers(&[OFFER], lone);
+    let mut idle = Reader::log_in(stage.imap, "ann");
+    let mut finished = Reader::log_in(stage.imap, "bob");
     let _hung = stage.backends[0].hold_logins();
     finished.finish_with(b"b LOGIN bob again\r\n");
     let waits = 240 / SOON.as_secs();

@@ -24,6 +24,14 @@ impl Reader {
         Reader::over(TcpStream::connect(to).expect("Homing listens"))
     }
 
+    /// Connects, and logs in by IMAP.
+    pub fn log_in(to: SocketAddr, name: &str) -> Reader {
+        let (mut reader, _) = Reader::connect(to);
+        let answer = reader.ask(&format!("a LOGIN {name} secret"));
+        assert!(answer.starts_with("a OK"), "{answer}");
+        reader
+    }
+
     /// Reads the greeting on a connection that is there.
     pub fn over(socket: TcpStream) -> (Reader, String) {
         socket.set_read_timeout(Some(SOON)).unwrap();

@@ -29,18 +29,11 @@ fn sessions(stage: &Stage, words: &[&str]) -> Vec<Value> {
     serde_json::from_str(&said).unwrap_or_else(|error| panic!("{error}: {said}"))
 }
 
-fn log_in(stage: &Stage, name: &str) -> Reader {
-    let (mut reader, _) = Reader::connect(stage.imap);
-    let answer = reader.ask(&format!("a LOGIN {name} secret"));
-    assert!(answer.starts_with("a OK"), "{answer}");
-    reader
-}
-
 #[test]
 fn logins_are_counted_by_what_became_of_them() {
     let stage = stage();
     assert!(!stage.homing.log().contains("Dovecot"), "it is not needed");
-    let _ann = log_in(&stage, "ann");
+    let _ann = Reader::log_in(stage.imap, "ann");
     let (mut wrong, _) = Reader::connect(stage.imap);
     let answer = wrong.ask("a LOGIN ann wrong");
     assert_eq!(answer, "a NO [AUTHENTICATIONFAILED] Authentication failed.");
@@ -75,8 +68,11 @@ fn logins_are_counted_by_what_became_of_them() {
 #[test]
 fn a_kick_ends_all_sessions_of_a_user_and_no_other() {
     let stage = stage();
-    let mut anns = [log_in(&stage, "ann"), log_in(&stage, "Ann")];
-    let mut ben = log_in(&stage, "ben");
+    let mut anns = [
+        Reader::log_in(stage.imap, "ann"),
+        Reader::log_in(stage.imap, "Ann"),
+    ];
+    let mut ben = Reader::log_in(stage.imap, "ben");
     assert_eq!(ben.ask("b NOOP"), "b OK done NOOP");
     assert_eq!(sessions(&stage, &[]).len(), 3);
     let found = sessions(&stage, &["BEN"]);
@@ -109,7 +105,10 @@ fn a_kick_ends_all_sessions_of_a_user_and_no_other() {
 #[test]
 fn http_tells_the_same_as_the_command() {
     let stage = stage();
-    let _readers = [log_in(&stage, "ann"), log_in(&stage, "ben")];
+    let _readers = [
+        Reader::log_in(stage.imap, "ann"),
+        Reader::log_in(stage.imap, "ben"),
+    ];
     let of_http = |path: &str| -> Value { serde_json::from_str(&stage.http(path)).unwrap() };
     let status = of_http("/api/v1/status");
     assert_eq!(status["mail_sessions"], 2);
@@ -136,7 +135,7 @@ fn http_tells_the_same_as_the_command() {
 #[test]
 fn a_move_ends_the_session_and_the_next_one_is_elsewhere() {
     let stage = stage();
-    let mut ann = log_in(&stage, "ann");
+    let mut ann = Reader::log_in(stage.imap, "ann");
     let home = sessions(&stage, &[])[0]["backend"].clone();
     let (_, list) = order(&stage.homing.site, &["status", "--json"]);
     let backends: Vec<Value> = serde_json::from_str(&list).unwrap();
@@ -145,7 +144,7 @@ fn a_move_ends_the_session_and_the_next_one_is_elsewhere() {
     let (status, said) = order(&stage.homing.site, &["move", "ann", target]);
     assert_eq!(status, 0, "{said}");
     assert_eq!(ann.line(), "", "closed without a word");
-    let _again = log_in(&stage, "ann");
+    let _again = Reader::log_in(stage.imap, "ann");
     assert_eq!(sessions(&stage, &["ann"])[0]["backend"], *target);
 }
 
@@ -200,7 +199,7 @@ fn a_wrong_password_is_nobodys_fault_but_the_readers() {
 #[test]
 fn how_long_logins_take_at_a_backend_is_told() {
     let stage = stage();
-    let _ann = log_in(&stage, "ann");
+    let _ann = Reader::log_in(stage.imap, "ann");
     let home = sessions(&stage, &[])[0]["backend"].clone();
     let home = home.as_str().unwrap();
     let backend: Value =
@@ -246,7 +245,7 @@ fn is_looked_after(is_meant: impl Fn(&str, &str) -> bool) -> bool {
 #[test]
 fn the_kernel_notices_who_is_gone_on_both_sides_of_a_session() {
     let stage = stage();
-    let _ann = log_in(&stage, "ann");
+    let _ann = Reader::log_in(stage.imap, "ann");
     let home = sessions(&stage, &[])[0]["backend"].clone();
     let home: Ipv4Addr = home.as_str().unwrap().parse().unwrap();
     let shown = |ip: Ipv4Addr, port: u16| {
@@ -265,7 +264,7 @@ fn the_kernel_notices_who_is_gone_on_both_sides_of_a_session() {
 fn a_session_keeps_the_place_of_its_user() {
     let stage = Stage::start(|site| lone(site).set("director_user_expire", "\"10 s\""));
     let home = |said: &[Value]| said[0]["backend"].as_str().map(str::to_owned);
-    let first = log_in(&stage, "ann");
+    let first = Reader::log_in(stage.imap, "ann");
     let chosen = home(&sessions(&stage, &["ann"])).expect("a backend");
     let backends = (11..19).map(|host| stage.network.address(host).to_string());
     let target = backends.into_iter().find(|it| *it != chosen);
@@ -273,7 +272,7 @@ fn a_session_keeps_the_place_of_its_user() {
     let (status, said) = order(&stage.homing.site, &["move", "ann", &target]);
     assert_eq!(status, 0, "{said}");
     drop(first);
-    let mut ann = log_in(&stage, "ann");
+    let mut ann = Reader::log_in(stage.imap, "ann");
     // A forgotten user would go back to where the hash ring says, and the session would end.
     thread::sleep(Duration::from_secs(15));
     assert_eq!(ann.ask("b NOOP"), "b OK done NOOP");

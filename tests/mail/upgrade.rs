@@ -19,16 +19,9 @@ use crate::rig::homing::PROGRAM;
 use crate::rig::{Site, wait_until};
 use crate::stage::{Ground, Stage, lone, order};
 
-fn log_in(imap: std::net::SocketAddr, name: &str) -> Reader {
-    let (mut reader, _) = Reader::connect(imap);
-    let answer = reader.ask(&format!("a LOGIN {name} secret"));
-    assert!(answer.starts_with("a OK"), "{answer}");
-    reader
-}
-
 /// One who is in the middle of a command.
 fn busy(imap: std::net::SocketAddr, name: &str) -> Reader {
-    let mut reader = log_in(imap, name);
+    let mut reader = Reader::log_in(imap, name);
     assert_eq!(reader.ask("b NOOP"), "b OK done NOOP");
     reader.send_raw(b"c NO");
     reader
@@ -67,7 +60,7 @@ fn an_upgrade_lets_each_reader_finish_and_serves_new_ones_at_once() {
     let (mut line, ground) = start(0o755);
     let live = tempfile::tempdir().unwrap();
     let certificate = show(&mut line.site, live.path(), "new.example");
-    let mut quiet = log_in(ground.imap, "ann");
+    let mut quiet = Reader::log_in(ground.imap, "ann");
     let mut busy = busy(ground.imap, "ben");
     let (imap, is_done) = (ground.imap, Arc::new(AtomicBool::new(false)));
     let stop = Arc::clone(&is_done);
@@ -79,7 +72,7 @@ fn an_upgrade_lets_each_reader_finish_and_serves_new_ones_at_once() {
         greetings
     });
     let old = line.succeed();
-    let mut new = log_in(ground.imap, "cleo");
+    let mut new = Reader::log_in(ground.imap, "cleo");
     assert!(seen(ground.imap) == certificate, "that of the new settings");
     assert_eq!(quiet.line(), "", "nothing was under way");
     assert_eq!(busy.say("OP"), "c OK done NOOP", "by the old process");
