@@ -56,7 +56,16 @@ fn removed_alive(members: &'static str) {
     ring.agree();
     let address = ring.addresses()[2];
     ring.order_at(0);
+    // Dovecot takes a removed director back if its new connection comes before the removal does. Homing must not.
+    let may_come_back = members[1..].starts_with('D');
+    if may_come_back {
+        ring.pause(2);
+    }
     ring.doveadm(&["ring", "remove", &address.to_string(), PORT]);
+    if may_come_back {
+        all_list(&ring, address, false);
+        ring.resume(2);
+    }
     ring.left_to_itself(2);
     all_list(&ring, address, false);
     ring.agree();
