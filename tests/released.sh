@@ -1,7 +1,7 @@
 #!/bin/sh
 # Today's program and package beside those of a release, which is built from git:
 #
-#   tests/released.sh [VERSION]         the newest of tests/golden/released without one
+#   tests/released.sh [NAME]            the newest of tests/golden/released without one
 #
 #   RELEASED    a directory with the release's programs, built already
 #
@@ -11,15 +11,17 @@ set -eu
 
 cd "$(dirname "$0")/.."
 cargo=${CARGO:-cargo}
-version=${1:-$(find tests/golden/released -mindepth 1 -maxdepth 1 -printf '%f\n' | sort -V | tail -n 1)}
-commit=$(cat "tests/golden/released/$version/commit")
-place=$PWD/target/released/$version
+newest=$(cat tests/golden/released/*/commit | git rev-list --stdin -1)
+name=${1:-$(grep -l "$newest" tests/golden/released/*/commit | cut -d / -f 4)}
+commit=$(cat "tests/golden/released/$name/commit")
+version=$(git show "$commit:Cargo.toml" | sed -n 's/^version = "\(.*\)"$/\1/p')
+place=$PWD/target/released/$name
 
 say() {
     echo "tests/released.sh: $*" >&2
 }
 
-say "release $version is commit $commit"
+say "release $name is commit $commit"
 rm -rf "$place/source"
 mkdir -p "$place/source"
 git archive "$commit" > "$place/source.tar"

@@ -77,6 +77,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_certificate_of_a_release_stays_in_use() {
+        let released = include_str!("../../tests/golden/state/state.pem");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("state.pem");
+        fs::write(&file, released).unwrap();
+        let set = own_certificate("mail.example.org", Some(&file)).unwrap();
+        assert!(set.is_for("mail.example.org"));
+        assert_eq!(fs::read_to_string(&file).unwrap(), released);
+    }
+
+    #[test]
     fn it_stays_until_the_machine_has_another_name() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("homing.pem");

@@ -142,6 +142,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_list_of_a_release_is_read() {
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/state/state.tls");
+        let backend = "127.0.0.11:10143".parse().unwrap();
+        let secured = Secured::open(Some(file));
+        assert_eq!(secured.starttls(backend), StartTls::Required);
+    }
+
+    #[test]
     fn who_had_tls_needs_it_after_a_restart_too() {
         let dir = tempfile::tempdir().unwrap();
         let state = place(Some(&dir.path().join("state")), None);

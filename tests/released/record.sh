@@ -1,10 +1,11 @@
 #!/bin/sh
 # Records what a release has, so that every later one is held to it (tests/released/main.rs):
 #
-#   tests/released/record.sh PROGRAMS VERSION COMMIT
+#   tests/released/record.sh PROGRAMS NAME COMMIT
 #
 # PROGRAMS is the directory of the release's built programs, homing and loadgen; COMMIT is the one that they were built
-# from, which `make test-released` builds again. The records are in tests/golden/released/VERSION. Needs faketime.
+# from, which `make test-released` builds again. The records are in tests/golden/released/NAME. NAME is the version,
+# or the commit if an earlier release has that version. Needs faketime.
 set -eu
 
 [ $# -eq 3 ] || {
@@ -17,7 +18,8 @@ into=$PWD/tests/golden/released/$2
 commit=$(git rev-parse --verify "$3^{commit}")
 
 said=$("$programs/homing" --version)
-[ "$said" = "homing $2" ] || {
+version=$(git show "$commit:Cargo.toml" | sed -n 's/^version = "\(.*\)"$/\1/p')
+[ "$said" = "homing $version" ] || {
     echo "tests/released/record.sh: the program in $programs says it is $said" >&2
     exit 1
 }
