@@ -1,6 +1,5 @@
 //! One mail reader, its backend, and the relay between them.
 
-use std::fmt;
 use std::io;
 use std::mem::take;
 use std::net::IpAddr;
@@ -10,13 +9,13 @@ use std::time::Duration;
 
 use homing_mail::Secret;
 use homing_mail::check::Request;
-use homing_mail::log::{Who, elements};
-use homing_mail::sasl::Mechanism;
+use homing_mail::log::elements;
 use homing_mail::session::{Action, Session};
 use rustls::ServerConnection;
 
 use self::closing::{Closing, untaken};
 use self::ending::Upstream;
+use self::relay::Relay;
 use super::Service;
 use super::backend_link::keep_alive;
 use super::checks::Ticket;
@@ -24,7 +23,6 @@ use super::context::SessionContext;
 use super::login_turns::Turn;
 use super::origin::{Peer, origin};
 use super::placement::PlaceCheck;
-use super::registry::{SessionGuard, SessionInfo};
 use super::report::report;
 use homing_core::{Mono, UserKey};
 use homing_net::driver::Driver;
@@ -43,6 +41,7 @@ mod checked;
 mod closing;
 mod ending;
 mod reader;
+mod relay;
 
 /// Which end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,45 +82,6 @@ impl Login {
     /// Whether placement could not decide the last time.
     fn waits_for_placement(&self) -> bool {
         self.claim.is_some() || self.is_waiting
-    }
-}
-
-/// A login that has succeeded.
-struct Relay {
-    /// `None`: the user is not placed, since the auth service has named the backend.
-    key: Option<UserKey>,
-    /// The name that has logged in, if it is not the mailbox's.
-    typed: Option<Box<[u8]>>,
-    mechanism: Mechanism,
-    /// Where the reader has connected to.
-    local: IpAddr,
-    refreshed: Mono,
-    /// Which rules for names were looked at, as [`Sessions::new_names`](super::registry::Sessions::new_names) counts them.
-    names_seen: u32,
-    /// It ends when nothing is under way, and its thread looks after that.
-    ends_gently: bool,
-    /// The kernel notices a backend that is gone.
-    is_kept_alive: bool,
-    /// What the backend says next begins a line.
-    begins_line: bool,
-    upstream: Upstream,
-    /// For operators.
-    entered: SessionGuard,
-}
-
-impl Relay {
-    /// For the log: what has happened, to whom, from where, and at which backend.
-    fn line(&self, event: fmt::Arguments<'_>) -> String {
-        let about = &self.entered.live().about;
-        let who = Who {
-            user: self.typed.as_deref().unwrap_or(&about.user),
-            mechanism: Some(self.mechanism),
-            client: about.client,
-            local: self.local,
-            tls: about.tls,
-            session: &about.id,
-        };
-        who.at(about.backend, event)
     }
 }
 
@@ -288,32 +248,6 @@ impl Conn {
         }
     }
 
-    /// Gives what came from one side of a session to the other.
-    fn pass_on(&mut self, side: Side, context: &mut SessionContext<'_>) {
-        let (Stage::Relay(relay), Some(backend)) = (&mut self.stage, &mut self.backend) else {
-            return;
-        };
-        let passed = match side {
-            Side::Client => self.client.pass_to(backend, context.io, |_| {
-                relay.upstream = Upstream::Open;
-                None
-            }),
-            Side::Backend => backend.pass_to(&mut self.client, context.io, |said| {
-                let is_begin = std::mem::replace(&mut relay.begins_line, said.ends_with(b"\n"));
-                Some(self.service.policy.protocol.last_word(said, is_begin))
-            }),
-        };
-        relay
-            .entered
-            .touch(context.now, backend.sent, self.client.sent);
-        match passed {
-            Ok(None) => {}
-            Ok(Some(word)) => relay.entered.said(word),
-            Err(fault) => self.ended(side, Some(io::Error::other(fault)), context),
-        }
-        self.pass_half_close(context);
-    }
-
     /// Time has passed.
     pub fn tick(&mut self, context: &mut SessionContext<'_>) {
         let now = context.now;
@@ -473,70 +407,13 @@ impl Conn {
                 let delay = context.placement.penalties.refused(client, asked);
                 login.session.delayed(delay, since(now));
             }
-            Action::Relay(behind) => self.relay(behind, context),
+            Action::Relay(behind) => {
+                let user = context.placement.key(login.session.mailbox()).hash;
+                context.placement.penalties.accepted(client, user);
+                self.relay(behind, context);
+            }
             Action::Close => self.finish(context),
         }
-    }
-
-    fn relay(&mut self, behind: Secret, context: &mut SessionContext<'_>) {
-        let Stage::Login(login) = &mut self.stage else {
-            return;
-        };
-        if self.backend.is_none() {
-            return self.finish(context);
-        }
-        let session = &mut login.session;
-        report(session, &self.service, context);
-        say(&mut self.client, session.client_out(), context.io);
-        let (Some(address), Some(credentials)) = (session.backend(), session.credentials()) else {
-            return;
-        };
-        let is_fixed = checked::is_fixed(session, &self.service);
-        let key = checked::key(session, context.placement).filter(|_| !is_fixed);
-        let origin = session.origin();
-        let (local, mechanism) = (origin.local.ip(), credentials.mechanism);
-        let typed = credentials.user.as_slice();
-        let typed = (typed != credentials.mailbox()).then(|| typed.into());
-        let about = SessionInfo {
-            protocol: self.service.policy.protocol,
-            hash: context.placement.key(session.mailbox()).hash,
-            tag: (!is_fixed).then(|| session.tag().into()),
-            is_relayed: self.service.pool.is_some(),
-            user: credentials.mailbox().into(),
-            follows_rules: session.follows_rules(),
-            client: origin.client.ip().to_canonical(),
-            backend: address,
-            tls: origin.tls,
-            id: origin.session.as_str().into(),
-        };
-        let penalties = &context.placement.penalties;
-        penalties.accepted(origin.client.ip(), about.hash);
-        let token = u64::from(self.owner / 2);
-        let entered = context.placement.sessions.enter(token, about, context.now);
-        entered.set_answered(behind.is_empty());
-        let sent = self.backend.as_ref().map_or(0, |backend| backend.sent);
-        entered.touch(context.now, sent, self.client.sent);
-        let relay = Relay {
-            ends_gently: false,
-            is_kept_alive: false,
-            begins_line: true,
-            upstream: match behind.is_empty() {
-                true => Upstream::Unused,
-                false => Upstream::Open,
-            },
-            entered,
-            key,
-            typed,
-            mechanism,
-            local,
-            refreshed: context.now,
-            names_seen: 0,
-        };
-        if let Some(backend) = &mut self.backend {
-            backend.send(behind, context.io);
-        }
-        self.stage = Stage::Relay(Box::new(relay));
-        self.pass_half_close(context);
     }
 }
 

@@ -1,0 +1,142 @@
+//! A session after its login: bytes pass between the client and its backend.
+
+use std::fmt;
+use std::io;
+use std::net::IpAddr;
+
+use homing_core::{Mono, UserKey};
+use homing_mail::Secret;
+use homing_mail::log::Who;
+use homing_mail::sasl::Mechanism;
+
+use super::ending::Upstream;
+use super::{Conn, SessionContext, Side, Stage, checked, say};
+use crate::registry::{SessionGuard, SessionInfo};
+use crate::report::report;
+
+/// A login that has succeeded.
+pub(super) struct Relay {
+    /// `None`: the user is not placed, since the auth service has named the backend.
+    pub key: Option<UserKey>,
+    /// The name that has logged in, if it is not the mailbox's.
+    pub typed: Option<Box<[u8]>>,
+    pub mechanism: Mechanism,
+    /// Where the reader has connected to.
+    pub local: IpAddr,
+    pub refreshed: Mono,
+    /// Which rules for names were looked at, as [`Sessions::new_names`](super::registry::Sessions::new_names) counts them.
+    pub names_seen: u32,
+    /// It ends when nothing is under way, and its thread looks after that.
+    pub ends_gently: bool,
+    /// The kernel notices a backend that is gone.
+    pub is_kept_alive: bool,
+    /// What the backend says next begins a line.
+    pub begins_line: bool,
+    pub upstream: Upstream,
+    /// For operators.
+    pub entered: SessionGuard,
+}
+
+impl Relay {
+    /// For the log: what has happened, to whom, from where, and at which backend.
+    pub fn line(&self, event: fmt::Arguments<'_>) -> String {
+        let about = &self.entered.live().about;
+        let who = Who {
+            user: self.typed.as_deref().unwrap_or(&about.user),
+            mechanism: Some(self.mechanism),
+            client: about.client,
+            local: self.local,
+            tls: about.tls,
+            session: &about.id,
+        };
+        who.at(about.backend, event)
+    }
+}
+
+impl Conn {
+    /// Gives what came from one side of a session to the other.
+    pub(super) fn pass_on(&mut self, side: Side, context: &mut SessionContext<'_>) {
+        let (Stage::Relay(relay), Some(backend)) = (&mut self.stage, &mut self.backend) else {
+            return;
+        };
+        let passed = match side {
+            Side::Client => self.client.pass_to(backend, context.io, |_| {
+                relay.upstream = Upstream::Open;
+                None
+            }),
+            Side::Backend => backend.pass_to(&mut self.client, context.io, |said| {
+                let is_begin = std::mem::replace(&mut relay.begins_line, said.ends_with(b"\n"));
+                Some(self.service.policy.protocol.last_word(said, is_begin))
+            }),
+        };
+        relay
+            .entered
+            .touch(context.now, backend.sent, self.client.sent);
+        match passed {
+            Ok(None) => {}
+            Ok(Some(word)) => relay.entered.said(word),
+            Err(fault) => self.ended(side, Some(io::Error::other(fault)), context),
+        }
+        self.pass_half_close(context);
+    }
+
+    /// The login has succeeded. `behind`: what the client has sent behind it.
+    pub(super) fn relay(&mut self, behind: Secret, context: &mut SessionContext<'_>) {
+        let Stage::Login(login) = &mut self.stage else {
+            return;
+        };
+        if self.backend.is_none() {
+            return self.finish(context);
+        }
+        let session = &mut login.session;
+        report(session, &self.service, context);
+        say(&mut self.client, session.client_out(), context.io);
+        let (Some(address), Some(credentials)) = (session.backend(), session.credentials()) else {
+            return;
+        };
+        let is_fixed = checked::is_fixed(session, &self.service);
+        let key = checked::key(session, context.placement).filter(|_| !is_fixed);
+        let origin = session.origin();
+        let (local, mechanism) = (origin.local.ip(), credentials.mechanism);
+        let typed = credentials.user.as_slice();
+        let typed = (typed != credentials.mailbox()).then(|| typed.into());
+        let about = SessionInfo {
+            protocol: self.service.policy.protocol,
+            hash: context.placement.key(session.mailbox()).hash,
+            tag: (!is_fixed).then(|| session.tag().into()),
+            is_relayed: self.service.pool.is_some(),
+            user: credentials.mailbox().into(),
+            follows_rules: session.follows_rules(),
+            client: origin.client.ip().to_canonical(),
+            backend: address,
+            tls: origin.tls,
+            id: origin.session.as_str().into(),
+        };
+        let token = u64::from(self.owner / 2);
+        let entered = context.placement.sessions.enter(token, about, context.now);
+        entered.set_answered(behind.is_empty());
+        let sent = self.backend.as_ref().map_or(0, |backend| backend.sent);
+        entered.touch(context.now, sent, self.client.sent);
+        let relay = Relay {
+            ends_gently: false,
+            is_kept_alive: false,
+            begins_line: true,
+            upstream: match behind.is_empty() {
+                true => Upstream::Unused,
+                false => Upstream::Open,
+            },
+            entered,
+            key,
+            typed,
+            mechanism,
+            local,
+            refreshed: context.now,
+            names_seen: 0,
+        };
+        if let Some(backend) = &mut self.backend {
+            backend.send(behind, context.io);
+        }
+        self.stage = Stage::Relay(Box::new(relay));
+        self.pass_half_close(context);
+    }
+}
