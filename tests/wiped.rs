@@ -275,11 +275,15 @@ fn through_tls() {
     authorities
         .add(made.cert.der().clone())
         .expect("an authority");
-    let server = ServerConfig::builder()
+    let server = ServerConfig::builder_with_provider(homing::net::key_exchange::all_groups())
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_no_client_auth()
         .with_single_cert(vec![made.cert.der().clone()], key)
         .expect("they belong together");
-    let client = ClientConfig::builder()
+    let client = ClientConfig::builder_with_provider(homing::net::key_exchange::all_groups())
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_root_certificates(authorities)
         .with_no_client_auth();
     let name = "localhost".try_into().expect("a name");

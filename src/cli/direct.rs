@@ -55,7 +55,7 @@ pub(super) fn prepare(
     settings: &Settings,
     to_make: &[settings::Listener],
     begins: bool,
-) -> Result<preflight::Report, Refused> {
+) -> Result<(), Refused> {
     let who = faults::account(settings).map_err(|error| Refused::config(error.to_string()))?;
     faults::report(&Subject {
         file: &args.config.config,
@@ -70,8 +70,7 @@ pub(super) fn prepare(
         .iter()
         .for_each(|warning| tracing::warn!("{warning}"));
     signals::block()
-        .map_err(|error| Refused::environment(format!("signals cannot be blocked: {error}")))?;
-    Ok(report)
+        .map_err(|error| Refused::environment(format!("signals cannot be blocked: {error}")))
 }
 
 /// In what ways of being started differ.
@@ -97,12 +96,13 @@ pub(super) type OpenListener = (ListenerKind, OwnedFd, ListenAddress);
 /// Directs until told to stop. The process is by now whom it will be.
 pub(super) fn direct(
     settings: Settings,
-    cpus: &[usize],
     listeners: impl Iterator<Item = OpenListener>,
     origin: Origin,
     kept: SavedState,
     adjust: impl Fn(&mut Settings) + 'static,
 ) -> Result<(), Refused> {
+    // The change of user has reset this to what `fs.suid_dumpable` says.
+    privileges::forbid_dumps();
     let own = Arc::<Registry>::default();
     let sessions = sessions::Config::of(&settings, Arc::clone(&own));
     // Nobody is served yet who could be placed elsewhere. The director before this one knew them all.
@@ -115,9 +115,12 @@ pub(super) fn direct(
         gone: &kept.gone,
         drains: &kept.drains,
     };
-    let (lookups, driver, mut health) = start_tier(&settings, cpus, before, &own)?;
-    let http = Arc::new(ArcSwap::from_pointee(http::config(&settings)?));
     let handed: Vec<Handed> = listeners.map(|it| handed(it, &settings)).collect();
+    let kinds = origin.kept.iter().map(|it| it.kind);
+    let mut kinds = kinds.chain(handed.iter().map(|it| it.kind));
+    let serves_dovecot = kinds.any(|it| it.clients() == Clients::Dovecot);
+    let (lookups, driver, mut health) = start_tier(&settings, serves_dovecot, before, &own)?;
+    let http = Arc::new(ArcSwap::from_pointee(http::config(&settings)?));
     if origin.master.is_some() {
         // The settings have no listeners there.
         health.port = health_port(&handed);
@@ -148,8 +151,7 @@ pub(super) fn direct(
             apply: Box::new(apply(settings, origin.level, (http, own), adjust)),
         },
     };
-    control::run(control, cpus, origin.made)
-        .map_err(|error| Refused::environment(error.to_string()))
+    control::run(control, origin.made).map_err(|error| Refused::environment(error.to_string()))
 }
 
 fn handed((kind, fd, place): OpenListener, settings: &Settings) -> Handed {
@@ -205,10 +207,10 @@ fn ring_certificates(
 /// The director's state from the settings, and the cores that serve it.
 ///
 /// `saved`: backends to begin with instead of those of the settings, and removed ones. `own`: the sessions of Homing's own
-/// proxy.
+/// proxy. `serves_dovecot`: a listener needs threads for lookups.
 pub(super) fn start_tier(
     settings: &Settings,
-    cpus: &[usize],
+    serves_dovecot: bool,
     before: ring::SavedRing<'_>,
     own: &Arc<Registry>,
 ) -> Result<(LookupService, Driver, health::Config), Refused> {
@@ -218,9 +220,13 @@ pub(super) fn start_tier(
     warnings
         .iter()
         .for_each(|warning| tracing::warn!("{warning}"));
-    let cpus = if cpus.is_empty() { &[0] } else { cpus };
-    let lookups = LookupService::start(settings, Arc::clone(ring.snapshot()), cpus, random::seed())
-        .map_err(|error| Refused::environment(error.to_string()))?;
+    let lookups = LookupService::start(
+        settings,
+        Arc::clone(ring.snapshot()),
+        serves_dovecot,
+        random::seed(),
+    )
+    .map_err(|error| Refused::environment(error.to_string()))?;
     let health = health::Config::of(settings, certificates.clone());
     let driver = Driver::new(
         ring,

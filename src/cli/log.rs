@@ -16,7 +16,7 @@ use tracing_subscriber::{Layer, Registry, fmt};
 
 use crate::settings::{LogFormat, log_level};
 use crate::shell::log_queue::{self, LogQueue};
-use crate::shell::{dovecot_log, journal};
+use crate::shell::{dovecot_log, executor, journal};
 
 /// How long the last lines may take at the end of the process.
 const LAST_LINES: Duration = Duration::from_secs(1);
@@ -39,7 +39,8 @@ impl Level {
 fn parse(filter: &str) -> Targets {
     let (filter, _) = log_level::filter(filter);
     let info = || Targets::new().with_default(LevelFilter::INFO);
-    filter.parse().unwrap_or_else(|_| info())
+    let targets = filter.parse().unwrap_or_else(|_| info());
+    targets.with_target(executor::LOG_TARGET, LevelFilter::OFF)
 }
 
 /// Waits for the last lines, a moment at most. `false`: nobody takes them, nor whatever else is written there.
@@ -167,6 +168,13 @@ pub fn to_dovecot(filter: &str) -> io::Result<Level> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn warnings_of_the_executor_stay_out_of_the_log() {
+        let allows = |target: &str| parse("trace").would_enable(target, &tracing::Level::WARN);
+        assert!(!allows(&format!("{}::sys::uring", executor::LOG_TARGET)));
+        assert!(allows("homing::shell::executor"));
+    }
 
     #[test]
     fn only_our_own_standard_error_is_the_journal() {

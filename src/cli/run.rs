@@ -20,6 +20,7 @@ use crate::shell::dovecot_log;
 use crate::shell::dovecot_master::DovecotService;
 use crate::shell::keeper::{Keeper, Readable};
 use crate::shell::preflight::{self, Exit};
+use crate::shell::privileges;
 use crate::shell::sessions;
 use crate::shell::signals::{self};
 use crate::shell::systemd;
@@ -29,7 +30,8 @@ use crate::shell::takeover::take::OldProcess;
 
 /// Runs as a process of its own.
 pub fn run(args: &RunArgs) -> ExitCode {
-    // First of all: these descriptors have fixed numbers.
+    privileges::forbid_dumps();
+    // Before anything is opened: these descriptors have fixed numbers.
     let adopted = systemd::adopted();
     let mut old = match args.take_over.then(OldProcess::at_stdin).transpose() {
         Ok(old) => old,
@@ -147,7 +149,7 @@ fn start(
         );
         settings.fixed.user = Some(user.clone());
     }
-    let report = prepare(args, &settings, &made_by_keeper, true)?;
+    prepare(args, &settings, &made_by_keeper, true)?;
     state::prepare(&settings);
     sessions::open_doors(&settings, None);
     let readable = Readable {
@@ -181,7 +183,7 @@ fn start(
         new.fixed.user = new.fixed.user.take().or(unnamed.clone());
     };
     let handed = handed.into_iter();
-    direct(settings, &report.cpus, handed, origin, kept, adjust)
+    direct(settings, handed, origin, kept, adjust)
 }
 
 fn start_service(
@@ -248,5 +250,5 @@ fn start_service(
         read: read_again(args, sockets),
         level,
     };
-    direct(settings, &report.cpus, listeners, origin, kept, adjust)
+    direct(settings, listeners, origin, kept, adjust)
 }

@@ -22,7 +22,7 @@ pub(super) fn take_over(
     level: Level,
 ) -> Result<(), Refused> {
     let ready = get_ready(args, &settings, &mut old);
-    let (cpus, kept, handed) = ready.inspect_err(|refused| old.refuse(&refused.sentence))?;
+    let (kept, handed) = ready.inspect_err(|refused| old.refuse(&refused.sentence))?;
     let mut all = old
         .take_all(settings.user_table_limit)
         .map_err(Refused::environment)?;
@@ -47,27 +47,20 @@ pub(super) fn take_over(
         level,
     };
     let adjust = move |new: &mut Settings| override_cores(new, cores);
-    direct(
-        settings,
-        &cpus,
-        handed.into_iter(),
-        origin,
-        kept_state,
-        adjust,
-    )
+    direct(settings, handed.into_iter(), origin, kept_state, adjust)
 }
 
-type Ready = (Vec<usize>, Vec<Listener>, Vec<Listener>);
+type Ready = (Vec<Listener>, Vec<Listener>);
 
 /// Everything that may fail, while the other process serves on.
 fn get_ready(args: &RunArgs, settings: &Settings, old: &mut OldProcess) -> Result<Ready, Refused> {
     // The listeners are there.
-    let report = prepare(args, settings, &[], false)?;
+    prepare(args, settings, &[], false)?;
     drop_privileges(settings)?;
     let offer = old.offer();
     let offer = offer.map_err(|error| Refused::environment(error.to_string()))?;
     let (kept, handed) = same_listeners(settings, &offer).map_err(Refused::config)?;
-    Ok((report.cpus, kept, handed))
+    Ok((kept, handed))
 }
 
 /// How another process will take over from this one.

@@ -24,6 +24,11 @@ pub fn mono() -> Mono {
     Mono(seconds * 1_000_000_000 + nanos)
 }
 
+/// Nanoseconds since the machine started. Unlike [`mono`] it goes on while the machine is suspended.
+pub fn boot() -> u64 {
+    nanos_of(read(ClockId::CLOCK_BOOTTIME)).cast_unsigned()
+}
+
 /// The clock of the system, in whole seconds.
 pub fn real() -> Wall {
     Wall(read(ClockId::CLOCK_REALTIME_COARSE).0)

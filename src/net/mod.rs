@@ -4,13 +4,14 @@
 //! |---|---|
 //! | [`clock`], [`wake`], [`mailbox`] | time, and messages between threads |
 //! | [`process_channel`], [`descriptors`] | frames and descriptors between processes |
-//! | [`spread`] | connections over threads |
+//! | [`threads`], [`spread`] | starts threads on their CPUs; spreads connections over them |
 //! | [`random`], [`wiping_allocator`], `say` | single calls of the system, and the log |
 //! | [`io`] | single calls on descriptors |
 //! | [`driver`] | tells a state machine what happens to its sockets, by io_uring or epoll |
 //! | [`acceptor`] | how many connections there may be |
 //! | `stream` | one connection of a driver |
 //! | `tls` | what TLS makes of bytes |
+//! | [`key_exchange`] | which group a TLS handshake uses |
 //! | [`trust`] | whose certificates are right |
 
 pub mod acceptor;
@@ -18,12 +19,14 @@ pub mod clock;
 pub mod descriptors;
 pub mod driver;
 pub mod io;
+pub mod key_exchange;
 pub mod mailbox;
 pub mod process_channel;
 pub mod random;
 mod say;
 pub mod spread;
 mod stream;
+pub mod threads;
 mod tls;
 pub mod trust;
 pub mod wake;

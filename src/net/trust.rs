@@ -9,12 +9,13 @@ use homing_wire::wiping::Secret;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
 };
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
+use crate::key_exchange::all_groups;
 use homing_wire::text;
 
 /// Longest file. A bundle of every public authority has some 200 KB.
@@ -64,7 +65,7 @@ pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String>
 /// # Errors
 /// The library has none of the versions of TLS that it says it has.
 pub fn trusting() -> Result<ClientConfig, String> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = all_groups();
     let verifier = Arc::new(AnyCertificate(provider.signature_verification_algorithms));
     verified_by(verifier, provider)
 }
@@ -74,7 +75,7 @@ pub fn trusting() -> Result<ClientConfig, String> {
 /// # Errors
 /// There are none.
 pub fn verifying(roots: RootCertStore) -> Result<ClientConfig, String> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = all_groups();
     let verifier =
         WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
             .build()

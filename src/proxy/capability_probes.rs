@@ -7,7 +7,6 @@ use std::io::{self, Read, Write};
 use std::mem::replace;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::thread::Builder;
 use std::time::Duration;
 
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
@@ -29,6 +28,7 @@ use crate::certificate_files::Mark;
 use homing_core::Mono;
 use homing_core::snapshot::BackendView;
 use homing_net::clock;
+use homing_net::threads::{self, Cpus};
 use homing_user_table::{SnapshotCache, UserTable};
 
 /// What the library calls a certificate that is not right.
@@ -73,7 +73,7 @@ impl CapabilityProbes {
             }
             .work(&stopped);
         };
-        Builder::new().name("mail-probe".to_owned()).spawn(work)?;
+        threads::spawn("mail-probe", Cpus::All, work)?;
         Ok(CapabilityProbes { _stop: stop })
     }
 }
@@ -109,6 +109,7 @@ impl Worker {
             self.renew_authorities();
             self.offers.look(&self.listeners);
             self.look(stopped);
+            self.secured.save(clock::mono());
             if stopped.recv_timeout(LOOK) != Err(RecvTimeoutError::Timeout) {
                 return;
             }
@@ -166,6 +167,7 @@ impl Worker {
                 return;
             }
             self.ask(some);
+            self.secured.save(clock::mono());
         }
         if has_gone || !due.is_empty() {
             self.tell();
@@ -210,7 +212,7 @@ impl Worker {
             let ask = |(&(protocol, to), name): (&Target, &Option<Box<str>>)| {
                 let name = name.clone();
                 let ask = move || ask_all(protocol, to, pop3, name.as_deref(), link);
-                Builder::new().spawn_scoped(scope, ask)
+                threads::spawn_scoped(scope, "mail-probe", Cpus::All, ask)
             };
             let threads: Vec<_> = some.iter().zip(&names).map(ask).collect();
             let join = |thread: io::Result<std::thread::ScopedJoinHandle<'_, _>>| match thread {
@@ -241,7 +243,7 @@ impl Worker {
                 Ok((offered, own)) => {
                     known.own = own;
                     if offered.starttls {
-                        self.secured.note(*to, now);
+                        self.secured.note(*to);
                     }
                     known.offered = Some(offered);
                 }

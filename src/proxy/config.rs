@@ -13,6 +13,7 @@ use homing_mail::name::{Aliases, Rules};
 use homing_mail::sasl::Mechanism;
 use homing_mail::session::Policy;
 use ipnet::IpNet;
+use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 
 use super::backend_link::BackendLink;
@@ -57,6 +58,7 @@ pub struct Config {
     pub(super) limit: SessionLimit,
     /// Where backends listen, in the order of [`Protocol::ALL`].
     ports: [u16; Protocol::ALL.len()],
+    time_zone: TimeZone,
     /// Our name in SMTP.
     host: String,
     /// Those of listeners that have their own, by the listener's address.
@@ -152,6 +154,8 @@ pub(super) struct Service {
     pub password_check: PasswordCheck,
     /// Most sessions of a user from one address; 0: any number.
     pub most_sessions: usize,
+    /// The system's, read at the start: a mail thread reads no file.
+    pub time_zone: TimeZone,
     pub haproxy: Haproxy,
     pub balancers: Arc<Balancers>,
     pub rights: Arc<Rights>,
@@ -360,6 +364,7 @@ impl Config {
                 "" => name.into_owned(),
                 host => host.to_owned(),
             },
+            time_zone: TimeZone::system(),
             ports: settings.fixed.backend_ports,
             pools: pools(settings),
             offers: BTreeMap::new(),
@@ -464,6 +469,7 @@ impl Config {
             server: Arc::clone(&self.server),
             link: Arc::clone(&self.link),
             most_sessions: self.most_sessions,
+            time_zone: self.time_zone.clone(),
             haproxy: spec.haproxy,
             balancers: Arc::clone(&self.balancers),
             rights: Arc::clone(&self.rights),

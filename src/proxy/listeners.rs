@@ -56,6 +56,8 @@ pub(super) enum Message {
     MakeRoom,
     /// End with the last session, and let those end when nothing is under way. Says when no more can begin.
     Retire(Retirement, Sender<()>),
+    /// Answer, for the watchdog.
+    Alive(Sender<()>),
     /// Close everything, and end.
     Leave,
 }
@@ -73,6 +75,7 @@ struct State {
     next: usize,
     /// An operator has had the listeners closed. Says whether they are still meant to be.
     closed: Option<Arc<Mutex<bool>>>,
+    is_retired: bool,
 }
 
 struct Listener {
@@ -89,11 +92,22 @@ impl Listeners {
             listeners: BTreeMap::new(),
             next: 1,
             closed: None,
+            is_retired: false,
         };
         Listeners {
             mailboxes,
             state: Mutex::new(state),
         }
+    }
+
+    /// Those of the threads, in their order.
+    pub fn mailboxes(&self) -> &[Arc<Mailbox<Message>>] {
+        &self.mailboxes
+    }
+
+    /// Whether [`Listeners::retire`] was called.
+    pub fn is_retired(&self) -> bool {
+        self.state.lock().is_retired
     }
 
     /// Has all threads accept from a socket. `number`: for [`Listeners::remove`].
@@ -280,6 +294,7 @@ impl Listeners {
 
     /// Has the threads take no more readers, and end with the last session. Returns when no more can begin.
     pub fn retire(&self, how: Retirement) {
+        self.state.lock().is_retired = true;
         self.let_go();
         let (done, all) = bounded(self.mailboxes.len());
         for mailbox in &self.mailboxes {

@@ -71,9 +71,10 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{Builder, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
+use crossbeam::channel::bounded;
 use crossbeam::queue::SegQueue;
 use homing_mail::Protocol;
 use parking_lot::Mutex;
@@ -89,6 +90,7 @@ use homing_core::Mono;
 use homing_net::clock;
 use homing_net::mailbox::Mailbox;
 use homing_net::process_channel::Channel;
+use homing_net::threads::{self, Cpus};
 use homing_settings::Certificate;
 use homing_user_table::UserTable;
 use listeners::{Listeners, Message, Order};
@@ -99,6 +101,31 @@ use secured::Secured;
 use shutdown::Retirement;
 use tls::Certificates;
 use worker::Worker;
+
+/// Starts the mail thread of a core, pinned to that core's CPU.
+pub type SpawnMail = fn(usize, Box<dyn FnOnce() + Send>) -> io::Result<JoinHandle<()>>;
+
+/// Asks the mail threads whether they still turn.
+pub struct Liveness(Option<Arc<Listeners>>);
+
+impl Liveness {
+    /// The first thread that does not answer within `limit`.
+    pub fn silent(&self, limit: Duration) -> Option<usize> {
+        let end = clock::mono().after(clock::nanos(limit));
+        let ask = |mailbox: &Arc<Mailbox<Message>>| {
+            let (sender, receiver) = bounded(1);
+            mailbox.send(Message::Alive(sender));
+            receiver
+        };
+        let listeners = self.0.as_ref()?;
+        let answers: Vec<_> = listeners.mailboxes().iter().map(ask).collect();
+        let left = || Duration::from_nanos(end.since(clock::mono()));
+        let mut answers = answers.iter();
+        let silent = answers.position(|it| it.recv_timeout(left()).is_err());
+        // At a stop each thread ends with its last session.
+        silent.filter(|_| !listeners.is_retired())
+    }
+}
 
 /// The threads, as seen by control.
 pub struct MailThreads {
@@ -130,8 +157,9 @@ impl MailThreads {
     pub fn start(
         config: Option<Config>,
         user_table: &Arc<UserTable>,
-        cores: usize,
         registry: &Arc<Registry>,
+        cores: usize,
+        spawn: SpawnMail,
     ) -> io::Result<MailThreads> {
         let secured = config.as_ref().map(|config| Arc::clone(&config.secured));
         let secured = secured.unwrap_or_default();
@@ -154,9 +182,7 @@ impl MailThreads {
                 Arc::clone(&turns),
             );
             let worker = Worker::new(placement, Arc::clone(&balance), number)?;
-            let thread = Builder::new()
-                .name(format!("mail-{number}"))
-                .spawn(move || worker.work())?;
+            let thread = spawn(number, Box::new(move || worker.work()))?;
             mailboxes.push(Arc::clone(balance.mailbox(number)));
             threads.push(thread);
         }
@@ -219,6 +245,11 @@ impl MailThreads {
         if let Some(listeners) = &self.listeners {
             listeners.remove(number);
         }
+    }
+
+    /// For the watchdog.
+    pub fn liveness(&self) -> Liveness {
+        Liveness(self.listeners.clone())
     }
 
     /// The files of certificates; empty: there are none.
@@ -352,8 +383,7 @@ impl MailThreads {
             stop: Arc::clone(&stop),
             is_succeeded: Arc::clone(&self.is_succeeded),
         };
-        let thread = Builder::new().name("mail-handover".to_owned());
-        match thread.spawn(move || inherited.look_after()) {
+        match threads::spawn("mail-handover", Cpus::All, move || inherited.look_after()) {
             Ok(thread) => *self.inherited.lock() = Some((stop, thread)),
             // The old process notices, and ends them.
             Err(error) => tracing::error!("mail readers of the old process: {error}"),
@@ -381,6 +411,7 @@ impl MailThreads {
                 tracing::error!("a thread of the mail proxy ended with an error");
             }
         }
+        self.secured.save_last();
     }
 }
 
@@ -419,7 +450,8 @@ mod tests {
         settings.fixed.listeners = vec![Listener::new(kind, ListenAddress::Tcp(address), 0)];
         let config = Config::of(&settings).unwrap();
         let user_table = Arc::new(fixture::with_backends(0));
-        let mail = MailThreads::start(config, &user_table, 2, &Arc::default()).unwrap();
+        let spawn: SpawnMail = |_, work| threads::spawn("mail", Cpus::All, work);
+        let mail = MailThreads::start(config, &user_table, &Arc::default(), 2, spawn).unwrap();
         let shared = listener.try_clone().unwrap().into();
         mail.listen(0, shared, Protocol::Imap).unwrap();
         let connect = || TcpStream::connect(address).unwrap();

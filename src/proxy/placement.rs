@@ -13,6 +13,7 @@ use homing_core::failures::Failure;
 use homing_core::users::{Home, Verdict};
 use homing_core::{Mono, TagId, UserHash, UserKey, Via};
 use homing_net::clock;
+use homing_user_table::permit::Permit;
 use homing_user_table::{SnapshotCache, UserTable};
 
 /// Sessions that end in a round because their mailboxes have other names. All at once would hold up the others of their
@@ -197,6 +198,12 @@ impl Placement {
     /// The host name of a backend, if it was configured by one.
     pub fn host_name(&mut self, backend: IpAddr) -> Option<Box<str>> {
         self.snapshot.load().host_name(backend)
+    }
+
+    /// Until when this proxy may relay.
+    #[allow(dead_code, reason = "the gate of the mail threads reads it")]
+    pub fn permit(&self) -> &Permit {
+        &self.user_table.permit
     }
 
     /// A login has failed.

@@ -7,11 +7,15 @@ use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use crossbeam::channel::bounded;
 use homing_core::Mono;
 use homing_mail::dialogue::backend::StartTls;
+use homing_net::threads::{self, Cpus};
 use parking_lot::Mutex;
 
 use super::kept_file;
@@ -20,6 +24,8 @@ use super::kept_file;
 const MAX: usize = 100_000;
 /// How long a list that could not be written waits for the next try.
 const PAUSE: u64 = 10 * Mono::SECOND;
+/// How long the end of the process waits for the disk.
+const LAST_SAVE_LIMIT: Duration = Duration::from_secs(2);
 /// Its name in a directory of the service. The packages keep the state beside it, as `state`.
 const NAME: &str = "state.tls";
 
@@ -32,9 +38,11 @@ pub(super) struct Secured {
     /// All others need it, whatever was seen: their certificates are verified.
     all: AtomicBool,
     /// Where they are kept for the next start.
-    file: Mutex<Option<PathBuf>>,
-    /// They could not be written there, and are tried again from then on; 0: they are there.
-    retry: AtomicU64,
+    file: Option<PathBuf>,
+    /// The file lacks one of them.
+    is_unsaved: AtomicBool,
+    /// No write begins before this time. Locked during a write.
+    retry: Mutex<u64>,
 }
 
 /// Where the list is kept for the next start: beside the file of `state_path`, or else in the directory that the service
@@ -61,8 +69,9 @@ impl Secured {
             seen: ArcSwap::from_pointee(seen.unwrap_or_default()),
             exempt: ArcSwap::default(),
             all: AtomicBool::new(false),
-            file: Mutex::new(file),
-            retry: AtomicU64::new(0),
+            file,
+            is_unsaved: AtomicBool::new(false),
+            retry: Mutex::default(),
         }
     }
 
@@ -91,36 +100,48 @@ impl Secured {
         self.seen.load().range(first..=last).next().is_some()
     }
 
-    /// TLS with a backend has begun. This also writes what could not be written before.
-    pub fn note(&self, backend: SocketAddr, now: Mono) {
-        let is_settled = || {
-            let retry = self.retry.load(Ordering::Relaxed);
-            self.seen.load().contains(&backend) && (retry == 0 || now.0 < retry)
+    /// TLS with a backend has begun. Mail threads call this, so it touches no file: [`Secured::save`] does.
+    pub fn note(&self, backend: SocketAddr) {
+        let seen = self.seen.load();
+        if !seen.contains(&backend) && seen.len() < MAX {
+            self.add(&BTreeSet::from([backend]));
+            self.is_unsaved.store(true, Ordering::Release);
+        }
+    }
+
+    fn add(&self, more: &BTreeSet<SocketAddr>) {
+        self.seen.rcu(|seen| &**seen | more);
+    }
+
+    /// Writes the list if it has changed. A write that fails is tried again after [`PAUSE`].
+    pub fn save(&self, now: Mono) {
+        let mut retry = self.retry.lock();
+        let Some(file) = self.file.as_deref().filter(|_| now.0 >= *retry) else {
+            return;
         };
-        if is_settled() {
+        if !self.is_unsaved.swap(false, Ordering::Acquire) {
             return;
         }
-        // Two at once would write over each other.
-        let file = self.file.lock();
-        if is_settled() {
-            return;
-        }
-        let mut seen = BTreeSet::clone(&self.seen.load());
         // At an upgrade two processes write there.
-        let others = file.as_deref().and_then(|file| read(file).ok());
-        seen.extend(others.into_iter().flatten());
-        let is_new = seen.len() < MAX && seen.insert(backend);
-        if !is_new && self.retry.load(Ordering::Relaxed) == 0 {
-            return self.seen.store(seen.into());
-        }
-        let written = file.as_deref().map_or(Ok(()), |file| write(file, &seen));
-        let retry = written.is_err().then(|| now.after(PAUSE).0);
-        self.retry.store(retry.unwrap_or(0), Ordering::Relaxed);
-        if let (Some(file), Err(error)) = (&*file, written) {
+        self.add(&read(file).unwrap_or_default());
+        if let Err(error) = write(file, &self.seen.load()) {
+            self.is_unsaved.store(true, Ordering::Relaxed);
+            *retry = now.after(PAUSE).0;
             let file = file.display();
-            tracing::warn!("{file}: {error}: after a restart {backend} may do without TLS");
+            tracing::warn!("{file}: {error}: after a restart a backend may do without TLS");
         }
-        self.seen.store(seen.into());
+    }
+
+    /// Saves at the end of the process. A disk that hangs does not hold up the end.
+    pub fn save_last(self: &Arc<Self>) {
+        let (this, (done, ended)) = (Arc::clone(self), bounded(1));
+        let save = move || {
+            this.save(Mono(u64::MAX));
+            done.send(())
+        };
+        if self.file.is_some() && threads::spawn("mail-save", Cpus::All, save).is_ok() {
+            let _ = ended.recv_timeout(LAST_SAVE_LIMIT);
+        }
     }
 }
 
@@ -141,6 +162,11 @@ fn write(file: &Path, seen: &BTreeSet<SocketAddr>) -> io::Result<()> {
 mod tests {
     use super::*;
 
+    fn note(secured: &Secured, backend: SocketAddr, now: Mono) {
+        secured.note(backend);
+        secured.save(now);
+    }
+
     #[test]
     fn the_list_of_a_release_is_read() {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/state/state.tls");
@@ -158,7 +184,7 @@ mod tests {
             .into();
         let first = Secured::open(state.clone());
         assert_eq!(first.starttls(backends[0]), StartTls::IfOffered);
-        backends.iter().for_each(|&it| first.note(it, Mono(1)));
+        backends.iter().for_each(|&it| note(&first, it, Mono(1)));
         for (other, meant) in [
             ("10.0.0.1:110", StartTls::Required),
             ("[2001:db8::1]:65535", StartTls::Required),
@@ -176,13 +202,13 @@ mod tests {
         assert_eq!(second.starttls(backends[1]), StartTls::Required);
         // The process that makes way has met one more.
         let [last, new] = ["10.0.0.3:143", "10.0.0.2:143"].map(|it| it.parse().unwrap());
-        first.note(last, Mono(1));
-        second.note("10.0.0.4:143".parse().unwrap(), Mono(1));
+        note(&first, last, Mono(1));
+        note(&second, "10.0.0.4:143".parse().unwrap(), Mono(1));
         assert_eq!(second.starttls(last), StartTls::Required);
         // Or one that both meet.
         let both = "10.0.0.5:143".parse().unwrap();
-        first.note(both, Mono(1));
-        second.note(both, Mono(1));
+        note(&first, both, Mono(1));
+        note(&second, both, Mono(1));
         assert_eq!(second.starttls(both), StartTls::Required);
         assert_eq!(second.starttls(new), StartTls::IfOffered);
         second.need_all(true);
@@ -202,14 +228,14 @@ mod tests {
         let file = place(Some(&state), None);
         let backend = "10.0.0.1:143".parse().unwrap();
         let first = Secured::open(file.clone());
-        first.note(backend, Mono(0));
+        note(&first, backend, Mono(0));
         std::fs::create_dir(dir.path().join("missing")).unwrap();
-        first.note(backend, Mono(PAUSE - 1));
+        note(&first, backend, Mono(PAUSE - 1));
         assert_eq!(
             Secured::open(file.clone()).starttls(backend),
             StartTls::IfOffered
         );
-        first.note(backend, Mono(PAUSE));
+        note(&first, backend, Mono(PAUSE));
         assert_eq!(Secured::open(file).starttls(backend), StartTls::Required);
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::{Ticketer, default_provider};
+use rustls::crypto::ring::Ticketer;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -18,6 +18,7 @@ use zeroize::Zeroizing;
 use crate::certificate_files::Content;
 use homing_core::Wall;
 use homing_net::clock;
+use homing_net::key_exchange::all_groups;
 use homing_wire::text;
 
 /// One certificate that can be used.
@@ -46,7 +47,7 @@ impl CertificateSet {
         contents: &[Content],
         before: Option<&CertificateSet>,
     ) -> (CertificateSet, Vec<Fault>) {
-        let provider = default_provider();
+        let provider = all_groups();
         let mut set = CertificateSet::default();
         let mut faults = Vec::new();
         for content in contents {
@@ -195,7 +196,7 @@ fn names(key: &CertifiedKey) -> Vec<String> {
 fn ends(key: &CertifiedKey) -> Wall {
     let certificate = key.cert.first().map(webpki::EndEntityCert::try_from);
     let refused = certificate.and_then(Result::ok).map(|certificate| {
-        let provider = default_provider();
+        let provider = all_groups();
         let algorithms = provider.signature_verification_algorithms.all;
         let late = UnixTime::since_unix_epoch(Duration::from_secs(NEVER.0));
         let usage = webpki::KeyUsage::server_auth();
@@ -264,7 +265,7 @@ impl ResolvesServerCert for Certificates {
 /// # Errors
 /// The library has none of the versions that it says it has, or the system no random numbers.
 pub fn server(certificates: Arc<Certificates>) -> Result<Arc<ServerConfig>, String> {
-    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ServerConfig::builder_with_provider(all_groups())
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
         .with_no_client_auth()

@@ -376,6 +376,7 @@ impl Worker {
                     // Anyone who does not wait for it needs no answer.
                     let _ = done.send(());
                 }
+                Message::Alive(answer) => _ = answer.try_send(()),
                 Message::Leave => self.left = true,
             }
         }

@@ -61,6 +61,8 @@ pub struct Cores {
     cores: Box<[CachePadded<Core>]>,
     /// Most connections over all cores; beyond it nothing is accepted.
     client_limit: usize,
+    /// Whether the cores have threads for lookups. A proxy without listeners for Dovecot has none.
+    has_threads: bool,
 }
 
 /// How long cores are waited for that are asked what they counted. An idle one answers at once; one
@@ -81,7 +83,16 @@ impl Cores {
         Ok(Cores {
             cores,
             client_limit,
+            has_threads: true,
         })
+    }
+
+    /// These cores without threads for lookups. Each answers as a core that has no connection.
+    pub fn without_threads(self) -> Cores {
+        Cores {
+            has_threads: false,
+            ..self
+        }
     }
 
     /// How many cores serve.
@@ -91,6 +102,9 @@ impl Cores {
 
     /// Sends a message to one core.
     pub fn send(&self, core: usize, message: Message) {
+        if !self.has_threads {
+            return answer_without_thread(core, message);
+        }
         let core = &self.cores[core];
         if matches!(message, Message::Adopt(..)) {
             core.load.send();
@@ -105,7 +119,9 @@ impl Cores {
 
     /// Wakes every core, after a snapshot was published.
     pub fn wake_all(&self) {
-        (0..self.count()).for_each(|core| self.wake(core));
+        if self.has_threads {
+            (0..self.count()).for_each(|core| self.wake(core));
+        }
     }
 
     /// Has lookups that wait for news of these users tried again.
@@ -224,6 +240,16 @@ impl Cores {
             by_core.push(stats);
         }
         Counted::new(by_core)
+    }
+}
+
+/// A full or closed channel means that nobody waits for the answer any more.
+fn answer_without_thread(core: usize, message: Message) {
+    match message {
+        Message::Report(sender) => _ = sender.try_send((core, Stats::default())),
+        Message::Alive(sender) | Message::Freeze(sender) => _ = sender.try_send(core),
+        Message::Show(_, sender) => _ = sender.try_send(Ok(End::default())),
+        _ => {}
     }
 }
 

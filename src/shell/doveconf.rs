@@ -4,8 +4,9 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
-use std::thread;
 use std::time::Duration;
+
+use crate::net::threads::{self, Cpus};
 
 /// Longest output in bytes.
 const MAX_OUTPUT: u64 = 16 << 20;
@@ -38,12 +39,13 @@ fn wait(mut child: Child) -> Result<String, String> {
     ];
     for (is_output, pipe) in pipes {
         let (sender, pipe) = (sender.clone(), pipe.expect("piped"));
-        thread::spawn(move || {
+        let started = threads::spawn("doveconf", Cpus::All, move || {
             let mut bytes = Vec::new();
             let read = pipe.take(MAX_OUTPUT + 1).read_to_end(&mut bytes);
             // Nobody waits any more after the limit.
             let _ = sender.send((is_output, read.map(|_| bytes)));
         });
+        started.expect("a thread for a pipe");
     }
     let (mut output, mut errors) = (String::new(), String::new());
     let mut fault = None;

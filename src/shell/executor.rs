@@ -14,20 +14,26 @@
 //! executor.
 
 use std::io;
-use std::thread::{Builder, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement};
-use nix::sched::{CpuSet, sched_setaffinity};
-use nix::unistd::Pid;
+use nix::sys::prctl;
 
 use super::preflight;
 use crate::net::driver::{may_use_io_uring, use_io_uring};
+use crate::net::threads::{self, Cpus};
 use crate::settings::IoDriver;
 
 /// Longer than anything that a thread is stopped for. A machine that was suspended is no such case: the timer
 /// stands still then.
 const PREEMPTION: Duration = Duration::from_hours(24 * 365);
+
+/// Entries of each of glommio's three rings. Sockets are the driver's, so these rings hold only some timers of control.
+const RING_DEPTH: usize = 32;
+
+/// What glommio's log lines are filed under. It warns of buffers that it could not register, which nothing here uses.
+pub const LOG_TARGET: &str = "glommio";
 
 /// Decides whether this process has io_uring, and logs why not. Call it after the process has changed its user, since
 /// root may where others may not. The first call counts.
@@ -50,24 +56,27 @@ pub fn choose(driver: IoDriver) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs `work` on a thread of its own on this CPU. The thread's name ends with the CPU's number.
+/// Runs `work` on a new thread that is pinned to this CPU.
 ///
 /// # Errors
 /// There is no thread to be had.
-pub(super) fn spawn<T: Send + 'static>(
+pub fn spawn<T: Send + 'static>(
     name: &str,
     cpu: usize,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
-    Builder::new()
-        .name(format!("{name}-{cpu}"))
-        .spawn(move || match make(cpu) {
-            Some(executor) => executor.run(async { work() }),
-            None => {
-                stay_on(cpu);
-                work()
-            }
-        })
+    threads::spawn(name, Cpus::One(cpu), move || match make(cpu) {
+        Some(executor) => executor.run(async { work() }),
+        None => work(),
+    })
+}
+
+/// Starts the mail thread of a core.
+///
+/// # Errors
+/// There is no thread to be had.
+pub fn spawn_mail(core: usize, work: Box<dyn FnOnce() + Send>) -> io::Result<JoinHandle<()>> {
+    spawn(&format!("mail-{core}"), threads::cpu_of_core(core), work)
 }
 
 /// An executor for this thread on this CPU; `None`: there is none to be had.
@@ -75,12 +84,17 @@ pub(super) fn make(cpu: usize) -> Option<LocalExecutor> {
     if !may_use_io_uring() {
         return None;
     }
+    // glommio starts a thread for blocking work, which inherits the name that this one has at that moment.
+    let name = prctl::get_name().ok()?;
+    let _ = prctl::set_name(c"blocking");
     // No registered buffers: they are for files, and are charged to the locked memory.
-    LocalExecutorBuilder::new(Placement::Fixed(cpu))
+    let made = LocalExecutorBuilder::new(Placement::Fixed(cpu))
         .io_memory(0)
+        .ring_depth(RING_DEPTH)
         .preempt_timer(PREEMPTION)
-        .make()
-        .inspect_err(|error| tracing::warn!("a thread does without io_uring: {}", reason(error)))
+        .make();
+    let _ = prctl::set_name(&name);
+    made.inspect_err(|error| tracing::warn!("a thread does without io_uring: {}", reason(error)))
         .ok()
 }
 
@@ -96,15 +110,6 @@ fn reason(error: &GlommioError<()>) -> String {
     }
 }
 
-/// Has this thread run on no other CPU.
-pub(super) fn stay_on(cpu: usize) {
-    let mut set = CpuSet::new();
-    // Where that is not allowed the kernel chooses, which is slower and as right.
-    let _ = set
-        .set(cpu)
-        .and_then(|()| sched_setaffinity(Pid::from_raw(0), &set));
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
@@ -114,7 +119,7 @@ mod tests {
     /// Fails within a thousand turns with a timer of some microseconds.
     #[test]
     fn a_task_that_is_ready_is_run_however_often_it_makes_way() {
-        let cpu = preflight::allowed_cpus()[0];
+        let cpu = threads::cpu_of_ring();
         let (sender, receiver) = mpsc::channel();
         let thread = std::thread::spawn(move || {
             let executor = make(cpu).expect("tests have io_uring");
@@ -128,22 +133,6 @@ mod tests {
         let ended = receiver.recv_timeout(Duration::from_mins(1));
         assert!(ended.is_ok(), "it sleeps though a task is ready");
         thread.join().unwrap();
-    }
-
-    #[test]
-    fn a_thread_has_the_cpu_that_its_name_ends_with() {
-        let cpu = *preflight::allowed_cpus().last().unwrap();
-        let own = || {
-            let name = std::thread::current().name().map(str::to_owned);
-            (name, preflight::allowed_cpus())
-        };
-        let seen = spawn("test", cpu, own).unwrap().join().unwrap();
-        assert_eq!(seen, (Some(format!("test-{cpu}")), vec![cpu]));
-        let plain = std::thread::spawn(move || {
-            stay_on(cpu);
-            preflight::allowed_cpus()
-        });
-        assert_eq!(plain.join().unwrap(), [cpu]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use nix::sys::signal::{SigSet, SigmaskHow};
 use tracing_subscriber::fmt::MakeWriter;
 
 use crate::net::io::wait;
+use crate::net::threads::{self, Cpus};
 use crate::wire::log::harmless;
 
 /// Lines that may wait: some minutes of a busy director, a few megabytes.
@@ -61,8 +62,7 @@ impl LogQueue {
         };
         // Signals are for the threads that expect them. The new one has the mask of this one.
         let before = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
-        let thread = std::thread::Builder::new().name("log".to_owned());
-        let started = thread.spawn(move || output.run(&receiver));
+        let started = threads::spawn("log", Cpus::All, move || output.run(&receiver));
         before.thread_set_mask()?;
         started.map(|_| queue)
     }

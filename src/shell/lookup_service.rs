@@ -16,6 +16,7 @@ use crate::core::lookup::Socket;
 use crate::core::snapshot::Snapshot;
 use crate::net::driver;
 use crate::net::io::UnixAddress;
+use crate::net::threads;
 use crate::relay::login_process::{Greeting, Role};
 use crate::relay::{Relay, Setup};
 use crate::settings::{ListenerKind, Settings};
@@ -49,21 +50,25 @@ pub struct LookupService {
 }
 
 impl LookupService {
-    /// Starts one thread per CPU of `cpus`, or `settings.cores` of them. Nothing is listened on
-    /// yet. `seed` should be random.
+    /// Starts one thread for each CPU, or `settings.cores` of them; none unless `has_listeners` for Dovecot's processes.
+    /// Nothing is listened on yet. `seed` should be random.
     pub fn start(
         settings: &Settings,
         snapshot: Arc<Snapshot>,
-        cpus: &[usize],
+        has_listeners: bool,
         seed: u64,
     ) -> Result<LookupService, StartError> {
         executor::choose(settings.fixed.io_driver).map_err(StartError::Denied)?;
         let user_table = UserTable::new(snapshot, tunables(settings)?, seed as u32)?;
         let user_table = Arc::new(user_table);
-        let count = settings.fixed.cores.unwrap_or(cpus.len()).max(1);
-        let cores = Arc::new(Cores::new(count, settings.fixed.client_limit as usize)?);
+        let count = settings.fixed.cores.unwrap_or(threads::allowed().len());
+        let cores = Cores::new(count.max(1), settings.fixed.client_limit as usize)?;
+        let (count, cores) = match has_listeners {
+            true => (cores.count(), cores),
+            false => (0, cores.without_threads()),
+        };
         let mut service = LookupService {
-            cores,
+            cores: Arc::new(cores),
             user_table,
             threads: Mutex::default(),
         };
@@ -74,15 +79,16 @@ impl LookupService {
                 waits: service.cores.waits_of(core),
                 seed: seed.rotate_left(core as u32 % 64) ^ core as u64,
             };
-            service.start_core(core, setup, cpus[core % cpus.len()])?;
+            service.start_core(core, setup)?;
         }
         Ok(service)
     }
 
-    fn start_core(&mut self, core: usize, setup: Setup, cpu: usize) -> Result<(), StartError> {
+    fn start_core(&mut self, core: usize, setup: Setup) -> Result<(), StartError> {
         let cores = Arc::clone(&self.cores);
         let relay = Relay::new(setup);
-        let name = format!("serve-{core}");
+        let cpu = threads::cpu_of_core(core);
+        let name = format!("serve-{core}-{cpu}");
         let thread = executor::spawn(&name, cpu, move || serve(core, cores, relay))?;
         self.threads.lock().push(thread);
         Ok(())

@@ -6,9 +6,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
 use nix::errno::Errno;
-use nix::sched::{CpuSet, sched_getaffinity};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use nix::unistd::Pid;
 
 use super::sockets::path_of;
 use crate::net::driver::try_io_uring;
@@ -55,8 +53,6 @@ impl Failure {
 /// What the checks found on a machine that will do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// CPUs that this process may use, in order.
-    pub cpus: Vec<usize>,
     /// Things that may be right later, e.g. Dovecot that is not up yet; to be logged.
     pub warnings: Vec<String>,
 }
@@ -88,21 +84,7 @@ pub fn check(settings: &Settings) -> Result<Report, Failure> {
     .filter(|(_, is_needed)| *is_needed)
     .filter_map(|(path, _)| auth_socket(path))
     .collect();
-    Ok(Report {
-        cpus: allowed_cpus(),
-        warnings,
-    })
-}
-
-/// CPUs that this process may use, by its affinity (taskset, cpuset, AllowedCPUs=), in order.
-/// Empty only if the kernel does not say.
-pub fn allowed_cpus() -> Vec<usize> {
-    let Ok(set) = sched_getaffinity(Pid::from_raw(0)) else {
-        return Vec::new();
-    };
-    (0..CpuSet::count())
-        .filter(|&cpu| set.is_set(cpu).unwrap_or(false))
-        .collect()
+    Ok(Report { warnings })
 }
 
 /// Socket paths fit into an address.
@@ -342,8 +324,6 @@ mod tests {
     fn this_machine_will_do() {
         io_uring().unwrap();
         descriptors(16).unwrap();
-        let cpus = allowed_cpus();
-        assert!(!cpus.is_empty() && cpus.is_sorted());
     }
 
     #[test]

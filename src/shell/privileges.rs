@@ -196,6 +196,12 @@ fn become_ids(
     Ok(())
 }
 
+/// Makes this process not dumpable. It then leaves no core file, and other processes of its user can neither trace it
+/// nor read its memory. `execve` and a change of user reset this.
+pub fn forbid_dumps() {
+    nix::sys::prctl::set_dumpable(false).expect("every kernel takes this value");
+}
+
 /// Whether this process is root.
 pub fn is_root() -> bool {
     geteuid().is_root()

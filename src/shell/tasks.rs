@@ -17,6 +17,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::{LocalSet, spawn_blocking, spawn_local};
 
 use super::executor;
+use crate::net::threads::{self, Cpus};
 
 /// Where tasks run.
 pub enum Tasks {
@@ -32,10 +33,10 @@ impl Tasks {
     /// # Errors
     /// Out of descriptors.
     pub fn new(cpu: usize) -> io::Result<Tasks> {
+        threads::run_on(Cpus::One(cpu));
         if let Some(executor) = executor::make(cpu) {
             return Ok(Tasks::Ring(Box::new(executor)));
         }
-        executor::stay_on(cpu);
         Tasks::plain()
     }
 
@@ -116,11 +117,10 @@ mod tests {
     use super::*;
     use crate::net::clock;
     use crate::net::wake::Wake;
-    use crate::shell::preflight::allowed_cpus;
 
     /// With io_uring, and without. Each on a thread of its own, which they bind to a CPU.
     fn both(test: fn(Tasks)) {
-        let ring = || Tasks::new(allowed_cpus()[0]).unwrap();
+        let ring = || Tasks::new(threads::cpu_of_ring()).unwrap();
         let plain = || Tasks::plain().unwrap();
         for make in [ring, plain] {
             std::thread::spawn(move || test(make())).join().unwrap();

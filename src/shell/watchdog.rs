@@ -12,6 +12,7 @@ use super::messages::ring;
 use super::systemd;
 use super::tasks::{blocking, sleep};
 use crate::net::mailbox::Mailbox;
+use crate::proxy::Liveness;
 
 /// How often it is told within the time it waits: one that is late does no harm.
 const TIMES: u32 = 3;
@@ -20,6 +21,8 @@ const TIMES: u32 = 3;
 pub struct Watchdog {
     /// The serving cores.
     pub cores: Arc<Cores>,
+    /// The mail threads.
+    pub mail: Liveness,
     /// The thread of the director ring.
     pub ring: Arc<Mailbox<ring::Message>>,
 }
@@ -55,6 +58,9 @@ impl Watchdog {
     fn silent(&self, limit: Duration) -> Option<String> {
         if let Some(core) = self.cores.silent(limit) {
             return Some(format!("core {core}"));
+        }
+        if let Some(core) = self.mail.silent(limit) {
+            return Some(format!("the thread mail-{core}"));
         }
         let (sender, receiver) = bounded(1);
         self.ring.send(ring::Message::Summary(sender));

@@ -4,6 +4,7 @@
 //! cores make it rare that two want the same one; none is held across a system call.
 
 pub mod notes;
+pub mod permit;
 mod prefetch;
 
 use std::io;
@@ -26,6 +27,7 @@ use homing_core::users::{
 use homing_core::{BackendSlot, Mono, Refusal, TagId, UserHash, UserKey, Via, Wall};
 use homing_net::io::UnixAddress;
 use notes::Notes;
+use permit::Permit;
 use prefetch::prefetch;
 
 /// The user table, and the snapshot that lookups read.
@@ -43,6 +45,8 @@ pub struct UserTable {
     notes: Arc<Notes>,
     /// Logins that have failed: a core waits for another one here only where both have such a login.
     pub failures: Mutex<Failures>,
+    /// Until when the mail proxy may relay.
+    pub permit: CachePadded<Permit>,
 }
 
 /// Settings of the serving cores that a reload changes at once.
@@ -105,6 +109,7 @@ impl UserTable {
             next_sweep: AtomicUsize::new(0),
             notes: Arc::new(Notes::new()?),
             failures: Mutex::default(),
+            permit: CachePadded::default(),
         })
     }
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use rcgen::{CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::ServerConfig;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 
 use crate::backend::Backend;
@@ -34,7 +33,7 @@ impl Authority {
         let params = CertificateParams::new([name.to_owned()]).unwrap();
         let made = params.signed_by(&key, &self.0).unwrap();
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
-        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let config = ServerConfig::builder_with_provider(homing::net::key_exchange::all_groups())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()

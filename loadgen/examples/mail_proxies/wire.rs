@@ -45,6 +45,7 @@ pub fn body() -> &'static [u8] {
 }
 
 /// TLS 1.3 with the same key exchange and cipher for all proxies.
+#[expect(deprecated, reason = "ring has no post-quantum group")]
 pub fn tls(resume: bool) -> Arc<ClientConfig> {
     let provider = Arc::new(rustls::crypto::CryptoProvider {
         kx_groups: vec![ring::kx_group::SECP256R1],

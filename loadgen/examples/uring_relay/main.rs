@@ -250,7 +250,11 @@ fn translated(
 /// TLS as Homing has it.
 fn tls(certificate: &str, key: &str) -> Result<ServerConfig, Box<dyn Error>> {
     let chain = CertificateDer::pem_file_iter(certificate)?.collect::<Result<_, _>>()?;
-    let provider = Arc::new(ring::default_provider());
+    #[expect(deprecated, reason = "ring has no post-quantum group")]
+    let provider = Arc::new(rustls::crypto::CryptoProvider {
+        kx_groups: vec![ring::kx_group::X25519, ring::kx_group::SECP256R1],
+        ..ring::default_provider()
+    });
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()

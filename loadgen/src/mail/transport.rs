@@ -156,7 +156,16 @@ fn decrypted(
 /// first time.
 pub(crate) fn tls_config(session: &Session) -> Result<Arc<ClientConfig>, Error> {
     let failed = |error: rustls::Error| Error::kernel("cannot use TLS")(io::Error::other(error));
-    let provider = Arc::new(ring::default_provider());
+    #[expect(deprecated, reason = "ring has no post-quantum group")]
+    let provider = Arc::new(rustls::crypto::CryptoProvider {
+        // As usual clients list them. The key share is for the first.
+        kx_groups: vec![
+            ring::kx_group::X25519,
+            ring::kx_group::SECP256R1,
+            ring::kx_group::SECP384R1,
+        ],
+        ..ring::default_provider()
+    });
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(failed)?;

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread::{self, Builder};
+use std::thread;
 use std::time::Duration;
 
 const OFFER: &str = "IMAP4rev1 SASL-IR ID";
@@ -19,6 +19,7 @@ const SILENCE: Duration = Duration::from_secs(30 * 60);
 const TRIES: usize = 20;
 /// After an accept that has failed, such as for want of descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
+use crate::net::threads::{self, Cpus};
 
 /// Serves at these addresses, on one port, until the process ends. Returns the port.
 ///
@@ -36,9 +37,9 @@ pub(super) fn serve(addresses: &[IpAddr]) -> io::Result<u16> {
     let sessions = Arc::new(AtomicUsize::new(0));
     for listener in listeners {
         let sessions = Arc::clone(&sessions);
-        Builder::new()
-            .name("demo-backend".to_owned())
-            .spawn(move || accept(&listener, &sessions))?;
+        threads::spawn("demo-backend", Cpus::All, move || {
+            accept(&listener, &sessions)
+        })?;
     }
     Ok(port)
 }
@@ -66,7 +67,7 @@ fn accept(listener: &TcpListener, sessions: &Arc<AtomicUsize>) {
                 let _ = talk(stream);
                 sessions.fetch_sub(1, Ordering::Relaxed);
             };
-            if Builder::new().spawn(session).is_ok() {
+            if threads::spawn("demo-session", Cpus::All, session).is_ok() {
                 continue;
             }
         }

@@ -28,6 +28,7 @@ use crate::settings::{
     KickService, ListenAddress, Listener, ListenerKind, Loaded, LogFormat, MailServer, Settings,
 };
 use crate::shell::control::{self, Control, Handed, Reload};
+use crate::shell::executor::spawn_mail;
 use crate::shell::listener::{BoundListener, Gate, Service};
 use crate::shell::lookup_service::LookupService;
 use crate::shell::preflight::{self, Exit};
@@ -112,13 +113,9 @@ fn run(args: &DemoArgs, place: &Scratch) -> Result<bool, Refused> {
     // Before there is any thread, which would take them.
     signals::block().map_err(environment("signals cannot be blocked"))?;
     let (settings, imap) = settings(&place.dir)?;
-    let report = preflight::check(&settings)?;
-    let (lookups, driver, _) = start_tier(
-        &settings,
-        &report.cpus,
-        ring::SavedRing::default(),
-        &Arc::default(),
-    )?;
+    preflight::check(&settings)?;
+    let (lookups, driver, _) =
+        start_tier(&settings, true, ring::SavedRing::default(), &Arc::default())?;
     let login = listen(&lookups, &settings.fixed.listeners[0])?;
     println!(
         "Homing with {} serving cores and {} backends; a stub auth server answers for any \
@@ -141,7 +138,7 @@ fn run(args: &DemoArgs, place: &Scratch) -> Result<bool, Refused> {
         }
     );
     if args.serve {
-        serve((lookups, driver), &settings, imap, &report.cpus)?;
+        serve((lookups, driver), &settings, imap)?;
     } else {
         lookups.stop();
     }
@@ -283,7 +280,13 @@ fn drive_imap(
     println!("\n{sessions} IMAP sessions through Homing itself, at {address}");
     let config = proxy::config::Config::of(settings).map_err(Refused::environment)?;
     let cores = lookups.cores().count();
-    let threads = MailThreads::start(config, lookups.user_table(), cores, &Arc::default());
+    let threads = MailThreads::start(
+        config,
+        lookups.user_table(),
+        &Arc::default(),
+        cores,
+        spawn_mail,
+    );
     let threads = threads.map_err(environment("mail readers cannot be served"))?;
     let fd = imap.fd.try_clone();
     fd.and_then(|fd| threads.listen(0, fd, Protocol::Imap))
@@ -339,7 +342,6 @@ fn serve(
     (lookups, driver): (LookupService, Driver),
     settings: &Settings,
     imap: Bound,
-    cpus: &[usize],
 ) -> Result<(), Refused> {
     let _auth = StubAuth::spawn(&stub(settings)).map_err(environment("no stub auth server"))?;
     let source = ControlSource::new(None).map_err(environment("signals cannot be watched"))?;
@@ -395,7 +397,7 @@ fn serve(
             apply: Box::new(|_, _| None),
         },
     };
-    control::run(control, cpus, Vec::new()).map_err(environment("the demo cannot go on"))?;
+    control::run(control, Vec::new()).map_err(environment("the demo cannot go on"))?;
     admin.remove();
     Ok(())
 }

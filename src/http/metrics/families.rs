@@ -137,7 +137,7 @@ pub(super) fn cores(cores: &[CoreFacts], out: &mut Exposition) {
         (
             "homing_core_cpu_seconds",
             Counter,
-            "CPU time of a core's thread.",
+            "CPU time of a core's threads for lookups and mail.",
             |core| core.cpu,
         ),
     ];

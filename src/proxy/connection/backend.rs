@@ -202,7 +202,7 @@ impl Conn {
         if login.handshakes.1 && backend.is_ready() {
             login.handshakes.1 = false;
             if let Some(address) = login.session.backend() {
-                context.placement.secured.note(address, context.now);
+                context.placement.secured.note(address);
             }
             login.session.backend_secured();
         }

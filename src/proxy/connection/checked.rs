@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use homing_mail::check::{About, Request, RouteTls, Verdict};
 use homing_mail::session::{Destination, Session};
-use jiff::Zoned;
+use jiff::Timestamp;
 
 use super::{Conn, SessionContext, Stage, since};
 use crate::Service;
@@ -25,7 +25,7 @@ impl Conn {
             login.ticket = None;
         }
         let stamp = match &verdict {
-            Verdict::Failed(_) => stamp(),
+            Verdict::Failed(_) => stamp(&self.service),
             _ => String::new(),
         };
         login
@@ -126,8 +126,9 @@ pub(super) fn is_fixed(session: &Session, service: &Service) -> bool {
 }
 
 /// For a reader that reads of a failure, so that an operator finds it in the log: where, and when.
-fn stamp() -> String {
+fn stamp(service: &Service) -> String {
     let name = nix::unistd::gethostname().unwrap_or_default();
-    let now = Zoned::now().strftime("%F %T").to_string();
+    let now = Timestamp::now().to_zoned(service.time_zone.clone());
+    let now = now.strftime("%F %T");
     format!("{}:{now}", name.to_string_lossy())
 }

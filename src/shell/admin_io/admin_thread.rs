@@ -5,7 +5,7 @@ use std::io;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::thread::{Builder, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::{AdminIo, Setup};
@@ -15,6 +15,7 @@ use crate::core::ring::Ticket;
 use crate::core::stats::Counted;
 use crate::net::driver::{Event, come_to_rest, take_turns};
 use crate::net::mailbox::Mailbox;
+use crate::net::threads::{self, Cpus};
 use crate::shell::listener::{BoundListener, Gate, Service};
 use crate::shell::pause::{PauseRequest, Paused, pause};
 
@@ -51,14 +52,14 @@ pub struct AdminThread {
 }
 
 impl AdminThread {
-    /// Starts it, on whatever CPUs the caller may use.
+    /// Starts it.
     ///
     /// # Errors
     /// Out of descriptors or threads.
     pub fn start(setup: Setup) -> io::Result<AdminThread> {
         let mailbox = Arc::new(Mailbox::new()?);
         let mut admin = AdminIo::new(setup, Arc::clone(&mailbox))?;
-        let thread = Builder::new().name("admin".to_owned()).spawn(move || {
+        let thread = threads::spawn("admin", Cpus::All, move || {
             let turn = || admin.turn().map(|()| !admin.left);
             take_turns("serve the admin listeners", turn);
         })?;

@@ -5,13 +5,13 @@
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::thread;
 
 use super::admin_thread::Message;
 use crate::admin::{SessionCount, Uncounted, UserList, Whose};
 use crate::core::ring::Ticket;
 use crate::net::clock;
 use crate::net::mailbox::Mailbox;
+use crate::net::threads::{self, Cpus};
 use crate::shell::cores::Cores;
 use crate::shell::login_status::LoginStatus;
 use crate::user_table::UserTable;
@@ -201,8 +201,7 @@ impl Jobs {
         work: impl FnOnce() -> Message + Send + 'static,
     ) -> bool {
         let mailbox = Arc::clone(&self.mailbox);
-        let thread = thread::Builder::new().name(name.to_owned());
-        let spawned = thread.spawn(move || mailbox.send(work()));
+        let spawned = threads::spawn(name, Cpus::All, move || mailbox.send(work()));
         if let Err(error) = &spawned {
             tracing::error!("cannot start the thread {name}: {error}");
             self.mailbox.send(failed);

@@ -1,10 +1,10 @@
 //! Work that blocks, on a thread of its own. Control still hears meanwhile what it is told.
 
-use std::thread::Builder;
 use std::time::Duration;
 
 use crossbeam::channel::{TryRecvError, bounded};
 
+use crate::net::threads::{self, Cpus};
 use crate::shell::tasks::sleep;
 
 /// How often control looks whether the work is done.
@@ -24,9 +24,8 @@ pub(super) async fn elsewhere<T: Send + 'static>(
         // Nobody may wait any more.
         let _ = sender.send(work());
     };
-    let thread = Builder::new().name(name.to_owned());
     let cannot = |error| format!("there is no thread to be had: {error}");
-    thread.spawn(run).map_err(cannot)?;
+    threads::spawn(name, Cpus::All, run).map_err(cannot)?;
     loop {
         match receiver.try_recv() {
             Ok(done) => return Ok(done),
@@ -42,13 +41,12 @@ mod tests {
     use std::sync::mpsc::channel;
 
     use super::*;
-    use crate::shell::preflight::allowed_cpus;
     use crate::shell::tasks::Tasks;
 
     #[test]
     fn nobody_waits_for_work_that_is_not_wanted_any_more() {
         let (end, endless) = channel::<()>();
-        let tasks = Tasks::new(allowed_cpus()[0]).unwrap();
+        let tasks = Tasks::new(threads::cpu_of_ring()).unwrap();
         let ended = tasks.run(async {
             let quick = elsewhere("quick", || 7, || Ok(())).await;
             assert_eq!(quick, Ok(7));

@@ -1,6 +1,6 @@
 //! The control executor: signals, listeners that come and go, the rolling sweep, and what is told to
 //! the process that started us. It serves neither lookups nor the director ring, so that it may wait and take
-//! its time; it shares its CPU with the first serving core.
+//! its time; it shares its CPU with the ring thread.
 //!
 //! At the end of the process listeners close first, then the serving cores, and the ring last. So other directors still
 //! learn of the last logins.
@@ -57,13 +57,13 @@ use super::systemd;
 use super::takeover::restart;
 use super::takeover::take::{InheritedState, LeavingProcess};
 use super::tasks::{Tasks, begin, blocking, readable, sleep};
-use super::{admin_io, http_io};
+use super::{admin_io, executor, http_io};
 use crate::admin::Context;
 use crate::core::host_names::HostNames;
 use crate::core::ip_text::ip_text;
 use crate::core::ring::Input;
 use crate::core::snapshot::Snapshot;
-use crate::net::clock;
+use crate::net::{clock, threads};
 use crate::proxy::{self, MailThreads};
 use crate::relay::takeover::Carried;
 use crate::settings::network::SystemNetwork;
@@ -178,7 +178,7 @@ struct Shared {
 ///
 /// # Errors
 /// The executor cannot be made.
-pub fn run(control: Control, cpus: &[usize], made: Vec<KeeperEvent>) -> Result<(), StartError> {
+pub fn run(control: Control, made: Vec<KeeperEvent>) -> Result<(), StartError> {
     let handles = SharedHandles::new(&control.sessions)?;
     // Taken before the ring thread can change it.
     let lookups = &control.lookups;
@@ -190,9 +190,7 @@ pub fn run(control: Control, cpus: &[usize], made: Vec<KeeperEvent>) -> Result<(
         (control.learnt, control.saved),
         lookups,
         &handles,
-        cpus,
     )?;
-    // Before this thread has its own CPU, which is one of a serving core.
     let admin = start_admin(
         (initial, configured(&control.reload)),
         context,
@@ -209,8 +207,8 @@ pub fn run(control: Control, cpus: &[usize], made: Vec<KeeperEvent>) -> Result<(
     });
     let health = start_health((control.health, control.marks), &handles, lookups, &ring)?;
     let keep = StateThread::start(control.state, lookups.user_table(), &handles.health);
-    let http = start_http(control.http, lookups, &admin, &handles, &ring)?;
-    let tasks = Tasks::new(cpus.first().copied().unwrap_or(0))?;
+    let http = start_http(control.http, lookups, &admin, &handles, &ring);
+    let tasks = Tasks::new(threads::cpu_of_ring())?;
     let shared = Shared {
         mail: start_mail(control.mail, lookups, &handles)?,
         lookups: control.lookups,
@@ -254,8 +252,14 @@ fn start_mail(
 ) -> Result<MailThreads, StartError> {
     let cores = lookups.cores().count();
     let registry = &handles.sessions.load().own;
-    let threads = MailThreads::start(config, lookups.user_table(), cores, registry)?;
-    Ok(threads)
+    let table = lookups.user_table();
+    Ok(MailThreads::start(
+        config,
+        table,
+        registry,
+        cores,
+        executor::spawn_mail,
+    )?)
 }
 
 /// What control waits for, and what it needs then.
@@ -280,7 +284,6 @@ fn start_ring(
     (learnt, saved): (Vec<sessions::DovecotSession>, Option<SavedUsers>),
     lookups: &LookupService,
     handles: &SharedHandles,
-    cpus: &[usize],
 ) -> Result<RingThread, StartError> {
     let setup = ring_io::ring_thread::Setup {
         driver,
@@ -293,7 +296,7 @@ fn start_ring(
         ring_history: Arc::clone(&handles.ring_history),
         health: Arc::clone(&handles.health),
     };
-    RingThread::start(setup, if cpus.is_empty() { &[0] } else { cpus })
+    RingThread::start(setup)
 }
 
 fn start_admin(
@@ -328,8 +331,8 @@ fn start_http(
     admin: &AdminThread,
     handles: &SharedHandles,
     ring: &RingThread,
-) -> std::io::Result<HttpThread> {
-    HttpThread::start(http_io::Setup {
+) -> HttpThread {
+    HttpThread::new(http_io::Setup {
         mail: Arc::clone(&handles.sessions.load().own),
         config,
         user_table: Arc::clone(lookups.user_table()),

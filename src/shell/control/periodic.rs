@@ -47,6 +47,7 @@ pub(super) async fn report_status(mut master: StatusReporter, shared: Rc<Shared>
 pub(super) async fn watch_over(shared: Rc<Shared>) {
     let watchdog = Watchdog {
         cores: Arc::clone(shared.lookups.cores()),
+        mail: shared.mail.liveness(),
         ring: shared.ring.mailbox(),
     };
     watchdog.watch(|| shared.stop.get()).await;

@@ -11,7 +11,7 @@ use homing_mail::Secret;
 use rustls::client::{
     Resumption, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -25,6 +25,7 @@ use zeroize::Zeroize;
 
 use super::fault::certificate_fault;
 use crate::core::Wall;
+use crate::net::key_exchange::all_groups;
 use crate::net::trust;
 use crate::settings::RingTls;
 
@@ -94,7 +95,7 @@ impl Certificates {
     /// # Errors
     /// A file cannot be read or is no PEM, or they do not belong together.
     pub fn load(files: &RingTls, own: Option<IpAddr>, now: Wall) -> Result<Loaded, Unusable> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = all_groups();
         let chain = certificates(CERT, &files.cert)?;
         let mut roots = RootCertStore::empty();
         for authority in certificates(CA, &files.ca)? {
@@ -215,7 +216,7 @@ pub(in crate::shell) fn certified_key(
     // What the parser says could quote the file.
     let mut key = PrivateKeyDer::from_pem_slice(&bytes)
         .map_err(|_| fault("no PEM private key without passphrase in it"))?;
-    let signing = ring::sign::any_supported_type(&key);
+    let signing = rustls::crypto::ring::sign::any_supported_type(&key);
     key.zeroize();
     let signing = signing.map_err(|_| fault("no key of RSA, ECDSA P-256, P-384 or Ed25519"))?;
     let key = CertifiedKey::new(chain, signing);

@@ -295,7 +295,7 @@ fn a_dialler_without_certificate_is_refused() {
     use rustls::pki_types::pem::PemObject as _;
     let ca = rustls::pki_types::CertificateDer::from_pem_file(&files.ca).unwrap();
     roots.add(ca).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crate::net::key_exchange::all_groups();
     let config = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
-use std::thread::{Builder, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam::channel::bounded;
@@ -25,6 +25,7 @@ use crate::net::driver::{self, Event, take_turns};
 use crate::net::mailbox::Mailbox;
 use crate::net::random;
 use crate::net::say;
+use crate::net::threads::{self, Cpus};
 use crate::net::wiping_allocator::wipe_freed_memory;
 use crate::shell::listener::{BoundListener, Service};
 use crate::shell::messages::health::{Config, FIRST_TICKET, HealthHandle, Message};
@@ -68,16 +69,14 @@ pub struct HealthThread {
 }
 
 impl HealthThread {
-    /// Starts it, on whatever CPUs the caller may use.
+    /// Starts it.
     ///
     /// # Errors
     /// Out of descriptors or threads.
     pub fn start(setup: Setup) -> io::Result<HealthThread> {
         let handle = Arc::clone(&setup.handle);
         let worker = Worker::new(setup)?;
-        let thread = Builder::new()
-            .name("health".to_owned())
-            .spawn(move || worker.work())?;
+        let thread = threads::spawn("health", Cpus::All, move || worker.work())?;
         Ok(HealthThread {
             handle,
             thread: Mutex::new(Some(thread)),

@@ -19,6 +19,7 @@ use crate::core::ring::{Level, Request, Ticket};
 use crate::net::clock;
 use crate::net::mailbox::Mailbox;
 use crate::net::say;
+use crate::net::threads::{self, Cpus};
 use crate::settings::network::Network;
 use crate::user_table::UserTable;
 
@@ -65,8 +66,7 @@ impl HostNamesThread {
         }
         let (sender, intervals) = unbounded();
         let work = move || Worker::new(setup).work(&intervals);
-        let thread = std::thread::Builder::new().name("names".to_owned());
-        match thread.spawn(work) {
+        match threads::spawn("names", Cpus::All, work) {
             Ok(_) => HostNamesThread {
                 sender: Some(sender),
             },
@@ -179,8 +179,7 @@ impl Worker {
         {
             let (network, host) = (Arc::clone(&self.setup.network), self.hosts[at].clone());
             let found = self.found.0.clone();
-            let thread = std::thread::Builder::new().name("lookup".to_owned());
-            let spawned = thread.spawn(move || {
+            let spawned = threads::spawn("lookup", Cpus::All, move || {
                 let result = network.addresses(&host).map_err(|error| error.to_string());
                 // Nobody listens any more at the end of the process.
                 let _ = found.send((at, result));

@@ -14,12 +14,13 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
+use rustls::server::Acceptor;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
 
 use super::App;
 use super::write_timeout::WriteTimeout;
@@ -187,7 +188,13 @@ fn take(
                 match tls {
                     None => serve(stream, router, peer).await,
                     Some(tls) => {
-                        let accepted = TlsAcceptor::from(tls).accept(stream);
+                        let accepted = async {
+                            let start =
+                                LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+                            let groups = start.client_hello().named_groups().unwrap_or_default();
+                            let config = tls.for_groups(groups.iter().map(|&it| it.into()));
+                            start.into_stream(config).await
+                        };
                         // Anyone who has no TLS, or another idea of it, sees that itself.
                         if let Ok(Ok(stream)) = timeout(HEAD_LIMIT, accepted).await {
                             serve(stream, router, peer).await;

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::ServerConfig;
-use rustls::crypto::ring as provider;
 use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 
 use crate::http::documents::Setting;
 use crate::http::tokens::Tokens;
+use crate::net::key_exchange::ServerConfigs;
 use crate::settings::mail::serves_mail;
 use crate::settings::{HttpTls, Settings, table};
 use crate::shell::director_tls::Unusable;
@@ -26,7 +26,7 @@ pub struct Config {
     /// Whose requests over TCP are answered.
     pub tokens: Tokens,
     /// For TCP; `None`: plain.
-    pub tls: Option<Arc<ServerConfig>>,
+    pub tls: Option<ServerConfigs>,
     /// `director_user_expire`, seconds.
     pub stay: u64,
     /// `user_table_limit`.
@@ -92,15 +92,17 @@ fn tokens_of(file: &Path) -> Result<Tokens, Unusable> {
     }
 }
 
-fn tls_of(files: &HttpTls) -> Result<Arc<ServerConfig>, Unusable> {
+fn tls_of(files: &HttpTls) -> Result<ServerConfigs, Unusable> {
     let chain = certificates(CERT, &files.cert)?;
     let key = certified_key((CERT, &files.cert), (KEY, &files.key), chain)?;
-    let fault = |error: rustls::Error| unusable(CERT, error.to_string());
-    let mut config = ServerConfig::builder_with_provider(Arc::new(provider::default_provider()))
-        .with_protocol_versions(&[&TLS13])
-        .map_err(fault)?
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(Arc::new(config))
+    let key = Arc::new(SingleCertAndKey::from(key));
+    let configure = |provider| {
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&TLS13])?
+            .with_no_client_auth()
+            .with_cert_resolver(key.clone());
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(config)
+    };
+    ServerConfigs::new(configure).map_err(|error| unusable(CERT, error.to_string()))
 }

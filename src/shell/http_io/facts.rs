@@ -248,11 +248,12 @@ fn threads() -> Vec<(String, f64)> {
     tasks.flatten().filter_map(of).collect()
 }
 
-/// That of a serving core. Its executor adds a number of its own to the name that it was given.
+/// That of a core's threads for lookups and for mail. The name of the first ends with the number of its CPU.
 fn cpu_of(core: usize, threads: &[(String, f64)]) -> Option<f64> {
-    let prefix = format!("serve-{core}-");
-    let thread = threads.iter().find(|(name, _)| name.starts_with(&prefix));
-    thread.map(|it| it.1)
+    let (lookups, mail) = (format!("serve-{core}-"), format!("mail-{core}"));
+    let is_own = |(name, _): &&(String, f64)| name.starts_with(&lookups) || *name == mail;
+    let times = threads.iter().filter(is_own).map(|it| it.1);
+    times.reduce(|sum, time| sum + time)
 }
 
 /// User and system time of a stat file of /proc, whose second field may hold anything in parentheses.

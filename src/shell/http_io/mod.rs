@@ -38,10 +38,11 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::thread::{Builder, JoinHandle};
+use std::thread::JoinHandle;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -60,6 +61,7 @@ use crate::http::history::History;
 use crate::http::rate::Rates;
 use crate::net::clock;
 use crate::net::mailbox::Mailbox;
+use crate::net::threads::{self, Cpus};
 use crate::proxy::registry::Registry;
 use crate::user_table::UserTable;
 use director::Line;
@@ -123,25 +125,20 @@ enum Message {
     Leave,
 }
 
+type Work = Box<dyn FnOnce(Runtime) + Send>;
+
 /// The thread, as seen by control.
 pub struct HttpThread {
     messages: UnboundedSender<Message>,
+    /// What the thread does, until it is started.
+    work: RefCell<Option<Work>>,
     thread: RefCell<Option<JoinHandle<()>>>,
 }
 
 impl HttpThread {
-    /// Starts it, on whatever CPUs the caller may use. It sleeps until there is a listener.
-    ///
-    /// # Errors
-    /// Out of descriptors or threads.
-    pub fn start(setup: Setup) -> io::Result<HttpThread> {
+    /// The thread starts with its first listener.
+    pub fn new(setup: Setup) -> HttpThread {
         let (messages, receiver) = unbounded_channel();
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_io()
-            .enable_time()
-            .max_blocking_threads(BLOCKING_THREADS)
-            .thread_name("http-work")
-            .build()?;
         let login_status = LoginStatus::new(
             Arc::clone(&setup.user_table),
             Arc::clone(&setup.health),
@@ -165,15 +162,16 @@ impl HttpThread {
             tallies: Tallies::default(),
             counted: Mutex::default(),
         });
-        let thread = Builder::new().name("http".to_owned()).spawn(move || {
+        let work = move |runtime: Runtime| {
             runtime.block_on(serve(app, receiver));
             // Requests that still wait for a core or a client are cut off.
             runtime.shutdown_background();
-        })?;
-        Ok(HttpThread {
+        };
+        HttpThread {
             messages,
-            thread: RefCell::new(Some(thread)),
-        })
+            work: RefCell::new(Some(Box::new(work))),
+            thread: RefCell::default(),
+        }
     }
 
     /// The process ends: everything is closed, and the thread ends. Waits for that.
@@ -194,6 +192,16 @@ impl HttpThread {
 impl Service for HttpThread {
     fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
         let BoundListener { fd, gate, .. } = listener;
+        if let Some(work) = self.work.take() {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_io()
+                .enable_time()
+                .max_blocking_threads(BLOCKING_THREADS)
+                .thread_name("http-work")
+                .build()?;
+            let thread = threads::spawn("http", Cpus::All, move || work(runtime))?;
+            *self.thread.borrow_mut() = Some(thread);
+        }
         self.send(Message::Listen(number, fd, gate));
         Ok(())
     }

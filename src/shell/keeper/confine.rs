@@ -38,6 +38,8 @@ pub(super) fn confine() -> io::Result<()> {
     // what is there was inherited by mistake. Kernels before 5.9 do not know the call.
     unsafe { libc::close_range(3, libc::c_uint::MAX, 0) };
     nix::sys::prctl::set_no_new_privs()?;
+    // It reads private keys.
+    nix::sys::prctl::set_dumpable(false)?;
     let _ = nix::sys::prctl::set_name(c"homing-keeper");
     if geteuid().is_root() {
         limit_capabilities()?;

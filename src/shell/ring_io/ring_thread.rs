@@ -21,6 +21,7 @@ use crate::core::users::SHARDS;
 use crate::net::clock;
 use crate::net::driver::{self, Event, take_turns};
 use crate::net::mailbox::Mailbox;
+use crate::net::threads::cpu_of_ring;
 use crate::shell::cores::Cores;
 use crate::shell::executor;
 use crate::shell::listener::{BoundListener, Service};
@@ -74,9 +75,7 @@ impl RingThread {
     ///
     /// # Errors
     /// Out of descriptors or threads.
-    pub fn start(setup: Setup, cpus: &[usize]) -> Result<RingThread, StartError> {
-        // One that no core serves on, if there is any.
-        let cpu = cpus.last().copied().unwrap_or(0);
+    pub fn start(setup: Setup) -> Result<RingThread, StartError> {
         let own: IpAddr = setup.driver.ring().members().me().ip;
         let mailbox = Arc::new(Mailbox::new()?);
         let user_table = Arc::clone(setup.driver.user_table());
@@ -105,9 +104,9 @@ impl RingThread {
         ring.ring_history = setup.ring_history;
         // A director without others places them here and now, before anybody asks.
         ring.learn();
-        ring.orders =
-            Orders::carried_out_by(Sessions::start(setup.sessions, answers, homes, cpus)?);
-        let thread = executor::spawn("ring", cpu, move || serve(ring))?;
+        ring.orders = Orders::carried_out_by(Sessions::start(setup.sessions, answers, homes)?);
+        let cpu = cpu_of_ring();
+        let thread = executor::spawn(&format!("ring-{cpu}"), cpu, move || serve(ring))?;
         Ok(RingThread {
             mailbox,
             thread: RefCell::new(Some(thread)),

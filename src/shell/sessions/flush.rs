@@ -16,6 +16,7 @@ use crate::core::Mono;
 use crate::core::ip_text::ip_text;
 use crate::core::ring::{Flush, FlushResult};
 use crate::net::clock;
+use crate::net::threads::{self, Cpus};
 use crate::settings::FlushUri;
 use crate::wire::script::{Arguments, arguments, expand, request};
 
@@ -98,14 +99,12 @@ fn start(queue: &Arc<Mutex<FlushQueue>>, answers: &Answers) {
         let (ticket, key) = (job.ticket, job.flush.key);
         locked.running.insert(ticket, Arc::clone(&handle));
         let (theirs, answer) = (Arc::clone(queue), Arc::clone(answers));
-        let spawned = std::thread::Builder::new()
-            .name("flush".to_owned())
-            .spawn(move || {
-                let result = run(&job, &handle);
-                theirs.lock().running.remove(&job.ticket);
-                answer(Answer::Flush(job.ticket, job.flush.key, result));
-                start(&theirs, &answer);
-            });
+        let spawned = threads::spawn("flush", Cpus::All, move || {
+            let result = run(&job, &handle);
+            theirs.lock().running.remove(&job.ticket);
+            answer(Answer::Flush(job.ticket, job.flush.key, result));
+            start(&theirs, &answer);
+        });
         if let Err(error) = spawned {
             tracing::error!("cannot run a flush script: {error}");
             locked.running.remove(&ticket);

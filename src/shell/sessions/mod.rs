@@ -14,15 +14,13 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use nix::sched::{CpuSet, sched_setaffinity};
-use nix::unistd::Pid;
-
 use crate::core::ring::{Flush, FlushResult, Kick};
 use crate::core::sessions::Names;
 use crate::core::user_hash::Template;
 use crate::core::{UserHash, UserKey};
 use crate::net::clock;
 use crate::net::mailbox::Mailbox;
+use crate::net::threads::{self, Cpus};
 use crate::proxy::registry::Registry;
 use crate::settings::mail::{serves_mail, serves_only_mail};
 use crate::settings::{FlushUri, KickService, Settings};
@@ -139,31 +137,14 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Starts it, on any of these CPUs.
+    /// Starts it.
     ///
     /// # Errors
     /// Out of descriptors or threads.
-    pub fn start(
-        config: Config,
-        answers: Answers,
-        homes: Homes,
-        cpus: &[usize],
-    ) -> io::Result<Sessions> {
+    pub fn start(config: Config, answers: Answers, homes: Homes) -> io::Result<Sessions> {
         let mailbox = Arc::new(Mailbox::new()?);
         let thread = sessions_thread::Thread::new(config, answers, homes, Arc::clone(&mailbox))?;
-        let mut set = CpuSet::new();
-        for &cpu in cpus {
-            set.set(cpu)?;
-        }
-        std::thread::Builder::new()
-            .name("sessions".to_owned())
-            .spawn(move || {
-                // Or scripts would share the CPU of the thread that started this one.
-                if let Err(error) = sched_setaffinity(Pid::from_raw(0), &set) {
-                    tracing::warn!("the sessions thread stays on one CPU: {error}");
-                }
-                thread.run();
-            })?;
+        threads::spawn("sessions", Cpus::All, move || thread.run())?;
         Ok(Sessions { mailbox })
     }
 

@@ -11,6 +11,7 @@ use nix::unistd::geteuid;
 use thiserror::Error;
 
 use crate::core::state::{Decoder, Fault, Saved};
+use crate::net::threads::{self, Cpus};
 
 /// How long the start waits for the disk.
 pub const LIMIT: Duration = Duration::from_secs(5);
@@ -50,16 +51,14 @@ pub enum Unread {
 pub fn at_start(path: &Path, max_users: u64) -> Result<Saved, Unread> {
     let (sender, receiver) = bounded(1);
     let path: PathBuf = path.to_owned();
-    std::thread::Builder::new()
-        .name("state".to_owned())
-        .spawn(move || {
-            // Nobody may wait any more.
-            let _ = sender.send(open(&path).and_then(|file| {
-                ours(&file)?;
-                decode(file, max_users)
-            }));
-        })
-        .map_err(Unread::Io)?;
+    threads::spawn("state", Cpus::All, move || {
+        // Nobody may wait any more.
+        let _ = sender.send(open(&path).and_then(|file| {
+            ours(&file)?;
+            decode(file, max_users)
+        }));
+    })
+    .map_err(Unread::Io)?;
     receiver.recv_timeout(LIMIT).unwrap_or(Err(Unread::TooSlow))
 }
 

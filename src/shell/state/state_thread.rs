@@ -13,6 +13,7 @@ use crate::core::Mono;
 use crate::core::log_limit::{LogLimit, left_out};
 use crate::core::state::Head;
 use crate::net::clock;
+use crate::net::threads::{self, Cpus};
 use crate::shell::messages::health::HealthHandle;
 use crate::shell::pause::{PauseRequest, Paused, pause};
 use crate::user_table::UserTable;
@@ -71,8 +72,7 @@ impl StateThread {
             limit: LogLimit::rare(),
             failing: false,
         };
-        let thread = std::thread::Builder::new().name("state".to_owned());
-        if let Err(error) = thread.spawn(move || writer.serve(&messages)) {
+        if let Err(error) = threads::spawn("state", Cpus::All, move || writer.serve(&messages)) {
             tracing::error!("state: will not be written: {error}");
         }
         Some(StateThread { mailbox, counts })

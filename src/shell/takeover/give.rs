@@ -9,9 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam::channel::bounded;
-use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
-use nix::unistd::Pid;
 use parking_lot::Mutex;
 
 use crate::core::Mono;
@@ -46,8 +44,6 @@ pub const OPTION: &str = "--take-over";
 pub struct Program {
     path: PathBuf,
     args: Vec<OsString>,
-    /// Ours, before any thread was given one of its own.
-    cpus: Option<CpuSet>,
 }
 
 impl Program {
@@ -62,14 +58,10 @@ impl Program {
         Ok(Program {
             path: std::env::current_exe()?,
             args,
-            cpus: sched_getaffinity(Pid::from_raw(0)).ok(),
         })
     }
 
     fn spawn(&self, stdin: OwnedFd) -> io::Result<Child> {
-        if let Some(cpus) = &self.cpus {
-            sched_setaffinity(Pid::from_raw(0), cpus)?;
-        }
         Command::new(&self.path)
             .args(&self.args)
             .stdin(Stdio::from(stdin))
@@ -89,8 +81,8 @@ pub struct NewProcess {
 }
 
 impl NewProcess {
-    /// Starts it, and waits until it is ready to take everything. For a thread of its own, which is given all CPUs,
-    /// as the new process gets them from it.
+    /// Starts it, and waits until it is ready to take everything. For a thread that has all CPUs: the new
+    /// process inherits them.
     ///
     /// # Errors
     /// It will not. Nothing has changed.

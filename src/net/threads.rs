@@ -1,0 +1,109 @@
+//! Starts every thread of the program, and names its CPUs.
+//!
+//! A new thread inherits the CPU mask of the thread that starts it, and several of those are pinned. So no thread keeps
+//! what it inherits.
+
+use std::io;
+use std::sync::LazyLock;
+use std::thread::{Builder, JoinHandle, Scope, ScopedJoinHandle};
+
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+
+/// The CPUs of the process. Read before the first thread is pinned.
+static ALLOWED: LazyLock<Vec<usize>> = LazyLock::new(current);
+
+/// Where a thread runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cpus {
+    /// Pinned to this CPU.
+    One(usize),
+    /// On any CPU of [`allowed`].
+    All,
+}
+
+/// The CPUs that the process was started with (taskset, cpuset, `AllowedCPUs=`), in order. Never empty.
+pub fn allowed() -> &'static [usize] {
+    &ALLOWED
+}
+
+/// The CPU of a serving core. More cores than CPUs share them in turn.
+pub fn cpu_of_core(core: usize) -> usize {
+    ALLOWED[core % ALLOWED.len()]
+}
+
+/// The CPU of ring gossip and expiry: the last one, which has no serving core if any CPU has none.
+pub fn cpu_of_ring() -> usize {
+    cpu_of_core(ALLOWED.len() - 1)
+}
+
+/// The CPUs of the calling thread; CPU 0 if the kernel does not say.
+pub fn current() -> Vec<usize> {
+    match sched_getaffinity(None) {
+        Ok(set) => (0..CpuSet::MAX_CPU).filter(|&it| set.is_set(it)).collect(),
+        Err(_) => vec![0],
+    }
+}
+
+/// Has the calling thread run on these CPUs.
+pub fn run_on(cpus: Cpus) {
+    let mut set = CpuSet::new();
+    match (cpus, allowed()) {
+        (Cpus::One(cpu), _) => set.set(cpu),
+        (Cpus::All, all) => all.iter().for_each(|&cpu| set.set(cpu)),
+    }
+    // Where that is not allowed the kernel chooses, which is slower and as right.
+    let _ = sched_setaffinity(None, &set);
+}
+
+/// Runs `work` on a new thread. The kernel shows the first 15 bytes of `name`.
+///
+/// # Errors
+/// Out of threads or memory.
+pub fn spawn<T: Send + 'static>(
+    name: &str,
+    cpus: Cpus,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<JoinHandle<T>> {
+    let (builder, work) = prepare(name, cpus, work);
+    builder.spawn(work)
+}
+
+/// As [`spawn`], for work that borrows.
+///
+/// # Errors
+/// Out of threads or memory.
+pub fn spawn_scoped<'scope, T: Send + 'scope>(
+    scope: &'scope Scope<'scope, '_>,
+    name: &str,
+    cpus: Cpus,
+    work: impl FnOnce() -> T + Send + 'scope,
+) -> io::Result<ScopedJoinHandle<'scope, T>> {
+    let (builder, work) = prepare(name, cpus, work);
+    builder.spawn_scoped(scope, work)
+}
+
+fn prepare<T, F: FnOnce() -> T>(
+    name: &str,
+    cpus: Cpus,
+    work: F,
+) -> (Builder, impl FnOnce() -> T + use<T, F>) {
+    LazyLock::force(&ALLOWED);
+    let placed = move || {
+        run_on(cpus);
+        work()
+    };
+    (Builder::new().name(name.to_owned()), placed)
+}
+
+#[test]
+fn a_thread_does_not_inherit_the_cpu_of_its_parent() {
+    let parent = || {
+        let child = spawn("child", Cpus::All, current).unwrap();
+        (current(), child.join().unwrap())
+    };
+    let pinned = spawn("parent", Cpus::One(cpu_of_ring()), parent).unwrap();
+    assert_eq!(
+        pinned.join().unwrap(),
+        (vec![cpu_of_ring()], allowed().to_vec())
+    );
+}
