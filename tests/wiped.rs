@@ -155,7 +155,7 @@ fn nothing_secret_is_left_in_freed_memory() {
             headers: b"",
         };
         let asked = nginx::request(server, &about(), &credentials(), 1);
-        assert!(asked.is_some());
+        assert!(asked.is_ok());
         let answer = b"HTTP/1.0 200 OK\r\nAuth-Status: OK\r\n\r\n";
         assert!(nginx::read(answer, &credentials(), Protocol::Imap).is_some());
     });
@@ -194,7 +194,7 @@ fn about() -> About {
             client: socket[0],
             local: socket[1],
             socket,
-            session: "SID".to_owned(),
+            session: "SID".into(),
             ttl: 6,
             tls: false,
             is_private: true,

@@ -146,7 +146,8 @@ impl CapabilityProbe {
         &mut self.out
     }
 
-    fn say(&mut self, line: &str) {
+    /// A probe sends fixed commands only.
+    fn say(&mut self, line: &'static str) {
         self.out.extend_from_slice(line.as_bytes());
         self.out.extend_from_slice(b"\r\n");
     }

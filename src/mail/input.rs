@@ -6,62 +6,74 @@ use memchr::memchr;
 use super::Secret;
 
 /// Bytes in the order in which they came. They may hold passwords, and are wiped wherever they were.
+///
+/// All operations together take time in proportion to the bytes that were pushed, in whatever pieces.
 #[derive(Default)]
 pub struct Input {
-    bytes: Vec<u8>,
-    /// Below this there is no LF.
+    buffer: Vec<u8>,
+    /// The bytes before this were taken, and are wiped.
+    start: usize,
+    /// This many of the bytes that wait need no search for LF.
     searched: usize,
 }
 
 /// Nothing of the bytes.
 impl std::fmt::Debug for Input {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Input({} bytes)", self.bytes.len())
+        write!(f, "Input({} bytes)", self.len())
     }
 }
 
 impl Drop for Input {
     fn drop(&mut self) {
-        wipe_all(&mut self.bytes);
+        wipe_all(&mut self.buffer);
     }
 }
 
 impl Input {
     /// Adds what has come.
     pub fn push(&mut self, bytes: &[u8]) {
-        append(&mut self.bytes, bytes);
+        // Moving no more than was taken keeps the time linear.
+        let left = self.len();
+        if self.start >= left {
+            self.buffer.copy_within(self.start.., 0);
+            wipe(&mut self.buffer[self.start..]);
+            self.buffer.truncate(left);
+            self.start = 0;
+        }
+        append(&mut self.buffer, bytes);
     }
 
     /// All that waits.
     pub fn bytes(&self) -> &[u8] {
-        &self.bytes
+        &self.buffer[self.start..]
     }
 
     /// How much waits.
     pub fn len(&self) -> usize {
-        self.bytes.len()
+        self.buffer.len() - self.start
     }
 
-    /// Where the first line that begins at `from` ends, behind its LF. Each byte is looked at once, if `from` is the
-    /// same in each call.
+    /// Where the first line that begins at `from` ends, behind its LF. Each byte is looked at once, if `from` never
+    /// decreases until the next [`Input::take`].
     pub fn line_end(&mut self, from: usize) -> Option<usize> {
-        let begin = self.searched.max(from).min(self.bytes.len());
-        match memchr(b'\n', &self.bytes[begin..]) {
-            Some(at) => Some(begin + at + 1),
-            None => {
-                self.searched = self.bytes.len();
-                None
-            }
-        }
+        let begin = self.searched.max(from).min(self.len());
+        let found = memchr(b'\n', &self.bytes()[begin..]).map(|at| begin + at);
+        self.searched = found.unwrap_or(self.len());
+        found.map(|at| at + 1)
+    }
+
+    /// Whether the line that begins at `from` reaches beyond `limit`, be it complete or not.
+    pub fn exceeds(&mut self, from: usize, limit: usize) -> bool {
+        self.line_end(from).unwrap_or(self.len()) > limit
     }
 
     /// Takes the first `count` bytes out.
     pub fn take(&mut self, count: usize) -> Secret {
-        let taken = Secret::new(self.bytes[..count].to_vec());
-        let left = self.bytes.len() - count;
-        self.bytes.copy_within(count.., 0);
-        wipe(&mut self.bytes[left..]);
-        self.bytes.truncate(left);
+        let bytes = &mut self.buffer[self.start..][..count];
+        let taken = Secret::new(bytes.to_vec());
+        wipe(bytes);
+        self.start += count;
         self.searched = 0;
         taken
     }
@@ -79,7 +91,7 @@ impl Input {
 
     /// Takes everything out.
     pub fn take_all(&mut self) -> Secret {
-        self.take(self.bytes.len())
+        self.take(self.len())
     }
 }
 
@@ -98,5 +110,18 @@ mod tests {
         assert_eq!(input.take_line(), None);
         assert_eq!(**input.take_all(), *b"d");
         assert_eq!(input.len(), 0);
+    }
+
+    #[test]
+    fn taking_a_line_moves_no_other_and_wipes_its_place() {
+        let mut input = Input::default();
+        input.push(b"secret\nb\nrest");
+        let rest = input.bytes()[7..].as_ptr();
+        input.take_line();
+        assert_eq!(input.bytes().as_ptr(), rest);
+        assert_eq!(input.buffer, b"\0\0\0\0\0\0\0b\nrest");
+        input.take_line();
+        input.push(b"\n");
+        assert_eq!(input.buffer, b"rest\n");
     }
 }

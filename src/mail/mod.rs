@@ -12,6 +12,7 @@
 //! | `imap`, `pop3`, `managesieve`, `submission` | what both say in the words of one protocol |
 //! | [`dialogue`] | what the dialogues of all protocols have in common |
 //! | `input`, `text` | what has come and is not understood yet; text that others send |
+//! | [`outbound`] | the checked type and the line writer for all that goes to a backend or an auth service |
 //! | [`origin`] | where a login comes from |
 //! | `forwarded` | what another proxy in front says of its client |
 //! | [`check`] | who checks the password, if not the backend |
@@ -50,6 +51,7 @@ pub mod login_slots;
 pub mod name;
 pub mod nginx;
 pub mod origin;
+pub mod outbound;
 pub mod penalty;
 pub mod proxy_protocol;
 pub mod sasl;

@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use crate::outbound::Word;
+
 /// Where a login comes from, as backends that trust the proxy are told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
@@ -12,7 +14,7 @@ pub struct Origin {
     /// Both ends of our connection, the other one first. They differ where a proxy or a load balancer stands between.
     pub socket: [SocketAddr; 2],
     /// The name of this connection in the logs of all machines that it crosses.
-    pub session: String,
+    pub session: Word,
     /// How many proxies may still follow.
     pub ttl: u8,
     /// Whether the reader speaks TLS.
@@ -22,7 +24,7 @@ pub struct Origin {
     /// `None`: there is no TLS, or it ends before us.
     pub suite: Option<Suite>,
     /// The name that it has asked for in TLS.
-    pub name: Option<String>,
+    pub name: Option<Word>,
     /// Names in SMTP.
     pub hello: Hello,
     /// What a proxy in front passes on of its passdb: names and values.
@@ -44,7 +46,7 @@ pub struct Hello {
     /// Our own name.
     pub own: String,
     /// The client's. Empty: it has said none.
-    pub client: String,
+    pub client: Word,
     /// Whether it has said it with EHLO.
     pub is_extended: bool,
 }

@@ -5,6 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use proxy_header::{Error, ParseConfig, Protocol, ProxiedAddress, ProxyHeader, Tlv};
 
+use crate::outbound::Word;
+
 /// Longest header. Real ones have some hundred bytes, with names and certificates.
 pub const MAX_HEADER: usize = 4096;
 
@@ -16,8 +18,8 @@ pub struct Header {
     pub addresses: Option<(SocketAddr, SocketAddr)>,
     /// The client speaks TLS, which ends at the load balancer.
     pub tls: bool,
-    /// The server that the client asked for in TLS.
-    pub name: Option<String>,
+    /// The server that the client asked for in TLS. The client chooses this text, so what is no host name is left out.
+    pub name: Option<Word>,
 }
 
 /// The header and its length, or `None`: more must come.
@@ -29,6 +31,7 @@ pub fn read(bytes: &[u8]) -> Result<Option<(Header, usize)>, &'static str> {
     if !matches!(bytes.first(), None | Some(b'P' | b'\r')) {
         return Err("it does not begin with a PROXY header");
     }
+    let bytes = &bytes[..bytes.len().min(MAX_HEADER)];
     let config = ParseConfig {
         include_tlvs: true,
         ..ParseConfig::default()
@@ -53,7 +56,7 @@ pub fn read(bytes: &[u8]) -> Result<Option<(Header, usize)>, &'static str> {
     for field in header.tlvs() {
         match field {
             Ok(Tlv::Ssl(ssl)) => read.tls = ssl.client_ssl(),
-            Ok(Tlv::Authority(name)) => read.name = Some(name.into_owned()),
+            Ok(Tlv::Authority(name)) => read.name = Word::host(name.as_bytes()),
             Ok(_) => {}
             Err(_) => return Err("a field of its PROXY header is broken"),
         }
@@ -140,7 +143,7 @@ mod tests {
                 Header {
                     addresses: client,
                     tls: true,
-                    name: Some("mail.example".to_owned()),
+                    name: Some("mail.example".into()),
                 },
             ),
             // A health check, whose addresses say nothing.
@@ -207,9 +210,18 @@ mod tests {
             assert_eq!(read(bytes), Err(why), "{bytes:?}");
         }
         let endless = version_2(0x21, 0x11, &IPV4, &[0; MAX_HEADER]);
-        assert_eq!(
-            read(&endless[..MAX_HEADER]),
-            Err("its PROXY header has no end")
-        );
+        for bytes in [&endless[..MAX_HEADER], &endless] {
+            assert_eq!(read(bytes), Err("its PROXY header has no end"));
+        }
+    }
+
+    #[test]
+    fn a_server_name_that_is_no_host_name_is_left_out() {
+        for name in [&b"a\r\nb NOOP"[..], b"a\0", b"a\"b", b"a b", b"a\tb"] {
+            let field = [&[2, 0, name.len() as u8][..], name].concat();
+            let bytes = version_2(0x21, 0x11, &IPV4, &field);
+            let (header, _) = read(&bytes).unwrap().unwrap();
+            assert!(header.addresses.is_some() && header.name.is_none());
+        }
     }
 }

@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use homing_mail::dialogue::reader::Protection;
 use homing_mail::origin::{Hello, Origin};
+use homing_mail::outbound::Word;
 use homing_mail::sasl::encode;
 use ipnet::IpNet;
 
@@ -25,7 +26,7 @@ pub(super) struct Peer {
     /// Nobody can listen who has no right to.
     pub is_private: bool,
     /// The server that it has asked for in that TLS.
-    pub name: Option<String>,
+    pub name: Option<Word>,
 }
 
 impl Peer {
@@ -101,7 +102,7 @@ pub(super) fn origin(peer: Peer, rights: &Rights) -> Origin {
 }
 
 /// As Dovecot makes them: time, port and address, in base64.
-fn session_id(client: SocketAddr) -> String {
+fn session_id(client: SocketAddr) -> Word {
     let mut bytes = Vec::with_capacity(24);
     bytes.extend_from_slice(&(clock::mono().0 / 1000).to_le_bytes()[..6]);
     bytes.extend_from_slice(&client.port().to_le_bytes());
@@ -109,5 +110,5 @@ fn session_id(client: SocketAddr) -> String {
         IpAddr::V4(ip) => bytes.extend_from_slice(&ip.octets()),
         IpAddr::V6(ip) => bytes.extend_from_slice(&ip.octets()),
     }
-    String::from_utf8_lossy(&encode(&bytes)).into_owned()
+    Word::new(&encode(&bytes)).expect("base64 is a word")
 }

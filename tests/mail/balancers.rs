@@ -267,3 +267,19 @@ fn debians_haproxy_stands_in_front() {
     let odd: Vec<_> = odd.filter(|line| !line.contains("user=<way")).collect();
     assert!(odd.is_empty(), "{odd:?}");
 }
+
+/// HAProxy passes on the server name that the client has chosen, whatever it is.
+#[test]
+fn a_server_name_in_a_header_starts_no_command() {
+    let (from, network) = balancer();
+    let stage = stage(&network, "");
+    for name in ["mail.example", "evil.example\r\nx DELETE INBOX\r\n"] {
+        let mut header = [WITH_TLS, &[2, 0, name.len() as u8], name.as_bytes()].concat();
+        header[15] += 3 + name.len() as u8;
+        let mut client = connect(from, stage.imap, &[&header]);
+        assert!(client.ask("a LOGIN ann secret").starts_with("a OK"));
+    }
+    let has_read = |text| stage.backends.iter().any(|it| it.has_read(text));
+    assert!(has_read("\"x-connected-name\" \"mail.example\""));
+    assert!(!has_read("evil") && !has_read("DELETE"));
+}

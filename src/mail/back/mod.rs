@@ -57,6 +57,7 @@ impl Back {
                 quirks: BackendQuirks::default(),
                 owed: VecDeque::new(),
                 out: Secret::default(),
+                unsafe_line: None,
             },
             dialogue: dialogue(protocol),
             input: Input::default(),
@@ -90,13 +91,12 @@ impl Back {
     /// Answers what can be answered. `None`: more must come.
     pub fn next_outcome(&mut self) -> Option<Outcome> {
         while !self.is_over {
+            if let Some(failure) = self.failure() {
+                self.is_over = true;
+                return Some(failure);
+            }
             let before = self.input.len();
-            let Some(line) = self.input.take_line() else {
-                return (self.input.len() > MAX_LINE).then(|| {
-                    self.is_over = true;
-                    Outcome::failed(format!("a line of more than {MAX_LINE} bytes"))
-                });
-            };
+            let line = self.input.take_line()?;
             // With its end, or empty lines would not count.
             self.read += before - self.input.len();
             let outcome = if self.read > MAX_BEFORE {
@@ -132,6 +132,15 @@ impl Back {
         None
     }
 
+    /// Why the dialogue cannot go on, whatever the next line says.
+    fn failure(&mut self) -> Option<Outcome> {
+        if let Some(error) = self.talk.unsafe_line {
+            return Some(Outcome::broken(error.to_string()));
+        }
+        let is_too_long = self.input.exceeds(0, MAX_LINE);
+        is_too_long.then(|| Outcome::failed(format!("a line of more than {MAX_LINE} bytes")))
+    }
+
     /// What the reader says to [`Outcome::Challenge`].
     pub fn answer(&mut self, message: &[u8]) {
         self.dialogue.answer(&mut self.talk, &encode(message));
@@ -153,5 +162,7 @@ impl Back {
     }
 }
 
+#[cfg(test)]
+mod guard_tests;
 #[cfg(test)]
 mod tests;

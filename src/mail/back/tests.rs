@@ -2,30 +2,31 @@
 
 use super::*;
 use crate::Refusal;
+use crate::outbound::Word;
 use crate::sasl::{self, Mechanism};
 
 fn origin() -> Arc<Origin> {
     Arc::new(Origin::sample())
 }
 
-fn back(protocol: Protocol, user: &str, starttls: StartTls) -> Back {
+pub(super) fn back(protocol: Protocol, user: &str, starttls: StartTls) -> Back {
     let credentials =
         Credentials::of_password(Mechanism::Plain, b"", user.as_bytes(), b"secret").unwrap();
     Back::new(protocol, Arc::new(credentials), origin(), starttls)
 }
 
-fn sent(back: &mut Back) -> String {
+pub(super) fn sent(back: &mut Back) -> String {
     String::from_utf8(std::mem::take(&mut **back.out())).unwrap()
 }
 
 /// What is sent after `text`, which ends nothing.
-fn answer(back: &mut Back, text: &str) -> String {
+pub(super) fn answer(back: &mut Back, text: &str) -> String {
     back.receive(text.as_bytes());
     assert_eq!(back.next_outcome(), None, "{text}");
     sent(back)
 }
 
-fn outcome(back: &mut Back, text: &str) -> Outcome {
+pub(super) fn outcome(back: &mut Back, text: &str) -> Outcome {
     back.receive(text.as_bytes());
     back.next_outcome().expect(text)
 }
@@ -324,7 +325,7 @@ fn submission_tells_only_what_the_backend_takes() {
     let mut far = Origin::clone(&origin());
     far.client = "[2001:db8::7]:4711".parse().unwrap();
     far.session = "a+b=".into();
-    far.hello.client = "x".repeat(255);
+    far.hello.client = Word::host(&[b'x'; 255]).unwrap();
     let credentials = Credentials::of_password(Mechanism::Plain, b"", b"ok", b"secret").unwrap();
     let never = StartTls::Never;
     let mut back = Back::new(
@@ -335,7 +336,7 @@ fn submission_tells_only_what_the_backend_takes() {
     );
     let list = "250-me\r\n250-AUTH PLAIN\r\n250 XCLIENT ADDR HELO SESSION NAME\r\n";
     answer(&mut back, "220 ready\r\n");
-    let name = "x".repeat(255);
+    let name = Word::host(&[b'x'; 255]).unwrap();
     assert_eq!(
         answer(&mut back, list),
         format!(
@@ -466,8 +467,8 @@ fn some_backends_take_one_command_at_a_time() {
     assert_eq!(answer(&mut pop3, "+OK\r\n"), "PASS secret\r\n");
 
     let mut far = Origin::clone(&origin());
-    far.hello.client = "x".repeat(255);
-    far.session = "y".repeat(255);
+    far.hello.client = Word::host(&[b'x'; 255]).unwrap();
+    far.session = Word::new(&[b'y'; 255]).unwrap();
     let credentials = Credentials::of_password(Mechanism::Plain, b"", b"ok", b"secret").unwrap();
     let never = StartTls::Never;
     let far = Back::new(
@@ -487,7 +488,7 @@ fn some_backends_take_one_command_at_a_time() {
 #[test]
 fn the_name_is_in_the_last_command_that_tells_who_comes() {
     let mut far = Origin::clone(&origin());
-    far.hello.client = "x".repeat(255);
+    far.hello.client = Word::host(&[b'x'; 255]).unwrap();
     let name = "u".repeat(200);
     let credentials = Credentials::of_password(Mechanism::Plain, b"", name.as_bytes(), b"secret");
     let (credentials, far) = (Arc::new(credentials.unwrap()), Arc::new(far));

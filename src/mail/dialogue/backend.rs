@@ -8,6 +8,7 @@ use super::Welcome;
 use crate::forwarded::joined;
 use crate::log::Trouble;
 use crate::origin::Origin;
+use crate::outbound::{LineEnd, UnsafeLine, write_line};
 use crate::sasl::{Credentials, Mechanism, Proof, encode};
 use crate::text::{clean, without_password};
 use crate::{Refusal, Secret};
@@ -125,6 +126,8 @@ pub(crate) struct Talk {
     /// Messages for which the backend will ask, in base64.
     pub owed: VecDeque<Secret>,
     pub out: Secret,
+    /// Set by the first line that was refused. Nothing is written after it.
+    pub unsafe_line: Option<UnsafeLine>,
 }
 
 impl Talk {
@@ -170,10 +173,10 @@ impl Talk {
         }
     }
 
-    /// Writes a line.
+    /// Writes a line. One with CR, LF or NUL in it fails the login.
     pub fn say(&mut self, parts: &[&[u8]]) {
-        for part in parts.iter().chain([&b"\r\n"[..]].iter()) {
-            homing_wire::wiping::append(&mut self.out, part);
+        if self.unsafe_line.is_none() {
+            self.unsafe_line = write_line(&mut self.out, parts, LineEnd::CrLf).err();
         }
     }
 }

@@ -156,9 +156,9 @@ impl Talk {
 
     /// The next line. `None`: it is not whole. An error: it is longer than any may be.
     pub fn next_line(&mut self) -> Result<Option<Secret>, End> {
-        match self.input.take_line() {
-            None if self.input.len() > MAX_COMMAND => Err(End::TooLong),
-            line => Ok(line),
+        match self.input.exceeds(0, MAX_COMMAND) {
+            true => Err(End::TooLong),
+            false => Ok(self.input.take_line()),
         }
     }
 
@@ -238,7 +238,7 @@ impl Talk {
     }
 
     /// Takes the words behind XCLIENT.
-    pub fn hear_xclient<'w>(&mut self, words: impl Iterator<Item = &'w [u8]>) -> Heard {
+    pub fn hear_xclient(&mut self, words: impl Iterator<Item: AsRef<[u8]>>) -> Heard {
         match self.protection.is_trusted {
             true => hear_xclient(&mut self.forwarded, words),
             false => Heard::Untrusted,

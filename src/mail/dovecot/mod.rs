@@ -13,6 +13,7 @@ use super::check::{About, Denial, Manner, Verdict};
 use super::forwarded::joined;
 use super::log::unproven;
 use super::origin::Origin;
+use super::outbound::{LineEnd, UnsafeLine, write_line};
 use super::sasl::{Credentials, Mechanism, Passed, Proof, encode};
 use super::text::clean;
 use super::{Protocol, Refusal, Secret, denial};
@@ -74,11 +75,13 @@ impl Client {
             }
         }
         let id = self.last;
-        let line = request(id, about, credentials);
-        if line.len() > MAX_LINE {
-            self.verdicts.push_back((id, too_long()));
-            return id;
-        }
+        let line = match sendable(request(id, about, credentials)) {
+            Ok(line) => line,
+            Err(verdict) => {
+                self.verdicts.push_back((id, verdict));
+                return id;
+            }
+        };
         let open = Open {
             protocol: about.protocol,
             mechanism: credentials.backend_mechanism(),
@@ -98,14 +101,14 @@ impl Client {
         if !self.open.contains_key(&id) {
             return;
         }
-        let mut line = Secret::new(format!("CONT\t{id}\t").into_bytes());
-        append(&mut line, &encode(message));
-        append(&mut line, b"\n");
-        if line.len() <= MAX_LINE {
-            return append(&mut self.out, &line);
+        let command = format!("CONT\t{id}\t");
+        match sendable(line_of(&[command.as_bytes(), &encode(message)])) {
+            Ok(line) => append(&mut self.out, &line),
+            Err(verdict) => {
+                self.withdraw(id);
+                self.verdicts.push_back((id, verdict));
+            }
         }
-        self.withdraw(id);
-        self.verdicts.push_back((id, too_long()));
     }
 
     /// Nobody waits for the answer any more.
@@ -280,7 +283,7 @@ fn timestamp_of(credentials: &Credentials) -> Option<Vec<u8>> {
 }
 
 /// The line that asks for a login.
-fn request(id: u32, about: &About, credentials: &Credentials) -> Secret {
+fn request(id: u32, about: &About, credentials: &Credentials) -> Result<Secret, UnsafeLine> {
     let origin = &about.origin;
     let mechanism = credentials.backend_mechanism().name();
     let service = about.protocol.service();
@@ -303,14 +306,25 @@ fn request(id: u32, about: &About, credentials: &Credentials) -> Secret {
         line.extend_from_slice(b"\tforward_fields=");
         escape_into(&joined(&origin.forward), &mut line);
     }
-    let mut line = Secret::new(line);
-    // An empty one is a message as well.
-    if credentials.proof != Proof::Message(None) {
-        append(&mut line, b"\tresp=");
-        append(&mut line, &credentials.initial_response());
+    match credentials.proof {
+        Proof::Message(None) => line_of(&[&line]),
+        // An empty one is a message as well.
+        _ => line_of(&[&line, b"\tresp=", &credentials.initial_response()]),
     }
-    append(&mut line, b"\n");
-    line
+}
+
+fn line_of(parts: &[&[u8]]) -> Result<Secret, UnsafeLine> {
+    let mut line = Secret::default();
+    write_line(&mut line, parts, LineEnd::Lf).map(|()| line)
+}
+
+/// The line if auth can take it, or else the verdict on its login.
+fn sendable(line: Result<Secret, UnsafeLine>) -> Result<Secret, Verdict> {
+    match line {
+        Ok(line) if line.len() <= MAX_LINE => Ok(line),
+        Ok(_) => Err(too_long()),
+        Err(error) => Err(Verdict::Failed(format!("Dovecot's auth: {error}"))),
+    }
 }
 
 /// What the reader sees, and then what differs from that in our own socket.

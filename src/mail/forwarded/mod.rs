@@ -6,6 +6,7 @@ use homing_wire::line::{escape_into, fields, unescape};
 
 use crate::Secret;
 use crate::origin::Origin;
+use crate::outbound::Word;
 use crate::sasl::decode;
 
 /// Longest name of a session, as in Dovecot.
@@ -41,13 +42,13 @@ pub struct Forwarded {
     local: Option<IpAddr>,
     local_port: Option<u16>,
     /// The server that it has asked for in TLS.
-    name: Option<String>,
-    session: Option<String>,
+    name: Option<Word>,
+    session: Option<Word>,
     /// How many proxies may come from here on, this one among them.
     ttl: Option<u8>,
     tls: Option<bool>,
     /// How it has introduced itself in SMTP, and whether by EHLO.
-    pub hello: Option<String>,
+    pub hello: Option<Word>,
     pub is_extended: Option<bool>,
     /// Names and values of its passdb.
     forward: Vec<(Vec<u8>, Vec<u8>)>,
@@ -98,11 +99,13 @@ impl Forwarded {
             b"PORT" => self.client_port = Some(number(value)?),
             b"DESTADDR" => self.local = Some(address(value)?),
             b"DESTPORT" => self.local_port = Some(number(value)?),
-            b"DESTNAME" => self.name = host(value),
-            b"SESSION" => self.session = Some(session(value)?),
+            b"DESTNAME" => self.name = Word::host(value),
+            b"SESSION" => {
+                self.session = Some(Word::new(value).filter(|it| it.len() <= MAX_SESSION)?)
+            }
             b"TTL" => self.ttl = Some(number::<u32>(value)?.min(255) as u8),
             b"CLIENT-TRANSPORT" => self.tls = Some(text(value, MAX_VALUE)?.starts_with("TLS")),
-            b"HELO" => self.hello = Some(host(value).unwrap_or_default()),
+            b"HELO" => self.hello = Some(Word::host(value).unwrap_or_default()),
             b"FORWARD" => self.forward = apart(&decode(value)?)?,
             b"PROTO" => self.is_extended = Some(text(value, MAX_VALUE)? != "SMTP"),
             _ => {}
@@ -116,7 +119,7 @@ pub fn hear_id(said: &mut Option<Forwarded>, list: &[Secret]) -> Heard {
     if said.is_some() {
         return Heard::Taken;
     }
-    let fields = list.chunks_exact(2).filter_map(|pair| {
+    let mut fields = list.chunks_exact(2).filter_map(|pair| {
         let name = String::from_utf8_lossy(&pair[0]);
         let known = NAMES.iter().find(|it| it.0.eq_ignore_ascii_case(&name))?;
         let is_nil = pair[1].eq_ignore_ascii_case(b"NIL");
@@ -131,11 +134,10 @@ pub fn hear_id(said: &mut Option<Forwarded>, list: &[Secret]) -> Heard {
     if !are_right(&forward) {
         return Heard::Invalid;
     }
-    let heard = hear(said, fields.map(Some));
-    if let Some(said) = said {
-        said.forward = forward;
-    }
-    heard
+    hear(said, |forwarded| {
+        forwarded.forward = forward;
+        fields.try_for_each(|(name, value)| forwarded.note(name, value))
+    })
 }
 
 /// What the list of ID says of the number of proxies that may follow.
@@ -146,28 +148,25 @@ pub fn ttl_of_id(list: &[Secret]) -> Option<u8> {
 }
 
 /// Takes the words behind XCLIENT.
-pub fn hear_xclient<'w>(
+pub fn hear_xclient(
     said: &mut Option<Forwarded>,
-    words: impl Iterator<Item = &'w [u8]>,
+    words: impl Iterator<Item: AsRef<[u8]>>,
 ) -> Heard {
-    let words = words.filter(|word| !word.is_empty());
-    let fields = words.map(|word| {
-        let at = memchr::memchr(b'=', word)?;
-        Some((&word[..at], &word[at + 1..]))
-    });
-    hear(said, fields)
+    hear(said, |forwarded| {
+        let mut words = words.filter(|word| !word.as_ref().is_empty());
+        words.try_for_each(|word| {
+            let word = word.as_ref();
+            let at = memchr::memchr(b'=', word)?;
+            forwarded.note(&word[..at], &word[at + 1..])
+        })
+    })
 }
 
-fn hear<'w>(
-    said: &mut Option<Forwarded>,
-    fields: impl Iterator<Item = Option<(&'w [u8], &'w [u8])>>,
-) -> Heard {
+/// Keeps what `note` has noted, unless it fails.
+fn hear(said: &mut Option<Forwarded>, note: impl FnOnce(&mut Forwarded) -> Option<()>) -> Heard {
     let mut forwarded = said.clone().unwrap_or_default();
-    for field in fields {
-        let noted = field.and_then(|(name, value)| forwarded.note(name, value));
-        if noted.is_none() {
-            return Heard::Invalid;
-        }
+    if note(&mut forwarded).is_none() {
+        return Heard::Invalid;
     }
     *said = Some(forwarded);
     Heard::Taken
@@ -214,23 +213,10 @@ fn are_right(forward: &[(Vec<u8>, Vec<u8>)]) -> bool {
         && joined(forward).len() <= MAX_FORWARDED
 }
 
-/// The name by which a host may go on to logs and backends.
-pub fn host(name: &[u8]) -> Option<String> {
-    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(byte);
-    let is_name = (1..=MAX_VALUE).contains(&name.len()) && name.iter().all(is_plain);
-    is_name.then(|| String::from_utf8_lossy(name).into_owned())
-}
-
 /// Printable ASCII without blanks.
 fn text(value: &[u8], most: usize) -> Option<&str> {
     let is_right = (1..=most).contains(&value.len()) && value.iter().all(u8::is_ascii_graphic);
     std::str::from_utf8(value).ok().filter(|_| is_right)
-}
-
-fn session(value: &[u8]) -> Option<String> {
-    let name = text(value, MAX_SESSION)?;
-    // It stands between quotes, or angle brackets.
-    (!name.contains(['"', '\\', '<', '>'])).then(|| name.to_owned())
 }
 
 fn number<N: std::str::FromStr>(value: &[u8]) -> Option<N> {

@@ -107,20 +107,20 @@ fn xclient_names_the_client() {
     answer(&mut smtp, "HELO proxy.example");
     let client = smtp.hello();
     assert_eq!(
-        (client.client.as_str(), client.is_extended),
+        (&*client.client, client.is_extended),
         ("orig.example", true)
     );
 
     for front in [&pop3, &sieve, &smtp] {
         let named = origin(front);
         assert_eq!(named.client, "192.0.2.9:4711".parse().unwrap());
-        assert_eq!((named.session.as_str(), named.ttl), ("abc", 2));
+        assert_eq!((&*named.session, named.ttl), ("abc", 2));
     }
     let line = "XCLIENT ADDR=IPV6:2001:db8::9 SESSION=L+2BCqy";
     assert_eq!(answer(&mut smtp, line), greeting);
     let named = origin(&smtp);
     assert_eq!(named.client, "[2001:db8::9]:4711".parse().unwrap());
-    assert_eq!(named.session, "L+Cqy");
+    assert_eq!(&*named.session, "L+Cqy");
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn nothing_counts_beside_a_value_that_cannot_be_right() {
     // A value may be missing.
     let line = "a ID (\"x-originating-ip\" \"192.0.2.9\" \"x-session-id\" NIL)";
     assert!(answer(&mut imap, line).contains("Trusted"));
-    assert_eq!(origin(&imap).session, "own");
+    assert_eq!(&*origin(&imap).session, "own");
 }
 
 #[test]

@@ -9,12 +9,11 @@
 
 use std::sync::Arc;
 
-use homing_wire::wiping::append;
-
 use crate::Secret;
 use crate::imap::command::quoted;
 use crate::input::Input;
 use crate::managesieve::{Status, status};
+use crate::outbound::{LineEnd, write_line};
 use crate::sasl::{Credentials, Mechanism, Proof};
 use crate::submission::Reply;
 use crate::text::shown;
@@ -281,13 +280,11 @@ impl Dialogue {
 
     /// Sends a line: a command, or the credentials that were asked for.
     fn say(&mut self, next: Stage, parts: &[&[u8]]) -> Act {
+        let is_tagged = self.protocol == Protocol::Imap && self.stage != Stage::Challenge;
+        let tag = if is_tagged { TAG } else { b"" };
         let mut line = Secret::default();
-        if self.protocol == Protocol::Imap && self.stage != Stage::Challenge {
-            append(&mut line, TAG);
-        }
-        for part in parts.iter().chain([&&b"\r\n"[..]]) {
-            append(&mut line, part);
-        }
+        // Credentials have no line ends. If a line were refused, the check would fail for want of an answer.
+        let _ = write_line(&mut line, &[&[tag], parts].concat(), LineEnd::CrLf);
         self.enter(next);
         Act::Send(line)
     }

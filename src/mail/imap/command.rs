@@ -4,6 +4,10 @@ use crate::Secret;
 use crate::dialogue::reader::MAX_COMMAND;
 use crate::input::Input;
 
+/// Most arguments of a command, with the strings of its lists. ID has up to 30 pairs (RFC 2971), and a proxy adds up to 72.
+/// Each costs more memory than its two or three bytes.
+const MAX_STRINGS: usize = 256;
+
 /// Finds where commands end.
 #[derive(Debug, Default)]
 pub struct Framing {
@@ -20,7 +24,7 @@ pub enum Framed {
     Asks,
     /// One command with its literals and its line end.
     Command(Secret),
-    /// A line without end.
+    /// A command of more than [`MAX_COMMAND`] bytes, complete or not.
     TooLong,
     /// A literal that can be no part of a login.
     TooLarge,
@@ -33,11 +37,11 @@ impl Framing {
             if input.len() < self.from {
                 return Framed::More;
             }
+            if input.exceeds(self.from, MAX_COMMAND) {
+                return Framed::TooLong;
+            }
             let Some(end) = input.line_end(self.from) else {
-                return match input.len() > MAX_COMMAND {
-                    true => Framed::TooLong,
-                    false => Framed::More,
-                };
+                return Framed::More;
             };
             let Some((size, waits)) = literal(&input.bytes()[self.from..end]) else {
                 self.from = 0;
@@ -150,13 +154,14 @@ pub fn quoted(text: &[u8]) -> Secret {
 
 fn parse_arguments(mut rest: &[u8]) -> Result<Vec<Argument>, SyntaxError> {
     let mut found = Vec::new();
+    let mut room = MAX_STRINGS;
     loop {
         // As Dovecot, this takes any number of blanks between arguments and behind them.
         rest = &rest[rest.iter().take_while(|&&byte| byte == b' ').count()..];
         let (argument, after) = match rest {
             b"" | b"\n" | b"\r\n" => return Ok(found),
             [b'(', inside @ ..] => {
-                let (strings, after) = list(inside)?;
+                let (strings, after) = list(inside, &mut room)?;
                 (Argument::List(strings), after)
             }
             _ => {
@@ -164,13 +169,22 @@ fn parse_arguments(mut rest: &[u8]) -> Result<Vec<Argument>, SyntaxError> {
                 (Argument::Text(text), after)
             }
         };
+        count(&mut room)?;
         found.push(argument);
         rest = after;
     }
 }
 
+/// Counts a string against [`MAX_STRINGS`].
+fn count(room: &mut usize) -> Result<(), SyntaxError> {
+    *room = room
+        .checked_sub(1)
+        .ok_or(SyntaxError("Too many arguments"))?;
+    Ok(())
+}
+
 /// The strings up to `)`, and what stands behind it. Lists in lists do not come before a login.
-fn list(mut rest: &[u8]) -> Result<(Vec<Secret>, &[u8]), SyntaxError> {
+fn list<'a>(mut rest: &'a [u8], room: &mut usize) -> Result<(Vec<Secret>, &'a [u8]), SyntaxError> {
     let mut strings = Vec::new();
     loop {
         match rest {
@@ -180,6 +194,7 @@ fn list(mut rest: &[u8]) -> Result<(Vec<Secret>, &[u8]), SyntaxError> {
             [b'(', ..] => return Err(SyntaxError("Too many '('")),
             _ => {
                 let (string, after) = text(rest)?;
+                count(room)?;
                 strings.push(string);
                 rest = after;
             }
@@ -216,22 +231,28 @@ fn literal_text(rest: &[u8]) -> Option<(Secret, &[u8])> {
     Some((Secret::new(text.to_vec()), after))
 }
 
-fn unquoted(mut rest: &[u8]) -> Result<(Secret, &[u8]), SyntaxError> {
-    let mut text = Secret::new(Vec::with_capacity(rest.len()));
-    loop {
-        if let [b'"', after @ ..] = rest {
-            return Ok((text, after));
-        }
-        // As in Dovecot, a backslash may also stand before a byte that needs none.
-        match rest.strip_prefix(b"\\").unwrap_or(rest) {
+/// The quoted string whose opening quote stood before `inside`, and what stands behind it.
+fn unquoted(inside: &[u8]) -> Result<(Secret, &[u8]), SyntaxError> {
+    // As in Dovecot, a backslash may also stand before a byte that needs none.
+    let mut rest = inside;
+    while rest.first() != Some(&b'"') {
+        rest = match rest.strip_prefix(b"\\").unwrap_or(rest) {
             [] | [b'\r' | b'\n', ..] => return Err(SyntaxError("Missing '\"'")),
             [0, ..] => return Err(SyntaxError("NULs not allowed in strings")),
-            [byte, after @ ..] => {
-                text.push(*byte);
-                rest = after;
-            }
-        }
+            [_, after @ ..] => after,
+        };
     }
+    // The end is found first: a vector that grows would leave parts of a password behind.
+    let mut bytes = inside[..inside.len() - rest.len()].iter();
+    let mut text = Secret::new(Vec::with_capacity(bytes.len()));
+    while let Some(byte) = bytes.next() {
+        text.extend(if *byte == b'\\' {
+            bytes.next()
+        } else {
+            Some(byte)
+        });
+    }
+    Ok((text, &rest[1..]))
 }
 
 #[cfg(test)]
@@ -299,5 +320,41 @@ mod tests {
         let (mut input, mut framing) = (Input::default(), Framing::default());
         input.push(&[b'a'; MAX_COMMAND + 1]);
         assert_eq!(framing.next(&mut input), Framed::TooLong);
+    }
+
+    #[test]
+    fn the_limit_is_the_same_in_any_pieces() {
+        for (length, fits) in [(MAX_COMMAND, true), (MAX_COMMAND + 1, false)] {
+            let mut command = b"a ID {1+}\r\nx ".to_vec();
+            command.resize(length - 1, b'x');
+            command.push(b'\n');
+            for piece in [1, 16_000, length] {
+                let (mut input, mut framing) = (Input::default(), Framing::default());
+                let mut framed = command.chunks(piece).map(|piece| {
+                    input.push(piece);
+                    framing.next(&mut input)
+                });
+                let expected = match fits {
+                    true => Framed::Command(command.clone().into()),
+                    false => Framed::TooLong,
+                };
+                assert_eq!(framed.find(|it| *it != Framed::More), Some(expected));
+            }
+        }
+    }
+
+    #[test]
+    fn a_string_takes_room_for_itself_alone() {
+        let line = [&b"\"abc\" "[..], &[b'x'; 8000]].concat();
+        assert!(text(&line).unwrap().0.capacity() <= 8);
+        for (begin, string, end) in [("(", "\"\"", ")"), ("", "x ", ""), ("", "(x)", "")] {
+            let arguments = |count| {
+                let command = format!("a ID {begin}{}{end}\r\n", string.repeat(count));
+                parse(command.as_bytes()).unwrap().arguments.err()
+            };
+            assert_eq!(arguments(MAX_STRINGS / 2), None);
+            let too_many = SyntaxError("Too many arguments");
+            assert_eq!(arguments(MAX_STRINGS + 1), Some(too_many));
+        }
     }
 }

@@ -1,11 +1,11 @@
 //! The login at a ManageSieve backend.
 
 use super::{Status, capability, status};
+use crate::Refusal;
 use crate::dialogue::Welcome;
 use crate::dialogue::backend::{Dialogue, NO_TLS, Outcome, StartTls, Talk};
 use crate::imap::command::{quoted, text};
 use crate::text::shown;
-use crate::{Refusal, Secret};
 
 /// Longest quoted string (RFC 5804, section 4). Tokens may be longer, and go as literals.
 const MAX_QUOTED: usize = 1024;
@@ -92,7 +92,7 @@ impl Dialogue for ManageSieve {
     }
 
     fn answer(&mut self, talk: &mut Talk, message: &[u8]) {
-        talk.say(&[&string(message)]);
+        say_with_string(talk, b"", message);
     }
 }
 
@@ -139,21 +139,20 @@ impl ManageSieve {
         if talk.begins_login() {
             return talk.say(&[b"AUTHENTICATE \"LOGIN\""]);
         }
-        let mechanism = quoted(talk.credentials.backend_mechanism().name().as_bytes());
+        let mechanism = talk.credentials.backend_mechanism().name();
+        let command = format!("AUTHENTICATE \"{mechanism}\" ");
         let message = talk.credentials.initial_response();
-        talk.say(&[b"AUTHENTICATE ", &mechanism, b" ", &string(&message)]);
+        say_with_string(talk, command.as_bytes(), &message);
     }
 }
 
-/// In quotes, or as a literal if it is too long for that.
-fn string(text: &[u8]) -> Secret {
+/// Sends `command` with `text` as its last argument: in quotes, or as a literal if it is too long for that.
+fn say_with_string(talk: &mut Talk, command: &[u8], text: &[u8]) {
     if text.len() <= MAX_QUOTED {
-        return quoted(text);
+        return talk.say(&[command, &quoted(text)]);
     }
-    let mut out = Secret::new(Vec::with_capacity(text.len() + 16));
-    out.extend_from_slice(format!("{{{}+}}\r\n", text.len()).as_bytes());
-    out.extend_from_slice(text);
-    out
+    talk.say(&[command, format!("{{{}+}}", text.len()).as_bytes()]);
+    talk.say(&[text]);
 }
 
 /// What a refusal means for the reader. `words`: what stands behind `NO`.

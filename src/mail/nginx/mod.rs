@@ -11,6 +11,7 @@ use super::check::{About, Denial, Grant, Mailbox, Manner, Route, Verdict};
 use super::dialogue::backend::BackendQuirks;
 use super::log::unproven;
 use super::origin::Suite;
+use super::outbound::{LineEnd, UnsafeLine, write_line};
 use super::sasl::{Credentials, Mechanism, Proof};
 use super::text::clean;
 use super::{Protocol, Refusal, Secret, denial};
@@ -61,57 +62,69 @@ pub struct Server<'s> {
     pub headers: &'s [u8],
 }
 
-/// What is asked at the server. `attempt` counts the logins of a connection.
-/// `None`: the protocol has no word for such a login.
+/// Why an auth server is not asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RequestError {
+    /// The protocol has no header for a token or a proof.
+    #[error("it can only be told passwords")]
+    NoPassword,
+    /// A header would have started another one.
+    #[error(transparent)]
+    UnsafeLine(#[from] UnsafeLine),
+}
+
+/// The HTTP request for a login. `attempt` counts the logins of a connection.
+///
+/// # Errors
+/// The login cannot be expressed in this protocol.
 pub fn request(
     server: Server<'_>,
     about: &About,
     credentials: &Credentials,
     attempt: u32,
-) -> Option<Secret> {
+) -> Result<Secret, RequestError> {
     let Proof::Password(password) = &credentials.proof else {
-        return None;
+        return Err(RequestError::NoPassword);
     };
-    let Server {
-        host,
-        path,
-        headers,
-    } = server;
+    let origin = &about.origin;
     let mut request = Secret::default();
-    let mut say = |text: &[u8]| append(&mut request, text);
-    say(
-        format!("GET {path} HTTP/1.0\r\nHost: {host}\r\nAuth-Method: plain\r\nAuth-User: ")
-            .as_bytes(),
-    );
-    say(&escaped(&credentials.user));
-    say(b"\r\nAuth-Pass: ");
-    say(&escaped(password));
+    let first = [b"GET ", server.path.as_bytes(), b" HTTP/1.0"];
+    write_line(&mut request, &first, LineEnd::CrLf)?;
+    let mut header = |name: &str, value: &[u8]| {
+        write_line(
+            &mut request,
+            &[name.as_bytes(), b": ", value],
+            LineEnd::CrLf,
+        )
+    };
+    header("Host", server.host.as_bytes())?;
+    header("Auth-Method", b"plain")?;
+    header("Auth-User", &escaped(&credentials.user))?;
+    header("Auth-Pass", &escaped(password))?;
     let protocol = match about.protocol {
         Protocol::Submission => "smtp",
         other => other.service(),
     };
-    let client = about.origin.client.ip().to_canonical();
-    let rest = format!(
-        "\r\nAuth-Protocol: {protocol}\r\nAuth-Login-Attempt: {attempt}\r\nClient-IP: {client}\r\n"
-    );
-    say(rest.as_bytes());
+    header("Auth-Protocol", protocol.as_bytes())?;
+    header("Auth-Login-Attempt", attempt.to_string().as_bytes())?;
+    let client = origin.client.ip().to_canonical();
+    header("Client-IP", client.to_string().as_bytes())?;
     if about.protocol == Protocol::Submission {
-        say(b"Client-Host: [UNAVAILABLE]\r\n");
-        let hello = &about.origin.hello.client;
-        if !hello.is_empty() {
-            say(format!("Auth-SMTP-Helo: {hello}\r\n").as_bytes());
+        header("Client-Host", b"[UNAVAILABLE]")?;
+        if !origin.hello.client.is_empty() {
+            header("Auth-SMTP-Helo", origin.hello.client.as_bytes())?;
         }
     }
-    if about.origin.tls {
-        say(b"Auth-SSL: on\r\n");
+    if origin.tls {
+        header("Auth-SSL", b"on")?;
     }
-    if let Some(Suite { protocol, cipher }) = about.origin.suite {
-        let suite = format!("Auth-SSL-Protocol: {protocol}\r\nAuth-SSL-Cipher: {cipher}\r\n");
-        say(suite.as_bytes());
+    if let Some(Suite { protocol, cipher }) = origin.suite {
+        header("Auth-SSL-Protocol", protocol.as_bytes())?;
+        header("Auth-SSL-Cipher", cipher.as_bytes())?;
     }
-    say(headers);
-    say(b"\r\n");
-    Some(request)
+    append(&mut request, server.headers);
+    append(&mut request, b"\r\n");
+    Ok(request)
 }
 
 /// As nginx writes names and passwords: a percent sign and two digits for blanks, percent signs and control characters.
@@ -147,7 +160,7 @@ pub fn read(answer: &[u8], asked: &Credentials, protocol: Protocol) -> Option<Ve
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut response = httparse::Response::new(&mut headers);
     let failed = |why: String| Verdict::Failed(format!("the auth server's answer {why}"));
-    match response.parse(answer) {
+    match response.parse(&answer[..answer.len().min(MAX_HEAD)]) {
         Ok(httparse::Status::Complete(_)) => {}
         Ok(httparse::Status::Partial) if answer.len() < MAX_HEAD => return None,
         Ok(httparse::Status::Partial) => return Some(failed("has no end".to_owned())),

@@ -53,7 +53,7 @@ fn a_server_is_asked_as_nginx_asks() {
     assert_eq!(String::from_utf8(request.to_vec()).unwrap(), expected);
     let mut about = about;
     about.protocol = Protocol::Submission;
-    Arc::make_mut(&mut about.origin).hello.client = "client.example".to_owned();
+    Arc::make_mut(&mut about.origin).hello.client = "client.example".into();
     let request = super::request(server, &about, &credentials(), 1).unwrap();
     let text = String::from_utf8(request.to_vec()).unwrap();
     assert!(text.contains("\r\nAuth-Protocol: smtp\r\n"), "{text}");

@@ -214,7 +214,7 @@ impl Session {
         let origin = Arc::make_mut(&mut self.origin);
         origin.tls = true;
         origin.suite = suite;
-        origin.name = name;
+        origin.name = name.and_then(|it| crate::outbound::Word::host(it.as_bytes()));
         self.read(now);
     }
 

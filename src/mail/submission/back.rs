@@ -215,7 +215,7 @@ fn fields(talk: &Talk, wanted: &[String], needs_no_login: bool) -> Vec<String> {
         false => String::new(),
     };
     let all = [
-        ("HELO", hello.client.clone()),
+        ("HELO", hello.client.to_string()),
         ("PROTO", spoken.to_owned()),
         ("LOGIN", login),
         ("TTL", origin.ttl.to_string()),
@@ -223,7 +223,7 @@ fn fields(talk: &Talk, wanted: &[String], needs_no_login: bool) -> Vec<String> {
         ("ADDR", address),
         // Nobody has looked for it. Without a word Postfix takes the client for a machine with the proxy's name.
         ("NAME", "[UNAVAILABLE]".to_owned()),
-        ("SESSION", origin.session.clone()),
+        ("SESSION", origin.session.to_string()),
         ("CLIENT-TRANSPORT", origin.transport().to_owned()),
         ("FORWARD", talk.forwarded()),
     ];

@@ -3,8 +3,9 @@
 use crate::Refusal;
 use crate::dialogue::Welcome;
 use crate::dialogue::reader::{Dialogue, End, Fault, Talk, Wish};
-use crate::forwarded::{self, Heard};
+use crate::forwarded::Heard;
 use crate::origin::Hello;
+use crate::outbound::Word;
 use crate::sasl::Mechanism;
 use crate::text::split_word;
 
@@ -16,7 +17,7 @@ const XCLIENT: &str =
 #[derive(Debug, Default)]
 pub struct Submission {
     /// How the client has introduced itself.
-    name: String,
+    name: Word,
     is_extended: bool,
 }
 
@@ -77,14 +78,13 @@ impl Submission {
     }
 
     fn introduced(&mut self, name: &[u8], is_extended: bool) {
-        self.name = forwarded::host(name).unwrap_or_default();
+        self.name = Word::host(name).unwrap_or_default();
         self.is_extended = is_extended;
     }
 
     /// A proxy speaks of its client. After that the dialogue begins again.
     fn forwarded(&mut self, talk: &mut Talk, argument: &[u8]) {
-        let words: Vec<_> = argument.split(|&byte| byte == b' ').map(plain).collect();
-        match talk.hear_xclient(words.iter().map(Vec::as_slice)) {
+        match talk.hear_xclient(argument.split(|&byte| byte == b' ').map(plain)) {
             Heard::Taken => *self = Submission::greet(talk),
             Heard::Untrusted => talk.say(&[b"550 5.7.14 You are not from trusted IP"]),
             Heard::Invalid => talk.say(&[b"501 5.5.4 Invalid parameters"]),

@@ -181,8 +181,9 @@ impl Call {
         let request = nginx::request(to, &self.about, &self.credentials, self.attempt);
         self.is_asked = true;
         match (request, &mut self.end) {
-            (Some(request), Some(end)) => end.send(request, io),
-            _ => self.fail("it can only be told passwords", io),
+            (Ok(request), Some(end)) => end.send(request, io),
+            (Ok(_), None) => {}
+            (Err(error), _) => self.fail(&error.to_string(), io),
         }
     }
 

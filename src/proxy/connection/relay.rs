@@ -110,7 +110,7 @@ impl Conn {
             client: origin.client.ip().to_canonical(),
             backend: address,
             tls: origin.tls,
-            id: origin.session.as_str().into(),
+            id: Box::from(&*origin.session),
         };
         let token = u64::from(self.owner / 2);
         let entered = context.placement.sessions.enter(token, about, context.now);

@@ -77,7 +77,7 @@ fn a_login_that_is_too_long_for_auth_is_refused_alone() {
 
     scene.says("AUTH SCRAM-SHA-256\r\n");
     assert_eq!(scene.hears("CONT\t2\t"), "+ \r\n");
-    let long = encode(&[b'x'; 12_288]);
+    let long = encode(&[b'x'; 12_285]);
     let answer = format!("{}\r\n", String::from_utf8_lossy(&long));
     scene.session.from_client(answer.as_bytes(), NOW);
     match scene.session.next_action() {

@@ -1,0 +1,29 @@
+//! What a backend is kept from reading, during the login and after it.
+
+use super::tests::{outcome, sent};
+use super::*;
+use crate::sasl::Mechanism;
+
+/// The constructors of credentials refuse such text. The writer does not rely on that.
+#[test]
+fn a_line_end_in_any_field_fails_the_login_and_reaches_no_backend() {
+    for (protocol, greeting) in [
+        (Protocol::Imap, "* OK [CAPABILITY IMAP4rev1] ready\r\n"),
+        (Protocol::Pop3, "+OK ready\r\n"),
+        (Protocol::Submission, "220 ready\r\n"),
+    ] {
+        for text in ["a\r\nb NOOP", "a\nb", "a\rb", "a\0b"] {
+            let usual = Credentials::of_password(Mechanism::Plain, b"", b"ann", b"secret");
+            let credentials = Credentials {
+                user: text.into(),
+                ..usual.unwrap()
+            };
+            let mut origin = Origin::sample();
+            origin.hello.own = text.into();
+            let mut back = Back::new(protocol, credentials.into(), origin.into(), StartTls::Never);
+            let why = crate::outbound::UnsafeLine.to_string();
+            assert_eq!(outcome(&mut back, greeting), Outcome::broken(why));
+            assert_eq!(sent(&mut back), "");
+        }
+    }
+}
