@@ -1,4 +1,84 @@
-//! The first message of TLS, as far as it says which versions the reader knows (RFC 8446, section 4.1.2).
+//! The ClientHello of TLS (RFC 8446, section 4.1.2): where it ends, and which versions and groups the client lists.
+
+/// The longest ClientHello. One with a post-quantum key share and a ticket has 2 KB.
+const MAX_HELLO: usize = 16 * 1024;
+/// The same with the heads of its records.
+pub const MAX_HELLO_BYTES: usize = MAX_HELLO + 1024;
+
+const HANDSHAKE: u8 = 22;
+const SUPPORTED_GROUPS: u8 = 10;
+const SUPPORTED_VERSIONS: u8 = 43;
+
+/// How far a ClientHello has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HelloProgress {
+    /// More must come.
+    Partial,
+    /// It is whole, or these bytes are something else. The TLS library says which.
+    Whole,
+    /// It is longer than any client needs.
+    TooLong,
+}
+
+/// Finds the end of a ClientHello, which may come in any number of records. It looks at each record once.
+#[derive(Debug, Default)]
+pub struct HelloScanner {
+    /// Where the next record begins.
+    next: usize,
+    /// Bytes of the message in the records before it.
+    seen: usize,
+    /// The first of these: its type and its length.
+    head: [u8; 4],
+}
+
+impl HelloScanner {
+    /// `bytes`: all that the client has sent until now.
+    pub fn scan(&mut self, bytes: &[u8]) -> HelloProgress {
+        let mut rest = &bytes[self.next..];
+        while let Some(&kind) = rest.first() {
+            if kind != HANDSHAKE {
+                return HelloProgress::Whole;
+            }
+            let Some(content) = record(&mut rest) else {
+                break;
+            };
+            let head = self.head.iter_mut().skip(self.seen);
+            head.zip(content).for_each(|(to, from)| *to = *from);
+            (self.next, self.seen) = (bytes.len() - rest.len(), self.seen + content.len());
+            let [_, high, middle, low] = self.head.map(usize::from);
+            let length = high << 16 | middle << 8 | low;
+            if length > MAX_HELLO {
+                return HelloProgress::TooLong;
+            }
+            if self.seen >= self.head.len() + length {
+                return HelloProgress::Whole;
+            }
+        }
+        match bytes.len() > MAX_HELLO_BYTES {
+            true => HelloProgress::TooLong,
+            false => HelloProgress::Partial,
+        }
+    }
+}
+
+/// The content of the next record, if it is whole.
+fn record<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    take(rest, 3)?;
+    with_length(rest, 2)
+}
+
+/// The key exchange groups that a whole ClientHello lists, by their IANA numbers.
+pub fn groups(mut bytes: &[u8]) -> Vec<u16> {
+    let records: Vec<&[u8]> = std::iter::from_fn(|| record(&mut bytes)).collect();
+    let message = records.concat();
+    // Behind type, length and version.
+    let content = message
+        .get(6..)
+        .and_then(|it| extension(it, SUPPORTED_GROUPS));
+    let listed = content.and_then(|mut it| with_length(&mut it, 2));
+    let pairs = listed.unwrap_or_default().chunks_exact(2);
+    pairs.map(|it| u16::from_be_bytes([it[0], it[1]])).collect()
+}
 
 /// The newest version that a client offers, from the first bytes of its connection. `None`: they are no TLS.
 pub fn newest_version(bytes: &[u8]) -> Option<&'static str> {
@@ -10,11 +90,18 @@ pub fn newest_version(bytes: &[u8]) -> Option<&'static str> {
     let mut rest = bytes.strip_prefix(&[22, 3])?.get(3..)?;
     rest = rest.strip_prefix(&[1])?.get(3..)?;
     let legacy = version(take(&mut rest, 2)?.try_into().ok()?)?;
-    Some(extension(rest).unwrap_or(legacy))
+    Some(newest_listed(rest).unwrap_or(legacy))
 }
 
-/// What the extension says in which newer clients list their versions.
-fn extension(mut rest: &[u8]) -> Option<&'static str> {
+/// Newer clients list their versions in an extension.
+fn newest_listed(rest: &[u8]) -> Option<&'static str> {
+    let versions = with_length(&mut extension(rest, SUPPORTED_VERSIONS)?, 1)?;
+    let newest = versions.chunks_exact(2).filter(|it| it[0] == 3).max()?;
+    version([newest[0], newest[1]])
+}
+
+/// The content of an extension. `rest`: the message behind its version.
+fn extension(mut rest: &[u8], wanted: u8) -> Option<&[u8]> {
     // The random number; session, ciphers and compressions have a length before them.
     take(&mut rest, 32)?;
     for size in [1, 2, 1] {
@@ -23,12 +110,9 @@ fn extension(mut rest: &[u8]) -> Option<&'static str> {
     let mut extensions = with_length(&mut rest, 2)?;
     while !extensions.is_empty() {
         let kind = take(&mut extensions, 2)?;
-        let mut content = with_length(&mut extensions, 2)?;
-        if kind == [0, 43] {
-            let versions = with_length(&mut content, 1)?;
-            let known = versions.chunks_exact(2).filter(|it| it[0] == 3);
-            let newest = known.max()?;
-            return version([newest[0], newest[1]]);
+        let content = with_length(&mut extensions, 2)?;
+        if kind == [0, wanted] {
+            return Some(content);
         }
     }
     None
@@ -95,10 +179,46 @@ mod tests {
         }
     }
 
+    /// A message in records of this size.
+    fn records(message: &[u8], size: usize) -> Vec<u8> {
+        let head = |it: &[u8]| [&[22, 3, 1], &(it.len() as u16).to_be_bytes()[..], it].concat();
+        message.chunks(size).flat_map(head).collect()
+    }
+
+    #[test]
+    fn a_hello_is_whole_with_its_last_byte_however_it_is_cut() {
+        let mut message = vec![1, 0, 0, 53, 3, 3];
+        message.extend([7; 32]);
+        message.extend([
+            0, 0, 2, 0x13, 1, 1, 0, 0, 10, 0, 10, 0, 6, 0, 4, 0, 24, 0, 29,
+        ]);
+        for size in [1, 3, 20, 100] {
+            let (bytes, mut scanner) = (records(&message, size), HelloScanner::default());
+            let whole = (1..=bytes.len())
+                .find(|&end| scanner.scan(&bytes[..end]) != HelloProgress::Partial);
+            assert_eq!(whole, Some(bytes.len()), "{size}");
+            assert_eq!(groups(&bytes), [24, 29]);
+        }
+    }
+
+    #[test]
+    fn a_hello_over_16_kb_is_refused() {
+        let scan = |bytes: &[u8]| HelloScanner::default().scan(bytes);
+        let longest = [&[1, 0, 0x40, 0][..], &[0; MAX_HELLO]].concat();
+        assert_eq!(scan(&records(&longest, 16_000)), HelloProgress::Whole);
+        assert_eq!(scan(&records(&[1, 0, 0x40, 1], 4)), HelloProgress::TooLong);
+        let unfinished = &records(&longest, 1)[..MAX_HELLO_BYTES + 1];
+        assert_eq!(scan(unfinished), HelloProgress::TooLong);
+        assert_eq!(scan(&[22, 3, 1, 0, 0].repeat(4000)), HelloProgress::TooLong);
+        assert_eq!(scan(b"a LOGIN"), HelloProgress::Whole);
+    }
+
     proptest::proptest! {
         #[test]
         fn any_bytes_are_survived(bytes: Vec<u8>, cut in 0..80_usize) {
             newest_version(&bytes);
+            groups(&records(&bytes, cut + 1));
+            HelloScanner::default().scan(&records(&bytes, cut + 1));
             let hello = hello(3, &[[3, 4]]);
             newest_version(&[&hello[..cut.min(hello.len())], &bytes].concat());
         }

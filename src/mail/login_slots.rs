@@ -1,80 +1,142 @@
-//! Connections before their login. When all places are taken, the oldest connection of the busiest network goes. So a
-//! client that opens many and says nothing takes places from itself.
+//! Connections before their login, and which of them makes room for a new client.
+//!
+//! Logins that a penalty holds go first, then connections that wait for their client. In each class the oldest connection
+//! of the busiest network goes, so a client that opens many takes room from itself. A login that waits for a backend, for
+//! an auth service or for the ring never goes: its client would come back at once, and the work would be done twice.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use crate::penalty::network;
 
-/// See the module. Connections are numbers that the caller chooses.
+/// A client that has kept its connection waiting this long in all is slow. A phone needs some round trips of half a second.
+const SLOW: Duration = Duration::from_secs(5);
+/// The same for a network with more than [`CROWD`] such connections.
+const SLOW_IN_CROWD: Duration = Duration::from_secs(2);
+const CROWD: usize = 32;
+
+/// What a connection before its login waits for, in the order of eviction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WaitsFor {
+    /// The end of a delay after a wrong password, or the checks of its penalised address.
+    Penalty,
+    /// Its client.
+    Client,
+    /// A backend, an auth service, the ring, or its turn at the CPU.
+    Server,
+}
+
+/// Whether a new client can wait for room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Urgency {
+    /// It can: of the connections that wait for their client, only slow ones go.
+    CanWait,
+    /// It arrived at this time, and would be refused. Any connection that arrived earlier and waits for its client may go.
+    Arrived(Duration),
+}
+
 #[derive(Debug)]
+struct Slot {
+    network: IpAddr,
+    arrived: Duration,
+    waits_for: WaitsFor,
+    since: Duration,
+    /// How long it had waited for its client until `since`.
+    silence: Duration,
+}
+
+/// The connections of one thread, by numbers that the caller chooses.
+#[derive(Debug, Default)]
 pub struct LoginSlots {
-    places: usize,
-    /// Each connection's network, and when it came: a number that grows.
-    waiting: BTreeMap<u32, (IpAddr, u64)>,
-    networks: BTreeMap<IpAddr, BTreeMap<u64, u32>>,
-    next: u64,
+    slots: BTreeMap<usize, Slot>,
+    evictable: usize,
 }
 
 impl LoginSlots {
-    /// With this number of places.
-    pub fn new(places: usize) -> LoginSlots {
-        LoginSlots {
-            places,
-            waiting: BTreeMap::new(),
-            networks: BTreeMap::new(),
-            next: 0,
-        }
-    }
-
-    /// Somebody comes. Returns the connection that has to go for that, and has no place from now on.
-    pub fn enter(&mut self, connection: u32, from: IpAddr) -> Option<u32> {
+    /// A client that has `arrived` is greeted `now`.
+    pub fn enter(&mut self, connection: usize, from: IpAddr, arrived: Duration, now: Duration) {
         self.leave(connection);
-        let is_full = self.waiting.len() >= self.places;
-        let gone = is_full.then(|| self.evict()).flatten();
-        let from = network(from);
-        self.waiting.insert(connection, (from, self.next));
-        self.networks
-            .entry(from)
-            .or_default()
-            .insert(self.next, connection);
-        self.next += 1;
-        gone
+        let slot = Slot {
+            network: network(from),
+            arrived,
+            waits_for: WaitsFor::Client,
+            since: now,
+            silence: Duration::ZERO,
+        };
+        self.slots.insert(connection, slot);
+        self.evictable += 1;
     }
 
-    /// Room is needed for somebody. Returns the connection that has to go for that, and has no place from now on.
-    pub fn evict(&mut self) -> Option<u32> {
-        let gone = self.oldest_of_busiest()?;
-        self.leave(gone);
-        Some(gone)
-    }
-
-    /// How many places are taken.
-    pub fn taken(&self) -> usize {
-        self.waiting.len()
-    }
-
-    /// Somebody has logged in, or is gone. A connection without a place loses none.
-    pub fn leave(&mut self, connection: u32) {
-        let Some((from, since)) = self.waiting.remove(&connection) else {
+    /// Says what a connection waits for from now on. One without a slot is ignored.
+    pub fn update(&mut self, connection: usize, waits_for: WaitsFor, now: Duration) {
+        let Some(slot) = self.slots.get_mut(&connection) else {
             return;
         };
-        if let Some(network) = self.networks.get_mut(&from) {
-            network.remove(&since);
-            if network.is_empty() {
-                self.networks.remove(&from);
-            }
+        self.evictable -= usize::from(slot.waits_for != WaitsFor::Server);
+        self.evictable += usize::from(waits_for != WaitsFor::Server);
+        (slot.silence, slot.since, slot.waits_for) = (slot.silence(now), now, waits_for);
+    }
+
+    /// A connection has logged in, or is gone. One without a slot is ignored.
+    pub fn leave(&mut self, connection: usize) {
+        if let Some(slot) = self.slots.remove(&connection) {
+            self.evictable -= usize::from(slot.waits_for != WaitsFor::Server);
         }
     }
 
-    /// Of several networks that are as busy, the one whose oldest connection came first.
-    fn oldest_of_busiest(&self) -> Option<u32> {
-        let oldest = |network: &BTreeMap<u64, u32>| {
-            let (&since, &connection) = network.first_key_value()?;
-            Some((network.len(), std::cmp::Reverse(since), connection))
-        };
-        let busiest = self.networks.values().filter_map(oldest).max()?;
-        Some(busiest.2)
+    /// How many slots are taken.
+    pub fn taken(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// How many connections could make room.
+    pub fn evictable(&self) -> usize {
+        self.evictable
+    }
+
+    /// The connections that may make room, the first to go first. It sorts all slots: ask once for many new clients.
+    pub fn victims(&self, urgency: Urgency, now: Duration) -> Vec<usize> {
+        let mut networks: BTreeMap<(WaitsFor, IpAddr), Vec<(usize, &Slot)>> = BTreeMap::new();
+        for (&connection, slot) in &self.slots {
+            if slot.waits_for != WaitsFor::Server {
+                let class = (slot.waits_for, slot.network);
+                networks.entry(class).or_default().push((connection, slot));
+            }
+        }
+        let mut ranked = Vec::new();
+        for mut slots in networks.into_values() {
+            slots.sort_by_key(|(_, slot)| Reverse(slot.arrived));
+            for (newer, (connection, slot)) in slots.into_iter().enumerate() {
+                let slow = if newer >= CROWD { SLOW_IN_CROWD } else { SLOW };
+                let may_go = match urgency {
+                    _ if slot.waits_for == WaitsFor::Penalty => true,
+                    Urgency::CanWait => slot.silence(now) >= slow,
+                    Urgency::Arrived(at) => slot.arrived < at,
+                };
+                ranked.extend(may_go.then_some((
+                    slot.waits_for,
+                    Reverse(newer),
+                    slot.arrived,
+                    connection,
+                )));
+            }
+        }
+        ranked.sort_unstable();
+        ranked
+            .into_iter()
+            .map(|(.., connection)| connection)
+            .collect()
+    }
+}
+
+impl Slot {
+    fn silence(&self, now: Duration) -> Duration {
+        match self.waits_for {
+            WaitsFor::Client => self.silence + now.saturating_sub(self.since),
+            _ => self.silence,
+        }
     }
 }
 
@@ -82,27 +144,60 @@ impl LoginSlots {
 mod tests {
     use super::*;
 
+    fn at(seconds: usize) -> Duration {
+        Duration::from_secs(seconds as u64)
+    }
+
+    /// Connection n arrives at second n.
+    fn slots(from: &[&str]) -> LoginSlots {
+        let mut slots = LoginSlots::default();
+        for (n, from) in from.iter().enumerate() {
+            slots.enter(n, from.parse().unwrap(), at(n), at(n));
+        }
+        slots
+    }
+
     #[test]
-    fn who_takes_many_places_loses_them_first() {
-        let mut login_slots = LoginSlots::new(4);
-        let ip = |text: &str| text.parse::<IpAddr>().unwrap();
-        let (few, many) = (ip("192.0.2.1"), ip("2001:db8::1"));
-        assert_eq!(login_slots.enter(1, few), None);
+    fn the_oldest_of_the_busiest_network_goes_first() {
         // One customer has all addresses of a /64.
-        assert_eq!(login_slots.enter(2, many), None);
-        assert_eq!(login_slots.enter(3, ip("2001:db8::2")), None);
-        assert_eq!(login_slots.enter(4, ip("192.0.2.2")), None);
-        assert_eq!(login_slots.enter(5, ip("192.0.2.3")), Some(2));
-        // All are as busy: the oldest.
-        assert_eq!(login_slots.enter(6, many), Some(1));
-        // A connection that is logged in takes no place.
-        login_slots.leave(6);
-        login_slots.leave(6);
-        assert_eq!(login_slots.enter(7, few), None);
-        assert_eq!(login_slots.taken(), 4);
-        // The same rule where room is short elsewhere.
-        let gone = std::iter::from_fn(|| login_slots.evict());
-        assert_eq!(gone.collect::<Vec<_>>(), [3, 4, 5, 7]);
-        assert!(login_slots.waiting.is_empty() && login_slots.networks.is_empty());
+        let mut slots = slots(&["192.0.2.1", "2001:db8::1", "2001:db8::2", "192.0.2.2"]);
+        assert_eq!(slots.victims(Urgency::Arrived(at(4)), at(4)), [1, 0, 2, 3]);
+        assert_eq!(slots.victims(Urgency::Arrived(at(3)), at(4)), [1, 0, 2]);
+        slots.leave(1);
+        slots.leave(1);
+        assert_eq!((slots.taken(), slots.evictable()), (3, 3));
+    }
+
+    #[test]
+    fn held_logins_go_first_and_those_at_a_backend_never() {
+        let mut slots = slots(&["192.0.2.1"; 4]);
+        slots.update(0, WaitsFor::Server, at(4));
+        slots.update(3, WaitsFor::Penalty, at(4));
+        assert_eq!(slots.evictable(), 3);
+        assert_eq!(slots.victims(Urgency::CanWait, at(4)), [3]);
+        assert_eq!(slots.victims(Urgency::CanWait, at(100)), [3, 1, 2]);
+        assert_eq!(slots.victims(Urgency::Arrived(at(4)), at(4)), [3, 1, 2]);
+    }
+
+    #[test]
+    fn only_the_time_of_the_client_counts_and_all_of_it() {
+        let mut slots = slots(&["192.0.2.1"]);
+        slots.update(0, WaitsFor::Server, at(2));
+        slots.update(0, WaitsFor::Client, at(50));
+        // A byte now and then does not start it again.
+        slots.update(0, WaitsFor::Client, at(52));
+        assert!(slots.victims(Urgency::CanWait, at(52)).is_empty());
+        assert_eq!(slots.victims(Urgency::CanWait, at(53)), [0]);
+    }
+
+    #[test]
+    fn a_crowd_has_less_time() {
+        let mut slots = LoginSlots::default();
+        for n in 0..CROWD + 2 {
+            let arrived = Duration::from_millis(n as u64);
+            slots.enter(n, [192, 0, 2, 1].into(), arrived, at(1));
+        }
+        assert!(slots.victims(Urgency::CanWait, at(2)).is_empty());
+        assert_eq!(slots.victims(Urgency::CanWait, at(3)), [0, 1]);
     }
 }

@@ -1,81 +1,215 @@
-//! How late wrong passwords are answered: the more often an address has had them, the later. Until then no other login
-//! from there begins: a guesser who hangs up gains nothing.
+//! Limits the guessing of passwords from one address.
+//!
+//! An address with a recent wrong password gets one check at a time, and each further wrong password delays the next
+//! check longer. Two kinds of login have a lane of their own, so that honest users behind that address do not wait:
+//!
+//! * a user who has lately logged in from there. Only that user's own failures delay this lane;
+//! * a wrong password that comes again, as from a phone that has the old one. Its check tells nobody anything new.
+//!
+//! The lane never depends on whether a password is right: a guess that skipped the queue would be known to be right.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
-/// After the first refusal, the second and so on; the last one stays. The first is that of Dovecot's auth.
+/// Seconds after the first failure, the second and so on; the last one stays. The first is that of Dovecot's auth.
 const DELAYS: [u64; 4] = [2, 4, 8, 15];
-/// Refusals are forgotten after one to two times this, or when there are too many addresses.
-const FORGET: Duration = Duration::from_secs(300);
-/// Most addresses of one generation.
-const MAX: usize = 50_000;
+/// A failure counts for this long after its delay.
+const FORGET: Duration = Duration::from_mins(10);
+/// A successful login is remembered for one to two times this: a session in IDLE may last for hours.
+const REMEMBER: Duration = Duration::from_hours(24);
+/// Failures kept for one address: enough for the phones with an old password behind one router.
+const MAX_PER_ADDRESS: usize = 32;
+/// Logins of one lane that are under way at a time: half of the 100 login processes that Dovecot has by default.
+pub const MAX_OPEN: usize = 50;
+/// Checks of repeated wrong passwords at a time. Each may occupy a login process for the backend's own delay.
+const MAX_REPEATED: usize = 10;
 
-/// What an address has behind it.
-#[derive(Clone, Copy, Debug, Default)]
-struct Refusals {
-    count: usize,
-    /// When the last one is answered.
-    until: Duration,
+/// One login, without its secrets. The hashes are keyed, so no client can make two of them equal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Attempt {
+    /// See [`network`].
+    pub network: IpAddr,
+    /// A hash of the name and the network. `None`: only the auth service can read the name.
+    pub user: Option<u64>,
+    /// A hash of the name and the password. `None`: the mechanism hides the password.
+    pub password: Option<u32>,
 }
 
-/// Addresses that have had refusals, in two generations: the older one is forgotten as a whole.
+/// The queue of an address that a login waits in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lane {
+    /// All logins that have no other lane.
+    Address,
+    /// A user who has lately logged in from there.
+    User(u64),
+    /// Wrong passwords that came before.
+    Repeated,
+}
+
+/// How many checks of a lane may run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CheckLimit {
+    /// This many at a time; 0 during a delay.
+    pub checks: usize,
+    /// A wrong password is the cause.
+    pub is_penalty: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Failure {
+    user: Option<u64>,
+    password: Option<u32>,
+    /// The end of its delay. `None`: the user has logged in since.
+    until: Option<Duration>,
+}
+
+/// Two generations of a table. The older one is forgotten as a whole, which bounds age and size.
 #[derive(Debug, Default)]
-pub struct Penalties {
-    young: BTreeMap<IpAddr, Refusals>,
-    old: BTreeMap<IpAddr, Refusals>,
-    /// When the young ones grow old.
+struct Generations<T> {
+    young: T,
+    old: T,
+    /// Additions to the young one.
+    added: usize,
+    /// When the young one grows old.
     next: Duration,
 }
 
-impl Penalties {
-    /// Notes a wrong password that came `now` from this address. Returns how long its answer waits.
-    pub fn refused(&mut self, client: IpAddr, now: Duration) -> Duration {
-        if now >= self.next || self.young.len() >= MAX {
-            self.old = std::mem::take(&mut self.young);
-            // Nothing was heard for long.
-            if now >= self.next + FORGET {
-                self.old.clear();
-            }
-            self.next = now + FORGET;
+impl<T: Default> Generations<T> {
+    fn age(&mut self, lifetime: Duration, capacity: usize, now: Duration) {
+        if now < self.next && self.added < capacity {
+            return;
         }
-        let client = network(client);
-        let before = self.refusals(client).unwrap_or_default();
-        let delay = Duration::from_secs(DELAYS[before.count.min(DELAYS.len() - 1)]);
-        let refusals = Refusals {
-            count: before.count + 1,
-            until: before.until.max(now + delay),
-        };
-        self.young.insert(client, refusals);
-        delay
-    }
-
-    /// Until when a login from this address waits. `None`: it begins at once.
-    pub fn held(&self, client: IpAddr, now: Duration) -> Option<Duration> {
-        let refusals = self.refusals(network(client))?;
-        (now < refusals.until).then_some(refusals.until)
-    }
-
-    fn refusals(&self, client: IpAddr) -> Option<Refusals> {
-        let found = self.young.get(&client).or(self.old.get(&client));
-        found.copied()
-    }
-
-    /// Somebody has logged in from there.
-    pub fn accepted(&mut self, client: IpAddr) {
-        let client = network(client);
-        self.young.remove(&client);
-        self.old.remove(&client);
-    }
-
-    /// The delay of an address that has no refusals behind it.
-    pub fn least() -> Duration {
-        Duration::from_secs(DELAYS[0])
+        self.old = take(&mut self.young);
+        if now >= self.next + lifetime {
+            self.old = T::default();
+        }
+        (self.added, self.next) = (0, now + lifetime);
     }
 }
 
-/// One customer has a whole /64 of IPv6.
+/// Recent failures and recent logins, by address.
+#[derive(Debug)]
+pub struct Penalties {
+    failures: Generations<BTreeMap<IpAddr, Vec<Failure>>>,
+    known: Generations<BTreeSet<u64>>,
+    max_failures: usize,
+    max_known: usize,
+}
+
+impl Penalties {
+    /// Keeps at most twice these numbers of failures, and of users with their address.
+    pub fn new(max_failures: usize, max_known: usize) -> Penalties {
+        Penalties {
+            failures: Generations::default(),
+            known: Generations::default(),
+            max_failures,
+            max_known,
+        }
+    }
+
+    /// The delay of a first failure.
+    pub fn least() -> Duration {
+        Duration::from_secs(DELAYS[0])
+    }
+
+    /// Where this login waits for its check.
+    pub fn lane(&self, attempt: &Attempt) -> Lane {
+        let is_known =
+            |user: &u64| self.known.young.contains(user) || self.known.old.contains(user);
+        let mut failures = self.of(attempt.network).iter();
+        if attempt.password.is_some() && failures.any(|it| it.password == attempt.password) {
+            return Lane::Repeated;
+        }
+        attempt
+            .user
+            .filter(is_known)
+            .map_or(Lane::Address, Lane::User)
+    }
+
+    /// What applies to a lane now.
+    pub fn limit(&self, network: IpAddr, lane: Lane, now: Duration) -> CheckLimit {
+        let is_penalty = self.delays(network, Lane::Address, now).next().is_some();
+        let checks = match lane {
+            Lane::Repeated => MAX_REPEATED,
+            _ if self.delays(network, lane, now).any(|until| now < until) => 0,
+            _ if is_penalty => 1,
+            _ => MAX_OPEN,
+        };
+        CheckLimit {
+            checks,
+            is_penalty: is_penalty || lane == Lane::Repeated,
+        }
+    }
+
+    /// Notes a wrong password whose check began at `asked`. Returns how long after that its answer is due.
+    pub fn refused(&mut self, attempt: &Attempt, asked: Duration) -> Duration {
+        self.failures.age(FORGET, self.max_failures, asked);
+        let lane = self.lane(attempt);
+        let before = self.delays(attempt.network, lane, asked).count();
+        let Generations {
+            young, old, added, ..
+        } = &mut self.failures;
+        let failures = young.entry(attempt.network).or_insert_with(|| {
+            let kept = old.remove(&attempt.network).unwrap_or_default();
+            *added += kept.len();
+            kept
+        });
+        if lane == Lane::Repeated {
+            return Penalties::least();
+        }
+        let delay = Duration::from_secs(DELAYS[before.min(DELAYS.len() - 1)]);
+        match failures.len() {
+            MAX_PER_ADDRESS => _ = failures.remove(0),
+            _ => *added += 1,
+        }
+        failures.reserve_exact(1);
+        failures.push(Failure {
+            user: attempt.user,
+            password: attempt.password,
+            until: Some(asked + delay),
+        });
+        delay
+    }
+
+    /// A user has logged in. That forgives the failures of this user, and of no other.
+    pub fn accepted(&mut self, attempt: &Attempt, now: Duration) {
+        let Some(user) = attempt.user else {
+            return;
+        };
+        self.known.age(REMEMBER, self.max_known, now);
+        self.known.added += usize::from(self.known.young.insert(user));
+        let Generations { young, old, .. } = &mut self.failures;
+        let failures = young.get_mut(&attempt.network);
+        if let Some(failures) = failures.or_else(|| old.get_mut(&attempt.network)) {
+            // The password was wrong before it was set.
+            failures.retain(|it| it.password.is_none() || it.password != attempt.password);
+            let own = failures.iter_mut().filter(|it| it.user == attempt.user);
+            own.for_each(|it| it.until = None);
+        }
+    }
+
+    fn of(&self, network: IpAddr) -> &[Failure] {
+        let Generations { young, old, .. } = &self.failures;
+        let found = young.get(&network).or_else(|| old.get(&network));
+        found.map_or(&[], Vec::as_slice)
+    }
+
+    /// The ends of the delays of those failures that count for a lane.
+    fn delays(&self, network: IpAddr, lane: Lane, now: Duration) -> impl Iterator<Item = Duration> {
+        let counts =
+            move |it: &&Failure| lane == Lane::Address || it.user.map(Lane::User) == Some(lane);
+        let ends = self
+            .of(network)
+            .iter()
+            .filter(counts)
+            .filter_map(|it| it.until);
+        ends.filter(move |until| now < *until + FORGET)
+    }
+}
+
+/// What counts as one address: an IPv4 address, or an IPv6 /64, which is what one customer has.
 pub fn network(client: IpAddr) -> IpAddr {
     match client.to_canonical() {
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
@@ -85,19 +219,43 @@ pub fn network(client: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
     use super::*;
 
-    fn ip(text: &str) -> IpAddr {
-        text.parse().unwrap()
+    const OFFICE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 7));
+    const ANN: u64 = 1;
+    const BEN: u64 = 2;
+
+    fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    fn attempt(user: u64, password: u32) -> Attempt {
+        Attempt {
+            network: OFFICE,
+            user: Some(user),
+            password: Some(password),
+        }
+    }
+
+    fn checks(penalties: &Penalties, attempt: Attempt, now: u64) -> usize {
+        let lane = penalties.lane(&attempt);
+        penalties.limit(attempt.network, lane, at(now)).checks
     }
 
     #[test]
-    fn guessers_wait_longer_each_time() {
-        let mut penalties = Penalties::default();
+    fn each_wrong_password_waits_longer() {
+        let mut penalties = Penalties::new(100, 100);
+        let mut password = 0;
         let mut refused = |client: &str, now| {
-            penalties
-                .refused(ip(client), Duration::from_secs(now))
-                .as_secs()
+            password += 1;
+            let network = network(client.parse().unwrap());
+            let attempt = Attempt {
+                network,
+                ..attempt(ANN, password)
+            };
+            penalties.refused(&attempt, at(now)).as_secs()
         };
         let delays: Vec<u64> = (0..6).map(|now| refused("192.0.2.7", now)).collect();
         assert_eq!(delays, [2, 4, 8, 15, 15, 15]);
@@ -107,35 +265,83 @@ mod tests {
         assert_eq!(refused("2001:db8:0:1::1", 6), 2);
         assert_eq!(refused("::ffff:192.0.2.7", 310), 15, "still known");
         assert_eq!(refused("192.0.2.8", 5000), 2, "long ago");
-        penalties.refused(ip("192.0.2.9"), Duration::from_secs(5000));
-        penalties.accepted(ip("192.0.2.9"));
-        let again = penalties.refused(ip("192.0.2.9"), Duration::from_secs(5001));
-        assert_eq!(again, Penalties::least());
     }
 
     #[test]
-    fn the_next_login_waits_for_the_answer_to_the_last_one() {
-        let mut penalties = Penalties::default();
-        let at = Duration::from_secs;
-        let guesser = ip("192.0.2.7");
-        assert_eq!(penalties.held(guesser, at(9)), None);
-        penalties.refused(guesser, at(10));
-        assert_eq!(penalties.held(guesser, at(11)), Some(at(12)));
-        assert_eq!(penalties.held(guesser, at(12)), None);
-        assert_eq!(penalties.held(ip("192.0.2.8"), at(11)), None, "a neighbour");
-        penalties.refused(guesser, at(11));
-        assert_eq!(penalties.held(guesser, at(12)), Some(at(15)));
-        penalties.accepted(guesser);
-        assert_eq!(penalties.held(guesser, at(12)), None);
+    fn a_penalised_address_gets_one_check_at_a_time() {
+        let mut penalties = Penalties::new(100, 100);
+        assert_eq!(checks(&penalties, attempt(BEN, 2), 9), MAX_OPEN);
+        penalties.refused(&attempt(ANN, 1), at(10));
+        let limits = [11, 12, 611, 612].map(|now| checks(&penalties, attempt(BEN, 2), now));
+        assert_eq!(limits, [0, 1, 1, MAX_OPEN]);
     }
 
     #[test]
-    fn however_many_addresses_come_the_table_is_bounded() {
-        let mut penalties = Penalties::default();
-        for number in 0..3 * MAX as u32 {
-            let client = std::net::Ipv4Addr::from_bits(number).into();
-            penalties.refused(client, Duration::ZERO);
+    fn a_login_forgives_only_its_own_user() {
+        let mut penalties = Penalties::new(100, 100);
+        penalties.refused(&attempt(ANN, 1), at(0));
+        penalties.refused(&attempt(BEN, 2), at(2));
+        penalties.accepted(&attempt(BEN, 3), at(3));
+        assert_eq!(penalties.refused(&attempt(ANN, 4), at(3)), at(4));
+        penalties.accepted(&attempt(ANN, 5), at(4));
+        assert_eq!(checks(&penalties, attempt(3, 6), 4), MAX_OPEN);
+    }
+
+    #[test]
+    fn a_phone_with_the_old_password_adds_no_penalty() {
+        let mut penalties = Penalties::new(100, 100);
+        for minute in 0..60 {
+            assert_eq!(penalties.refused(&attempt(ANN, 1), at(minute * 60)), at(2));
+            let expected = if minute < 10 { 1 } else { MAX_OPEN };
+            assert_eq!(
+                checks(&penalties, attempt(BEN, 2), minute * 60 + 2),
+                expected
+            );
         }
-        assert!(penalties.young.len() + penalties.old.len() <= 2 * MAX);
+        // The laptop has the new one.
+        penalties.accepted(&attempt(ANN, 3), at(3600));
+        assert_eq!(penalties.lane(&attempt(ANN, 1)), Lane::Repeated);
+        // Mechanisms that hide the password are never taken for a repetition.
+        let hidden = Attempt {
+            password: None,
+            ..attempt(BEN, 0)
+        };
+        let delays = [3600, 3602].map(|now| penalties.refused(&hidden, at(now)));
+        assert_eq!(delays, [at(2), at(4)]);
+    }
+
+    #[test]
+    fn a_known_user_waits_only_for_own_failures() {
+        let mut penalties = Penalties::new(100, 100);
+        penalties.accepted(&attempt(BEN, 2), at(0));
+        (10..15).for_each(|guess| _ = penalties.refused(&attempt(ANN, guess), at(1)));
+        assert_eq!(checks(&penalties, attempt(ANN, 1), 2), 0);
+        assert_eq!(checks(&penalties, attempt(BEN, 2), 2), 1);
+        // Brute force on the known user is limited as any other, and the right password is not told apart.
+        assert_eq!(penalties.refused(&attempt(BEN, 20), at(2)), at(2));
+        assert_eq!(checks(&penalties, attempt(BEN, 21), 3), 0);
+        assert_eq!(checks(&penalties, attempt(BEN, 2), 3), 0);
+        assert_eq!(penalties.refused(&attempt(BEN, 21), at(4)), at(4));
+    }
+
+    #[test]
+    fn the_tables_are_bounded() {
+        let mut penalties = Penalties::new(100, 50);
+        for number in 0..10_000_u32 {
+            let network = Ipv4Addr::from_bits(number % 700).into();
+            penalties.refused(
+                &Attempt {
+                    network,
+                    ..attempt(ANN, number)
+                },
+                at(0),
+            );
+            penalties.refused(&attempt(ANN, number), at(0));
+            penalties.accepted(&attempt(u64::from(number) + 9, 0), at(0));
+            let Generations { young, old, .. } = &penalties.failures;
+            let kept: usize = young.values().chain(old.values()).map(Vec::len).sum();
+            assert!(kept <= 2 * (100 + MAX_PER_ADDRESS), "{kept}");
+            assert!(penalties.known.young.len() + penalties.known.old.len() <= 100);
+        }
     }
 }

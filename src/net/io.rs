@@ -42,6 +42,11 @@ pub fn unconfirmed(fd: BorrowedFd<'_>) -> usize {
     count.map_or(0, |count| usize::try_from(count).unwrap_or(0))
 }
 
+/// Bytes that have come on a socket, and that nobody has read.
+pub fn unread(fd: BorrowedFd<'_>) -> u64 {
+    rustix::io::ioctl_fionread(fd).unwrap_or(0)
+}
+
 /// Waits for one of these events, or for the end or an error of the other side, for at most so long. Returns whether there
 /// is something.
 pub fn wait(fd: impl AsFd, events: PollFlags, limit: impl Into<PollTimeout>) -> nix::Result<bool> {

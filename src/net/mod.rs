@@ -6,7 +6,7 @@
 //! | [`process_channel`], [`descriptors`] | frames and descriptors between processes |
 //! | [`threads`], [`spread`] | starts threads on their CPUs; spreads connections over them |
 //! | [`random`], [`wiping_allocator`], `say` | single calls of the system, and the log |
-//! | [`io`] | single calls on descriptors |
+//! | [`io`], [`tcp`] | single calls on descriptors; the kernel's side of a TCP connection |
 //! | [`driver`] | tells a state machine what happens to its sockets, by io_uring or epoll |
 //! | [`acceptor`] | how many connections there may be |
 //! | `stream` | one connection of a driver |
@@ -26,6 +26,7 @@ pub mod random;
 mod say;
 pub mod spread;
 mod stream;
+pub mod tcp;
 pub mod threads;
 mod tls;
 pub mod trust;

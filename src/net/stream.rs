@@ -83,6 +83,17 @@ impl Stream {
         opened.map(|()| plain)
     }
 
+    /// As [`Stream::open`], for bytes of TLS that came earlier.
+    ///
+    /// # Errors
+    /// Why TLS has failed.
+    pub fn open_kept(&mut self, bytes: &[u8], io: &mut dyn Driver) -> Result<Secret, TlsFault> {
+        let mut plain = Secret::default();
+        let opened = self.tls.as_mut().map(|tls| tls.open(bytes, &mut plain));
+        self.flush(io);
+        opened.unwrap_or(Ok(())).map(|()| plain)
+    }
+
     /// Gives the bytes that came from here to the other side. Returns what `judge` makes of them; `None`: there was none.
     ///
     /// # Errors

@@ -29,6 +29,8 @@ const KEEPALIVE: Duration = Duration::from_secs(300);
 /// It asks again after this time, and this often in all. An end that has vanished is noticed after seven minutes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 const PROBES: u32 = 4;
+/// The same seven minutes while data waits for that end, when the kernel sends no keepalive.
+pub(super) const SEND_LIMIT: Duration = Duration::from_mins(7);
 
 /// See the module.
 #[derive(Debug)]

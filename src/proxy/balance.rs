@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crossbeam::queue::SegQueue;
+use crossbeam::utils::CachePadded;
 
 use super::{Message, Service};
 use crate::session_limit::SessionLimit;
@@ -15,27 +16,27 @@ use homing_net::spread::{Load, place};
 struct Member {
     mailbox: Arc<Mailbox<Message>>,
     load: Load,
-    /// Connections that can make room, since nobody has logged in there.
+    /// Connections before their login that can make room.
     logins: AtomicUsize,
     given: SegQueue<(OwnedFd, Arc<Service>)>,
 }
 
 /// See the module.
 pub(super) struct Balance {
-    members: Box<[Member]>,
+    members: Box<[CachePadded<Member>]>,
     limit: SessionLimit,
 }
 
 impl Balance {
     /// For `count` threads, which together serve at most as many connections as the limit allows.
     pub fn new(count: usize, limit: SessionLimit) -> io::Result<Balance> {
-        let member = |_| -> io::Result<Member> {
-            Ok(Member {
+        let member = |_| -> io::Result<CachePadded<Member>> {
+            Ok(CachePadded::new(Member {
                 mailbox: Arc::new(Mailbox::new()?),
                 load: Load::default(),
                 logins: AtomicUsize::new(0),
                 given: SegQueue::new(),
-            })
+            }))
         };
         let members = (0..count).map(member).collect::<io::Result<_>>()?;
         Ok(Balance { members, limit })
@@ -55,11 +56,23 @@ impl Balance {
 
     /// The limit of connections, if it is reached.
     pub fn is_full(&self) -> Option<SessionLimit> {
-        let all: usize = self.members.iter().map(|member| member.load.get()).sum();
-        (all >= self.limit.most).then_some(self.limit)
+        (self.connections() >= self.limit.most).then_some(self.limit)
     }
 
-    /// Chooses the thread that has to make room: the one with most logins under way. `None`: there is no login.
+    pub fn limit(&self) -> SessionLimit {
+        self.limit
+    }
+
+    /// Each thread's share of the memory that the connections leave for buffers.
+    pub fn buffer_share(&self) -> usize {
+        self.limit.buffers(self.connections()) / self.members.len()
+    }
+
+    fn connections(&self) -> usize {
+        self.members.iter().map(|member| member.load.get()).sum()
+    }
+
+    /// Chooses the thread that has to make room: the one with most connections that can. `None`: there is none.
     pub fn make_room(&self) -> Option<usize> {
         let logins = |member: &Member| member.logins.load(Ordering::Relaxed);
         let members = self.members.iter().enumerate();

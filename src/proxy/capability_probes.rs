@@ -24,6 +24,7 @@ use super::offers::Offers;
 use super::pool::ListenerSpec;
 use super::registry::Registry;
 use super::secured::Secured;
+use super::unreachable::Unreachable;
 use crate::certificate_files::Mark;
 use homing_core::Mono;
 use homing_core::snapshot::BackendView;
@@ -56,6 +57,7 @@ impl CapabilityProbes {
         listeners: Arc<Listeners>,
         secured: Arc<Secured>,
         registry: Arc<Registry>,
+        unreachable: Arc<Unreachable>,
     ) -> io::Result<CapabilityProbes> {
         let (stop, stopped) = bounded(0);
         let snapshot = user_table.cache();
@@ -69,6 +71,7 @@ impl CapabilityProbes {
                 known: BTreeMap::new(),
                 refused: Vec::new(),
                 registry,
+                unreachable,
                 offers: Offers::new(),
             }
             .work(&stopped);
@@ -99,6 +102,7 @@ struct Worker {
     /// Files of authorities that cannot be used, as they were then.
     refused: Vec<Mark>,
     registry: Arc<Registry>,
+    unreachable: Arc<Unreachable>,
     /// Those of Dovecot's auth.
     offers: Offers,
 }
@@ -108,6 +112,7 @@ impl Worker {
         loop {
             self.renew_authorities();
             self.offers.look(&self.listeners);
+            self.unreachable.probe(&self.listeners.link());
             self.look(stopped);
             self.secured.save(clock::mono());
             if stopped.recv_timeout(LOOK) != Err(RecvTimeoutError::Timeout) {

@@ -27,6 +27,7 @@ use super::tls::{self, Certificates};
 use crate::session_limit::{SessionLimit, mail_sessions};
 use homing_net::clock;
 use homing_net::io::UnixAddress;
+use homing_net::key_exchange::ServerConfigs;
 use homing_settings::mail::{Mail, serves_mail};
 use homing_settings::{Certificate, Haproxy, ListenAddress, Settings, text_file};
 
@@ -41,7 +42,7 @@ const MAX_ALIASES: u64 = 256 << 20;
 
 /// See the module.
 pub struct Config {
-    server: Arc<rustls::ServerConfig>,
+    server: ServerConfigs,
     pub(super) certificates: Arc<Certificates>,
     /// Where they are; empty: Homing has signed one itself.
     pub(super) files: Vec<Certificate>,
@@ -147,7 +148,7 @@ pub(super) struct Service {
     /// The listener's own backends; `None`: those of the director.
     pub pool: Option<Arc<Pool>>,
     /// For readers.
-    pub server: Arc<rustls::ServerConfig>,
+    pub server: ServerConfigs,
     /// To backends.
     pub link: Arc<BackendLink>,
     /// Who checks passwords.
@@ -348,6 +349,7 @@ impl Config {
         if !link.verifies() {
             warn_unverified(is_kept);
         }
+        let limit = mail_sessions(settings);
         Ok(Some(Config {
             server: tls::server(Arc::clone(&certificates))?,
             certificates,
@@ -357,9 +359,12 @@ impl Config {
             link: Arc::new(link),
             names: names(settings)?,
             secured: Arc::new(secured),
-            penalties: Arc::new(SharedPenalties::without(settings.mail.unlimited.clone())),
+            penalties: Arc::new(SharedPenalties::new(
+                settings.mail.unlimited.clone(),
+                limit.most,
+            )),
             shutdown_timeout: settings.mail.shutdown_timeout,
-            limit: mail_sessions(settings),
+            limit,
             host: match settings.fixed.hostname.as_str() {
                 "" => name.into_owned(),
                 host => host.to_owned(),
@@ -466,7 +471,7 @@ impl Config {
             implicit_tls: spec.implicit_tls,
             pool: spec.pool.clone(),
             backend_port: self.port(protocol),
-            server: Arc::clone(&self.server),
+            server: self.server.clone(),
             link: Arc::clone(&self.link),
             most_sessions: self.most_sessions,
             time_zone: self.time_zone.clone(),

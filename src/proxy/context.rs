@@ -1,16 +1,78 @@
-//! What a session needs of its thread.
+//! What a connection needs of its thread.
 
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::budget::Budget;
 use super::checks::Checks;
+use super::listeners::Message;
 use super::placement::Placement;
+use super::unreachable::Unreachable;
 use homing_core::Mono;
-use homing_net::driver::Driver;
+use homing_net::driver::{self, Driver};
+use homing_net::mailbox::Mailbox;
 
-/// What a session needs of its thread.
+/// The parts of a mail thread that its connections share.
+pub(super) struct ThreadResources {
+    pub io: driver::Any,
+    pub placement: Placement,
+    pub checks: Checks,
+    pub budget: Budget,
+    pub handshakes: HandshakeQueue,
+    pub mailbox: Arc<Mailbox<Message>>,
+    pub unreachable: Arc<Unreachable>,
+}
+
+impl ThreadResources {
+    pub fn context(&mut self, now: Mono) -> SessionContext<'_> {
+        SessionContext {
+            io: &mut *self.io,
+            placement: &mut self.placement,
+            checks: &mut self.checks,
+            budget: &mut self.budget,
+            handshakes: &mut self.handshakes,
+            mailbox: &self.mailbox,
+            unreachable: &self.unreachable,
+            now,
+            is_round: false,
+        }
+    }
+}
+
+/// [`ThreadResources`], lent to one connection for one event.
 pub(super) struct SessionContext<'w> {
     pub io: &'w mut dyn Driver,
     pub placement: &'w mut Placement,
     pub checks: &'w mut Checks,
+    pub budget: &'w mut Budget,
+    pub handshakes: &'w mut HandshakeQueue,
+    pub mailbox: &'w Arc<Mailbox<Message>>,
+    pub unreachable: &'w Unreachable,
     pub now: Mono,
     /// All connections are looked after, once a second.
     pub is_round: bool,
+}
+
+/// Connections whose TLS handshake waits for the CPU. Those that have begun come first: their work would be lost.
+#[derive(Debug, Default)]
+pub(super) struct HandshakeQueue {
+    begun: VecDeque<usize>,
+    new: VecDeque<usize>,
+}
+
+impl HandshakeQueue {
+    pub fn push(&mut self, connection: usize, is_new: bool) {
+        match is_new {
+            true => self.new.push_back(connection),
+            false => self.begun.push_back(connection),
+        }
+    }
+
+    pub fn pop(&mut self) -> Option<usize> {
+        self.begun.pop_front().or_else(|| self.new.pop_front())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.begun.is_empty() && self.new.is_empty()
+    }
 }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crossbeam::utils::CachePadded;
 use homing_mail::Protocol;
 use homing_mail::capability_probe::Trust;
 use homing_mail::log::{Cause, Event, Trouble};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use homing_core::times::{Times, Took};
 use homing_wire::admin::TrustRow;
@@ -32,13 +34,50 @@ pub type Refusals = BTreeMap<(&'static str, &'static str), u64>;
 /// Protocol, the newest version that the reader offered, and the reason.
 pub type Handshakes = BTreeMap<(&'static str, &'static str, &'static str), u64>;
 
-/// See the module.
+/// Why a client was refused or closed for lack of room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TurnedAway {
+    /// The proxy has as many connections as it may.
+    Limit,
+    /// The budget for buffers is used up.
+    Memory,
+    /// It has waited too long for its greeting.
+    Wait,
+    /// It has made room for another one, before its login.
+    Evicted,
+}
+
+/// `reason` in metrics, in the order of [`TurnedAway`].
+pub const TURNED_AWAY: [&str; 4] = ["limit", "memory", "wait", "evicted"];
+
+/// How busy one mail thread is, or all together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ThreadLoad {
+    /// Clients that wait for their greeting.
+    pub waiting: usize,
+    /// Bytes that buffers count as.
+    pub buffers: usize,
+    /// Their budget.
+    pub buffer_limit: usize,
+}
+
+/// Sets of counters. Threads take them in turn, so up to this many never wait for each other.
+const STRIPES: usize = 32;
+
+#[derive(Debug, Default)]
+struct Counters {
+    logins: Logins,
+    failures: Failures,
+    refusals: Refusals,
+    handshakes: Handshakes,
+    turned_away: [u64; TURNED_AWAY.len()],
+}
+
+/// The counters of all mail threads, and what the probes have found.
 #[derive(Debug, Default)]
 pub struct Counts {
-    logins: Mutex<Logins>,
-    failures: Mutex<Failures>,
-    refusals: Mutex<Refusals>,
-    handshakes: Mutex<Handshakes>,
+    stripes: [CachePadded<Mutex<Counters>>; STRIPES],
+    loads: Mutex<BTreeMap<usize, ThreadLoad>>,
     trust: Mutex<BTreeMap<IpAddr, Trust>>,
     /// Our address, as backends see it.
     own: Mutex<BTreeMap<IpAddr, IpAddr>>,
@@ -50,7 +89,7 @@ impl Counts {
     pub fn login(&self, protocol: Protocol, event: &Event) {
         if let Event::Failed { trouble, .. } | Event::Again { trouble, .. } = event {
             let key = (protocol.name(), failure(*trouble));
-            *self.failures.lock().entry(key).or_default() += 1;
+            *self.counters().failures.entry(key).or_default() += 1;
         }
         if let Event::Refused { cause, .. } = event {
             let reason = match cause {
@@ -59,7 +98,7 @@ impl Counts {
                 Cause::Other => REFUSALS[2],
             };
             let key = (protocol.name(), reason);
-            *self.refusals.lock().entry(key).or_default() += 1;
+            *self.counters().refusals.entry(key).or_default() += 1;
         }
         if let Event::Started {
             backend: Some(backend),
@@ -79,8 +118,8 @@ impl Counts {
             Event::Again { .. } | Event::GivenUp { .. } | Event::Aborted { .. } => return,
         };
         *self
+            .counters()
             .logins
-            .lock()
             .entry((protocol.name(), result))
             .or_default() += 1;
     }
@@ -88,7 +127,7 @@ impl Counts {
     /// TLS with a reader has failed.
     pub fn handshake(&self, protocol: Protocol, version: Option<&'static str>, why: &str) {
         let key = (protocol.name(), version.unwrap_or("none"), reason(why));
-        *self.handshakes.lock().entry(key).or_default() += 1;
+        *self.counters().handshakes.entry(key).or_default() += 1;
     }
 
     /// Whether backends trust this proxy, as far as they have answered.
@@ -129,17 +168,66 @@ impl Counts {
 
     /// Tries at backends that have failed until now.
     pub fn failures(&self) -> Failures {
-        self.failures.lock().clone()
+        self.sum(|it| &it.failures)
     }
 
     /// Logins that were refused until now.
     pub fn refusals(&self) -> Refusals {
-        self.refusals.lock().clone()
+        self.sum(|it| &it.refusals)
     }
 
     /// Until now.
     pub fn all(&self) -> (Logins, Handshakes) {
-        (self.logins.lock().clone(), self.handshakes.lock().clone())
+        (self.sum(|it| &it.logins), self.sum(|it| &it.handshakes))
+    }
+
+    /// A client was refused or closed for lack of room.
+    pub fn turn_away(&self, reason: TurnedAway) {
+        self.counters().turned_away[reason as usize] += 1;
+    }
+
+    /// How many until now, in the order of [`TURNED_AWAY`].
+    pub fn turned_away(&self) -> [u64; TURNED_AWAY.len()] {
+        std::array::from_fn(|at| {
+            self.stripes
+                .iter()
+                .map(|it| it.lock().turned_away[at])
+                .sum()
+        })
+    }
+
+    /// A thread says how busy it is.
+    pub fn set_load(&self, thread: usize, load: ThreadLoad) {
+        self.loads.lock().insert(thread, load);
+    }
+
+    /// That of all threads, at most a second old.
+    pub fn load(&self) -> ThreadLoad {
+        let add = |sum: ThreadLoad, it: &ThreadLoad| ThreadLoad {
+            waiting: sum.waiting + it.waiting,
+            buffers: sum.buffers + it.buffers,
+            buffer_limit: sum.buffer_limit + it.buffer_limit,
+        };
+        self.loads.lock().values().fold(ThreadLoad::default(), add)
+    }
+
+    /// The calling thread's counters.
+    fn counters(&self) -> MutexGuard<'_, Counters> {
+        static NEXT: AtomicUsize = AtomicUsize::new(0);
+        thread_local! {
+            static STRIPE: usize = NEXT.fetch_add(1, Ordering::Relaxed) % STRIPES;
+        }
+        self.stripes[STRIPE.with(|it| *it)].lock()
+    }
+
+    fn sum<K: Copy + Ord>(&self, of: impl Fn(&Counters) -> &BTreeMap<K, u64>) -> BTreeMap<K, u64> {
+        let mut sum = BTreeMap::new();
+        for stripe in &self.stripes {
+            for (key, count) in of(&stripe.lock()) {
+                *sum.entry(*key).or_default() += count;
+            }
+        }
+        sum
     }
 }
 

@@ -52,8 +52,10 @@ pub(super) enum Message {
     Pause(Sender<()>),
     /// End this session, if it is still there.
     End(Order),
-    /// End a connection before its login: another thread needs room for somebody.
-    MakeRoom,
+    /// End a connection before its login: another thread needs room for a client that has arrived then.
+    MakeRoom(Mono),
+    /// This connection's turn at the password check may have come.
+    Wake(usize),
     /// End with the last session, and let those end when nothing is under way. Says when no more can begin.
     Retire(Retirement, Sender<()>),
     /// Answer, for the watchdog.

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use crossbeam::utils::CachePadded;
 use homing_core::{Mono, UserHash};
 use homing_mail::penalty::network;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 /// This many logins of one user from one network may wait for a backend. Readers of mail open fewer at once. Those count
 /// too whose readers have gone: a circle would go on by them.
@@ -49,9 +50,12 @@ impl Pending {
     }
 }
 
-/// See the module. Shared by all threads.
+/// Locks, so that threads seldom wait for each other.
+const SHARDS: usize = 32;
+
+/// The logins of all threads, sharded by user.
 #[derive(Debug, Default)]
-pub(super) struct LoginTurns(Mutex<BTreeMap<Source, Pending>>);
+pub(super) struct LoginTurns([CachePadded<Mutex<BTreeMap<Source, Pending>>>; SHARDS]);
 
 /// One login's turn, from when it first asks until this is dropped.
 #[derive(Debug, Default)]
@@ -92,7 +96,7 @@ impl Turn {
         let Some(number) = place.waits else {
             return Progress::Begins;
         };
-        let mut all = turns.0.lock();
+        let mut all = turns.shard(place.source);
         let pending = all.entry(place.source).or_default();
         let free = most.saturating_sub(pending.begun);
         if pending.waiting.iter().take(free).any(|it| *it == number) {
@@ -114,8 +118,12 @@ impl Turn {
 }
 
 impl LoginTurns {
+    fn shard(&self, (user, _): Source) -> MutexGuard<'_, BTreeMap<Source, Pending>> {
+        self.0[user.0 as usize % SHARDS].lock()
+    }
+
     fn queue(self: &Arc<Self>, source: Source) -> Place {
-        let mut all = self.0.lock();
+        let mut all = self.shard(source);
         let pending = all.entry(source).or_default();
         pending.last += 1;
         pending.waiting.insert(pending.last);
@@ -129,7 +137,7 @@ impl LoginTurns {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let mut all = self.turns.0.lock();
+        let mut all = self.turns.shard(self.source);
         let Some(pending) = all.get_mut(&self.source) else {
             return;
         };
@@ -181,7 +189,7 @@ mod tests {
         let from = (ANN, "2001:db8::3".parse().unwrap(), true);
         assert_eq!(webmail.ask(&turns, from, Mono(1)), Progress::Begins);
         drop((crowd, next, other, webmail));
-        assert!(turns.0.lock().is_empty());
+        assert!(turns.0.iter().all(|it| it.lock().is_empty()));
     }
 
     /// Those who come later are no faster, and one who goes leaves no gap.
@@ -208,7 +216,7 @@ mod tests {
             Progress::Begins
         );
         drop((crowd, queue, late));
-        assert!(turns.0.lock().is_empty());
+        assert!(turns.0.iter().all(|it| it.lock().is_empty()));
     }
 
     #[test]

@@ -18,11 +18,13 @@
 //! | `offers` | what Dovecot's auth offers readers |
 //! | `origin` | where a reader comes from |
 //! | `own_certificate` | that of a proxy whose settings have none |
-//! | `penalties` | how long readers wait for the answer to a wrong password |
+//! | `penalties` | when a login has its password checked, and how long a wrong one delays it |
 //! | `placement` | where a mailbox lives |
 //! | `pool` | backends of one listener alone |
 //! | [`registry`] | the live sessions |
 //! | [`session_limit`] | how many readers this machine has room for |
+//! | `budget` | one thread's memory for buffers |
+//! | `unreachable` | backends that this proxy cannot connect to |
 //! | `shutdown` | how sessions end with their process |
 //! | `capability_probes` | what backends offer |
 //! | `secured` | which backends have had TLS |
@@ -38,6 +40,7 @@ mod accept_pause;
 mod backend_link;
 mod balance;
 pub mod banned;
+mod budget;
 mod capability_probes;
 pub mod certificate_files;
 mod checks;
@@ -64,11 +67,12 @@ mod secured;
 pub mod session_limit;
 mod shutdown;
 pub mod tls;
+mod unreachable;
 mod worker;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -90,6 +94,7 @@ use homing_core::Mono;
 use homing_net::clock;
 use homing_net::mailbox::Mailbox;
 use homing_net::process_channel::Channel;
+use homing_net::tcp;
 use homing_net::threads::{self, Cpus};
 use homing_settings::Certificate;
 use homing_user_table::UserTable;
@@ -100,6 +105,7 @@ use registry::{EndSession, Registry, Sessions};
 use secured::Secured;
 use shutdown::Retirement;
 use tls::Certificates;
+use unreachable::Unreachable;
 use worker::Worker;
 
 /// Starts the mail thread of a core, pinned to that core's CPU.
@@ -171,7 +177,7 @@ impl MailThreads {
         let balance = Arc::new(Balance::new(count, limit.unwrap_or_default())?);
         let mut mailboxes = Vec::with_capacity(count);
         let mut threads = Vec::with_capacity(count);
-        let turns = Arc::default();
+        let (turns, unreachable) = (Arc::default(), Arc::<Unreachable>::default());
         for number in 0..count {
             let sessions = Sessions::new(Arc::clone(registry), number);
             let placement = Placement::new(
@@ -181,7 +187,12 @@ impl MailThreads {
                 Arc::clone(&penalties),
                 Arc::clone(&turns),
             );
-            let worker = Worker::new(placement, Arc::clone(&balance), number)?;
+            let worker = Worker::new(
+                placement,
+                Arc::clone(&balance),
+                Arc::clone(&unreachable),
+                number,
+            )?;
             let thread = spawn(number, Box::new(move || worker.work()))?;
             mailboxes.push(Arc::clone(balance.mailbox(number)));
             threads.push(thread);
@@ -206,6 +217,7 @@ impl MailThreads {
                 Arc::clone(listeners),
                 Arc::clone(&secured),
                 Arc::clone(registry),
+                unreachable,
             )
         });
         Ok(MailThreads {
@@ -229,8 +241,10 @@ impl MailThreads {
     /// # Errors
     /// Out of descriptors.
     pub fn listen(&self, number: usize, fd: OwnedFd, protocol: Protocol) -> io::Result<()> {
-        // Connections have what their listener has: that saves three calls for each.
+        // Connections have what their listener has: that saves these calls for each.
         backend_link::keep_alive(&fd);
+        tcp::set_send_limit(fd.as_fd(), backend_link::SEND_LIMIT);
+        tcp::bound_unsent(fd.as_fd());
         SockRef::from(&fd).set_tcp_nodelay(true)?;
         match &self.listeners {
             Some(listeners) => listeners.add(number, fd, protocol),

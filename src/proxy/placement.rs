@@ -201,7 +201,6 @@ impl Placement {
     }
 
     /// Until when this proxy may relay.
-    #[allow(dead_code, reason = "the gate of the mail threads reads it")]
     pub fn permit(&self) -> &Permit {
         &self.user_table.permit
     }

@@ -1,4 +1,4 @@
-//! How many mail readers this machine has room for.
+//! How many clients this machine has room for, and how much memory their buffers may take.
 
 use std::fs;
 use std::path::Path;
@@ -16,9 +16,10 @@ pub const DESCRIPTOR_RESERVE: u64 = 512;
 /// A connection is a login process's and one to auth.
 pub const DESCRIPTORS_PER_CONNECTION: u64 = 2;
 
-/// Bytes of memory for each mail reader. An idle one with TLS takes 9 KB. The rest is for logins, which take up to
-/// 30 KB while TLS begins, for bytes that wait, and for all else on the machine.
-const SESSION_MEMORY: u64 = 16 * 1024;
+/// Bytes of memory for an idle session with TLS: 9 KB here, and 10 KB for its two sockets in the kernel.
+const SESSION_MEMORY: u64 = 20 * 1024;
+/// The program itself takes this much, and a sixteenth of the memory is left for the user table and all else.
+const BASE_MEMORY: u64 = 16 << 20;
 
 /// How many mail readers there may be at a time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,13 +28,25 @@ pub struct SessionLimit {
     pub most: usize,
     /// What allows no more, in the words of the log.
     pub set_by: &'static str,
+    /// Bytes for sessions and buffers together. Idle sessions may take three quarters.
+    memory: u64,
+    /// The memory is limited to less than the machine has.
+    pub(crate) is_strict: bool,
 }
 
 impl SessionLimit {
     /// Writes it to the log.
     pub fn announce(&self) {
-        let SessionLimit { most, set_by } = self;
+        let SessionLimit { most, set_by, .. } = self;
         tracing::info!("up to {most} mail readers at a time, as {set_by} allows");
+    }
+
+    /// Bytes that this many connections leave for buffers.
+    pub(crate) fn buffers(&self, connections: usize) -> usize {
+        let left = self
+            .memory
+            .saturating_sub(connections as u64 * SESSION_MEMORY);
+        usize::try_from(left).unwrap_or(usize::MAX)
     }
 }
 
@@ -46,28 +59,41 @@ pub fn mail_sessions(settings: &Settings) -> SessionLimit {
     };
     let all = getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(_, hard)| hard);
     let free = all.saturating_sub(login + DESCRIPTOR_RESERVE);
-    session_limit(free / DESCRIPTORS_PER_CONNECTION, memory(Path::new("/")))
+    let data = getrlimit(Resource::RLIMIT_DATA).map_or(u64::MAX, |(soft, _)| soft);
+    let cap = group_memory(Path::new("/")).min(data);
+    session_limit(free / DESCRIPTORS_PER_CONNECTION, machine_memory(), cap)
 }
 
-fn session_limit(by_descriptors: u64, memory: Option<u64>) -> SessionLimit {
-    let by_memory = memory.map_or(u64::MAX, |bytes| bytes / SESSION_MEMORY);
+fn session_limit(by_descriptors: u64, machine: u64, cap: u64) -> SessionLimit {
+    let all = machine.min(cap);
+    let memory = all - (BASE_MEMORY + all / 16).min(all / 2);
+    let by_memory = memory / 4 * 3 / SESSION_MEMORY;
     let set_by = match by_memory < by_descriptors {
         true => "memory",
         false => "LimitNOFILE=",
     };
-    let most = usize::try_from(by_descriptors.min(by_memory)).unwrap_or(usize::MAX);
-    SessionLimit { most, set_by }
+    SessionLimit {
+        most: usize::try_from(by_descriptors.min(by_memory)).unwrap_or(usize::MAX),
+        set_by,
+        memory,
+        is_strict: cap < machine,
+    }
 }
 
-/// Bytes of memory that this machine has, or that control groups leave to this process. What is free at the moment does
-/// not matter: during an upgrade the old process still has its sessions.
-fn memory(root: &Path) -> Option<u64> {
+/// Bytes of memory that this machine has. What is free at the moment does not matter: during an upgrade the old process
+/// still has its sessions.
+fn machine_memory() -> u64 {
     let number = |option| sysconf(option).ok().flatten();
     let pages = number(SysconfVar::_PHYS_PAGES).zip(number(SysconfVar::PAGE_SIZE));
-    let machine = pages.and_then(|(count, size)| u64::try_from(count.checked_mul(size)?).ok());
+    let bytes = pages.and_then(|(count, size)| u64::try_from(count.checked_mul(size)?).ok());
+    bytes.unwrap_or(u64::MAX)
+}
+
+/// Bytes of memory that control groups leave to this process.
+fn group_memory(root: &Path) -> u64 {
     let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
     let limits = groups.lines().flat_map(|group| group_limits(root, group));
-    machine.into_iter().chain(limits).min()
+    limits.min().unwrap_or(u64::MAX)
 }
 
 /// The limits of a control group, which is a line of `/proc/self/cgroup`, and of those that it is in.
@@ -99,14 +125,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mail_readers_fit_into_descriptors_and_into_memory() {
-        let limit = |memory| {
-            let SessionLimit { most, set_by } = session_limit(1000, memory);
-            (most, set_by)
-        };
-        assert_eq!(limit(None), (1000, "LimitNOFILE="));
-        assert_eq!(limit(Some(SESSION_MEMORY * 1000)), (1000, "LimitNOFILE="));
-        assert_eq!(limit(Some(SESSION_MEMORY * 999)), (999, "memory"));
+    fn clients_fit_into_descriptors_and_leave_memory_for_buffers() {
+        let machine = session_limit(1000, 24 << 30, u64::MAX);
+        assert_eq!(
+            (machine.most, machine.set_by, machine.is_strict),
+            (1000, "LimitNOFILE=", false)
+        );
+        let small = session_limit(10_000, 24 << 30, 128 << 20);
+        assert_eq!(
+            (small.most, small.set_by, small.is_strict),
+            (3993, "memory", true)
+        );
+        assert_eq!(small.buffers(0), 104 << 20);
+        assert_eq!(small.buffers(small.most) >> 20, 26);
+        assert!(session_limit(10_000, 24 << 30, 16 << 20).most > 100);
     }
 
     #[test]
@@ -117,17 +149,15 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         };
-        let machine = memory(dir.path());
-        assert!(machine > Some(1 << 20));
         write("proc/self/cgroup", "1:cpu:/a\n0::/mail/homing\n");
         write("sys/fs/cgroup/mail/homing/memory.max", "max\n");
-        assert_eq!(memory(dir.path()), machine);
+        assert_eq!(group_memory(dir.path()), u64::MAX);
         write("sys/fs/cgroup/mail/memory.max", "1000000\n");
-        assert_eq!(memory(dir.path()), Some(1_000_000));
+        assert_eq!(group_memory(dir.path()), 1_000_000);
         write("proc/self/cgroup", "4:memory:/docker/x\n0::/\n");
-        assert_eq!(memory(dir.path()), machine);
+        assert_eq!(group_memory(dir.path()), u64::MAX);
         // A container sees its own group at the top.
         write("sys/fs/cgroup/memory/memory.limit_in_bytes", "2000000\n");
-        assert_eq!(memory(dir.path()), Some(2_000_000));
+        assert_eq!(group_memory(dir.path()), 2_000_000);
     }
 }

@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 use crate::certificate_files::Content;
 use homing_core::Wall;
 use homing_net::clock;
-use homing_net::key_exchange::all_groups;
+use homing_net::key_exchange::{ServerConfigs, all_groups};
 use homing_wire::text;
 
 /// One certificate that can be used.
@@ -260,20 +260,23 @@ impl ResolvesServerCert for Certificates {
     }
 }
 
-/// TLS 1.2 and 1.3 for readers. They may resume a session without a new key exchange.
+/// TLS 1.2 and 1.3 for clients. A resumed session needs no signature, and in TLS 1.2 no key exchange either.
 ///
 /// # Errors
 /// The library has none of the versions that it says it has, or the system no random numbers.
-pub fn server(certificates: Arc<Certificates>) -> Result<Arc<ServerConfig>, String> {
-    let mut config = ServerConfig::builder_with_provider(all_groups())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
-        .with_no_client_auth()
-        .with_cert_resolver(certificates);
-    config.ticketer = Ticketer::new().map_err(|error| error.to_string())?;
-    // A reader has several connections, and each of them brings one.
-    config.send_tls13_tickets = 1;
-    Ok(Arc::new(config))
+pub fn server(certificates: Arc<Certificates>) -> Result<ServerConfigs, String> {
+    let ticketer = Ticketer::new().map_err(|error| error.to_string())?;
+    let configure = |provider| {
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth()
+            .with_cert_resolver(certificates.clone());
+        config.ticketer = Arc::clone(&ticketer);
+        // A client has several connections, and each of them brings one.
+        config.send_tls13_tickets = 1;
+        Ok(config)
+    };
+    ServerConfigs::new(configure).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -277,6 +277,7 @@ fn a_backend_that_the_server_names_is_remembered_with_its_tls() {
     let (mut reader, _) = Reader::connect(ground.imap);
     let answer = reader.ask("a LOGIN fixed secret");
     assert!(answer.starts_with("a OK"), "{answer}");
-    let seen = std::fs::read_to_string(homing.site.path("kept/state.tls")).unwrap();
+    let read = || std::fs::read_to_string(homing.site.path("kept/state.tls")).ok();
+    let seen = crate::rig::wait_for("the list is written", read);
     assert_eq!(seen, format!("{place}\n"));
 }

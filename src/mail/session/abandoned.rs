@@ -16,7 +16,8 @@ impl Session {
             return;
         }
         let waited = self.asked().and_then(|since| now.checked_sub(since));
-        match waited.is_some_and(|waited| waited < LONG_WAIT) {
+        let is_held = matches!(self.stage, Stage::Held(true));
+        match waited.is_some_and(|waited| waited < LONG_WAIT) && !is_held {
             true => self.read(now),
             false => self.client_lost(now),
         }
@@ -34,6 +35,7 @@ impl Session {
                 | Stage::Checking
                 | Stage::Challenged(_)
                 | Stage::Answering(_)
+                | Stage::Held(_)
                 | Stage::Judging(_)
                 | Stage::Refusing(..)
         );
@@ -109,7 +111,7 @@ mod tests {
         silent.client_finished(at(1));
         let mut held = session();
         held.from_client(b"a LOGIN ann guess\r\n", at(1));
-        assert!(held.hold(at(9)));
+        held.hold(true, at(1));
         held.client_finished(at(1));
         let mut impatient = logging_in();
         impatient.client_finished(at(9));

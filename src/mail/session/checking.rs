@@ -116,7 +116,6 @@ impl Session {
             reconnects: 0,
             detours: 0,
             challenges: 0,
-            was_held: false,
         });
         if lacks_password {
             return self.refuse_empty(now);

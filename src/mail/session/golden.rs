@@ -7,7 +7,7 @@ use super::*;
 use crate::check::{About, RouteTls};
 use crate::dovecot::Client;
 use crate::features::Features;
-use crate::penalty::Penalties;
+use crate::penalty::{Attempt, Penalties};
 use crate::proxy_protocol::{self, Header};
 use crate::sasl::Mechanism;
 
@@ -92,7 +92,7 @@ impl<'a> Replay<'a> {
             to_backend: Vec::new(),
             wants: BTreeSet::from_iter(implicit_tls.then_some("tls")),
             relays: false,
-            penalties: Penalties::default(),
+            penalties: Penalties::new(100, 100),
             auth: (Client::new(1), 0),
         };
         let origin = Arc::make_mut(&mut replay.session.origin);
@@ -137,7 +137,12 @@ impl<'a> Replay<'a> {
                 Action::HangUp => {}
                 Action::Claim(..) => self.session.claimed(Claim::Granted, self.now),
                 Action::Delay(client) => {
-                    let delay = self.penalties.refused(client, self.now);
+                    let attempt = Attempt {
+                        network: client,
+                        user: None,
+                        password: None,
+                    };
+                    let delay = self.penalties.refused(&attempt, self.now);
                     self.session.delayed(delay, self.now);
                 }
                 Action::Relay(behind) => {

@@ -24,7 +24,7 @@ use super::origin::{Origin, Suite};
 use super::sasl::Credentials;
 use super::text::shown;
 use super::{Protocol, Refusal, Secret};
-use penalties::may_be_guess;
+pub use penalties::may_be_guess;
 
 /// Between two tries at a backend, as in Dovecot.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -124,6 +124,8 @@ enum Stage {
     /// The reader's, whom the backend has asked something. How the backend was lost meanwhile.
     Answering(Option<Box<(String, Trouble)>>),
     Claiming(Welcome, Secret),
+    /// It waits for its turn at the password check; `true`: because of a penalty.
+    Held(bool),
     /// The next try comes then.
     Pausing(Duration),
     /// How late the reader is refused is not known yet.
@@ -148,8 +150,6 @@ struct Login {
     detours: u8,
     /// How often a backend has asked the reader something. No other one can use the answers.
     challenges: u8,
-    /// It has waited for its address's penalty.
-    was_held: bool,
 }
 
 /// See the module.
@@ -376,7 +376,11 @@ impl Session {
     pub fn deadline(&self) -> Option<Duration> {
         let own = match &self.stage {
             Stage::Over => return None,
-            Stage::Reading | Stage::Checking | Stage::Challenged(_) | Stage::Answering(_) => None,
+            Stage::Reading
+            | Stage::Checking
+            | Stage::Challenged(_)
+            | Stage::Answering(_)
+            | Stage::Held(_) => None,
             Stage::Pausing(until) | Stage::Refusing(until, _) => Some(*until),
             _ => self
                 .login

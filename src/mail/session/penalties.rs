@@ -1,9 +1,11 @@
-//! How guessers are slowed down: the session's part of it.
+//! What a login waits for: its turn at the password check, the delay after a wrong password, its client.
 
 use std::time::Duration;
 
 use super::{Session, Stage};
 use crate::Refusal;
+use crate::log::Trouble;
+use crate::login_slots::WaitsFor;
 
 /// Codes of refusals that follow a right password, or that say nothing about it.
 const NO_GUESS: [&[u8]; 12] = [
@@ -22,21 +24,61 @@ const NO_GUESS: [&[u8]; 12] = [
 ];
 
 impl Session {
-    /// Others from the reader's address were refused: its login begins only then. False: it has begun, or has waited
-    /// already.
-    pub fn hold(&mut self, until: Duration) -> bool {
-        let Some(login) = &mut self.login else {
-            return false;
-        };
-        let has_begun = login.place.is_some() || login.grant.is_some() || login.reconnects > 0;
-        if has_begun || login.was_held || !matches!(self.stage, Stage::Placing | Stage::Checking) {
-            return false;
+    /// The login waits for its turn, instead of [`Action::Place`](super::Action::Place) or the auth service's check. A
+    /// client that has closed its sending side does not wait for a penalty.
+    pub fn hold(&mut self, is_penalty: bool, now: Duration) {
+        if matches!(
+            self.stage,
+            Stage::Placing | Stage::Checking | Stage::Held(_)
+        ) {
+            self.stage = Stage::Held(is_penalty);
+            if is_penalty && self.is_half_closed {
+                self.client_lost(now);
+            }
         }
-        login.was_held = true;
-        // What the reader waits for until then is nobody's fault but its neighbours'.
-        login.since = until;
-        self.stage = Stage::Pausing(until);
-        true
+    }
+
+    /// The turn of a login that was held has come. Its time at the backend counts from now.
+    pub fn release(&mut self, now: Duration) {
+        if let (Stage::Held(_), Some(login)) = (&self.stage, &mut self.login) {
+            login.since = now;
+            self.check_or_place(now);
+        }
+    }
+
+    /// The login gets a temporary failure at once, without another try.
+    pub fn fail(&mut self, why: &str, trouble: Trouble, now: Duration) {
+        if self.waits_for_backend() {
+            self.hang_up();
+            self.give_up(why.to_owned(), trouble, Refusal::Temporary(None), now);
+        }
+    }
+
+    /// How many logins were begun on this connection.
+    pub fn attempts(&self) -> u32 {
+        self.attempts
+    }
+
+    /// Whether the client owes the answer to a challenge.
+    pub fn is_challenged(&self) -> bool {
+        matches!(self.stage, Stage::Challenged(_) | Stage::Answering(_))
+    }
+
+    /// Whether a login is under way whose outcome is open.
+    pub fn needs_turn(&self) -> bool {
+        !matches!(
+            self.stage,
+            Stage::Reading | Stage::Refusing(..) | Stage::Over
+        )
+    }
+
+    /// What the connection waits for.
+    pub fn waits_for(&self) -> WaitsFor {
+        match self.stage {
+            Stage::Reading | Stage::Challenged(_) | Stage::Answering(_) => WaitsFor::Client,
+            Stage::Held(true) | Stage::Judging(_) | Stage::Refusing(..) => WaitsFor::Penalty,
+            _ => WaitsFor::Server,
+        }
     }
 
     /// When the login began that is under way.
@@ -56,7 +98,7 @@ impl Session {
 }
 
 /// Whether the password may have been a guess. A backend's own code and words may say so too.
-pub(super) fn may_be_guess(refusal: &Refusal) -> bool {
+pub fn may_be_guess(refusal: &Refusal) -> bool {
     match refusal {
         Refusal::Credentials => true,
         Refusal::Other { code, .. } => {

@@ -257,23 +257,22 @@ fn a_backend_that_has_waited_itself_is_not_waited_for_twice() {
 }
 
 #[test]
-fn a_login_waits_once_for_refusals_of_its_neighbours() {
+fn a_login_that_is_held_begins_at_its_release() {
     let mut session = session();
     session.from_client(b"a LOGIN ann secret\r\n", at(1));
     let asked = Some(Action::Place(b"ann".to_vec()));
     assert_eq!(session.next_action(), asked);
-    assert!(session.hold(at(9)));
-    session.tick(at(8));
+    session.hold(true, at(1));
+    session.tick(at(60));
     assert_eq!(session.next_action(), None);
-    session.tick(at(9));
+    session.release(at(69));
     assert_eq!(session.next_action(), asked);
-    assert!(!session.hold(at(20)), "others go on guessing");
     let backend = place(1);
-    session.placed(Some(backend), at(9));
+    session.placed(Some(backend), at(69));
     assert_eq!(session.next_action(), Some(Action::Dial(backend)));
     assert_eq!(
         session.deadline(),
-        Some(at(9 + 30)),
+        Some(at(69 + 30)),
         "a backend has all its time"
     );
 }

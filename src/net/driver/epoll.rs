@@ -437,6 +437,11 @@ impl Driver for EpollDriver {
         out.map_or(0, Outbox::len)
     }
 
+    fn buffered(&self, sock: Sock) -> usize {
+        let out = self.slots[sock.at()].out.as_deref();
+        out.map_or(0, Outbox::capacity)
+    }
+
     fn is_deaf(&self, sock: Sock) -> bool {
         self.slots[sock.at()].deaf
     }

@@ -147,6 +147,9 @@ pub trait Driver {
     /// How many bytes wait to be sent. If there are any, [`Event::Sent`] follows.
     fn waiting(&self, sock: Sock) -> usize;
 
+    /// Bytes of memory that the driver holds for a socket, in both directions.
+    fn buffered(&self, sock: Sock) -> usize;
+
     /// Whether fewer bytes than that wait to be sent; else [`Event::Sent`] follows.
     fn has_room(&self, sock: Sock, most: usize) -> bool {
         self.waiting(sock) < most

@@ -62,6 +62,11 @@ impl Outbox {
         self.first().len() + self.next.len()
     }
 
+    /// Bytes of memory that it holds.
+    pub fn capacity(&self) -> usize {
+        self.first.capacity() + self.next.capacity()
+    }
+
     /// A copy of them.
     pub fn waiting(&self) -> Secret {
         Secret::new([self.first(), &self.next[..]].concat())
@@ -112,7 +117,7 @@ mod tests {
                 expected = expected.wrapping_add(1);
                 assert_eq!(byte, expected);
             }
-            assert!(outbox.first.capacity() + outbox.next.capacity() <= 256 << 10);
+            assert!(outbox.capacity() <= 256 << 10);
         }
     }
 }

@@ -2,22 +2,27 @@
 
 use std::mem::take;
 use std::net::IpAddr;
-use std::os::fd::BorrowedFd;
+use std::os::fd::AsFd;
 
 use homing_mail::check::RouteTls;
 use homing_mail::log::{Trouble, elements};
 use homing_mail::session::{Claim, Destination};
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use super::{CONNECT_TIMEOUT, Conn, SessionContext, Stage, checked, since};
+use super::handshake::Handshake;
+use super::{CONNECT_TIMEOUT, Conn, SessionContext, Side, Stage, checked, since};
 use crate::backend_link::BackendLink;
 use crate::login_turns::Progress;
 use crate::placement::{Claimed, UserBackend};
 use homing_core::UserKey;
+use homing_net::tcp::{self, has_closed};
 use homing_net::{Stream, Tls};
+use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse};
 
 /// Why a login fails whose backend has closed the connection.
 pub(super) const GONE: &str = "connection closed by the backend";
+/// Why a proxy with `director_fencing` serves nobody.
+pub(super) const FENCED: &str =
+    "this proxy is fenced: no majority of the directors grants its lease";
 
 impl Conn {
     /// Finds the backend of the login, when its turn has come.
@@ -28,6 +33,9 @@ impl Conn {
         let (session, now) = (&mut login.session, context.now);
         if !session.awaits_place() {
             return;
+        }
+        if context.placement.permit().lapse() == Some(Lapse::Fence) {
+            return session.fail(FENCED, Trouble::Placement, since(now));
         }
         let client = session.origin().client.ip().to_canonical();
         let user = context.placement.key(session.mailbox()).hash;
@@ -132,13 +140,31 @@ impl Conn {
 
     pub(super) fn dial(&mut self, place: Destination, context: &mut SessionContext<'_>) {
         let until = context.now.after(CONNECT_TIMEOUT);
-        let source = match &self.stage {
-            Stage::Login(login) => login.session.route().and_then(|route| route.source),
-            _ => None,
+        let is_narrow = self.starts_narrow();
+        let Stage::Login(login) = &mut self.stage else {
+            return;
         };
+        if context.unreachable.contains(place.address) {
+            let why = "connection failed: connections from this proxy time out";
+            // A listener's own backends stand in for each other.
+            return match self.service.pool {
+                Some(_) => self.backend_lost(why.to_owned(), Trouble::Connection, context),
+                None => login
+                    .session
+                    .fail(why, Trouble::Connection, since(context.now)),
+            };
+        }
+        let source = login.session.route().and_then(|route| route.source);
         let dialled = self.service.link.socket_from(source, place.address);
-        let dialled =
-            dialled.and_then(|fd| context.io.dial(fd, place.address, until, self.owner + 1));
+        let dialled = dialled.and_then(|fd| {
+            if is_narrow {
+                tcp::start_narrow(fd.as_fd());
+            }
+            if context.placement.permit().is_lease() {
+                tcp::set_send_limit(fd.as_fd(), FENCED_SEND_LIMIT);
+            }
+            context.io.dial(fd, place.address, until, self.owner + 1)
+        });
         match dialled {
             Ok(sock) => self.backend = Some(Stream::new(sock)),
             Err(error) => {
@@ -187,20 +213,23 @@ impl Conn {
         match tls {
             Ok(connection) => {
                 backend.begin_tls(Tls::new(connection), context.io);
-                login.handshakes.1 = true;
+                login.handshakes[Side::Backend as usize] = Some(Handshake::default());
             }
             Err(why) => self.backend_lost(why, Trouble::Other, context),
         }
     }
 
-    /// The backend has sent something.
-    pub(super) fn backend_says(&mut self, context: &mut SessionContext<'_>) {
+    /// The backend has sent something: what the driver has, or the `kept` bytes of a handshake.
+    pub(super) fn backend_says(&mut self, kept: Option<&[u8]>, context: &mut SessionContext<'_>) {
         let (Stage::Login(login), Some(backend)) = (&mut self.stage, &mut self.backend) else {
             return;
         };
-        let opened = backend.open(context.io);
-        if login.handshakes.1 && backend.is_ready() {
-            login.handshakes.1 = false;
+        let opened = match kept {
+            Some(bytes) => backend.open_kept(bytes, context.io),
+            None => backend.open(context.io),
+        };
+        let handshake = &mut login.handshakes[Side::Backend as usize];
+        if handshake.take_if(|_| backend.is_ready()).is_some() {
             if let Some(address) = login.session.backend() {
                 context.placement.secured.note(address);
             }
@@ -210,7 +239,7 @@ impl Conn {
             Ok(plain) if plain.is_empty() => {}
             Ok(plain) => login.session.from_backend(&plain, since(context.now)),
             Err(fault) if fault.is_distrust => {
-                login.handshakes.1 = false;
+                *handshake = None;
                 login
                     .session
                     .backend_distrusted(fault.into(), since(context.now));
@@ -228,31 +257,9 @@ impl Conn {
     ) {
         self.hang_up(context.io);
         if let Stage::Login(login) = &mut self.stage {
-            login.handshakes.1 = false;
-            login.claim = None;
             login
                 .session
                 .backend_failed(why, trouble, since(context.now));
         }
     }
-}
-
-/// Whether the other side has closed the connection. What it has said before that may not have been read yet.
-fn has_closed(fd: BorrowedFd<'_>) -> bool {
-    let closed = PollFlags::from_bits_retain(libc::POLLRDHUP);
-    let polled = poll(&mut [PollFd::new(fd, closed)], PollTimeout::ZERO);
-    polled.is_ok_and(|count| count > 0)
-}
-
-#[test]
-fn a_close_is_seen_behind_what_nobody_has_read() {
-    use std::io::Write;
-    use std::os::fd::AsFd;
-    use std::os::unix::net::UnixStream;
-
-    let (ours, mut theirs) = UnixStream::pair().unwrap();
-    theirs.write_all(b"* BYE\r\n").unwrap();
-    assert!(!has_closed(ours.as_fd()));
-    drop(theirs);
-    assert!(has_closed(ours.as_fd()));
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use homing_mail::check::{About, Request, RouteTls, Verdict};
-use homing_mail::session::{Destination, Session};
+use homing_mail::session::{Destination, Session, may_be_guess};
 use jiff::Timestamp;
 
 use super::{Conn, SessionContext, Stage, since};
@@ -23,6 +23,16 @@ impl Conn {
         }
         if !matches!(verdict, Verdict::Challenge(_)) {
             login.ticket = None;
+        }
+        // Also if the client has gone, and whatever delay the service asks for.
+        if let (Verdict::Refused(denial), Some((_, turn))) = (&verdict, &mut login.password)
+            && may_be_guess(&denial.refusal)
+        {
+            turn.name(&denial.user);
+            turn.refused(login.session.asked().unwrap_or(since(context.now)));
+        }
+        if let (Verdict::Accepted(grant), Some((_, turn))) = (&verdict, &mut login.password) {
+            turn.name(&grant.user);
         }
         let stamp = match &verdict {
             Verdict::Failed(_) => stamp(&self.service),

@@ -4,9 +4,11 @@ use std::io;
 
 use homing_core::Mono;
 use homing_mail::log::Trouble;
+use homing_net::tcp;
 
-use super::closing::{Closing, PATIENCE};
+use super::closing::{Closing, PATIENCE, untaken};
 use super::{Conn, SessionContext, Side, Stage, backend, since};
+use crate::unreachable::is_silence;
 
 const BY_CLIENT: &str = "Disconnected by client";
 
@@ -32,19 +34,29 @@ impl Conn {
     ) {
         self.has_finished |= side == Side::Client;
         let may_read = error.is_none() && !context.io.is_deaf(self.client.sock);
+        self.is_gone |= side == Side::Client && !may_read;
         match (&mut self.stage, side) {
-            (Stage::Login(login), Side::Client) if may_read && !login.handshakes.0 => {
+            (Stage::Login(login), Side::Client)
+                if may_read && login.handshakes[side as usize].is_none() =>
+            {
                 login.session.client_finished(since(context.now));
             }
             (Stage::Login(_), Side::Client) => self.client_lost(context),
-            (Stage::Login(_), Side::Backend) => {
+            (Stage::Login(login), Side::Backend) => {
+                if let Some(backend) = login
+                    .session
+                    .backend()
+                    .filter(|_| error.as_ref().is_some_and(is_silence))
+                {
+                    context.unreachable.suspect(backend);
+                }
                 let why = match error {
                     Some(error) => format!("connection failed: {error}"),
                     None => backend::GONE.to_owned(),
                 };
                 self.backend_lost(why, Trouble::Connection, context);
             }
-            (Stage::Relay(_), Side::Client) if may_read => self.pass_half_close(context),
+            (Stage::Relay(_), Side::Client) => self.pass_half_close(context),
             (Stage::Relay(_), _) if self.has_finished => self.end(BY_CLIENT, context),
             (Stage::Relay(_), _) => self.end("Disconnected by server", context),
             (Stage::Closing(_), Side::Client) if !may_read => self.stage = Stage::Over,
@@ -53,15 +65,17 @@ impl Conn {
         self.drive(context);
     }
 
-    /// If the reader of a session has finished, its backend still gets all commands, and may answer them. The session
-    /// ends sooner if the reader is gone, or if no byte moves for long.
+    /// If the client of a session has finished, its backend still gets all commands, and may answer them. The session
+    /// ends sooner if no byte moves for long, or if the client is gone and the backend has acknowledged all. Until then
+    /// it stays a session, so that a move can abort it.
     pub(super) fn pass_half_close(&mut self, context: &mut SessionContext<'_>) {
         let (true, Stage::Relay(relay), Some(backend)) =
             (self.has_finished, &mut self.stage, &mut self.backend)
         else {
             return;
         };
-        if relay.upstream == Upstream::Unused || context.io.is_deaf(self.client.sock) {
+        let is_gone = self.is_gone || context.io.is_deaf(self.client.sock);
+        if relay.upstream == Upstream::Unused || is_gone && untaken(backend, context.io) == 0 {
             self.end(BY_CLIENT, context);
         } else if relay.upstream == Upstream::Open {
             relay.upstream = Upstream::Finishing;
@@ -73,7 +87,40 @@ impl Conn {
 
     /// An operator or the ring ends it.
     pub fn kick(&mut self, context: &mut SessionContext<'_>) {
-        self.end("Disconnected by proxy: Kicked by admin", context);
+        self.abort("Disconnected by proxy: Kicked by admin", context);
+    }
+
+    /// The lease has lapsed: nothing more may reach a backend.
+    pub fn fence(&mut self, context: &mut SessionContext<'_>) {
+        match &mut self.stage {
+            Stage::Relay(_) => self.abort(
+                "Disconnected by proxy: Fenced, no majority grants the lease",
+                context,
+            ),
+            Stage::Login(login) => {
+                self.backend
+                    .iter()
+                    .for_each(|it| tcp::abort(context.io.fd(it.sock)));
+                match login.session.is_challenged() {
+                    true => login.session.dismiss(since(context.now)),
+                    false => {
+                        login
+                            .session
+                            .fail(backend::FENCED, Trouble::Placement, since(context.now))
+                    }
+                }
+                self.drive(context);
+            }
+            Stage::Closing(_) | Stage::Over => {}
+        }
+    }
+
+    /// Ends a relay by resetting the backend's side. Nothing reaches the backend once the session has left the registry.
+    pub(super) fn abort(&mut self, how: &str, context: &mut SessionContext<'_>) {
+        self.backend
+            .iter()
+            .for_each(|it| tcp::abort(context.io.fd(it.sock)));
+        self.end(how, context);
     }
 
     /// The process ends.

@@ -1,4 +1,15 @@
-//! One mail reader, its backend, and the relay between them.
+//! One client, its backend, and the relay between them.
+
+mod backend;
+mod banned;
+mod buffers;
+mod checked;
+mod client;
+mod closing;
+mod delivery;
+mod ending;
+mod handshake;
+mod relay;
 
 use std::io;
 use std::mem::take;
@@ -10,38 +21,32 @@ use std::time::Duration;
 use homing_mail::Secret;
 use homing_mail::check::Request;
 use homing_mail::log::elements;
+use homing_mail::login_slots::WaitsFor;
+use homing_mail::penalty::Penalties;
 use homing_mail::session::{Action, Session};
-use rustls::ServerConnection;
 
+use self::buffers::Buffers;
 use self::closing::{Closing, untaken};
+use self::delivery::DeliveryWatch;
 use self::ending::Upstream;
+use self::handshake::Handshake;
 use self::relay::Relay;
 use super::Service;
-use super::backend_link::keep_alive;
+use super::budget::Budget;
 use super::checks::Ticket;
 use super::context::SessionContext;
+use super::counts::TurnedAway;
 use super::login_turns::Turn;
 use super::origin::{Peer, origin};
+use super::penalties::PasswordTurn;
 use super::placement::PlaceCheck;
 use super::report::report;
 use homing_core::{Mono, UserKey};
 use homing_net::driver::Driver;
-use homing_net::{Stream, Tls};
+use homing_net::{Stream, tcp};
 
-/// While this many bytes wait for one side, nothing more is read from the other.
-const MAX_WAITING: usize = 64 * 1024;
 /// A backend that does not answer at all by then is tried again, or another one in its place: three of TCP's own tries.
 const CONNECT_TIMEOUT: u64 = 10 * Mono::SECOND;
-/// From this age on the kernel looks whether a session's backend is still there.
-const LASTING: u64 = 10 * Mono::SECOND;
-
-mod backend;
-mod banned;
-mod checked;
-mod closing;
-mod ending;
-mod reader;
-mod relay;
 
 /// Which end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,11 +66,17 @@ impl Side {
     }
 }
 
-/// A reader that is not logged in.
+/// A client that is not logged in.
 struct Login {
     session: Session,
-    /// TLS with the reader, or the backend, is being made.
-    handshakes: (bool, bool),
+    /// TLS that is being made, by [`Side`].
+    handshakes: [Option<Handshake>; 2],
+    /// The turn at the password check, and for which of [`Session::attempts`].
+    password: Option<(u32, PasswordTurn)>,
+    /// The answer to a challenge, until it has that turn.
+    answer: Option<Secret>,
+    /// Bytes that have come from the client.
+    received: usize,
     /// A user whom a backend has accepted, and who cannot be entered yet.
     claim: Option<(UserKey, IpAddr)>,
     /// When it may ask a backend.
@@ -83,6 +94,22 @@ impl Login {
     fn waits_for_placement(&self) -> bool {
         self.claim.is_some() || self.is_waiting
     }
+
+    /// Whether each [`Side`] has bytes of a handshake that wait for the CPU.
+    fn are_queued(&self) -> [bool; 2] {
+        let handshakes = self.handshakes.each_ref();
+        handshakes.map(|it| it.as_ref().is_some_and(|it| it.is_queued))
+    }
+
+    /// Whether more is read from each [`Side`].
+    fn reads(&self) -> [bool; 2] {
+        let [client, backend] = self.are_queued();
+        [
+            !client && self.session.wants_client() && self.answer.is_none(),
+            // What a backend says behind its OK is for the relay.
+            !backend && self.claim.is_none(),
+        ]
+    }
 }
 
 enum Stage {
@@ -93,7 +120,7 @@ enum Stage {
     Over,
 }
 
-/// See the module. Thousands of these wait: what only a login needs is in its stage.
+/// A million of these may wait: what only a login needs is in its stage.
 pub(super) struct Conn {
     service: Arc<Service>,
     /// The owner of the reader's socket; the next number is the backend's.
@@ -101,7 +128,11 @@ pub(super) struct Conn {
     client: Stream,
     /// Nothing more comes from the reader.
     has_finished: bool,
+    /// Nothing more reaches it either.
+    is_gone: bool,
     backend: Option<Stream>,
+    buffers: Buffers,
+    delivery: DeliveryWatch,
     stage: Stage,
 }
 
@@ -109,7 +140,7 @@ impl Conn {
     /// A reader has connected. Says hello.
     ///
     /// # Errors
-    /// Out of memory or random numbers.
+    /// Out of memory.
     pub fn begin(
         fd: OwnedFd,
         owner: u32,
@@ -118,30 +149,31 @@ impl Conn {
         context: &mut SessionContext<'_>,
     ) -> io::Result<Conn> {
         let implicit = service.implicit_tls;
-        let tls = implicit.then(|| server(&service)).transpose()?;
         let protection = service.rights.protection(&peer, implicit);
         let origin = origin(peer, &service.rights);
         let policy = Arc::clone(&service.policy);
         let timestamp = context.checks.timestamp(&service);
         let login = Login {
             session: Session::new(policy, origin, protection, timestamp, since(context.now)),
-            handshakes: (implicit, false),
+            handshakes: [implicit.then(Handshake::of_client), None],
+            password: None,
+            answer: None,
+            received: 0,
             claim: None,
             turn: Turn::default(),
             is_waiting: false,
             ticket: None,
             offered: None,
         };
-        let mut client = Stream::new(context.io.adopt(fd, owner)?);
-        if let Some(tls) = tls {
-            client.begin_tls(tls, context.io);
-        }
         let mut conn = Conn {
             service,
             owner,
-            client,
+            client: Stream::new(context.io.adopt(fd, owner)?),
             has_finished: false,
+            is_gone: false,
             backend: None,
+            buffers: Buffers::default(),
+            delivery: DeliveryWatch::default(),
             stage: Stage::Login(Box::new(login)),
         };
         conn.drive(context);
@@ -162,9 +194,30 @@ impl Conn {
         matches!(self.stage, Stage::Login(_))
     }
 
+    /// What it waits for; `None`: it is no login.
+    pub fn waits_for(&self) -> Option<WaitsFor> {
+        match &self.stage {
+            Stage::Login(login) if login.are_queued() != [false; 2] => Some(WaitsFor::Server),
+            Stage::Login(login) => Some(login.session.waits_for()),
+            // It takes no last words.
+            Stage::Closing(_) if self.was_login() => Some(WaitsFor::Client),
+            _ => None,
+        }
+    }
+
+    /// What its thread calls it.
+    fn key(&self) -> usize {
+        (self.owner / 2) as usize
+    }
+
     /// Its place is needed for somebody else, before its login.
     pub fn make_way(&mut self, context: &mut SessionContext<'_>) {
         if let Stage::Login(login) = &self.stage {
+            context
+                .placement
+                .sessions
+                .counts()
+                .turn_away(TurnedAway::Evicted);
             let name = self.service.policy.protocol.process_name();
             let who = elements(login.session.credentials(), login.session.origin());
             tracing::info!(
@@ -179,63 +232,75 @@ impl Conn {
         match &self.stage {
             Stage::Login(login) => {
                 let deadline = login.session.deadline();
-                login.waits_for_placement() || deadline.is_some_and(|at| since(now) >= at)
+                login.waits_for_placement()
+                    || login.waits_for_turn()
+                    || deadline.is_some_and(|at| since(now) >= at)
             }
             Stage::Closing(closing) => now >= closing.due,
             Stage::Relay(_) | Stage::Over => false,
         }
     }
 
-    /// Asks for what is to come next. A side that does not take what it is sent holds back the other.
-    pub fn listen(&mut self, io: &mut dyn Driver) {
+    /// Passes a half-close on when all is sent, and asks for what is to come next.
+    pub fn listen(&mut self, io: &mut dyn Driver, budget: &Budget) {
         if let (Stage::Relay(relay), Some(backend)) = (&mut self.stage, &self.backend)
             && relay.upstream == Upstream::Finishing
             && backend.half_close(io)
         {
             relay.upstream = Upstream::Closed;
         }
-        let has_room = |io: &dyn Driver, end: &Stream| io.has_room(end.sock, MAX_WAITING);
-        let (client, backend) = match &self.stage {
-            Stage::Login(login) => (
-                login.session.wants_client() && has_room(io, &self.client),
-                // What a backend says behind its OK is for the relay.
-                login.claim.is_none(),
-            ),
-            Stage::Relay(_) => (
-                self.backend.as_ref().is_some_and(|end| has_room(io, end)),
-                has_room(io, &self.client),
-            ),
-            Stage::Closing(closing) => return closing.listen(&self.client, io),
-            Stage::Over => return,
-        };
-        if client {
-            io.read_ahead(self.client.sock);
-        }
-        if let Some(end) = self.backend.as_ref().filter(|_| backend) {
-            io.read_ahead(end.sock);
-        }
+        self.read_on(io, budget);
     }
 
     /// Closes both sides.
-    pub fn close(mut self, io: &mut dyn Driver) {
-        self.hang_up(io);
-        io.close(self.client.sock);
+    pub fn close(mut self, context: &mut SessionContext<'_>) {
+        self.charge(0, false, context.budget);
+        self.hang_up(context.io);
+        context.io.close(self.client.sock);
     }
 
+    /// Closes the backend's side. What it has not acknowledged is dropped: the kernel would retransmit that for minutes,
+    /// and the user may have another backend by then.
     fn hang_up(&mut self, io: &mut dyn Driver) {
         if let Some(backend) = self.backend.take() {
+            if untaken(&backend, io) > 0 {
+                tcp::abort(io.fd(backend.sock));
+            }
             io.close(backend.sock);
+        }
+        if let Stage::Login(login) = &mut self.stage {
+            (login.handshakes[Side::Backend as usize], login.claim) = (None, None);
         }
     }
 
     /// Bytes came.
     pub fn received(&mut self, side: Side, context: &mut SessionContext<'_>) {
-        match (&self.stage, side) {
-            (Stage::Login(_), Side::Client) => self.client_says(context),
-            (Stage::Login(_), Side::Backend) => self.backend_says(context),
-            (Stage::Relay(_), side) => self.pass_on(side, context),
-            (Stage::Closing(_) | Stage::Over, _) => return,
+        match &mut self.stage {
+            Stage::Login(login) if side == Side::Client => {
+                login.received += context.io.received().len()
+            }
+            Stage::Login(_) => {}
+            Stage::Relay(_) => {
+                self.pass_on(side, context);
+                return self.after_bytes(side, context);
+            }
+            Stage::Closing(_) | Stage::Over => return,
         }
+        if self.keep_handshake(side, context) {
+            return;
+        }
+        match side {
+            Side::Client => {
+                let opened = self.client.open(context.io);
+                self.client_says(opened, context);
+            }
+            Side::Backend => self.backend_says(None, context),
+        }
+        self.after_bytes(side, context);
+    }
+
+    /// Does what follows from the bytes of one side. They may have ended its TLS.
+    fn after_bytes(&mut self, side: Side, context: &mut SessionContext<'_>) {
         if self.is_login() {
             self.drive(context);
         }
@@ -251,7 +316,10 @@ impl Conn {
     /// Time has passed.
     pub fn tick(&mut self, context: &mut SessionContext<'_>) {
         let now = context.now;
-        self.keep_backend_alive(context);
+        if context.is_round {
+            self.measure(context.io, context.budget);
+            self.watch_delivery(context);
+        }
         self.pass_half_close(context);
         match &mut self.stage {
             Stage::Login(login) => {
@@ -269,7 +337,7 @@ impl Conn {
                 let about = &relay.entered.live().about;
                 if context.placement.is_renamed(about, &mut relay.names_seen) {
                     let why = "Disconnected by proxy: Its mailbox has another name since a reload";
-                    self.end(why, context);
+                    self.abort(why, context);
                     return self.drive(context);
                 }
                 let backend = relay.entered.backend();
@@ -280,7 +348,7 @@ impl Conn {
                 // The order for a gentle end may be on its way.
                 let is_gentle = || relay.ends_gently || relay.entered.may_finish();
                 if standing != PlaceCheck::Here && !is_gentle() {
-                    self.end("Disconnected by proxy: Kicked by admin", context);
+                    self.kick(context);
                 }
             }
             Stage::Closing(closing) => {
@@ -293,15 +361,16 @@ impl Conn {
         self.drive(context);
     }
 
-    /// Has the kernel look after the backend of a session that lasts. Short ones are spared the calls.
-    fn keep_backend_alive(&mut self, context: &SessionContext<'_>) {
-        let (Stage::Relay(relay), Some(backend)) = (&mut self.stage, &self.backend) else {
-            return;
-        };
-        let has_lasted = || context.now.since(relay.entered.live().since) >= LASTING;
-        if !relay.is_kept_alive && has_lasted() {
-            relay.is_kept_alive = true;
-            keep_alive(&context.io.fd(backend.sock));
+    /// After a pause of the proxy: ends a session whose user has moved meanwhile, even in the middle of a command.
+    pub fn end_if_misplaced(&mut self, context: &mut SessionContext<'_>) {
+        if let Stage::Relay(relay) = &self.stage
+            && let Some(key) = relay.key
+            && context
+                .placement
+                .look_after(key, relay.entered.backend(), false, context.now)
+                != PlaceCheck::Here
+        {
+            self.kick(context);
         }
     }
 
@@ -332,7 +401,8 @@ impl Conn {
     }
 
     /// Carries out what the session wants, and asks placement again if that could not decide.
-    fn drive(&mut self, context: &mut SessionContext<'_>) {
+    pub fn drive(&mut self, context: &mut SessionContext<'_>) {
+        self.ask_for_turn(context);
         let waits = matches!(&self.stage, Stage::Login(login) if login.waits_for_placement());
         // A session that has given up lets go of its claim.
         self.carry_out(context);
@@ -340,10 +410,8 @@ impl Conn {
             self.place_again(context);
             self.carry_out(context);
         }
-        if let Stage::Login(login) = &mut self.stage
-            && !login.session.waits_for_backend()
-        {
-            login.turn.end();
+        if let Stage::Login(login) = &mut self.stage {
+            login.return_turns();
         }
     }
 
@@ -352,7 +420,10 @@ impl Conn {
             let session = &mut login.session;
             // Counted before the answer is sent: a reader that has the answer finds it in the counters.
             report(session, &self.service, context);
-            say(&mut self.client, session.client_out(), context.io);
+            let handshake = login.handshakes[Side::Client as usize].as_ref();
+            if !handshake.is_some_and(Handshake::awaits_hello) {
+                say(&mut self.client, session.client_out(), context.io);
+            }
             if let (Some(out), Some(backend)) = (session.backend_out(), &mut self.backend) {
                 say(backend, out, context.io);
             }
@@ -364,6 +435,7 @@ impl Conn {
     }
 
     fn act(&mut self, action: Action, context: &mut SessionContext<'_>) {
+        let key = self.key();
         let Stage::Login(login) = &mut self.stage else {
             return;
         };
@@ -372,11 +444,7 @@ impl Conn {
             action,
             Action::Place(_) | Action::Authenticate(Request::Begin(..))
         );
-        let client = login.session.origin().client.ip();
-        if begins
-            && let Some(until) = context.placement.penalties.held(client, since(now))
-            && login.session.hold(until)
-        {
+        if begins && !login.has_turn(key, context) {
             return;
         }
         match action {
@@ -385,31 +453,28 @@ impl Conn {
                 self.handshake_failed("commands in clear text behind STARTTLS", context);
                 self.stage = Stage::Over;
             }
-            Action::ClientTls(_) => match server(&self.service) {
-                Ok(tls) => {
-                    self.client.begin_tls(tls, context.io);
-                    login.handshakes.0 = true;
-                }
-                Err(_) => self.stage = Stage::Over,
-            },
+            Action::ClientTls(_) => {
+                login.handshakes[Side::Client as usize] = Some(Handshake::of_client())
+            }
             Action::Authenticate(request) => self.authenticate(request, context),
             Action::Place(_) => self.place(context),
             Action::Dial(place) => self.dial(place, context),
             Action::BackendTls => self.backend_tls(context),
-            Action::HangUp => {
-                login.handshakes.1 = false;
-                login.claim = None;
-                self.hang_up(context.io);
-            }
+            Action::HangUp => self.hang_up(context.io),
             Action::Claim(_, backend) => self.accepted(backend, context),
-            Action::Delay(client) => {
+            Action::Delay(_) => {
                 let asked = login.session.asked().unwrap_or(since(now));
-                let delay = context.placement.penalties.refused(client, asked);
+                let turn = login.password.as_mut();
+                let delay = turn.map_or(Penalties::least(), |(_, it)| it.refused(asked));
                 login.session.delayed(delay, since(now));
             }
             Action::Relay(behind) => {
+                if let Some((_, turn)) = login.password.take() {
+                    turn.accepted(since(now));
+                }
                 let user = context.placement.key(login.session.mailbox()).hash;
-                context.placement.penalties.accepted(client, user);
+                let client = login.session.origin().client.ip();
+                context.placement.penalties.note_login(client, user);
                 self.relay(behind, context);
             }
             Action::Close => self.finish(context),
@@ -423,12 +488,7 @@ fn say(end: &mut Stream, out: &mut Vec<u8>, io: &mut dyn Driver) {
     }
 }
 
-fn server(service: &Service) -> io::Result<Tls> {
-    ServerConnection::new(Arc::clone(&service.server))
-        .map(Tls::new)
-        .map_err(io::Error::other)
-}
-
-fn since(now: Mono) -> Duration {
+/// A time as sessions count it.
+pub(super) fn since(now: Mono) -> Duration {
     Duration::from_nanos(now.0)
 }

@@ -27,6 +27,7 @@ use slab::Slab;
 use socket2::SockAddr;
 
 use super::buffers::{Buffers, Piece};
+use super::outbox::Outbox;
 use super::slot::{Listener, Operation, Sending, Slot};
 use super::{Dials, Driver, Event, MOST_WAITING, Sock, hang_up, too_late, unread};
 use crate::clock;
@@ -392,6 +393,7 @@ impl Driver for UringDriver {
     }
 
     fn read(&mut self, sock: Sock) {
+        self.slots[sock.at()].reads_ahead = false;
         self.ask(sock);
     }
 
@@ -459,6 +461,11 @@ impl Driver for UringDriver {
             self.await_try(sock);
         }
         has_room
+    }
+
+    fn buffered(&self, sock: Sock) -> usize {
+        let out = self.slots[sock.at()].out.as_deref();
+        out.map_or(0, Outbox::capacity) + self.early_bytes_of(sock)
     }
 
     fn is_deaf(&self, sock: Sock) -> bool {

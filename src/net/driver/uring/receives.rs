@@ -62,14 +62,24 @@ impl UringDriver {
         (self.starved, self.asking) = (starved, asking);
     }
 
-    /// How many bytes have come before they were asked for.
+    /// How many bytes have come before they were asked for, over all sockets.
     #[cfg(test)]
     pub fn early_bytes(&self) -> usize {
+        self.early.keys().map(|&it| self.early_bytes_of(it)).sum()
+    }
+
+    /// How many bytes of one socket have come before they were asked for.
+    pub(super) fn early_bytes_of(&self, sock: Sock) -> usize {
         let length = |early: &Early| match early {
             Early::Bytes(bytes) => bytes.len(),
             Early::End(_) => 0,
         };
-        self.early.values().flatten().map(length).sum()
+        self.early
+            .get(&sock)
+            .into_iter()
+            .flatten()
+            .map(length)
+            .sum()
     }
 
     fn has_early(&self, sock: Sock) -> bool {

@@ -1,0 +1,182 @@
+//! What a connection holds in memory, here and in the kernel, and how much more it may read.
+
+use homing_net::driver::Driver;
+use homing_net::{Stream, tcp};
+
+use super::{Conn, Stage};
+use crate::budget::{Budget, Charge, NARROW_COST, WIDE_COST};
+
+/// While this many bytes wait for one side of a session, nothing more is read from the other.
+const MAX_WAITING: usize = 64 * 1024;
+/// The same before the login, where answers are short.
+const MAX_WAITING_FOR_LOGIN: usize = 4 * 1024;
+/// A session that has passed this many bytes is charged until its buffers are seen to be empty.
+const BULK: u32 = 16 * 1024;
+/// What a login takes beyond an idle session, before any byte: its dialogue, and the state of a TLS handshake.
+const LOGIN_COST: usize = 8 * 1024;
+/// No usual login counts as this much, not even one with a long token.
+const HEAVY_LOGIN: u32 = 32 * 1024;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Width {
+    /// As the kernel and the listener have made them.
+    #[default]
+    Initial,
+    Wide,
+    Narrow,
+}
+
+/// The account of one connection.
+#[derive(Debug, Default)]
+pub(super) struct Buffers {
+    charge: Charge,
+    /// [`Conn::passed`] when the buffers were last measured.
+    mark: u32,
+    width: Width,
+    /// A side has closed while it was held back. The rest that it has sent is read, so that its end is seen.
+    has_closed: [bool; 2],
+}
+
+impl Conn {
+    /// Asks for what is to come next. A side that does not take what it is sent holds back the other.
+    pub(super) fn read_on(&self, io: &mut dyn Driver, budget: &Budget) {
+        let is_short = self.buffers.width == Width::Narrow || budget.is_exceeded();
+        let most = if is_short { 1 } else { MAX_WAITING };
+        let [client_closed, backend_closed] = self.buffers.has_closed;
+        let (client, backend) = match &self.stage {
+            Stage::Login(login) => {
+                let [client, backend] = login.reads();
+                (
+                    client && io.has_room(self.client.sock, MAX_WAITING_FOR_LOGIN),
+                    backend,
+                )
+            }
+            Stage::Relay(_) => (
+                client_closed
+                    || self
+                        .backend
+                        .as_ref()
+                        .is_some_and(|it| io.has_room(it.sock, most)),
+                backend_closed || io.has_room(self.client.sock, most),
+            ),
+            Stage::Closing(closing) => return closing.listen(&self.client, io),
+            Stage::Over => return,
+        };
+        let ends = [
+            Some(&self.client).filter(|_| client),
+            self.backend.as_ref().filter(|_| backend),
+        ];
+        for end in ends.into_iter().flatten() {
+            match is_short {
+                true => io.read(end.sock),
+                false => io.read_ahead(end.sock),
+            }
+        }
+    }
+
+    /// Whether it was a login at the last [`Conn::account`].
+    pub fn was_login(&self) -> bool {
+        self.buffers.charge.is_login
+    }
+
+    /// Whether it has sent or asked for far more than a login needs.
+    pub fn is_heavy_login(&self) -> bool {
+        self.was_login() && self.buffers.charge.bytes > HEAVY_LOGIN
+    }
+
+    /// Brings the charge up to date after an event. It makes no system call while a session stays as it is.
+    pub fn account(&mut self, io: &dyn Driver, budget: &mut Budget) {
+        match &self.stage {
+            // All that came or went may still be in a buffer, and a buffer doubles when it grows.
+            Stage::Login(login) => {
+                let bytes = LOGIN_COST + 2 * (login.received + self.client.sent as usize);
+                self.charge(bytes, true, budget);
+            }
+            Stage::Relay(_) => {
+                if self.was_login() {
+                    self.charge(0, false, budget);
+                    if self.buffers.width == Width::Narrow {
+                        self.backend
+                            .iter()
+                            .for_each(|it| tcp::narrow(io.fd(it.sock)));
+                    }
+                }
+                if self.buffers.charge.bytes == 0
+                    && self.passed().wrapping_sub(self.buffers.mark) >= BULK
+                {
+                    let (width, cost) = match budget.may_widen() {
+                        true => (Width::Wide, WIDE_COST),
+                        false => (Width::Narrow, NARROW_COST),
+                    };
+                    self.set_width(width, io);
+                    self.charge(cost, false, budget);
+                }
+            }
+            Stage::Closing(_) | Stage::Over => {}
+        }
+    }
+
+    /// Once a second: replaces the estimate for a session that has moved much by what it holds.
+    pub(super) fn measure(&mut self, io: &dyn Driver, budget: &mut Budget) {
+        if self.was_login() || self.buffers.charge.bytes == 0 {
+            return;
+        }
+        let passed = self.passed();
+        let is_moving =
+            passed.wrapping_sub(std::mem::replace(&mut self.buffers.mark, passed)) >= BULK;
+        let held = |end: &Stream| io.buffered(end.sock) + tcp::queued_memory(io.fd(end.sock));
+        let held: usize = self.ends().map(held).sum();
+        self.charge(held, false, budget);
+        let width = match self.buffers.width {
+            _ if !is_moving && budget.starts_narrow() => Width::Narrow,
+            Width::Wide if budget.must_narrow() => Width::Narrow,
+            Width::Narrow if is_moving && budget.may_widen() => Width::Wide,
+            width => width,
+        };
+        self.set_width(width, io);
+        if is_moving {
+            let least = if width == Width::Wide {
+                WIDE_COST
+            } else {
+                NARROW_COST
+            };
+            self.charge(held.max(least), false, budget);
+        } else if let Some(backend) = self.backend.as_ref().filter(|_| held > 0) {
+            self.buffers.has_closed =
+                [&self.client, backend].map(|it| tcp::has_closed(io.fd(it.sock)));
+        }
+    }
+
+    /// The client's socket has narrow buffers already.
+    pub fn note_narrow(&mut self) {
+        self.buffers.width = Width::Narrow;
+    }
+
+    pub(super) fn starts_narrow(&self) -> bool {
+        self.buffers.width == Width::Narrow
+    }
+
+    pub(super) fn charge(&mut self, bytes: usize, is_login: bool, budget: &mut Budget) {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        budget.charge(&mut self.buffers.charge, Charge { bytes, is_login });
+    }
+
+    fn set_width(&mut self, width: Width, io: &dyn Driver) {
+        let change = match (std::mem::replace(&mut self.buffers.width, width), width) {
+            (Width::Initial, Width::Wide) => tcp::bound_unsent,
+            (Width::Narrow, Width::Wide) => tcp::widen,
+            (Width::Initial | Width::Wide, Width::Narrow) => tcp::narrow,
+            _ => return,
+        };
+        self.ends().for_each(|end| change(io.fd(end.sock)));
+    }
+
+    fn ends(&self) -> impl Iterator<Item = &Stream> {
+        [&self.client].into_iter().chain(&self.backend)
+    }
+
+    /// Bytes sent both ways, modulo 2^32.
+    fn passed(&self) -> u32 {
+        self.ends().map(|end| end.sent).sum::<u64>() as u32
+    }
+}

@@ -1,0 +1,128 @@
+//! What a client says before its login, and its turn at the password check.
+
+use std::sync::Arc;
+
+use homing_mail::Secret;
+use homing_net::TlsFault;
+
+use super::handshake::Handshake;
+use super::{Conn, Login, SessionContext, Side, Stage, since};
+use crate::counts::CLOSED;
+use crate::listeners::Message;
+use crate::penalties::TurnAnswer;
+
+impl Conn {
+    /// The client has sent something, and this is what TLS has made of it.
+    pub(super) fn client_says(
+        &mut self,
+        opened: Result<Secret, TlsFault>,
+        context: &mut SessionContext<'_>,
+    ) {
+        let key = self.key();
+        let Stage::Login(login) = &mut self.stage else {
+            return;
+        };
+        match opened {
+            Ok(plain) if plain.is_empty() => {}
+            // The answer to a challenge may be the proof.
+            Ok(plain) if login.session.is_challenged() && !login.has_turn(key, context) => {
+                login.answer = Some(plain);
+            }
+            Ok(plain) => self.feed_session(&plain, context),
+            Err(why) => {
+                self.handshake_failed(&why.to_string(), context);
+                self.client_lost(context);
+            }
+        }
+    }
+
+    fn feed_session(&mut self, plain: &[u8], context: &SessionContext<'_>) {
+        let Stage::Login(login) = &mut self.stage else {
+            return;
+        };
+        let proxy = login.session.origin().client.ip();
+        login.session.from_client(plain, since(context.now));
+        let client = login.session.origin().client.ip();
+        let banned = context.placement.sessions.banned();
+        // A proxy has named its client, who is turned away as if nobody stood between.
+        if client != proxy && banned.has(client, context.now) {
+            self.stage = Stage::Over;
+        }
+    }
+
+    /// Lets a login go on that has waited for its turn, if that has come.
+    pub(super) fn ask_for_turn(&mut self, context: &SessionContext<'_>) {
+        let key = self.key();
+        let Stage::Login(login) = &mut self.stage else {
+            return;
+        };
+        if !login.waits_for_turn() || !login.has_turn(key, context) {
+            return;
+        }
+        match login.answer.take() {
+            Some(answer) => self.feed_session(&answer, context),
+            None => login.session.release(since(context.now)),
+        }
+    }
+
+    /// The client has gone.
+    pub(super) fn client_lost(&mut self, context: &mut SessionContext<'_>) {
+        let Stage::Login(login) = &mut self.stage else {
+            return;
+        };
+        let handshake = login.handshakes[Side::Client as usize].take();
+        login.session.client_lost(since(context.now));
+        // Some clients close without an alert if they dislike the certificate.
+        if handshake.is_some() && login.offered.is_some() {
+            self.handshake_failed(CLOSED, context);
+        }
+        if handshake.as_ref().is_some_and(Handshake::awaits_hello) {
+            self.end_before_tls(context);
+        }
+    }
+}
+
+impl Login {
+    pub(super) fn waits_for_turn(&self) -> bool {
+        let password = self.password.as_ref();
+        password.is_some_and(|(_, turn)| turn.is_waiting())
+    }
+
+    /// Whether the password may be checked now. If not, the session is held, and connection `key` is woken for its turn.
+    pub(super) fn has_turn(&mut self, key: usize, context: &SessionContext<'_>) -> bool {
+        let session = &mut self.session;
+        let Some(credentials) = session.credentials() else {
+            return true;
+        };
+        // The turn of a refused login is not that of the next one, which may have come in the same packet.
+        self.password
+            .take_if(|(attempt, _)| *attempt != session.attempts());
+        let (_, turn) = self.password.get_or_insert_with(|| {
+            let client = session.origin().client.ip();
+            (
+                session.attempts(),
+                context.placement.penalties.check(client, credentials),
+            )
+        });
+        let answer = turn.ask(since(context.now), || {
+            let mailbox = Arc::clone(context.mailbox);
+            Box::new(move || mailbox.send(Message::Wake(key)))
+        });
+        if let TurnAnswer::Waits { is_penalty } = answer {
+            session.hold(is_penalty, since(context.now));
+        }
+        answer == TurnAnswer::Granted
+    }
+
+    /// Gives up the turns that the session does not need now.
+    pub(super) fn return_turns(&mut self) {
+        if !self.session.waits_for_backend() {
+            self.turn.end();
+        }
+        if self.session.is_challenged() {
+            self.password.iter_mut().for_each(|(_, it)| it.challenged());
+        } else if !self.session.needs_turn() {
+            (self.password, self.answer) = (None, None);
+        }
+    }
+}

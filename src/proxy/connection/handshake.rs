@@ -1,0 +1,165 @@
+//! TLS handshakes with the client and the backend. Their bytes are kept until the thread has time for them.
+
+use std::mem::take;
+
+use homing_mail::Secret;
+use homing_mail::hello::{HelloProgress, HelloScanner, MAX_HELLO_BYTES, groups, newest_version};
+use homing_mail::log::elements;
+use homing_net::Tls;
+use homing_net::tcp::has_closed;
+use homing_wire::wiping::append;
+use rustls::ServerConnection;
+
+use super::{Conn, SessionContext, Side, Stage, since};
+
+/// Why a handshake fails that would take more memory than any client needs.
+const TOO_LONG: &str = "the TLS handshake has a message of more than 16 KB";
+
+/// A handshake that is under way.
+#[derive(Default)]
+pub(super) struct Handshake {
+    /// What has come, and the library has not seen.
+    kept: Secret,
+    /// The connection has a place in its thread's queue, and reads nothing until then.
+    pub is_queued: bool,
+    /// Until the ClientHello is whole. The library has no connection before that.
+    hello: Option<HelloScanner>,
+    /// Bytes that came behind the ClientHello.
+    later: usize,
+}
+
+impl Handshake {
+    /// With a client, which speaks first.
+    pub fn of_client() -> Handshake {
+        Handshake {
+            hello: Some(HelloScanner::default()),
+            ..Handshake::default()
+        }
+    }
+
+    /// Nothing can be sent yet.
+    pub fn awaits_hello(&self) -> bool {
+        self.hello.is_some()
+    }
+}
+
+impl Conn {
+    /// Keeps what came, if it belongs to a handshake. Returns whether it does.
+    pub(super) fn keep_handshake(&mut self, side: Side, context: &mut SessionContext<'_>) -> bool {
+        let key = self.key();
+        let Stage::Login(login) = &mut self.stage else {
+            return false;
+        };
+        let Some(handshake) = &mut login.handshakes[side as usize] else {
+            return false;
+        };
+        append(&mut handshake.kept, context.io.received());
+        let progress = handshake.hello.as_mut().map(|it| it.scan(&handshake.kept));
+        if progress.is_some() {
+            login.offered = newest_version(&handshake.kept);
+        }
+        match progress {
+            Some(HelloProgress::Partial) => {}
+            Some(HelloProgress::TooLong) => self.refuse_handshake(TOO_LONG, context),
+            Some(HelloProgress::Whole) | None => {
+                handshake.is_queued = true;
+                context.handshakes.push(key, progress.is_some());
+            }
+        }
+        true
+    }
+
+    /// Its turn in the queue has come: does the work for the bytes that were kept.
+    pub fn shake_hands(&mut self, context: &mut SessionContext<'_>) {
+        for side in [Side::Client, Side::Backend] {
+            let Stage::Login(login) = &mut self.stage else {
+                return;
+            };
+            let handshake = login.handshakes[side as usize].as_mut();
+            let Some(handshake) = handshake.filter(|it| it.is_queued) else {
+                continue;
+            };
+            handshake.is_queued = false;
+            let kept = take(&mut handshake.kept);
+            if handshake.hello.take().is_some() {
+                self.answer_hello(&kept, context);
+            } else if side == Side::Client {
+                handshake.later += kept.len();
+                self.continue_handshake(&kept, context);
+            } else {
+                self.backend_says(Some(&kept), context);
+            }
+            self.after_bytes(side, context);
+        }
+    }
+
+    fn answer_hello(&mut self, hello: &[u8], context: &mut SessionContext<'_>) {
+        let is_tls = newest_version(hello).is_some();
+        // In a storm many clients have given up by now, and a signature takes milliseconds.
+        if is_tls && has_closed(context.io.fd(self.client.sock)) {
+            self.has_finished = true;
+            self.client_lost(context);
+            return self.end_before_tls(context);
+        }
+        let config = self.service.server.for_groups(groups(hello).into_iter());
+        match ServerConnection::new(config) {
+            Ok(tls) => {
+                self.client.begin_tls(Tls::new(tls), context.io);
+                self.continue_handshake(hello, context);
+            }
+            Err(error) => self.refuse_handshake(&error.to_string(), context),
+        }
+    }
+
+    fn continue_handshake(&mut self, bytes: &[u8], context: &mut SessionContext<'_>) {
+        let opened = self.client.open_kept(bytes, context.io);
+        let Stage::Login(login) = &mut self.stage else {
+            return;
+        };
+        let handshake = &mut login.handshakes[Side::Client as usize];
+        if self.client.is_ready() {
+            *handshake = None;
+            let (name, suite) = (self.client.server_name(), self.client.suite());
+            login
+                .session
+                .client_secured(name, suite, since(context.now));
+        } else if handshake
+            .as_ref()
+            .is_some_and(|it| it.later > MAX_HELLO_BYTES)
+        {
+            return self.refuse_handshake(TOO_LONG, context);
+        }
+        self.client_says(opened, context);
+    }
+
+    fn refuse_handshake(&mut self, why: &str, context: &mut SessionContext<'_>) {
+        self.handshake_failed(why, context);
+        self.end_before_tls(context);
+    }
+
+    /// Closes without a word: the greeting that waits must not go out in clear text.
+    pub(super) fn end_before_tls(&mut self, context: &mut SessionContext<'_>) {
+        if let Stage::Login(login) = &mut self.stage {
+            login.session.client_lost(since(context.now));
+            crate::report::report(&mut login.session, &self.service, context);
+        }
+        self.stage = Stage::Over;
+    }
+
+    /// Logs and counts that TLS with the client has not come about.
+    pub(super) fn handshake_failed(&mut self, why: &str, context: &SessionContext<'_>) {
+        let Stage::Login(login) = &mut self.stage else {
+            return;
+        };
+        login.handshakes[Side::Client as usize] = None;
+        let protocol = self.service.policy.protocol;
+        let counts = context.placement.sessions.counts();
+        counts.handshake(protocol, login.offered, why);
+        let name = protocol.process_name();
+        let offered = login.offered.unwrap_or("no TLS");
+        let who = elements(login.session.credentials(), login.session.origin());
+        tracing::info!(
+            "{name}: Login aborted: {why}, the reader offers {offered} (tls_handshake_not_finished): {who}"
+        );
+    }
+}

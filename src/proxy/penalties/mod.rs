@@ -1,0 +1,243 @@
+//! Gives logins their turn at the password check, over all threads. [`homing_mail::penalty`] has the rules.
+
+mod queue;
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use crossbeam::utils::CachePadded;
+use homing_core::UserHash;
+use homing_mail::penalty::{Attempt, Lane, Penalties, network};
+use homing_mail::sasl::{Credentials, Proof};
+use homing_mail::unnamed_proxy::ProxyDetector;
+use ipnet::IpNet;
+use parking_lot::{Mutex, MutexGuard};
+
+pub(super) use queue::Waker;
+use queue::{Position, Queue};
+
+/// Locks, so that threads seldom wait for each other.
+const SHARDS: usize = 32;
+/// Failures of one generation, over all shards: some 5 MB.
+const MAX_FAILURES: usize = 50_000;
+/// Users with their address that are remembered in any case.
+const MIN_KNOWN: usize = 32_768;
+
+#[derive(Debug)]
+struct Shard {
+    penalties: Penalties,
+    queues: BTreeMap<(IpAddr, Lane), Queue>,
+}
+
+/// The penalties and queues of all addresses.
+#[derive(Debug)]
+pub(super) struct SharedPenalties {
+    shards: Box<[CachePadded<Mutex<Shard>>]>,
+    /// SipHash with a random key of this process.
+    key: RandomState,
+    /// Many people share an address there.
+    unlimited: ArcSwap<Vec<IpNet>>,
+    hidden: Mutex<ProxyDetector>,
+}
+
+impl Default for SharedPenalties {
+    fn default() -> SharedPenalties {
+        SharedPenalties::new(Vec::new(), 0)
+    }
+}
+
+impl SharedPenalties {
+    /// The `unlimited` networks are exempt. It remembers the logins of as many users as the proxy may have `sessions`.
+    pub fn new(unlimited: Vec<IpNet>, sessions: usize) -> SharedPenalties {
+        let shard = |_| {
+            CachePadded::new(Mutex::new(Shard {
+                penalties: Penalties::new(MAX_FAILURES / SHARDS, sessions.max(MIN_KNOWN) / SHARDS),
+                queues: BTreeMap::new(),
+            }))
+        };
+        SharedPenalties {
+            shards: (0..SHARDS).map(shard).collect(),
+            key: RandomState::new(),
+            unlimited: ArcSwap::from_pointee(unlimited),
+            hidden: Mutex::default(),
+        }
+    }
+
+    /// From now on these networks are exempt.
+    pub fn spare(&self, unlimited: Vec<IpNet>) {
+        self.unlimited.store(unlimited.into());
+    }
+
+    /// Networks where many people share an address.
+    pub fn unlimited(&self) -> Arc<Vec<IpNet>> {
+        self.unlimited.load_full()
+    }
+
+    /// Whether limits for single addresses do not hold there.
+    pub fn is_unlimited(&self, client: IpAddr) -> bool {
+        let client = client.to_canonical();
+        self.unlimited.load().iter().any(|it| it.contains(&client))
+    }
+
+    /// The check of one login, which has no turn yet.
+    pub fn check(self: &Arc<Self>, client: IpAddr, credentials: &Credentials) -> PasswordTurn {
+        let network = network(client);
+        let user = self.user(network, &credentials.user, &credentials.mailbox);
+        let password = match &credentials.proof {
+            Proof::Password(secret) | Proof::Token(_, secret) => Some(&secret[..]),
+            Proof::First(..) | Proof::Message(_) => None,
+        };
+        PasswordTurn {
+            shard: self.key.hash_one(network) as usize % SHARDS,
+            attempt: Attempt {
+                network,
+                user,
+                password: password.map(|it| self.key.hash_one((user, it)) as u32),
+            },
+            shared: Arc::clone(self),
+            client,
+            place: None,
+            delay: None,
+        }
+    }
+
+    /// The name counts as it was typed, with the mailbox of a master login. Otherwise a login to one's own mailbox would
+    /// forgive the guesses at a master's password for it.
+    fn user(&self, network: IpAddr, name: &[u8], mailbox: &[u8]) -> Option<u64> {
+        let hash = || {
+            self.key
+                .hash_one((network, name.to_ascii_lowercase(), mailbox))
+        };
+        (!name.is_empty()).then(hash)
+    }
+
+    /// Somebody has logged in from there: warns if one address hides all clients.
+    pub fn note_login(&self, client: IpAddr, user: UserHash) {
+        let client = client.to_canonical();
+        if !self.is_unlimited(client) && self.hidden.lock().is_found(client, user.0) {
+            tracing::warn!(
+                "practically all logins come from {client}: one person there who guesses passwords delays everybody. A load \
+                 balancer must name its clients (haproxy = true at the listener, and haproxy_trusted_networks), and so \
+                 must a mail proxy (login_trusted_networks). Add webmail to mail_unlimited_networks"
+            );
+        }
+    }
+}
+
+/// Whether a login may have its password checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TurnAnswer {
+    Granted,
+    /// It waits for other logins of its address; `is_penalty`: because of a wrong password.
+    Waits {
+        is_penalty: bool,
+    },
+}
+
+/// One login's place in the queue of its address. Dropping it lets the next login go.
+#[derive(Debug)]
+pub(super) struct PasswordTurn {
+    shared: Arc<SharedPenalties>,
+    shard: usize,
+    client: IpAddr,
+    attempt: Attempt,
+    place: Option<(Lane, Position)>,
+    /// The password was wrong, and has this delay.
+    delay: Option<Duration>,
+}
+
+impl PasswordTurn {
+    /// Asks for the turn. A login that must wait is woken by what `waker` makes when its turn may have come. The end of a
+    /// delay wakes nobody: it asks again from time to time.
+    pub fn ask(&mut self, now: Duration, waker: impl FnOnce() -> Waker) -> TurnAnswer {
+        if matches!(self.place, Some((_, Position::Running))) {
+            return TurnAnswer::Granted;
+        }
+        if self.shared.is_unlimited(self.client) {
+            self.leave();
+            return TurnAnswer::Granted;
+        }
+        let (shared, network) = (&self.shared, self.attempt.network);
+        let Shard { penalties, queues } = &mut *shared.shards[self.shard].lock();
+        let first = || (penalties.lane(&self.attempt), Position::New);
+        let (lane, position) = self.place.unwrap_or_else(first);
+        let limit = penalties.limit(network, lane, now);
+        let queue = queues.entry((network, lane)).or_default();
+        let position = queue.ask(position, limit.checks, waker);
+        self.place = Some((lane, position));
+        match position {
+            Position::Running => TurnAnswer::Granted,
+            _ => TurnAnswer::Waits {
+                is_penalty: limit.is_penalty,
+            },
+        }
+    }
+
+    /// Whether it has asked, and has no turn yet.
+    pub fn is_waiting(&self) -> bool {
+        matches!(self.place, Some((_, Position::Waiting(_))))
+    }
+
+    /// The client must answer a challenge. Others have their turn meanwhile, and the answer needs a new one.
+    pub fn challenged(&mut self) {
+        if let Some((lane, position @ Position::Running)) = &mut self.place {
+            let mut shard = self.shared.shards[self.shard].lock();
+            if let Some(queue) = shard.queues.get_mut(&(self.attempt.network, *lane)) {
+                *position = queue.challenged();
+            }
+        }
+    }
+
+    /// The auth service has named the user.
+    pub fn name(&mut self, user: &[u8]) {
+        let named = || self.shared.user(self.attempt.network, user, b"");
+        self.attempt.user = self.attempt.user.or_else(named);
+    }
+
+    /// The password, which came at `asked`, was wrong. Returns how long after that its answer is due. It counts once.
+    pub fn refused(&mut self, asked: Duration) -> Duration {
+        if self.delay.is_none() && !self.shared.is_unlimited(self.client) {
+            let delay = self.lock().penalties.refused(&self.attempt, asked);
+            self.delay = Some(delay);
+        }
+        self.leave();
+        self.delay.unwrap_or(Penalties::least())
+    }
+
+    /// The user is logged in.
+    pub fn accepted(self, now: Duration) {
+        if self.place.is_some() {
+            self.lock().penalties.accepted(&self.attempt, now);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Shard> {
+        self.shared.shards[self.shard].lock()
+    }
+
+    fn leave(&mut self) {
+        let Some((lane, position)) = self.place.take() else {
+            return;
+        };
+        let (mut shard, key) = (self.lock(), (self.attempt.network, lane));
+        if let Some(queue) = shard.queues.get_mut(&key) {
+            queue.leave(position);
+            if queue.is_empty() {
+                shard.queues.remove(&key);
+            }
+        }
+    }
+}
+
+impl Drop for PasswordTurn {
+    fn drop(&mut self) {
+        self.leave();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,128 @@
+use std::sync::mpsc::{Sender, channel};
+
+use homing_mail::Secret;
+use homing_mail::penalty::MAX_OPEN;
+use homing_mail::sasl::Mechanism;
+
+use super::*;
+
+const HELD: TurnAnswer = TurnAnswer::Waits { is_penalty: true };
+const OFFICE: &str = "192.0.2.7";
+
+fn turn(shared: &Arc<SharedPenalties>, client: &str, user: &str, password: &str) -> PasswordTurn {
+    let credentials = Credentials {
+        user: user.into(),
+        mailbox: Vec::new(),
+        proof: Proof::Password(Secret::new(password.into())),
+        mechanism: Mechanism::Plain,
+    };
+    shared.check(client.parse().unwrap(), &credentials)
+}
+
+fn ask(turn: &mut PasswordTurn, seconds: u64) -> TurnAnswer {
+    turn.ask(Duration::from_secs(seconds), || Box::new(|| ()))
+}
+
+/// With one wrong password from [`OFFICE`] at second 0.
+fn penalised() -> Arc<SharedPenalties> {
+    let shared = Arc::default();
+    turn(&shared, OFFICE, "ann", "first").refused(Duration::ZERO);
+    shared
+}
+
+fn is_idle(shared: &SharedPenalties) -> bool {
+    shared.shards.iter().all(|it| it.lock().queues.is_empty())
+}
+
+#[test]
+fn held_logins_go_one_by_one_in_their_order() {
+    let shared = penalised();
+    let mut turns = ["a", "b", "c"].map(|guess| turn(&shared, OFFICE, "ann", guess));
+    assert_eq!(turns.each_mut().map(|it| ask(it, 1)), [HELD; 3]);
+    let [mut a, mut b, mut c] = turns;
+    assert_eq!(
+        [ask(&mut b, 2), ask(&mut a, 2)],
+        [HELD, TurnAnswer::Granted]
+    );
+    assert_eq!(ask(&mut b, 60), HELD, "the first is still being checked");
+    assert_eq!(a.refused(Duration::from_secs(60)).as_secs(), 4);
+    assert_eq!(
+        a.refused(Duration::from_secs(60)).as_secs(),
+        4,
+        "it counts once"
+    );
+    assert_eq!(ask(&mut b, 63), HELD);
+    drop(b);
+    assert_eq!(ask(&mut c, 64), TurnAnswer::Granted);
+    drop(c);
+    assert!(is_idle(&shared));
+}
+
+#[test]
+fn one_address_has_a_limit_of_open_logins_and_the_next_is_woken() {
+    let shared = Arc::default();
+    let begin = |n: usize| {
+        let mut turn = turn(&shared, OFFICE, &format!("user{n}"), "secret");
+        assert_eq!(ask(&mut turn, 0), TurnAnswer::Granted);
+        turn
+    };
+    let mut open: Vec<_> = (0..MAX_OPEN).map(begin).collect();
+    open[0].challenged();
+    let (sender, woken) = channel();
+    let waker = |sender: Sender<()>| Box::new(move || _ = sender.send(())) as Waker;
+    let mut next = turn(&shared, OFFICE, "ben", "secret");
+    let answer = next.ask(Duration::ZERO, || waker(sender));
+    assert_eq!(answer, TurnAnswer::Waits { is_penalty: false });
+    assert_eq!(
+        ask(&mut turn(&shared, "192.0.2.8", "ben", "x"), 0),
+        TurnAnswer::Granted
+    );
+    assert!(woken.try_recv().is_err());
+    assert_eq!(
+        ask(&mut open[0], 0),
+        TurnAnswer::Granted,
+        "an answer passes new logins"
+    );
+    open.pop();
+    assert!(woken.try_recv().is_ok());
+    assert_eq!(ask(&mut next, 0), TurnAnswer::Granted);
+    drop((open, next));
+    assert!(is_idle(&shared));
+}
+
+#[test]
+fn answers_to_challenges_go_one_by_one_too() {
+    let shared = penalised();
+    let mut turns = ["a", "b"].map(|guess| turn(&shared, OFFICE, "ann", guess));
+    for turn in &mut turns {
+        assert_eq!(ask(turn, 2), TurnAnswer::Granted);
+        turn.challenged();
+    }
+    assert_eq!(
+        turns.each_mut().map(|it| ask(it, 2)),
+        [TurnAnswer::Granted, HELD]
+    );
+    drop(turns);
+    assert!(is_idle(&shared));
+}
+
+#[test]
+fn a_login_to_the_mailbox_does_not_forgive_guesses_at_its_master() {
+    let shared = SharedPenalties::default();
+    let network = OFFICE.parse().unwrap();
+    let own = shared.user(network, b"ann", b"");
+    assert_eq!(own, shared.user(network, b"Ann", b""));
+    assert_ne!(own, shared.user(network, b"admin", b"ann"));
+    assert_ne!(own, shared.user(network, b"ann*admin", b""));
+}
+
+#[test]
+fn unlimited_networks_are_exempt_at_once() {
+    let shared = penalised();
+    let mut held = turn(&shared, "::ffff:192.0.2.7", "ann", "second");
+    assert_eq!(ask(&mut held, 0), HELD);
+    shared.spare(vec!["192.0.2.0/24".parse().unwrap()]);
+    assert_eq!(ask(&mut held, 0), TurnAnswer::Granted);
+    assert_eq!(held.refused(Duration::ZERO), Penalties::least());
+    assert!(is_idle(&shared));
+}

@@ -1,0 +1,103 @@
+//! Backends that this proxy cannot connect to. Logins there fail at once, so that their clients try another proxy.
+//!
+//! A timeout of one connection only raises a suspicion. The probe thread decides by a connection of its own, and tries
+//! until the backend answers again. A backend that is slow still completes the TCP handshake.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use homing_core::Mono;
+use homing_net::clock;
+use homing_net::threads::{self, Cpus};
+use parking_lot::Mutex;
+use socket2::Socket;
+
+use super::backend_link::BackendLink;
+
+/// The time for a probe's connection: the first packet, and two retransmissions.
+const PROBE_LIMIT: Duration = Duration::from_millis(3500);
+/// A backend that nobody has needed for this long is forgotten. It may have been removed.
+const FORGET: u64 = 120 * Mono::SECOND;
+/// Backends that are probed, each by a thread. Logins at further ones wait for their own timeout.
+const MAX_SUSPECTS: usize = 64;
+
+/// Shared by all mail threads and the probe thread.
+#[derive(Debug, Default)]
+pub(super) struct Unreachable {
+    /// Each with the last time that a login or a session has needed it.
+    suspects: Mutex<BTreeMap<SocketAddr, Mono>>,
+    confirmed: ArcSwap<BTreeSet<SocketAddr>>,
+}
+
+/// Whether this error of a connection says that packets get no answer.
+pub(super) fn is_silence(error: &io::Error) -> bool {
+    use ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
+    matches!(
+        error.kind(),
+        TimedOut | HostUnreachable | NetworkUnreachable
+    )
+}
+
+impl Unreachable {
+    /// Whether a login at this backend fails at once.
+    pub fn contains(&self, backend: SocketAddr) -> bool {
+        let is_confirmed = self.confirmed.load().contains(&backend);
+        if is_confirmed {
+            self.suspect(backend);
+        }
+        is_confirmed
+    }
+
+    /// Packets to this backend got no answer.
+    pub fn suspect(&self, backend: SocketAddr) {
+        let mut suspects = self.suspects.lock();
+        if suspects.len() < MAX_SUSPECTS || suspects.contains_key(&backend) {
+            suspects.insert(backend, clock::mono());
+        }
+    }
+
+    /// Connects to each suspect, and waits for that.
+    pub fn probe(&self, link: &BackendLink) {
+        let now = clock::mono();
+        let suspects: BTreeSet<SocketAddr> = {
+            let mut suspects = self.suspects.lock();
+            suspects.retain(|_, needed| now.since(*needed) < FORGET);
+            suspects.keys().copied().collect()
+        };
+        let is_silent = |to: SocketAddr| {
+            let connect = |fd| Socket::from(fd).connect_timeout(&to.into(), PROBE_LIMIT);
+            link.socket(to)
+                .and_then(connect)
+                .is_err_and(|it| is_silence(&it))
+        };
+        let silent: BTreeSet<SocketAddr> = std::thread::scope(|scope| {
+            let start = |&to| {
+                threads::spawn_scoped(scope, "mail-probe", Cpus::All, move || {
+                    is_silent(to).then_some(to)
+                })
+            };
+            let probes: Vec<_> = suspects.iter().flat_map(start).collect();
+            probes
+                .into_iter()
+                .filter_map(|it| it.join().ok()?)
+                .collect()
+        });
+        let is_cleared = |it: &SocketAddr| suspects.contains(it) && !silent.contains(it);
+        self.suspects.lock().retain(|it, _| !is_cleared(it));
+        let before = self.confirmed.swap(silent.clone().into());
+        for backend in silent.difference(&before) {
+            tracing::error!(
+                "connections from this proxy to {backend} time out: logins there fail at once"
+            );
+        }
+        for backend in before
+            .difference(&silent)
+            .filter(|it| suspects.contains(it))
+        {
+            tracing::info!("this proxy reaches {backend} again");
+        }
+    }
+}

@@ -1,0 +1,360 @@
+//! New clients: they wait in order of arrival, and get a slot, memory and CPU time only as far as sessions do not suffer.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_core::Mono;
+use homing_core::log_limit::left_out;
+use homing_mail::login_slots::Urgency;
+use homing_net::io::{has_hung_up, unread, write};
+use homing_net::{clock, refusal, say, tcp};
+use socket2::SockRef;
+
+use super::Worker;
+use crate::config::Service;
+use crate::connection::{Conn, since};
+use crate::counts::TurnedAway;
+use crate::listeners::Message;
+use crate::origin::Peer;
+use crate::proxy_headers::Known;
+use crate::session_limit::SessionLimit;
+
+/// Connections of one thread before their login. More would only wait longer at the backends.
+const MAX_PREAUTH_CONNECTIONS: usize = 4096;
+/// The time for greetings in one turn of the loop, and for TLS handshakes. The last one may run over it: an RSA-4096
+/// signature takes 5 ms. A command and its answer need two turns.
+const GREETING_TIME: u64 = Mono::SECOND / 1000;
+const HANDSHAKE_TIME: u64 = 2 * Mono::SECOND / 1000;
+/// Connections that are closed for new ones in one turn. Each writes a line to the log.
+const MAX_EVICTIONS: usize = 512;
+/// A client that has waited this long for its greeting may have hung up.
+const STALE: u64 = Mono::SECOND / 20;
+/// After this long it gets a temporary failure. Clients give up near that time.
+const MAX_WAIT: u64 = 60 * Mono::SECOND;
+
+struct Newcomer {
+    client: Known,
+    arrived: Mono,
+    /// Its socket has narrow buffers.
+    is_narrow: bool,
+}
+
+/// Clients that wait for their greeting. Nothing is read from them, so they have no buffers here.
+#[derive(Default)]
+pub(super) struct Newcomers {
+    /// Those that need a slot, and those from networks without limits.
+    queues: [VecDeque<Newcomer>; 2],
+    /// This many connections must go, since the proxy has taken clients beyond its limit. When the last of these came.
+    owed: (usize, Duration),
+}
+
+const LIMITED: usize = 0;
+const UNLIMITED: usize = 1;
+
+impl Newcomers {
+    pub fn len(&self) -> usize {
+        self.queues.iter().map(VecDeque::len).sum()
+    }
+
+    /// How many of them could make room.
+    pub fn evictable(&self) -> usize {
+        self.queues[LIMITED].len().saturating_sub(self.owed.0)
+    }
+
+    /// One more connection must go, for a client that has `arrived` then.
+    pub fn owe(&mut self, arrived: Mono) {
+        self.owed = (self.owed.0 + 1, since(arrived));
+    }
+}
+
+impl Worker {
+    pub(super) fn cannot_accept(&mut self, error: &io::Error, now: Mono) {
+        if let Some(more) = self.log.allow(now) {
+            say!(Level::Warning, refusal("a mail reader", error), more);
+        }
+    }
+
+    /// A listener has accepted a connection.
+    pub(super) fn accepted(&mut self, number: usize, fd: OwnedFd, now: Mono) {
+        let Some(service) = self.listeners.get(&number).map(Arc::clone) else {
+            return;
+        };
+        self.count();
+        if let Some(SessionLimit { most, set_by, .. }) = self.balance.is_full() {
+            // Nobody has to go for a client that is not served anyway.
+            let banned = self.thread.placement.sessions.banned();
+            if addresses(&fd, &service).is_some_and(|(client, _)| banned.has(client.ip(), now)) {
+                return;
+            }
+            match self.balance.make_room() {
+                Some(own) if own == self.number => self.newcomers.owe(clock::mono()),
+                Some(other) => self
+                    .balance
+                    .mailbox(other)
+                    .send(Message::MakeRoom(clock::mono())),
+                None => {
+                    let why = format!("{most} are connected, and {set_by} allows no more");
+                    return self.turn_away(&fd, &service, (TurnedAway::Limit, &why), now);
+                }
+            }
+        }
+        let own = (self.number, self.connections());
+        if let Some(fd) = self.balance.keep(own, fd, &service) {
+            self.serve(fd, service, now);
+        }
+    }
+
+    /// Takes the connections that other threads have for this one.
+    pub(super) fn serve_given(&mut self, now: Mono) {
+        while let Some((fd, service)) = self.balance.take(self.number, self.connections()) {
+            self.serve(fd, service, now);
+        }
+    }
+
+    fn serve(&mut self, fd: OwnedFd, service: Arc<Service>, now: Mono) {
+        // Another process may have taken over: it serves the client's next try.
+        if self.retiring.is_some() {
+            return;
+        }
+        // A client that has gone already is nobody's concern.
+        let Some(addresses) = addresses(&fd, &service) else {
+            return;
+        };
+        if !service.is_balancer(addresses.0.ip()) {
+            return self.enqueue((fd, service, Peer::direct(addresses)));
+        }
+        if let Some(known) = self
+            .arrivals
+            .begin(fd, service, addresses, now, &mut *self.thread.io)
+        {
+            self.enqueue(known);
+        }
+    }
+
+    /// A client whose address is known waits for its greeting.
+    pub(super) fn enqueue(&mut self, client: Known) {
+        let (fd, service, peer) = &client;
+        let (ip, arrived, placement) = (peer.client.ip(), clock::mono(), &self.thread.placement);
+        if placement.sessions.banned().has(ip, arrived) {
+            return;
+        }
+        let is_unlimited = placement.penalties.is_unlimited(ip) || service.rights.may_name(ip);
+        let is_narrow = self.thread.budget.starts_narrow();
+        if is_narrow {
+            tcp::narrow(fd.as_fd());
+        }
+        let newcomer = Newcomer {
+            client,
+            arrived,
+            is_narrow,
+        };
+        self.newcomers.queues[if is_unlimited { UNLIMITED } else { LIMITED }].push_back(newcomer);
+    }
+
+    /// The queue whose first client is greeted next. `None`: nobody waits, or there is no room.
+    pub(super) fn next_queue(&self) -> Option<usize> {
+        if self.thread.budget.is_full_of_logins() {
+            return None;
+        }
+        let has_slot = self.login_slots.taken() < MAX_PREAUTH_CONNECTIONS;
+        let queues = [LIMITED, UNLIMITED]
+            .into_iter()
+            .filter(|&it| it == UNLIMITED || has_slot);
+        let first = |queue: usize| Some((self.newcomers.queues[queue].front()?.arrived, queue));
+        queues.filter_map(first).min().map(|(_, queue)| queue)
+    }
+
+    /// The last work of a turn, when sessions and kicks have had theirs.
+    pub(super) fn admit(&mut self) {
+        if self.next_queue().is_some() {
+            self.greet_until(clock::mono().after(GREETING_TIME));
+        }
+        self.make_owed_room();
+        if self.thread.handshakes.is_empty() {
+            return;
+        }
+        let mut now = clock::mono();
+        let end = now.after(HANDSHAKE_TIME);
+        while now < end
+            && let Some(key) = self.thread.handshakes.pop()
+        {
+            self.heed_permit();
+            self.with_conn(key, now, Conn::shake_hands);
+            now = clock::mono();
+        }
+    }
+
+    /// Greets the clients that wait, as far as there is room, and at least one.
+    pub(super) fn greet_until(&mut self, end: Mono) {
+        let mut now = clock::mono();
+        while let Some(queue) = self.next_queue()
+            && let Some(newcomer) = self.newcomers.queues[queue].pop_front()
+        {
+            self.greet(newcomer, queue == LIMITED, now);
+            now = clock::mono();
+            if now >= end {
+                return;
+            }
+        }
+    }
+
+    fn greet(&mut self, newcomer: Newcomer, takes_slot: bool, now: Mono) {
+        let Newcomer {
+            client: (fd, service, peer),
+            arrived,
+            is_narrow,
+        } = newcomer;
+        let client = peer.client.ip();
+        let is_banned = || self.thread.placement.sessions.banned().has(client, now);
+        if now.since(arrived) >= STALE && (has_gone(&fd) || is_banned()) {
+            return;
+        }
+        if self.thread.budget.is_exceeded() {
+            let why = "the buffers of slow clients use all the memory for buffers";
+            return self.turn_away(&fd, &service, (TurnedAway::Memory, why), now);
+        }
+        let place = self.conns.vacant_entry();
+        let (key, owner) = (place.key(), place.key() as u32 * 2);
+        let Ok(conn) = Conn::begin(fd, owner, service, peer, &mut self.thread.context(now)) else {
+            return;
+        };
+        let conn = place.insert(conn);
+        if is_narrow {
+            conn.note_narrow();
+        }
+        if takes_slot {
+            self.login_slots
+                .enter(key, client, since(arrived), since(now));
+        }
+        self.settle(key, now);
+    }
+
+    /// Ten times a second: held logins and slow connections make room for clients that wait, or for memory.
+    pub(super) fn make_room(&mut self, now: Mono) {
+        let is_late = |it: &mut Newcomer| now.since(it.arrived) >= MAX_WAIT;
+        for queue in [LIMITED, UNLIMITED] {
+            for _ in 0..MAX_EVICTIONS {
+                let queue = &mut self.newcomers.queues[queue];
+                if !queue.front_mut().is_some_and(is_late) {
+                    break;
+                }
+                let late = queue.pop_front();
+                self.turn_away_waiting(
+                    late,
+                    (TurnedAway::Wait, "it has waited a minute for other logins"),
+                    now,
+                );
+            }
+        }
+        let wanted = match self.next_queue() {
+            _ if self.thread.budget.is_exceeded() => MAX_EVICTIONS,
+            None => self.newcomers.len(),
+            Some(_) => 0,
+        };
+        if wanted > 0 && self.login_slots.evictable() > 0 {
+            self.evict_some(Urgency::CanWait, wanted, now);
+        }
+    }
+
+    /// Brings the proxy back to its limit of connections.
+    fn make_owed_room(&mut self) {
+        let (owed, arrived) = self.newcomers.owed;
+        if owed == 0 {
+            return;
+        }
+        let now = clock::mono();
+        let mut left = owed - self.evict_some(Urgency::Arrived(arrived), owed, now);
+        // While clients are being greeted, they are the victims of the next turn.
+        if self.next_queue().is_none() && left == owed {
+            for _ in 0..std::mem::take(&mut left) {
+                let last = self.newcomers.queues[LIMITED].pop_back();
+                self.turn_away_waiting(
+                    last,
+                    (TurnedAway::Limit, "the limit of connections is reached"),
+                    now,
+                );
+            }
+        }
+        self.newcomers.owed.0 = left;
+    }
+
+    /// Returns how many have gone.
+    fn evict_some(&mut self, urgency: Urgency, wanted: usize, now: Mono) -> usize {
+        let mut victims = self.login_slots.victims(urgency, since(now));
+        victims.truncate(wanted.min(MAX_EVICTIONS));
+        victims.iter().for_each(|&key| self.evict(key, now));
+        victims.len()
+    }
+
+    /// Closes a connection before its login, at once: a client that takes no last words would keep the room.
+    pub(super) fn evict(&mut self, key: usize, now: Mono) {
+        if let Some(conn) = self.conns.get_mut(key) {
+            conn.make_way(&mut self.thread.context(now));
+            self.remove(key);
+        }
+    }
+
+    /// The process ends: clients that have no greeting yet get a temporary failure.
+    pub(super) fn dismiss_newcomers(&mut self) {
+        for Newcomer {
+            client: (fd, service, _),
+            ..
+        } in self.newcomers.queues.iter_mut().flat_map(|it| it.drain(..))
+        {
+            say_full(&fd, &service);
+        }
+    }
+
+    fn turn_away_waiting(
+        &mut self,
+        newcomer: Option<Newcomer>,
+        why: (TurnedAway, &str),
+        now: Mono,
+    ) {
+        if let Some(Newcomer {
+            client: (fd, service, _),
+            ..
+        }) = newcomer
+        {
+            self.turn_away(&fd, &service, why, now);
+        }
+    }
+
+    fn turn_away(
+        &mut self,
+        fd: &OwnedFd,
+        service: &Service,
+        (reason, why): (TurnedAway, &str),
+        now: Mono,
+    ) {
+        self.thread.placement.sessions.counts().turn_away(reason);
+        if let Some(more) = self.log.allow(now) {
+            tracing::warn!("a mail reader was turned away: {why}{}", left_out(more));
+        }
+        say_full(fd, service);
+    }
+}
+
+fn say_full(fd: &OwnedFd, service: &Service) {
+    // Inside TLS it would cost more to say so than to serve it.
+    if !service.implicit_tls {
+        let _ = write(fd.as_fd(), service.policy.protocol.full().as_bytes());
+    }
+}
+
+/// A script that has closed only its sending side, behind its commands, is still there.
+fn has_gone(fd: &OwnedFd) -> bool {
+    tcp::has_closed(fd.as_fd()) && (has_hung_up(fd.as_fd()) || unread(fd.as_fd()) == 0)
+}
+
+/// Both ends of a connection.
+fn addresses(fd: &OwnedFd, service: &Service) -> Option<(SocketAddr, SocketAddr)> {
+    let socket = SockRef::from(fd);
+    let client = socket.peer_addr().ok()?.as_socket()?;
+    let local = || socket.local_addr().ok()?.as_socket();
+    Some((client, service.local.or_else(local)?))
+}

@@ -1,0 +1,375 @@
+//! One mail thread's loop. In each turn sessions and kicks come first, then timers, then new clients and handshakes.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `admission` | new clients, their slots and their TLS handshakes |
+//! | `ending` | kicks, `homing leave`, the end of the process |
+//! | `permit` | pauses and fencing |
+
+mod admission;
+mod ending;
+mod permit;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::mem::take;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossbeam::channel::Sender;
+use homing_mail::login_slots::{LoginSlots, WaitsFor};
+use slab::Slab;
+
+use super::accept_pause::AcceptPause;
+use super::balance::Balance;
+use super::budget::Budget;
+use super::checks::{self, Checks};
+use super::connection::{Conn, Side, since};
+use super::context::{HandshakeQueue, SessionContext, ThreadResources};
+use super::counts::ThreadLoad;
+use super::listeners::Order;
+use super::placement::Placement;
+use super::proxy_headers::{Arrivals, FIRST_OWNER};
+use super::shutdown::Retiring;
+use super::unreachable::Unreachable;
+use super::{Message, Service};
+use admission::Newcomers;
+use homing_core::Mono;
+use homing_core::log_limit::LogLimit;
+use homing_net::clock;
+use homing_net::driver::{self, Event};
+use homing_net::wiping_allocator::wipe_freed_memory;
+
+/// How often time is told to connections.
+const TICK: u64 = Mono::SECOND / 10;
+/// How often sessions are looked after: a user who has moved loses the old ones as late as this.
+const ROUND: u64 = Mono::SECOND;
+/// How long a session that ends gracefully may finish a command. A move that ends sooner ends the session too.
+const LAST_COMMAND: u64 = 20 * Mono::SECOND;
+/// Pause after a failure of the kernel.
+const FAILED_PAUSE: u64 = Mono::SECOND / 20;
+
+pub(super) struct Worker {
+    thread: ThreadResources,
+    balance: Arc<Balance>,
+    /// Its place there.
+    number: usize,
+    listeners: BTreeMap<usize, Arc<Service>>,
+    conns: Slab<Conn>,
+    /// Connections of load balancers that have not named their client yet.
+    arrivals: Arrivals,
+    newcomers: Newcomers,
+    login_slots: LoginSlots,
+    /// Logins whose turn at the password check may have come.
+    woken: Vec<usize>,
+    /// The last ban that this thread knows.
+    last_ban: u64,
+    next_tick: Mono,
+    next_round: Mono,
+    /// When the loop last ran, by [`clock::boot`].
+    last_run: u64,
+    /// The lease has lapsed, and all sessions were ended for that.
+    is_fenced: bool,
+    log: LogLimit,
+    /// No more clients come, and the thread ends with the last one.
+    retiring: Option<Retiring>,
+    left: bool,
+    /// An operator has taken the proxy out of its tier: held until no listener is left, and how sessions end.
+    accept_pause: Option<Arc<AcceptPause>>,
+    emptying: Option<Retiring>,
+    /// Another process may be about to take over: held until no listener is left.
+    pausing: Option<Sender<()>>,
+    /// Sessions that end when nothing is under way in them, and when they end in any case.
+    ending: Vec<(Order, Mono)>,
+}
+
+impl Worker {
+    pub fn new(
+        placement: Placement,
+        balance: Arc<Balance>,
+        unreachable: Arc<Unreachable>,
+        number: usize,
+    ) -> io::Result<Worker> {
+        let mailbox = Arc::clone(balance.mailbox(number));
+        let now = clock::mono();
+        Ok(Worker {
+            thread: ThreadResources {
+                io: driver::new(mailbox.as_fd())?,
+                placement,
+                checks: Checks::default(),
+                budget: Budget::new(balance.limit().is_strict),
+                handshakes: HandshakeQueue::default(),
+                mailbox,
+                unreachable,
+            },
+            balance,
+            number,
+            listeners: BTreeMap::new(),
+            conns: Slab::new(),
+            arrivals: Arrivals::default(),
+            newcomers: Newcomers::default(),
+            login_slots: LoginSlots::default(),
+            woken: Vec::new(),
+            last_ban: 0,
+            next_tick: now,
+            next_round: now,
+            last_run: clock::boot(),
+            is_fenced: false,
+            log: LogLimit::default(),
+            retiring: None,
+            left: false,
+            accept_pause: None,
+            emptying: None,
+            pausing: None,
+            ending: Vec::new(),
+        })
+    }
+
+    pub fn work(mut self) {
+        wipe_freed_memory();
+        self.resize_budget();
+        while !self.left {
+            if let Err(error) = self.turn() {
+                tracing::error!("the mail proxy cannot wait for its connections: {error}");
+                clock::sleep_until(clock::mono().after(FAILED_PAUSE));
+            }
+        }
+        let context = &mut self.thread.context(clock::mono());
+        for mut conn in self.conns.drain() {
+            conn.end_of_service(context);
+            conn.close(context);
+        }
+    }
+
+    fn turn(&mut self) -> io::Result<()> {
+        self.heed_stall();
+        let has_work = !self.thread.handshakes.is_empty()
+            || !self.woken.is_empty()
+            || self.next_queue().is_some();
+        let longest = match self.connections() == 0 && self.arrivals.is_empty() {
+            _ if has_work || self.left => 0,
+            true => Mono::SECOND,
+            false => TICK,
+        };
+        self.thread.io.wait(Duration::from_nanos(longest))?;
+        self.heed_stall();
+        let now = clock::mono();
+        while !self.left
+            && let Some(event) = self.thread.io.next()
+        {
+            self.heed_permit();
+            self.happened(event, now);
+        }
+        if now >= self.next_tick {
+            self.next_tick = now.after(TICK);
+            self.tick(now);
+        }
+        for key in take(&mut self.woken) {
+            self.with_conn(key, now, Conn::drive);
+        }
+        while let Some((ticket, verdict)) = self.thread.checks.next_verdict() {
+            self.with_conn(ticket.conn, now, |conn, context| {
+                conn.judged(ticket, verdict, context)
+            });
+        }
+        self.admit();
+        self.count();
+        Ok(())
+    }
+
+    /// With the clients that wait for their greeting.
+    fn connections(&self) -> usize {
+        self.conns.len() + self.newcomers.len()
+    }
+
+    fn count(&self) {
+        let evictable = self.login_slots.evictable() + self.newcomers.evictable();
+        self.balance
+            .count(self.number, self.connections(), evictable);
+    }
+
+    fn resize_budget(&mut self) {
+        let limit = self.balance.buffer_share();
+        self.thread.budget.resize(self.connections(), limit);
+    }
+
+    /// False after an upgrade: the new process knows better where users live.
+    fn knows_homes(&self) -> bool {
+        !self.retiring.as_ref().is_some_and(Retiring::can_reconnect)
+    }
+
+    fn happened(&mut self, event: Event, now: Mono) {
+        let owner = match event {
+            Event::Woken => return self.read_mailbox(),
+            Event::Accepted(number, fd) => {
+                self.resize_budget();
+                return self.accepted(number, fd, now);
+            }
+            Event::Refused(error) => return self.cannot_accept(&error, now),
+            Event::Unlistened(number) => return self.unlistened(number),
+            Event::Connected(owner)
+            | Event::Received(owner)
+            | Event::Readable(owner)
+            | Event::Sent(owner)
+            | Event::Deaf(owner)
+            | Event::Ended(owner, _) => owner,
+        };
+        let io = &mut *self.thread.io;
+        if checks::is_ours(owner) {
+            return self.thread.checks.happened(owner, event, io, now);
+        }
+        if owner >= FIRST_OWNER {
+            if let Some(known) = self.arrivals.readable(owner, io) {
+                self.enqueue(known);
+            }
+            return;
+        }
+        let (key, side) = ((owner / 2) as usize, Side::of(owner));
+        self.with_conn(key, now, |conn, context| match event {
+            Event::Received(_) => conn.received(side, context),
+            Event::Connected(_) => conn.connected(context),
+            Event::Deaf(_) => conn.ended(side, None, context),
+            Event::Ended(_, error) => conn.ended(side, error, context),
+            // There may be room for more.
+            _ => {}
+        });
+    }
+
+    fn tick(&mut self, now: Mono) {
+        self.resize_budget();
+        let thread = &mut self.thread;
+        thread.checks.tick(&mut *thread.io, now);
+        self.arrivals.tick(now, &mut *thread.io);
+        let is_round = self.knows_homes() && now >= self.next_round;
+        if is_round {
+            self.begin_round(now);
+        }
+        self.for_each(
+            now,
+            |conn| is_round || conn.is_due(now),
+            |conn, context| {
+                context.is_round = is_round;
+                conn.tick(context);
+            },
+        );
+        self.turn_away_banned(now);
+        self.make_room(now);
+        self.retire_some(now);
+        self.empty_some(now);
+        for (order, until) in take(&mut self.ending) {
+            self.end(order, until, now);
+        }
+    }
+
+    fn begin_round(&mut self, now: Mono) {
+        self.next_round = now.after(ROUND);
+        let thread = &mut self.thread;
+        thread.placement.begin_round();
+        for service in self.listeners.values() {
+            thread.checks.prepare(service, &mut *thread.io, now);
+        }
+        let (buffers, buffer_limit) = thread.budget.usage();
+        let load = ThreadLoad {
+            waiting: self.newcomers.len(),
+            buffers,
+            buffer_limit,
+        };
+        thread
+            .placement
+            .sessions
+            .counts()
+            .set_load(self.number, load);
+    }
+
+    fn keys(&self, is_meant: impl Fn(&Conn) -> bool) -> Vec<usize> {
+        let meant = self.conns.iter().filter(|(_, conn)| is_meant(conn));
+        meant.map(|(key, _)| key).collect()
+    }
+
+    fn for_each(
+        &mut self,
+        now: Mono,
+        is_meant: impl Fn(&Conn) -> bool,
+        act: impl Fn(&mut Conn, &mut SessionContext<'_>),
+    ) {
+        for key in self.keys(is_meant) {
+            self.with_conn(key, now, &act);
+        }
+    }
+
+    /// Has a connection do something, if it is still there.
+    fn with_conn(
+        &mut self,
+        key: usize,
+        now: Mono,
+        act: impl FnOnce(&mut Conn, &mut SessionContext<'_>),
+    ) {
+        if let Some(conn) = self.conns.get_mut(key) {
+            act(conn, &mut self.thread.context(now));
+            self.settle(key, now);
+        }
+    }
+
+    /// Accounts for a connection, and asks for what it waits for now; or forgets it.
+    fn settle(&mut self, key: usize, now: Mono) {
+        let (conn, ThreadResources { io, budget, .. }) = (&mut self.conns[key], &mut self.thread);
+        if conn.is_over(&**io) {
+            return self.remove(key);
+        }
+        let waits_for = conn.waits_for();
+        match waits_for {
+            Some(waits_for) => self.login_slots.update(key, waits_for, since(now)),
+            None if conn.was_login() => self.login_slots.leave(key),
+            None => {}
+        }
+        conn.account(&**io, budget);
+        let is_short = || budget.is_full_of_logins() || budget.is_exceeded();
+        if conn.is_heavy_login() && waits_for != Some(WaitsFor::Server) && is_short() {
+            return self.evict(key, now);
+        }
+        conn.listen(&mut **io, budget);
+    }
+
+    fn remove(&mut self, key: usize) {
+        self.conns
+            .remove(key)
+            .close(&mut self.thread.context(Mono(0)));
+        self.login_slots.leave(key);
+    }
+
+    fn read_mailbox(&mut self) {
+        let now = clock::mono();
+        for message in self.thread.mailbox.take() {
+            match message {
+                Message::Listen(number, fd, service) => {
+                    self.listeners.insert(number, service);
+                    self.thread.io.listen(number, fd);
+                }
+                Message::Serve(number, service) => {
+                    if let Some(served) = self.listeners.get_mut(&number) {
+                        *served = service;
+                    }
+                }
+                Message::Unlisten(number) => self.thread.io.unlisten(number),
+                Message::Close(accept_pause, ending) => self.close(accept_pause, ending),
+                Message::Reopen => self.emptying = None,
+                Message::Pause(pausing) => self.pause(pausing),
+                Message::End(order) => self.end(order, now.after(LAST_COMMAND), now),
+                Message::MakeRoom(arrived) => self.newcomers.owe(arrived),
+                Message::Wake(key) => self.woken.push(key),
+                Message::Retire(how, done) => {
+                    // Clients that are accepted get their greeting.
+                    self.serve_given(now);
+                    self.greet_until(Mono(u64::MAX));
+                    self.retire(how);
+                    // Anyone who does not wait for it needs no answer.
+                    let _ = done.send(());
+                }
+                Message::Alive(answer) => _ = answer.try_send(()),
+                Message::Leave => self.left = true,
+            }
+        }
+        self.serve_given(now);
+    }
+}

@@ -1,0 +1,54 @@
+//! What a mail thread does when the proxy may not relay: after a pause of its own, and without a lease.
+
+use homing_core::Mono;
+use homing_net::clock;
+use homing_net::io::wait;
+use homing_user_table::permit::Lapse;
+use nix::poll::PollFlags;
+
+use super::Worker;
+use crate::connection::Conn;
+
+/// How often a paused thread looks at the permit, in milliseconds.
+const PAUSED_POLL: u8 = 5;
+/// A thread that has not run for this long has stood still. Its longest wait is a second.
+const STALL: u64 = 3 * Mono::SECOND / 2;
+
+impl Worker {
+    /// Call it before anything that may write to a backend. It returns when all sessions that are left may do so. No
+    /// connection begins meanwhile, so an event that was taken before still means the same one, or none.
+    pub(super) fn heed_permit(&mut self) {
+        let mut lapse = self.thread.placement.permit().lapse();
+        if lapse == Some(Lapse::Pause) {
+            // The driver is not asked: io_uring would send what it was given before the pause.
+            while lapse == Some(Lapse::Pause) && !self.left {
+                let _ = wait(&*self.thread.mailbox, PollFlags::POLLIN, PAUSED_POLL);
+                self.read_mailbox();
+                lapse = self.thread.placement.permit().lapse();
+            }
+            self.end_misplaced();
+        }
+        let is_fenced = lapse.is_some();
+        if !std::mem::replace(&mut self.is_fenced, is_fenced) && is_fenced {
+            self.for_each(clock::mono(), |_| true, Conn::fence);
+        }
+    }
+
+    /// As [`Worker::heed_permit`]. It also sees a stall of this thread that the ring thread has already caught up with.
+    pub(super) fn heed_stall(&mut self) {
+        self.heed_permit();
+        let now = clock::boot();
+        if now - std::mem::replace(&mut self.last_run, now) > STALL {
+            self.end_misplaced();
+            self.last_run = clock::boot();
+        }
+    }
+
+    /// Carries out the kicks that wait, and ends each session whose user lives elsewhere by now.
+    fn end_misplaced(&mut self) {
+        self.read_mailbox();
+        if self.knows_homes() {
+            self.for_each(clock::mono(), Conn::is_relay, Conn::end_if_misplaced);
+        }
+    }
+}
