@@ -10,15 +10,19 @@ use crossbeam::utils::CachePadded;
 
 use super::{Message, Service};
 use crate::session_limit::SessionLimit;
+use homing_core::Mono;
 use homing_net::mailbox::Mailbox;
 use homing_net::spread::{Load, place};
+
+/// A connection, what is served there, and when it was accepted.
+type Accepted = (OwnedFd, Arc<Service>, Mono);
 
 struct Member {
     mailbox: Arc<Mailbox<Message>>,
     load: Load,
     /// Connections before their login that can make room.
     logins: AtomicUsize,
-    given: SegQueue<(OwnedFd, Arc<Service>)>,
+    given: SegQueue<Accepted>,
 }
 
 /// See the module.
@@ -51,7 +55,9 @@ impl Balance {
     pub fn count(&self, thread: usize, connections: usize, logins: usize) {
         let member = &self.members[thread];
         member.load.set(connections);
-        member.logins.store(logins, Ordering::Relaxed);
+        member
+            .logins
+            .store(logins + member.given.len(), Ordering::Relaxed);
     }
 
     /// The limit of connections, if it is reached.
@@ -91,6 +97,7 @@ impl Balance {
         (thread, own): (usize, usize),
         fd: OwnedFd,
         service: &Arc<Service>,
+        arrived: Mono,
     ) -> Option<OwnedFd> {
         let to = place(thread, own, self.members.iter().map(|member| &member.load));
         if to == thread {
@@ -98,13 +105,14 @@ impl Balance {
         }
         let member = &self.members[to];
         member.load.send();
-        member.given.push((fd, Arc::clone(service)));
+        member.logins.fetch_add(1, Ordering::Relaxed);
+        member.given.push((fd, Arc::clone(service), arrived));
         member.mailbox.wake();
         None
     }
 
     /// The next connection that another thread has given to this one, which has `own`.
-    pub fn take(&self, thread: usize, own: usize) -> Option<(OwnedFd, Arc<Service>)> {
+    pub fn take(&self, thread: usize, own: usize) -> Option<Accepted> {
         let member = &self.members[thread];
         let given = member.given.pop()?;
         member.load.arrive(own + 1);

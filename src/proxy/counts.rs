@@ -50,9 +50,11 @@ pub enum TurnedAway {
 /// `reason` in metrics, in the order of [`TurnedAway`].
 pub const TURNED_AWAY: [&str; 4] = ["limit", "memory", "wait", "evicted"];
 
-/// How busy one mail thread is, or all together.
+/// How busy one mail thread is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ThreadLoad {
+    /// Connections that are greeted, with or without a login.
+    pub connections: usize,
     /// Clients that wait for their greeting.
     pub waiting: usize,
     /// Bytes that buffers count as.
@@ -201,14 +203,9 @@ impl Counts {
         self.loads.lock().insert(thread, load);
     }
 
-    /// That of all threads, at most a second old.
-    pub fn load(&self) -> ThreadLoad {
-        let add = |sum: ThreadLoad, it: &ThreadLoad| ThreadLoad {
-            waiting: sum.waiting + it.waiting,
-            buffers: sum.buffers + it.buffers,
-            buffer_limit: sum.buffer_limit + it.buffer_limit,
-        };
-        self.loads.lock().values().fold(ThreadLoad::default(), add)
+    /// That of each thread by its core, some seconds old at most.
+    pub fn loads(&self) -> BTreeMap<usize, ThreadLoad> {
+        self.loads.lock().clone()
     }
 
     /// The calling thread's counters.

@@ -89,6 +89,7 @@ use crate::session_limit::SessionLimit;
 use balance::Balance;
 use capability_probes::CapabilityProbes;
 use config::{Config, LiveMailSettings, Service};
+use counts::ThreadLoad;
 use handover::InheritedSessions;
 use homing_core::Mono;
 use homing_net::clock;
@@ -259,6 +260,22 @@ impl MailThreads {
         if let Some(listeners) = &self.listeners {
             listeners.remove(number);
         }
+    }
+
+    /// One line for each thread, for the log.
+    pub fn state_lines(&self) -> Vec<String> {
+        let line = |(core, it): (usize, ThreadLoad)| {
+            let ThreadLoad {
+                connections,
+                waiting,
+                buffers,
+                buffer_limit,
+            } = it;
+            format!(
+                "mail-{core}: clients={connections} waiting={waiting} buffers={buffers} buffer_limit={buffer_limit}"
+            )
+        };
+        self.registry.counts.loads().into_iter().map(line).collect()
     }
 
     /// For the watchdog.

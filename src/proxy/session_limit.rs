@@ -28,7 +28,7 @@ pub struct SessionLimit {
     pub most: usize,
     /// What allows no more, in the words of the log.
     pub set_by: &'static str,
-    /// Bytes for sessions and buffers together. Idle sessions may take three quarters.
+    /// Bytes for sessions and buffers together. Idle sessions may take three quarters, or half under a cap.
     memory: u64,
     /// The memory is limited to less than the machine has.
     pub(crate) is_strict: bool,
@@ -67,7 +67,9 @@ pub fn mail_sessions(settings: &Settings) -> SessionLimit {
 fn session_limit(by_descriptors: u64, machine: u64, cap: u64) -> SessionLimit {
     let all = machine.min(cap);
     let memory = all - (BASE_MEMORY + all / 16).min(all / 2);
-    let by_memory = memory / 4 * 3 / SESSION_MEMORY;
+    // Under a cap the kernel kills the process, so there is room for the narrow buffers of nearly all sessions at once.
+    let is_strict = cap < machine;
+    let by_memory = memory / 4 * if is_strict { 2 } else { 3 } / SESSION_MEMORY;
     let set_by = match by_memory < by_descriptors {
         true => "memory",
         false => "LimitNOFILE=",
@@ -76,7 +78,7 @@ fn session_limit(by_descriptors: u64, machine: u64, cap: u64) -> SessionLimit {
         most: usize::try_from(by_descriptors.min(by_memory)).unwrap_or(usize::MAX),
         set_by,
         memory,
-        is_strict: cap < machine,
+        is_strict,
     }
 }
 
@@ -134,10 +136,10 @@ mod tests {
         let small = session_limit(10_000, 24 << 30, 128 << 20);
         assert_eq!(
             (small.most, small.set_by, small.is_strict),
-            (3993, "memory", true)
+            (2662, "memory", true)
         );
         assert_eq!(small.buffers(0), 104 << 20);
-        assert_eq!(small.buffers(small.most) >> 20, 26);
+        assert_eq!(small.buffers(small.most) >> 20, 52);
         assert!(session_limit(10_000, 24 << 30, 16 << 20).most > 100);
     }
 

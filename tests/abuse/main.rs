@@ -10,6 +10,9 @@ mod limits;
 mod lmtp;
 mod load;
 mod log_format;
+#[path = "../networks/mod.rs"]
+#[allow(dead_code, reason = "these tests need one address")]
+mod networks;
 mod parked;
 mod rig;
 mod secrets;

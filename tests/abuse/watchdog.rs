@@ -1,9 +1,11 @@
 //! systemd's watchdog hears about a director only while all of its threads answer.
 
 use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
+use crate::networks::Network;
 use crate::rig::{Homing, Site};
 
 /// Whether "WATCHDOG=1" comes within so long.
@@ -22,18 +24,14 @@ fn hears(socket: &UnixDatagram, seconds: u64) -> bool {
     }
 }
 
-/// The thread of this name, behind which its executor has a number.
+/// The thread of this name, which may have the number of its CPU behind it.
 fn thread(pid: u32, name: &str) -> i32 {
     let tasks = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap();
     tasks
         .map(|task| task.unwrap().file_name().into_string().unwrap())
         .find(|tid| {
             let own = std::fs::read_to_string(format!("/proc/{pid}/task/{tid}/comm"));
-            own.is_ok_and(|own| {
-                own.trim()
-                    .rsplit_once('-')
-                    .is_some_and(|(own, _)| own == name)
-            })
+            own.is_ok_and(|own| own.trim() == name || own.starts_with(&format!("{name}-")))
         })
         .unwrap_or_else(|| panic!("no thread {name}"))
         .parse()
@@ -58,10 +56,16 @@ fn freeze(thread: i32) {
 
 #[test]
 fn a_thread_that_hangs_is_noticed() {
-    let site = Site::new().arg("--cores=1");
+    let network = Network::claim();
+    let imap = format!(
+        "[[listener]]\ntype = \"imap\"\naddress = \"{}:1143\"\n",
+        network.address(1)
+    );
+    let site = Site::new().arg("--cores=2").append(&imap);
     site.write();
     let path = site.path("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
+    std::fs::set_permissions(&path, PermissionsExt::from_mode(0o777)).unwrap();
     let mut command = site.command();
     command
         .env("NOTIFY_SOCKET", &path)
@@ -70,6 +74,7 @@ fn a_thread_that_hangs_is_noticed() {
     let homing = Homing::start(site, command);
     for (name, said) in [
         ("serve-0", "core 0 does not answer"),
+        ("mail-1", "the thread mail-1 does not answer"),
         ("ring", "the thread of the director ring does not answer"),
     ] {
         assert!(hears(&socket, 60), "{}", homing.log());

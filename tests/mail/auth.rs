@@ -16,7 +16,7 @@ use crate::reader::Reader;
 use crate::rig::{SOON, Site, wait_until};
 use crate::stage::{Ground, Stage, lone, open_to_all};
 
-const GREETING: &[u8] = b"VERSION\t1\t2\nMECH\tPLAIN\tplaintext\nMECH\tXOAUTH2\tplaintext\n\
+pub const GREETING: &[u8] = b"VERSION\t1\t2\nMECH\tPLAIN\tplaintext\nMECH\tXOAUTH2\tplaintext\n\
     MECH\tSCRAM-SHA-256\nSPID\t1\nCUID\t1\nCOOKIE\t0123456789abcdef0123456789abcdef\nDONE\n";
 
 /// An auth that lets everybody in, but for `wait`, who gets no answer. It reports each connection that has asked, so that

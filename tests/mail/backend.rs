@@ -129,8 +129,13 @@ impl Backend {
 
     /// Whether it has read a line with this text.
     pub fn has_read(&self, text: &str) -> bool {
+        self.count_read(text) > 0
+    }
+
+    /// How many lines with this text it has read.
+    pub fn count_read(&self, text: &str) -> usize {
         let said = self.said.lock();
-        said.iter().any(|line| line.contains(text))
+        said.iter().filter(|line| line.contains(text)).count()
     }
 }
 

@@ -27,7 +27,7 @@ pub fn make(live: &Path, name: &str) -> Vec<u8> {
     made.cert.der().to_vec()
 }
 
-fn with_certificates(site: Site, live: &Path) -> Site {
+pub fn with_certificates(site: Site, live: &Path) -> Site {
     let at = |name: &str| format!("{:?}", live.join("*").join(name));
     site.set("ssl_server_cert_file", &at("fullchain.pem"))
         .set("ssl_server_key_file", &at("privkey.pem"))

@@ -26,7 +26,7 @@ pub fn connect_from(own: Ipv4Addr, to: SocketAddr) -> TcpStream {
 }
 
 /// Whether nothing but the greeting comes for a while.
-fn is_open(mut stream: &TcpStream) -> bool {
+pub fn is_open(mut stream: &TcpStream) -> bool {
     let limit = Some(Duration::from_millis(200));
     stream.set_read_timeout(limit).expect("a socket");
     let mut bytes = [0; 4096];
@@ -60,8 +60,10 @@ fn who_opens_many_connections_and_is_silent_keeps_nobody_out() {
 }
 
 /// One that has descriptors for 24 readers.
-fn start_small(site: Site) -> Homing {
-    let site = lone(site).set("cores", "2").set("client_limit", "16");
+pub fn start_small(site: Site, cores: usize) -> Homing {
+    let site = lone(site)
+        .set("cores", &cores.to_string())
+        .set("client_limit", "16");
     site.write();
     open_to_all(&site);
     let mut command = Command::new("prlimit");
@@ -74,7 +76,7 @@ fn start_small(site: Site) -> Homing {
 fn silent_connections_make_room_when_there_is_none_for_more_readers() {
     let mut ground = Ground::new(4, |at, address| Backend::start(address, OFFER, at));
     let site = std::mem::replace(&mut ground.site, Site::new());
-    let homing = start_small(site);
+    let homing = start_small(site, 2);
     homing.wait_said("up to 24 mail readers at a time, as LimitNOFILE= allows");
     let silent: Vec<TcpStream> = (0..48)
         .map(|_| connect_from(Ipv4Addr::new(127, 0, 0, 3), ground.imap))

@@ -8,16 +8,19 @@ mod authorities;
 mod backend;
 mod balancers;
 mod bans;
+mod brute_force;
 mod certificates;
 mod crowded;
 mod gentle;
 mod guessers;
 mod half_close;
+mod key_exchange;
 mod limits;
 #[path = "../takeover/line.rs"]
 #[allow(dead_code, reason = "not every program of tests needs all of it")]
 mod line;
 mod mechanisms;
+mod memory;
 mod names;
 #[path = "../networks/mod.rs"]
 mod networks;
@@ -36,5 +39,7 @@ mod rings;
 mod services;
 mod sessions;
 mod stage;
+mod storms;
+mod threads;
 mod trust;
 mod upgrade;

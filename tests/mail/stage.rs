@@ -24,6 +24,7 @@ pub fn lone_site(network: &Network) -> Site {
     let servers = format!("\"{}\"", network.address(11));
     Site::new()
         .alone()
+        .set("cores", "2")
         .set("director_mail_servers", &servers)
         .append(&format!(
             "[[listener]]\ntype = \"imap\"\naddress = \"{imap}\"\n"
@@ -57,6 +58,7 @@ pub fn ring_member(network: &Network, number: usize, count: usize) -> Site {
     let servers = format!("\"{}-{}\"", address(11), address(10 + count));
     let own = address(number + 1);
     let site = lone(Site::new())
+        .set("cores", "2")
         .set("director_servers", &format!("{:?}", directors.join(" ")))
         .set("director_mail_servers", &servers)
         .set("imap_backend_port", &BACKEND_PORT.to_string())
@@ -100,6 +102,7 @@ impl Ground {
         let imap = SocketAddr::from((network.address(1), 1143));
         let servers = format!("\"{}-{}\"", address(0), address(backends.len() - 1));
         let site = Site::new()
+            .set("cores", "2")
             .set("director_mail_servers", &servers)
             .set("imap_backend_port", &BACKEND_PORT.to_string())
             .append(&format!(

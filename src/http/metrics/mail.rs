@@ -26,6 +26,14 @@ pub struct MailFacts {
     pub times: Vec<(String, [u64; 2])>,
     /// Failed handshakes by protocol, newest version that the reader offered, and reason.
     pub handshakes: BTreeMap<(&'static str, &'static str, &'static str), u64>,
+    /// Connections of clients, by core.
+    pub connections: BTreeMap<usize, usize>,
+    /// Clients that wait for their greeting.
+    pub waiting: usize,
+    /// Bytes that buffers count as, and their budget.
+    pub buffers: [usize; 2],
+    /// Clients that were refused or closed for lack of room, by reason.
+    pub turned_away: Vec<(&'static str, u64)>,
 }
 
 pub(super) fn mail(facts: &MailFacts, out: &mut Exposition) {
@@ -54,6 +62,7 @@ pub(super) fn mail(facts: &MailFacts, out: &mut Exposition) {
         out.sample(&[("protocol", protocol)], *count as f64);
     }
     logins(facts, out);
+    load(facts, out);
     out.family(
         "homing_mail_backend_trust",
         Kind::Gauge,
@@ -113,4 +122,45 @@ fn logins(facts: &MailFacts, out: &mut Exposition) {
         "reason",
         &facts.failures,
     );
+}
+
+/// How near the proxy is to its limits.
+fn load(facts: &MailFacts, out: &mut Exposition) {
+    out.family(
+        "homing_mail_connections",
+        Kind::Gauge,
+        "Client connections of a core, with or without a login.",
+    );
+    for (core, count) in &facts.connections {
+        out.sample(&[("core", &core.to_string())], *count as f64);
+    }
+    let [used, limit] = facts.buffers;
+    for (name, help, value) in [
+        (
+            "homing_mail_clients_waiting",
+            "Clients that wait for their greeting.",
+            facts.waiting,
+        ),
+        (
+            "homing_mail_buffer_bytes",
+            "Memory for the buffers of logins and busy sessions, with the kernel's part.",
+            used,
+        ),
+        (
+            "homing_mail_buffer_limit_bytes",
+            "The budget for those buffers.",
+            limit,
+        ),
+    ] {
+        out.family(name, Kind::Gauge, help);
+        out.sample(&[], value as f64);
+    }
+    out.family(
+        "homing_mail_turned_away",
+        Kind::Counter,
+        "Clients that were refused or closed before their login for lack of room.",
+    );
+    for (reason, count) in &facts.turned_away {
+        out.sample(&[("reason", reason)], *count as f64);
+    }
 }

@@ -60,9 +60,9 @@ impl Newcomers {
         self.queues.iter().map(VecDeque::len).sum()
     }
 
-    /// How many of them could make room.
-    pub fn evictable(&self) -> usize {
-        self.queues[LIMITED].len().saturating_sub(self.owed.0)
+    /// How many connections could still make room: these, and `greeted` ones.
+    pub fn evictable(&self, greeted: usize) -> usize {
+        (greeted + self.queues[LIMITED].len()).saturating_sub(self.owed.0)
     }
 
     /// One more connection must go, for a client that has `arrived` then.
@@ -83,6 +83,8 @@ impl Worker {
         let Some(service) = self.listeners.get(&number).map(Arc::clone) else {
             return;
         };
+        // Each has a time of its own: only those that came before it make room for it.
+        let arrived = clock::mono();
         self.count();
         if let Some(SessionLimit { most, set_by, .. }) = self.balance.is_full() {
             // Nobody has to go for a client that is not served anyway.
@@ -91,11 +93,8 @@ impl Worker {
                 return;
             }
             match self.balance.make_room() {
-                Some(own) if own == self.number => self.newcomers.owe(clock::mono()),
-                Some(other) => self
-                    .balance
-                    .mailbox(other)
-                    .send(Message::MakeRoom(clock::mono())),
+                Some(own) if own == self.number => self.newcomers.owe(arrived),
+                Some(other) => self.balance.mailbox(other).send(Message::MakeRoom(arrived)),
                 None => {
                     let why = format!("{most} are connected, and {set_by} allows no more");
                     return self.turn_away(&fd, &service, (TurnedAway::Limit, &why), now);
@@ -103,19 +102,20 @@ impl Worker {
             }
         }
         let own = (self.number, self.connections());
-        if let Some(fd) = self.balance.keep(own, fd, &service) {
-            self.serve(fd, service, now);
+        if let Some(fd) = self.balance.keep(own, fd, &service, arrived) {
+            self.serve(fd, service, arrived);
         }
     }
 
     /// Takes the connections that other threads have for this one.
-    pub(super) fn serve_given(&mut self, now: Mono) {
-        while let Some((fd, service)) = self.balance.take(self.number, self.connections()) {
-            self.serve(fd, service, now);
+    pub(super) fn serve_given(&mut self) {
+        while let Some((fd, service, arrived)) = self.balance.take(self.number, self.connections())
+        {
+            self.serve(fd, service, arrived);
         }
     }
 
-    fn serve(&mut self, fd: OwnedFd, service: Arc<Service>, now: Mono) {
+    fn serve(&mut self, fd: OwnedFd, service: Arc<Service>, arrived: Mono) {
         // Another process may have taken over: it serves the client's next try.
         if self.retiring.is_some() {
             return;
@@ -125,20 +125,20 @@ impl Worker {
             return;
         };
         if !service.is_balancer(addresses.0.ip()) {
-            return self.enqueue((fd, service, Peer::direct(addresses)));
+            return self.enqueue((fd, service, Peer::direct(addresses)), arrived);
         }
-        if let Some(known) = self
-            .arrivals
-            .begin(fd, service, addresses, now, &mut *self.thread.io)
+        if let Some(known) =
+            self.arrivals
+                .begin(fd, service, addresses, arrived, &mut *self.thread.io)
         {
-            self.enqueue(known);
+            self.enqueue(known, arrived);
         }
     }
 
     /// A client whose address is known waits for its greeting.
-    pub(super) fn enqueue(&mut self, client: Known) {
+    pub(super) fn enqueue(&mut self, client: Known, arrived: Mono) {
         let (fd, service, peer) = &client;
-        let (ip, arrived, placement) = (peer.client.ip(), clock::mono(), &self.thread.placement);
+        let (ip, placement) = (peer.client.ip(), &self.thread.placement);
         if placement.sessions.banned().has(ip, arrived) {
             return;
         }

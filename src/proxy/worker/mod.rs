@@ -47,6 +47,9 @@ const TICK: u64 = Mono::SECOND / 10;
 const ROUND: u64 = Mono::SECOND;
 /// How long a session that ends gracefully may finish a command. A move that ends sooner ends the session too.
 const LAST_COMMAND: u64 = 20 * Mono::SECOND;
+/// While handshakes wait, events are taken until there is none, for at most this long. One wait brings only a part of
+/// them, with io_uring as few as twenty, and a session's event may be behind thousands of ClientHellos.
+const EVENTS_FIRST: u64 = Mono::SECOND / 100;
 /// Pause after a failure of the kernel.
 const FAILED_PAUSE: u64 = Mono::SECOND / 20;
 
@@ -143,7 +146,6 @@ impl Worker {
     }
 
     fn turn(&mut self) -> io::Result<()> {
-        self.heed_stall();
         let has_work = !self.thread.handshakes.is_empty()
             || !self.woken.is_empty()
             || self.next_queue().is_some();
@@ -152,14 +154,10 @@ impl Worker {
             true => Mono::SECOND,
             false => TICK,
         };
-        self.thread.io.wait(Duration::from_nanos(longest))?;
-        self.heed_stall();
-        let now = clock::mono();
-        while !self.left
-            && let Some(event) = self.thread.io.next()
-        {
-            self.heed_permit();
-            self.happened(event, now);
+        let (mut now, mut has_heard) = self.hear(longest)?;
+        let end = now.after(EVENTS_FIRST);
+        while has_heard && now < end && !self.thread.handshakes.is_empty() {
+            (now, has_heard) = self.hear(0)?;
         }
         if now >= self.next_tick {
             self.next_tick = now.after(TICK);
@@ -178,13 +176,29 @@ impl Worker {
         Ok(())
     }
 
+    /// Waits for events and handles them. Returns when the wait has ended, and whether there was any.
+    fn hear(&mut self, longest: u64) -> io::Result<(Mono, bool)> {
+        self.heed_stall();
+        self.thread.io.wait(Duration::from_nanos(longest))?;
+        self.heed_stall();
+        let (now, mut has_heard) = (clock::mono(), false);
+        while !self.left
+            && let Some(event) = self.thread.io.next()
+        {
+            self.heed_permit();
+            self.happened(event, now);
+            has_heard = true;
+        }
+        Ok((now, has_heard))
+    }
+
     /// With the clients that wait for their greeting.
     fn connections(&self) -> usize {
         self.conns.len() + self.newcomers.len()
     }
 
     fn count(&self) {
-        let evictable = self.login_slots.evictable() + self.newcomers.evictable();
+        let evictable = self.newcomers.evictable(self.login_slots.evictable());
         self.balance
             .count(self.number, self.connections(), evictable);
     }
@@ -221,7 +235,7 @@ impl Worker {
         }
         if owner >= FIRST_OWNER {
             if let Some(known) = self.arrivals.readable(owner, io) {
-                self.enqueue(known);
+                self.enqueue(known, clock::mono());
             }
             return;
         }
@@ -271,6 +285,7 @@ impl Worker {
         }
         let (buffers, buffer_limit) = thread.budget.usage();
         let load = ThreadLoad {
+            connections: self.conns.len(),
             waiting: self.newcomers.len(),
             buffers,
             buffer_limit,
@@ -360,7 +375,7 @@ impl Worker {
                 Message::Wake(key) => self.woken.push(key),
                 Message::Retire(how, done) => {
                     // Clients that are accepted get their greeting.
-                    self.serve_given(now);
+                    self.serve_given();
                     self.greet_until(Mono(u64::MAX));
                     self.retire(how);
                     // Anyone who does not wait for it needs no answer.
@@ -370,6 +385,6 @@ impl Worker {
                 Message::Leave => self.left = true,
             }
         }
-        self.serve_given(now);
+        self.serve_given();
     }
 }

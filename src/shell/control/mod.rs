@@ -549,6 +549,9 @@ impl Shared {
         if let Some(keep) = &self.keep {
             tracing::info!("{}", keep.summary());
         }
+        for line in self.mail.state_lines() {
+            tracing::info!("{line}");
+        }
         let counted = self.lookups.cores().counted();
         for (core, stats) in &counted.by_core {
             tracing::info!("core {core}: {}", stats.of_core());

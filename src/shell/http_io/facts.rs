@@ -23,7 +23,7 @@ use crate::http::metrics::{
 use crate::http::problem::Problem;
 use crate::net::clock;
 use crate::net::driver;
-use crate::proxy::counts::{FAILURES, REFUSALS, RESULTS};
+use crate::proxy::counts::{FAILURES, REFUSALS, RESULTS, TURNED_AWAY, ThreadLoad};
 use crate::proxy::registry::Registry;
 use crate::wire::admin::{Command, read};
 
@@ -176,7 +176,19 @@ fn mail(registry: &Registry) -> MailFacts {
             refusals.entry((protocol.name(), reason)).or_default();
         }
     }
+    let loads = registry.counts.loads();
+    let sum = |of: fn(&ThreadLoad) -> usize| loads.values().map(of).sum();
     MailFacts {
+        connections: loads
+            .iter()
+            .map(|(core, it)| (*core, it.connections))
+            .collect(),
+        waiting: sum(|it| it.waiting),
+        buffers: [sum(|it| it.buffers), sum(|it| it.buffer_limit)],
+        turned_away: TURNED_AWAY
+            .into_iter()
+            .zip(registry.counts.turned_away())
+            .collect(),
         accepts: registry.presence.is_open(),
         certificate_end: registry.certificate_end().map(|end| end.0),
         sessions: sessions

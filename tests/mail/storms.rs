@@ -1,0 +1,149 @@
+//! Many clients at once: logins take longer, and nothing else happens.
+
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
+
+use nix::sys::signal::Signal;
+
+use crate::backend::{Backend, OFFER};
+use crate::crowded::{connect_from, is_open, start_small};
+use crate::key_exchange::client_hello;
+use crate::reader::Reader;
+use crate::rig::{Homing, SOON, Site, many_descriptors, wait_until};
+use crate::stage::{Ground, Stage, lone};
+
+/// Connections before their login that one core serves at a time.
+const SLOTS: usize = 4096;
+
+/// An address for each client.
+pub fn address(number: usize) -> Ipv4Addr {
+    Ipv4Addr::from_bits(Ipv4Addr::new(127, 1, 0, 1).to_bits() + u32::try_from(number).unwrap())
+}
+
+fn one_core() -> Stage {
+    Stage::with_offers(&[OFFER], |site| {
+        lone(site).set("cores", "1").set("log_level", "\"info\"")
+    })
+}
+
+/// Stops the process, and waits until all its threads stand.
+fn stop(homing: &Homing) {
+    homing.signal(Signal::SIGSTOP);
+    wait_until("it stands", || {
+        let mut tasks = std::fs::read_dir(format!("/proc/{}/task", homing.pid()))
+            .unwrap()
+            .flatten();
+        tasks.all(|it| {
+            std::fs::read_to_string(it.path().join("stat")).is_ok_and(|it| it.contains(") T "))
+        })
+    });
+}
+
+/// Clients that are about to send their ClientHello.
+fn after_starttls(imap: SocketAddr, count: usize) -> Vec<TcpStream> {
+    let begin = |number| {
+        let socket = connect_from(address(number), imap);
+        let (mut client, _) = Reader::over(socket.try_clone().unwrap());
+        assert!(client.ask("a STARTTLS").starts_with("a OK"));
+        socket
+    };
+    (0..count).map(begin).collect()
+}
+
+#[test]
+fn new_clients_wait_in_their_order_and_no_login_at_a_backend_is_evicted() {
+    many_descriptors();
+    let stage = one_core();
+    let backend = &stage.backends[0];
+    let held = backend.hold_logins();
+    let send = |number| {
+        let mut socket = connect_from(address(number), stage.imap);
+        write!(socket, "a LOGIN user{number} secret\r\n").unwrap();
+        socket
+    };
+    let mut sockets = Vec::new();
+    // In steps, so that no listen queue overflows.
+    for step in 1..=SLOTS / 128 {
+        sockets.extend((sockets.len()..step * 128).map(send));
+        wait_until("the passwords are at the backend", || {
+            backend.count_read(" LOGIN ") == step * 128
+        });
+    }
+    sockets.extend((SLOTS..SLOTS + 100).map(send));
+    let waiting = "homing_mail_clients_waiting";
+    wait_until("the others wait", || {
+        stage.metrics(waiting) == [format!("{waiting} 100.0")]
+    });
+    assert_eq!(backend.count_read(" LOGIN "), SLOTS);
+    drop(held);
+    for (number, socket) in sockets.into_iter().enumerate() {
+        let answer = Reader::over(socket).0.line();
+        assert!(answer.starts_with("a OK"), "{number}: {answer}");
+    }
+    assert!(!stage.homing.log().contains("no_room"));
+}
+
+#[test]
+fn logins_that_a_penalty_holds_make_room_before_silent_connections() {
+    let mut ground = Ground::new(1, |at, address| Backend::start(address, OFFER, at));
+    let homing = start_small(std::mem::replace(&mut ground.site, Site::new()), 1);
+    let greeted = |from| {
+        let socket = connect_from(address(from), ground.imap);
+        Reader::over(socket.try_clone().unwrap());
+        socket
+    };
+    let silent: Vec<TcpStream> = (1..=12).map(greeted).collect();
+    // With the NOOP answered, the proxy has read the guess behind it.
+    let guess = |number: usize| {
+        let (mut client, _) = Reader::over(connect_from(address(0), ground.imap));
+        client.send_raw(format!("n NOOP\r\na LOGIN ann guess{number}\r\n").as_bytes());
+        assert!(client.line().starts_with("n OK"));
+        homing.wait_said("Login failed");
+        client
+    };
+    let _held: Vec<Reader> = (0..12).map(guess).collect();
+    let _new: Vec<Reader> = (0..4).map(|_| Reader::log_in(ground.imap, "ben")).collect();
+    wait_until("four have made room", || {
+        homing.log().matches("(no_room): user=<ann>").count() == 4
+    });
+    assert!(silent.iter().all(is_open));
+}
+
+#[test]
+fn a_client_that_has_hung_up_gets_no_handshake() {
+    let stage = one_core();
+    let mut sockets = after_starttls(stage.imap, 2);
+    stop(&stage.homing);
+    for socket in &mut sockets {
+        socket.write_all(&client_hello()).unwrap();
+    }
+    sockets[0].shutdown(Shutdown::Write).unwrap();
+    stage.homing.signal(Signal::SIGCONT);
+    let answered = sockets.iter().map(|mut it| it.read(&mut [0]).unwrap());
+    assert_eq!(answered.collect::<Vec<_>>(), [0, 1]);
+}
+
+/// The log has the order of the work: each of these handshakes fails there, and the session ends there.
+#[test]
+fn a_session_does_not_wait_for_the_handshakes_that_came_before_its_bytes() {
+    many_descriptors();
+    let stage = one_core();
+    let session = Reader::log_in(stage.imap, "ann");
+    let mut sockets = after_starttls(stage.imap, 2000);
+    stop(&stage.homing);
+    for socket in &mut sockets {
+        socket.set_read_timeout(Some(SOON)).unwrap();
+        socket
+            .write_all(&[22, 3, 1, 0, 6, 1, 0, 0, 2, 3, 3])
+            .unwrap();
+    }
+    drop(session);
+    stage.homing.signal(Signal::SIGCONT);
+    let failed = "(tls_handshake_not_finished)";
+    wait_until("all have failed", || {
+        stage.homing.log().matches(failed).count() == sockets.len()
+    });
+    let log = stage.homing.log();
+    let (before, _) = log.split_once("Disconnected by client").unwrap();
+    assert!(before.matches(failed).count() < sockets.len() * 3 / 4);
+}
