@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal, Write};
 
 use crate::core::words;
 use crate::shell::preflight::Exit;
+use crate::wire::escape::escape_controls;
 
 macro_rules! print {
     ($($text:tt)*) => { $crate::cli::print::out(format_args!($($text)*)) };
@@ -17,12 +18,13 @@ macro_rules! eprintln {
     ($($text:tt)*) => { $crate::cli::print::error(format_args!($($text)*)) };
 }
 
-/// Text for standard output, which `out` is.
+/// Writes text with its control characters escaped. All output of commands goes this way.
 ///
 /// # Errors
 /// It cannot be written, and not since nobody reads it.
-pub(super) fn write(text: &[u8], mut out: impl Write) -> io::Result<()> {
-    match out.write_all(text).and_then(|()| out.flush()) {
+pub(super) fn write(text: &str, mut out: impl Write) -> io::Result<()> {
+    let text = escape_controls(text);
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
         _ => Ok(()),
     }
@@ -43,7 +45,7 @@ pub(super) fn counted(count: impl Display, one: &str) -> String {
 
 /// For the macros. Half an output would be taken for the whole, so the command ends where it cannot be written.
 pub(super) fn out(text: Arguments<'_>) {
-    if let Err(why) = write(text.to_string().as_bytes(), io::stdout().lock()) {
+    if let Err(why) = write(&text.to_string(), io::stdout().lock()) {
         error(format_args!(
             "homing: standard output cannot be written: {why}"
         ));
@@ -54,5 +56,5 @@ pub(super) fn out(text: Arguments<'_>) {
 /// For the macros: one line.
 pub(super) fn error(text: Arguments<'_>) {
     // There is nowhere else to say it.
-    let _ = write(format!("{text}\n").as_bytes(), io::stderr().lock());
+    let _ = write(&format!("{text}\n"), io::stderr().lock());
 }

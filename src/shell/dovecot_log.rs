@@ -32,8 +32,8 @@ fn level_byte(level: Level) -> u8 {
     }
 }
 
-/// Formats an event as a level byte and its text; [`LogPipe`] makes the line of it, since a
-/// formatter can only write text and must not cut.
+/// Formats an event as the digit of its level and its text; [`LogPipe`] makes the line of it, since a
+/// formatter can only write text and must not cut. The queue between them would escape the level byte itself.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DovecotFormat;
 
@@ -48,7 +48,7 @@ where
         mut writer: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
-        writer.write_char(char::from(level_byte(*event.metadata().level())))?;
+        write!(writer, "{}", level_byte(*event.metadata().level()))?;
         if let Some(scope) = context.event_scope() {
             for span in scope.from_root() {
                 let extensions = span.extensions();
@@ -112,8 +112,8 @@ impl<F: AsFd> LogPipe<F> {
 
     /// Writes what [`DovecotFormat`] made of an event.
     pub fn take(&self, event: &[u8]) {
-        if let Some((&level, text)) = event.split_first() {
-            self.log(level, &String::from_utf8_lossy(text));
+        if let [digit @ b'0'..=b'9', text @ ..] = event {
+            self.log(digit - b'0', &String::from_utf8_lossy(text));
         }
     }
 
@@ -141,7 +141,7 @@ where
 {
     tracing_subscriber::fmt::layer()
         .with_ansi(false)
-        // Line ends and control characters become blanks in the end.
+        // The queue escapes control characters.
         .with_ansi_sanitization(false)
         .event_format(DovecotFormat)
         .with_writer(writer)

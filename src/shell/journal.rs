@@ -13,6 +13,7 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 use super::log_queue::LogQueue;
+use crate::wire::escape::escape_controls;
 
 const SOCKET: &str = "/run/systemd/journal/socket";
 
@@ -74,6 +75,7 @@ impl Fields {
 
 impl Visit for Fields {
     fn record_str(&mut self, field: &Field, value: &str) {
+        let value = &escape_controls(value);
         match field.name() {
             "message" => self.put("MESSAGE", value),
             name => {
@@ -109,7 +111,7 @@ mod tests {
         let queue = queue.unwrap();
         let subscriber = tracing_subscriber::registry().with(JournalLayer(queue.clone()));
         tracing::subscriber::with_default(subscriber, || {
-            tracing::warn!(session = "AbC+1", peer.port = 7, "two\nlines");
+            tracing::warn!(session = "AbC+1\u{202e}", peer.port = 7, "two\nlines");
         });
         assert!(queue.flush(Duration::from_secs(60)));
         let datagram = sent.recv().unwrap();
@@ -117,7 +119,7 @@ mod tests {
             ("PRIORITY", "4"),
             ("SYSLOG_IDENTIFIER", "homing"),
             ("MESSAGE", "two\nlines"),
-            ("HOMING_SESSION", "AbC+1"),
+            ("HOMING_SESSION", "AbC+1\\u202e"),
             ("HOMING_PEER_PORT", "7"),
         ] {
             let mut field = Fields(Vec::new());

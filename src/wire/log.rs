@@ -1,6 +1,8 @@
 //! Lines of the log: for people and their terminals, and in Dovecot's internal format
 //! (docs/protocol/dovecot-service.md, what the process says).
 
+use crate::escape::escape_controls;
+
 /// Level byte of debug lines, for Dovecot.
 pub const DEBUG: u8 = 1;
 /// Level byte of informational lines.
@@ -16,38 +18,22 @@ pub const FATAL: u8 = 5;
 /// Linux), so that lines of several threads never mix. Longer ones are cut.
 pub const LINE_LIMIT: usize = 4096;
 
-/// Whether a terminal may take the byte, or the character that it begins, for a command.
-fn is_command(byte: u8) -> bool {
-    matches!(byte, 0x07 | 0x08 | 0x0c | 0x1b | 0x7f | 0xc2)
-}
-
-/// The event in one line, with such characters as text. Nearly all events have none: to look at each character costs as
-/// much as the rest of the line.
+/// The event in one line, with control characters escaped. Nearly all events are printable ASCII, which one fast pass
+/// finds out: to look at each character costs as much as the rest of the line.
 pub fn harmless(event: &[u8]) -> Vec<u8> {
     let line = event.strip_suffix(b"\n").unwrap_or(event);
-    let is_bad = |byte: u8| is_command(byte) || byte == b'\n';
-    if !line.iter().fold(false, |bad, &byte| bad | is_bad(byte)) {
+    let is_other = |byte: u8| !matches!(byte, b' '..=b'~');
+    if !line.iter().fold(false, |any, &byte| any | is_other(byte)) {
         return event.to_vec();
     }
-    let mut text = String::with_capacity(event.len() + 16);
-    let mut is_indented = false;
-    for letter in String::from_utf8_lossy(line).chars() {
-        // An error of several lines, as libraries print it.
-        if letter == '\n' || is_indented && letter == ' ' {
-            if !is_indented {
-                text.push(' ');
-            }
-            is_indented = true;
-            continue;
-        }
-        is_indented = false;
-        match letter {
-            '\x07' | '\x08' | '\x0c' | '\x1b' | '\x7f' => {
-                text.push_str(&format!("\\x{:02x}", u32::from(letter)));
-            }
-            '\u{80}'..='\u{9f}' => text.extend(letter.escape_unicode()),
-            letter => text.push(letter),
-        }
+    let line = String::from_utf8_lossy(line);
+    let line = escape_controls(&line);
+    // An error of several lines, as libraries print it.
+    let mut parts = line.split('\n');
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    let others = parts.map(|part| part.trim_start_matches(' '));
+    for part in others.filter(|part| !part.is_empty()) {
+        text.extend([" ", part]);
     }
     text.push('\n');
     text.into_bytes()
@@ -61,6 +47,7 @@ pub fn dovecot_line(level: u8, pid: u32, text: &str) -> Vec<u8> {
     out.extend_from_slice(format!("{pid} ").as_bytes());
     let blank = |c: char| if c.is_control() { ' ' } else { c };
     let text: String = text.trim_end().chars().map(blank).collect();
+    let text = escape_controls(&text);
     let room = LINE_LIMIT - 1 - out.len();
     let cut = text.floor_char_boundary(room.min(text.len()));
     out.extend_from_slice(&text.as_bytes()[..cut]);
@@ -74,10 +61,10 @@ mod tests {
 
     #[test]
     fn a_line_gives_no_command_to_a_terminal() {
-        let line = "user=<\x1b[2J\u{9b}é\x7f>\n";
+        let line = "user=<\x1b[2J\u{9b}é\x7f\r\u{202e}>\n";
         assert_eq!(
             harmless(line.as_bytes()),
-            "user=<\\x1b[2J\\u{9b}é\\x7f>\n".as_bytes()
+            "user=<\\x1b[2J\\u009bé\\u007f\\x0d\\u202e>\n".as_bytes()
         );
         assert_eq!(harmless("müller\t1\n".as_bytes()), "müller\t1\n".as_bytes());
     }
@@ -92,6 +79,10 @@ mod tests {
     fn a_line_is_marked_numbered_and_one_line() {
         assert_eq!(dovecot_line(INFO, 42, "hello"), b"\x01\x0242 hello\n");
         assert_eq!(dovecot_line(ERROR, 7, "a\nb\x01c\n"), b"\x01\x047 a b c\n");
+        assert_eq!(
+            dovecot_line(INFO, 7, "a\u{2028}b"),
+            b"\x01\x027 a\\u2028b\n"
+        );
         let long = dovecot_line(DEBUG, 1, &"\u{e9}".repeat(5000));
         assert!(long.len() <= LINE_LIMIT && long.ends_with("\u{e9}\n".as_bytes()));
     }

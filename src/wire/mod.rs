@@ -10,7 +10,7 @@
 //! | [`ipc`], [`anvil`] | how sessions of Dovecot 2.3 and of 2.4 are ended |
 //! | [`script`] | flush scripts |
 //! | [`dovecot_service`] | Dovecot's master and its service processes |
-//! | [`log`] | lines of the log |
+//! | [`log`], [`escape`] | lines of the log; control characters as visible text |
 //! | [`takeover`] | an old process and the one that takes its place |
 //! | [`mod@line`], [`words`] | lines of escaped fields; numbers and times in sentences |
 //! | [`ip_text`] | addresses as text |
@@ -22,6 +22,7 @@ pub mod admin;
 pub mod anvil;
 pub mod auth;
 pub mod dovecot_service;
+pub mod escape;
 pub mod health;
 pub mod hgrm;
 pub mod ip_text;

@@ -10,6 +10,7 @@ mod balancers;
 mod bans;
 mod certificates;
 mod crowded;
+mod escapes;
 mod gentle;
 mod guessers;
 mod half_close;

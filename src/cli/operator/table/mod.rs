@@ -5,6 +5,8 @@
 
 use unicode_width::UnicodeWidthStr;
 
+use crate::wire::escape::escape_controls;
+
 /// Blanks between columns.
 const GAP: usize = 2;
 /// A text is not cut below this: of less nobody has anything.
@@ -257,8 +259,8 @@ fn shown(cell: String) -> String {
 
 /// Text without characters that a terminal would act on.
 pub(super) fn safe(text: &str) -> String {
-    let safe = |c: char| if c.is_control() { '\u{fffd}' } else { c };
-    text.chars().map(safe).collect()
+    let safe = |c: char| if c.is_ascii_control() { '\u{fffd}' } else { c };
+    escape_controls(&text.chars().map(safe).collect::<String>()).into_owned()
 }
 
 fn add_cell(cell: &str, width: usize, kind: Kind, line: &mut String) {
