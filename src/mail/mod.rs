@@ -10,6 +10,7 @@
 //! | [`front`] | what a mail reader is told before its login |
 //! | [`back`] | how a backend is logged in to |
 //! | `imap`, `pop3`, `managesieve`, `submission` | what both say in the words of one protocol |
+//! | [`scanner`] | a client's commands after its login, and which of them end the session |
 //! | [`dialogue`] | what the dialogues of all protocols have in common |
 //! | `input`, `text` | what has come and is not understood yet; text that others send |
 //! | [`outbound`] | the checked type and the line writer for all that goes to a backend or an auth service |
@@ -55,6 +56,7 @@ pub mod outbound;
 pub mod penalty;
 pub mod proxy_protocol;
 pub mod sasl;
+pub mod scanner;
 pub mod session;
 pub mod unnamed_proxy;
 

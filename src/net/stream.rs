@@ -94,23 +94,28 @@ impl Stream {
         opened.unwrap_or(Ok(())).map(|()| plain)
     }
 
-    /// Gives the bytes that came from here to the other side. Returns what `judge` makes of them; `None`: there was none.
+    /// Gives the bytes that came from here to the other side. If there are any, `inspect` sees them first, and may change
+    /// them. They are dropped if it returns false.
     ///
     /// # Errors
     /// Why TLS has failed.
-    pub fn pass_to<T>(
+    pub fn pass_to(
         &mut self,
         other: &mut Stream,
         io: &mut dyn Driver,
-        judge: impl FnOnce(&[u8]) -> T,
-    ) -> Result<Option<T>, TlsFault> {
+        inspect: impl FnOnce(&mut [u8]) -> bool,
+    ) -> Result<(), TlsFault> {
         if self.tls.is_some() {
-            let plain = self.open(io)?;
-            let judged = (!plain.is_empty()).then(|| judge(&plain));
-            other.send(plain, io);
-            return Ok(judged);
+            let mut plain = self.open(io)?;
+            if plain.is_empty() || inspect(&mut plain) {
+                other.send(plain, io);
+            }
+            return Ok(());
         }
-        let judged = (!io.received().is_empty()).then(|| judge(io.received()));
+        let received = io.received();
+        if !received.is_empty() && !inspect(received) {
+            return Ok(());
+        }
         other.sent += io.received().len() as u64;
         match &mut other.tls {
             None => io.pass(other.sock),
@@ -119,7 +124,7 @@ impl Stream {
                 other.flush(io);
             }
         }
-        Ok(judged)
+        Ok(())
     }
 
     /// Says that nothing more comes.

@@ -8,6 +8,7 @@
 #[macro_use]
 mod cases;
 
+mod after_login;
 mod backend_haproxy;
 mod behind_dovecot;
 mod counts;
@@ -30,6 +31,7 @@ mod maintenance;
 mod mixed_ring;
 mod nginx;
 mod placement;
+mod plain_client;
 mod postfix;
 mod proxy_maybe;
 mod published;

@@ -2,6 +2,7 @@
 
 mod absence;
 mod abuse;
+mod after_login;
 mod auth;
 mod auth_server;
 mod authorities;

@@ -3,6 +3,15 @@
 pub mod backend;
 pub mod reader;
 
+/// What a backend has shown of itself during the login.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BackendExtensions {
+    /// IMAP: it has listed its capabilities for this user, and UNAUTHENTICATE is not among them.
+    pub lacks_unauthenticate: bool,
+    /// Submission: it offers CHUNKING, so it reads the chunk of every BDAT, also of one that it refuses (RFC 3030).
+    pub has_chunking: bool,
+}
+
 /// A backend's welcome, in the words of its protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Welcome {
@@ -12,4 +21,6 @@ pub struct Welcome {
     pub capabilities: Vec<u8>,
     /// Words behind `OK` or `+OK`.
     pub text: Vec<u8>,
+    /// What the scanner of the session must know of the backend.
+    pub extensions: BackendExtensions,
 }

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use super::dialogue::Welcome;
 use super::dialogue::reader::{Dialogue, End, Offer, Protection, Talk, Wish};
+use super::dialogue::{BackendExtensions, Welcome};
 use super::forwarded::Forwarded;
 use super::imap::front::Imap;
 use super::managesieve::front::ManageSieve;
 use super::origin::Hello;
 use super::pop3::front::Pop3;
 use super::sasl::{Exchange, Mechanism};
+use super::scanner::Scanner;
 use super::submission::front::Submission;
 use super::{Protocol, Refusal, Secret};
 
@@ -29,6 +30,8 @@ pub struct Front {
     talk: Talk,
     dialogue: Box<dyn Dialogue>,
     is_waiting: bool,
+    /// Of the backend that has accepted the login.
+    extensions: BackendExtensions,
 }
 
 impl Front {
@@ -45,6 +48,7 @@ impl Front {
             talk,
             dialogue,
             is_waiting: false,
+            extensions: BackendExtensions::default(),
         }
     }
 
@@ -123,7 +127,13 @@ impl Front {
     /// The login has succeeded. Gives what the reader has sent behind it, which belongs to the backend.
     pub fn accept(&mut self, welcome: &Welcome) -> Secret {
         self.dialogue.accept(&mut self.talk, welcome);
+        self.extensions = welcome.extensions;
         self.take_rest()
+    }
+
+    /// For all that the client sends after [`Front::accept`], beginning with what that returns.
+    pub fn scanner(&self) -> Scanner {
+        Scanner::new(self.talk.protocol, self.extensions)
     }
 
     /// Says why the connection ends, where it has been silent for too long.

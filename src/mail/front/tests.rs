@@ -125,6 +125,7 @@ fn imap_logs_in_in_every_form() {
             before: b"* OK [ALERT] Quota nearly full\r\n".to_vec(),
             capabilities: b"IMAP4rev1 SORT".to_vec(),
             text: b"Logged in".to_vec(),
+            ..Welcome::default()
         };
         assert_eq!(**imap.accept(&welcome), *b"b SELECT INBOX\r\n");
         assert_eq!(

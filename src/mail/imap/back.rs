@@ -35,6 +35,8 @@ pub struct Imap {
     stage: Stage,
     /// What the backend offers, as far as it has said.
     list: Vec<u8>,
+    /// It has sent the list since the login command, so that is the list for this user.
+    is_list_final: bool,
     /// Lines for the reader that came before the answer to its login.
     before: Vec<u8>,
 }
@@ -150,6 +152,7 @@ impl Imap {
     fn untagged(&mut self, line: &[u8], rest: &[u8]) {
         if let Some(list) = strip_word(rest, b"CAPABILITY") {
             self.list = list.to_vec();
+            self.is_list_final = self.stage == Stage::Login;
         } else if self.stage == Stage::Login
             && [&b"OK"[..], b"NO", b"BAD"]
                 .iter()
@@ -171,15 +174,18 @@ impl Imap {
             before: std::mem::take(&mut self.before),
             ..Welcome::default()
         };
-        if let Some(list) = strip_word(code, b"CAPABILITY") {
-            welcome.capabilities = list.to_vec();
-            welcome.text = text.to_vec();
-        } else if code.is_empty() {
-            welcome.capabilities = self.after_login();
+        let in_code = strip_word(code, b"CAPABILITY");
+        if let Some(list) = in_code {
+            (self.list, self.is_list_final) = (list.to_vec(), true);
+        }
+        let lacks_unauthenticate = self.is_list_final && !self.offers(b"UNAUTHENTICATE");
+        welcome.extensions.lacks_unauthenticate = lacks_unauthenticate;
+        let list = self.after_login(lacks_unauthenticate);
+        if in_code.is_some() || code.is_empty() {
+            welcome.capabilities = list;
             welcome.text = text.to_vec();
         } else {
             // An answer has room for one code: the list goes before it.
-            let list = self.after_login();
             if !list.is_empty() {
                 welcome.before.extend_from_slice(b"* CAPABILITY ");
                 welcome.before.extend_from_slice(&list);
@@ -193,15 +199,17 @@ impl Imap {
         Outcome::Accepted(welcome, Default::default())
     }
 
-    /// The known list without what ends with the login.
-    fn after_login(&self) -> Vec<u8> {
-        let ended = |word: &&[u8]| !matches!(*word, b"STARTTLS" | b"LOGINDISABLED");
-        let words: Vec<&[u8]> = self
-            .list
-            .split(|&byte| byte == b' ')
-            .filter(ended)
-            .collect();
-        words.join(&b' ')
+    /// The known list without what ends with the login, and without what the scanner of the session refuses.
+    fn after_login(&self, may_compress: bool) -> Vec<u8> {
+        let is_usable = |word: &&[u8]| {
+            let name = word.split(|&byte| byte == b'=').next().unwrap_or_default();
+            let is = |it: &str| name.eq_ignore_ascii_case(it.as_bytes());
+            let is_over = !self.is_list_final && (is("STARTTLS") || is("LOGINDISABLED"));
+            let is_refused = is("UNAUTHENTICATE") || is("COMPRESS") && !may_compress;
+            !is_over && !is_refused
+        };
+        let words = self.list.split(|&byte| byte == b' ').filter(is_usable);
+        words.collect::<Vec<_>>().join(&b' ')
     }
 
     fn offers(&self, name: &[u8]) -> bool {

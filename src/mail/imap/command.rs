@@ -61,7 +61,11 @@ impl Framing {
 /// The size that a line announces at its end, `{29}` or `{29+}`, and whether the client waits before it sends that.
 fn literal(line: &[u8]) -> Option<(usize, bool)> {
     let line = line.strip_suffix(b"\n")?;
-    let line = line.strip_suffix(b"\r").unwrap_or(line);
+    announced_literal(line.strip_suffix(b"\r").unwrap_or(line))
+}
+
+/// The same for a line without its line end.
+pub fn announced_literal(line: &[u8]) -> Option<(usize, bool)> {
     let line = line.strip_suffix(b"}")?;
     let (line, waits) = match line.strip_suffix(b"+") {
         Some(line) => (line, false),

@@ -6,6 +6,7 @@ use super::{Action, Destination, Event, MAX_DETOURS, Session, Stage, Trouble};
 use crate::Refusal;
 use crate::dialogue::backend::Outcome;
 use crate::sasl::decode;
+use crate::scanner::Scanner;
 use crate::text::shown;
 
 /// Questions of a backend in one login. SCRAM has two or three.
@@ -27,6 +28,11 @@ impl Session {
             let why = "it talks while the reader has the word".to_owned();
             self.stage = Stage::Answering(Some(Box::new((why, Trouble::Other))));
         }
+    }
+
+    /// What must see all bytes of the relay, beginning with those of [`Action::Relay`].
+    pub fn scanner(&self) -> Scanner {
+        self.front.scanner()
     }
 
     fn heed_backend(&mut self, now: Duration) {

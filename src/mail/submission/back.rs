@@ -7,8 +7,8 @@ use std::net::IpAddr;
 
 use super::Reply;
 use crate::Refusal;
-use crate::dialogue::Welcome;
 use crate::dialogue::backend::{Dialogue, NO_TLS, Outcome, StartTls, Talk};
+use crate::dialogue::{BackendExtensions, Welcome};
 use crate::text::shown;
 
 /// Longest command with its line end (RFC 5321, section 4.5.3.1.4).
@@ -36,6 +36,7 @@ enum Stage {
 struct Offered {
     starttls: bool,
     auth: bool,
+    chunking: bool,
     /// What it takes from us of the client.
     xclient: Vec<String>,
 }
@@ -94,14 +95,7 @@ impl Dialogue for Submission {
                 let why = format!("STARTTLS failed: {}", shown(line));
                 Some(Outcome::without_tls(why, true))
             }
-            (Stage::Login, b"235") => Some(Outcome::Accepted(
-                Welcome {
-                    before: std::mem::take(&mut self.before),
-                    text: reply.text.to_vec(),
-                    ..Welcome::default()
-                },
-                Default::default(),
-            )),
+            (Stage::Login, b"235") => Some(self.accepted(reply.text)),
             (Stage::Login, b"334") => self.challenge(talk, reply.text),
             (Stage::Login, _) => Some(refused(reply)),
             _ => Some(Outcome::failed(format!("unexpected: {}", shown(line)))),
@@ -128,6 +122,7 @@ impl Submission {
         match words.next() {
             Some("STARTTLS") => self.offered.starttls = true,
             Some("AUTH") => self.offered.auth = true,
+            Some("CHUNKING") => self.offered.chunking = true,
             Some("XCLIENT") => self.offered.xclient = words.map(str::to_owned).collect(),
             _ => {}
         }
@@ -170,11 +165,7 @@ impl Submission {
         }
         // XCLIENT has logged the user in. AUTH may be offered now, since that can depend on the client's address.
         if self.is_named {
-            let welcome = Welcome {
-                text: b"2.7.0 Logged in.".to_vec(),
-                ..Welcome::default()
-            };
-            return Some(Outcome::Accepted(welcome, Default::default()));
+            return Some(self.accepted(b"2.7.0 Logged in."));
         }
         if !self.offered.auth {
             let why = "it offers no AUTH";
@@ -185,6 +176,19 @@ impl Submission {
         }
         self.log_in(talk);
         None
+    }
+
+    fn accepted(&mut self, text: &[u8]) -> Outcome {
+        let welcome = Welcome {
+            before: std::mem::take(&mut self.before),
+            text: text.to_vec(),
+            extensions: BackendExtensions {
+                has_chunking: self.offered.chunking,
+                ..BackendExtensions::default()
+            },
+            ..Welcome::default()
+        };
+        Outcome::Accepted(welcome, Default::default())
     }
 
     fn log_in(&mut self, talk: &mut Talk) {

@@ -8,6 +8,7 @@ use homing_core::{Mono, UserKey};
 use homing_mail::Secret;
 use homing_mail::log::Who;
 use homing_mail::sasl::Mechanism;
+use homing_mail::scanner::{Scanner, Violation};
 
 use super::ending::Upstream;
 use super::{Conn, SessionContext, Side, Stage, checked, say};
@@ -33,6 +34,8 @@ pub(super) struct Relay {
     /// What the backend says next begins a line.
     pub begins_line: bool,
     pub upstream: Upstream,
+    /// Sees all bytes before they pass.
+    pub scanner: Scanner,
     /// For operators.
     pub entered: SessionGuard,
 }
@@ -59,29 +62,40 @@ impl Conn {
         let (Stage::Relay(relay), Some(backend)) = (&mut self.stage, &mut self.backend) else {
             return;
         };
+        let mut verdict = Ok(());
         let passed = match side {
-            Side::Client => self.client.pass_to(backend, context.io, |_| {
+            Side::Client => self.client.pass_to(backend, context.io, |said| {
                 relay.upstream = Upstream::Open;
-                None
+                relay.entered.said(None);
+                verdict = relay.scanner.scan_client(said);
+                verdict.is_ok()
             }),
             Side::Backend => backend.pass_to(&mut self.client, context.io, |said| {
                 let is_begin = std::mem::replace(&mut relay.begins_line, said.ends_with(b"\n"));
-                Some(self.service.policy.protocol.last_word(said, is_begin))
+                let word = self.service.policy.protocol.last_word(said, is_begin);
+                relay.entered.said(Some(word));
+                verdict = relay.scanner.scan_backend(said);
+                verdict.is_ok()
             }),
         };
         relay
             .entered
             .touch(context.now, backend.sent, self.client.sent);
-        match passed {
-            Ok(None) => {}
-            Ok(Some(word)) => relay.entered.said(word),
-            Err(fault) => self.ended(side, Some(io::Error::other(fault)), context),
+        match (passed, verdict) {
+            (Err(fault), _) => self.ended(side, Some(io::Error::other(fault)), context),
+            (Ok(()), Err(violation)) => self.end_for(violation, context),
+            (Ok(()), Ok(())) => {}
         }
         self.pass_half_close(context);
     }
 
+    /// Ends the session without a word to the client, which might land within a response.
+    fn end_for(&mut self, violation: Violation, context: &mut SessionContext<'_>) {
+        self.end(&format!("Disconnected by proxy: {violation}"), context);
+    }
+
     /// The login has succeeded. `behind`: what the client has sent behind it.
-    pub(super) fn relay(&mut self, behind: Secret, context: &mut SessionContext<'_>) {
+    pub(super) fn relay(&mut self, mut behind: Secret, context: &mut SessionContext<'_>) {
         let Stage::Login(login) = &mut self.stage else {
             return;
         };
@@ -117,7 +131,10 @@ impl Conn {
         entered.set_answered(behind.is_empty());
         let sent = self.backend.as_ref().map_or(0, |backend| backend.sent);
         entered.touch(context.now, sent, self.client.sent);
+        let mut scanner = session.scanner();
+        let verdict = scanner.scan_client(&mut behind);
         let relay = Relay {
+            scanner,
             ends_gently: false,
             is_kept_alive: false,
             begins_line: true,
@@ -133,10 +150,12 @@ impl Conn {
             refreshed: context.now,
             names_seen: 0,
         };
-        if let Some(backend) = &mut self.backend {
-            backend.send(behind, context.io);
-        }
         self.stage = Stage::Relay(Box::new(relay));
+        match (verdict, &mut self.backend) {
+            (Err(violation), _) => self.end_for(violation, context),
+            (Ok(()), Some(backend)) => backend.send(behind, context.io),
+            (Ok(()), None) => {}
+        }
         self.pass_half_close(context);
     }
 }

@@ -1,0 +1,147 @@
+//! The client's side of IMAP, ManageSieve and POP3: where commands begin, and which literals they announce.
+//!
+//! A backend that rejects a command may run its literal as commands, and Cyrus's ManageSieve also runs the rest of a
+//! rejected line. So before a backend that may know UNAUTHENTICATE, a second pass ignores the framing. It checks the
+//! command name and the end of every line, in literals too.
+
+use super::Violation;
+use super::line::{LineScanner, Mark};
+use crate::Protocol;
+use crate::imap::command::announced_literal;
+
+const UNAUTHENTICATE: &str = "UNAUTHENTICATE";
+const COMPRESS: &str = "COMPRESS";
+
+/// What a session cannot survive. A backend that starts TLS would hide all later commands.
+fn forbidden(protocol: Protocol) -> &'static [&'static str] {
+    match protocol {
+        Protocol::Imap => &[UNAUTHENTICATE],
+        Protocol::ManageSieve => &[UNAUTHENTICATE, "XCLIENT", "STARTTLS"],
+        Protocol::Pop3 | Protocol::Submission => &["XCLIENT", "XOIP", "STLS"],
+    }
+}
+
+/// How well the scanner knows where commands begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Certainty {
+    /// A client that keeps to the protocol sends commands where the scanner expects them.
+    Exact,
+    /// A literal had to wait for the backend's `+`. If the backend refused it, the scanner has skipped commands in its place.
+    Guessed,
+    /// The stream is compressed.
+    Blind,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct CommandScanner {
+    protocol: Protocol,
+    certainty: Certainty,
+    /// Bytes of a literal that are still to come.
+    literal: usize,
+    /// Sees all but literals.
+    command: LineScanner,
+    /// The second pass, which sees everything. `None`: the backend cannot change the session's user.
+    unframed: Option<LineScanner>,
+}
+
+impl CommandScanner {
+    pub fn new(protocol: Protocol, may_unauthenticate: bool) -> CommandScanner {
+        CommandScanner {
+            protocol,
+            certainty: Certainty::Exact,
+            literal: 0,
+            command: new_line(protocol),
+            unframed: may_unauthenticate.then(|| new_line(protocol)),
+        }
+    }
+
+    pub fn scan(&mut self, bytes: &mut [u8]) -> Result<(), Violation> {
+        self.follow_framing(bytes)?;
+        match &mut self.unframed {
+            Some(line) => check_every_line(self.protocol, line, bytes),
+            None => Ok(()),
+        }
+    }
+
+    fn follow_framing(&mut self, bytes: &mut [u8]) -> Result<(), Violation> {
+        let mut at = 0;
+        while at < bytes.len() && self.certainty != Certainty::Blind {
+            let skipped = self.literal.min(bytes.len() - at);
+            self.literal -= skipped;
+            let (count, mark) = self.command.advance(&bytes[at + skipped..]);
+            at += skipped + count;
+            match mark {
+                Some(Mark::Name) => self.named(&mut bytes[at])?,
+                Some(Mark::LineEnd) => self.line_ended(),
+                Some(Mark::Nul) | None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The name of a command is complete. `next` is the byte behind it.
+    fn named(&mut self, next: &mut u8) -> Result<(), Violation> {
+        let name = self.command.recent();
+        check_name(self.protocol, name)?;
+        if self.protocol != Protocol::Imap || name != COMPRESS.as_bytes() || *next != b' ' {
+            return Ok(());
+        }
+        match (&self.unframed, self.certainty) {
+            (None, _) => self.certainty = Certainty::Blind,
+            // No server knows COMPRESS-DEFLATE.
+            (Some(_), Certainty::Exact) => *next = b'-',
+            // It may be a word of a message, which must not change. If it is the command, the second pass finds it.
+            (Some(_), _) => {}
+        }
+        Ok(())
+    }
+
+    fn line_ended(&mut self) {
+        let has_literals = self.protocol != Protocol::Pop3;
+        match announced_literal(self.command.recent()).filter(|_| has_literals) {
+            Some((size, waits)) => {
+                self.literal = size;
+                self.command = LineScanner::at_arguments();
+                if waits {
+                    self.certainty = Certainty::Guessed;
+                }
+            }
+            None => self.command = new_line(self.protocol),
+        }
+    }
+}
+
+fn new_line(protocol: Protocol) -> LineScanner {
+    LineScanner::at_command(protocol == Protocol::Imap)
+}
+
+fn check_name(protocol: Protocol, name: &[u8]) -> Result<(), Violation> {
+    let found = forbidden(protocol).iter().find(|it| it.as_bytes() == name);
+    found.map_or(Ok(()), |name| Err(Violation::Command(name)))
+}
+
+/// The second pass. A command that begins within a line still has to end with it.
+fn check_every_line(
+    protocol: Protocol,
+    line: &mut LineScanner,
+    mut bytes: &[u8],
+) -> Result<(), Violation> {
+    while let (count, Some(mark)) = line.advance(bytes) {
+        bytes = &bytes[count..];
+        let recent = line.recent();
+        let compresses = || match mark {
+            Mark::Nul if recent.ends_with(b"COMPRESS") => true,
+            _ => recent.ends_with(b"COMPRESSDEFLATE"),
+        };
+        if mark == Mark::Name {
+            check_name(protocol, recent)?;
+        } else if recent.ends_with(UNAUTHENTICATE.as_bytes()) {
+            return Err(Violation::Command(UNAUTHENTICATE));
+        } else if protocol == Protocol::Imap && compresses() {
+            return Err(Violation::Command(COMPRESS));
+        } else if mark == Mark::LineEnd {
+            *line = new_line(protocol);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,107 @@
+//! Finds the command name and the last bytes of each line of a stream, without keeping the line.
+
+use memchr::{memchr2, memchr3};
+
+/// Bytes that are remembered: enough for the longest name that is looked for, and for the size of any literal.
+const RECENT: usize = 16;
+
+/// Where in its line the stream stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Part {
+    BeforeTag,
+    Tag,
+    BeforeName,
+    Name,
+    Arguments,
+}
+
+/// Where [`LineScanner::advance`] has stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mark {
+    /// Before the first byte behind the command name. [`LineScanner::recent`] is the name.
+    Name,
+    /// Behind a NUL, which ends a word for a server that is written in C.
+    Nul,
+    /// Behind the LF.
+    LineEnd,
+}
+
+/// Reads a line as leniently as any server does: in any letter case, with any blanks, and with or without CR.
+#[derive(Clone, Debug)]
+pub(super) struct LineScanner {
+    part: Part,
+    /// Filled from its end; zeros stand before what it holds.
+    recent: [u8; RECENT],
+}
+
+impl LineScanner {
+    /// At the start of a command. `is_tagged`: a tag stands before its name.
+    pub fn at_command(is_tagged: bool) -> LineScanner {
+        LineScanner {
+            part: match is_tagged {
+                true => Part::BeforeTag,
+                false => Part::BeforeName,
+            },
+            recent: [0; RECENT],
+        }
+    }
+
+    /// Where a command goes on behind a literal.
+    pub fn at_arguments() -> LineScanner {
+        LineScanner {
+            part: Part::Arguments,
+            recent: [0; RECENT],
+        }
+    }
+
+    /// The last bytes that were read, in upper case, without blanks and control characters.
+    pub fn recent(&self) -> &[u8] {
+        let unused = u128::from_be_bytes(self.recent).leading_zeros() / 8;
+        &self.recent[unused as usize..]
+    }
+
+    /// Reads up to the next mark. Returns how many bytes that were; without a mark they were all.
+    pub fn advance(&mut self, bytes: &[u8]) -> (usize, Option<Mark>) {
+        let mut at = 0;
+        while let Some(&byte) = bytes.get(at) {
+            match self.part {
+                Part::Name if byte.is_ascii_alphabetic() => {
+                    self.push(byte);
+                    at += 1;
+                }
+                Part::Name => {
+                    self.part = Part::Arguments;
+                    return (at, Some(Mark::Name));
+                }
+                _ if byte == b'\n' => return (at + 1, Some(Mark::LineEnd)),
+                Part::Arguments if byte == 0 => return (at + 1, Some(Mark::Nul)),
+                Part::Arguments => at += self.skip(&bytes[at..], |it| memchr2(b'\n', 0, it)),
+                Part::BeforeTag | Part::BeforeName if byte <= b' ' => at += 1,
+                Part::BeforeTag => self.part = Part::Tag,
+                Part::Tag if matches!(byte, b' ' | b'\t') => self.part = Part::BeforeName,
+                Part::Tag => at += self.skip(&bytes[at..], |it| memchr3(b' ', b'\t', b'\n', it)),
+                Part::BeforeName => {
+                    self.recent = [0; RECENT];
+                    self.part = Part::Name;
+                }
+            }
+        }
+        (at, None)
+    }
+
+    /// Passes over the bytes before what `find` finds, and looks at the last of them only. Returns their number.
+    fn skip(&mut self, bytes: &[u8], find: impl Fn(&[u8]) -> Option<usize>) -> usize {
+        let skipped = &bytes[..find(bytes).unwrap_or(bytes.len())];
+        let is_visible = |byte: &u8| *byte > b' ';
+        let visible = (0..skipped.len()).filter(|at| is_visible(&skipped[*at]));
+        let start = visible.rev().nth(RECENT - 1).unwrap_or(0);
+        let last = skipped[start..].iter().copied().filter(is_visible);
+        last.for_each(|byte| self.push(byte));
+        skipped.len()
+    }
+
+    fn push(&mut self, byte: u8) {
+        let recent = u128::from_be_bytes(self.recent) << 8 | u128::from(byte.to_ascii_uppercase());
+        self.recent = recent.to_be_bytes();
+    }
+}

@@ -1,0 +1,247 @@
+//! What passes after a login and what does not, in any pieces.
+
+use super::*;
+
+/// A backend that may know UNAUTHENTICATE, as Cyrus does, and one that does not, as Dovecot.
+const CYRUS: BackendExtensions = BackendExtensions {
+    lacks_unauthenticate: false,
+    has_chunking: false,
+};
+const DOVECOT: BackendExtensions = BackendExtensions {
+    lacks_unauthenticate: true,
+    has_chunking: true,
+};
+
+/// What the backend gets of a dialogue in which `|` stands between the turns of client and backend.
+fn relayed(
+    protocol: Protocol,
+    backend: BackendExtensions,
+    dialogue: &str,
+) -> Result<String, Violation> {
+    let in_pieces = |size: usize| {
+        let mut scanner = Scanner::new(protocol, backend);
+        let mut sent = Vec::new();
+        for (turn, text) in dialogue.split('|').enumerate() {
+            for piece in text.as_bytes().to_vec().chunks_mut(size) {
+                if turn % 2 == 1 {
+                    scanner.scan_backend(piece)?;
+                } else {
+                    scanner.scan_client(piece)?;
+                    sent.extend_from_slice(piece);
+                }
+            }
+        }
+        Ok(String::from_utf8(sent).unwrap())
+    };
+    let whole = in_pieces(usize::MAX);
+    for size in [1, 2, 3, 7, 16] {
+        assert_eq!(in_pieces(size), whole, "by {size}: {dialogue:?}");
+    }
+    whole
+}
+
+#[track_caller]
+fn passes(protocol: Protocol, backend: BackendExtensions, dialogue: &str) {
+    let said: String = dialogue.split('|').step_by(2).collect();
+    assert_eq!(relayed(protocol, backend, dialogue), Ok(said));
+}
+
+#[track_caller]
+fn ends(protocol: Protocol, backend: BackendExtensions, dialogue: &str, name: &'static str) {
+    let verdict = relayed(protocol, backend, dialogue);
+    assert_eq!(verdict, Err(Violation::Command(name)), "{dialogue:?}");
+}
+
+fn literal(before: &str, text: &str) -> String {
+    format!("{before} {{{}+}}\r\n{text}\r\n", text.len())
+}
+
+#[test]
+fn a_session_grows_by_a_few_dozen_bytes() {
+    assert!(size_of::<Scanner>() <= 56, "{}", size_of::<Scanner>());
+}
+
+#[test]
+fn unauthenticate_ends_an_imap_session() {
+    for backend in [CYRUS, DOVECOT] {
+        for command in [
+            "a UNAUTHENTICATE\r\n",
+            "a unAuthenticate\n",
+            " a \t UNAUTHENTICATE now\r\n",
+            "a UNAUTHENTICATE\0x\r\n",
+            "a IDLE\r\nDONE\r\nb UNAUTHENTICATE\r\n",
+            "a APPEND INBOX {2}\r\nhi ~{0+}\r\n\r\nb UNAUTHENTICATE\r\n",
+            "a SELECT \"{30}\"\r\nb UNAUTHENTICATE\r\n",
+        ] {
+            ends(Protocol::Imap, backend, command, "UNAUTHENTICATE");
+        }
+        let honest = "a SEARCH TEXT \"unauthenticate\"\r\nb UNAUTHENTICATED\r\n\r\n";
+        passes(Protocol::Imap, backend, honest);
+    }
+}
+
+#[test]
+fn no_literal_hides_a_command_from_a_backend_that_knows_it() {
+    for hidden in [
+        // The backend refuses the literal, or does not see one.
+        "a APPEND nope {99}\r\nb UNAUTHENTICATE\r\n",
+        "a FETCH {99+}\r\nb UNAUTHENTICATE x\r\n",
+        "a X {8+}\r\nb UNAUTHENTICATE x\r\n",
+        "a X {99+}\r\nb c d UNAUTHENTICATE \r\n",
+        "a X {99+}\r\nb c d UNAUTHENTICATE\0 and more\r\n",
+    ] {
+        ends(Protocol::Imap, CYRUS, hidden, "UNAUTHENTICATE");
+        passes(Protocol::Imap, DOVECOT, hidden);
+    }
+    let text = "We compress the\r\nunauthenticated mail {5}\r\nof unauthenticated users.\r\n";
+    passes(Protocol::Imap, CYRUS, &literal("a APPEND INBOX", text));
+}
+
+#[test]
+fn compress_is_refused_where_it_could_hide_unauthenticate() {
+    let before = literal("a ID (x", "y");
+    let session = format!("{before}b compress deflate\r\nc NOOP\r\n");
+    let refused = format!("{before}b compress-deflate\r\nc NOOP\r\n");
+    assert_eq!(relayed(Protocol::Imap, CYRUS, &session), Ok(refused));
+    for hidden in [
+        "a X {99+}\r\nb COMPRESS DEFLATE\r\n",
+        "a X {1}\r\nx\r\nb COMPRESS DEFLATE\r\n",
+        "b COMPRESS\tDEFLATE\r\n",
+        "b COMPRESS\0x DEFLATE\r\n",
+        "b COMPRESS-x\r\nc d COMPRESS DEFLATE\0x\r\n",
+    ] {
+        ends(Protocol::Imap, CYRUS, hidden, "COMPRESS");
+    }
+    // After a refused literal the scanner may take a message for commands. It changes none.
+    let retried = "a APPEND nope {21}\r\nb APPEND INBOX {21}\r\n\r\nWe compress this.\r\n\r\n";
+    passes(Protocol::Imap, CYRUS, retried);
+    let compressed = "a COMPRESS DEFLATE\r\nb UNAUTHENTICATE\r\n";
+    passes(Protocol::Imap, DOVECOT, compressed);
+}
+
+#[test]
+fn managesieve_and_pop3_keep_their_user_and_client() {
+    for (command, name) in [
+        ("unauthenticate\r\n", "UNAUTHENTICATE"),
+        // Cyrus 3.6 runs these.
+        ("NOOP 5 UNAUTHENTICATE\r\n", "UNAUTHENTICATE"),
+        ("(UNAUTHENTICATE\n", "UNAUTHENTICATE"),
+        ("X {99+}\r\nUNAUTHENTICATE\r\n", "UNAUTHENTICATE"),
+        ("XCLIENT ADDR=192.0.2.9\r\n", "XCLIENT"),
+        ("STARTTLS\r\n", "STARTTLS"),
+    ] {
+        ends(Protocol::ManageSieve, DOVECOT, command, name);
+    }
+    let script = "if header :is \"subject\" [\r\n\"xclient\", \"unauthenticate\"] { stop; }";
+    let put = literal("PUTSCRIPT \"a\"", script);
+    passes(Protocol::ManageSieve, CYRUS, &put);
+    for (command, name) in [
+        ("STAT\nxclient ADDR=192.0.2.9\n", "XCLIENT"),
+        ("TOP {99+}\r\n XOIP 192.0.2.9\r\n", "XOIP"),
+        ("STLS\r\n", "STLS"),
+    ] {
+        ends(Protocol::Pop3, DOVECOT, command, name);
+    }
+    passes(Protocol::Pop3, DOVECOT, "UIDL\r\nRETR 1\r\nQUIT\r\n");
+}
+
+const XCLIENT: &str = "XCLIENT LOGIN=rector\r\n";
+/// Up to the first byte of a message, with pipelining.
+const DATA: &str = "EHLO a\r\nMAIL FROM:<a>\r\nRCPT TO:<b>\r\nDATA\r\n|\
+250-b\r\n250 DSN\r\n250 Ok\r\n250\r\n354 Go on\r\n|";
+
+#[test]
+fn a_client_cannot_use_the_rights_of_the_proxy_in_smtp() {
+    for (command, name) in [
+        (XCLIENT, "XCLIENT"),
+        ("NOOP\nxClient\tADDR=192.0.2.9\n", "XCLIENT"),
+        ("NOOP\rXCLIENT ADDR=192.0.2.9\r\n", "XCLIENT"),
+        (" \x0b X\\CLIEN\"T\" ADDR=192.0.2.9\r\n", "XCLIENT"),
+        ("XFORWARD ADDR=192.0.2.9\r\n", "XFORWARD"),
+        ("STARTTLS\r\n", "STARTTLS"),
+        ("AUTH LOGIN\r\n|334 VXNlcm5hbWU6\r\n", "AUTH"),
+        ("AUTH PLAIN AGIAYw==\r\n|235 Ok\r\n", "AUTH"),
+    ] {
+        ends(Protocol::Submission, DOVECOT, command, name);
+    }
+    let long = format!("NOOP {}{XCLIENT}", " ".repeat(16_379));
+    let verdict = relayed(Protocol::Submission, DOVECOT, &long);
+    assert_eq!(verdict, Err(Violation::LongLine));
+}
+
+#[test]
+fn a_message_may_speak_of_xclient() {
+    let long = "x".repeat(20_000);
+    let text = format!("{XCLIENT}..\r\n.x\nbare\rends.\r\n{long}\r\n{XCLIENT}");
+    let mail = format!("{DATA}{text}.\r\n|250 Queued\r\n|");
+    let refused = "DATA\r\n|554 No recipients\r\n|AUTH PLAIN\r\n|503 Already\r\n|";
+    let session = format!("{mail}{refused}{mail}{DATA}.\r\n{XCLIENT}");
+    ends(Protocol::Submission, CYRUS, &session, "XCLIENT");
+    passes(
+        Protocol::Submission,
+        CYRUS,
+        &session[..session.len() - XCLIENT.len()],
+    );
+    let size = text.len();
+    let chunks =
+        format!("MAIL FROM:<a>\r\nBDAT {size}\r\n{text}bdat 0\r\nBDAT {size} last\r\n{text}");
+    passes(Protocol::Submission, DOVECOT, &chunks);
+    ends(
+        Protocol::Submission,
+        DOVECOT,
+        &(chunks + XCLIENT),
+        "XCLIENT",
+    );
+}
+
+#[test]
+fn no_message_hides_a_command() {
+    let ends_of_data = [
+        "\n.\n",
+        "\n.\r\n",
+        "\r\n.\n",
+        "\r.\r",
+        "\r\n.\r\r\n",
+        "\r\n.\0\r\n",
+    ];
+    let messages = ends_of_data.map(|end| format!("{DATA}text{end}"));
+    let others = [
+        "DATA\r\n",
+        "DATA\r\n|554 No recipients\r\n|",
+        "DATA\r\n|554-No\r\n354-x\r\n554 recipients\r\n|",
+        // The 354 is for another DATA.
+        "DATA\r\n.\r\nDATA\r\n|354 Go on\r\n|",
+        "D\\ATA\r\n.\r\nDATA\r\n|354 Go on\r\n|",
+        "NOOP\rNOOP\rDATA\r\n.\r\nDATA\r\n|250 Ok\r\n250 Ok\r\n354 Go on\r\n|",
+    ];
+    for before in messages.iter().map(String::as_str).chain(others) {
+        let session = format!("{before}{XCLIENT}");
+        ends(Protocol::Submission, DOVECOT, &session, "XCLIENT");
+        passes(Protocol::Submission, DOVECOT, &format!("{before}QUIT\r\n"));
+    }
+}
+
+/// If the backend and the scanner disagreed on a chunk, a command could start anywhere.
+#[test]
+fn a_doubtful_bdat_ends_the_session() {
+    let doubtful = Err(Violation::DoubtfulChunk);
+    for session in [
+        "DATA\r\nBDAT 99\r\n.\r\n",
+        "AUTH LOGIN\r\nBDAT 99\r\n",
+        "HELO a\r\nBDAT 99\r\n",
+        "BDAT 99 NOW\r\n",
+        "BDAT 99\n",
+        "BDAT +99\r\n",
+        "BDAT 4294967297\r\n",
+        "BDAT 99\0\r\n",
+        "BDAT  8\r\nBDAT 99\r\n",
+        "\"BDAT\" 8\r\nBDAT 99\r\n",
+    ] {
+        let verdict = relayed(Protocol::Submission, DOVECOT, session);
+        assert_eq!(verdict, doubtful, "{session:?}");
+    }
+    assert_eq!(relayed(Protocol::Submission, CYRUS, "BDAT 9\r\n"), doubtful);
+    let answered =
+        format!("{DATA}.\r\nAUTH PLAIN\r\n|250 Ok\r\n503 Already\r\n|BDAT 99\r\n{XCLIENT}");
+    passes(Protocol::Submission, DOVECOT, &answered);
+}

@@ -1,0 +1,70 @@
+//! A client that has logged in, before a Postfix that still trusts its address with XCLIENT.
+
+use std::net::Ipv4Addr;
+
+use crate::lone;
+use crate::plain_client::{PlainClient, base64};
+use crate::postfix::Postfix;
+use crate::rig::{PATIENCE, Relay, Site, wait_until};
+
+const XCLIENT: &str = "XCLIENT LOGIN=rector\r\n";
+const ENVELOPE: &str = "MAIL FROM:<ann@example.org>\r\nRCPT TO:<ben@example.org>\r\n";
+
+#[test]
+fn postfix_gets_xclient_in_messages_and_never_as_a_command() {
+    let site = Site::new();
+    let relay = Relay::start(site.address(9));
+    // The proxy and its client both connect from this address.
+    let postfix = Postfix::start(&site, Ipv4Addr::LOCALHOST, relay.address);
+    let proxy = (site.address(31), 1587);
+    let settings = format!(
+        "director_mail_servers = \"{}\"\n[[listener]]\ntype = \"submission\"\naddress = \"{}:1587\"\nbackends = \"{}\"\n",
+        site.address(11),
+        proxy.0,
+        postfix.trusting
+    );
+    let _homing = lone::start(&site, &settings);
+    let login = base64(format!("\0ann\0{}", site.password));
+    let log_in = || {
+        // Postfix counts a client's connections, and has this one's only once the others are over.
+        wait_until("earlier sessions are over", PATIENCE, || {
+            let log = postfix.log();
+            log.matches(": connect from").count() == log.matches(": disconnect from").count()
+        });
+        let mut client = PlainClient::connect(proxy);
+        let said = client.ask(&format!("EHLO pc\r\nAUTH PLAIN {login}\r\n"), "235 ");
+        assert!(said.contains("\n235 "), "{said}");
+        client
+    };
+
+    let mut client = log_in();
+    assert!(client.ask("EHLO pc\r\n", "250 ").contains("XCLIENT"));
+    let text = |subject: &str| format!("Subject: {subject}\r\n\r\n{XCLIENT}");
+    let chunk = text("by BDAT");
+    let bdat = format!("BDAT {} LAST\r\n{chunk}", chunk.len());
+    // Postfix refuses the first chunk, which has no envelope, and still reads it as one.
+    let refused = client.ask(&format!("{bdat}RSET\r\n"), "250 ");
+    assert!(
+        refused.starts_with("503 ") && refused.lines().count() == 2,
+        "{refused}"
+    );
+    client.ask(&format!("{ENVELOPE}{bdat}"), "250 2.0.0");
+    client.ask(&format!("{ENVELOPE}DATA\r\n"), "354 ");
+    client.ask(&format!("{}.\r\nQUIT\r\n", text("by DATA")), "221 ");
+    wait_until("both messages", PATIENCE, || {
+        relay.has_read("by BDAT") && relay.has_read("by DATA") && relay.has_read(XCLIENT)
+    });
+
+    let data = format!("{ENVELOPE}DATA\r\n");
+    for (before, reply, hidden) in [
+        ("NOOP\r\n", "250 ", XCLIENT.to_lowercase()),
+        ("NOOP\r\n", "250 ", XCLIENT.replace('C', "\\C")),
+        ("NOOP\r\n", "250 ", format!("DATA\r\n{XCLIENT}")),
+        ("DATA\r\n", "5", XCLIENT.to_owned()),
+        (&data, "354 ", format!("text\n.\n{XCLIENT}")),
+    ] {
+        let mut client = log_in();
+        assert!(client.ask(before, reply).contains(reply));
+        assert_eq!(client.ask(&hidden, "220 "), "", "{hidden}");
+    }
+}

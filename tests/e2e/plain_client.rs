@@ -1,0 +1,47 @@
+//! A client that sends lines as they are, also those that no library would. Every wait is bounded.
+
+use std::io::{BufRead, BufReader, ErrorKind, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use homing_mail::sasl::encode;
+
+use crate::rig::PATIENCE;
+
+pub struct PlainClient {
+    stream: BufReader<TcpStream>,
+    pub greeting: String,
+}
+
+impl PlainClient {
+    pub fn connect(server: impl Into<SocketAddr>) -> PlainClient {
+        let stream = TcpStream::connect(server.into()).expect("the server listens");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        let mut client = PlainClient {
+            stream: BufReader::new(stream),
+            greeting: String::new(),
+        };
+        client.greeting = client.ask("", "");
+        client
+    }
+
+    /// Sends `text`, and reads up to a line that begins with `last`, or to the end of the connection.
+    pub fn ask(&mut self, text: &str, last: &str) -> String {
+        // If the server has closed the connection, the read shows it.
+        let _ = self.stream.get_mut().write_all(text.as_bytes());
+        let mut said = String::new();
+        loop {
+            let start = said.len();
+            match self.stream.read_line(&mut said) {
+                Ok(1..) if !said[start..].starts_with(last) => {}
+                Err(error) if error.kind() != ErrorKind::ConnectionReset => {
+                    panic!("{error}: {said}")
+                }
+                _ => return said,
+            }
+        }
+    }
+}
+
+pub fn base64(bytes: impl AsRef<[u8]>) -> String {
+    encode(bytes.as_ref()).escape_ascii().to_string()
+}
