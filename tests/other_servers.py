@@ -11,6 +11,7 @@ ends with this program.
 
 from __future__ import annotations
 
+import base64
 import imaplib
 import json
 import os
@@ -59,6 +60,8 @@ ANN = User("ann@example.org", 'a "quoted" back\\slash')
 BEN = User("ben", "secret")
 CLEO = User("cleo", "pässwörd")
 USERS = (ANN, BEN, CLEO)
+# Cyrus lets its administrators log in for others, and offers them UNAUTHENTICATE.
+ADMIN = User("admin", "sesame")
 
 
 def message(user: User) -> bytes:
@@ -145,6 +148,11 @@ class Server:
     start: Callable[[str], None]
 
 
+def backends(address: str) -> list[str]:
+    """The addresses at which one server plays several backends; the first is its own."""
+    return [address.replace("127.0.0.", f"127.0.{number}.") for number in range(6)]
+
+
 def append(file: Path, text: str) -> None:
     """Adds to the end of a file."""
     with open(file, "a", encoding="utf-8") as out:
@@ -159,6 +167,7 @@ def start_cyrus(address: str) -> None:
     settings = {
         "servername": "backend.example",
         "virtdomains": "userid",
+        "admins": ADMIN.name,
         "sasl_mech_list": "PLAIN LOGIN",
         "tls_server_cert": "/etc/mail.pem",
         "tls_server_key": "/etc/mail.key",
@@ -170,17 +179,21 @@ def start_cyrus(address: str) -> None:
     lines = [line for line in file.read_text().splitlines() if line.partition(":")[0] not in settings]
     lines += [f"{name}: {value}" for name, value in settings.items()]
     file.write_text("\n".join(lines) + "\n")
+    services = "\n".join(
+        f'    {name}{number} cmd="{program}" listen="{backend}:{port}"'
+        for number, backend in enumerate(backends(address))
+        for name, program, port in (("imap", "imapd", 143), ("pop", "pop3d", 110), ("sieve", "timsieved", 4190))
+    )
     (ROOT / "etc/cyrus.conf").write_text(
         f"""START {{
     recover cmd="/usr/sbin/cyrus ctl_cyrusdb -r"
 }}
 SERVICES {{
-    imap cmd="imapd" listen="{address}:143"
-    pop3 cmd="pop3d" listen="{address}:110"
+{services}
 }}
 """
     )
-    for user in USERS:
+    for user in (*USERS, ADMIN):
         name, _, domain = user.name.partition("@")
         in_root(ROOT, "saslpasswd2", "-p", "-c", "-u", domain or "backend.example", name, text=user.password)
     in_root(ROOT, "chown", "cyrus", "/etc/mail.key", "/etc/sasldb2")
@@ -191,9 +204,10 @@ SERVICES {{
 def start_courier(address: str) -> None:
     """Courier as it is installed, but for its address, and for users in a file."""
     settings = ROOT / "etc/courier"
-    for kind in ("imapd", "pop3d"):
+    for kind, port in (("imapd", 143), ("pop3d", 110)):
+        ports = ",".join(f"{backend}.{port}" for backend in backends(address))
         # All readers have the address of the proxy.
-        append(settings / kind, f"ADDRESS={address}\nMAXPERIP=40\n")
+        append(settings / kind, f"PORT={ports}\nMAXPERIP=40\n")
     append(settings / "authdaemonrc", 'authmodulelist="authuserdb"\n')
     lines = ""
     for user in USERS:
@@ -247,10 +261,10 @@ SETTINGS = WORK / "homing.toml"
 
 
 @contextmanager
-def homing(program: str, backend: str) -> Iterator[None]:
-    """Runs the proxy before one backend. Raises Failure if it does not begin to serve."""
+def homing(program: str, servers: list[str], settings: str = "") -> Iterator[None]:
+    """Runs the proxy before these backends, with further settings. Raises Failure if it does not begin to serve."""
     listeners = [("imap", 143), ("imap", 993), ("pop3", 110), ("pop3", 995)]
-    text = f'director_mail_servers = "{backend}"\nuser = "nobody"\ncores = 1\n'
+    text = f'director_mail_servers = "{" ".join(servers)}"\nuser = "nobody"\ncores = 1\n{settings}\n'
     for kind, port in listeners:
         text += f'[[listener]]\ntype = "{kind}"\naddress = "{PROXY}:{port}"\n'
     text += f'[[listener]]\ntype = "admin"\npath = "{WORK}/admin"\n'
@@ -494,6 +508,98 @@ def quiet(stage: Stage) -> None:
     must_be("errors", re.findall(r".*\bERROR\b.*", log), [])
 
 
+def connected_backends() -> set[str]:
+    """The addresses at which the server has IMAP connections, as the kernel lists them."""
+    command = ["ss", "-Htn", "state", "established", "sport = :143"]
+    lines = subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()
+    return {line.split()[2].removesuffix(":143") for line in lines} - {PROXY}
+
+
+def plain_login(authorized: str, name: str, password: str) -> imaplib.IMAP4:
+    """A session by AUTHENTICATE PLAIN, with an authorization name."""
+    client = imap(PROXY)
+    client.authenticate("PLAIN", lambda _: f"{authorized}\0{name}\0{password}".encode())
+    return client
+
+
+def must_share_backend(user: User, logins: list[tuple[str, str, str]]) -> None:
+    """Raises Failure unless all these logins open the user's mailbox, at one address."""
+    clients = [plain_login(*login) for login in logins]
+    for client, login in zip(clients, logins, strict=True):
+        must_be(f"the mail of {login[:2]}", message(user) in imap_mail(client), True)
+    # A health check may be connected for a moment.
+    wait_until(f"{user.name} at one backend", lambda: len(connected_backends()) == 1)
+    for client in clients:
+        client.logout()
+
+
+def blanks(stage: Stage) -> None:
+    """a name with blanks around it opens the same mailbox at the same backend"""
+    for user in USERS:
+        forms = [user.name, f"{user.name} ", f" {user.name}", f" {user.name}  "]
+        must_share_backend(user, [("", form, user.password) for form in forms])
+
+
+def cyrus_names(stage: Stage) -> None:
+    """capitals, % for @ and a master login lead to the same backend"""
+    forms = ["ann@example.org", "Ann@EXAMPLE.org", "ann%example.org", "ANN%example.org "]
+    must_share_backend(ANN, [("", form, ANN.password) for form in forms])
+    master = [(form, ADMIN.name, ADMIN.password) for form in ("ben", "Ben ")]
+    must_share_backend(BEN, [("", BEN.name, BEN.password), *master])
+
+
+def imap_unauthenticate(stage: Stage) -> None:
+    """an administrator is refused COMPRESS, and UNAUTHENTICATE ends the session, also in a false literal"""
+    for command in (b"a UNAUTHENTICATE\r\n", b'a SELECT "{18+}\r\nb UNAUTHENTICATE\r\n'):
+        direct, proxied = imap_in(stage.server, ADMIN), imap_in(PROXY, ADMIN)
+        direct.send(command + b"z LOGOUT\r\n")
+        must_be("the server runs it", re.search(rb"(?m)^[ab] OK", direct.file.read()) is not None, True)
+        proxied.send(b"c COMPRESS DEFLATE\r\n")
+        must_be("the answer to COMPRESS", proxied.readline()[:5], b"c BAD")
+        must_be("NOOP", proxied.noop()[0], "OK")
+        proxied.send(command)
+        must_be("what the client reads", proxied.readline(), b"")
+    user = imap_in(PROXY, BEN)
+    user.send(b"c COMPRESS DEFLATE\r\n")
+    must_be("the answer to a user's COMPRESS", user.readline()[:4], b"c OK")
+    user.shutdown()
+
+
+def sieve_unauthenticate(stage: Stage) -> None:
+    """UNAUTHENTICATE ends a ManageSieve session, also within a line"""
+    login = base64.b64encode(f"\0{BEN.name}\0{BEN.password}".encode())
+    for command in (b"UNAUTHENTICATE\r\n", b"NOOP 5 UNAUTHENTICATE\r\n"):
+        with socket.create_connection((PROXY, 4190), PATIENCE) as connection, connection.makefile("rb") as file:
+            for line in (b"", b'AUTHENTICATE "PLAIN" "%s"\r\n' % login, b'PUTSCRIPT "a" {5+}\r\nstop;\r\n'):
+                connection.sendall(line)
+                answer = next(it for it in file if not it.startswith(b'"'))
+                must_be(f"the answer to {line[:9]!r}", answer[:2], b"OK")
+            connection.sendall(command)
+            must_be("what the client reads", file.readline(), b"")
+
+
+def ignored_name(stage: Stage) -> None:
+    """the server ignores an authorization name, and mail_master_logins = false refuses one"""
+    direct = imap(stage.server)
+    direct.authenticate("PLAIN", lambda _: f"{CLEO.name}\0{BEN.name}\0{BEN.password}".encode())
+    must_be("the server opens ben's mailbox", message(BEN) in imap_mail(direct), True)
+    direct.logout()
+    must_share_backend(BEN, [(form, BEN.name, BEN.password) for form in ("", BEN.name)])
+    try:
+        plain_login(CLEO.name, BEN.name, BEN.password)
+        raise Failure("the authorization name was accepted")
+    except imaplib.IMAP4.error as error:
+        must_be("the code", "[AUTHORIZATIONFAILED]" in str(error), True)
+
+
+# With several backends: for each server its settings and its checks.
+NAME_CHECKS = {
+    "cyrus": (
+        f'[[listener]]\ntype = "managesieve"\naddress = "{PROXY}:4190"',
+        (blanks, cyrus_names, imap_unauthenticate, sieve_unauthenticate),
+    ),
+    "courier": ("mail_master_logins = false", (blanks, ignored_name)),
+}
 CHECKS = (
     is_healthy,
     starttls,
@@ -524,14 +630,16 @@ def check_all(name: str, program: str) -> bool:
         must_be("APPEND", writer.append("INBOX", "", "", message(user))[0], "OK")
         writer.logout()
     is_good = True
-    with homing(program, server.address):
-        for check in CHECKS:
-            try:
-                check(Stage(program, server.address))
-                print(f"ok      {name}: {check.__doc__}", flush=True)
-            except FAULTS as error:
-                is_good = False
-                print(f"FAILED  {name}: {check.__doc__}: {error}", flush=True)
+    rounds = [([server.address], "", CHECKS), (backends(server.address), *NAME_CHECKS[name])]
+    for servers, settings, checks in rounds:
+        with homing(program, servers, settings):
+            for check in checks:
+                try:
+                    check(Stage(program, server.address))
+                    print(f"ok      {name}: {check.__doc__}", flush=True)
+                except FAULTS as error:
+                    is_good = False
+                    print(f"FAILED  {name}: {check.__doc__}: {error}", flush=True)
     return is_good
 
 

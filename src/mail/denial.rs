@@ -57,6 +57,12 @@ pub(crate) fn unbound(protocol: Protocol) -> Refusal {
     coded(protocol, b"CANNOT", text)
 }
 
+/// For an authorization name under `mail_master_logins = false`.
+pub(crate) fn master_login(protocol: Protocol) -> Refusal {
+    let text = b"The authorization name must be empty, or the same as the user name.";
+    coded(protocol, b"AUTHORIZATIONFAILED", text)
+}
+
 /// The code is IMAP's: others have one for all, or none. A reason may begin with its own.
 fn coded(protocol: Protocol, code: &[u8], text: &[u8]) -> Refusal {
     match protocol {

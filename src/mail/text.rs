@@ -35,6 +35,14 @@ pub(crate) fn clean(text: &[u8]) -> Vec<u8> {
     text.iter().map(blank).collect()
 }
 
+/// `name` without the blanks before and behind it.
+pub(crate) fn without_blanks(mut name: &[u8]) -> &[u8] {
+    while let [b' ', rest @ ..] | [rest @ .., b' '] = name {
+        name = rest;
+    }
+    name
+}
+
 /// The first word, and what stands behind the blank after it.
 pub(crate) fn split_word(text: &[u8]) -> (&[u8], Option<&[u8]>) {
     match memchr::memchr(b' ', text) {

@@ -282,6 +282,7 @@ pub fn names(settings: &Settings) -> Result<Rules, String> {
         master_separator: separator.map(char::from),
         detail_delimiters: mail.detail_delimiters.clone(),
         aliases: Arc::default(),
+        refuses_master_logins: !mail.master_logins,
     };
     let Some(file) = mail.aliases.as_deref().filter(|_| serves_mail(settings)) else {
         return Ok(rules);

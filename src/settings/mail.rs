@@ -64,6 +64,8 @@ pub struct Mail {
     pub default_domain: String,
     /// Each of these characters begins a detail in a name; all are ASCII.
     pub detail_delimiters: String,
+    /// Whether the authorization name of a login may differ from its user.
+    pub master_logins: bool,
     /// Backends that may be logged in to without TLS though they have had it.
     pub plain_backends: Vec<IpAddr>,
     /// Which certificates of backends are right.
@@ -102,6 +104,7 @@ impl Mail {
             auth_tls_required: document.yes("mail_auth_tls_required"),
             default_domain: document.text("auth_default_domain"),
             detail_delimiters: document.text("recipient_delimiter"),
+            master_logins: document.yes("mail_master_logins"),
             plain_backends: plain_backends(document).filter_map(Result::ok).collect(),
             authorities: Authorities {
                 file: document.file("ssl_client_ca_file"),

@@ -360,6 +360,9 @@ pub static TABLE: &[Spec] = &[
     row("mail_close_on_failure", Bool, "no", Live(|s| if s.mail.closes_on_failure { "yes" } else { "no" }.to_owned()),
         "Whether the connection of a mail reader is closed without an answer if no backend can log it in now. For readers \
          that ask for a new password after any answer."),
+    row("mail_master_logins", Bool, "yes", Live(|s| if s.mail.master_logins { "yes" } else { "no" }.to_owned()),
+        "Whether a client of Homing's own proxy may log in with an authorization name that differs from its user name. Set it \
+         to false for backends that ignore that name, such as Courier."),
     row("haproxy_trusted_networks", List, "",
         Live(|s| s.mail.balancers.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")),
         "Networks of load balancers. At a listener with haproxy = true their connections begin with a PROXY header, which \

@@ -29,6 +29,7 @@ mod mail_clients;
 mod mail_proxy;
 mod maintenance;
 mod mixed_ring;
+mod names;
 mod nginx;
 mod placement;
 mod plain_client;

@@ -155,3 +155,29 @@ fn a_very_long_name_leaves_room_for_the_list() {
         "{sessions:?}"
     );
 }
+
+/// Courier opens the mailbox of the user, whatever the authorization name is.
+#[test]
+fn master_logins_can_be_switched_off() {
+    let plain = |message: &str| {
+        let message = homing_mail::sasl::encode(message.as_bytes());
+        format!("a AUTHENTICATE PLAIN {}", message.escape_ascii())
+    };
+    for (setting, answer, listed) in [
+        ("true", "a OK", &["ann", "ben"][..]),
+        ("false", "a NO [AUTHORIZATIONFAILED] ", &["ann"]),
+    ] {
+        let stage = Stage::start(|site| lone(site).set("mail_master_logins", setting));
+        let [mut own, mut master] = [(); 2].map(|()| Reader::connect(stage.imap).0);
+        assert!(own.ask(&plain("ann\0ann \0secret")).starts_with("a OK"));
+        let said = master.ask(&plain("ben\0ann\0secret"));
+        assert!(said.starts_with(answer), "{said}");
+        let sessions = list(&stage.homing, &["sessions"]);
+        let mut users: Vec<_> = sessions
+            .iter()
+            .filter_map(|it| it["user"].as_str())
+            .collect();
+        users.sort_unstable();
+        assert_eq!(users, listed);
+    }
+}

@@ -198,7 +198,7 @@ impl Said {
             "without a name and a password for the backend: its passdb must say pass= if the reader's is not known",
         )?;
         Ok(Grant {
-            mailbox: Mailbox::Known(name.to_vec()),
+            mailbox: Mailbox::Known(credentials.mailbox().to_vec()),
             credentials: Arc::new(credentials),
             route,
             user: self.user,

@@ -12,7 +12,7 @@ const LONGEST: usize = 16;
 /// The aliases of a site. All names are as [`Rules::mailbox`] makes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Aliases {
-    /// `@example.org` stands for all names of a domain.
+    /// By [`key`]. `@example.org` stands for all names of a domain.
     targets: BTreeMap<Box<[u8]>, Box<[u8]>>,
 }
 
@@ -47,11 +47,11 @@ impl Aliases {
                 return fault("expected two names, or two domains that both begin with @");
             }
             let [alias, target] = [alias, target].map(|name| match name.starts_with('@') {
-                true => name.to_lowercase().into_bytes(),
+                true => name.to_ascii_lowercase().into_bytes(),
                 false => rules.plain(name.as_bytes()),
             });
             lines.push((at + 1, alias.clone()));
-            let before = targets.insert(alias.into(), target.clone().into());
+            let before = targets.insert(key(&alias).into(), target.clone().into());
             if before.is_some_and(|before: Box<[u8]>| *before != *target) {
                 return fault("this alias has led to another mailbox before");
             }
@@ -100,15 +100,23 @@ impl Aliases {
 
     /// Where an alias leads. One of the name itself counts before one of its domain. `None`: `name` is none.
     fn next(&self, name: &[u8]) -> Option<Vec<u8>> {
-        let target = match self.targets.get(name) {
+        let target = match self.targets.get(&*key(name)) {
             Some(target) => target.to_vec(),
             None => {
                 let at = name.iter().rposition(|&byte| byte == b'@')?;
-                let domain = self.targets.get(&name[at..])?;
+                let domain = self.targets.get(&*key(&name[at..]))?;
                 [&name[..at], domain].concat()
             }
         };
         Some(target).filter(|target| target != name)
+    }
+}
+
+/// An alias matches in any letter case, also outside ASCII. So one line joins names for a backend that lowers all letters.
+fn key(name: &[u8]) -> Vec<u8> {
+    match std::str::from_utf8(name) {
+        Ok(text) => text.to_lowercase().into_bytes(),
+        Err(_) => name.to_vec(),
     }
 }
 
@@ -149,6 +157,17 @@ mod tests {
         ] {
             let found = aliases.resolve(name.into());
             assert_eq!(String::from_utf8(found).unwrap(), mailbox, "{name}");
+        }
+    }
+
+    #[test]
+    fn an_alias_matches_capitals_outside_ascii() {
+        let aliases = Aliases::parse("Ömer ömer\nåsa Åsa\n", &rules()).unwrap();
+        for (names, mailbox) in [(["Ömer", "ömer"], "ömer"), (["Åsa", "åsa"], "Åsa")] {
+            for name in names {
+                let found = aliases.resolve(rules().plain(name.as_bytes()));
+                assert_eq!(found, format!("{mailbox}@example.org").as_bytes());
+            }
         }
     }
 

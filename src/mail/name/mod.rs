@@ -3,7 +3,12 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use crate::sasl::Credentials;
+use crate::text::without_blanks;
+
 mod alias;
+#[cfg(test)]
+mod backend_tests;
 
 pub use alias::Aliases;
 
@@ -19,6 +24,8 @@ pub struct Rules {
     pub detail_delimiters: String,
     /// Names that lead to another mailbox.
     pub aliases: Arc<Aliases>,
+    /// Backends may ignore the authorization name of SASL, so nobody can say whose mailbox a login with one opens.
+    pub refuses_master_logins: bool,
 }
 
 /// What is hashed of a name that an operator has typed: the name of its mailbox, or without rules the name as it is.
@@ -35,34 +42,36 @@ impl Rules {
         self.aliases.resolve(self.plain(typed))
     }
 
+    /// Whether placement and backends agree on whose mailbox this login opens.
+    pub fn admits(&self, credentials: &Credentials) -> bool {
+        !self.refuses_master_logins || credentials.mailbox.is_empty()
+    }
+
     /// A name that has one form already, as lookups take it.
     pub(crate) fn without_master(&self, name: &[u8]) -> Vec<u8> {
-        let mut name = name.to_vec();
-        self.cut_master(&mut name);
-        name
+        self.cut_master(name).to_vec()
     }
 
-    fn cut_master(&self, name: &mut Vec<u8>) {
-        if let Some(separator) = self.master_separator {
-            let mut buffer = [0; 4];
-            let separator = separator.encode_utf8(&mut buffer).as_bytes();
-            if let Some(at) = memchr::memmem::find(name, separator) {
-                name.truncate(at);
-            }
-        }
+    fn cut_master<'n>(&self, name: &'n [u8]) -> &'n [u8] {
+        let end = self.master_separator.and_then(|separator| {
+            memchr::memmem::find(name, separator.encode_utf8(&mut [0; 4]).as_bytes())
+        });
+        &name[..end.unwrap_or(name.len())]
     }
 
-    /// In lower case, with a domain, without master user and detail. What is no UTF-8 keeps its bytes as they are but for
-    /// ASCII letters.
+    /// In lower case, with a domain, without blanks around it, master user and detail.
+    ///
+    /// Only ASCII letters are lowered, as Dovecot's auth and director do it: lookups must lead to the same backend.
     pub(crate) fn plain(&self, typed: &[u8]) -> Vec<u8> {
-        let mut name = match std::str::from_utf8(typed) {
-            Ok(text) => text.to_lowercase().into_bytes(),
-            Err(_) => typed.to_ascii_lowercase(),
-        };
-        self.cut_master(&mut name);
-        let domain = name.iter().rposition(|&byte| byte == b'@');
-        let local = domain.unwrap_or(name.len());
+        let mut name = without_blanks(self.cut_master(typed)).to_ascii_lowercase();
         let is_delimiter = |byte: &u8| self.detail_delimiters.as_bytes().contains(byte);
+        let last = |wanted: u8| name.iter().rposition(|&byte| byte == wanted);
+        // Cyrus takes `ann%example.org` for `ann@example.org`.
+        let domain = last(b'@').or_else(|| last(b'%').filter(|_| !is_delimiter(&b'%')));
+        if let Some(at) = domain {
+            name[at] = b'@';
+        }
+        let local = domain.unwrap_or(name.len());
         // A name that begins with a delimiter is no user's detail.
         if let Some(at) = name[..local]
             .iter()
@@ -73,7 +82,7 @@ impl Rules {
         }
         if domain.is_none() && !self.default_domain.is_empty() {
             name.push(b'@');
-            name.extend_from_slice(self.default_domain.to_lowercase().as_bytes());
+            name.extend_from_slice(self.default_domain.to_ascii_lowercase().as_bytes());
         }
         name
     }
@@ -99,13 +108,15 @@ mod tests {
             "ann+lists",
             "ann-lists",
             "ann-a+b",
+            " ann ",
+            "ann+lists%example.org",
             "ann*admin",
             "ann@example.org*admin@example.org",
         ] {
             let name = rules.mailbox(typed.as_bytes());
             assert_eq!(String::from_utf8_lossy(&name), "ann@example.org", "{typed}");
         }
-        assert_eq!(rules.mailbox("JÜRGEN@x".as_bytes()), "jürgen@x".as_bytes());
+        assert_eq!(rules.mailbox("JÜRGEN@x".as_bytes()), "jÜrgen@x".as_bytes());
         assert_eq!(rules.mailbox(b"+x@y"), b"+x@y");
         assert_eq!(rules.mailbox(b"J\xdcRGEN@x"), b"j\xdcrgen@x");
     }

@@ -5,6 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::Secret;
+use super::text::without_blanks;
 
 mod echo;
 mod scram;
@@ -136,7 +137,7 @@ pub enum Proof {
 /// Who wants to log in.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
-    /// The name as it was typed. It has no control characters. Empty: only the auth service can read it.
+    /// The name as it was typed, without blanks around it. It has no control characters. Empty: only the auth service can read it.
     pub user: Vec<u8>,
     /// Whose mailbox, if another one's: a master user logs in for somebody. Empty: the user's own.
     pub mailbox: Vec<u8>,
@@ -156,12 +157,17 @@ impl std::fmt::Debug for Credentials {
 
 impl Credentials {
     /// Of a name and a password. `None`: one of them has characters that no protocol can carry, or there is no name.
+    ///
+    /// Phones add blanks to names, and some backends drop them. So they are dropped here, for placement and backend alike.
     pub fn of_password(
         mechanism: Mechanism,
         mailbox: &[u8],
         user: &[u8],
         password: &[u8],
     ) -> Option<Credentials> {
+        let (mailbox, user) = (without_blanks(mailbox), without_blanks(user));
+        // Some clients say their own name twice.
+        let mailbox = if mailbox == user { b"" } else { mailbox };
         let mut bytes = password.iter();
         let is_carried = !bytes.any(|byte| matches!(byte, 0 | b'\r' | b'\n'));
         (is_name(user) && (mailbox.is_empty() || is_name(mailbox)) && is_carried).then(|| {
@@ -206,6 +212,7 @@ impl Credentials {
 
     /// A bearer token in the form of a mechanism. `None`: it is not one for tokens, or the name is none.
     pub fn of_token(mechanism: Mechanism, user: &[u8], token: &[u8]) -> Option<Credentials> {
+        let user = without_blanks(user);
         let is_carried = !token.is_empty() && !token.iter().any(u8::is_ascii_control);
         if !is_name(user) || !is_carried {
             return None;
@@ -280,9 +287,10 @@ impl Credentials {
     }
 }
 
-/// Whether it can be a user's name: a line feed in a name would begin a new command at the backend.
+/// Whether it can be a user's name. A line feed would begin a new command at the backend, and backends disagree on blanks
+/// around a name.
 pub(crate) fn is_name(name: &[u8]) -> bool {
-    !name.is_empty() && !name.iter().any(u8::is_ascii_control)
+    !name.is_empty() && !name.iter().any(u8::is_ascii_control) && without_blanks(name) == name
 }
 
 /// Base64 with padding.
@@ -387,11 +395,10 @@ fn plain(message: &[u8]) -> Option<Credentials> {
     if parts.next().is_some() {
         return None;
     }
-    // Some readers say their own name twice.
-    let mailbox = if mailbox == user { b"" } else { mailbox };
     Credentials::of_password(Mechanism::Plain, mailbox, user, password)
 }
 
+/// The message goes to the backend as it is. So it must name one user, in a way that all backends read alike.
 fn token(mechanism: Mechanism, message: &[u8]) -> Option<Credentials> {
     let mut parts = message.split(|&byte| byte == 1);
     let first = parts.next()?;
@@ -399,11 +406,16 @@ fn token(mechanism: Mechanism, message: &[u8]) -> Option<Credentials> {
         Mechanism::XOauth2 => first.strip_prefix(b"user=")?.to_vec(),
         _ => authorization_name(first)?,
     };
-    let has_token = parts.any(|part| {
-        part.len() > b"auth=Bearer ".len()
-            && part[..b"auth=Bearer ".len()].eq_ignore_ascii_case(b"auth=Bearer ")
-    });
-    (has_token && is_name(&user)).then(|| Credentials {
+    let value_length = |part: &[u8], key: &[u8]| {
+        let (start, value) = part.split_at_checked(key.len())?;
+        start.eq_ignore_ascii_case(key).then_some(value.len())
+    };
+    // Dovecot takes the last of several names.
+    let is_ambiguous =
+        message.contains(&0) || parts.clone().any(|it| value_length(it, b"user=").is_some());
+    let has_token =
+        parts.any(|it| value_length(it, b"auth=Bearer ").is_some_and(|length| length > 0));
+    (has_token && !is_ambiguous && is_name(&user)).then(|| Credentials {
         user,
         mailbox: Vec::new(),
         proof: Proof::Token(mechanism, Secret::new(message.to_vec())),

@@ -32,10 +32,13 @@ fn named(message: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
     // Some readers say their own name twice.
     let mailbox = if mailbox == user { Vec::new() } else { mailbox };
     let is_right = matches!(binding, b"n" | b"y") && rest.starts_with(b"r=");
-    is_right.then_some((mailbox, user))
+    let mut others = rest.split(|&byte| byte == b',');
+    let names_another = others.any(|it| matches!(it, [b'n' | b'a', b'=', ..]));
+    (is_right && !names_another).then_some((mailbox, user))
 }
 
-/// A name in which `=2C` is a comma and `=3D` an equals sign. `None`: it is none.
+/// A name in which `=2C` is a comma and `=3D` an equals sign. `None`: it is none. A backend would end the name at
+/// a raw comma.
 pub(crate) fn name(text: &[u8]) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text;
@@ -53,7 +56,7 @@ pub(crate) fn name(text: &[u8]) -> Option<Vec<u8>> {
             out.push(byte);
         }
     }
-    is_name(&out).then_some(out)
+    (is_name(&out) && !text.contains(&b',')).then_some(out)
 }
 
 #[cfg(test)]
@@ -103,6 +106,9 @@ mod tests {
             // An extension that nobody knows must end the login.
             "n,,m=more,n=ann,r=fyko",
             "n,,n=ann,c=biws",
+            // The proof covers the message, so it cannot be corrected.
+            "n,,n=ann ,r=fyko",
+            "n,,n=ann,r=fyko,n=ben",
         ] {
             assert_eq!(begun(message), Step::Invalid, "{message}");
         }

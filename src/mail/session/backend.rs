@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::{Action, Destination, Event, MAX_DETOURS, Session, Stage, Trouble};
+use super::{Action, Cause, Destination, Event, MAX_DETOURS, Session, Stage, Trouble};
 use crate::Refusal;
+use crate::denial;
 use crate::dialogue::backend::Outcome;
 use crate::sasl::decode;
 use crate::scanner::Scanner;
@@ -117,6 +118,18 @@ impl Session {
             self.hang_up();
             self.dial(home);
         }
+    }
+
+    /// Refuses a login whose authorization name a backend might ignore. No password was checked, so it is no guess.
+    pub(super) fn refuse_master_login(&mut self, now: Duration) {
+        self.events.push(Event::Refused {
+            backend: None,
+            cause: Cause::Other,
+            words: "the authorization name differs from the user, and mail_master_logins is false"
+                .to_owned(),
+        });
+        // Not at once: one login after the other may wait in what was read.
+        self.stage = Stage::Refusing(now, denial::master_login(self.policy.protocol));
     }
 
     /// Whether the login cannot be repeated at a backend without its reader.

@@ -106,6 +106,7 @@ impl Session {
         }
         self.attempts += 1;
         let lacks_password = credentials.lacks_password();
+        let is_admitted = self.policy.names.admits(&credentials);
         self.login = Some(Login {
             mailbox: self.policy.names.mailbox(credentials.mailbox()),
             follows_rules: true,
@@ -119,6 +120,9 @@ impl Session {
         });
         if lacks_password {
             return self.refuse_empty(now);
+        }
+        if !is_admitted {
+            return self.refuse_master_login(now);
         }
         self.check_or_place(now);
     }
@@ -176,18 +180,14 @@ impl Session {
         let Some(login) = &mut self.login else {
             return;
         };
-        let (mailbox, whose) = match &grant.mailbox {
-            Mailbox::Typed(name) => (
-                self.policy.names.mailbox(name),
-                login.credentials.mailbox.clone(),
-            ),
-            Mailbox::Known(name) => (self.policy.names.without_master(name), Vec::new()),
+        login.mailbox = match &grant.mailbox {
+            Mailbox::Typed(name) => self.policy.names.mailbox(name),
+            Mailbox::Known(name) => self.policy.names.without_master(name),
         };
-        login.mailbox = mailbox;
         // For lists and the log. The backend is told what the service has said.
         login.credentials = Arc::new(Credentials {
             user: grant.user.clone(),
-            mailbox: whose,
+            mailbox: Vec::new(),
             proof: Proof::Message(None),
             mechanism: login.credentials.mechanism,
         });
