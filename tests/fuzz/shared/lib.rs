@@ -5,6 +5,8 @@
 
 mod machine;
 mod mail;
+#[path = "../properties/mod.rs"]
+pub mod properties;
 mod reader;
 mod script;
 

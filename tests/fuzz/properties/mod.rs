@@ -1,0 +1,14 @@
+//! What the mail proxy promises for any bytes of a client. Fuzz targets and `seeded.rs` run the same checks.
+
+mod allocations;
+mod header;
+mod login;
+mod relay;
+
+pub use allocations::CountingAllocator;
+pub use header::proxy_header;
+pub use login::whole_login;
+pub use relay::after_login;
+
+/// Stands between the pieces of an input.
+pub const SEPARATOR: u8 = 255;
