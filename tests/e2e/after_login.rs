@@ -1,11 +1,15 @@
-//! A client that has logged in, before a Postfix that still trusts its address with XCLIENT.
+//! A client that has logged in, before real backends that trust its address as they trust the proxy's.
 
 use std::net::Ipv4Addr;
 
+use crate::cases::{ALL_23, ALL_24};
 use crate::lone;
+use crate::mail_proxy::BY_DEFAULT;
 use crate::plain_client::{PlainClient, base64};
 use crate::postfix::Postfix;
-use crate::rig::{PATIENCE, Relay, Site, wait_until};
+use crate::rig::{
+    Case, DirectorPlacement, PATIENCE, Relay, Site, Tier, TierSpec, User, wait_until,
+};
 
 const XCLIENT: &str = "XCLIENT LOGIN=rector\r\n";
 const ENVELOPE: &str = "MAIL FROM:<ann@example.org>\r\nRCPT TO:<ben@example.org>\r\n";
@@ -67,4 +71,50 @@ fn postfix_gets_xclient_in_messages_and_never_as_a_command() {
         assert!(client.ask(before, reply).contains(reply));
         assert_eq!(client.ask(&hidden, "220 "), "", "{hidden}");
     }
+}
+
+#[test]
+fn dovecot_takes_no_address_from_a_client_23() {
+    before_dovecot(ALL_23);
+}
+
+#[test]
+fn dovecot_takes_no_address_from_a_client_24() {
+    before_dovecot(ALL_24);
+}
+
+/// Homing relays ID and the chunks of BDAT. That is safe only while Dovecot treats them as it does here.
+fn before_dovecot(case: Case) {
+    let users = vec![User::proxied("ann")];
+    let tier = Tier::start(&TierSpec {
+        director_settings: BY_DEFAULT,
+        ..TierSpec::new(case.homing(DirectorPlacement::SystemdLike), users)
+    });
+    let login = base64(format!("\0ann\0{}", tier.site.password));
+    let mut imap = PlainClient::connect((tier.site.address(31), 1143));
+    let id = "b ID (\"x-originating-ip\" \"192.0.2.99\")";
+    let said = imap.ask(&format!("a AUTHENTICATE PLAIN {login}\r\n{id}\r\n"), "b ");
+    assert!(said.contains("b OK"), "{said}");
+    let who = || -> String {
+        tier.backends()
+            .iter()
+            .map(|it| it.doveadm(&["who"]).0)
+            .collect()
+    };
+    wait_until("the client's own address", PATIENCE, || {
+        who().contains("127.0.0.1")
+    });
+    assert!(!who().contains("192.0.2.99"));
+
+    let mut smtp = PlainClient::connect((tier.site.address(31), 1587));
+    smtp.ask(&format!("EHLO pc\r\nAUTH PLAIN {login}\r\n"), "235 ");
+    let refused = smtp.ask(
+        &format!("BDAT {} LAST\r\n{XCLIENT}RSET\r\n", XCLIENT.len()),
+        "250 ",
+    );
+    assert!(
+        refused.starts_with('5') && refused.lines().count() == 2,
+        "{refused}"
+    );
+    assert_eq!(smtp.ask(XCLIENT, "220 "), "");
 }

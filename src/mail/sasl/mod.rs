@@ -137,7 +137,8 @@ pub enum Proof {
 /// Who wants to log in.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
-    /// The name as it was typed, without blanks around it. It has no control characters. Empty: only the auth service can read it.
+    /// The name as it was typed, without blanks around it. It has no control characters. Empty: only the auth
+    /// service can read it.
     pub user: Vec<u8>,
     /// Whose mailbox, if another one's: a master user logs in for somebody. Empty: the user's own.
     pub mailbox: Vec<u8>,

@@ -62,18 +62,18 @@ impl Conn {
         let (Stage::Relay(relay), Some(backend)) = (&mut self.stage, &mut self.backend) else {
             return;
         };
-        let mut verdict = Ok(());
+        let (mut verdict, mut last_word) = (Ok(()), None);
         let passed = match side {
             Side::Client => self.client.pass_to(backend, context.io, |said| {
                 relay.upstream = Upstream::Open;
-                relay.entered.said(None);
+                last_word = Some(None);
                 verdict = relay.scanner.scan_client(said);
                 verdict.is_ok()
             }),
             Side::Backend => backend.pass_to(&mut self.client, context.io, |said| {
                 let is_begin = std::mem::replace(&mut relay.begins_line, said.ends_with(b"\n"));
                 let word = self.service.policy.protocol.last_word(said, is_begin);
-                relay.entered.said(Some(word));
+                last_word = Some(Some(word));
                 verdict = relay.scanner.scan_backend(said);
                 verdict.is_ok()
             }),
@@ -81,6 +81,10 @@ impl Conn {
         relay
             .entered
             .touch(context.now, backend.sent, self.client.sent);
+        // After the time of activity, or another thread could take the session for quiet.
+        if let Some(word) = last_word {
+            relay.entered.said(word);
+        }
         match (passed, verdict) {
             (Err(fault), _) => self.ended(side, Some(io::Error::other(fault)), context),
             (Ok(()), Err(violation)) => self.end_for(violation, context),
