@@ -8,6 +8,7 @@
 #[macro_use]
 mod cases;
 
+mod after_login;
 mod backend_haproxy;
 mod behind_dovecot;
 mod counts;
@@ -28,8 +29,10 @@ mod mail_clients;
 mod mail_proxy;
 mod maintenance;
 mod mixed_ring;
+mod names;
 mod nginx;
 mod placement;
+mod plain_client;
 mod postfix;
 mod proxy_maybe;
 mod published;

@@ -2,6 +2,7 @@
 
 mod absence;
 mod abuse;
+mod after_login;
 mod auth;
 mod auth_server;
 mod authorities;
@@ -11,6 +12,7 @@ mod bans;
 mod brute_force;
 mod certificates;
 mod crowded;
+mod escapes;
 mod gentle;
 mod guessers;
 mod half_close;

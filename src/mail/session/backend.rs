@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use super::{Action, Destination, Event, MAX_DETOURS, Session, Stage, Trouble};
+use super::{Action, Cause, Destination, Event, MAX_DETOURS, Session, Stage, Trouble};
 use crate::Refusal;
+use crate::denial;
 use crate::dialogue::backend::Outcome;
 use crate::sasl::decode;
+use crate::scanner::Scanner;
 use crate::text::shown;
 
 /// Questions of a backend in one login. SCRAM has two or three.
@@ -27,6 +29,11 @@ impl Session {
             let why = "it talks while the reader has the word".to_owned();
             self.stage = Stage::Answering(Some(Box::new((why, Trouble::Other))));
         }
+    }
+
+    /// What must see all bytes of the relay, beginning with those of [`Action::Relay`].
+    pub fn scanner(&self) -> Scanner {
+        self.front.scanner()
     }
 
     fn heed_backend(&mut self, now: Duration) {
@@ -111,6 +118,18 @@ impl Session {
             self.hang_up();
             self.dial(home);
         }
+    }
+
+    /// Refuses a login whose authorization name a backend might ignore. No password was checked, so it is no guess.
+    pub(super) fn refuse_master_login(&mut self, now: Duration) {
+        self.events.push(Event::Refused {
+            backend: None,
+            cause: Cause::Other,
+            words: "the authorization name differs from the user, and mail_master_logins is false"
+                .to_owned(),
+        });
+        // Not at once: one login after the other may wait in what was read.
+        self.stage = Stage::Refusing(now, denial::master_login(self.policy.protocol));
     }
 
     /// Whether the login cannot be repeated at a backend without its reader.
