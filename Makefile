@@ -21,7 +21,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll unit lint deny sim sim-size chaos fuzz bench bench-proxy soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy soak pictures demo screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -74,6 +74,12 @@ lint:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps
 	$(CARGO) fmt --manifest-path tests/fuzz/Cargo.toml --check
 	$(CARGO) clippy --manifest-path tests/fuzz/Cargo.toml --target-dir target -- -D warnings
+	$(MAKE) lint-scripts
+
+# shellcheck, ruff and mypy, on all scripts but those of tests/lint/exempt.txt.
+lint-scripts:
+	sh tests/setup.sh linters
+	PATH="/var/cache/homing/linters/bin:$$PATH" python3 tests/lint/scripts.py
 
 # Licences, duplicate versions and sources. Where GitHub can be reached, cargo deny check also looks for advisories.
 deny:

@@ -419,8 +419,8 @@ def tables(found: Measured, targets: list[Target]) -> str:
             continue
         values = {name: found.get((f"idle{tls}", name), [0.0])[0] for name in names}
         reached = "" if "homing" not in values else "yes" if values["homing"] <= limit else "**no**"
-        rows.append([f"idle session{', TLS' if tls else ''}", *(f"{value / 1000:.2f} KB" if value else "" for value in values.values()),
-                     f"{limit / 1000} KB", reached])
+        cells = [f"{value / 1000:.2f} KB" if value else "" for value in values.values()]
+        rows.append([f"idle session{', TLS' if tls else ''}", *cells, f"{limit / 1000} KB", reached])
     if rows:
         text += "\n" + figures.table(["memory", *names, "at most", "reached"], rows) + "\n"
     return text
@@ -432,9 +432,9 @@ def write(text: str, rounds: int) -> None:
     head, _, rest = old.partition(f"\n{HEADING}\n")
     _, mark, rest = rest.partition("\n## ")
     behind = ". Behind them in brackets is where the median lies with 95 % confidence" if rounds >= 6 else ""
-    parts = [(f"Written by `make bench-proxy`, {rounds} rounds in turns. Figures are medians{behind}. The proxy has one CPU, "
-              "clients and backends have the other. All proxies log each login. Memory is the slope between "
-              f"{FEW:,} and {MANY:,} sessions."),
+    parts = [(f"Written by `make bench-proxy`, {rounds} rounds in turns. Figures are medians{behind}. "
+              "The proxy has one CPU, clients and backends have the other. All proxies log each login. "
+              f"Memory is the slope between {FEW:,} and {MANY:,} sessions."),
              (f"The {RELAY} knows no mail, writes no log and has no limits (`loadgen/examples/uring_relay`). For "
               "logins and exchanges its time is that of the kernel and of the TLS library, which no proxy can avoid. "
               "It is no lower limit for large bodies."),

@@ -37,8 +37,8 @@ update() {
 	printf '#!/bin/sh\nexit 101\n' >"$root/usr/sbin/policy-rc.d"
 	chmod 755 "$root/usr/sbin/policy-rc.d"
 	# A mirror may stand still longer than Debian's lists are valid.
+	# shellcheck disable=SC2086 # a list of words
 	in_root apt-get -o Acquire::Check-Valid-Until=false update -q &&
-		# shellcheck disable=SC2086 # a list of words
 		in_root apt-get install -q -y --no-install-recommends $packages &&
 		in_root apt-get clean
 }

@@ -2,8 +2,8 @@
 """Homing's mail proxy before Cyrus IMAP and before Courier: other_servers.py [cyrus|courier]...
 
 Needs root. Each server is Debian 12's, in a root directory of its own that is made once; what is written there later is
-kept in memory. Servers, Homing and clients run in namespaces of their own, for processes, mounts and the network. All of it
-ends with this program.
+kept in memory. Servers, Homing and clients run in namespaces of their own, for processes, mounts and the network. All
+of it ends with this program.
 
     HOMING                  the program; without it target/debug/homing
     HOMING_DEBIAN_MIRROR    where debootstrap gets Debian from
@@ -346,7 +346,7 @@ def must_be(what: str, found: object, expected: object) -> None:
         raise Failure(f"{what}: {found!r}, not {expected!r}")
 
 
-# ---- Checks: each line that is printed is the text of a function --------------------------------------------------------
+# ---- Checks: each line that is printed is the text of a function -----------------------------------------------------
 
 
 @dataclass(frozen=True)

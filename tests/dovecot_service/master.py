@@ -30,7 +30,7 @@ def start(first: int, command: list[str], log: int, status: int, death: int) -> 
     """The service process; what the master keeps before the listeners is a file and the end of a pipe."""
     handed = {2: log, 5: status, 6: death}
     fillers = [os.open("/dev/null", os.O_RDONLY), os.pipe()[0]]
-    handed.update(zip(range(7, first), fillers))
+    handed.update(zip(range(7, first), fillers, strict=False))
     handed.update(enumerate(listeners(), first))
     # Copies above all of these numbers, so that none is overwritten before it is used.
     copies = {number: fcntl.fcntl(fd, fcntl.F_DUPFD, 100) for number, fd in handed.items()}

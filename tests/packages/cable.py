@@ -1,5 +1,5 @@
-"""A cable between two hosts that are network namespaces: cable.py PID ADDRESS PID ADDRESS. Kernels without pairs of virtual
-Ethernet devices have TUN devices, whose packets are carried here. It ends with either host.
+"""A cable between two hosts that are network namespaces: cable.py PID ADDRESS PID ADDRESS. Kernels without pairs of
+virtual Ethernet devices have TUN devices, whose packets are carried here. It ends with either host.
 """
 
 import ctypes

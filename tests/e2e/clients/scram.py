@@ -31,7 +31,7 @@ class Scram:
         text = f"{self.first},{challenge},{final}".encode()
         key = hmac.digest(salted, b"Client Key", "sha256")
         signature = hmac.digest(hashlib.sha256(key).digest(), text, "sha256")
-        proof = bytes(one ^ other for one, other in zip(key, signature))
+        proof = bytes(one ^ other for one, other in zip(key, signature, strict=True))
         server = hmac.digest(salted, b"Server Key", "sha256")
         self.expected = base64.b64encode(hmac.digest(server, text, "sha256")).decode()
         return f"{final},p={base64.b64encode(proof).decode()}"
