@@ -8,6 +8,8 @@ export PATH := /var/cache/homing/tools/bin:$(PATH)
 TESTS ?= default
 # Suites that run whole processes of Homing.
 PROCESSES = abuse admin chaos cli dovecot_service e2e health http keeper mail native released ring ring_io takeover
+# Those of the mail proxy run a second time, by epoll. The proxy's tests with real Dovecots name both drivers themselves.
+PROXY_SUITES = binary(mail)
 # Seconds for each fuzz target.
 SECONDS ?= 60
 # Seeds of the simulator.
@@ -29,6 +31,7 @@ all:
 test:
 	sh tests/setup.sh
 	CARGO="$(CARGO)" sh tests/run.sh --profile $(TESTS)
+	CARGO="$(CARGO)" tests/without_io_uring.py sh tests/run.sh --profile $(TESTS) -E '$(PROXY_SUITES)'
 	$(CARGO) test --workspace --doc
 	$(CARGO) nextest run --cargo-profile sim -p homing-core --test sim
 

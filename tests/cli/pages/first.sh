@@ -11,7 +11,7 @@ block() {
 
 # start FILE: Homing with these settings, in a network of its own.
 start() {
-    unshare --net sh -c "ip link set lo up; exec homing run --config $1" > /run/first.log 2>&1 &
+    unshare --net sh -c "ip link set lo up; exec homing run --cores 2 --config $1" > /run/first.log 2>&1 &
     proxy=$!
     until [ "$(cat /proc/$proxy/comm)" = homing ]; do sleep 0.1; done
 }
@@ -39,6 +39,20 @@ until log_in --ssl-reqd imap://10.2.0.2/; do sleep 0.2; done
 # Without TLS no password passes.
 if log_in imap://10.2.0.2/; then exit 1; fi
 nsenter -t $proxy -n curl -s -k -g -m 20 -u ann:secret 'imaps://[::1]:993/' | grep -q INBOX
+# Sessions that last are on both cores, and each gets its answers.
+python3 - $proxy << 'END'
+import imaplib, os, re, signal, sys, time
+sessions = [imaplib.IMAP4_SSL("10.2.0.2", timeout=60) for _ in range(8)]
+for session in sessions:
+    session.login("ann", "secret")
+for _ in range(200):
+    os.kill(int(sys.argv[1]), signal.SIGUSR1)
+    time.sleep(0.3)
+    clients = dict(re.findall(r"mail-(\d): clients=(\d+)", open("/run/first.log").read()))
+    if min(int(clients.get(core, 0)) for core in "01") >= 3:
+        sys.exit(any(session.select()[0] != "OK" for session in sessions))
+sys.exit(f"clients of each core: {clients}")
+END
 kill $proxy
 wait $proxy
 
