@@ -110,7 +110,9 @@ class Director:
         resident = next(int(line.split()[1]) * 1024 for line in status if line.startswith("VmRSS"))
         metrics = self.ask("/metrics").decode().splitlines()
         users = next(float(line.split()[1]) for line in metrics if line.startswith("homing_users "))
-        return {"rss": resident, "fds": len(list(process.joinpath("fd").iterdir())), "users": int(users)}
+        # Homing is not dumpable, so only root may list its descriptors in /proc.
+        fds = next(float(line.split()[1]) for line in metrics if line.startswith("process_open_fds "))
+        return {"rss": resident, "fds": int(fds), "users": int(users)}
 
     def idle_descriptors(self):
         """While nobody is connected: the fewest of some moments, since the state's file is open now and then."""
