@@ -23,7 +23,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm soak pictures demo screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -115,11 +115,19 @@ bench:
 	python3 benches/bench.py --rounds $(ROUNDS) --nice $(NICE)
 
 # Mail proxies side by side, into benches/results.md: ten minutes, root, two CPUs with nothing else to do.
+# Homing on one CPU and on two alone, in two minutes: make bench-proxy ONLY=cores ROUNDS=20
 bench-proxy:
 	sh tests/setup.sh
 	$(CARGO) build --release --workspace
 	$(CARGO) build --release -p loadgen --example mail_proxies --example uring_relay
-	python3 benches/proxies.py --rounds $(ROUNDS)
+	python3 benches/proxies.py --rounds $(ROUNDS) $(if $(ONLY),--only "$(ONLY)")
+
+# Storms of logins and of handshakes, into benches/results.md: a minute, root, two CPUs with nothing else to do.
+# Beside another build, and only printed: make bench-storm BESIDE=PROGRAM
+bench-storm:
+	$(CARGO) build --release --workspace
+	$(CARGO) build --release -p loadgen --example mail_proxies
+	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
 
 # An hour at half load: memory and descriptors must stay as they are. For benches/results.md: make soak MINUTES=60
 soak:

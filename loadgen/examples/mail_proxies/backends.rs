@@ -1,19 +1,23 @@
 //! IMAP servers that take any password, and the auth server that nginx asks.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
+use socket2::SockRef;
 
-use super::wire::{ANSWER, body, is_later};
+use super::wire::{ANSWER, body, is_later, wait};
 
 const GREETING: &[u8] = b"* OK [CAPABILITY IMAP4rev1 SASL-IR ID AUTH=PLAIN] ready\r\n";
 /// Where nginx asks for a user's backend, at the first address.
 const AUTH_PORT: u16 = 8143;
 /// A longer line is nobody's.
 const MAX_LINE: usize = 8192;
+/// Linux's default limit. With a short queue a storm would measure the kernel's retries at the backends.
+const BACKLOG: i32 = 4096;
 
 /// What waits for a peer: a text, then perhaps the body.
 #[derive(Default)]
@@ -29,9 +33,26 @@ struct Peer {
     /// The command that a literal or a response belongs to.
     open: Option<String>,
     unsent: Unsent,
+    /// The next login is answered after a delay.
+    is_slow: bool,
+    /// The tag of the login that waits for this delay.
+    delayed: Option<String>,
 }
 
 impl Peer {
+    fn new(stream: TcpStream, is_http: bool, is_slow: bool) -> Peer {
+        let text = if is_http { &[] } else { GREETING }.to_vec();
+        Peer {
+            stream,
+            is_http,
+            line: Vec::new(),
+            open: None,
+            unsent: Unsent { text, body: None },
+            is_slow,
+            delayed: None,
+        }
+    }
+
     fn say(&mut self, text: &str) {
         self.unsent.text.extend_from_slice(text.as_bytes());
     }
@@ -39,7 +60,7 @@ impl Peer {
     /// One line of IMAP.
     fn imap(&mut self, line: &str) {
         if let Some(tag) = self.open.take() {
-            return self.end(&tag, line);
+            return self.end_login(&tag, line);
         }
         let mut words = line.splitn(3, ' ');
         let (tag, word) = (
@@ -60,17 +81,21 @@ impl Peer {
                 self.open = Some(tag.to_owned());
                 self.say("+ \r\n");
             }
-            _ => self.end(tag, rest),
+            "AUTHENTICATE" | "LOGIN" => self.end_login(tag, rest),
+            _ => self.say(&format!("{tag} OK done\r\n")),
         }
     }
 
-    /// The end of a command, unless a literal follows.
-    fn end(&mut self, tag: &str, line: &str) {
+    /// The end of a login, unless a literal follows.
+    fn end_login(&mut self, tag: &str, line: &str) {
         if line.ends_with('}') {
             self.open = Some(tag.to_owned());
             return self.say("+ OK\r\n");
         }
-        self.say(&format!("{tag} OK done\r\n"));
+        match std::mem::take(&mut self.is_slow) {
+            true => self.delayed = Some(tag.to_owned()),
+            false => self.say(&format!("{tag} OK done\r\n")),
+        }
     }
 
     fn read(&mut self, backends: &[SocketAddr]) -> io::Result<()> {
@@ -143,33 +168,44 @@ impl Peer {
     }
 }
 
-/// Serves for ever.
-pub fn serve(at: &[SocketAddr]) -> io::Result<()> {
+/// Serves for ever. A login takes `login_time`.
+pub fn serve(at: &[SocketAddr], login_time: Duration) -> io::Result<()> {
     let mut poll = Poll::new()?;
     let auth = SocketAddr::new(at[0].ip(), AUTH_PORT);
     let mut listeners = Vec::new();
     for (number, address) in at.iter().chain([&auth]).enumerate() {
         let mut listener = TcpListener::bind(*address)?;
+        SockRef::from(&listener).listen(BACKLOG)?;
         poll.registry()
             .register(&mut listener, Token(number), Interest::READABLE)?;
         listeners.push(listener);
     }
     println!("ready");
-    let (mut peers, mut next) = (HashMap::new(), listeners.len());
+    let (mut peers, mut next) = (HashMap::<usize, Peer>::new(), listeners.len());
     let mut events = Events::with_capacity(1024);
+    let mut logins: VecDeque<(Instant, usize, String)> = VecDeque::new();
     loop {
-        match poll.poll(&mut events, None) {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            polled => polled?,
+        wait(&mut poll, &mut events, logins.front().map(|login| login.0))?;
+        let now = Instant::now();
+        for (_, key, tag) in logins.drain(..logins.partition_point(|login| login.0 <= now)) {
+            let over = peers.get_mut(&key).is_some_and(|peer| {
+                peer.say(&format!("{tag} OK done\r\n"));
+                peer.flush().is_err()
+            });
+            if over {
+                peers.remove(&key);
+            }
         }
         for event in &events {
             let key = event.token().0;
             let Some(listener) = listeners.get(key) else {
-                let over = peers.get_mut(&key).is_some_and(|peer: &mut Peer| {
-                    peer.flush().and_then(|()| peer.read(at)).is_err()
-                });
-                if over {
+                let Some(peer) = peers.get_mut(&key) else {
+                    continue;
+                };
+                if peer.flush().and_then(|()| peer.read(at)).is_err() {
                     peers.remove(&key);
+                } else if let Some(tag) = peer.delayed.take() {
+                    logins.push_back((Instant::now() + login_time, key, tag));
                 }
                 continue;
             };
@@ -178,16 +214,7 @@ pub fn serve(at: &[SocketAddr]) -> io::Result<()> {
                 let interest = Interest::READABLE | Interest::WRITABLE;
                 poll.registry()
                     .register(&mut stream, Token(next), interest)?;
-                let mut peer = Peer {
-                    stream,
-                    is_http: key == at.len(),
-                    line: Vec::new(),
-                    open: None,
-                    unsent: Unsent::default(),
-                };
-                if !peer.is_http {
-                    peer.unsent.text.extend_from_slice(GREETING);
-                }
+                let peer = Peer::new(stream, key == at.len(), !login_time.is_zero());
                 peers.insert(next, peer);
                 next += 1;
             }

@@ -6,12 +6,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 use rustls::ClientConfig;
-use socket2::{Domain, Socket, Type};
 
-use super::wire::{Connection, is_later};
+use super::wire::{Connection, connect};
 
 /// Logins under way at a time.
 const TOGETHER: usize = 64;
@@ -114,20 +112,13 @@ impl Clients {
     fn connect(&mut self) -> io::Result<()> {
         let user = self.next;
         self.next += 1;
-        let socket = Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), None)?;
-        // Each address has its own ports.
-        if let IpAddr::V4(to) = self.to.ip() {
-            let [one, net, ..] = to.octets();
-            let from = Ipv4Addr::new(one, net, 10, 1 + (user % 16) as u8);
-            socket.bind(&SocketAddr::from((from, 0)).into())?;
-        }
-        match socket.connect(&self.to.into()) {
-            Err(error) if !is_later(&error) && error.raw_os_error() != Some(libc::EINPROGRESS) => {
-                return Err(error);
-            }
-            _ => {}
-        }
-        let mut stream = TcpStream::from_std(socket.into());
+        let IpAddr::V4(to) = self.to.ip() else {
+            return Err(io::Error::other("the proxy needs an IPv4 address"));
+        };
+        // Each address has its own ports, and stays far below the 50 logins at a time that Homing allows it.
+        let [one, net, ..] = to.octets();
+        let from = Ipv4Addr::new(one, net, 10, 1 + (user % 16) as u8);
+        let mut stream = connect(from, self.to)?;
         let interest = Interest::READABLE | Interest::WRITABLE;
         self.poll
             .registry()

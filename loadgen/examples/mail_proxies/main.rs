@@ -1,8 +1,11 @@
 //! The two ends of a mail proxy that is measured: an IMAP server that does no work, and clients that are driven by
-//! lines on standard input. `benches/proxies.py` starts both; nothing else uses them.
+//! lines on standard input. `benches/proxies.py` and `benches/storms.py` start them.
 //!
 //! ```text
-//! mail_proxies backends ADDRESS…            IMAP servers, and nginx's auth server at the first address, port 8143
+//! mail_proxies backends SECONDS ADDRESS…    IMAP servers whose logins take that long, and nginx's auth server at the
+//!                                           first address, port 8143
+//! mail_proxies storm ADDRESS N              N clients log in at once; prints the outcome as JSON
+//! mail_proxies handshakes ADDRESS CONTROL N N handshakes at once, and NOOPs at both proxies; prints the outcome as JSON
 //! mail_proxies clients ADDRESS [tls|resume] answers each line on standard input when it is done, with the number
 //!                                           of TLS sessions that were resumed:
 //!   sessions N     log in until there are N sessions
@@ -11,12 +14,17 @@
 //!   bodies N       an answer of 10 MB; one at a time in each session
 //! ```
 
+#![expect(clippy::disallowed_methods, reason = "a bench reads the real clock")]
+
 mod backends;
 mod clients;
+mod handshakes;
+mod storm;
 mod wire;
 
 use std::io::{self, BufRead, Write};
 use std::net::SocketAddr;
+use std::time::Duration;
 
 fn clients(to: SocketAddr, tls: Option<&str>) -> io::Result<()> {
     let tls = match tls {
@@ -43,19 +51,30 @@ fn clients(to: SocketAddr, tls: Option<&str>) -> io::Result<()> {
     Ok(())
 }
 
+fn print(outcome: &impl serde::Serialize) -> io::Result<()> {
+    writeln!(io::stdout(), "{}", serde_json::to_string(outcome)?)
+}
+
 fn main() -> io::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let address = |text: &str| text.parse::<SocketAddr>().map_err(io::Error::other);
+    let number = |text: &str| text.parse::<usize>().map_err(io::Error::other);
     match words.as_slice() {
-        ["backends", at @ ..] if !at.is_empty() => {
+        ["backends", seconds, at @ ..] if !at.is_empty() => {
             let at: io::Result<Vec<_>> = at.iter().map(|at| address(at)).collect();
-            backends::serve(&at?)
+            backends::serve(&at?, Duration::from_secs(number(seconds)? as u64))
         }
+        ["storm", to, count] => print(&storm::run(address(to)?, number(count)?)?),
+        ["handshakes", to, control, count] => print(&handshakes::run(
+            address(to)?,
+            address(control)?,
+            number(count)?,
+        )?),
         ["clients", to] => clients(address(to)?, None),
         ["clients", to, tls] => clients(address(to)?, Some(tls)),
         _ => Err(io::Error::other(
-            "backends ADDRESS… or clients ADDRESS [tls|resume]",
+            "backends SECONDS ADDRESS…, clients ADDRESS [tls|resume], storm ADDRESS N or handshakes ADDRESS CONTROL N",
         )),
     }
 }

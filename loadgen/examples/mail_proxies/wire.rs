@@ -1,14 +1,18 @@
 //! What clients and backends say to each other, and a connection that may have TLS.
 
 use std::io::{self, Read, Write};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use loadgen::AnyCertificate;
 use mio::net::TcpStream;
+use mio::{Events, Poll};
 use rustls::client::Resumption;
-use rustls::crypto::ring;
+use rustls::crypto::{SupportedKxGroup, ring};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, HandshakeKind};
+use socket2::{Domain, Socket, Type};
 
 /// A usual command of a mail reader.
 pub const ASK: &[u8; 30] = b"a01 UID FETCH 123456 (FLAGS)\r\n";
@@ -45,10 +49,24 @@ pub fn body() -> &'static [u8] {
 }
 
 /// TLS 1.3 with the same key exchange and cipher for all proxies.
-#[expect(deprecated, reason = "ring has no post-quantum group")]
 pub fn tls(resume: bool) -> Arc<ClientConfig> {
+    tls_with(ring::kx_group::SECP256R1, resume)
+}
+
+/// A ClientHello with an X25519 share, as its record.
+pub fn client_hello() -> io::Result<Vec<u8>> {
+    let name = ServerName::try_from("mail.example").map_err(io::Error::other)?;
+    let config = tls_with(ring::kx_group::X25519, false);
+    let mut client = ClientConnection::new(config, name).map_err(io::Error::other)?;
+    let mut hello = Vec::new();
+    client.write_tls(&mut hello)?;
+    Ok(hello)
+}
+
+#[expect(deprecated, reason = "ring has no post-quantum group")]
+fn tls_with(group: &'static dyn SupportedKxGroup, resume: bool) -> Arc<ClientConfig> {
     let provider = Arc::new(rustls::crypto::CryptoProvider {
-        kx_groups: vec![ring::kx_group::SECP256R1],
+        kx_groups: vec![group],
         cipher_suites: vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256],
         ..ring::default_provider()
     });
@@ -141,6 +159,39 @@ impl Connection {
             }
         }
         self.send(b"")
+    }
+}
+
+/// An address for the client with this number alone: in the /16 of the proxy, which must be on loopback, from x.x.64.0 on.
+pub fn own_address(proxy: SocketAddr, number: usize) -> io::Result<Ipv4Addr> {
+    match (proxy.ip(), u16::try_from(64 * 256 + number)) {
+        (IpAddr::V4(ip), Ok(host)) if ip.is_loopback() => Ok(Ipv4Addr::from_bits(
+            ip.to_bits() & 0xffff_0000 | u32::from(host),
+        )),
+        _ => Err(io::Error::other(
+            "a storm needs a proxy in 127.0.0.0/8, and has at most 49,152 clients",
+        )),
+    }
+}
+
+/// Begins a connection, and does not wait for it.
+pub fn connect(from: Ipv4Addr, to: SocketAddr) -> io::Result<TcpStream> {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), None)?;
+    socket.bind(&SocketAddr::from((from, 0)).into())?;
+    match socket.connect(&to.into()) {
+        Err(error) if !is_later(&error) && error.raw_os_error() != Some(libc::EINPROGRESS) => {
+            Err(error)
+        }
+        _ => Ok(TcpStream::from_std(socket.into())),
+    }
+}
+
+/// Waits for events, at most until that time. A signal ends the wait without events.
+pub fn wait(poll: &mut Poll, events: &mut Events, until: Option<Instant>) -> io::Result<()> {
+    let timeout = until.map(|until| until.saturating_duration_since(Instant::now()));
+    match poll.poll(events, timeout) {
+        Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
+        polled => polled,
     }
 }
 

@@ -1,0 +1,259 @@
+"""What the benches of mail proxies share: a running proxy, mock backends, clients, and a section of results.md.
+
+The load always runs on CPU 0. A proxy runs on CPU 1, unless its target names other CPUs.
+"""
+
+import argparse
+import contextlib
+import dataclasses
+import os
+import pathlib
+import resource
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import textwrap
+import time
+from collections.abc import Iterator
+from typing import Self
+
+import figures
+
+ROOT = pathlib.Path(__file__).resolve().parent.parent
+RESULTS = ROOT / "benches" / "results.md"
+RELEASE = ROOT / "target/release"
+# Debian 13, of tests/setup.sh, with the other proxies.
+DEBIAN = pathlib.Path("/var/cache/homing/trixie")
+NET = "127.109"
+BACKENDS = [f"{NET}.2.{number}" for number in range(1, 9)]
+START_LIMIT = 20.0
+CERTIFICATE = ["openssl", "req", "-x509", "-nodes", "-days", "30", "-subj", "/CN=mail.example",
+               "-addext", "subjectAltName=DNS:mail.example", "-newkey"]
+HOMING = """
+director_mail_servers = "{backends}"
+user = "nobody"
+ssl_server_cert_file = "{dir}/cert.pem"
+ssl_server_key_file = "{dir}/key.pem"
+
+[[listener]]
+type = "imap"
+address = "{address}:143"
+
+[[listener]]
+type = "imap"
+address = "{address}:993"
+"""
+
+
+@dataclasses.dataclass(frozen=True)
+class Target:
+    """A proxy: its configuration, and how it is started."""
+
+    name: str
+    file: str
+    text: str
+    command: list[str]
+    # Everything of it is in Debian's root directory.
+    inside: bool = True
+    # For taskset.
+    cpus: str = "1"
+    # The key of its certificate, for `openssl req -newkey`.
+    key: tuple[str, ...] = ("ec", "-pkeyopt", "ec_paramgen_curve:prime256v1")
+
+
+def homing(program: pathlib.Path, name: str = "homing") -> Target:
+    return Target(name, "homing.toml", HOMING, [str(program.resolve()), "run", "--config", "{file}"], False)
+
+
+def add_programs(parser: argparse.ArgumentParser) -> None:
+    """The options that say which programs run."""
+    parser.add_argument("--homing", type=pathlib.Path, default=RELEASE / "homing")
+    parser.add_argument("--beside", type=pathlib.Path, help="another build of Homing, to compare")
+    parser.add_argument("--program", type=pathlib.Path, default=RELEASE / "examples/mail_proxies", help="the load")
+
+
+def builds(options: argparse.Namespace) -> list[Target]:
+    """The Homings that the options name."""
+    return [*([homing(options.beside, "other build")] if options.beside else []), homing(options.homing)]
+
+
+def has_defaults(parser: argparse.ArgumentParser, options: argparse.Namespace, *names: str) -> bool:
+    """Whether the programs and these options are the usual ones. Only such a run belongs into results.md."""
+    return all(getattr(options, name) == parser.get_default(name) for name in ("homing", "beside", "program", *names))
+
+
+def descriptors() -> None:
+    """A proxy needs two for each session."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+
+
+def below(root: int) -> set[int]:
+    """A process and all that it has started."""
+    parents: dict[int, int] = {}
+    for entry in pathlib.Path("/proc").iterdir():
+        if entry.name.isdigit():
+            try:
+                parents[int(entry.name)] = int((entry / "stat").read_text().rsplit(")", 1)[1].split()[1])
+            except OSError:
+                continue
+    found, new = {root}, {root}
+    while new:
+        new = {pid for pid, parent in parents.items() if parent in new} - found
+        found |= new
+    return found
+
+
+def cpu(root: int) -> float:
+    """Seconds that a process, its children and their threads have used."""
+    nanoseconds = 0
+    for pid in below(root):
+        for thread in pathlib.Path(f"/proc/{pid}/task").glob("*/schedstat"):
+            nanoseconds += int(thread.read_text().split()[0])
+    return nanoseconds / 1e9
+
+
+def memory(root: int) -> int:
+    """Bytes of a process and its children, what they share counted once."""
+    total = 0
+    for pid in below(root):
+        for line in pathlib.Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
+            if line.startswith("Pss:"):
+                total += int(line.split()[1]) * 1024
+    return total
+
+
+class Running:
+    """A started proxy."""
+
+    def __init__(self, target: Target, number: int) -> None:
+        self.address = f"{NET}.1.{number + 1}"
+        place = DEBIAN / "tmp" if target.inside else None
+        self.folder = pathlib.Path(tempfile.mkdtemp(prefix="bench-", dir=place))
+        self.folder.chmod(0o755)
+        subprocess.run([*CERTIFICATE, *target.key, "-keyout", "key.pem", "-out", "cert.pem"],
+                       cwd=self.folder, check=True, capture_output=True)
+        (self.folder / "key.pem").chmod(0o644)
+        both = (self.folder / "cert.pem").read_text() + (self.folder / "key.pem").read_text()
+        (self.folder / "both.pem").write_text(both)
+        seen = f"/tmp/{self.folder.name}" if target.inside else str(self.folder)
+        values = {"dir": seen, "file": f"{seen}/{target.file}", "address": self.address, "auth": BACKENDS[0],
+                  "backends": " ".join(BACKENDS),
+                  "servers": "\n".join(f"    server b{at} {ip}:143" for at, ip in enumerate(BACKENDS))}
+        (self.folder / target.file).write_text(target.text.format(**values))
+        command = [word.format(**values) for word in target.command]
+        if target.inside:
+            command = ["chroot", str(DEBIAN), *command]
+        self.log = self.folder / "output"
+        with self.log.open("w") as log:
+            self.process = subprocess.Popen(["taskset", "-c", target.cpus, *command], stdout=log, stderr=log,
+                                            stdin=subprocess.DEVNULL, start_new_session=True)
+        self.wait()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    def wait(self) -> None:
+        end = time.monotonic() + START_LIMIT
+        while time.monotonic() < end and self.process.poll() is None:
+            try:
+                for port in (143, 993):
+                    socket.create_connection((self.address, port), 1).close()
+                return
+            except OSError:
+                time.sleep(0.1)
+        text = self.log.read_text()[-2000:]
+        self.stop()
+        sys.exit(f"{self.process.args!r} does not serve:\n{text}")
+
+    def wait_for_kernel(self) -> None:
+        """The kernel closes the listeners of an io_uring a moment after its process has ended. Until then it takes
+        connections for nobody, and resets them."""
+        end = time.monotonic() + START_LIMIT
+        while time.monotonic() < end:
+            try:
+                socket.create_connection((self.address, 993), 1).close()
+            except ConnectionRefusedError:
+                return
+            except OSError:
+                pass
+            time.sleep(0.05)
+        sys.exit(f"{self.address}:993 is still open")
+
+    def stop(self) -> None:
+        started = below(self.process.pid)
+        self.process.send_signal(signal.SIGTERM)
+        try:
+            self.process.wait(15)
+        except subprocess.TimeoutExpired:
+            self.process.kill()
+            self.process.wait()
+        for pid in started & below(os.getpid()):
+            os.kill(pid, signal.SIGKILL)
+        self.wait_for_kernel()
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+
+class Clients:
+    """Mail clients that take commands."""
+
+    def __init__(self, program: pathlib.Path, address: str, tls: str) -> None:
+        to = f"{address}:{993 if tls else 143}"
+        self.process = subprocess.Popen(["taskset", "-c", "0", program, "clients", to, *([tls] if tls else [])],
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+    def do(self, command: str) -> int:
+        """Returns how many TLS sessions were resumed until then."""
+        assert self.process.stdin and self.process.stdout
+        self.process.stdin.write(command + "\n")
+        self.process.stdin.flush()
+        answer = self.process.stdout.readline()
+        if not answer:
+            raise RuntimeError(f"the clients have failed at: {command}")
+        return int(answer)
+
+    def stop(self) -> None:
+        assert self.process.stdin
+        self.process.stdin.close()
+        self.process.wait(60)
+
+
+def turns(targets: list[Target], rounds: int) -> Iterator[Target]:
+    """Forwards and backwards, so that a slow drift of the machine hits all."""
+    for number in range(rounds):
+        yield from targets if number % 2 == 0 else reversed(targets)
+
+
+@contextlib.contextmanager
+def backends(program: pathlib.Path, login_seconds: int = 0) -> Iterator[int]:
+    """Runs the mock backends, and gives their process ID."""
+    command = ["taskset", "-c", "0", str(program), "backends", str(login_seconds), *(f"{ip}:143" for ip in BACKENDS)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            assert process.stdout
+            if process.stdout.readline() != "ready\n":
+                sys.exit("the backends did not start")
+            yield process.pid
+        finally:
+            process.terminate()
+
+
+def write(heading: str, paragraphs: list[str], tables: str) -> None:
+    """Replaces this section of benches/results.md, or appends it. The other sections stay as they are."""
+    head, _, rest = RESULTS.read_text().partition(f"\n{heading}\n")
+    _, mark, rest = rest.partition("\n## ")
+    paragraphs = [*paragraphs, f"Machine: {figures.machine()}."]
+    about = "\n\n".join(textwrap.fill(part, 120, break_on_hyphens=False) for part in paragraphs)
+    RESULTS.write_text(f"{head.rstrip()}\n\n{heading}\n\n{about}\n\n{tables.rstrip()}\n{mark}{rest}")
+
+
+def about_medians(rounds: int) -> str:
+    """The sentence that explains the figures of `figures.spread`."""
+    behind = ". Behind them in brackets is where the median lies with 95 % confidence" if rounds >= 6 else ""
+    return f"Figures are medians{behind}."
