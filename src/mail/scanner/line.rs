@@ -66,8 +66,10 @@ impl LineScanner {
         while let Some(&byte) = bytes.get(at) {
             match self.part {
                 Part::Name if byte.is_ascii_alphabetic() => {
-                    self.push(byte);
-                    at += 1;
+                    let letters = bytes[at..].iter().take(RECENT);
+                    let count = letters.take_while(|it| it.is_ascii_alphabetic()).count();
+                    self.remember(&bytes[at..at + count]);
+                    at += count;
                 }
                 Part::Name => {
                     self.part = Part::Arguments;
@@ -92,16 +94,21 @@ impl LineScanner {
     /// Passes over the bytes before what `find` finds, and looks at the last of them only. Returns their number.
     fn skip(&mut self, bytes: &[u8], find: impl Fn(&[u8]) -> Option<usize>) -> usize {
         let skipped = &bytes[..find(bytes).unwrap_or(bytes.len())];
-        let is_visible = |byte: &u8| *byte > b' ';
-        let visible = (0..skipped.len()).filter(|at| is_visible(&skipped[*at]));
-        let start = visible.rev().nth(RECENT - 1).unwrap_or(0);
-        let last = skipped[start..].iter().copied().filter(is_visible);
-        last.for_each(|byte| self.push(byte));
+        let visible = skipped.iter().rev().filter(|byte| **byte > b' ');
+        let mut last = [0; RECENT];
+        let mut count = 0;
+        for (place, byte) in last.iter_mut().rev().zip(visible) {
+            *place = *byte;
+            count += 1;
+        }
+        self.remember(&last[RECENT - count..]);
         skipped.len()
     }
 
-    fn push(&mut self, byte: u8) {
-        let recent = u128::from_be_bytes(self.recent) << 8 | u128::from(byte.to_ascii_uppercase());
-        self.recent = recent.to_be_bytes();
+    /// `bytes` are at most [`RECENT`].
+    fn remember(&mut self, bytes: &[u8]) {
+        self.recent.copy_within(bytes.len().., 0);
+        self.recent[RECENT - bytes.len()..].copy_from_slice(bytes);
+        self.recent.make_ascii_uppercase();
     }
 }
