@@ -1,7 +1,7 @@
 //! Keeps a client's text from starting a line at a backend or an auth service.
 //!
 //! There are two defences. [`Word`] checks what a client or a PROXY header says about a connection, where it arrives.
-//! [`write_line`] writes every line that has a variable part, and refuses line ends whatever their source.
+//! `write_line` writes every line that has a variable part, and refuses line ends whatever their source.
 
 use std::fmt;
 use std::ops::Deref;
