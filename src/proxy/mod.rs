@@ -176,28 +176,20 @@ impl MailThreads {
         let limit = config.as_ref().map(|config| config.limit);
         limit.iter().for_each(SessionLimit::announce);
         let balance = Arc::new(Balance::new(count, limit.unwrap_or_default())?);
-        let mut mailboxes = Vec::with_capacity(count);
-        let mut threads = Vec::with_capacity(count);
         let (turns, unreachable) = (Arc::default(), Arc::<Unreachable>::default());
-        for number in 0..count {
-            let sessions = Sessions::new(Arc::clone(registry), number);
+        let start = |number| {
             let placement = Placement::new(
                 Arc::clone(user_table),
-                sessions,
+                Sessions::new(Arc::clone(registry), number),
                 Arc::clone(&secured),
                 Arc::clone(&penalties),
                 Arc::clone(&turns),
             );
-            let worker = Worker::new(
-                placement,
-                Arc::clone(&balance),
-                Arc::clone(&unreachable),
-                number,
-            )?;
-            let thread = spawn(number, Box::new(move || worker.work()))?;
-            mailboxes.push(Arc::clone(balance.mailbox(number)));
-            threads.push(thread);
-        }
+            let worker = Worker::new(placement, &balance, &unreachable, number)?;
+            spawn(number, Box::new(move || worker.work()))
+        };
+        let threads = (0..count).map(start).collect::<io::Result<_>>()?;
+        let mailboxes: Vec<_> = (0..count).map(|it| balance.mailbox(it).clone()).collect();
         let orders = Arc::new(SegQueue::new());
         registry.attach(tells(&mailboxes, &orders));
         let shutdown_timeout = config.as_ref().map(|config| config.shutdown_timeout);

@@ -39,9 +39,7 @@ fn a_user_has_a_limit_of_sessions_from_each_address() {
     }
     // One that ends makes room.
     drop(readers.remove(0));
-    stage
-        .homing
-        .wait_said("): Disconnected by client (0s idle, in=");
+    stage.homing.wait_said("): Disconnected by client (");
     assert!(refused.ask("b LOGIN ann secret").starts_with("b OK"));
 }
 

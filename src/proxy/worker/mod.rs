@@ -90,8 +90,8 @@ pub(super) struct Worker {
 impl Worker {
     pub fn new(
         placement: Placement,
-        balance: Arc<Balance>,
-        unreachable: Arc<Unreachable>,
+        balance: &Arc<Balance>,
+        unreachable: &Arc<Unreachable>,
         number: usize,
     ) -> io::Result<Worker> {
         let mailbox = Arc::clone(balance.mailbox(number));
@@ -104,9 +104,9 @@ impl Worker {
                 budget: Budget::new(balance.limit().is_strict),
                 handshakes: HandshakeQueue::default(),
                 mailbox,
-                unreachable,
+                unreachable: Arc::clone(unreachable),
             },
-            balance,
+            balance: Arc::clone(balance),
             number,
             listeners: BTreeMap::new(),
             conns: Slab::new(),
