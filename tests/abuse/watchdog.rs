@@ -61,7 +61,10 @@ fn a_thread_that_hangs_is_noticed() {
         "[[listener]]\ntype = \"imap\"\naddress = \"{}:1143\"\n",
         network.address(1)
     );
-    let site = Site::new().arg("--cores=2").append(&imap);
+    let mut site = Site::new().arg("--cores=2").append(&imap);
+    if nix::unistd::geteuid().is_root() {
+        site.change("user", "\"nobody\"");
+    }
     site.write();
     let path = site.path("notify");
     let socket = UnixDatagram::bind(&path).unwrap();

@@ -17,6 +17,8 @@ use crate::rig::{
 
 /// Behind this the settings are those of the mail proxy.
 const BY_AUTH: &str = "mail_auth = \"dovecot\"\nlogin_trusted_networks = \"127.0.0.0/8\"\n";
+/// Scores of logins from one address are refused at once.
+const UNLIMITED: &str = "mail_unlimited_networks = \"127.0.0.0/8\"\n";
 
 #[test]
 fn auth_says_who_may_log_in_and_where_23() {
@@ -86,7 +88,7 @@ pub fn homing(tier: &Tier, protocol: &str) -> (Ipv4Addr, u16) {
 }
 
 fn decides(case: Case) {
-    let settings: &'static str = format!("{BY_AUTH}{BY_DEFAULT}").leak();
+    let settings: &'static str = format!("{BY_AUTH}{UNLIMITED}{BY_DEFAULT}").leak();
     let spec = TierSpec {
         director_settings: settings,
         ..TierSpec::new(

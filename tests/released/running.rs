@@ -62,7 +62,7 @@ const ORDERS: [(&str, bool); 38] = [
 ];
 
 /// Fields that say how far something is, what health makes of failures, or why, in words for people.
-const PASSING: [(&str, usize); 7] = [
+const PASSING: [(&str, usize); 9] = [
     ("DIRECTOR-LIST", 6),
     ("HOMING-DRAIN-LIST", 3),
     ("HOMING-HEALTH", 6),
@@ -70,6 +70,8 @@ const PASSING: [(&str, usize); 7] = [
     ("HOMING-HEALTH", 9),
     ("HOMING-HEALTH", 10),
     ("HOMING-HEALTH", 14),
+    ("HOMING-HEALTH", 15),
+    ("HOMING-HEALTH", 16),
 ];
 
 /// Commands whose results programs read.

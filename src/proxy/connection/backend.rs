@@ -9,7 +9,9 @@ use homing_mail::log::{Trouble, elements};
 use homing_mail::session::{Claim, Destination};
 
 use super::handshake::Handshake;
-use super::{CONNECT_TIMEOUT, Conn, SessionContext, Side, Stage, checked, since};
+use super::{
+    CONNECT_TIMEOUT, Conn, FENCED, GONE, SessionContext, Side, Stage, checked, relay, since,
+};
 use crate::backend_link::BackendLink;
 use crate::login_turns::Progress;
 use crate::placement::{Claimed, UserBackend};
@@ -17,12 +19,6 @@ use homing_core::UserKey;
 use homing_net::tcp::{self, has_closed};
 use homing_net::{Stream, Tls};
 use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse};
-
-/// Why a login fails whose backend has closed the connection.
-pub(super) const GONE: &str = "connection closed by the backend";
-/// Why a proxy with `director_fencing` serves nobody.
-pub(super) const FENCED: &str =
-    "this proxy is fenced: no majority of the directors grants its lease";
 
 impl Conn {
     /// Finds the backend of the login, when its turn has come.
@@ -110,7 +106,12 @@ impl Conn {
         };
         let port = checked::port(&login.session, &self.service);
         let now = context.now;
-        match context.placement.claim(key, backend, port, now) {
+        // In this order. A move changes the user table, and then looks for sessions: so either the claim sees the move, or
+        // the move sees the session.
+        let entered = relay::enter(&login.session, &self.service, self.owner, context);
+        let claimed = context.placement.claim(key, backend, port, now);
+        login.entered = entered.filter(|_| matches!(claimed, Claimed::Now(Claim::Granted)));
+        match claimed {
             Claimed::Now(Claim::Elsewhere(place)) => {
                 let place = checked::routed(&login.session, place);
                 login.session.claimed(Claim::Elsewhere(place), since(now));

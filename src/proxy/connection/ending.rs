@@ -7,7 +7,7 @@ use homing_mail::log::Trouble;
 use homing_net::tcp;
 
 use super::closing::{Closing, PATIENCE, untaken};
-use super::{Conn, SessionContext, Side, Stage, backend, since};
+use super::{Conn, FENCED, GONE, SessionContext, Side, Stage, since};
 use crate::unreachable::is_silence;
 
 const BY_CLIENT: &str = "Disconnected by client";
@@ -52,7 +52,7 @@ impl Conn {
                 }
                 let why = match error {
                     Some(error) => format!("connection failed: {error}"),
-                    None => backend::GONE.to_owned(),
+                    None => GONE.to_owned(),
                 };
                 self.backend_lost(why, Trouble::Connection, context);
             }
@@ -103,11 +103,9 @@ impl Conn {
                     .for_each(|it| tcp::abort(context.io.fd(it.sock)));
                 match login.session.is_challenged() {
                     true => login.session.dismiss(since(context.now)),
-                    false => {
-                        login
-                            .session
-                            .fail(backend::FENCED, Trouble::Placement, since(context.now))
-                    }
+                    false => login
+                        .session
+                        .fail(FENCED, Trouble::Placement, since(context.now)),
                 }
                 self.drive(context);
             }

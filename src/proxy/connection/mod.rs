@@ -40,6 +40,7 @@ use super::login_turns::Turn;
 use super::origin::{Peer, origin};
 use super::penalties::PasswordTurn;
 use super::placement::PlaceCheck;
+use super::registry::SessionGuard;
 use super::report::report;
 use homing_core::{Mono, UserKey};
 use homing_net::driver::Driver;
@@ -47,6 +48,10 @@ use homing_net::{Stream, tcp};
 
 /// A backend that does not answer at all by then is tried again, or another one in its place: three of TCP's own tries.
 const CONNECT_TIMEOUT: u64 = 10 * Mono::SECOND;
+/// Why a proxy with `director_fencing` serves nobody.
+const FENCED: &str = "this proxy is fenced: no majority of the directors grants its lease";
+/// Why a login fails whose backend has closed the connection.
+const GONE: &str = "connection closed by the backend";
 
 /// Which end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +84,8 @@ struct Login {
     received: usize,
     /// A user whom a backend has accepted, and who cannot be entered yet.
     claim: Option<(UserKey, IpAddr)>,
+    /// From its granted claim until the relay begins, in the same event.
+    entered: Option<SessionGuard>,
     /// When it may ask a backend.
     turn: Turn,
     /// Its turn has not come, or the user is being moved: where it is placed is asked again.
@@ -160,6 +167,7 @@ impl Conn {
             answer: None,
             received: 0,
             claim: None,
+            entered: None,
             turn: Turn::default(),
             is_waiting: false,
             ticket: None,

@@ -9,9 +9,11 @@ use homing_mail::Secret;
 use homing_mail::log::Who;
 use homing_mail::sasl::Mechanism;
 use homing_mail::scanner::{Scanner, Violation};
+use homing_mail::session::Session;
 
 use super::ending::Upstream;
 use super::{Conn, SessionContext, Side, Stage, checked, say};
+use crate::config::Service;
 use crate::registry::{SessionGuard, SessionInfo};
 use crate::report::report;
 
@@ -109,29 +111,16 @@ impl Conn {
         let session = &mut login.session;
         report(session, &self.service, context);
         say(&mut self.client, session.client_out(), context.io);
-        let (Some(address), Some(credentials)) = (session.backend(), session.credentials()) else {
+        let entered = login.entered.take();
+        let entered = entered.or_else(|| enter(session, &self.service, self.owner, context));
+        let (Some(entered), Some(credentials)) = (entered, session.credentials()) else {
             return;
         };
         let is_fixed = checked::is_fixed(session, &self.service);
         let key = checked::key(session, context.placement).filter(|_| !is_fixed);
-        let origin = session.origin();
-        let (local, mechanism) = (origin.local.ip(), credentials.mechanism);
+        let (local, mechanism) = (session.origin().local.ip(), credentials.mechanism);
         let typed = credentials.user.as_slice();
         let typed = (typed != credentials.mailbox()).then(|| typed.into());
-        let about = SessionInfo {
-            protocol: self.service.policy.protocol,
-            hash: context.placement.key(session.mailbox()).hash,
-            tag: (!is_fixed).then(|| session.tag().into()),
-            is_relayed: self.service.pool.is_some(),
-            user: credentials.mailbox().into(),
-            follows_rules: session.follows_rules(),
-            client: origin.client.ip().to_canonical(),
-            backend: address,
-            tls: origin.tls,
-            id: Box::from(&*origin.session),
-        };
-        let token = u64::from(self.owner / 2);
-        let entered = context.placement.sessions.enter(token, about, context.now);
         entered.set_answered(behind.is_empty());
         let sent = self.backend.as_ref().map_or(0, |backend| backend.sent);
         entered.touch(context.now, sent, self.client.sent);
@@ -162,4 +151,32 @@ impl Conn {
         }
         self.pass_half_close(context);
     }
+}
+
+/// Enters a login that its backend has accepted into the registry, where kicks find it.
+pub(super) fn enter(
+    session: &Session,
+    service: &Service,
+    owner: u32,
+    context: &mut SessionContext<'_>,
+) -> Option<SessionGuard> {
+    let origin = session.origin();
+    let about = SessionInfo {
+        protocol: service.policy.protocol,
+        hash: context.placement.key(session.mailbox()).hash,
+        tag: (!checked::is_fixed(session, service)).then(|| session.tag().into()),
+        is_relayed: service.pool.is_some(),
+        user: session.credentials()?.mailbox().into(),
+        follows_rules: session.follows_rules(),
+        client: origin.client.ip().to_canonical(),
+        backend: session.backend()?,
+        tls: origin.tls,
+        id: Box::from(&*origin.session),
+    };
+    Some(
+        context
+            .placement
+            .sessions
+            .enter(u64::from(owner / 2), about, context.now),
+    )
 }

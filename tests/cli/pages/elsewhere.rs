@@ -142,7 +142,11 @@ fn is_cargos(root: &Path, command: &str) -> bool {
         .nth(1);
     test.is_none_or(|test| {
         let tests = root.join("tests");
-        tests.join(format!("{test}.rs")).is_file() || tests.join(test).is_dir()
+        let is_declared = || {
+            let manifest = std::fs::read_to_string(root.join("src/mail/Cargo.toml"));
+            manifest.is_ok_and(|it| it.contains(&format!("name = \"{test}\"")))
+        };
+        tests.join(format!("{test}.rs")).is_file() || tests.join(test).is_dir() || is_declared()
     })
 }
 
