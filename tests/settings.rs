@@ -46,6 +46,8 @@ mod advice;
 mod causes;
 #[path = "settings/errors.rs"]
 mod errors;
+#[path = "settings/fencing.rs"]
+mod fencing;
 #[path = "settings/good.rs"]
 mod good;
 #[path = "settings/health.rs"]

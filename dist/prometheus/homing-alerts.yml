@@ -169,6 +169,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} health checks say nothing"
           description: "They cannot be made: a password file that cannot be read, no descriptors. homing health has the reason."
+      - alert: HomingFenced
+        expr: homing_fencing_lease_seconds == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is fenced, and refuses all logins"
+          description: "It reaches no majority of the directors. homing ring status shows which are missing."
       - alert: HomingMovesTimeOut
         expr: increase(homing_move_timeouts_total[10m]) > 0
         labels: {severity: warning}

@@ -97,6 +97,7 @@ impl Work {
             Command::Failures(whose) => return Some(failures(whose, context)),
             Command::HealthList => return Some(Work::Health),
             Command::MailSessions { user, host } => return Some(mail_sessions(user, host)),
+            Command::Confirmations => return Some(Work::Ask(Request::Confirmations)),
             Command::MailTrust => return Some(Work::MailTrust),
             Command::Bans(command) => return Some(Work::Bans(command.into_owned())),
             Command::Presence(order) => return Some(Work::Presence(order)),
@@ -117,10 +118,7 @@ impl Work {
             Command::DirectorAdd { ip, port } => Order::AddDirector(director(ip, port)),
             Command::DirectorRemove { ip, port: None } => Order::RemoveDirectorAt(ip),
             Command::DirectorRemove { ip, port } => Order::RemoveDirector(director(ip, port)),
-            Command::HostSet(Weight { ip, tag, vhosts }) => {
-                let tag = tag.map(|tag| tag.into_owned());
-                Order::SetBackend { ip, tag, vhosts }
-            }
+            Command::HostSet(weight) => set_backend(weight),
             Command::HostUpdate(Weight { ip, tag, vhosts }) => {
                 let tag = tag.map(|tag| tag.into_owned());
                 Order::UpdateBackend { ip, tag, vhosts }
@@ -149,6 +147,11 @@ impl Work {
         };
         Some(Work::Ask(Request::Order(order)))
     }
+}
+
+fn set_backend(Weight { ip, tag, vhosts }: Weight<'_>) -> Order {
+    let tag = tag.map(Cow::into_owned);
+    Order::SetBackend { ip, tag, vhosts }
 }
 
 fn hash(user: &User<'_>, context: &Context) -> UserHash {
@@ -215,6 +218,7 @@ fn kick(order: Order, nowait: bool) -> Work {
 pub(super) fn write_answer(answer: &Answer, out: &mut Vec<u8>) {
     let error = match answer {
         Answer::Done => return Reply::Ok.write(out),
+        Answer::Unconfirmed(directors) => return admin::write_unconfirmed(directors, out),
         Answer::Failed(error) => error,
     };
     let reply = match error {

@@ -65,6 +65,9 @@ pub(super) fn build(settings: &Settings, before: SavedRing<'_>) -> Result<Ring, 
         now,
     )
     .map_err(|error| Refused::config(format!("director_servers: {error}")))?;
+    if settings.fixed.director_fencing {
+        ring.enable_fencing();
+    }
     if let Some(gone) = gone {
         ring.recall_backends(saved.to_vec(), gone);
         ring.recall_drains(drains);

@@ -31,6 +31,14 @@ impl Expiry {
         }
     }
 
+    /// The same for fencing. A director that is cut off serves for 30 s more, and may know a refresh that is 15 s later
+    /// than the others know. So the near-expiry window is 60 s, and at most a third of the time.
+    #[must_use]
+    pub(crate) fn fenced(self) -> Expiry {
+        let near = self.near.max((self.expire / 3).min(60));
+        Expiry { near, ..self }
+    }
+
     /// Seconds that must have passed since the other directors were told about a user until they are told about
     /// it again only because it has logged in: a sixtieth of its time, 15 at most. Until then they would
     /// forget it so much sooner; once it is quiet, a sweep tells them the rest.

@@ -76,7 +76,7 @@ pub struct TagId(pub u16);
 pub struct Wall(pub u64);
 
 /// Monotonic clock, nanoseconds since an arbitrary start. For timeouts only.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Mono(pub u64);
 
 impl Mono {

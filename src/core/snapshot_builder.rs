@@ -44,6 +44,7 @@ pub struct Seed<'a> {
 #[derive(Debug)]
 pub struct SnapshotBuilder {
     config: Config,
+    expiry: Expiry,
     backends: Backends,
     generation: u64,
     /// Backends that are being flushed.
@@ -85,6 +86,7 @@ impl SnapshotBuilder {
             })?;
         }
         Ok(SnapshotBuilder {
+            expiry: Expiry::new(config.expire_secs),
             config,
             backends,
             generation: 0,
@@ -167,7 +169,12 @@ impl SnapshotBuilder {
 
     /// Expiry times of users.
     pub fn expiry(&self) -> Expiry {
-        Expiry::new(self.config.expire_secs)
+        self.expiry
+    }
+
+    /// Users are confirmed as long before their expiry as fencing needs.
+    pub(super) fn confirm_earlier(&mut self) {
+        self.expiry = self.expiry.fenced();
     }
 
     /// A snapshot of the present state, with the next generation.

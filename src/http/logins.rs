@@ -1,11 +1,14 @@
 //! The documents about logins: whether everybody can log in.
 
+use std::net::SocketAddr;
+
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::core::Wall;
 use crate::core::availability::{Availability, Facts, Objection};
 use crate::core::failures::{Recent, SPAN};
+use crate::core::ring::FencingStatus;
 
 /// Whether everybody can log in, as this director sees it now.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -26,10 +29,40 @@ pub struct Logins {
     pub directors_heard: u32,
     /// Those that are not.
     pub directors_missing: Vec<String>,
+    /// The state of `director_fencing`; null: it is off.
+    pub fencing: Option<Fencing>,
     /// Logins that have failed lately, the most frequent reason first.
     pub failures: Vec<Failures>,
     /// Over how many seconds these are counted.
     pub failures_seconds: u64,
+}
+
+/// The lease of this director.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Fencing {
+    /// Seconds that it still lasts; 0: this director is fenced.
+    pub lease_seconds: u64,
+    /// Directors in the ring with this one, itself included.
+    pub directors_present: usize,
+    /// Directors outside of the ring that may still hold a lease. Moves wait for them.
+    pub directors_awaited: Vec<String>,
+    /// Users whose moves wait.
+    pub moves_held: usize,
+}
+
+impl Fencing {
+    fn of(status: &FencingStatus) -> Fencing {
+        let awaited = status
+            .awaited
+            .iter()
+            .map(|it| SocketAddr::new(it.ip, it.port).to_string());
+        Fencing {
+            lease_seconds: status.lease_secs,
+            directors_present: status.present,
+            directors_awaited: awaited.collect(),
+            moves_held: status.held_moves,
+        }
+    }
 }
 
 /// What speaks against it.
@@ -105,6 +138,7 @@ impl Logins {
             directors: facts.ring.directors,
             directors_heard: facts.ring.directors.saturating_sub(missing),
             directors_missing: facts.ring.missing.clone(),
+            fencing: facts.ring.fencing.as_ref().map(Fencing::of),
             failures: facts.failures.iter().map(failures).collect(),
             failures_seconds: SPAN,
         }

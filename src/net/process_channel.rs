@@ -13,7 +13,9 @@ use super::descriptors;
 use crate::clock;
 use crate::io::wait;
 use homing_core::Mono;
-use homing_wire::takeover::{Fault, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello};
+use homing_wire::takeover::{
+    Fault, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello, knows_permits,
+};
 
 /// Pause while the kernel has too many of our descriptors on their way to the other process.
 const CROWDED_PAUSE: u64 = 1_000_000;
@@ -71,6 +73,8 @@ pub struct Frame {
 pub struct Channel {
     socket: OwnedFd,
     deadline: Mono,
+    /// The other process has said in its hello that it knows [`Kind::Permit`].
+    pub knows_permits: bool,
 }
 
 impl Channel {
@@ -79,6 +83,7 @@ impl Channel {
         let mut channel = Channel {
             socket,
             deadline: Mono(0),
+            knows_permits: false,
         };
         channel.allow(limit);
         channel
@@ -104,6 +109,7 @@ impl Channel {
     /// It is none of us, or of another version.
     pub fn expect_hello(&mut self) -> Result<(), ChannelError> {
         let hello = self.expect(Kind::Hello)?;
+        self.knows_permits = knows_permits(&hello.payload);
         Ok(check_hello(&hello.payload)?)
     }
 

@@ -16,7 +16,8 @@ use super::registry::{Registry, SessionGuard, SessionInfo};
 use homing_core::{Mono, UserHash, UserKey};
 use homing_net::clock;
 use homing_net::process_channel::{Channel, ChannelError};
-use homing_wire::takeover::{Kind, MailHome, MailSession, decode, encode};
+use homing_user_table::permit::{Lapse, Permit};
+use homing_wire::takeover::{self, Kind, MailHome, MailSession, decode, encode};
 
 /// How often each side looks for something to say. A user who moves loses the old session as late as this.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -29,16 +30,24 @@ const AT_ONCE: usize = 1000;
 /// How often it is looked whether users have moved.
 const ROUND: u64 = Mono::SECOND;
 
-/// The old process: tells the new one of its sessions until there are none, and ends those that it names.
+/// How often the old process is sent the permit, which lasts 2 s at least.
+const RENEWAL: u64 = Mono::SECOND / 2;
+
+/// The old process: tells the new one of its sessions until there are none, and ends those that it names. It has left the
+/// ring, so the new one renews its `permit`.
 ///
 /// # Errors
 /// The new process is gone, or knows nothing of them: nobody can have them ended any more.
 pub(super) fn tell(
     registry: &Registry,
+    permit: &Permit,
     channel: &Mutex<Channel>,
     is_over: impl Fn() -> bool,
 ) -> Result<(), ChannelError> {
     let mut channel = channel.lock();
+    if !channel.knows_permits && !permit.is_lease() {
+        permit.set(u64::MAX, Lapse::Pause);
+    }
     // One that ends between the two is told as ended.
     let homes = registry.homes();
     let sessions = registry.takeover_sessions();
@@ -52,12 +61,30 @@ pub(super) fn tell(
         channel.send(Kind::Sessions, &encode(&some), &[])?;
     }
     let mut next_look = clock::mono();
+    // A permit counts a moment after it has come: sessions that were to end before it are gone by then.
+    let mut renewed: Option<(Mono, takeover::Permit)> = None;
     while !is_over() {
         if channel.has_more(PAUSE)? {
             channel.allow(LIMIT);
-            let frame = channel.expect(Kind::EndSessions)?;
-            let numbers: BTreeSet<u64> = decode(frame.kind, &frame.payload)?;
-            registry.end_numbers(&numbers);
+            let frame = channel.receive()?;
+            match frame.kind {
+                Kind::EndSessions => registry.end_numbers(&decode(frame.kind, &frame.payload)?),
+                Kind::Permit => {
+                    let from = clock::mono().after(clock::nanos(PAUSE));
+                    renewed = Some((from, decode(frame.kind, &frame.payload)?));
+                }
+                kind => return Err(ChannelError::OutOfTurn(kind)),
+            }
+        }
+        if let Some((_, new)) = renewed.take_if(|(from, _)| clock::mono() >= *from) {
+            permit.set(
+                new.until,
+                if new.is_lease {
+                    Lapse::Fence
+                } else {
+                    Lapse::Pause
+                },
+            );
         }
         if clock::mono() < next_look {
             continue;
@@ -101,6 +128,15 @@ fn learn(homes: &mut BTreeMap<u64, BackendSource>, rows: Vec<MailHome>) {
     }
 }
 
+/// When the new process does what next.
+#[derive(Default)]
+struct Due {
+    round: Mono,
+    renewal: Mono,
+    /// The end of the last permit that was sent.
+    sent_until: u64,
+}
+
 /// The new process's side, on a thread of its own.
 pub(super) struct InheritedSessions {
     pub channel: Channel,
@@ -119,9 +155,9 @@ impl InheritedSessions {
     /// Until the old process has none.
     pub fn look_after(mut self) {
         let mut inherited = BTreeMap::new();
-        let mut next_round = clock::mono();
+        let mut due = Due::default();
         while !self.stop.load(Ordering::Relaxed) {
-            match self.turn(&mut inherited, &mut next_round) {
+            match self.turn(&mut inherited, &mut due) {
                 Ok(()) => {}
                 Err(ChannelError::Ended) => return,
                 Err(error) => {
@@ -135,7 +171,7 @@ impl InheritedSessions {
     fn turn(
         &mut self,
         inherited: &mut BTreeMap<u64, InheritedSession>,
-        next_round: &mut Mono,
+        due: &mut Due,
     ) -> Result<(), ChannelError> {
         if self.channel.has_more(PAUSE)? {
             self.channel.allow(LIMIT);
@@ -163,13 +199,24 @@ impl InheritedSessions {
             .map(|order| order.token)
             .collect();
         let now = clock::mono();
-        if now >= *next_round && !self.is_succeeded.load(Ordering::Relaxed) {
-            *next_round = now.after(ROUND);
+        // Read before the sessions are looked at. After a lapse they all are, before they may go on.
+        let own = self.placement.permit();
+        let (until, is_lease) = (own.until(), own.is_lease());
+        let permit = takeover::Permit { until, is_lease };
+        let renews = self.channel.knows_permits && now >= due.renewal;
+        let has_lapsed = renews && due.sent_until <= clock::boot();
+        if (now >= due.round || has_lapsed) && !self.is_succeeded.load(Ordering::Relaxed) {
+            due.round = now.after(ROUND);
             ends.extend(self.moved(inherited, now));
         }
         if !ends.is_empty() {
             self.channel.allow(LIMIT);
             self.channel.send(Kind::EndSessions, &encode(&ends), &[])?;
+        }
+        if renews {
+            (due.renewal, due.sent_until) = (now.after(RENEWAL), permit.until);
+            self.channel.allow(LIMIT);
+            self.channel.send(Kind::Permit, &encode(&permit), &[])?;
         }
         Ok(())
     }

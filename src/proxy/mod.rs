@@ -382,8 +382,9 @@ impl MailThreads {
     }
 
     /// Another process has taken over: tells it of the sessions that are still here, until they have ended.
-    pub fn hand_over(&self, channel: &Mutex<Channel>) {
-        if let Err(error) = handover::tell(&self.registry, channel, || self.have_ended()) {
+    pub fn hand_over(&self, channel: &Mutex<Channel>, user_table: &UserTable) {
+        let is_over = || self.have_ended();
+        if let Err(error) = handover::tell(&self.registry, &user_table.permit, channel, is_over) {
             tracing::info!("mail readers are told to connect again now: {error}");
         }
     }

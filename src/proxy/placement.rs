@@ -40,7 +40,7 @@ pub(super) struct Placement {
 pub(super) enum UserBackend {
     /// There.
     At(Destination),
-    /// The user is being moved, and old sessions are being ended: ask again soon.
+    /// The user is being moved, or this proxy does not know yet where it lives: ask again soon.
     Moving,
     /// Nobody can say.
     Nowhere,
@@ -112,11 +112,14 @@ impl Placement {
 
     /// Where a user lives, or would live. Writes nothing.
     pub fn peek(&mut self, key: UserKey, port: u16) -> UserBackend {
+        if self.sessions.are_logins_held() {
+            return UserBackend::Moving;
+        }
         let snapshot = Arc::clone(self.snapshot.load());
         let known = self.user_table.peek(key, clock::wall(), &snapshot);
         match Home::of(known.as_ref(), key, &snapshot) {
             Home::At(backend) => UserBackend::At(self.at((backend, port).into())),
-            Home::Moving => UserBackend::Moving,
+            Home::Wait(_) => UserBackend::Moving,
             Home::Nowhere => UserBackend::Nowhere,
         }
     }

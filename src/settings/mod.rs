@@ -21,6 +21,7 @@
 //! | `servers`, `listener` | the two server lists; the `[[listener]]` tables |
 //! | `load_balancers` | load balancers in front of a listener for mail readers |
 //! | `listener_kind` | all that is known of each kind of listener |
+//! | `fencing` | what `director_fencing` needs of the other settings |
 //! | [`health`] | the `[[health_check]]` tables |
 //! | [`mail`], [`mail_auth`] | what only the mail proxy needs |
 //! | [`mod@diff`] | what a reload would change, and whether it can |
@@ -33,6 +34,7 @@ pub mod address;
 mod brackets;
 pub mod diff;
 mod document;
+mod fencing;
 pub mod health;
 pub mod import;
 mod items;
@@ -172,6 +174,8 @@ pub struct Fixed {
     pub director_mail_servers: Vec<MailServer>,
     /// How long a user stays assigned after its last refresh, in seconds (10..=4294967295).
     pub director_user_expire: u32,
+    /// Whether this director serves only under a lease from a majority.
+    pub director_fencing: bool,
     /// What is hashed, e.g. `%Lu`. Known to parse.
     pub director_username_hash: String,
     /// Dovecot's run directory, absolute. Relative paths of the settings are taken from here.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::address::split_host_port;
 use super::document::{self, Document};
+use super::fencing;
 use super::health;
 use super::kinds::{self, Value};
 use super::listener::Listed;
@@ -110,6 +111,8 @@ pub(crate) fn resolve(
     mail::check_backends(&s, network, at, problems);
     load_balancers::check(&s, problems);
     warn_of_lonely_checks(&s, sockets, problems);
+    let is_service = *sockets == Sockets::Unseen;
+    fencing::check(&s, document.place("director_fencing"), is_service, problems);
     s
 }
 
@@ -188,6 +191,7 @@ fn simple(d: &Document) -> Settings {
             director_self: None,
             director_mail_servers: Vec::new(),
             director_user_expire: d.time("director_user_expire"),
+            director_fencing: d.yes("director_fencing"),
             director_username_hash: d.text("director_username_hash"),
             auth_master_user_separator: None,
             state_path: d.file("state_path"),

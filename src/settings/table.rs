@@ -237,6 +237,9 @@ pub static TABLE: &[Spec] = &[
     row("director_user_expire", Time, "15 min", Restart(|s| show_time(s.director_user_expire.into())),
         "How long a user stays on its backend after its last sign of life. Must be the same on all \
          directors.").range(10, U32),
+    row("director_fencing", Bool, "no", Restart(|s| if s.director_fencing { "yes" } else { "no" }.to_owned()),
+        "A director serves only under a lease from a majority of the directors, so that a partition cannot put a \
+         user on two backends. Needs three directors, and must be the same on all. See docs/fencing.md."),
     row("director_username_hash", Text, "%Lu", Restart(|s| s.director_username_hash.clone()),
         "What of the user name decides: %u whole name, %n before the @, %d behind it; L before the \
          letter makes lower case. Must be the same on all directors, login processes and doveadm."),

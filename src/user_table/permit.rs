@@ -49,6 +49,11 @@ impl Permit {
         })
     }
 
+    /// The deadline, for the other process of an upgrade.
+    pub fn until(&self) -> u64 {
+        self.0.load(Ordering::Acquire) & !FENCE
+    }
+
     /// Whether the permit is a lease of `director_fencing`.
     pub fn is_lease(&self) -> bool {
         self.0.load(Ordering::Relaxed) & FENCE == FENCE

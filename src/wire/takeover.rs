@@ -23,6 +23,9 @@ pub const MAX_DESCRIPTORS: usize = 250;
 
 const MAGIC: &[u8; 16] = b"HOMING TAKEOVER\n";
 
+/// A bit of the byte behind the version in a hello. Processes that do not know the byte ignore it.
+const PERMITS: u8 = 1;
+
 /// What a frame is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
@@ -59,9 +62,12 @@ pub enum Kind {
     EndSessions,
     /// Old, before their [`Kind::Sessions`]: [`MailHome`]s of those whose auth service has said more than a name.
     Homes,
+    /// A [`Permit`], to a process whose hello [`knows_permits`]. Old: before [`Kind::End`]. New: for the sessions that are
+    /// left with the old one, again and again.
+    Permit,
 }
 
-const KINDS: [Kind; 16] = [
+const KINDS: [Kind; 17] = [
     Kind::Hello,
     Kind::Offer,
     Kind::Willing,
@@ -78,6 +84,7 @@ const KINDS: [Kind; 16] = [
     Kind::Ended,
     Kind::EndSessions,
     Kind::Homes,
+    Kind::Permit,
 ];
 
 /// The first bytes of a frame.
@@ -139,7 +146,22 @@ impl Head {
 
 /// The payload of a hello.
 pub fn hello() -> Vec<u8> {
-    [&MAGIC[..], &VERSION.to_le_bytes()].concat()
+    [&MAGIC[..], &VERSION.to_le_bytes(), &[PERMITS]].concat()
+}
+
+/// Whether the sender of a hello knows [`Kind::Permit`].
+pub fn knows_permits(hello: &[u8]) -> bool {
+    let features = hello.get(MAGIC.len() + size_of_val(&VERSION));
+    features.is_some_and(|features| features & PERMITS != 0)
+}
+
+/// Until when a proxy may relay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Permit {
+    /// Nanoseconds of `CLOCK_BOOTTIME`.
+    pub until: u64,
+    /// It is a lease of `director_fencing`: sessions end then. Otherwise they wait.
+    pub is_lease: bool,
 }
 
 /// Whether the other side's hello is of this version.

@@ -923,6 +923,16 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HomingMovesTimeOut"}', value: 1}
+  - name: HomingFenced
+    interval: 1m
+    input_series:
+      - {series: 'homing_fencing_lease_seconds{job="homing",instance="d1:8080"}', values: '20x15 0x40'}
+      - {series: 'homing_fencing_lease_seconds{job="homing",instance="d2:8080"}', values: '19x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing', alertname='HomingFenced'})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HomingFenced"}', value: 1}
   - name: HomingSessionsNotEnded
     interval: 1m
     input_series:

@@ -41,6 +41,7 @@ mod rings;
 mod services;
 mod sessions;
 mod stage;
+mod standstill;
 mod storms;
 mod threads;
 mod trust;

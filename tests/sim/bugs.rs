@@ -42,6 +42,8 @@ pub enum Bug {
     NoWakes,
     /// Slots of removed backends are given away before the table was swept.
     NoSweep,
+    /// A proxy serves for longer than its lease.
+    LeaseOutlived,
 }
 
 /// What a bug has to know of the process that writes.

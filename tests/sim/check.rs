@@ -75,7 +75,8 @@ impl World {
                     format!("[{n}] {key:?} is weak since {:?}", flags.weak),
                 ));
             }
-            if old(flags.killing, KILL) {
+            // With fencing a move waits for as long as a fault lasts. The end of a seed looks for leftovers.
+            if old(flags.killing, KILL) && !self.options.fencing {
                 found = Some((
                     "L3 kill",
                     format!("[{n}] {key:?} is killed since {:?}", flags.killing),

@@ -24,7 +24,7 @@ const MOST_TRIES: u8 = 5;
 #[derive(Clone, Copy, Debug)]
 pub struct Claim {
     user: usize,
-    /// It accepts the password. `None`: none has it, since the user is being moved.
+    /// It accepts the password. `None`: none has it, since nobody knows yet where the user lives.
     backend: Option<IpAddr>,
     tries: u8,
     since: Mono,
@@ -59,9 +59,9 @@ impl World {
         });
         match home {
             Home::At(backend) => self.ask_for_password(n, backend, claim),
-            Home::Moving => {
+            Home::Wait(reason) => {
                 let backend = None;
-                self.ask_again(n, DelayReason::Killing, Claim { backend, ..claim });
+                self.ask_again(n, reason, Claim { backend, ..claim });
             }
             // The reader is told so.
             Home::Nowhere => {}
@@ -81,11 +81,21 @@ impl World {
             return self.timed_out(n, claim.user, reason, claim.since);
         }
         let at = self.nodes[n].at(n);
-        self.after(AGAIN, Event::Claim(at, claim));
+        // With fencing logins wait for half a minute, and asking so often would be most of the work.
+        let again = if self.options.fencing {
+            10 * AGAIN
+        } else {
+            AGAIN
+        };
+        self.after(again, Event::Claim(at, claim));
     }
 
     /// The backend has accepted the password, or it is time to ask again.
     pub fn claim(&mut self, n: usize, claim: Claim) {
+        if self.options.fencing && !self.may_relay(n) {
+            self.stats.refused += 1;
+            return;
+        }
         let Some(backend) = claim.backend else {
             return self.find_home(n, claim);
         };

@@ -1,6 +1,7 @@
 //! What `shell` does around the machine: it hands over one input, then carries out what came of it.
 
 use std::mem;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use homing_core::ring::{ConnId, Event as RingEvent, Input, Kick, Output};
@@ -52,7 +53,22 @@ impl World {
             Before::look(process, clocks);
         }
         process.table.beside = beside;
+        let has = |process: &Process, ip: &IpAddr| process.ring.backends().find(*ip).is_some();
+        let removed: Vec<IpAddr> = self
+            .forced
+            .keys()
+            .copied()
+            .filter(|ip| has(process, ip))
+            .collect();
         process.ring.handle(input, clocks, &mut process.table);
+        // A director that was away learns of a removal late, and forgets the users then.
+        for ip in removed
+            .into_iter()
+            .filter(|ip| !self.options.strict && !has(process, ip))
+        {
+            self.forced.insert(ip, self.now);
+        }
+        self.follow_lease(n);
         let users = self.end_lookups(n);
         self.settle(n);
         for user in users {
@@ -166,7 +182,13 @@ impl World {
         if let Kick::Moved(key) = kick {
             self.doom_moving(Some(key.hash.0));
         }
-        let time = self.rng.below(self.options.kick_time + 1);
+        let mut time = self.rng.below(self.options.kick_time + 1);
+        if self.options.late_kicks > 0 && self.more.percent(self.options.late_kicks) {
+            time = self.more.below(45 * SECOND);
+            if let (Kick::Moved(key), Some(process)) = (&kick, self.nodes[n].process.as_mut()) {
+                process.table.ending.insert(serial, key.hash);
+            }
+        }
         let at = self.nodes[n].at(n);
         self.after(time, Event::Kick(at, kick, serial));
     }
@@ -235,6 +257,10 @@ impl World {
         let Some(process) = self.nodes[n].process.as_mut() else {
             return;
         };
+        // A timer that was replaced would set another one for ever. With fencing too many are replaced for that.
+        if self.options.fencing && process.tick_at.is_none_or(|at| at > self.now) {
+            return;
+        }
         process.tick_at = None;
         self.feed(n, Input::Tick);
         let Some(process) = self.nodes[n].process.as_mut() else {

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use homing_core::ring::{Input, Order};
+use homing_core::ring::{Input, Order, Permission};
 
 use crate::net::{End, Link, Pipe};
 use crate::options::{Fault, MS, SECOND};
@@ -37,6 +37,7 @@ impl World {
             Fault::Stall => self.stall(),
             Fault::Partition => self.partition(),
             Fault::OneWay => self.one_way(),
+            Fault::LinkCut => self.cut_link(),
             Fault::Crash => self.crash(false),
             Fault::PowerLoss => self.crash(true),
             Fault::Pause => self.pause(),
@@ -126,6 +127,20 @@ impl World {
         }
     }
 
+    fn cut_link(&mut self) {
+        let (a, b) = (self.some_node(), self.some_node());
+        if a != b {
+            self.block(vec![(a, b), (b, a)]);
+        }
+    }
+
+    /// Cuts all links of a director.
+    pub fn isolate(&mut self, n: usize) {
+        let others = (0..self.options.directors).filter(|&other| other != n);
+        self.blocked
+            .extend(others.flat_map(|other| [(n, other), (other, n)]));
+    }
+
     fn block(&mut self, pairs: Vec<(usize, usize)>) {
         let time = self.rng.pick(&[5, 40, 150]) * SECOND;
         self.disturb(time);
@@ -144,6 +159,7 @@ impl World {
     /// Ends a process and its proxies.
     pub fn stop(&mut self, n: usize, dark: bool) {
         let at = self.nodes[n].at(n);
+        self.abandon_process(n);
         if self.halt(n, dark) {
             self.end_sessions_of(at);
         }
@@ -257,10 +273,32 @@ impl World {
     fn pause(&mut self) {
         let n = self.some_node();
         let time = self.rng.pick(&[2, 20, 50, 90]) * SECOND;
+        self.pause_for(n, time);
+    }
+
+    pub fn pause_for(&mut self, n: usize, time: u64) {
         self.disturb(time);
         // What was put off until the end of a longer pause comes then: the process would go on without it before.
         let until = self.nodes[n].paused_until.max(self.now + time);
         self.nodes[n].paused_until = until;
+        if let Some(process) = self.nodes[n].process.as_mut() {
+            process.paused_since.get_or_insert(self.now);
+        }
+        self.at(until, Event::Resume(self.nodes[n].at(n)));
+    }
+
+    /// As the ring thread does at the beginning of a turn.
+    pub fn resume(&mut self, n: usize) {
+        let process = self.nodes[n].process.as_mut();
+        let Some((since, permission)) =
+            process.and_then(|it| Some((it.paused_since.take()?, it.ring.permission())))
+        else {
+            return;
+        };
+        let time = self.now - since;
+        if matches!(permission, Permission::Watched { stall, .. } if time >= stall) {
+            self.feed(n, Input::Stalled(time));
+        }
     }
 
     fn step_clock(&mut self) {

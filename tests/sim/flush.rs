@@ -15,9 +15,9 @@ const SEEDS: u64 = 30;
 const HEARD: u64 = 2 * SECOND;
 
 /// A ring without faults, slow or not, with logins and short expiry, so that users are confirmed too.
-fn busy(seed: u64) -> World {
+pub fn busy(seed: u64, change: impl FnOnce(&mut Options)) -> World {
     let mut rng = Rng::new(seed);
-    let options = Options {
+    let mut options = Options {
         directors: rng.pick(&[1, 2, 3, 5]),
         users: 30,
         tags: 1,
@@ -37,6 +37,7 @@ fn busy(seed: u64) -> World {
         old: None,
         ..Options::draw(&mut rng)
     };
+    change(&mut options);
     let mut world = World::of(options, (rng, Rng::new(!seed)), None, false);
     world.run_until(60 * SECOND);
     assert_eq!(world.disagreement(), None, "seed {seed}");
@@ -62,7 +63,7 @@ fn empty(world: &mut World, backend: IpAddr) {
 }
 
 /// Who is on one of these backends as far as some director knows.
-fn left_behind(world: &World, backends: &[IpAddr]) -> Option<String> {
+pub fn left_behind(world: &World, backends: &[IpAddr]) -> Option<String> {
     (0..world.options.directors).find_map(|n| {
         let known = |user| world.known_at(n, user).map(|known| known.0);
         let left = (0..world.users.len())
@@ -89,7 +90,7 @@ fn assert_empty(world: &mut World, backends: &[IpAddr], seed: u64) {
 #[test]
 fn nobody_is_left_on_a_backend_to_which_users_were_being_moved() {
     for seed in 0..SEEDS {
-        let mut world = busy(seed);
+        let mut world = busy(seed, |_| {});
         send_users(&mut world, backend_ip(0));
         let pause = world.rng.pick(&[0, 10 * MS, SECOND, 3 * SECOND]);
         world.run_until(world.now + pause);
@@ -101,7 +102,7 @@ fn nobody_is_left_on_a_backend_to_which_users_were_being_moved() {
 #[test]
 fn nobody_is_left_on_either_of_two_backends_that_die_one_after_the_other() {
     for seed in 0..SEEDS {
-        let mut world = busy(seed);
+        let mut world = busy(seed, |_| {});
         empty(&mut world, backend_ip(0));
         let pause = world.rng.below(2 * SECOND);
         world.run_until(world.now + pause);

@@ -81,6 +81,7 @@ impl World {
         self.options.skew = self.options.skew.min(499 * MS);
         self.options.scripts_hang = false;
         self.options.unanswered_kicks = 0;
+        self.options.late_kicks = 0;
         for id in self.links.keys().copied().collect::<Vec<_>>() {
             for side in [0, 1] {
                 if let Some(link) = self.links.get_mut(&id) {

@@ -426,7 +426,8 @@ impl World {
             .split(|byte| *byte == b'\n')
             .filter(|line| !line.is_empty())
         {
-            if line.starts_with(b"PING") || line.starts_with(b"PONG") {
+            let renews = self.options.fencing && line.starts_with(b"ROLL");
+            if line.starts_with(b"PING") || line.starts_with(b"PONG") || renews {
                 self.stats.pings += 1;
                 continue;
             }

@@ -11,7 +11,7 @@ use homing_core::snapshot::Snapshot;
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::user_hash::Template;
 use homing_core::users::{Decision, Note, SHARDS, Shard, shard_of};
-use homing_core::{DelayReason, Mono, Refusal, UserKey, Via, Wall};
+use homing_core::{DelayReason, Mono, Refusal, UserHash, UserKey, Via, Wall};
 use homing_wire::ring::DirectorId;
 
 use crate::beside::{Beside, Found};
@@ -64,6 +64,9 @@ pub struct Process {
     pub sweep_order: [usize; SWEEP_STEPS],
     /// Since when a user is weak, and being killed, as seen from outside.
     pub flags: BTreeMap<UserKey, Flags>,
+    pub paused_since: Option<u64>,
+    /// With fencing: what the mail threads read of the lease, in simulated time.
+    pub lease_end: u64,
     /// For bugs that are put in.
     pub before: Before,
 }
@@ -105,6 +108,8 @@ pub struct SimTable {
     /// What each lookup core reads.
     pub read: Vec<Arc<Snapshot>>,
     pub beside: Beside,
+    /// Users whose sessions late kicks have not ended yet, by the serials of the kicks.
+    pub ending: BTreeMap<u64, UserHash>,
 }
 
 impl SimTable {
@@ -196,6 +201,10 @@ impl Table for SimTable {
         let result = self.touch(shard, action);
         self.looked();
         result
+    }
+
+    fn ending(&mut self) -> Vec<UserHash> {
+        self.ending.values().copied().collect()
     }
 
     fn room(&self) -> Result<(), Refusal> {
@@ -301,6 +310,9 @@ impl Process {
         if let Some(memory) = memory {
             ring.recall_backends(memory.backends.clone(), memory.gone.clone());
         }
+        if options.fencing {
+            ring.enable_fencing();
+        }
         let snapshot = Arc::clone(ring.snapshot());
         let core = || Core {
             tried: snapshot.generation,
@@ -320,6 +332,7 @@ impl Process {
                 misfiled: None,
                 read: vec![Arc::clone(&snapshot); options.cores],
                 beside: Beside::default(),
+                ending: BTreeMap::new(),
             },
             cores: (0..options.cores).map(|_| core()).collect(),
             notes: VecDeque::new(),
@@ -334,6 +347,8 @@ impl Process {
             sweep_at: 0,
             sweep_order: std::array::from_fn(|part| part),
             flags: BTreeMap::new(),
+            paused_since: None,
+            lease_end: 0,
             before: Before::default(),
             ring,
         }
@@ -343,7 +358,7 @@ impl Process {
     pub fn key(snapshot: &Snapshot, hash: u32, tag: usize) -> Option<UserKey> {
         Some(UserKey {
             tag: snapshot.tag(tag_name(tag).as_bytes())?,
-            hash: homing_core::UserHash(hash),
+            hash: UserHash(hash),
         })
     }
 }

@@ -21,6 +21,8 @@ pub enum Fault {
     Partition,
     /// One direction between two directors.
     OneWay,
+    /// Both directions between two directors.
+    LinkCut,
     /// A process dies; its kernel resets its connections.
     Crash,
     /// A machine dies; nobody hears about it.
@@ -115,6 +117,10 @@ pub struct Options {
     pub beside: u64,
     /// Of a hundred logins this many go through Homing's own proxy.
     pub proxied: u64,
+    /// `director_fencing`.
+    pub fencing: bool,
+    /// Of a hundred kicks this many take up to 45 s, in which their sessions go on.
+    pub late_kicks: u64,
 }
 
 impl Options {
@@ -175,6 +181,8 @@ impl Options {
             bulk_orders: false,
             beside: 0,
             proxied: 0,
+            fencing: false,
+            late_kicks: 0,
         }
     }
 

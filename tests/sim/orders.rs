@@ -97,7 +97,8 @@ impl World {
                 Order::Up(ip) => Some((ip, false)),
                 _ => None,
             },
-            many: false,
+            // It waits behind others.
+            many: order.is_kick() && self.options.late_kicks > 0,
         };
         self.asked.insert(ticket, asked);
         say!(self, "[{n}] {ticket:?} order {order:?}");
@@ -172,7 +173,9 @@ impl World {
         }
         let weighs = asked.and_then(|asked| asked.weighs);
         let downs = asked.and_then(|asked| asked.downs);
+        self.last_answer = Some(answer.clone());
         match answer {
+            Answer::Unconfirmed(_) => {}
             Answer::Done => {
                 self.stats.orders += 1;
                 self.weights.extend(weighs);

@@ -35,18 +35,18 @@ impl Report {
 
     /// Every invariant that was broken, and how to see it again.
     pub fn failures(&self) -> String {
-        let mut by_name: BTreeMap<&str, Vec<(u64, &str)>> = BTreeMap::new();
+        let mut by_name: BTreeMap<&str, Vec<(&Outcome, &str)>> = BTreeMap::new();
         for outcome in &self.outcomes {
             if let Some(violation) = &outcome.violation {
                 let seeds = by_name.entry(violation.name).or_default();
-                seeds.push((outcome.seed, &violation.text));
+                seeds.push((outcome, &violation.text));
             }
         }
         let mut text = String::new();
         for (name, seeds) in by_name {
             text += &format!("\n{name}: {} seeds\n", seeds.len());
-            for (seed, what) in seeds.iter().take(8) {
-                text += &format!("  HOMING_SIM_SEED={seed}: {what}\n");
+            for (outcome, what) in seeds.iter().take(8) {
+                text += &format!("  {}={}: {what}\n", outcome.variable, outcome.seed);
             }
         }
         text
@@ -54,6 +54,11 @@ impl Report {
 
     fn total(&self, of: impl Fn(&Outcome) -> u64) -> u64 {
         self.outcomes.iter().map(of).sum()
+    }
+
+    /// Whether more than a third of all logins became sessions, in spite of the faults.
+    pub fn logins_succeed(&self) -> bool {
+        3 * self.total(|it| it.stats.answered) > self.total(|it| it.stats.logins)
     }
 
     /// L1 for rings of Homing directors: 99 % within 10 s, all whose clocks are right within 60 s. Two more

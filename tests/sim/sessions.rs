@@ -91,6 +91,7 @@ impl World {
     }
 
     pub fn open_session(&mut self, n: usize, user: usize, backend: IpAddr) {
+        self.check_promise(user, backend);
         let id = self.next_session;
         self.next_session += 1;
         let expire = u64::from(self.options.expire_secs) * SECOND;
@@ -265,6 +266,9 @@ impl World {
     }
 
     pub fn carry_out_kick(&mut self, n: usize, kick: &Kick, serial: u64) {
+        if let Some(process) = self.nodes[n].process.as_mut() {
+            process.table.ending.remove(&serial);
+        }
         if !self.is_left_out(kick) {
             for id in self.meant(n, kick) {
                 self.sessions.remove(&id);

@@ -3,13 +3,16 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+mod absence;
 mod beside;
 mod bugs;
 mod check;
 mod claims;
 mod cores;
+mod cut_link;
 mod drive;
 mod faults;
+mod fencing;
 mod flood;
 mod flush;
 mod heal;
@@ -38,6 +41,8 @@ const SEEDS: u64 = 256;
 /// What became of one seed.
 struct Outcome {
     seed: u64,
+    /// The environment variable that runs it alone.
+    variable: &'static str,
     hash: u64,
     stats: Stats,
     violation: Option<Violation>,
@@ -49,10 +54,15 @@ struct Outcome {
     skewed: bool,
 }
 
-/// Runs one seed to its end. A panic in the machine is a violation like others.
+/// Runs one seed to its end.
 fn run(seed: u64, bug: Option<Bug>, print: bool) -> Outcome {
-    let mut world = World::new(seed, bug, print);
-    let ended = catch_unwind(AssertUnwindSafe(|| world.run()));
+    finish(seed, World::new(seed, bug, print), World::run)
+}
+
+/// A panic in the machine is a violation like others.
+fn finish(seed: u64, mut world: World, run: impl FnOnce(&mut World)) -> Outcome {
+    let ended = catch_unwind(AssertUnwindSafe(|| run(&mut world)));
+    world.stats.simulated = world.now;
     if let Err(panic) = ended {
         let text = panic
             .downcast_ref::<String>()
@@ -62,6 +72,10 @@ fn run(seed: u64, bug: Option<Bug>, print: bool) -> Outcome {
     }
     Outcome {
         seed,
+        variable: match world.options.fencing {
+            true => "HOMING_SIM_FENCED_SEED",
+            false => "HOMING_SIM_SEED",
+        },
         hash: world.trace.hash(),
         directors: world.options.directors,
         strict: world.options.strict,
@@ -82,7 +96,7 @@ fn number(name: &str, otherwise: u64) -> u64 {
 }
 
 /// Runs seeds on all processors. What fails is said at once: a long run may be stopped before its end.
-fn run_all(seeds: std::ops::Range<u64>) -> Vec<Outcome> {
+fn run_all(seeds: std::ops::Range<u64>, run: impl Fn(u64) -> Outcome + Sync) -> Vec<Outcome> {
     use std::sync::atomic::{AtomicU64, Ordering};
     let next = AtomicU64::new(seeds.start);
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
@@ -93,9 +107,9 @@ fn run_all(seeds: std::ops::Range<u64>) -> Vec<Outcome> {
             if seed >= seeds.end {
                 return done;
             }
-            let outcome = run(seed, None, false);
+            let outcome = run(seed);
             if let Some(Violation { name, text }) = &outcome.violation {
-                println!("HOMING_SIM_SEED={seed}: {name}: {text}");
+                println!("{}={seed}: {name}: {text}", outcome.variable);
             }
             done.push(outcome);
         }
@@ -121,7 +135,7 @@ fn seeds() {
     }
     let from = number("HOMING_SIM_FROM", 0);
     let seeds = from..from + number("HOMING_SIM_SEEDS", SEEDS);
-    let report = Report::of(|| run_all(seeds));
+    let report = Report::of(|| run_all(seeds, |seed| run(seed, None, false)));
     println!("{report}");
     assert!(report.is_clean(), "{}", report.failures());
     assert!(

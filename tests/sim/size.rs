@@ -14,9 +14,8 @@ const LOGINS: u64 = 200;
 const STEP: u64 = 10 * MS;
 
 /// A ring without faults in which nobody does anything by himself. Every packet takes 0.1 to 2 ms.
-pub fn calm(directors: usize) -> World {
-    let mut rng = Rng::new(1);
-    let options = Options {
+pub fn calm_options(directors: usize) -> Options {
+    Options {
         directors,
         cores: 1,
         users: 300,
@@ -42,9 +41,18 @@ pub fn calm(directors: usize) -> World {
         fault_every: SECOND,
         order_every: 0,
         forced_orders: false,
-        ..Options::draw(&mut rng)
-    };
-    let mut world = World::of(options, (rng, Rng::new(2)), None, false);
+        ..Options::draw(&mut Rng::new(1))
+    }
+}
+
+/// Such a ring, when it has come together.
+pub fn calm(directors: usize) -> World {
+    let mut world = World::of(
+        calm_options(directors),
+        (Rng::new(1), Rng::new(2)),
+        None,
+        false,
+    );
     world.run_until(120 * SECOND);
     assert_eq!(world.disagreement(), None, "{directors} directors");
     world

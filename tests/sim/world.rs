@@ -8,16 +8,17 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 
 use homing_core::UserKey;
-use homing_core::ring::{ConnId, Flush, FlushResult, Kick, Order, Ticket};
+use homing_core::ring::{Answer, ConnId, Flush, FlushResult, Kick, Order, Ticket};
 use homing_wire::ring::DirectorId;
 
 use crate::bugs::Bug;
 use crate::claims::Claim;
 use crate::faults::Cure;
+use crate::fencing::Leftover;
 use crate::heal::Phase;
 use crate::net::{Link, LinkId};
 use crate::node::Node;
-use crate::options::{MS, Options, SECOND};
+use crate::options::{Fault, MS, Options, SECOND};
 use crate::orders::Asked;
 use crate::rng::Rng;
 use crate::sessions::{Session, User};
@@ -41,6 +42,8 @@ pub struct At {
 pub enum Event {
     Boot(usize),
     Tick(At),
+    /// A process that stood still goes on.
+    Resume(At),
     /// The control core takes the notes out of their queue.
     Drain(At),
     /// It visits the shards whose notes were lost.
@@ -158,6 +161,7 @@ pub struct World {
     pub users: Vec<User>,
     pub sessions: BTreeMap<u64, Session>,
     pub next_session: u64,
+    pub leftovers: Vec<Leftover>,
     /// Addresses of backends whose users were forgotten by an operator's order, and when.
     pub forced: BTreeMap<IpAddr, u64>,
     /// Users, by hash, whose sessions are excused, and until when.
@@ -182,6 +186,7 @@ pub struct World {
     pub next_ticket: u64,
     /// The last one that failed.
     pub refused: Option<Ticket>,
+    pub last_answer: Option<Answer>,
     /// The ring was disturbed until then, as far as is known now.
     pub disturbed: u64,
     /// When a connection was last too narrow for the ring's news.
@@ -221,6 +226,10 @@ impl World {
         world.beside = beside;
         world.claims = Rng::new(seed.rotate_left(16) + 1);
         world.options.proxied = world.claims.pick(&[0, 0, 50, 100]);
+        let has_faults = !world.options.strict && !world.options.faults.is_empty();
+        if has_faults && Rng::new(seed.rotate_left(8) + 1).percent(25) {
+            world.options.faults.push(Fault::LinkCut);
+        }
         world
     }
 
@@ -236,6 +245,7 @@ impl World {
             users: Vec::new(),
             sessions: BTreeMap::new(),
             next_session: 0,
+            leftovers: Vec::new(),
             forced: BTreeMap::new(),
             forced_users: BTreeMap::new(),
             moved: BTreeMap::new(),
@@ -248,6 +258,7 @@ impl World {
             asked: BTreeMap::new(),
             next_ticket: 0,
             refused: None,
+            last_answer: None,
             disturbed: 0,
             clogged: None,
             torn: None,
@@ -382,7 +393,6 @@ impl World {
         while self.violation.is_none() && self.phase != Phase::Done && !self.queue.is_empty() {
             self.step();
         }
-        self.stats.simulated = self.now;
     }
 
     fn step(&mut self) {
@@ -444,6 +454,7 @@ impl World {
         match event {
             Event::Boot(n) => self.boot(n),
             Event::Tick(at) => self.tick(at.node),
+            Event::Resume(at) => self.resume(at.node),
             Event::Drain(at) => self.drain(at.node),
             Event::Visit(at) => self.visit_lost(at.node),
             Event::SweepStep(at) => self.sweep_step(at.node),
@@ -505,6 +516,7 @@ impl World {
 fn process_of(event: &Event) -> Option<At> {
     match event {
         Event::Tick(at)
+        | Event::Resume(at)
         | Event::Drain(at)
         | Event::Visit(at)
         | Event::SweepStep(at)

@@ -87,7 +87,10 @@ impl Flush {
     /// What it did to each backend that it was about. Sessions of all are counted together.
     pub fn of_each(&self, host: Option<IpAddr>) -> Vec<Flushed> {
         let of = |it: &Host| Flushed {
-            ended: Ended::of(self.ended.reply.clone()),
+            ended: Ended {
+                unconfirmed_directors: self.ended.unconfirmed_directors.clone(),
+                ..Ended::of(self.ended.reply.clone())
+            },
             ..self.of(Some(it.ip))
         };
         match host {

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::conversation::{Answer, Conversation};
-use crate::wire::admin::{Astray, Command, Reply, Whose, read};
+use crate::wire::admin::{Astray, CONFIRMS, Command, Reply, User, Whose, read};
 
 /// Between two counts, at first; each takes Dovecot a list of all sessions, so it doubles up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -35,7 +35,9 @@ pub struct Ended {
     pub sessions_survived: Option<u64>,
     /// Those among them that should have ended: their users are elsewhere, and the log has the reason.
     pub sessions_astray: Option<u64>,
-    /// The same with the reason; `None`: nobody has looked for any.
+    /// Directors that have not confirmed that the sessions are gone there, as address and port; null: nobody was asked.
+    pub unconfirmed_directors: Option<Vec<String>>,
+    /// [`Ended::sessions_astray`] with the reason; `None`: nobody has looked for any.
     #[serde(skip)]
     pub astray: Option<Astray>,
 }
@@ -53,6 +55,7 @@ impl Ended {
             sessions_ended: None,
             sessions_survived: None,
             sessions_astray: None,
+            unconfirmed_directors: None,
             astray: None,
         }
     }
@@ -78,6 +81,7 @@ pub async fn end_sessions<C: Conversation>(
     if !is_watching || ended.reply != Answer::OK {
         return Ok(ended);
     }
+    ended.unconfirmed_directors = unconfirmed(director).await?;
     if let Some(before) = before
         && let Some(left) = left_of(before, director).await?
     {
@@ -93,6 +97,25 @@ pub async fn end_sessions<C: Conversation>(
         None => ended.sessions_survived.filter(|survived| *survived == 0),
     };
     Ok(ended)
+}
+
+/// Waits until every director that can be reached has ended the sessions of the commands before, or for `move_timeout`.
+/// Returns the others. `None`: this director cannot be asked.
+pub async fn unconfirmed<C: Conversation>(
+    director: &mut C,
+) -> Result<Option<Vec<String>>, C::Fault> {
+    let nobody = Command::UserLookup {
+        user: User::Hash(0),
+        tag: b"".into(),
+        why: true,
+    };
+    let facts = read::facts(&director.ask(&nobody).await?);
+    if !facts.iter().any(|fact| fact.0 == CONFIRMS) {
+        return Ok(None);
+    }
+    Ok(read::unconfirmed(
+        &director.ask(&Command::Confirmations).await?,
+    ))
 }
 
 /// Waits until all sessions that were counted have ended, or no more do. Returns how many are left.

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::conversation::{Answer, Conversation};
-use super::sessions::{Ended, count, end_sessions};
+use super::sessions::{Ended, count, end_sessions, unconfirmed};
 use crate::admin::documents::tags;
 use crate::core::ip_text::ip_text;
 use crate::wire::admin::read::{self, Host};
@@ -155,7 +155,10 @@ pub async fn kick<C: Conversation>(
             nowait,
         },
     };
-    let ended = end_sessions(director, order, gentle, whose).await?;
+    let mut ended = end_sessions(director, order, gentle, whose).await?;
+    if counts && field.is_some() && ended.reply == Answer::OK {
+        ended.unconfirmed_directors = unconfirmed(director).await?;
+    }
     let same = Whose::User {
         user: User::Name(user.as_bytes().into()),
         except: None,

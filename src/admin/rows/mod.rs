@@ -19,8 +19,8 @@ use crate::core::users::Entry;
 use crate::core::{BackendSlot, DelayReason, UserHash, UserKey};
 use crate::wire::admin::histograms::{Counts, HistogramRow};
 use crate::wire::admin::{
-    DrainRow, FAILED, Fact, FailureRow, HealthRow, HostRow, LoginsRow, LookupRow, UserRow,
-    write_removed_host,
+    CONFIRMS, DrainRow, FAILED, Fact, FailureRow, HealthRow, HostRow, LoginsRow, LookupRow,
+    UserRow, write_removed_host,
 };
 
 /// HOST-LIST. `users`: how many are on each slot.
@@ -213,6 +213,9 @@ pub fn facts(hash: UserHash, known: Option<&Whereabouts>, failed: u64) -> Vec<Fa
         facts.push(("drain", word(drain.state).to_owned()));
     }
     facts.push((FAILED, failed.to_string()));
+    if hash.0 == 0 {
+        facts.push((CONFIRMS, "yes".to_owned()));
+    }
     let owned = |(name, value): (&str, String)| (name.to_owned(), value);
     facts.into_iter().map(owned).collect()
 }

@@ -16,7 +16,7 @@ use super::place::addresses;
 use super::{Done, connect, sessions};
 use crate::admin::documents::Drain;
 use crate::admin::operator::drain::{self, Pace, users_of};
-use crate::admin::operator::sessions::astray_at;
+use crate::admin::operator::sessions::{astray_at, unconfirmed};
 use crate::core::ip_text::ip_text;
 use crate::net::clock;
 use crate::wire::admin::read::{self, Host};
@@ -110,6 +110,7 @@ fn wait(mut client: Client, args: &DrainArgs, targets: &[IpAddr]) -> Done {
             );
             outcome.failed(Code::Temporary);
         }
+        sessions::name_unconfirmed(now(unconfirmed(&mut client))?.as_deref());
         for ip in targets {
             let astray = now(astray_at(&mut client, *ip))?;
             if let Some(failure) = sessions::failure(astray.as_ref()) {

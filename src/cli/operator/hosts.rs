@@ -320,6 +320,7 @@ pub(super) fn flush(args: &FlushArgs) -> Done {
             None if *reply == Answer::OK => None,
             None => Some(Failure::temporary(format!("flush: {}", reply.text()))),
         };
+        sessions::name_unconfirmed(flush.ended.unconfirmed_directors.as_deref());
         let astray = sessions::failure(flush.ended.astray.as_ref());
         for failure in failed.into_iter().chain(astray) {
             eprintln!("{failure}");

@@ -39,6 +39,16 @@ pub(super) fn text(ended: &Ended) -> String {
     }
 }
 
+/// Names the directors at which sessions may go on, if there are any.
+pub(super) fn name_unconfirmed(directors: Option<&[String]>) {
+    if let Some(directors @ [_, ..]) = directors {
+        eprintln!(
+            "not confirmed by {}: sessions may go on there; see `homing ring status`",
+            directors.join(", ")
+        );
+    }
+}
+
 /// Says whose sessions were counted, if any were and others may have had more.
 pub(super) fn name_counted(client: &mut Client, ended: &Ended) {
     if let (Some(_), Some(count)) = (ended.sessions_ended, directors(client)) {

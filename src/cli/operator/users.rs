@@ -218,6 +218,7 @@ pub(super) fn move_user(args: &MoveArgs) -> Done {
         output::json(&moved)?;
     }
     name_fixed(&moved);
+    sessions::name_unconfirmed(moved.ended.unconfirmed_directors.as_deref());
     if *reply == Answer::Known(Reply::TryAgain) {
         return Err(Failure::temporary(format!(
             "{} (hash {hash}) is already being moved: wait a while for that to be finished",
@@ -273,6 +274,7 @@ pub(super) fn kick(args: &KickArgs) -> Done {
     if args.common.json {
         output::json(&kicked)?;
     }
+    sessions::name_unconfirmed(ended.unconfirmed_directors.as_deref());
     if ended.reply != Answer::OK {
         let (user, text) = (&args.user, ended.reply.text());
         return Err(Failure::temporary(format!("{user}: {text}")));

@@ -73,6 +73,8 @@ impl Ring {
             answers: true,
             directors: u32::try_from(view.directors.len()).unwrap_or(u32::MAX),
             missing: missing.iter().map(name).collect(),
+            tunnel: view.tunnel.as_ref().map(name),
+            fencing: view.fencing.clone(),
             ..own
         }
     }
@@ -153,6 +155,8 @@ mod tests {
         let unanswered = Ring::of(None, &[], &snapshot, NOW);
         assert_eq!((unanswered.answers, unanswered.unsynced), (false, 7));
         let view = RingView {
+            tunnel: None,
+            fencing: None,
             me: id(1),
             directors: (1..=5).map(id).collect(),
             neighbours: Vec::new(),

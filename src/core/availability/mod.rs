@@ -3,6 +3,9 @@
 mod facts;
 
 use std::fmt;
+use std::net::SocketAddr;
+
+use crate::ring::FencingStatus;
 
 use crate::Mono;
 use crate::failures::Recent;
@@ -74,6 +77,10 @@ pub struct Ring {
     pub directors: u32,
     /// Those of which nothing is heard.
     pub missing: Vec<String>,
+    /// The neighbour that is reached only through other directors.
+    pub tunnel: Option<String>,
+    /// `None`: fencing is off, or the ring thread does not answer.
+    pub fencing: Option<FencingStatus>,
 }
 
 /// What is known.
@@ -124,10 +131,12 @@ impl fmt::Display for Availability {
 
 /// Judges.
 pub fn judge(facts: &Facts) -> Availability {
-    let ring = of_ring(&facts.ring).into_iter();
+    let fencing = facts.ring.fencing.as_ref().and_then(of_fencing);
+    let ring = fencing.into_iter().chain(of_ring(&facts.ring));
     let mut objections: Vec<Objection> = ring
         .chain(of_tags(&facts.tags))
         .chain(missing(&facts.ring))
+        .chain(facts.ring.tunnel.as_deref().map(of_tunnel))
         .chain(facts.failures.iter().filter_map(of_failures))
         .collect();
     // Stable: of what is equally bad the cause is named before what comes of it.
@@ -168,6 +177,46 @@ fn of_ring(ring: &Ring) -> Option<Objection> {
         text,
         look: RING,
     })
+}
+
+fn of_fencing(status: &FencingStatus) -> Option<Objection> {
+    let (present, all) = (status.present, status.directors);
+    let (everybody, text) = match (status.lease_secs, status.awaited.first()) {
+        (0, _) => (
+            CanLogIn::No,
+            format!(
+                "this director is fenced, with {present} of {all} directors in its ring: logins are refused"
+            ),
+        ),
+        (_, Some(id)) => (
+            CanLogIn::Partly,
+            format!(
+                "director {} may still hold a lease: moves wait for it, with {} users",
+                SocketAddr::new(id.ip, id.port),
+                status.held_moves
+            ),
+        ),
+        (seconds, None) if 2 * present <= all => (
+            CanLogIn::Partly,
+            format!("this director reaches no majority: it is fenced in {seconds} s"),
+        ),
+        _ => return None,
+    };
+    Some(Objection {
+        everybody,
+        text,
+        look: RING,
+    })
+}
+
+fn of_tunnel(neighbour: &str) -> Objection {
+    Objection {
+        everybody: CanLogIn::Partly,
+        text: format!(
+            "the link to director {neighbour} is down: the ring goes through the other directors"
+        ),
+        look: RING,
+    }
 }
 
 fn missing(ring: &Ring) -> Option<Objection> {
@@ -292,7 +341,7 @@ mod tests {
                 handshaked: true,
                 unsynced: 0,
                 directors: 3,
-                missing: Vec::new(),
+                ..Ring::default()
             },
             failures: Vec::new(),
         }
@@ -303,6 +352,37 @@ mod tests {
         let mut facts = good();
         change(&mut facts);
         assert_eq!(judge(&facts).to_string(), text);
+    }
+
+    #[test]
+    fn fencing_has_its_lines() {
+        let fenced = |lease_secs, present, awaited: &[_]| {
+            let status = FencingStatus {
+                lease_secs,
+                present,
+                directors: 3,
+                awaited: awaited.to_vec(),
+                held_moves: 7,
+            };
+            |it: &mut Facts| it.ring.fencing = Some(status)
+        };
+        let third = homing_wire::ring::DirectorId {
+            ip: [10, 0, 0, 3].into(),
+            port: 9090,
+        };
+        says(fenced(19, 2, &[]), "Yes");
+        says(
+            fenced(19, 2, &[third]),
+            "Partly: director 10.0.0.3:9090 may still hold a lease: moves wait for it, with 7 users",
+        );
+        says(
+            fenced(9, 1, &[]),
+            "Partly: this director reaches no majority: it is fenced in 9 s",
+        );
+        says(
+            fenced(0, 1, &[]),
+            "No: this director is fenced, with 1 of 3 directors in its ring: logins are refused",
+        );
     }
 
     #[test]

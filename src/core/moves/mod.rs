@@ -66,7 +66,7 @@ impl State {
     ];
 
     /// Whether an answer to [`Effect::Kick`] is to come.
-    fn has_kick(self) -> bool {
+    pub(crate) fn has_kick(self) -> bool {
         matches!(self, State::Killing | State::Notified)
     }
 }

@@ -9,7 +9,7 @@ use super::{ConnId, Recall, Ring, Table};
 use crate::backends::{HostLine, NewerSide, SURE};
 use crate::users::{SHARDS, StaleSide, missed_flush};
 use crate::{Mono, Wall};
-use homing_wire::ring::{Command, DirectorId, HOMING_STAMPS, Order};
+use homing_wire::ring::{Command, DirectorId, HOMING_ROLL, HOMING_STAMPS, Order};
 
 /// After this long two directors that have met have told each other all users.
 const MEETING: u64 = 10 * Mono::SECOND;
@@ -45,10 +45,12 @@ impl Ring {
         }
     }
 
-    /// Whether the later order about a backend counts in a handshake. Not if both directors are in complete rings: a backend
-    /// that only one of them has may have sessions.
+    /// Whether the later order about a backend counts in a handshake. Between complete rings only if the other director
+    /// does the same: an older one takes our block as it comes.
     fn compares_stamps(&self, id: ConnId) -> bool {
-        let begins = |conn: &super::Conn| conn.joining && conn.established.is_none();
+        let begins = |conn: &super::Conn| {
+            conn.homing >= HOMING_ROLL || conn.joining && conn.established.is_none()
+        };
         let begins = self.conns.get(id).is_some_and(begins);
         begins || self.recalls() || !self.standing.handshaked
     }
@@ -189,6 +191,7 @@ impl Ring {
         let joining = self.conns.get(id).is_some_and(|conn| conn.joining);
         match (self.speaks_for_a_ring(id), joining) {
             (false, true) => StaleSide::Both,
+            (false, false) if self.is_rejoining || self.lease.is_some() => StaleSide::Outdated,
             (false, false) => StaleSide::Ours,
             (true, true) if handed => StaleSide::Theirs,
             (true, _) => StaleSide::Neither,

@@ -61,6 +61,10 @@ impl Ring {
     /// USER-WEAK of our own.
     pub(super) fn ask_everybody(&mut self, entry: &Entry) {
         self.recent_lines.forget();
+        // It is asked again later.
+        if !self.reaches_all_that_serve() {
+            return;
+        }
         let host = self.address_of(entry.backend());
         let hash = Hash::new(entry.key().hash.0);
         if let (Some(host), Some(hash)) = (host, hash) {

@@ -60,6 +60,44 @@ const KNOCK_LIMIT: u64 = 3 * Mono::SECOND;
 /// Bytes told from which on that is so: two directors are done with fewer in a moment.
 const MUCH: u64 = 1 << 20;
 
+/// A director that has not answered a dial by then is also dialled through the others: the kernel has asked twice.
+const DETOUR: u64 = Mono::SECOND + Mono::SECOND / 10;
+
+/// What a connection has instead of a socket if other directors forward its bytes.
+#[derive(Debug)]
+pub(super) struct Tunnel {
+    /// The connection over which its segments leave.
+    pub carrier: ConnId,
+    pub peer: DirectorId,
+    /// The dialler's number for it.
+    pub number: u32,
+    /// Bytes that were sent, and how many of them the peer has read.
+    pub sent: u64,
+    pub acked: u64,
+    /// Bytes that were read, and of how many the peer knows that.
+    pub received: u64,
+    pub confirmed: u64,
+}
+
+impl Tunnel {
+    pub(super) fn new(carrier: ConnId, peer: DirectorId, number: u32) -> Tunnel {
+        Tunnel {
+            carrier,
+            peer,
+            number,
+            sent: 0,
+            acked: 0,
+            received: 0,
+            confirmed: 0,
+        }
+    }
+
+    /// These count as not written, so that a handshake does not fill the buffers of the directors in between.
+    pub(super) fn unacked(&self) -> usize {
+        usize::try_from(self.sent - self.acked).unwrap_or(usize::MAX)
+    }
+}
+
 /// One connection.
 #[derive(Debug)]
 pub(super) struct Conn {
@@ -70,6 +108,10 @@ pub(super) struct Conn {
     pub director: Option<DirectorId>,
     /// TCP is through.
     pub connected: bool,
+    /// `None`: it has a socket.
+    pub tunnel: Option<Tunnel>,
+    /// TCP took so long that a tunnel was tried.
+    pub detoured: bool,
     pub stage: Stage,
     /// 0 before VERSION.
     pub peer_minor: u32,
@@ -147,6 +189,8 @@ impl Conn {
             address,
             director,
             connected: role == Role::Acceptor,
+            tunnel: None,
+            detoured: false,
             stage: Stage::Version,
             peer_minor: 0,
             homing: 0,
@@ -211,6 +255,11 @@ impl Conn {
         self.role == Role::Dialler
     }
 
+    /// Whether it is a tunnel that we have opened to this director.
+    pub(super) fn is_tunnel_to(&self, director: DirectorId) -> bool {
+        self.is_dialler() && self.tunnel.as_ref().is_some_and(|it| it.peer == director)
+    }
+
     /// Whether a command may be written: the peer understands it, and has our first lines.
     pub(super) fn takes(&self, min_minor: u32, min_homing: u32) -> bool {
         let understood = self.peer_minor >= min_minor && self.homing >= min_homing;
@@ -268,6 +317,8 @@ impl Conn {
     pub(super) fn answer_expected_until(&self) -> Mono {
         match self.introduced() {
             true => self.progress.after(STANDSTILL),
+            // The dial before it has had that time.
+            false if self.tunnel.is_some() => self.since,
             false => self.since.after(ANSWER),
         }
     }
@@ -332,6 +383,9 @@ impl Conn {
 
     fn own_deadline(&self, neighbour: bool, idle: u64, most: u64) -> (Mono, Due) {
         if !self.connected {
+            if self.expects_homing && !self.detoured {
+                return (self.since.after(DETOUR), Due::Detour);
+            }
             let limit = match self.knocks_for {
                 Some(_) => KNOCK_LIMIT,
                 None => DIAL_LIMIT,
@@ -390,6 +444,8 @@ pub(super) enum Due {
     Ping,
     /// Dial its director once more.
     Probe,
+    /// Dial its director through the others as well.
+    Detour,
     /// Ask whether its host is there.
     Knock,
     /// Close it if a better left waits for its place.

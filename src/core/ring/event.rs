@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 
+use super::notice::Notice;
 use crate::ip_text::ip_text;
 use crate::words::{Utc, counted};
 use crate::{Mono, UserHash, Wall};
@@ -128,6 +129,8 @@ pub enum Event {
     OtherSetting(DirectorId, Setting),
     /// From now on its times are corrected; this many seconds ahead.
     Corrected(DirectorId, i64),
+    /// A stall, a lease or a tunnel.
+    Notice(Notice),
 }
 
 /// The source of an order.
@@ -281,6 +284,11 @@ impl Event {
             | Event::Member(..) => Level::Info,
             Event::Quit(..) | Event::OrderedAt(..) => Level::Info,
             Event::Ordered(change) => change.level(),
+            Event::Notice(Notice::CaughtUp | Notice::LeaseGranted) => Level::Info,
+            Event::Notice(Notice::LeaseExpired | Notice::CannotFence) => Level::Error,
+            Event::Notice(Notice::Stalled(_) | Notice::Unfenced | Notice::Tunnel(_)) => {
+                Level::Warning
+            }
             Event::Closed { level, .. } => *level,
             Event::Lost { neighbour, .. } => {
                 if *neighbour {
@@ -318,6 +326,9 @@ impl Event {
             Event::Repair(_) => "repair",
             Event::Member(..) => "member",
             Event::Ordered(change) => change.cause(),
+            Event::Notice(Notice::Stalled(_) | Notice::CaughtUp) => "stall",
+            Event::Notice(Notice::Tunnel(_)) => "tunnel",
+            Event::Notice(_) => "fencing",
             Event::OrderedAt(..) => "order",
             Event::Ignored(_) => "ignored",
             Event::MoveTimedOut(..) => "move",
@@ -387,6 +398,15 @@ fn drained(ip: IpAddr, users: u64, seconds: Option<u64>) -> String {
     }
 }
 
+fn placed_twice(hash: UserHash, theirs: IpAddr, winner: IpAddr) -> String {
+    format!(
+        "user hash {} was placed by two directors on different hosts: one said {}; it is now on {}",
+        hash.0,
+        ip_text(theirs),
+        ip_text(winner)
+    )
+}
+
 fn differs(id: DirectorId, by: u64) -> String {
     format!("director {}: its clock differs by {by} s", name(id))
 }
@@ -436,14 +456,7 @@ impl fmt::Display for Event {
                 hash,
                 theirs,
                 winner,
-            } => write!(
-                f,
-                "user hash {} was placed by two directors on different hosts: one said {}; it is \
-                 now on {}",
-                hash.0,
-                ip_text(*theirs),
-                ip_text(*winner)
-            ),
+            } => f.write_str(&placed_twice(*hash, *theirs, *winner)),
             Event::Repair(id) => write!(
                 f,
                 "director {} has other backends: telling all of ours again",
@@ -452,6 +465,7 @@ impl fmt::Display for Event {
             Event::Member(id, true) => write!(f, "director {} added to the ring", name(*id)),
             Event::Member(id, false) => write!(f, "director {} removed from the ring", name(*id)),
             Event::Ordered(change) => change.fmt(f),
+            Event::Notice(notice) => notice.fmt(f),
             Event::OrderedAt(id, text) => {
                 write!(f, "at director {}: admin client {text}", name(*id))
             }

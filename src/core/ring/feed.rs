@@ -25,15 +25,16 @@ impl Ring {
     /// before, and nobody else would tell it these: all are told once more. It is in a complete ring when its own SYNC
     /// is home. That has to pass us, and comes behind these users.
     ///
-    /// Between Homing directors only; a Dovecot does not say that it is joining.
+    /// Between Homing directors only; a Dovecot does not say that it is joining. With fencing any right is told: it may have
+    /// been away for a moment, and must know every user.
     pub(super) fn feed_again(&mut self, left: ConnId) {
         let handed = |conn: &Conn| conn.tally.users > 0;
         if self.standing.handshaked || !self.conns.get(left).is_some_and(handed) {
             return;
         }
         for conn in self.conns.map.values_mut() {
-            let is_joining = conn.is_dialler() && conn.joining && conn.homing >= HOMING_USERS;
-            if is_joining && conn.offered {
+            let may_lack_users = conn.joining || self.lease.is_some();
+            if conn.is_dialler() && may_lack_users && conn.homing >= HOMING_USERS && conn.offered {
                 conn.again |= conn.cursor.is_none();
                 conn.cursor = Some(0);
                 self.feeding = true;
@@ -64,6 +65,10 @@ impl Ring {
                 return;
             }
             conn.cursor = Some(shard + 1);
+            self.offer_moves(id, shard, table);
+            let Some(conn) = self.conns.get_mut(id) else {
+                return;
+            };
             entries.clear();
             // The lock is held for a copy only.
             table.with(shard, |shard| {

@@ -74,7 +74,10 @@ impl Ring {
         self.spent += match command {
             Command::HandUser(_) => 0,
             Command::Ask { .. } => QUESTION,
-            Command::Ordered { .. } | Command::Drain(_) | Command::Quiet { .. } => USER_ORDER,
+            Command::Ordered { .. }
+            | Command::Drain(_)
+            | Command::Quiet { .. }
+            | Command::Roll(_) => USER_ORDER,
             _ => IDLE_LINE,
         };
     }

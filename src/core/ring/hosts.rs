@@ -178,6 +178,7 @@ impl Ring {
     }
 
     pub(super) fn retire(&mut self, slot: BackendSlot) {
+        self.doubt_backends();
         self.retired.push((slot, SWEEPS));
         self.hosts_gone = true;
         self.stale = true;
@@ -185,6 +186,9 @@ impl Ring {
 
     /// Every shard has been swept once more.
     pub(super) fn swept(&mut self) {
+        if self.skipped().is_empty() {
+            self.move_log.expire(self.now.wall);
+        }
         for (_, left) in &mut self.retired {
             *left -= 1;
         }

@@ -148,6 +148,9 @@ impl Ring {
                 number,
                 by,
             } => self.not_asked(*director, *number, *by),
+            Command::Moved(moved) => self.moved_received(id, *moved, table),
+            Command::Roll(call) => self.roll_call_received(id, call, table),
+            Command::Via(segment) => self.segment_received(id, segment),
             Command::DirectorRemove(named) => self.removal_received(id, *named),
             Command::Sync(sync) => self.sync_received(*sync, table),
             Command::UserKilled(hash) => self.killed_received(UserHash(hash.get()), table),
@@ -189,8 +192,8 @@ impl Ring {
             }
             Order::HostRemove(ip) => self.host_gone(id, *ip, origin, true),
             Order::HostFlush(ip) => self.host_gone(id, *ip, origin, false),
-            Order::UserMove { hash, host } => {
-                self.move_received(id, origin, (*hash, *host), table);
+            Order::UserMove { hash, host, stamp } => {
+                self.move_received(id, origin, (*hash, *host, *stamp), table);
             }
             Order::UserKilledEverywhere(hash) => {
                 if seen != Seen::Duplicate {
@@ -266,6 +269,7 @@ impl Ring {
     pub(super) fn add_member(&mut self, id: DirectorId) -> Result<(), TooManyMembers> {
         match self.members.add(id) {
             Ok(true) => {
+                self.doubt_majority();
                 self.say(Event::Member(id, true));
                 if self.standing.synced {
                     self.arm_preferred();
@@ -329,6 +333,7 @@ impl Ring {
     /// A director has just been marked as removed.
     pub(super) fn member_removed(&mut self, named: DirectorId, sender: Option<DirectorId>) {
         self.arm_purge();
+        self.doubt_majority();
         // The one that is removed hears about it too: else it would not know why it is cut off.
         self.broadcast(&Command::DirectorRemove(named), sender);
         // One that has connected and not said who it is would come back with its ME.

@@ -9,8 +9,11 @@
 //!
 //! | module | what it is about |
 //! |---|---|
+//! | `input` | what the driver tells the machine |
 //! | `connection`, `tally`, `connections` | one connection: buffers, stage, timers; what is counted for it; all of them |
 //! | `neighbours` | the neighbours on the left and on the right, CONNECT |
+//! | `probing` | a neighbour is silent |
+//! | `tunnel` | a right that is reached through other directors |
 //! | `gap` | a gap between others |
 //! | `search` | dialling for a right, being alone |
 //! | `joined` | news of directors that have joined the ring |
@@ -27,6 +30,10 @@
 //! | `asking` | users that a joining director does not know yet |
 //! | `users` | USER, USER-WEAK, notes of the serving cores |
 //! | `moving`, `ending` | moves and kicks, as far as the ring has to do with them; how their sessions end |
+//! | `move_log` | moves that a director has missed |
+//! | `roll_call` | who is in the ring, and who still ends sessions |
+//! | `fencing`, `held_moves`, `receipts` | what waits for roll calls: leases, moves, operators |
+//! | `rejoin` | this director has stood still, or lost its lease |
 //! | `recall` | backends and users of before a power cut |
 //! | `after_outage` | whose memory counts when all were off |
 //! | `reset` | backends are emptied |
@@ -39,9 +46,9 @@
 //! | `table` | what the machine needs of the user table |
 //! | `announcements` | users that wait to be announced |
 //! | `timers` | everything that happens because time passes |
-//! | `event` | what happened, for the log |
+//! | `event`, `notice` | what happened, for the log |
 
-use std::net::IpAddr;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::backends::Backends;
@@ -51,7 +58,7 @@ pub use super::snapshot::RingState;
 use super::snapshot::Snapshot;
 use super::snapshot_builder::SnapshotBuilder;
 use super::{BackendSlot, Mono, UserKey, Wall};
-use homing_wire::ring::{Command, DirectorId, Origin};
+use homing_wire::ring::{Command, DirectorId, Origin, Segment};
 
 mod after_outage;
 mod announcements;
@@ -65,23 +72,32 @@ mod drain_lines;
 mod ending;
 mod event;
 mod feed;
+mod fencing;
 mod flood;
 mod gap;
 mod gentle;
 mod handshake;
+mod held_moves;
 mod hosts;
+mod input;
 mod joined;
 mod limits;
 mod lines;
+mod move_log;
 mod moving;
 mod neighbours;
+mod notice;
 mod ordered;
 mod orders;
+mod probing;
 mod recall;
+mod receipts;
 mod recent_lines;
+mod rejoin;
 mod report;
 mod requests;
 mod reset;
+mod roll_call;
 mod rounds;
 mod search;
 mod settings;
@@ -90,27 +106,38 @@ mod tally;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod tunnel;
 mod users;
 
 pub use drain::{DrainState, Draining, MAX_DRAINS, MAX_RATE};
 pub use ending::{Flush, FlushResult, Kick};
 pub use event::{Asker, Change, Event, Level, Setting};
+pub use fencing::FencingStatus;
+pub use input::Input;
 pub use limits::{Limits, Tls};
+pub use notice::Notice;
 pub use orders::{Order, OrderError};
 pub use recall::Recall;
+pub use rejoin::Permission;
 pub use report::{Report, RingView, Whereabouts};
 pub use requests::{Answer, Gently, MAX_REQUESTS, Request, RequestError, Ticket};
+pub use roll_call::{FENCED_AFTER, LEASE, RETRANSMIT};
 pub use table::Table;
 
 use confirming::Confirming;
 use connection::Conn;
 use connections::Conns;
 use drain::Drain;
+use fencing::Lease;
 use gentle::Gentle;
+use held_moves::Hold;
+use move_log::MoveLog;
 use recall::Recalled;
+use receipts::Receipt;
 use recent_lines::RecentLines;
 use requests::Requests;
 use reset::Reset;
+use roll_call::RollCalls;
 use rounds::Round;
 use timers::Timers;
 use users::UserBatch;
@@ -126,58 +153,6 @@ pub struct Now {
     pub mono: Mono,
     /// For the time stamps of users.
     pub wall: Wall,
-}
-
-/// What can happen to the machine.
-#[derive(Clone, Copy, Debug)]
-pub enum Input<'a> {
-    /// The process is ready to listen and to dial. The first input, once.
-    Start,
-    /// Somebody connected to the ring listener. `conn` is from [`Ring::next_conn`].
-    Accepted {
-        /// Its number from now on.
-        conn: ConnId,
-        /// Where it comes from.
-        source: IpAddr,
-    },
-    /// A connection of [`Output::Dial`] is there.
-    Connected(ConnId),
-    /// A connection of [`Output::Dial`] could not be made.
-    DialFailed(ConnId),
-    /// Bytes from the other end: what one read gave, of any length.
-    Received(ConnId, &'a [u8]),
-    /// TLS has begun, for [`Output::Secure`] or because the dialler at the other end wanted it, and the
-    /// other side's certificate is that of a director at its address.
-    Secured(ConnId),
-    /// The other end closed, or reading or writing failed. Not told for what [`Output::Close`] ended.
-    Ended(ConnId),
-    /// Bytes were written; this many that were taken from [`Ring::unwritten`] still wait.
-    Written(ConnId, usize),
-    /// The time of [`Ring::next_deadline`] has come, or any other time.
-    Tick,
-    /// Serving cores have noted something about users ([`super::users::Note`]).
-    Notes(&'a [UserKey]),
-    /// Notes about users of this shard were lost, since the queue was full.
-    NotesLost(usize),
-    /// All shards have been swept since the last time that this was said.
-    Swept,
-    /// The sessions of this user are ended here ([`Kick::Moved`]).
-    Kicked(UserKey),
-    /// Another [`Output::Kick`] has been carried out, or could not be. Once for each.
-    KickOver,
-    /// The flush script of a move has ended ([`Output::Flush`]).
-    Flushed(UserKey, FlushResult),
-    /// An operator asks for something; [`Output::Answer`] will be the answer.
-    Request(Ticket, &'a Request),
-    /// The same for several: lookups see what they change, and the others are told about it, in one go. The hash rings
-    /// of a thousand backends take as long to make as ten thousand lookups.
-    Requests(&'a [(Ticket, Request)]),
-    /// An operator has given this director an order: who and what, for the logs of others.
-    Ordered(&'a str),
-    /// The process will end soon: gentle orders about single users that wait here are carried out now.
-    Hurry,
-    /// The process is about to end. The last input; nobody is accepted any more.
-    Leave,
 }
 
 /// What the driver must do.
@@ -230,6 +205,19 @@ pub struct Ring {
     round: Round,
     timers: Timers,
     moves: Moves,
+    move_log: MoveLog,
+    /// Some backend is down or has no weight.
+    has_idle_backend: bool,
+    /// Moves that wait for a roll call.
+    held: BTreeMap<UserKey, Hold>,
+    rolls: RollCalls,
+    /// `None`: fencing is off.
+    lease: Option<Lease>,
+    receipts: Vec<Receipt>,
+    /// This director was in a ring, and joins it again.
+    is_rejoining: bool,
+    /// Segments of our tunnels that this input has brought, and their carriers.
+    segments: Vec<(ConnId, Segment<'static>)>,
     /// Bulk resets under way.
     resets: Vec<Reset>,
     /// Backends that are being drained, or are drained.
@@ -307,6 +295,14 @@ impl Ring {
             round: Round::new(now),
             timers: Timers::default(),
             moves: Moves::new(),
+            move_log: MoveLog::default(),
+            has_idle_backend: false,
+            held: BTreeMap::new(),
+            rolls: RollCalls::new((limits.jitter ^ now.wall.0) as u32),
+            lease: None,
+            receipts: Vec::new(),
+            is_rejoining: false,
+            segments: Vec::new(),
             resets: Vec::new(),
             drains: Vec::new(),
             gentle: Gentle::new((limits.jitter ^ now.wall.0) as u32),
@@ -349,15 +345,23 @@ impl Ring {
     pub fn handle<T: Table>(&mut self, input: Input<'_>, now: Now, table: &mut T) {
         self.now = now;
         self.recent_lines.at(now.wall);
+        if let Input::Suspended(time) = input {
+            self.suspended(time);
+        }
+        self.check_lease(table);
         match input {
             Input::Start => {
+                self.presume_leases();
                 self.started = now.wall;
                 self.members.begin_grace(now.mono);
             }
             Input::Accepted { conn, source } => self.accepted(conn, source),
             Input::Connected(conn) => self.connected(conn),
             Input::DialFailed(conn) => self.dial_failed(conn),
-            Input::Received(conn, bytes) => self.received(conn, bytes, table),
+            Input::Received(conn, bytes) => {
+                self.received(conn, bytes, table);
+                self.read_segments(table);
+            }
             Input::Secured(conn) => self.secured(conn),
             Input::Ended(conn) => self.ended(conn),
             Input::Written(conn, unsent) => self.written(conn, unsent),
@@ -377,6 +381,8 @@ impl Ring {
                 self.thaw();
             }
             Input::Ordered(text) => self.tell_ordered(text),
+            Input::Stalled(time) => self.stalled(time, table),
+            Input::Suspended(_) => {}
             Input::Hurry => self.hurry(),
             Input::Leave => self.leave(),
         }
@@ -404,7 +410,9 @@ impl Ring {
         RingState {
             alone: self.right.is_none(),
             tell: self.conns.map.values().any(|conn| conn.connected),
-            asks: self.informant().is_some(),
+            // Its own users may be outdated until the handshake has named them.
+            asks: !self.is_rejoining && self.informant().is_some(),
+            synced: self.standing.synced && self.may_place_users(),
             ..self.standing
         }
     }
@@ -452,8 +460,15 @@ impl Ring {
                 break;
             }
         }
+        self.finish_rejoining(table);
+        self.watch_informant(table);
+        self.try_direct_way();
+        self.hold_moves_at_gap(table);
+        self.answer_receipts(table);
         self.tell_open();
+        self.call_roll(table);
         self.tell_news();
+        self.write_tunnels();
         self.refresh(table);
         self.check_invariants();
     }
@@ -473,6 +488,8 @@ impl Ring {
             let same = RingState::of(&self.snapshot) == standing;
             if !same || self.director.has_changed() {
                 self.snapshot = Arc::new(self.director.snapshot(standing));
+                let mut backends = self.director.backends().iter();
+                self.has_idle_backend = backends.any(|it| it.down || it.vhosts == 0);
                 self.recent_lines.forget();
                 table.publish(&self.snapshot);
             }

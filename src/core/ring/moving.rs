@@ -47,7 +47,7 @@ impl Ring {
         &mut self,
         id: ConnId,
         origin: Option<Origin>,
-        (hash, host): (Hash, IpAddr),
+        (hash, host, stamp): (Hash, IpAddr, Option<u64>),
         table: &mut T,
     ) {
         let Some(tag) = self.director.backends().find(host).map(|it| it.tag) else {
@@ -59,21 +59,28 @@ impl Ring {
         };
         let origin = self.or_own(origin);
         let sender = self.conns.director(id);
-        self.start_move(key, host, origin, sender, table);
+        self.follow_user_move(key, (host, stamp), origin, sender, table);
+    }
+
+    /// Begins a move of our own.
+    pub(super) fn start_move<T: Table>(&mut self, key: UserKey, host: IpAddr, table: &mut T) {
+        let (own, stamp) = (self.own_origin(), self.move_log.next_stamp(self.now.wall));
+        self.follow_user_move(key, (host, Some(stamp)), own, None, table);
     }
 
     /// Points a user at another backend, tells the others, and has its sessions ended: in this order.
-    pub(super) fn start_move<T: Table>(
+    fn follow_user_move<T: Table>(
         &mut self,
         key: UserKey,
-        host: IpAddr,
+        (host, stamp): (IpAddr, Option<u64>),
         origin: Origin,
         sender: Option<DirectorId>,
         table: &mut T,
     ) {
         let snapshot = self.fresh(table);
+        let new = self.log_move(key, (host, stamp), table);
         let (Some(backend), Some(hash)) =
-            (self.director.backends().find(host), Hash::new(key.hash.0))
+            (self.director.backends().find(new), Hash::new(key.hash.0))
         else {
             return;
         };
@@ -85,10 +92,8 @@ impl Ring {
         let started = table.with(shard_of(key.hash), |shard| {
             shard.start_move(key, slot, now, &snapshot, from, || room)
         });
-        self.broadcast(
-            &Command::Order(origin, Order::UserMove { hash, host }),
-            sender,
-        );
+        let order = Order::UserMove { hash, host, stamp };
+        self.broadcast(&Command::Order(origin, order), sender);
         // Without room for the user there is nothing to end here, but the others count on us.
         let started = started.unwrap_or(Started {
             kick: false,
@@ -110,10 +115,17 @@ impl Ring {
             // but its sender leads it.
             ours: sender.is_none(),
             old,
-            new: host,
+            new,
             kick: started.kick,
             alone: false,
         };
+        if self.lease.is_some() {
+            self.hold_move(key);
+            // Sessions may be elsewhere than the table says, and a move that joins another one ends none.
+            if !started.kick || self.moves.state(key).is_some() {
+                self.begin_kick(Kick::Hash(key.hash, new));
+            }
+        }
         self.begin_move(begin, table);
     }
 
@@ -258,19 +270,26 @@ impl Ring {
                     if let Some(state) = timed_out {
                         self.say(Event::MoveTimedOut(key.hash, state.to_string()));
                     }
-                    let (now, snapshot) = (self.now.wall, self.fresh(table));
-                    self.recent_lines.forget();
-                    let renewed = table.with(shard_of(key.hash), |shard| {
-                        shard.end_move(key, now, &snapshot)
-                    });
-                    // One that is weak is being told anyhow.
-                    if let Some(entry) = renewed.filter(|entry| !entry.is_weak()) {
-                        self.tell_user(&entry, None);
+                    if !self.held.contains_key(&key) {
+                        self.let_user_in(key, table);
                     }
-                    self.outputs.push(Output::Wake(key));
                 }
             }
         }
+    }
+
+    /// A user's move is over, and nothing holds it.
+    pub(super) fn let_user_in<T: Table>(&mut self, key: UserKey, table: &mut T) {
+        let (now, snapshot) = (self.now.wall, self.fresh(table));
+        self.recent_lines.forget();
+        let renewed = table.with(shard_of(key.hash), |shard| {
+            shard.end_move(key, now, &snapshot)
+        });
+        // One that is weak is being told anyhow.
+        if let Some(entry) = renewed.filter(|entry| !entry.is_weak()) {
+            self.tell_user(&entry, None);
+        }
+        self.outputs.push(Output::Wake(key));
     }
 
     /// Moves a user to where the hash ring says, if that is elsewhere.
@@ -290,8 +309,7 @@ impl Ring {
         let choice = snapshot.choose(key).and_then(|slot| snapshot.backend(slot));
         match choice.map(|backend| backend.ip) {
             Some(ip) if ip != host => {
-                let own = self.own_origin();
-                self.start_move(key, ip, own, None, table);
+                self.start_move(key, ip, table);
                 MoveStart::Moves
             }
             _ => MoveStart::Nowhere,

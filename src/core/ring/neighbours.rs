@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::connection::Conn;
 use super::event::Level;
-use super::{ConnId, Event, Output, Ring, Table, Tls};
+use super::{ConnId, Event, Notice, Output, Ring, Table, Tls};
 use crate::Mono;
 use homing_wire::line::Splitter;
 use homing_wire::ring::{Command, DirectorId, HOMING, MINOR, Role, Stage};
@@ -20,16 +20,20 @@ const DIAL_PAUSE: u64 = Mono::SECOND;
 const REFUSED_CONNECT_PAUSE: u64 = Mono::SECOND;
 
 impl Ring {
-    pub(super) fn accepted(&mut self, id: ConnId, source: IpAddr) {
+    /// Why no connection is taken from this address now.
+    pub(super) fn refusal_of(&self, source: IpAddr) -> Option<&'static str> {
         let strangers = self.conns.map.values().filter(|conn| !conn.introduced());
-        let refused = if !self.members.admits(source) {
+        if !self.members.admits(source) {
             Some("it is not in the list of directors")
         } else if strangers.count() >= MAX_STRANGERS {
             Some("too many connections have not said who they are")
         } else {
             None
-        };
-        if let Some(why) = refused {
+        }
+    }
+
+    pub(super) fn accepted(&mut self, id: ConnId, source: IpAddr) {
+        if let Some(why) = self.refusal_of(source) {
             self.say(Event::Refused(source, why));
             self.outputs.push(Output::Close(id, Vec::new()));
             return;
@@ -86,6 +90,13 @@ impl Ring {
         conn.connected = true;
         conn.last_input = self.now.mono;
         conn.progress = self.now.mono;
+        if let Some(to) = conn.director {
+            // Its ME could replace this connection at the other end.
+            let is_needless = |it: &Conn| it.is_tunnel_to(to) && it.established.is_none();
+            for tunnel in self.conns.ids(is_needless) {
+                self.close(tunnel, "Reached directly", Level::Debug);
+            }
+        }
         // Whether the other side knows TLS is in its first line.
         if self.limits.tls == Tls::Off {
             self.introduce_as_dialler(id);
@@ -132,6 +143,9 @@ impl Ring {
         if let Some(director) = conn.director {
             self.say(Event::Unreachable(director));
             self.stamp_unreached(director);
+            if conn.knocks_for.is_none() && !conn.detoured {
+                self.dial_through_left(director);
+            }
         }
         self.nobody_there(conn.knocks_for);
     }
@@ -165,13 +179,14 @@ impl Ring {
 
     pub(super) fn is_dialled(&self, to: DirectorId) -> bool {
         let dialled = |conn: &Conn| {
-            conn.is_dialler() && conn.director == Some(to) && conn.knocks_for.is_none()
+            let is_direct = conn.knocks_for.is_none() && conn.tunnel.is_none();
+            conn.is_dialler() && conn.director == Some(to) && is_direct
         };
         self.conns.map.values().any(dialled)
     }
 
     /// Dials a director, unless that was done a moment ago.
-    fn dial_once(&mut self, to: DirectorId) {
+    pub(super) fn dial_once(&mut self, to: DirectorId) {
         let now = self.now.mono;
         let Some(member) = self.members.get_mut(to) else {
             return;
@@ -184,84 +199,14 @@ impl Ring {
         }
         member.dialled(now);
         let homing = member.homing;
-        self.members.restarted(to);
+        if !self.is_tunnelled(to) {
+            self.members.restarted(to);
+        }
         let id = self.next_conn();
         let mut conn = Conn::new(Role::Dialler, to.ip, Some(to), now);
         conn.expects_homing = homing;
         self.conns.map.insert(id, conn);
         self.outputs.push(Output::Dial(id, to));
-    }
-
-    /// Our right, or the one that should be it, is silent. Whether its director is gone or only the connection, a
-    /// second one tells: at its ME the director gives up the first one, and at its DONE it is our right.
-    /// Nothing changes as long as that does not come.
-    pub(super) fn probe(&mut self, id: ConnId) {
-        let now = self.now.mono;
-        if let Some(conn) = self.conns.get_mut(id) {
-            conn.probed = Some(now);
-        }
-        let Some(to) = self.conns.director(id) else {
-            return;
-        };
-        let dialled = |(&other, conn): (&ConnId, &Conn)| {
-            other != id && conn.is_dialler() && conn.director == Some(to)
-        };
-        if !self.conns.map.iter().any(dialled) {
-            self.dial_once(to);
-        }
-    }
-
-    /// A neighbour is silent that may only be busy, and that would begin again if it were dialled once more. Its
-    /// kernel takes a connection if the host is there; that one is closed without a word.
-    pub(super) fn knock(&mut self, id: ConnId) {
-        let now = self.now.mono;
-        let Some(conn) = self.conns.get_mut(id) else {
-            return;
-        };
-        conn.probed = Some(now);
-        let Some(to) = conn.director else {
-            return;
-        };
-        if self
-            .conns
-            .map
-            .values()
-            .any(|conn| conn.knocks_for == Some(id))
-        {
-            return;
-        }
-        let knock = self.next_conn();
-        let mut conn = Conn::new(Role::Dialler, to.ip, Some(to), now);
-        conn.knocks_for = Some(id);
-        self.conns.map.insert(knock, conn);
-        self.outputs.push(Output::Dial(knock, to));
-    }
-
-    /// Nobody answers at the host of a silent neighbour.
-    pub(super) fn nobody_there(&mut self, neighbour: Option<ConnId>) {
-        let Some(id) = neighbour else {
-            return;
-        };
-        if let Some(conn) = self.conns.get(id).filter(|conn| conn.probed.is_some()) {
-            self.lost(conn.director, conn.established);
-            self.close(
-                id,
-                "Ping timeout, and nobody answers at its address",
-                Level::Warning,
-            );
-        }
-    }
-
-    /// Whether this connection was only to find out about one that has spoken since.
-    fn is_answered_probe(&self, id: ConnId) -> bool {
-        self.right.is_some_and(|right| {
-            right != id
-                && self.conns.director(right) == self.conns.director(id)
-                && self
-                    .conns
-                    .get(right)
-                    .is_some_and(|conn| conn.probed.is_none())
-        })
     }
 
     /// ME on a connection that was accepted.
@@ -419,6 +364,9 @@ impl Ring {
         }
         self.right = Some(id);
         self.say(Event::Right(who));
+        if self.is_tunnelled(who) {
+            self.say(Event::Notice(Notice::Tunnel(who)));
+        }
         self.end_search(who);
         self.release_syncs(table);
         self.assigned(id);
@@ -430,6 +378,7 @@ impl Ring {
             conn.last_input = self.now.mono;
         }
         self.stale = true;
+        self.doubt_majority();
         if self.left.is_some() && self.right.is_some() {
             self.new_round();
         }
@@ -551,12 +500,16 @@ impl Ring {
             why: why.to_owned(),
             level,
         });
-        self.outputs.push(Output::Close(id, conn.out));
+        match conn.tunnel {
+            Some(_) => self.write_tunnel(&mut conn, true),
+            None => self.outputs.push(Output::Close(id, conn.out)),
+        }
         self.gone(id);
     }
 
     fn gone(&mut self, id: ConnId) {
         self.stale = true;
+        self.end_tunnels_over(id);
         if self.left == Some(id) {
             self.left = None;
         } else if self.right == Some(id) {
@@ -566,6 +519,7 @@ impl Ring {
             return;
         }
         self.lost_neighbour = true;
+        self.doubt_majority();
         self.next_round();
         self.become_unsynced();
     }

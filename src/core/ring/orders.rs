@@ -150,6 +150,18 @@ pub enum OrderError {
          it is still wanted"
     )]
     Overtaken,
+    /// With fencing: this director is not in a ring with a majority, or does not know yet that it is.
+    #[error(
+        "this director is not part of a majority (director_fencing): look at `homing ring status`, and give the command to \
+         one that is"
+    )]
+    NoMajority,
+    /// With fencing: the directors in the ring would be no majority of the changed list.
+    #[error(
+        "the directors in the ring would be no majority afterwards (director_fencing): start or remove those that are \
+         missing first, and keep at least two"
+    )]
+    LosesMajority,
     /// Names so long that some director could not read the line.
     #[error("the name is too long for the ring")]
     TooLong,
@@ -336,6 +348,7 @@ impl Ring {
         host: IpAddr,
         table: &mut T,
     ) -> Result<(), OrderError> {
+        self.require_majority(0, None)?;
         let snapshot = self.fresh(table);
         let backend = self.director.backends().find(host);
         let backend = backend.ok_or(BackendError::Unknown(host))?;
@@ -351,8 +364,7 @@ impl Ring {
             Ordered::Busy => return Err(OrderError::Moving),
             Ordered::There(entry) => self.tell_user(&entry, None),
             Ordered::Move => {
-                let own = self.own_origin();
-                self.start_move(key, host, own, None, table);
+                self.start_move(key, host, table);
             }
         }
         Ok(())
@@ -372,6 +384,8 @@ impl Ring {
         if self.members.get(id).is_some_and(|member| !member.removed) {
             return Ok(());
         }
+        self.require_majority(1, None)?;
+        self.doubt_majority();
         self.members
             .add(id)
             .map_err(|_| OrderError::TooManyDirectors)?;
@@ -388,6 +402,7 @@ impl Ring {
     }
 
     fn remove_director(&mut self, id: DirectorId) -> Result<(), OrderError> {
+        self.require_majority(0, Some(id))?;
         if id == self.members.me() {
             // The others leave us; nothing changes here before they do.
             self.say(Event::Ordered(Change::Removed(id)));

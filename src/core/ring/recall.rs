@@ -64,6 +64,11 @@ impl Ring {
             Some(recalled) if stamped => recalled.missed = true,
             recalled => *recalled = None,
         }
+        self.move_log.clear();
+        // These may have sessions here, which must end if the ring has them elsewhere.
+        if self.is_rejoining {
+            return;
+        }
         self.recent_lines.forget();
         for shard in 0..SHARDS {
             table.with(shard, Shard::forget_remembered);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::connection::Conn;
-use super::{ConnId, Draining, Now, Ring, Table};
+use super::{ConnId, Draining, FencingStatus, Now, Ring, Table};
 use crate::members::Member;
 use crate::moves::Moving;
 use crate::users::{Entry, shard_of};
@@ -42,6 +42,10 @@ pub struct RingView {
     pub handshaked: bool,
     /// Both neighbours are there, or there are no other directors.
     pub joined: bool,
+    /// The right, if it is reached through other directors.
+    pub tunnel: Option<DirectorId>,
+    /// `None`: fencing is off.
+    pub fencing: Option<FencingStatus>,
     /// Host names of backends.
     pub names: BTreeMap<IpAddr, String>,
 }
@@ -88,12 +92,14 @@ impl Ring {
             heard: neighbours.iter().map(|it| (it.0, it.2)).collect(),
             skipped: self.skipped(),
             handshaked: self.standing.handshaked,
+            tunnel: self.right().filter(|&right| self.is_tunnelled(right)),
+            fencing: self.fencing(),
             names: named.collect(),
         }
     }
 
     /// Directors that the walk meets before our right, or after our left.
-    fn skipped(&self) -> BTreeSet<DirectorId> {
+    pub(super) fn skipped(&self) -> BTreeSet<DirectorId> {
         let walk = self.members.walk().filter(|member| !member.removed);
         let walk: Vec<DirectorId> = walk.map(|member| member.id).collect();
         let at = |id: Option<DirectorId>| walk.iter().position(|it| Some(*it) == id);

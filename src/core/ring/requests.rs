@@ -11,6 +11,7 @@ use thiserror::Error;
 use super::{Asker, Change, Event, Kick, Order, OrderError, Output, Ring, Table};
 use crate::users::SHARDS;
 use crate::{BackendSlot, Mono, UserHash};
+use homing_wire::ring::DirectorId;
 
 /// How long a synced ring is waited for: before a request runs, and once more after it.
 const SYNC_LIMIT: u64 = 30 * Mono::SECOND;
@@ -56,6 +57,9 @@ pub enum Request {
     KickNoWait(Order),
     /// One that waits for quiet sessions. It is answered when it is carried out; a drain when it has begun.
     Gently(Gently),
+    /// Which directors have not ended the sessions of the moves and kicks before? [`Answer::Unconfirmed`] comes when all
+    /// that can be reached have, or after `move_timeout`.
+    Confirmations,
 }
 
 /// An order that waits for quiet sessions.
@@ -74,6 +78,8 @@ pub struct Gently {
 pub enum Answer {
     /// It was carried out.
     Done,
+    /// To [`Request::Confirmations`]: these have not confirmed.
+    Unconfirmed(Vec<DirectorId>),
     /// Not, or one does not know.
     Failed(RequestError),
 }
@@ -112,7 +118,7 @@ impl Request {
                 !order.is_kick() && !order.removes_director() && !matches!(order, Order::Move(..))
             }
             Request::ForgetAll => true,
-            Request::ResetUsers { .. } => false,
+            Request::ResetUsers { .. } | Request::Confirmations => false,
             Request::Gently(order) => order.request.needs_sync(),
         }
     }
@@ -120,7 +126,10 @@ impl Request {
     fn changes_backend(&self) -> Option<IpAddr> {
         match self {
             Request::Order(order) | Request::KickNoWait(order) => order.changes_backend(),
-            Request::ForgetAll | Request::ResetUsers { .. } | Request::Gently(_) => None,
+            Request::ForgetAll
+            | Request::ResetUsers { .. }
+            | Request::Gently(_)
+            | Request::Confirmations => None,
         }
     }
 
@@ -133,7 +142,10 @@ impl Request {
             Request::Order(order) | Request::KickNoWait(order) => {
                 self.needs_sync() || order.removes_director()
             }
-            Request::ForgetAll | Request::ResetUsers { .. } | Request::Gently(_) => false,
+            Request::ForgetAll
+            | Request::ResetUsers { .. }
+            | Request::Gently(_)
+            | Request::Confirmations => false,
         }
     }
 }
@@ -156,6 +168,11 @@ pub(super) struct Requests {
 impl Requests {
     fn len(&self) -> usize {
         self.waiting.len() + self.done.len() + self.kicks.len()
+    }
+
+    /// Whether the driver is at a kick that belongs to no move.
+    pub(super) fn is_kicking(&self) -> bool {
+        self.kicking > 0
     }
 
     /// When one of them has waited long enough.
@@ -250,6 +267,7 @@ impl Ring {
                 }
             }
             Request::Gently(order) => return self.begin_gently(ticket, order, table),
+            Request::Confirmations => return self.await_receipt(ticket),
         };
         self.answer_when_synced(ticket, request, done);
     }

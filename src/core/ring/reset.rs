@@ -238,8 +238,7 @@ impl Ring {
             Some(ip) => {
                 reset.occupied = true;
                 reset.moved += 1;
-                let own = self.own_origin();
-                self.start_move(key, ip, own, None, table);
+                self.start_move(key, ip, table);
             }
             None => {
                 reset.moved += 1;

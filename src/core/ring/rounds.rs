@@ -125,7 +125,7 @@ impl Ring {
         }
         self.standing.synced = true;
         self.standing.open = false;
-        self.standing.handshaked = true;
+        let has_joined = !std::mem::replace(&mut self.standing.handshaked, true);
         if self.right.is_some() {
             self.begun_alone = None;
         }
@@ -137,6 +137,9 @@ impl Ring {
         self.answer_done();
         if !self.resets.is_empty() {
             self.timers.reset = Some(self.now.mono);
+        }
+        if has_joined && self.lease.is_some() {
+            self.begin_lease();
         }
     }
 
@@ -169,6 +172,7 @@ impl Ring {
 
     /// What our SYNC is about has changed.
     pub(super) fn next_round(&mut self) {
+        self.forget_waiting_sync();
         self.round.is_ordered = false;
         self.round.further = None;
         self.round.seq = self.round.seq.wrapping_add(1);
@@ -254,6 +258,7 @@ impl Ring {
 
     /// A backend or the list of directors has changed.
     pub(super) fn sync_ring(&mut self) {
+        self.doubt_backends();
         self.next_round();
         self.round.begun = self.now.mono;
         if self.left.is_none() && self.right.is_none() {
@@ -388,7 +393,8 @@ impl Ring {
                     self.standing.min_version = minor;
                     self.stale = true;
                 }
-                if !self.standing.synced || !self.standing.handshaked {
+                let is_news = !self.standing.synced || !self.standing.handshaked;
+                if is_news && self.may_be_synced() {
                     self.round.took = self.now.mono.since(self.round.begun);
                     self.become_synced();
                 }
@@ -403,7 +409,7 @@ impl Ring {
     }
 
     /// The right, if SYNCs of others may go there.
-    fn right_for_syncs<T: Table>(&self, table: &T) -> Option<ConnId> {
+    pub(super) fn right_for_syncs<T: Table>(&self, table: &T) -> Option<ConnId> {
         let is_fed = |right: &ConnId| self.conns.get(*right).is_some_and(|conn| !conn.again);
         self.right.filter(|_| table.is_caught_up()).filter(is_fed)
     }

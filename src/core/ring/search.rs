@@ -49,8 +49,17 @@ impl Ring {
             Unreachable::TryAgain => {
                 self.timers.reconnect = Some(self.now.mono.after(GRACE_PAUSE));
             }
-            Unreachable::Alone => self.go_alone(),
+            Unreachable::Alone if self.may_serve_alone() => self.go_alone(),
+            Unreachable::Alone => {
+                let again = self.now.mono.after(GRACE_PAUSE);
+                self.timers.search.get_or_insert(again);
+            }
         }
+    }
+
+    /// Not without a majority, and not apart from a left that is alive: a tunnel can close the ring through it.
+    fn may_serve_alone(&self) -> bool {
+        self.lease.is_none() && !self.left.is_some_and(|left| self.can_carry(left))
     }
 
     /// Nobody can be dialled. Anyone who dialled us is presumed to be gone as well: a ring that is

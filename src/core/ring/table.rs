@@ -30,6 +30,14 @@ pub trait Table {
         true
     }
 
+    /// The users of sessions that this process relays and was told to end, while their sockets are still open.
+    fn ending(&mut self) -> Vec<UserHash> {
+        Vec::new()
+    }
+
+    /// Ends every session that this process relays.
+    fn end_all_sessions(&mut self) {}
+
     /// Whether a user that others tell of may be taken in.
     ///
     /// # Errors

@@ -24,6 +24,12 @@ pub(super) struct Timers {
     pub preferred: Option<Mono>,
     /// Dial a better right than ours.
     pub better: Option<(Mono, DirectorId)>,
+    /// Dial the right directly, which is reached through a tunnel.
+    pub direct: Option<Mono>,
+    /// Begin another search for a right: nobody was reached, and this director may not serve alone.
+    pub search: Option<Mono>,
+    /// Answer operators that wait for confirmations.
+    pub receipts: Option<Mono>,
     /// Go on with bulk resets.
     pub reset: Option<Mono>,
     /// Go on with drains.
@@ -44,6 +50,12 @@ impl Ring {
             self.timers.next_dial,
             self.timers.preferred,
             self.timers.better.map(|(at, _)| at),
+            self.timers.direct,
+            self.timers.search,
+            self.timers.receipts,
+            self.next_roll_call(),
+            self.lease_deadline(),
+            self.hold_deadline(),
             self.timers.purge,
             self.timers.reset,
             self.timers.drain,
@@ -92,6 +104,10 @@ impl Ring {
             self.timers.purge = None;
             self.members.purge();
         }
+        if over(self.timers.search) {
+            self.timers.search = None;
+            self.members.begin_search();
+        }
         self.dial_put_off();
         if over(self.timers.preferred) {
             self.dial_preferred();
@@ -119,10 +135,24 @@ impl Ring {
         match due {
             Due::Ping => self.ping(id),
             Due::Probe => self.probe(id),
+            Due::Detour => {
+                let conn = self.conns.get_mut(id);
+                let to = conn.and_then(|conn| {
+                    conn.detoured = true;
+                    conn.director
+                });
+                if let Some(to) = to {
+                    self.dial_through_left(to);
+                }
+            }
             Due::Knock => self.knock(id),
             Due::Displaced => self.displace(id),
             Due::Close(why, unreached) => {
-                let level = if unreached {
+                // A tunnel to a director that is down: the dial before it is in the log.
+                let is_vain = |conn: &super::Conn| conn.tunnel.is_some() && !conn.introduced();
+                let level = if self.conns.get(id).is_some_and(is_vain) {
+                    Level::Debug
+                } else if unreached {
                     Level::Warning
                 } else {
                     Level::Info

@@ -40,6 +40,7 @@ enum Kind {
 
 /// Where lines come from.
 struct Source {
+    conn: ConnId,
     director: Option<DirectorId>,
     /// Its number in entries; 0 without a director.
     number: u16,
@@ -300,6 +301,7 @@ impl Ring {
         let age = self.conns.get(id).map_or(0, |conn| mono.since(conn.since));
         let age = age.div_ceil(Mono::SECOND) + CLOCK_DIFFERENCE;
         Source {
+            conn: id,
             since: Wall(wall.0.saturating_sub(age)),
             past: self.past_of(id, false),
             handed: false,
@@ -357,6 +359,9 @@ impl Ring {
     ) -> UpdateResult {
         self.refresh(table);
         let key = placed.key;
+        if !placed.weak && self.overrules(source.conn, (key, placed.slot), source.past, table) {
+            return UpdateResult::of(Outcome::Unchanged);
+        }
         let heard = RemoteUpdate {
             key,
             backend: placed.slot,
@@ -382,14 +387,29 @@ impl Ring {
         let hearing = table.with(shard_of(key.hash), |shard| {
             shard.hear(heard, now, snapshot, || room)
         });
-        if let Some(entry) = &hearing.stored {
-            self.recent_lines.note(entry);
-        }
         if hearing.created {
             source.room = table.room();
         }
+        self.follow_hearing(source.conn, placed, &hearing);
+        hearing
+    }
+
+    /// What a line about a user causes, but for its announcement.
+    fn follow_hearing(&mut self, id: ConnId, placed: &Placed, hearing: &UpdateResult) {
+        let key = placed.key;
+        if let Some(entry) = &hearing.stored {
+            self.recent_lines.note(entry);
+            if hearing.relocated {
+                self.note_overruled_move(id, entry);
+            }
+        }
         if let Some(winner) = hearing.kick {
-            self.two_backends(placed, winner);
+            self.two_backends(key.hash, placed.slot, winner);
+        } else if self.is_rejoining
+            && hearing.relocated
+            && let Some(home) = self.address_of(placed.slot)
+        {
+            self.begin_kick(Kick::Hash(key.hash, home));
         }
         if hearing.wake {
             self.outputs.push(Output::Wake(key));
@@ -398,16 +418,19 @@ impl Ring {
         if weak && hearing.outcome == Outcome::Changed {
             self.await_confirmation(key, false);
         }
-        hearing
     }
 
     /// Two directors had placed a user differently: its sessions end everywhere but at the winner.
-    fn two_backends(&mut self, placed: &Placed, winner: BackendSlot) {
-        let (theirs, winner) = (self.address_of(placed.slot), self.address_of(winner));
+    pub(super) fn two_backends(
+        &mut self,
+        hash: UserHash,
+        theirs: BackendSlot,
+        winner: BackendSlot,
+    ) {
+        let (theirs, winner) = (self.address_of(theirs), self.address_of(winner));
         let (Some(theirs), Some(winner)) = (theirs, winner) else {
             return;
         };
-        let hash = placed.key.hash;
         self.say(Event::TwoBackends {
             hash,
             theirs,

@@ -11,8 +11,8 @@ use crate::{DelayReason, UserKey};
 pub enum Home {
     /// There.
     At(IpAddr),
-    /// The user is being moved, and old sessions are being ended.
-    Moving,
+    /// The user is being moved, or this director does not know yet where it lives.
+    Wait(DelayReason),
     /// No backend can take the user.
     Nowhere,
 }
@@ -21,12 +21,27 @@ impl Home {
     /// `known`: the user's entry, if the table has one that is live.
     pub fn of(known: Option<&Entry>, key: UserKey, snapshot: &Snapshot) -> Home {
         // A backend opens the mailbox as soon as it accepts the login.
-        if known.is_some_and(Entry::is_killing) {
-            return Home::Moving;
+        if let Some(reason) = doubt(known, snapshot) {
+            return Home::Wait(reason);
         }
         let slot = known.map(Entry::backend).or_else(|| snapshot.choose(key));
         let backend = slot.and_then(|slot| snapshot.backend(slot));
         backend.map_or(Home::Nowhere, |backend| Home::At(backend.ip))
+    }
+}
+
+/// Why the user may have sessions elsewhere than this director would say.
+fn doubt(known: Option<&Entry>, snapshot: &Snapshot) -> Option<DelayReason> {
+    match known {
+        Some(entry) if entry.is_killing() => Some(DelayReason::Killing),
+        // A joining director knows only what a complete ring has told it.
+        Some(entry) if !snapshot.handshaked => {
+            (!snapshot.asks || entry.is_remembered()).then_some(DelayReason::NotHandshaked)
+        }
+        Some(_) => None,
+        None if !snapshot.handshaked => Some(DelayReason::NotHandshaked),
+        // Another director may have placed the user by other backends.
+        None => (!snapshot.synced).then_some(DelayReason::NotSynced),
     }
 }
 

@@ -47,5 +47,10 @@ pub fn shard_of(hash: UserHash) -> usize {
     (hash.0 >> (u32::BITS - SHARD_BITS)) as usize
 }
 
+/// The lowest hash of a shard.
+pub(crate) fn first_hash_of(shard: usize) -> UserHash {
+    UserHash((shard as u32) << (u32::BITS - SHARD_BITS))
+}
+
 #[cfg(test)]
 mod tests;

@@ -51,6 +51,9 @@ pub enum StaleSide {
     Neither,
     /// This director: what it remembers counts less than any line.
     Ours,
+    /// This director, which the others may have given up: all that it knows counts less than any line, also users whose
+    /// sessions have refreshed them since.
+    Outdated,
     /// The line's: it counts less than what is known here.
     Theirs,
     /// Both: the later of two places counts.
@@ -85,6 +88,8 @@ pub struct UpdateResult {
     pub kick: Option<BackendSlot>,
     /// Lookups of this user that wait may go on: it is no longer weak, or known at last.
     pub wake: bool,
+    /// The user was known, and has another backend now.
+    pub relocated: bool,
     /// The user is new in the table.
     pub created: bool,
     /// How many expired users were removed, 0 or 1.
@@ -141,13 +146,14 @@ impl WeakCopy {
 }
 
 impl UpdateResult {
-    fn of(outcome: Outcome) -> UpdateResult {
+    pub(crate) fn of(outcome: Outcome) -> UpdateResult {
         UpdateResult {
             outcome,
             forced: false,
             insists: false,
             kick: None,
             wake: false,
+            relocated: false,
             created: false,
             removed: 0,
             stored: None,
@@ -279,6 +285,14 @@ impl Shard {
         true
     }
 
+    /// From now on all users are only remembered.
+    pub fn remember_all(&mut self) {
+        self.table.retain(|entry| {
+            entry.set_remembered(true);
+            true
+        });
+    }
+
     /// Forgets users that are only remembered: a complete ring knows better.
     pub fn forget_remembered(&mut self) {
         self.forget(|entry| entry.is_remembered());
@@ -348,7 +362,8 @@ fn known(
 ) -> UpdateResult {
     let mut hearing = UpdateResult::of(Outcome::Unchanged);
     let backend = choose(entry, heard, (stamp, now), snapshot, &mut hearing);
-    let is_now = heard.past == StaleSide::Ours || stamp >= heard.started;
+    let is_now =
+        matches!(heard.past, StaleSide::Ours | StaleSide::Outdated) || stamp >= heard.started;
     if is_now && heard.past != StaleSide::Both {
         entry.set_remembered(false);
     }
@@ -356,6 +371,7 @@ fn known(
         entry.set_backend(backend);
         entry.set_decided_by(heard.from);
         hearing.outcome = Outcome::Changed;
+        hearing.relocated = true;
     }
     let quarter = snapshot.expiry.seconds() / 4;
     let damped = heard.stamp.is_none() && entry.stamp().0 + quarter.min(DAMPING) >= now.0;
@@ -404,6 +420,7 @@ fn choose(
             if recent { ours } else { heard.backend }
         }
         (false, false) if heard.backend == ours => ours,
+        (false, false) if heard.past == StaleSide::Outdated => heard.backend,
         // Also near its expiry: where users expire sooner than a move may take, directors that are not told about the
         // move may have placed the user again.
         (false, false) if entry.is_killing() => ours,

@@ -22,4 +22,15 @@ pub(super) fn logins(logins: &Logins, out: &mut Exposition) {
     let help = "Directors of the list of which nothing is heard.";
     let missing = logins.directors_missing.len();
     out.single("homing_ring_directors_missing", Gauge, help, missing as f64);
+    let fencing = logins.fencing.as_ref();
+    let help = "With director_fencing: how long the lease still lasts; 0: this director is fenced.";
+    out.family("homing_fencing_lease_seconds", Gauge, help);
+    if let Some(fencing) = fencing {
+        out.sample(&[], fencing.lease_seconds as f64);
+    }
+    let help = "With director_fencing: users whose moves wait until all directors have confirmed or are fenced.";
+    out.family("homing_fencing_moves_held", Gauge, help);
+    if let Some(fencing) = fencing {
+        out.sample(&[], fencing.moves_held as f64);
+    }
 }

@@ -158,6 +158,10 @@ pub struct Registry {
     certificate_end: AtomicU64,
     /// Users whose sessions were quiet and are about to end, and until when that counts.
     hushed: Mutex<BTreeMap<UserHash, Mono>>,
+    /// Sessions that were told to end, and some that have.
+    ending: Mutex<Vec<Weak<LiveSession>>>,
+    /// A process before this one still has sessions, of users that are not known here.
+    are_logins_held: AtomicBool,
 }
 
 impl std::fmt::Debug for Registry {
@@ -187,6 +191,11 @@ impl Sessions {
     /// What has become of logins.
     pub fn counts(&self) -> &Counts {
         &self.registry.counts
+    }
+
+    /// See [`Registry::hold_logins`].
+    pub fn are_logins_held(&self) -> bool {
+        self.registry.are_logins_held()
     }
 
     /// How many sessions the users of a hash have from an address, or from its /64.
@@ -286,6 +295,24 @@ impl Registry {
             self.names.store(Arc::new(names));
             self.renames.fetch_add(1, Ordering::Release);
         }
+    }
+
+    /// Whether logins must wait before a backend is chosen for them.
+    pub fn hold_logins(&self, are_held: bool) {
+        self.are_logins_held.store(are_held, Ordering::Relaxed);
+    }
+
+    /// See [`Registry::hold_logins`].
+    pub fn are_logins_held(&self) -> bool {
+        self.are_logins_held.load(Ordering::Relaxed)
+    }
+
+    /// The user of each session that was told to end and is still there.
+    pub fn ending(&self) -> Vec<UserHash> {
+        let mut ending = self.ending.lock();
+        ending.retain(|live| live.strong_count() > 0);
+        let alive = ending.iter().filter_map(Weak::upgrade);
+        alive.map(|live| live.about.hash).collect()
     }
 
     /// Certificates were read: when the first of them ends.
@@ -458,7 +485,7 @@ impl Registry {
         until.is_some_and(|until| clock::mono() < until)
     }
 
-    /// Has those end that the ring wants to end. Returns those that may finish what is under way.
+    /// Has those end that the ring wants to end. Returns them: the kick is over when they are gone.
     pub fn kick(&self, kick: &Kick) -> Vec<Weak<LiveSession>> {
         let meant = match kick {
             Kick::Moved(key) => self.placed(key.hash),
@@ -480,7 +507,7 @@ impl Registry {
         self.end_hush(kick, &gentle);
         self.order(&others, false);
         self.order(&gentle, true);
-        gentle.iter().map(Arc::downgrade).collect()
+        gentle.iter().chain(&others).map(Arc::downgrade).collect()
     }
 
     /// A mark is for one order. The next order ends busy sessions too. A move also ends those that began behind it.
@@ -503,6 +530,12 @@ impl Registry {
         let Some(threads) = self.threads.get() else {
             return;
         };
+        let mut ending = self.ending.lock();
+        if ending.len() + sessions.len() > ending.capacity() {
+            ending.retain(|live| live.strong_count() > 0);
+        }
+        ending.extend(sessions.iter().map(Arc::downgrade));
+        drop(ending);
         for session in sessions {
             let (thread, token) = session.owner;
             if let Some(tell) = threads.get(thread) {

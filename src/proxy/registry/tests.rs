@@ -87,12 +87,15 @@ fn an_order_goes_to_the_thread_that_has_the_session() {
     assert!(ann.may_finish() && !late.may_finish());
     orders.lock().clear();
     // The mark was for one order.
-    assert!(registry.kick(&Kick::User(b"ann".to_vec())).is_empty());
+    assert_eq!(registry.kick(&Kick::User(b"ann".to_vec())).len(), 2);
     let all = orders.lock();
     assert_eq!(all.len(), 2);
     assert!(all.iter().all(|(_, order)| !order.is_gentle));
     drop(ann);
     assert!(left[0].upgrade().is_none());
+    assert_eq!(registry.ending(), [UserHash(7)]);
+    drop(late);
+    assert_eq!(registry.ending(), []);
 }
 
 #[test]

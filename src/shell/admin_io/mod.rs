@@ -274,7 +274,9 @@ impl AdminIo {
     fn begin(&mut self, id: u32, work: Work) {
         match work {
             Work::Ask(request) => {
-                self.log_request(id);
+                if request != crate::core::ring::Request::Confirmations {
+                    self.log_request(id);
+                }
                 let ticket = self.ticket(id);
                 let message = ring::Message::Request(ticket, request);
                 self.setup.ring.send(message);

@@ -13,6 +13,7 @@
 //! | `elsewhere` | work that blocks, on a thread of its own |
 //! | `reload` | the settings are read again |
 //! | `periodic` | expiry, the state for Dovecot's master, the watchdog |
+//! | `predecessor` | logins wait for a process that is still stopping |
 //! | `readers` | mail readers are let go at an orderly end |
 //! | `ready` | systemd hears that logins are answered |
 //! | `upgrade` | another process takes over |
@@ -21,6 +22,7 @@ mod certificates;
 mod elsewhere;
 mod listening;
 mod periodic;
+mod predecessor;
 mod readers;
 mod ready;
 mod reload;
@@ -178,7 +180,10 @@ struct Shared {
 ///
 /// # Errors
 /// The executor cannot be made.
-pub fn run(control: Control, made: Vec<KeeperEvent>) -> Result<(), StartError> {
+pub fn run(mut control: Control, made: Vec<KeeperEvent>) -> Result<(), StartError> {
+    if let Some(before) = &control.before {
+        control.driver.inherit_lease(before.lease());
+    }
     let handles = SharedHandles::new(&control.sessions)?;
     // Taken before the ring thread can change it.
     let lookups = &control.lookups;
@@ -234,6 +239,7 @@ pub fn run(control: Control, made: Vec<KeeperEvent>) -> Result<(), StartError> {
         Some(before) => shared.take_over(before)?,
         None => (control.left, None),
     };
+    shared.look_for_predecessor();
     shared.begin_listening(shared.first_certificates(made), control.handed, &relays);
     shared.take_up(relays);
     let inputs = ControlInputs {
@@ -395,6 +401,7 @@ async fn look_after(
         }
     }
     shared.ring.feed(Input::Start);
+    begin(predecessor::admit_logins(Rc::clone(&shared)));
     begin(sweep(Rc::clone(&shared)));
     let keeper = Rc::clone(&shared);
     begin(async move { keeper.watch_keeper().await });
@@ -414,6 +421,7 @@ async fn look_after(
     }
     tracing::info!("ready: {} serving cores", shared.lookups.cores().count());
     let successor = take_notices(&mut inputs, under_master, &shared).await;
+    let _marks = successor.is_none().then(|| shared.mark_as_stopping());
     if successor.is_none() {
         shared.ring.feed(Input::Hurry);
         shared.dismiss_readers(&mut inputs.source).await;

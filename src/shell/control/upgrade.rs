@@ -226,7 +226,8 @@ impl Shared {
         if let Some(limit) = readers {
             let seconds = limit.as_secs();
             tracing::info!("upgrade: mail readers may go on here for {seconds} s at most");
-            self.mail.hand_over(successor.next.channel());
+            self.mail
+                .hand_over(successor.next.channel(), self.lookups.user_table());
         }
         self.mail.leave();
         tracing::info!("upgrade: done, this process ends");

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::core::ring::{
-    ConnId, Draining, Input, Now, Output, Recall, Report, Ring, RingState, RingView, Table,
-    Whereabouts,
+    ConnId, Draining, Input, Now, Output, Permission, Recall, Report, Ring, RingState, RingView,
+    Table, Whereabouts,
 };
 use crate::core::snapshot::Snapshot;
 use crate::core::user_hash::cut_master_user;
@@ -36,6 +36,11 @@ pub trait Machine {
 
     /// Whether somebody may be waiting for what other directors say.
     fn is_awaited(&self) -> bool;
+
+    /// What the mail threads may do.
+    fn permission(&self) -> Permission {
+        Permission::Always
+    }
 
     /// A number for a connection that was accepted.
     fn next_conn(&mut self) -> ConnId;
@@ -118,6 +123,14 @@ impl Table for SharedTable {
         self.mail.is_quiet(user, ends)
     }
 
+    fn ending(&mut self) -> Vec<UserHash> {
+        self.mail.ending()
+    }
+
+    fn end_all_sessions(&mut self) {
+        self.mail.end(&self.mail.find(|_| true));
+    }
+
     fn room(&self) -> Result<(), Refusal> {
         self.user_table.room()
     }
@@ -154,6 +167,11 @@ impl Driver {
     /// The snapshot and the user table.
     pub fn user_table(&self) -> &Arc<UserTable> {
         &self.table.user_table
+    }
+
+    /// This process takes over from one whose lease ends at this moment of the boot clock.
+    pub fn inherit_lease(&mut self, until: u64) {
+        self.ring.inherit_lease(super::permit::mono_of(until));
     }
 
     /// The machine, to be asked.
@@ -197,6 +215,10 @@ impl Machine for Driver {
 
     fn is_awaited(&self) -> bool {
         self.ring.is_awaited()
+    }
+
+    fn permission(&self) -> Permission {
+        self.ring.permission()
     }
 
     fn next_conn(&mut self) -> ConnId {

@@ -7,6 +7,7 @@
 //! | `tcp` | one connection |
 //! | `log` | what is logged, and how often |
 //! | `orders` | kicks and flush scripts, which another thread carries out |
+//! | `permit` | how long the mail threads may relay |
 //! | `secure` | where TLS stands between sockets and machine |
 //! | [`ring_thread`] | the thread |
 //!
@@ -24,6 +25,7 @@ mod accept;
 pub mod driver;
 mod log;
 mod orders;
+mod permit;
 pub mod ring_thread;
 mod secure;
 mod tcp;
@@ -38,6 +40,7 @@ use std::time::Duration;
 pub use driver::{Driver, Machine};
 use log::Log;
 use orders::Orders;
+use permit::PermitKeeper;
 use tcp::Conn;
 
 use super::cores::Cores;
@@ -129,6 +132,8 @@ pub struct RingIo<M> {
     now: Now,
     log: Log,
     orders: Orders,
+    /// `None` only in tests.
+    permit: Option<PermitKeeper>,
     /// Sessions whose users must be placed before any lookup is.
     learnt: Vec<DovecotSession>,
     /// Users that were saved.
@@ -189,6 +194,7 @@ impl<M: Machine> RingIo<M> {
             now,
             log: Log::default(),
             orders: Orders::default(),
+            permit: None,
             learnt: Vec::new(),
             saved: None,
             ring_history: Arc::default(),
@@ -203,7 +209,12 @@ impl<M: Machine> RingIo<M> {
     pub fn turn(&mut self, longest: Duration) -> io::Result<bool> {
         self.io.read(self.watch);
         self.io.wait(self.longest(longest))?;
+        let missed = self.permit.as_mut().map(PermitKeeper::begin_turn);
         self.now = now();
+        for input in missed.into_iter().flatten().flatten() {
+            self.handle(input);
+            self.perform();
+        }
         self.taken = 0;
         let due = self.again || self.deadline_has_come();
         let mut happened = false;
@@ -217,6 +228,8 @@ impl<M: Machine> RingIo<M> {
         self.look_at_certificate();
         if self.left {
             self.leave();
+        } else if let Some(permit) = &mut self.permit {
+            permit.end_turn(self.machine.permission());
         }
         self.plan();
         Ok(happened || due || self.taken > 0)

@@ -13,6 +13,7 @@ use std::time::Duration;
 use crossbeam::channel::bounded;
 
 use super::orders::Orders;
+use super::permit::PermitKeeper;
 use super::tcp::Conn;
 use super::{Driver, LOST_PER_TURN, Machine, RingIo};
 use crate::core::Mono;
@@ -94,6 +95,8 @@ impl RingThread {
                 answer => mailbox.send(Message::Over(answer)),
             })
         };
+        let permission = ring.machine.permission();
+        ring.permit = Some(PermitKeeper::new(Arc::clone(&user_table), permission));
         ring.health = Some(setup.health);
         ring.learnt = setup.learnt;
         let homes = {

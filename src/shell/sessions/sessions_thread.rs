@@ -30,16 +30,18 @@ use crate::settings::KickService;
 const SERVICE: u32 = 0;
 /// Longest wait without events.
 const IDLE: Duration = Duration::from_secs(60);
-/// How often it is looked whether sessions have ended that may finish what is under way.
-const FINISH_PAUSE: Duration = Duration::from_millis(50);
+/// How often it is looked whether the sessions of a kick are gone. Every director adds as much to a move.
+const FINISH_PAUSE: Duration = Duration::from_millis(5);
 /// Pause after a failure of the kernel.
 const FAILED_PAUSE: u64 = 100_000_000;
 
-/// A kick of sessions at Homing's own proxy that may finish what is under way in them.
+/// A kick of sessions at Homing's own proxy whose sockets are still open.
 struct Unfinished {
     ticket: Ticket,
     kick: Kick,
     left: Vec<Weak<LiveSession>>,
+    /// It is not waited for any longer. `None`: the ring takes back the kick of a move.
+    until: Option<Mono>,
 }
 
 pub(super) struct Thread {
@@ -187,14 +189,25 @@ impl Thread {
     fn kick(&mut self, ticket: Ticket, kick: Kick) {
         let left = self.config.own.kick(&kick);
         if !left.is_empty() {
-            return self.unfinished.push(Unfinished { ticket, kick, left });
+            let until = clock::mono().after(self.config.move_limit);
+            let until = (!matches!(kick, Kick::Moved(_))).then_some(until);
+            return self.unfinished.push(Unfinished {
+                ticket,
+                kick,
+                left,
+                until,
+            });
         }
         self.kick_others(ticket, kick);
     }
 
     /// Goes on with kicks whose sessions at Homing's own proxy have ended.
     fn finish_kicks(&mut self) {
-        let is_over = |it: &mut Unfinished| it.left.iter().all(|live| live.strong_count() == 0);
+        let now = clock::mono();
+        let is_over = |it: &mut Unfinished| {
+            it.left.retain(|live| live.strong_count() > 0);
+            it.left.is_empty() || it.until.is_some_and(|until| until <= now)
+        };
         let over: Vec<Unfinished> = self.unfinished.extract_if(.., is_over).collect();
         for it in over {
             self.kick_others(it.ticket, it.kick);

@@ -20,7 +20,7 @@ use crate::shell::cores::{Cores, Message};
 use crate::shell::state::write_to;
 use crate::user_table::UserTable;
 use crate::wire::health::MarkLine;
-use crate::wire::takeover::{End, Kind, Listeners, Offer, SESSIONS_FOLLOW, encode};
+use crate::wire::takeover::{End, Kind, Listeners, Offer, Permit, SESSIONS_FOLLOW, encode};
 
 /// How long the new process may take until it is ready to take everything: it looks up names of servers.
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -177,6 +177,12 @@ impl NewProcess {
             all.parked += of_core.parked;
         }
         let mut channel = self.channel.lock();
+        if channel.knows_permits {
+            let own = &shown.user_table.permit;
+            let (until, is_lease) = (own.until(), own.is_lease());
+            let permit = Permit { until, is_lease };
+            channel.send(Kind::Permit, &encode(&permit), &[])?;
+        }
         channel.send(Kind::End, &encode(&all), &[])?;
         channel.expect(Kind::Taken)?;
         Ok(all)

@@ -8,19 +8,24 @@ use std::time::Duration;
 use nix::unistd::dup2_stdin;
 
 use crate::core::state::{Decoder, Saved};
+use crate::net::clock;
 use crate::net::process_channel::{Channel, ChannelError};
 use crate::relay::takeover::Carried;
-use crate::wire::takeover::{End, Fault, Kind, Listeners, Offer, SESSIONS_FOLLOW, decode};
+use crate::wire::takeover::{End, Fault, Kind, Listeners, Offer, Permit, SESSIONS_FOLLOW, decode};
 
 /// How long the old process may take with anything before the word: it waits until no user is being moved.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// How long it may take to leave the director ring.
 const LEAVE_LIMIT: Duration = Duration::from_secs(30);
 
+/// An upgrade that switches fencing on has no lease to inherit. Sessions go on for so long while the first one is asked for.
+const FIRST_LEASE: Duration = Duration::from_secs(10);
+
 /// The process that this one takes over from.
 #[derive(Debug)]
 pub struct OldProcess {
     channel: Channel,
+    permit: Option<Permit>,
 }
 
 /// Everything that it had.
@@ -54,7 +59,10 @@ impl OldProcess {
         let mut channel = Channel::new(take().map_err(ChannelError::Io)?, PATIENCE);
         channel.expect_hello()?;
         channel.send_hello()?;
-        Ok(OldProcess { channel })
+        Ok(OldProcess {
+            channel,
+            permit: None,
+        })
     }
 
     /// What must be known before anything stops.
@@ -119,6 +127,9 @@ impl OldProcess {
                     relay.and_then(|relay| relay.park(frame)).map_err(wrong)?;
                     seen.parked += 1;
                 }
+                Kind::Permit => {
+                    self.permit = Some(decode(frame.kind, &frame.payload).map_err(wrong)?);
+                }
                 Kind::End => {
                     let end: End = decode(frame.kind, &frame.payload).map_err(wrong)?;
                     let listeners = listeners.filter(|_| end == seen);
@@ -166,6 +177,12 @@ impl Descriptors {
 }
 
 impl InheritedState {
+    /// When the old process's lease ends, by [`clock::boot`].
+    pub fn lease(&self) -> u64 {
+        let lease = self.old.permit.filter(|permit| permit.is_lease);
+        lease.map_or_else(|| clock::boot() + clock::nanos(FIRST_LEASE), |it| it.until)
+    }
+
     /// Says that everything is here, and waits until the old process says that it will never touch it
     /// again.
     ///

@@ -25,7 +25,7 @@ pub use parse::{handshake, parse};
 pub use write::{
     Astray, ConnKind, ConnStatus, DirectorRow, DrainRow, Fact, HealthRow, HostRow, LookupRow,
     MailSessionRow, RingStatus, Traffic, UserRow, write_astray, write_count, write_end_of_list,
-    write_removed_host,
+    write_removed_host, write_unconfirmed,
 };
 
 /// What makes HOMING-SESSIONS-LEFT count only sessions that should have ended.
@@ -122,6 +122,9 @@ pub enum Command<'a> {
     },
     /// Homing only: whether backends take readers' addresses from its own proxy: [`TrustRow`]s.
     MailTrust,
+    /// Homing only: which directors have not confirmed that the sessions of earlier commands are gone
+    /// ([`write_unconfirmed`]).
+    Confirmations,
     /// Homing only: whom its own proxy turns away.
     Bans(BanCommand<'a>),
     /// Homing only: whether its own proxy accepts connections.
@@ -175,6 +178,9 @@ pub enum Command<'a> {
 /// The fact of how many logins of a user have failed. A director that tells it knows [`Command::Logins`] and
 /// [`Command::Failures`]: others would hang up.
 pub const FAILED: &str = "failed logins";
+
+/// A fact of user hash 0. A director that tells it knows [`Command::Confirmations`].
+pub const CONFIRMS: &str = "confirms";
 
 /// The last argument of a USER-LOOKUP that asks for more than Dovecot tells.
 const WHY: &[u8] = b"why";
@@ -255,6 +261,7 @@ impl Command<'_> {
             | Command::DrainList
             | Command::MailSessions { .. }
             | Command::MailTrust
+            | Command::Confirmations
             | Command::Bans(_)
             | Command::Presence(_)
             | Command::Logins

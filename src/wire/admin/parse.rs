@@ -158,6 +158,7 @@ fn parse_own<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>, Adm
                 host: args.host_or_all()?,
             }
         }
+        b"HOMING-CONFIRMED" => Command::Confirmations,
         b"HOMING-MAIL-TRUST" => Command::MailTrust,
         b"HOMING-SESSIONS" => Command::Sessions(args("HOMING-SESSIONS").whose()?),
         b"HOMING-SESSIONS-LEFT" if rest == Some(ASTRAY) => Command::SessionsAstray,

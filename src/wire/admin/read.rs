@@ -141,6 +141,12 @@ pub fn count(line: &[u8]) -> Option<u64> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
+/// The directors that [`super::write_unconfirmed`] has written; `None`: other words.
+pub fn unconfirmed(line: &[u8]) -> Option<Vec<String>> {
+    let mut fields = fields(line);
+    (fields.next()? == b"OK").then(|| fields.map(text).collect())
+}
+
 /// The reply to [`super::Command::SessionsAstray`]. `None`: an older Homing does not know.
 pub fn astray(line: &[u8]) -> Option<Astray> {
     let mut fields = fields(line.strip_prefix(b"OK\t")?);

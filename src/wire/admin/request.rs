@@ -44,8 +44,8 @@ impl Command<'_> {
             | Command::DrainCancel(ip)
             | Command::HealthHold(ip)
             | Command::HealthRelease(ip) => argument(ip_text(*ip).as_bytes(), out),
-            Command::HostFlush(None) | Command::UserList(None) | Command::MailTrust => {}
-            Command::HostFlush(host) | Command::UserList(host) => optional(*host, out),
+            Command::MailTrust | Command::Confirmations => {}
+            Command::HostFlush(host) | Command::UserList(host) => if_any(*host, out),
             Command::HostResetUsers { host, max_parallel } => {
                 if host.is_some() || max_parallel.is_some() {
                     optional(*host, out);
@@ -102,6 +102,7 @@ impl Command<'_> {
             Command::DrainList => "HOMING-DRAIN-LIST",
             Command::Gently { .. } => "HOMING-GENTLY",
             Command::MailSessions { .. } => "HOMING-MAIL-SESSIONS",
+            Command::Confirmations => "HOMING-CONFIRMED",
             Command::MailTrust => "HOMING-MAIL-TRUST",
             Command::Bans(command) => command.word(),
             Command::Presence(order) => order.word(),
@@ -129,6 +130,13 @@ pub(super) fn argument(value: &[u8], out: &mut Vec<u8>) {
 pub(super) fn number(value: Option<u32>, out: &mut Vec<u8>) {
     if let Some(value) = value {
         argument(value.to_string().as_bytes(), out);
+    }
+}
+
+/// Unlike [`optional`] it writes no empty field.
+fn if_any(host: Option<IpAddr>, out: &mut Vec<u8>) {
+    if host.is_some() {
+        optional(host, out);
     }
 }
 
@@ -268,6 +276,7 @@ mod tests {
             prop::option::of(user()).prop_map(Command::Failures),
             Just(Command::HealthList),
             Just(Command::MailTrust),
+            Just(Command::Confirmations),
             (
                 prop::option::of("[a-z@	]{1,9}".prop_map(|name| Cow::Owned(name.into_bytes()))),
                 any::<Option<IpAddr>>()

@@ -308,6 +308,16 @@ pub fn write_count(count: u64, out: &mut Vec<u8>) {
     out.push(b'\n');
 }
 
+/// Appends the reply to [`super::Command::Confirmations`]: the directors that have not confirmed.
+pub fn write_unconfirmed(directors: &[DirectorId], out: &mut Vec<u8>) {
+    out.extend_from_slice(b"OK");
+    for director in directors {
+        let address = std::net::SocketAddr::new(director.ip, director.port);
+        out.extend_from_slice(format!("\t{address}").as_bytes());
+    }
+    out.push(b'\n');
+}
+
 /// Sessions that should have ended and have not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Astray {

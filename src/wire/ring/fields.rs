@@ -94,6 +94,10 @@ impl<'a> Fields<'a> {
         self.typed(field, u32_of)
     }
 
+    pub(super) fn u64(&mut self, field: &'static str) -> Result<u64, RingError> {
+        self.typed(field, u64_of)
+    }
+
     /// A number that may be absent, with what it is then.
     pub(super) fn u32_or(&mut self, field: &'static str, absent: u32) -> Result<u32, RingError> {
         if self.rest.is_none() {
@@ -157,7 +161,7 @@ fn digits(text: &[u8]) -> Option<u64> {
     })
 }
 
-fn u32_of(text: &[u8]) -> Option<u32> {
+pub(super) fn u32_of(text: &[u8]) -> Option<u32> {
     digits(text)?.try_into().ok()
 }
 

@@ -16,14 +16,20 @@ mod dense;
 mod error;
 mod fields;
 mod parse;
+mod roll_call;
 mod stage;
+mod tunnel;
 mod usual;
 mod write;
 
 pub use dense::{HandUsers, MAX_AGE};
 pub use error::{RingError, Verdict};
 pub use parse::{Line, Received, parse};
+pub use roll_call::{
+    Attendance, Fingerprint, MAX_ROLL_DIRECTORS, MAX_ROLL_USERS, RollCall, RollFlags,
+};
 pub use stage::{Context, Role, Stage};
+pub use tunnel::{Segment, SegmentContent};
 pub use write::{DoesNotFit, Versions};
 
 /// Name in VERSION lines.
@@ -38,7 +44,7 @@ pub const MAX_LINE: usize = 1023;
 /// its hash ring at once; its administrators can set 1000.
 pub const MAX_VHOSTS: u32 = 1_000_000;
 /// Extensions of Homing that this codec knows.
-pub const HOMING: u32 = 4;
+pub const HOMING: u32 = 5;
 /// Level from which on [`Command::Users`] is understood.
 pub const HOMING_USERS: u32 = 2;
 /// Level from which on HOST lines have [`Stamps`], and [`Command::HostGone`], [`Command::Settings`],
@@ -46,6 +52,9 @@ pub const HOMING_USERS: u32 = 2;
 pub const HOMING_STAMPS: u32 = 3;
 /// Level from which on [`Command::Quiet`] and [`Command::NotAsked`] are understood.
 pub const HOMING_QUIET: u32 = 4;
+/// Level from which on USER-MOVE has a stamp, and [`Command::Moved`], [`Command::Roll`] and [`Command::Via`] are
+/// understood.
+pub const HOMING_ROLL: u32 = 5;
 /// Most users of a [`Command::Quiet`]: with the longest address and hashes the line still fits.
 pub const MAX_QUIET: usize = 80;
 /// What a dialler writes in place of VERSION when the other side has offered TLS. It is answered with
@@ -206,6 +215,12 @@ pub enum Command<'a> {
         /// Who does not know the line.
         by: DirectorId,
     },
+    /// `MOVED`: the last move of a user, for a director that may have missed it.
+    Moved(Moved),
+    /// `ROLL`: who is in the ring?
+    Roll(RollCall),
+    /// `VIA`: a segment of a tunnel.
+    Via(Segment<'a>),
     /// This director must be forgotten.
     DirectorRemove(DirectorId),
     /// A round of synchronisation.
@@ -225,6 +240,19 @@ pub enum Command<'a> {
     UserKilled(Hash),
     /// A command that carries its origin.
     Order(Origin, Order<'a>),
+}
+
+/// A `MOVED` line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Moved {
+    /// User hash.
+    pub hash: Hash,
+    /// Where the user was moved.
+    pub host: IpAddr,
+    /// Of two moves of a user the one with the higher stamp is the later one.
+    pub stamp: u64,
+    /// The user's logins still wait for a director that may have sessions elsewhere.
+    pub is_held: bool,
 }
 
 /// A drain as the ring knows it. Of two lines about a backend the one with the higher number counts, and with equal
@@ -273,6 +301,8 @@ pub enum Order<'a> {
         hash: Hash,
         /// Where to.
         host: IpAddr,
+        /// As [`Moved::stamp`]. Lines of older directors have none, and none is written to them.
+        stamp: Option<u64>,
     },
     /// End the sessions of this user name.
     UserKick(Cow<'a, [u8]>),

@@ -9,8 +9,9 @@ use super::fields::{Fields, split_word, text, time_of, u64_of};
 use super::usual;
 use super::{
     CONSISTENT_HASHING, Command, Context, Drain, HOMING_FIELD, HandUser, HandUsers, Host,
-    JOINING_FIELD, Load, MAJOR, MAX_LINE, MAX_VHOSTS, MINOR_USER_TIME, Order, Origin, PROTOCOL,
-    RECALLS_FIELD, RingError, Role, Settings, Stage, Stamps, Sync, TLS_FIELD,
+    JOINING_FIELD, Load, MAJOR, MAX_LINE, MAX_VHOSTS, MINOR_USER_TIME, Moved, Order, Origin,
+    PROTOCOL, RECALLS_FIELD, RingError, Role, RollCall, Segment, Settings, Stage, Stamps, Sync,
+    TLS_FIELD,
 };
 
 /// A line, read as far as it is safe to read it at once.
@@ -95,13 +96,7 @@ impl<'a> Received<'a> {
             Kind::Host => Order::Host(host(fields)?),
             Kind::HostRemove => Order::HostRemove(fields.exactly(1)?.ip("host")?),
             Kind::HostFlush => Order::HostFlush(fields.exactly(1)?.ip("host")?),
-            Kind::UserMove => {
-                let mut fields = fields.exactly(2)?;
-                Order::UserMove {
-                    hash: fields.hash()?,
-                    host: fields.ip("host")?,
-                }
-            }
+            Kind::UserMove => user_move(fields)?,
             Kind::UserKick => Order::UserKick(fields.exactly(1)?.string()),
             Kind::UserKickAlt => {
                 let mut fields = fields.exactly(2)?;
@@ -291,6 +286,9 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         }
         b"DRAIN" => Command::Drain(drain(Fields::new("DRAIN", rest))?),
         b"QUIET" => quiet(Fields::new("QUIET", rest))?,
+        b"MOVED" => Command::Moved(moved(Fields::new("MOVED", rest))?),
+        b"ROLL" => Command::Roll(RollCall::read(Fields::new("ROLL", rest))?),
+        b"VIA" => Command::Via(Segment::read(Fields::new("VIA", rest))?),
         b"NOT-ASKED" => {
             let mut fields = Fields::new("NOT-ASKED", rest).at_least(5)?;
             Command::NotAsked {
@@ -300,6 +298,29 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
             }
         }
         _ => return Err(RingError::Unknown(shown(word))),
+    })
+}
+
+/// Only a number is a stamp. Any other third field is one too many.
+fn user_move(fields: Fields<'_>) -> Result<Order<'_>, RingError> {
+    let mut rest = fields;
+    let stamp = std::iter::from_fn(|| rest.optional()).nth(2);
+    let stamp = stamp.and_then(|field| u64_of(&field));
+    let mut fields = fields.exactly(2 + usize::from(stamp.is_some()))?;
+    Ok(Order::UserMove {
+        hash: fields.hash()?,
+        host: fields.ip("host")?,
+        stamp,
+    })
+}
+
+fn moved(fields: Fields<'_>) -> Result<Moved, RingError> {
+    let mut fields = fields.at_least(4)?;
+    Ok(Moved {
+        hash: fields.hash()?,
+        host: fields.ip("host")?,
+        stamp: fields.u64("stamp")?,
+        is_held: fields.u32("held")? != 0,
     })
 }
 

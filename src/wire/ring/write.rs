@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use thiserror::Error;
 
 use super::{
-    CONSISTENT_HASHING, Command, DirectorId, Drain, HOMING_FIELD, HOMING_QUIET, HOMING_STAMPS,
-    HOMING_USERS, HandUser, HandUsers, Host, JOINING_FIELD, Load, MAJOR, MAX_LINE, MINOR_OPTIONS,
-    MINOR_STATE, MINOR_TAGS, MINOR_USER_TIME, Order, Origin, PROTOCOL, RECALLS_FIELD, Settings,
-    Sync, TLS_FIELD,
+    CONSISTENT_HASHING, Command, DirectorId, Drain, HOMING_FIELD, HOMING_QUIET, HOMING_ROLL,
+    HOMING_STAMPS, HOMING_USERS, HandUser, HandUsers, Host, JOINING_FIELD, Load, MAJOR, MAX_LINE,
+    MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS, MINOR_USER_TIME, Moved, Order, Origin, PROTOCOL,
+    RECALLS_FIELD, Settings, Sync, TLS_FIELD,
 };
 use crate::ip_text::{Quad, ip_text};
 use crate::line::{escape_into, push_number};
@@ -55,6 +55,7 @@ impl Command<'_> {
             | Command::Drain(_)
             | Command::Settings(_) => HOMING_STAMPS,
             Command::Quiet { .. } | Command::NotAsked { .. } => HOMING_QUIET,
+            Command::Moved(_) | Command::Roll(_) | Command::Via(_) => HOMING_ROLL,
             _ => 0,
         }
     }
@@ -125,21 +126,19 @@ impl Command<'_> {
                 number: count,
                 by,
             } => push_not_asked(*director, *count, *by, out),
+            Command::Moved(moved) => push_moved(moved, out),
+            Command::Roll(call) => call.push(out),
+            Command::Via(segment) => segment.push(out),
             Command::DirectorRemove(id) => named(b"DIRECTOR-REMOVE", *id, out),
             Command::Sync(sync) => push_sync(sync, versions.peer, out),
             Command::User { hash, host, time } => {
                 let time = time.filter(|_| versions.peer >= MINOR_USER_TIME);
                 push_user(*hash, *host, time, out);
             }
-            Command::UserKilled(hash) => {
-                word(b"USER-KILLED", out);
-                number(hash.get().into(), out);
-            }
+            Command::UserKilled(hash) => push_killed(*hash, out),
             Command::Order(origin, order) => {
                 order.push(*origin, versions.ring, out);
-                if let Order::Host(host) = order {
-                    push_stamps(host, start, versions, out);
-                }
+                order.push_stamps(start, versions, out);
             }
         }
     }
@@ -160,6 +159,17 @@ impl Order<'_> {
         let mut line = Vec::new();
         self.push(worst, super::MINOR, &mut line);
         line.len() <= MAX_LINE
+    }
+
+    /// The fields that only Homing directors know. The line begins at `start`.
+    fn push_stamps(&self, start: usize, versions: Versions, out: &mut Vec<u8>) {
+        match self {
+            Order::Host(host) => push_stamps(host, start, versions, out),
+            Order::UserMove {
+                stamp: Some(stamp), ..
+            } if versions.homing >= HOMING_ROLL => number(*stamp, out),
+            _ => {}
+        }
     }
 
     fn push(&self, origin: Origin, ring_minor: u32, out: &mut Vec<u8>) {
@@ -191,7 +201,7 @@ impl Order<'_> {
                 begin(b"HOST-FLUSH", out);
                 address(*ip, out);
             }
-            Order::UserMove { hash, host } => user_at(b"USER-MOVE", hash, host, out),
+            Order::UserMove { hash, host, .. } => user_at(b"USER-MOVE", hash, host, out),
             Order::UserKick(name) => {
                 begin(b"USER-KICK", out);
                 escaped(name, out);
@@ -258,6 +268,19 @@ fn push_ordered(director: super::DirectorId, count: u32, text: &[u8], out: &mut 
     named(b"ORDERED", director, out);
     number(count.into(), out);
     escaped(text, out);
+}
+
+fn push_killed(hash: super::Hash, out: &mut Vec<u8>) {
+    word(b"USER-KILLED", out);
+    number(hash.get().into(), out);
+}
+
+fn push_moved(moved: &Moved, out: &mut Vec<u8>) {
+    word(b"MOVED", out);
+    number(moved.hash.get().into(), out);
+    address(moved.host, out);
+    number(moved.stamp, out);
+    number(moved.is_held.into(), out);
 }
 
 fn push_gone(ip: IpAddr, when: u64, out: &mut Vec<u8>) {

@@ -375,7 +375,11 @@ impl World<'_> {
             20 => order(Line::Host(self.told_host(host, number))),
             21 => order(Line::HostRemove(host)),
             22 => order(Line::HostFlush(host)),
-            23 => order(Line::UserMove { hash, host }),
+            23 => order(Line::UserMove {
+                hash,
+                host,
+                stamp: None,
+            }),
             24 => order(Line::UserKick(self.name().into())),
             25 => order(Line::UserKickAlt {
                 field: self.script.bytes().into(),

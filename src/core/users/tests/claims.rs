@@ -1,6 +1,7 @@
 //! Logins through the proxy, before and after the password.
 
 use super::*;
+use crate::DelayReason;
 
 /// What becomes of a login that this backend has accepted.
 fn claim(shard: &mut Shard, backend: IpAddr, snapshot: &Snapshot) -> Verdict {
@@ -26,7 +27,37 @@ fn a_login_goes_where_its_user_is_and_waits_while_it_moves() {
     assert_eq!(claim(&mut moved, ip(other), &snapshot), Verdict::Granted);
 
     entry.set_killing(true);
-    assert_eq!(Home::of(Some(&entry), USER, &snapshot), Home::Moving);
+    assert_eq!(
+        Home::of(Some(&entry), USER, &snapshot),
+        Home::Wait(DelayReason::Killing)
+    );
     let mut moving = shard_with(entry);
     assert_eq!(claim(&mut moving, ip(other), &snapshot), Verdict::Moving);
+}
+
+#[test]
+fn no_password_goes_to_a_backend_before_the_director_knows_where_its_user_lives() {
+    let synced = ring();
+    let told = Entry::new(USER, other_backend(&synced), Wall(NOW));
+    let home = Home::At(synced.backend(told.backend()).unwrap().ip);
+    let mut saved = told;
+    saved.set_remembered(true);
+    let joining = Home::Wait(DelayReason::NotHandshaked);
+    for (handshaked, asks, known, expected) in [
+        (false, false, None, joining),
+        (false, false, Some(told), joining),
+        (false, true, None, joining),
+        (false, true, Some(saved), joining),
+        (false, true, Some(told), home),
+        (true, false, None, Home::Wait(DelayReason::NotSynced)),
+        (true, false, Some(saved), home),
+    ] {
+        let snapshot = Snapshot {
+            handshaked,
+            asks,
+            synced: false,
+            ..ring()
+        };
+        assert_eq!(Home::of(known.as_ref(), USER, &snapshot), expected);
+    }
 }

@@ -117,6 +117,7 @@ fn recorded_times_of_the_future_and_of_long_ago() {
 impl UpdateResult {
     fn of_expired() -> UpdateResult {
         UpdateResult {
+            relocated: false,
             outcome: Outcome::Expired,
             forced: false,
             insists: false,

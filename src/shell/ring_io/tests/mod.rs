@@ -122,9 +122,13 @@ impl Machine for Script {
                 return self.recorded.extend(asked);
             }
             Input::Leave => Recorded::Left,
-            Input::Secured(_) | Input::Hurry | Input::Start | Input::Swept | Input::Ordered(_) => {
-                Recorded::Other
-            }
+            Input::Secured(_)
+            | Input::Stalled(_)
+            | Input::Suspended(_)
+            | Input::Hurry
+            | Input::Start
+            | Input::Swept
+            | Input::Ordered(_) => Recorded::Other,
         };
         self.recorded.push(recorded);
     }

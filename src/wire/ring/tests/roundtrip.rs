@@ -55,7 +55,11 @@ fn an_order() -> BoxedStrategy<Order<'static>> {
         a_host().prop_map(Order::Host),
         any::<IpAddr>().prop_map(Order::HostRemove),
         any::<IpAddr>().prop_map(Order::HostFlush),
-        user().prop_map(|(hash, host)| Order::UserMove { hash, host }),
+        (user(), prop::option::of(a_time())).prop_map(|((hash, host), stamp)| Order::UserMove {
+            hash,
+            host,
+            stamp
+        }),
         bytes(300).prop_map(Order::UserKick),
         (bytes(100), bytes(100)).prop_map(|(field, value)| Order::UserKickAlt { field, value }),
         user().prop_map(|(hash, except)| Order::UserKickHash { hash, except }),
@@ -134,6 +138,64 @@ fn a_handshake_line() -> BoxedStrategy<(Command<'static>, Stage)> {
     .boxed()
 }
 
+/// As long as they can be, so that writing them shows that they fit.
+fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
+    let moved = any::<(Hash, IpAddr, u64, bool)>().prop_map(|(hash, host, stamp, is_held)| Moved {
+        hash,
+        host,
+        stamp,
+        is_held,
+    });
+    let attendance =
+        prop::sample::select(&[Attendance::Present, Attendance::Busy, Attendance::Leased]);
+    let directors = prop::collection::vec(
+        (any::<u32>().prop_map(Fingerprint), attendance),
+        MAX_ROLL_DIRECTORS,
+    );
+    let ending = prop::collection::vec(any::<Hash>(), MAX_ROLL_USERS);
+    let roll = (an_id(), any::<(u32, u32, [bool; 6])>(), directors, ending).prop_map(
+        |(caller, (number, hosts_hash, flags), directors, ending)| RollCall {
+            caller,
+            number,
+            hosts_hash,
+            flags: RollFlags {
+                cut_short: flags[0],
+                backends_differ: flags[1],
+                ending_others: flags[2],
+                has_holder: flags[3],
+                places_users: flags[4],
+                unfenced: flags[5],
+            },
+            directors,
+            ending,
+        },
+    );
+    let data = (any::<u64>(), bytes(2000)).prop_map(|(offset, bytes)| {
+        SegmentContent::Data(offset, bytes[..Segment::room_for(&bytes)].to_vec().into())
+    });
+    let content = prop_oneof![
+        data,
+        any::<u64>().prop_map(SegmentContent::Ack),
+        Just(SegmentContent::End)
+    ];
+    let via = (an_id(), an_id(), any::<(u32, bool, u32)>(), content).prop_map(
+        |(dialler, acceptor, (number, is_reply, hops), content)| Segment {
+            dialler,
+            acceptor,
+            number,
+            is_reply,
+            hops,
+            content,
+        },
+    );
+    prop_oneof![
+        moved.prop_map(Command::Moved),
+        roll.prop_map(Command::Roll),
+        via.prop_map(Command::Via)
+    ]
+    .boxed()
+}
+
 fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
     let time = prop::option::of(0..=u64::from(u32::MAX));
     let user = (any::<Hash>(), any::<IpAddr>(), time);
@@ -149,6 +211,7 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
                 master_user_separator: separator,
             })
         }),
+        a_line_of_level_5(),
         an_id().prop_map(Command::Connect),
         text.prop_map(Command::Quit),
         an_id().prop_map(Command::Director),

@@ -1,0 +1,96 @@
+//! Moves that end only after a roll call (docs/protocol/ring.md, fencing).
+//!
+//! USER-KILLED passes only the directors that are in the ring, and `move_timeout` ends a move whatever is missing. With
+//! fencing that is not enough, so every move is held. Without it, only moves that a gap in the ring would cut short are.
+
+use super::roll_call::Outcome;
+use super::{Ring, Table};
+use crate::{Mono, UserKey};
+
+/// What a held move waits for. The user's logins wait with it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Hold {
+    /// Serial of the first roll call that was sent behind the move.
+    since: u64,
+    /// The move ends then in any case; `None`: with fencing, never.
+    pub until: Option<Mono>,
+}
+
+impl Ring {
+    /// With fencing: a move begins, or gets another backend.
+    pub(super) fn hold_move(&mut self, key: UserKey) {
+        let since = self.rolls.next;
+        self.held.insert(key, Hold { since, until: None });
+    }
+
+    /// The end of every input, without fencing. A director without a right cannot send USER-KILLED, and would end its moves
+    /// unconfirmed although its left is still there.
+    pub(super) fn hold_moves_at_gap<T: Table>(&mut self, table: &mut T) {
+        if self.lease.is_some() {
+            return;
+        }
+        if self.right.is_none() && self.left.is_some_and(|left| self.can_carry(left)) {
+            for moving in self.moves.iter() {
+                self.held.entry(moving.key).or_insert(Hold {
+                    since: self.rolls.next,
+                    until: Some(moving.since.after(self.limits.move_limit)),
+                });
+            }
+        } else if !self.can_call_roll() {
+            self.release_all_moves(table);
+        }
+        let now = self.now.mono;
+        self.release_where(
+            |_, hold| hold.until.is_some_and(|until| until <= now),
+            table,
+        );
+    }
+
+    /// When the first hold ends by itself.
+    pub(super) fn hold_deadline(&self) -> Option<Mono> {
+        let holds = self.lease.is_none().then(|| self.held.values());
+        holds?.filter_map(|hold| hold.until).min()
+    }
+
+    /// A roll call of ours is home.
+    pub(super) fn release_moves<T: Table>(
+        &mut self,
+        outcome: &Outcome,
+        is_majority: bool,
+        table: &mut T,
+    ) {
+        let (call, flags) = (&outcome.call, outcome.call.flags);
+        if self.lease.is_none() && flags.cut_short {
+            return self.release_all_moves(table);
+        }
+        // A director that does not know the new backend has ignored the move.
+        let is_fenced = is_majority && outcome.is_complete() && !flags.backends_differ;
+        if flags.ending_others || self.lease.is_some() && !is_fenced {
+            return;
+        }
+        let is_ending = |key: &UserKey| call.ending.iter().any(|it| it.get() == key.hash.0);
+        self.release_where(
+            |key, hold| hold.since <= outcome.serial && !is_ending(key),
+            table,
+        );
+    }
+
+    pub(super) fn release_all_moves<T: Table>(&mut self, table: &mut T) {
+        self.release_where(|_, _| true, table);
+    }
+
+    fn release_where<T: Table>(
+        &mut self,
+        is_over: impl Fn(&UserKey, &Hold) -> bool,
+        table: &mut T,
+    ) {
+        let over = self.held.iter().filter(|(key, hold)| is_over(key, hold));
+        let over: Vec<UserKey> = over.map(|(key, _)| *key).collect();
+        for key in over {
+            self.held.remove(&key);
+            if self.moves.state(key).is_none() {
+                self.let_user_in(key, table);
+            }
+        }
+    }
+}

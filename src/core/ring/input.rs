@@ -1,0 +1,63 @@
+//! What the driver tells the machine.
+
+use std::net::IpAddr;
+
+use super::{ConnId, FlushResult, Request, Ticket};
+use crate::UserKey;
+
+/// What can happen to the machine.
+#[derive(Clone, Copy, Debug)]
+pub enum Input<'a> {
+    /// The process is ready to listen and to dial. The first input, once.
+    Start,
+    /// Somebody connected to the ring listener. `conn` is from [`super::Ring::next_conn`].
+    Accepted {
+        /// Its number from now on.
+        conn: ConnId,
+        /// Where it comes from.
+        source: IpAddr,
+    },
+    /// A connection of [`super::Output::Dial`] is there.
+    Connected(ConnId),
+    /// A connection of [`super::Output::Dial`] could not be made.
+    DialFailed(ConnId),
+    /// Bytes from the other end: what one read gave, of any length.
+    Received(ConnId, &'a [u8]),
+    /// TLS has begun, for [`super::Output::Secure`] or because the dialler at the other end wanted it, and the
+    /// other side's certificate is that of a director at its address.
+    Secured(ConnId),
+    /// The other end closed, or reading or writing failed. Not told for what [`super::Output::Close`] ended.
+    Ended(ConnId),
+    /// Bytes were written; this many that were taken from [`super::Ring::unwritten`] still wait.
+    Written(ConnId, usize),
+    /// The time of [`super::Ring::next_deadline`] has come, or any other time.
+    Tick,
+    /// Serving cores have noted something about users ([`super::users::Note`]).
+    Notes(&'a [UserKey]),
+    /// Notes about users of this shard were lost, since the queue was full.
+    NotesLost(usize),
+    /// All shards have been swept since the last time that this was said.
+    Swept,
+    /// The sessions of this user are ended here ([`Kick::Moved`]).
+    Kicked(UserKey),
+    /// Another [`super::Output::Kick`] has been carried out, or could not be. Once for each.
+    KickOver,
+    /// The flush script of a move has ended ([`super::Output::Flush`]).
+    Flushed(UserKey, FlushResult),
+    /// An operator asks for something; [`super::Output::Answer`] will be the answer.
+    Request(Ticket, &'a Request),
+    /// The same for several: lookups see what they change, and the others are told about it, in one go. The hash rings
+    /// of a thousand backends take as long to make as ten thousand lookups.
+    Requests(&'a [(Ticket, Request)]),
+    /// An operator has given this director an order: who and what, for the logs of others.
+    Ordered(&'a str),
+    /// The driver has not had a turn for this many nanoseconds ([`super::Permission::Watched`]). It comes before all that
+    /// has happened meanwhile.
+    Stalled(u64),
+    /// The machine was suspended for this many nanoseconds, which [`super::Now::mono`] does not count.
+    Suspended(u64),
+    /// The process will end soon: gentle orders about single users that wait here are carried out now.
+    Hurry,
+    /// The process is about to end. The last input; nobody is accepted any more.
+    Leave,
+}

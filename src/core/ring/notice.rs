@@ -1,0 +1,56 @@
+//! Log events about this director's own place in the ring: stalls, leases, tunnels.
+
+use std::fmt;
+use std::net::SocketAddr;
+
+use homing_wire::ring::DirectorId;
+
+/// Such an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// The process has stood still for this many seconds, and joins the ring again.
+    Stalled(u64),
+    /// It serves again.
+    CaughtUp,
+    /// A majority has granted a lease, and there was none.
+    LeaseGranted,
+    /// The lease has expired.
+    LeaseExpired,
+    /// No lease can be had, because a director does not know roll calls.
+    CannotFence,
+    /// Another director runs without `director_fencing`.
+    Unfenced,
+    /// The right is reached through other directors.
+    Tunnel(DirectorId),
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Notice::Stalled(seconds) => write!(
+                f,
+                "this process stood still for {seconds} s: sessions and logins wait until it has joined the ring again"
+            ),
+            Notice::CaughtUp => f.write_str("sessions and logins go on"),
+            Notice::LeaseGranted => {
+                f.write_str("fencing: a majority of the directors has granted a lease")
+            }
+            Notice::LeaseExpired => f.write_str(
+                "fencing: the lease has expired, because no majority of the directors can be reached: sessions are \
+                 ended and logins refused",
+            ),
+            Notice::CannotFence => f.write_str(
+                "fencing: no lease can be had, because a director of the ring is Dovecot or an older Homing: upgrade \
+                 it, or set director_fencing = false",
+            ),
+            Notice::Unfenced => f.write_str(
+                "fencing: another director has director_fencing = false, and keeps serving when it is cut off",
+            ),
+            Notice::Tunnel(right) => write!(
+                f,
+                "director {} cannot be reached directly: the ring is closed through the other directors",
+                SocketAddr::new(right.ip, right.port)
+            ),
+        }
+    }
+}

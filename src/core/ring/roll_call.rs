@@ -1,0 +1,262 @@
+//! Roll calls (docs/protocol/ring.md, roll calls).
+//!
+//! A roll call goes from right to right, behind every line that was sent before it. When it is home, each director that it
+//! lists has followed all that the caller knew, and the caller all that those knew. Leases, held moves and receipts rest
+//! on that.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::{ConnId, Ring, Table};
+use crate::Mono;
+use homing_wire::ring::{
+    Attendance, Command, DirectorId, Fingerprint, HOMING_ROLL, Hash, MAX_ROLL_DIRECTORS,
+    MAX_ROLL_USERS, RollCall, RollFlags,
+};
+
+/// A lease lasts this long from the sending of its roll call. A ring closes round a dead director in 8 s, plus 1.5 s for
+/// each further one and a handshake. The others must not lose their leases meanwhile.
+pub const LEASE: u64 = 20 * Mono::SECOND;
+/// The kernel of a fenced proxy may retransmit for this long after its lease.
+pub const RETRANSMIT: u64 = 10 * Mono::SECOND;
+/// A director counts as leased for this long after its roll call has passed. The margin is for clocks that run at
+/// different speeds, and for a write that began just before the end of the lease.
+pub const FENCED_AFTER: u64 = LEASE + RETRANSMIT + 2 * Mono::SECOND;
+
+/// Between roll calls that renew a lease, or that replace one that was lost.
+const PAUSE: u64 = Mono::SECOND;
+/// Between roll calls while operators wait for them.
+const SHORT_PAUSE: u64 = Mono::SECOND / 8;
+/// Most own roll calls that are waited for. Changes of backends cause more than one a second.
+const MAX_UNDER_WAY: usize = 64;
+
+pub(super) fn fingerprint(director: DirectorId) -> Fingerprint {
+    Fingerprint(crc32fast::hash(&director.octets()))
+}
+
+/// A roll call of ours that is home.
+#[derive(Debug)]
+pub(super) struct Outcome {
+    /// Counts our roll calls. The line has the lower 32 bits.
+    pub serial: u64,
+    pub sent: Mono,
+    pub call: RollCall,
+}
+
+impl Outcome {
+    /// The directors that are listed in this way.
+    pub fn listed(&self, as_what: Attendance) -> impl Iterator<Item = Fingerprint> {
+        let listed = self.call.directors.iter();
+        listed.filter(move |it| it.1 == as_what).map(|it| it.0)
+    }
+
+    /// The directors that the line has passed, the caller included.
+    pub fn present(&self) -> BTreeSet<Fingerprint> {
+        let present = self.listed(Attendance::Present);
+        present.chain(self.listed(Attendance::Busy)).collect()
+    }
+
+    /// Whether the line has passed every director that may hold a lease.
+    pub fn is_complete(&self) -> bool {
+        !self.call.flags.cut_short && self.listed(Attendance::Leased).next().is_none()
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct RollCalls {
+    /// Serial of our next one.
+    pub next: u64,
+    /// Ours that are not home, the oldest first.
+    under_way: VecDeque<(u64, Mono)>,
+    last_sent: Mono,
+    /// One is sent at the end of this input.
+    pub is_urgent: bool,
+    /// When the last one of each director has passed: it may hold a lease from then.
+    granted: BTreeMap<Fingerprint, Mono>,
+    /// Those of others that wait for what they must not overtake, the newest of each.
+    parked: BTreeMap<DirectorId, RollCall>,
+}
+
+impl RollCalls {
+    /// `first` should be random: lines of the process before may still be under way.
+    pub fn new(first: u32) -> RollCalls {
+        RollCalls {
+            next: first.into(),
+            under_way: VecDeque::new(),
+            last_sent: Mono(0),
+            is_urgent: false,
+            granted: BTreeMap::new(),
+            parked: BTreeMap::new(),
+        }
+    }
+
+    /// Our roll calls that are under way count for nothing any more.
+    pub fn abandon(&mut self) {
+        self.under_way.clear();
+    }
+}
+
+impl Ring {
+    /// The process before this one may have granted a lease to anybody.
+    pub(super) fn presume_leases(&mut self) {
+        let all = self
+            .members
+            .iter()
+            .map(|it| (fingerprint(it.id), self.now.mono));
+        self.rolls.granted.extend(all);
+    }
+
+    /// Whether our right can be sent a roll call.
+    pub(super) fn can_call_roll(&self) -> bool {
+        let right = self.right.and_then(|id| self.conns.get(id));
+        right.is_some_and(|conn| conn.homing >= HOMING_ROLL)
+    }
+
+    /// When our next roll call is due; `None`: nobody needs one, or there is no way.
+    pub(super) fn next_roll_call(&self) -> Option<Mono> {
+        let is_awaited = !self.receipts.is_empty();
+        let pause = match is_awaited && self.rolls.under_way.is_empty() {
+            true => SHORT_PAUSE,
+            false => PAUSE,
+        };
+        let is_needed = is_awaited || !self.held.is_empty() || self.lease.is_some();
+        (is_needed && self.can_call_roll()).then(|| self.rolls.last_sent.after(pause))
+    }
+
+    /// The end of every input.
+    pub(super) fn call_roll<T: Table>(&mut self, table: &mut T) {
+        self.release_roll_calls(table);
+        let (now, is_urgent) = (self.now.mono, std::mem::take(&mut self.rolls.is_urgent));
+        let is_due = self
+            .next_roll_call()
+            .is_some_and(|at| is_urgent || at <= now);
+        let Some(right) = self.right.filter(|_| is_due) else {
+            return;
+        };
+        let rolls = &mut self.rolls;
+        let serial = rolls.next;
+        (rolls.next, rolls.last_sent) = (serial + 1, now);
+        if rolls.under_way.len() == MAX_UNDER_WAY {
+            rolls.under_way.pop_front();
+        }
+        rolls.under_way.push_back((serial, now));
+        let call = RollCall {
+            caller: self.members.me(),
+            number: serial as u32,
+            hosts_hash: self.director.backends().hosts_hash(),
+            flags: RollFlags::default(),
+            directors: Vec::new(),
+            ending: Vec::new(),
+        };
+        self.send(right, &Command::Roll(call));
+    }
+
+    /// ROLL.
+    pub(super) fn roll_call_received<T: Table>(
+        &mut self,
+        id: ConnId,
+        call: &RollCall,
+        table: &mut T,
+    ) {
+        let from = match call.flags.cut_short {
+            true => self.right,
+            false => self.left,
+        };
+        if from != Some(id) || self.members.get(call.caller).is_none_or(|it| it.removed) {
+            return;
+        }
+        if call.caller == self.members.me() {
+            return self.roll_call_is_home(call.clone(), table);
+        }
+        let me = fingerprint(self.members.me());
+        let is_me = |it: &(Fingerprint, Attendance)| it.0 == me && it.1 != Attendance::Leased;
+        // So a line whose caller has gone does not go round for ever, in either direction.
+        match (call.flags.cut_short, call.directors.iter().position(is_me)) {
+            (false, None) => drop(self.rolls.parked.insert(call.caller, call.clone())),
+            (true, Some(at)) => {
+                let mut call = call.clone();
+                call.directors.remove(at);
+                self.send_back(call);
+            }
+            (false, Some(_)) | (true, None) => {}
+        }
+    }
+
+    fn send_back(&mut self, mut call: RollCall) {
+        call.flags.cut_short = true;
+        if let Some(left) = self.left {
+            self.send(left, &Command::Roll(call));
+        }
+    }
+
+    /// Passes on the roll calls of others. Like SYNC they come behind all users that were placed by older backends.
+    fn release_roll_calls<T: Table>(&mut self, table: &mut T) {
+        if self.right.is_none() {
+            return self.rolls.parked.clear();
+        }
+        let right = self.right_for_syncs(table);
+        let Some(right) = right.filter(|_| !self.rolls.parked.is_empty()) else {
+            return;
+        };
+        for (caller, call) in std::mem::take(&mut self.rolls.parked) {
+            let mut signed = call.clone();
+            if self.can_call_roll() && self.sign(&mut signed, table) {
+                self.rolls
+                    .granted
+                    .insert(fingerprint(caller), self.now.mono);
+                self.send(right, &Command::Roll(signed));
+            } else {
+                self.send_back(call);
+            }
+        }
+    }
+
+    /// Adds what this director has to say. `false`: the line has no room for it.
+    fn sign<T: Table>(&mut self, call: &mut RollCall, table: &mut T) -> bool {
+        let (now, me) = (self.now.mono, fingerprint(self.members.me()));
+        let (users, has_others) = self.sessions_being_ended(table);
+        let attendance = match users.is_empty() && !has_others {
+            true => Attendance::Present,
+            false => Attendance::Busy,
+        };
+        call.directors.retain(|it| it.0 != me);
+        call.directors.push((me, attendance));
+        self.rolls
+            .granted
+            .retain(|_, at| now.since(*at) < FENCED_AFTER);
+        for &leased in self.rolls.granted.keys() {
+            if call.directors.iter().all(|it| it.0 != leased) {
+                call.directors.push((leased, Attendance::Leased));
+            }
+        }
+        call.ending.extend(users);
+        call.ending.sort_unstable();
+        call.ending.dedup();
+        call.flags.ending_others |= has_others || call.ending.len() > MAX_ROLL_USERS;
+        call.ending.truncate(MAX_ROLL_USERS);
+        call.flags.backends_differ |= call.hosts_hash != self.director.backends().hosts_hash();
+        self.sign_for_lease(&mut call.flags);
+        call.directors.len() <= MAX_ROLL_DIRECTORS
+    }
+
+    /// The users whose sessions this director is still ending, and whether it ends some whose users it does not know.
+    pub(super) fn sessions_being_ended<T: Table>(&self, table: &mut T) -> (Vec<Hash>, bool) {
+        let kicked = self.moves.iter().filter(|it| it.state.has_kick());
+        let users = kicked.map(|it| it.key.hash).chain(table.ending());
+        let users = users.filter_map(|hash| Hash::new(hash.0));
+        (users.collect(), self.requests.is_kicking())
+    }
+
+    fn roll_call_is_home<T: Table>(&mut self, mut call: RollCall, table: &mut T) {
+        let under_way = &mut self.rolls.under_way;
+        let Some(at) = under_way.iter().position(|it| it.0 as u32 == call.number) else {
+            return;
+        };
+        let (serial, sent) = under_way[at];
+        under_way.drain(..=at);
+        self.sign(&mut call, table);
+        let outcome = Outcome { serial, sent, call };
+        let is_majority = self.renew_lease(&outcome);
+        self.release_moves(&outcome, is_majority, table);
+        self.note_receipts(&outcome);
+    }
+}

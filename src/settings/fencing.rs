@@ -1,0 +1,40 @@
+//! What `director_fencing` needs of the other settings.
+
+use homing_wire::ring::MAX_ROLL_DIRECTORS;
+
+use super::Settings;
+use super::listener_kind::Clients;
+use super::problem::Problems;
+
+const KEY: &str = "director_fencing";
+/// With a shorter `director_user_expire` a majority may forget a user while a director that is cut off still serves it.
+const MIN_USER_EXPIRE: u32 = 180;
+
+/// `at`: where the setting is in the file.
+pub(crate) fn check(
+    s: &Settings,
+    at: Option<usize>,
+    has_dovecot: bool,
+    problems: &mut Problems<'_>,
+) {
+    if !s.fixed.director_fencing {
+        return;
+    }
+    let directors = s.fixed.director_servers.len();
+    if !(3..=MAX_ROLL_DIRECTORS).contains(&directors) {
+        let what = format!("director_servers has {directors} directors");
+        let accepted = format!(
+            "3 to {MAX_ROLL_DIRECTORS} directors; for two proxies add a witness, a director without listeners for clients"
+        );
+        problems.error(at, KEY, what, accepted);
+    }
+    let mut listeners = s.fixed.listeners.iter();
+    if has_dovecot || listeners.any(|it| it.kind.clients() == Clients::Dovecot) {
+        let what = "Dovecot's login processes cannot be fenced: their sessions go on when this director loses its lease";
+        problems.warning(at, KEY, what);
+    }
+    if s.fixed.director_user_expire < MIN_USER_EXPIRE {
+        let what = "director_user_expire is below 3 min: users may expire while a director that is cut off still serves them";
+        problems.warning(at, KEY, what);
+    }
+}

@@ -1,0 +1,305 @@
+//! Rings with `director_fencing`, and its promise: after a user's first login at a new backend, nothing more reaches the
+//! old one. No fault excuses anything here.
+
+use std::net::IpAddr;
+
+use homing_core::UserHash;
+use homing_core::ring::{Answer, Order, OrderError, Permission, RETRANSMIT, Request, RequestError};
+
+use crate::bugs::Bug;
+use crate::node::backend_ip;
+use crate::options::{Fault, MS, Options, SECOND, Split};
+use crate::report::Report;
+use crate::rng::Rng;
+use crate::sessions::Session;
+use crate::size::calm_options;
+use crate::world::World;
+use crate::{Outcome, finish, number, run_all};
+
+/// Seeds of a run that says nothing else.
+const SEEDS: u64 = 100;
+
+/// All but a second process with the same identity, which no majority can tell from the first.
+const FAULTS: [Fault; 14] = [
+    Fault::Cut,
+    Fault::HalfOpen,
+    Fault::Silence,
+    Fault::Stall,
+    Fault::Partition,
+    Fault::OneWay,
+    Fault::LinkCut,
+    Fault::Crash,
+    Fault::PowerLoss,
+    Fault::Pause,
+    Fault::ClockStep,
+    Fault::Intruder,
+    Fault::Leave,
+    Fault::Remove,
+];
+
+/// A session that has ended at its proxy, whose kernel may still retransmit what it wrote.
+#[derive(Clone, Copy, Debug)]
+pub struct Leftover {
+    session: Session,
+    until: u64,
+}
+
+impl World {
+    /// The world of a seed with fencing.
+    pub fn fenced(seed: u64, bug: Option<Bug>, print: bool) -> World {
+        let mut rng = Rng::new(seed ^ 0xfe4c_ed00);
+        let likely = rng.pick(&[15, 40, 80]);
+        let faults = FAULTS.into_iter().filter(|_| rng.percent(likely)).collect();
+        let options = Options {
+            fencing: true,
+            directors: rng.pick(&[3, 3, 3, 4, 5]),
+            backends: rng.pick(&[2, 3, 5]),
+            expire_secs: 180,
+            run: rng.pick(&[80, 120, 120, 300]) * SECOND,
+            login_every: rng.pick(&[300, 1000, 3000]) * MS,
+            strict: false,
+            split: if rng.percent(10) {
+                Split::Anywhere
+            } else {
+                Split::Whole
+            },
+            window: rng.pick(&[4096, 65536]),
+            skew: rng.pick(&[0, 499 * MS, 2 * SECOND]),
+            user_limit: 1 << 20,
+            faults,
+            fault_every: rng.pick(&[10, 20, 40]) * SECOND,
+            order_every: rng.pick(&[2, 5, 20]) * SECOND,
+            forced_orders: false,
+            bulk_orders: rng.percent(50),
+            late_kicks: rng.pick(&[0, 0, 5, 30]),
+            proxied: 100,
+            ..Options::draw(&mut rng)
+        };
+        let mut world = World::of(options, (rng, Rng::new(!seed)), bug, print);
+        world.claims = Rng::new(seed.rotate_left(16) + 1);
+        world
+    }
+
+    /// When the lease of a process ends, or has ended.
+    fn lease_end(&self, n: usize) -> u64 {
+        let process = self.nodes[n].process.as_ref();
+        process.map_or(0, |process| process.lease_end)
+    }
+
+    /// Whether a proxy may write to backends now.
+    pub fn may_relay(&self, n: usize) -> bool {
+        let process = self.nodes[n].process.as_ref();
+        match process.map(|process| process.ring.permission()) {
+            None => false,
+            Some(Permission::Always) => true,
+            Some(Permission::Watched { is_paused, .. }) => !is_paused,
+            Some(Permission::Leased(_)) => self.now < self.lease_end(n),
+        }
+    }
+
+    /// After every input: what the ring thread and the mail threads do with the lease.
+    pub fn follow_lease(&mut self, n: usize) {
+        if !self.options.fencing {
+            return;
+        }
+        if !self.may_relay(n) {
+            self.abandon_sessions(n, self.lease_end(n));
+        }
+        let node = &self.nodes[n];
+        let permission = node.process.as_ref().map(|it| it.ring.permission());
+        let Some(Permission::Leased(Some(until))) = permission else {
+            return;
+        };
+        let late = match self.bug {
+            Some(Bug::LeaseOutlived) => 30 * SECOND,
+            _ => 0,
+        };
+        let end = node.simulated(until) + late;
+        if let Some(process) = self.nodes[n].process.as_mut() {
+            process.lease_end = end;
+        }
+    }
+
+    /// A proxy's sessions end without a reset that is known to arrive. It has written last at `last_write`.
+    pub fn abandon_sessions(&mut self, n: usize, last_write: u64) {
+        let (now, until) = (self.now, last_write + RETRANSMIT);
+        self.leftovers.retain(|it| now < it.until);
+        let ended = self.sessions.extract_if(.., |_, it| it.at.node == n);
+        let ended = ended.map(|(_, session)| Leftover { session, until });
+        self.leftovers.extend(ended);
+    }
+
+    /// A process is about to end.
+    pub fn abandon_process(&mut self, n: usize) {
+        if !self.options.fencing {
+            return;
+        }
+        self.abandon_sessions(n, self.lease_end(n).min(self.now));
+        // The limit in docs/fencing.md: the last director with a lease takes all knowledge of the users with it.
+        let others = (0..self.options.directors).filter(|&other| other != n);
+        if !others.into_iter().any(|other| self.may_relay(other)) {
+            self.leftovers.clear();
+        }
+    }
+
+    /// A session begins: no other backend may get anything of this user any more.
+    pub fn check_promise(&mut self, user: usize, backend: IpAddr) {
+        if !self.options.fencing {
+            return;
+        }
+        let living = self.sessions.values();
+        let living = living.filter(|it| self.now < self.lease_end(it.at.node) + RETRANSMIT);
+        let left = self.leftovers.iter().filter(|it| self.now < it.until);
+        let mut all = living.chain(left.map(|it| &it.session));
+        if let Some(old) = all.find(|it| it.user == user && it.backend != backend) {
+            let text = format!("user {user} logs in at {backend} beside {old:?}");
+            self.fail("S1 fenced", text);
+        }
+    }
+}
+
+/// Every twentieth seed goes on until the ring has healed and is quiet. The others end 45 s after the faults.
+fn run(seed: u64, bug: Option<Bug>, print: bool) -> Outcome {
+    let world = World::fenced(seed, bug, print);
+    finish(seed, world, |world| match seed % 20 {
+        0 => world.run(),
+        _ => world.run_until(world.options.run + 45 * SECOND),
+    })
+}
+
+/// As [`crate::seeds`], with HOMING_SIM_FENCED_SEED for one alone.
+#[test]
+fn fenced_seeds() {
+    if std::env::var("HOMING_SIM_FENCED_SEED").is_ok() {
+        let outcome = run(number("HOMING_SIM_FENCED_SEED", 0), None, true);
+        assert_eq!(outcome.violation, None);
+        return;
+    }
+    let from = number("HOMING_SIM_FROM", 0);
+    let seeds = from..from + number("HOMING_SIM_SEEDS", SEEDS);
+    let report = Report::of(|| run_all(seeds, |seed| run(seed, None, false)));
+    println!("{report}");
+    assert!(report.is_clean(), "{}", report.failures());
+    assert!(
+        report.logins_succeed(),
+        "a ring that refuses all keeps any promise"
+    );
+}
+
+#[test]
+fn a_proxy_that_outlives_its_lease_is_found() {
+    let broken = |seed| run(seed, Some(Bug::LeaseOutlived), false).violation;
+    assert!((0..1000).any(|seed| broken(seed).is_some_and(|it| it.name == "S1 fenced")));
+}
+
+fn calm(directors: usize) -> World {
+    let options = Options {
+        fencing: true,
+        ..calm_options(directors)
+    };
+    let mut world = World::of(options, (Rng::new(1), Rng::new(2)), None, false);
+    world.run_until(60 * SECOND);
+    assert_eq!(world.disagreement(), None);
+    world
+}
+
+/// Runs for some seconds. These directors must hold their leases all the time.
+fn assert_serving(world: &mut World, directors: &[usize], seconds: u64) {
+    for _ in 0..seconds * 10 {
+        world.run_until(world.now + 100 * MS);
+        for &n in directors {
+            assert!(world.may_relay(n), "[{n}] at {} ms", world.now / MS);
+        }
+    }
+    assert_eq!(world.violation, None);
+}
+
+#[test]
+fn survivors_keep_their_leases_and_place_new_users() {
+    for (directors, dead) in [(3, &[2][..]), (5, &[3, 4])] {
+        let mut world = calm(directors);
+        dead.iter().for_each(|&n| world.stop(n, true));
+        let living: Vec<usize> = (0..directors - dead.len()).collect();
+        assert_serving(&mut world, &living, 14);
+        let (before, user) = (world.stats.answered, world.new_user());
+        world.login(0, 0, user);
+        assert_eq!(world.stats.answered, before + 1);
+        assert_serving(&mut world, &living, 60);
+    }
+}
+
+#[test]
+fn a_cut_link_costs_no_lease() {
+    let mut world = calm(3);
+    world.blocked.extend([(0, 2), (2, 0)]);
+    assert_serving(&mut world, &[0, 1, 2], 60);
+    world.blocked.clear();
+    assert_serving(&mut world, &[0, 1, 2], 30);
+}
+
+#[test]
+fn a_move_waits_for_the_lease_of_a_director_that_is_cut_off_and_no_longer() {
+    let mut world = calm(3);
+    let user = world.new_user();
+    world.login(2, 0, user);
+    world.run_until(world.now + SECOND);
+    let (hash, old) = (world.users[user].hash, world.known_at(0, user).unwrap().0);
+    let new = [0, 1]
+        .map(backend_ip)
+        .into_iter()
+        .find(|&ip| ip != old)
+        .unwrap();
+    world.isolate(2);
+    let cut = world.now;
+    assert!(world.give_order(0, Order::Move(UserHash(hash), new)));
+    let is_moving = |world: &World| !world.nodes[0].process.as_ref().unwrap().flags.is_empty();
+    world.run_until(cut + 21 * SECOND);
+    assert!(!world.may_relay(2) && is_moving(&world));
+    world.run_until(cut + 30 * SECOND + 500 * MS);
+    assert!(is_moving(&world));
+    world.run_until(cut + 34 * SECOND);
+    assert!(!is_moving(&world));
+    world.blocked.clear();
+    assert_serving(&mut world, &[0, 1], 10);
+    assert!(world.may_relay(2));
+    assert_eq!(world.known_at(2, user).map(|it| it.0), Some(new));
+}
+
+#[test]
+fn membership_changes_only_with_a_majority_that_remains_one() {
+    let mut world = calm(3);
+    world.isolate(2);
+    world.run_until(world.now + 15 * SECOND);
+    let ids = [0, 1, 2].map(|n| world.nodes[n].id);
+    let fourth = homing_wire::ring::DirectorId { port: 1, ..ids[0] };
+    let refused = |error| Answer::Failed(RequestError::Order(error));
+    for (at, order, expected) in [
+        (
+            2,
+            Order::RemoveDirector(ids[0]),
+            refused(OrderError::NoMajority),
+        ),
+        (
+            0,
+            Order::AddDirector(fourth),
+            refused(OrderError::LosesMajority),
+        ),
+        (
+            0,
+            Order::RemoveDirector(ids[1]),
+            refused(OrderError::LosesMajority),
+        ),
+        (0, Order::RemoveDirector(ids[2]), Answer::Done),
+        (
+            0,
+            Order::RemoveDirector(ids[1]),
+            refused(OrderError::LosesMajority),
+        ),
+        (0, Order::AddDirector(fourth), Answer::Done),
+    ] {
+        let what = format!("{order:?} at [{at}]");
+        world.ask(at, &Request::Order(order));
+        assert_serving(&mut world, &[0, 1], 1);
+        assert_eq!(world.last_answer.take(), Some(expected), "{what}");
+    }
+}
