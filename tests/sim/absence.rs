@@ -13,7 +13,7 @@ const SEEDS: u64 = 24;
 
 /// A ring of three or five in which the last director has a session of every user.
 fn ring(seed: u64) -> (World, usize) {
-    let directors = [3, 5][usize::from(seed % 3 == 0)];
+    let directors = [3, 5][usize::from(seed.is_multiple_of(3))];
     let mut world = busy(seed, |options| {
         (options.directors, options.expire_secs) = (directors, 300);
         (options.strict, options.flush_script) = (false, false);
