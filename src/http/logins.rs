@@ -39,6 +39,7 @@ pub struct Logins {
 
 /// The lease of this director.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(inline)]
 pub struct Fencing {
     /// Seconds that it still lasts; 0: this director is fenced.
     pub lease_seconds: u64,

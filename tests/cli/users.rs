@@ -163,6 +163,14 @@ fn users_are_mapped_by_a_file_and_by_auth(kind: DirectorKind) {
     assert!(said.failed(75).contains("/nowhere/auth-userdb"));
 }
 
+/// Takes `unconfirmed_directors` out of a document. A Homing has asked all directors, and Dovecot cannot.
+fn confirmed(mut document: serde_json::Value, kind: DirectorKind) -> serde_json::Value {
+    let fields = document.as_object_mut().expect("an object");
+    let expected = matches!(kind, DirectorKind::Homing).then(|| json!([]));
+    assert_eq!(fields.remove("unconfirmed_directors"), expected);
+    document
+}
+
 fn a_move_says_from_where_to_where(kind: DirectorKind) {
     let stand = Stand::new(kind);
     let [first, second] = [11, 12].map(|number| stand.backend(number));
@@ -184,7 +192,7 @@ fn a_move_says_from_where_to_where(kind: DirectorKind) {
         said,
         format!("Alice (hash {hash}): is on {first} already\n")
     );
-    let moved = stand.json(&["move", "alice", &second]);
+    let moved = confirmed(stand.json(&["move", "alice", &second]), kind);
     assert_eq!(
         moved,
         json!({
@@ -205,7 +213,7 @@ fn kicks_are_passed_on(kind: DirectorKind) {
     assert_eq!(said.err, "al\tice: kicked\n");
     said.ok();
     assert_eq!(
-        stand.json(&["kick", "bob"]),
+        confirmed(stand.json(&["kick", "bob"]), kind),
         json!({
             "user": "bob", "state": "done", "reply": "OK",
             "sessions_of_other_names": null, "tags_without_backend": [],

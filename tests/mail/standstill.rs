@@ -142,7 +142,7 @@ fn a_proxy_serves_with_a_witness_and_is_fenced_without_a_majority() {
     assert!(new.is_cut_off() && left.is_cut_off());
     let answer = Reader::connect(proxy).0.ask("a LOGIN ann secret");
     assert!(answer.starts_with("a NO [UNAVAILABLE]"), "{answer}");
-    let (_, said) = order(&line.site, &["status"]);
+    let said = http(&line.site, "/api/v1/status");
     assert!(
         said.contains("this director is fenced, with 1 of 3"),
         "{said}"

@@ -292,6 +292,7 @@ fn where_sessions_cannot_be_listed_orders_are_carried_out_all_the_same() {
         "sessions_ended": null,
         "sessions_survived": null,
         "sessions_astray": null,
+        "unconfirmed_directors": [],
         "sessions_of_other_names": null,
         "tags_without_backend": [],
     });

@@ -35,7 +35,9 @@ pub struct Ended {
     pub sessions_survived: Option<u64>,
     /// Those among them that should have ended: their users are elsewhere, and the log has the reason.
     pub sessions_astray: Option<u64>,
-    /// Directors that have not confirmed that the sessions are gone there, as address and port; null: nobody was asked.
+    /// Directors that have not confirmed that the sessions are gone there, as address and port. Absent if nobody was
+    /// asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub unconfirmed_directors: Option<Vec<String>>,
     /// [`Ended::sessions_astray`] with the reason; `None`: nobody has looked for any.
     #[serde(skip)]
