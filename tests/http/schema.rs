@@ -65,6 +65,8 @@ impl Described {
                         assert!(wanted.get(name).is_some(), "{at}: {name} is not described");
                     }
                 }
+                // It says nothing of a value that is no object.
+                "required" if value.is_null() => {}
                 "required" => {
                     for name in wanted.as_array().expect("names") {
                         let name = name.as_str().expect("a name");

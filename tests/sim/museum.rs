@@ -1,14 +1,24 @@
 //! The simulator is worth as much as it finds: bugs are put in, and must be found.
 
-use crate::{Bug, run};
+use crate::{Bug, World, run};
 
 /// Seeds in which a bug must show.
-const SEEDS: u64 = 1000;
+const SEEDS: usize = 1000;
+
+/// Homing directors have other ways to find their places. These two bugs need a ring with an older member.
+fn can_show(bug: Bug, seed: u64) -> bool {
+    let is_mixed = || {
+        let options = World::new(seed, None, false).options;
+        options.old.is_some() && options.directors > 2
+    };
+    !matches!(bug, Bug::NoConnect | Bug::DirectorsUntold) || is_mixed()
+}
 
 /// A seed that fails with the bug, and not in the same way without it. The one that found the bug last
 /// is tried first: a search takes a minute.
 fn finds(bug: Bug, first: u64) -> Option<(u64, &'static str)> {
-    (first..SEEDS).chain(0..first).find_map(|seed| {
+    let seeds = (first..).filter(|&seed| can_show(bug, seed));
+    seeds.take(SEEDS).find_map(|seed| {
         let found = run(seed, Some(bug), false).violation?;
         let without = run(seed, None, false).violation;
         (without.as_ref().map(|it| it.name) != Some(found.name)).then_some((seed, found.name))
@@ -40,18 +50,18 @@ macro_rules! found {
 }
 
 found! {
-    b2010_joiner_wins: JoinerWins 979,
+    b2010_joiner_wins: JoinerWins 190,
     b2010_no_pings: NoPings 0,
-    b2012_sync_once: SyncOnce 37,
-    b2012_no_connect: NoConnect 283,
-    b2012_directors_untold: DirectorsUntold 891,
-    b2014_no_conflict_kick: NoConflictKick 621,
+    b2012_sync_once: SyncOnce 96,
+    b2012_no_connect: NoConnect 0,
+    b2012_directors_untold: DirectorsUntold 0,
+    b2014_no_conflict_kick: NoConflictKick 654,
     b2014_weak_unreturned: WeakUnreturned 88,
-    b2015_hash_unsaid: HashUnsaid 9,
-    b2016_kills_untold: KillsUntold 25,
+    b2015_hash_unsaid: HashUnsaid 13,
+    b2016_kills_untold: KillsUntold 34,
     b2017_move_late: MoveLate 69,
     joiner_untold: JoinerUntold 0,
-    notes_forgotten: NotesForgotten 21,
-    no_wakes: NoWakes 14,
+    notes_forgotten: NotesForgotten 27,
+    no_wakes: NoWakes 43,
     no_sweep: NoSweep 17,
 }

@@ -121,7 +121,7 @@ pub use recall::Recall;
 pub use rejoin::Permission;
 pub use report::{Report, RingView, Whereabouts};
 pub use requests::{Answer, Gently, MAX_REQUESTS, Request, RequestError, Ticket};
-pub use roll_call::{FENCED_AFTER, LEASE, RETRANSMIT};
+pub use roll_call::RETRANSMIT;
 pub use table::Table;
 
 use confirming::Confirming;

@@ -15,12 +15,12 @@ use homing_wire::ring::{
 
 /// A lease lasts this long from the sending of its roll call. A ring closes round a dead director in 8 s, plus 1.5 s for
 /// each further one and a handshake. The others must not lose their leases meanwhile.
-pub const LEASE: u64 = 20 * Mono::SECOND;
+pub(super) const LEASE: u64 = 20 * Mono::SECOND;
 /// The kernel of a fenced proxy may retransmit for this long after its lease.
 pub const RETRANSMIT: u64 = 10 * Mono::SECOND;
 /// A director counts as leased for this long after its roll call has passed. The margin is for clocks that run at
 /// different speeds, and for a write that began just before the end of the lease.
-pub const FENCED_AFTER: u64 = LEASE + RETRANSMIT + 2 * Mono::SECOND;
+const FENCED_AFTER: u64 = LEASE + RETRANSMIT + 2 * Mono::SECOND;
 
 /// Between roll calls that renew a lease, or that replace one that was lost.
 const PAUSE: u64 = Mono::SECOND;
