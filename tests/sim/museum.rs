@@ -1,17 +1,20 @@
 //! The simulator is worth as much as it finds: bugs are put in, and must be found.
 
+use crate::options::{Options, SECOND};
+use crate::rng::Rng;
+use crate::size::calm_options;
 use crate::{Bug, World, run};
 
 /// Seeds in which a bug must show.
 const SEEDS: usize = 1000;
 
-/// Homing directors have other ways to find their places. These two bugs need a ring with an older member.
+/// Homing directors have other ways to find their places. This bug needs a ring with an older member.
 fn can_show(bug: Bug, seed: u64) -> bool {
     let is_mixed = || {
         let options = World::new(seed, None, false).options;
         options.old.is_some() && options.directors > 2
     };
-    !matches!(bug, Bug::NoConnect | Bug::DirectorsUntold) || is_mixed()
+    bug != Bug::DirectorsUntold || is_mixed()
 }
 
 /// A seed that fails with the bug, and not in the same way without it. The one that found the bug last
@@ -37,6 +40,27 @@ fn users_that_nobody_is_told_of_are_found() {
     assert_found(Bug::UsersUntold, 0);
 }
 
+/// A ring repairs itself without CONNECT too, so seeds do not find this bug. It only takes longer.
+#[test]
+fn b2012_no_connect() {
+    let is_back_at_once = |bug| {
+        let options = Options {
+            old: Some((1, 8)),
+            ..calm_options(3)
+        };
+        let mut world = World::of(options, (Rng::new(1), Rng::new(2)), None, false);
+        world.run_until(120 * SECOND);
+        world.stop(1, false);
+        world.run_until(world.now + 70 * SECOND);
+        world.bug = bug;
+        world.boot(1);
+        world.run_until(world.now + 3 * SECOND);
+        world.disagreement().is_none()
+    };
+    assert!(is_back_at_once(None));
+    assert!(!is_back_at_once(Some(Bug::NoConnect)));
+}
+
 /// A test for each bug, with the seed that is tried first.
 macro_rules! found {
     ($($name:ident: $bug:ident $first:literal,)*) => {
@@ -53,8 +77,7 @@ found! {
     b2010_joiner_wins: JoinerWins 190,
     b2010_no_pings: NoPings 0,
     b2012_sync_once: SyncOnce 96,
-    b2012_no_connect: NoConnect 0,
-    b2012_directors_untold: DirectorsUntold 0,
+    b2012_directors_untold: DirectorsUntold 1033,
     b2014_no_conflict_kick: NoConflictKick 654,
     b2014_weak_unreturned: WeakUnreturned 88,
     b2015_hash_unsaid: HashUnsaid 13,
