@@ -1,15 +1,12 @@
 //! Twenty IMAP servers that know no mail. Each director reaches them in its own network namespace: its way there is
 //! never cut, and what it says of their health is true.
 
-use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-
-use nix::sched::{CloneFlags, setns};
 
 use crate::network::{DIRECTORS, Network};
 use crate::tier::{BACKENDS, backend};
@@ -23,11 +20,7 @@ impl Backends {
     pub fn start(network: &Network) -> Backends {
         let dead = Arc::new((0..=BACKENDS).map(|_| AtomicBool::new(false)).collect());
         for director in 0..DIRECTORS {
-            let namespace = network.file(director);
-            let dead = Arc::clone(&dead);
-            let listen = move || listen(&namespace, &dead);
-            // The thread ends, its sockets stay in the namespace.
-            thread::spawn(listen).join().expect("backends");
+            network.on(director, || listen(&dead));
         }
         Backends(dead)
     }
@@ -38,8 +31,7 @@ impl Backends {
     }
 }
 
-fn listen(namespace: &File, dead: &Arc<Vec<AtomicBool>>) {
-    setns(namespace, CloneFlags::CLONE_NEWNET).expect("a network namespace: needs root");
+fn listen(dead: &Arc<Vec<AtomicBool>>) {
     // All addresses of a network that the loopback interface has are this machine's.
     let network = format!("{}/24", backend(1));
     let done = Command::new("ip")

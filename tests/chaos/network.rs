@@ -1,16 +1,19 @@
-//! The network between the directors: each is in a network namespace of its own, whose only way out is a TUN device.
+//! The network between the hosts of a test: each is a network namespace, whose only way out is a TUN device.
 //! What it sends comes here as packets, and goes on to where it should: never, later, or slowly.
 
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Write};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
+use std::os::unix::fs::OpenOptionsExt;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use nix::sched::{CloneFlags, unshare};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sched::{CloneFlags, setns, unshare};
 use parking_lot::Mutex;
 
 use crate::e2e::now;
@@ -18,12 +21,12 @@ use crate::e2e::now;
 pub const DIRECTORS: usize = 5;
 /// Packets that a way holds; beyond that they are lost, as in a router.
 const QUEUE: usize = 2000;
-/// How often it is looked whether there is a cable again.
-const UNPLUGGED: Duration = Duration::from_millis(20);
+/// Packets that a TUN device holds.
+const DEVICE_QUEUE: usize = 500;
 /// Longest that a packet waits for its turn on a narrow way.
 const LATEST: Duration = Duration::from_secs(2);
 
-/// How packets go from one director to another.
+/// How packets go from one host to another.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Way {
     pub is_cut: bool,
@@ -32,7 +35,8 @@ pub struct Way {
     pub rate: u32,
 }
 
-type Ways = [[Way; DIRECTORS]; DIRECTORS];
+/// By sender and receiver.
+type Ways = Vec<Vec<Way>>;
 
 pub struct Network {
     ways: Arc<Mutex<Ways>>,
@@ -45,28 +49,22 @@ struct Packet {
 }
 
 impl Network {
-    pub fn start() -> Network {
-        let ways = Arc::new(Mutex::new(Ways::default()));
-        let (namespaces, devices): (Vec<_>, Vec<_>) = (0..DIRECTORS).map(namespace).unzip();
-        for (from, device) in devices.iter().enumerate() {
-            let device = device.try_clone().expect("dup");
-            let doors = devices.iter().map(|to| {
-                let (door, packets) = sync_channel(QUEUE);
-                let to = to.try_clone().expect("dup");
-                thread::spawn(move || deliver(&packets, to));
-                door
-            });
-            let doors: Vec<_> = doors.collect();
-            let ways = Arc::clone(&ways);
-            thread::spawn(move || carry(from, device, &ways, &doors));
-        }
+    pub fn start(hosts: usize) -> Network {
+        let ways = Arc::new(Mutex::new(vec![vec![Way::default(); hosts]; hosts]));
+        let (namespaces, devices) = (0..hosts).map(namespace).unzip();
+        let router = Router {
+            devices,
+            ways: Arc::clone(&ways),
+            queues: BTreeMap::new(),
+        };
+        thread::spawn(move || router.run());
         Network { ways, namespaces }
     }
 
     /// Changes how packets go from and to a director.
     pub fn change(&self, director: usize, change: impl Fn(&mut Way)) {
         let mut ways = self.ways.lock();
-        for other in (0..DIRECTORS).filter(|other| *other != director) {
+        for other in (0..ways.len()).filter(|other| *other != director) {
             change(&mut ways[director][other]);
             change(&mut ways[other][director]);
         }
@@ -87,8 +85,19 @@ impl Network {
         assert!(done.expect("nsenter of util-linux").success());
     }
 
-    pub fn file(&self, director: usize) -> File {
-        self.namespaces[director].try_clone().expect("dup")
+    /// Moves the calling thread to a host, with the threads and sockets that it makes from now on.
+    pub fn enter(&self, host: usize) {
+        let entered = setns(&self.namespaces[host], CloneFlags::CLONE_NEWNET);
+        entered.expect("a network namespace: needs root");
+    }
+
+    /// Does something on a host. Sockets and threads that it makes stay there.
+    pub fn on<T: Send>(&self, host: usize, work: impl FnOnce() -> T + Send) -> T {
+        let work = || {
+            self.enter(host);
+            work()
+        };
+        thread::scope(|scope| scope.spawn(work).join()).expect("work on a host")
     }
 
     /// For nsenter.
@@ -98,9 +107,9 @@ impl Network {
     }
 }
 
-/// The address of a director.
-pub fn address(director: usize) -> String {
-    format!("10.77.0.{}", director + 1)
+/// The address of a host.
+pub fn address(host: usize) -> String {
+    format!("10.77.0.{}", host + 1)
 }
 
 /// Makes a namespace with a device, which is ready to be used.
@@ -128,6 +137,7 @@ fn tun() -> File {
     let device = OpenOptions::new()
         .read(true)
         .write(true)
+        .custom_flags(libc::O_NONBLOCK)
         .open("/dev/net/tun")
         .expect("/dev/net/tun");
     // SAFETY: zeroes are a valid ifreq, which has numbers and arrays only.
@@ -142,48 +152,87 @@ fn tun() -> File {
     device
 }
 
-/// Takes what a director sends, and puts it into the queue of its way.
-fn carry(from: usize, mut device: File, ways: &Mutex<Ways>, doors: &[SyncSender<Packet>]) {
-    let mut buffer = vec![0; 65536];
-    let mut free = [now(); DIRECTORS];
-    // Ends with this program.
-    loop {
-        let Ok(length) = device.read(&mut buffer) else {
-            // Without a cable there is nothing to be read.
-            thread::sleep(UNPLUGGED);
-            continue;
+/// One thread passes all packets on. So no dialogue overtakes an earlier packet of an unchanged way, however busy the
+/// machine is.
+struct Router {
+    devices: Vec<File>,
+    ways: Arc<Mutex<Ways>>,
+    /// Of the ways that have been slow or narrow, by sender and receiver.
+    queues: BTreeMap<(usize, usize), Queue>,
+}
+
+struct Queue {
+    packets: SyncSender<Packet>,
+    /// When the way has sent all that waits.
+    free: Instant,
+}
+
+impl Router {
+    /// Ends with this program.
+    fn run(mut self) {
+        let mut buffer = vec![0; 65536];
+        loop {
+            let devices = self.devices.iter();
+            let mut polled: Vec<_> = devices
+                .map(|it| PollFd::new(it.as_fd(), PollFlags::POLLIN))
+                .collect();
+            let _ = poll(&mut polled, PollTimeout::NONE);
+            let ready: Vec<bool> = polled.iter().map(|it| it.any() == Some(true)).collect();
+            for from in (0..ready.len()).filter(|from| ready[*from]) {
+                for _ in 0..DEVICE_QUEUE {
+                    let Ok(length) = self.devices[from].read(&mut buffer) else {
+                        break;
+                    };
+                    self.pass_on(from, &buffer[..length]);
+                }
+            }
+        }
+    }
+
+    fn pass_on(&mut self, from: usize, bytes: &[u8]) {
+        let Some(to) = destination(bytes).filter(|to| *to != from && *to < self.devices.len())
+        else {
+            return;
         };
-        let bytes = &buffer[..length];
-        let Some(to) = destination(bytes).filter(|to| *to != from) else {
-            continue;
-        };
-        let way = ways.lock()[from][to];
+        let (way, mut device) = (self.ways.lock()[from][to], &self.devices[to]);
+        if way.is_cut {
+            return;
+        }
+        if way.delay.is_zero() && way.rate == 0 {
+            // The host may be unplugged.
+            let _ = device.write(bytes);
+            return;
+        }
         let now = now();
+        let queue = self.queues.entry((from, to)).or_insert_with(|| {
+            let (packets, waiting) = sync_channel(QUEUE);
+            let device = device.try_clone().expect("dup");
+            thread::spawn(move || deliver(&waiting, device));
+            Queue { packets, free: now }
+        });
         let taken = match way.rate {
             0 => Duration::ZERO,
-            rate => Duration::from_secs_f64(length as f64 / f64::from(rate)),
+            rate => Duration::from_secs_f64(bytes.len() as f64 / f64::from(rate)),
         };
-        let sent = free[to].max(now) + taken;
-        if way.is_cut || sent > now + LATEST {
-            continue;
+        let sent = queue.free.max(now) + taken;
+        if sent > now + LATEST {
+            return;
         }
-        free[to] = sent;
+        queue.free = sent;
         let packet = Packet {
             due: sent + way.delay,
             bytes: bytes.to_vec(),
         };
         // A full queue loses it.
-        let _ = doors[to].try_send(packet);
+        let _ = queue.packets.try_send(packet);
     }
 }
 
-/// Of an IPv4 packet between directors.
+/// Of an IPv4 packet between hosts.
 fn destination(packet: &[u8]) -> Option<usize> {
     match packet {
         [0x40..=0x4f, ..] => match packet.get(16..20)? {
-            [10, 77, 0, last] => usize::from(*last)
-                .checked_sub(1)
-                .filter(|to| *to < DIRECTORS),
+            [10, 77, 0, last] => usize::from(*last).checked_sub(1),
             _ => None,
         },
         _ => None,

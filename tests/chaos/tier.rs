@@ -68,7 +68,7 @@ impl Tier {
         let site = Site::new();
         StubAuth::start(&site.path().join("auth"));
         let sessions = Arc::new(Sessions::default());
-        let network = Network::start();
+        let network = Network::start(DIRECTORS);
         let mut tier = Tier {
             processes: (0..DIRECTORS).map(|_| None).collect(),
             servers: Servers::start(&network),
