@@ -124,6 +124,14 @@ impl Placement {
         }
     }
 
+    /// Whether a user lives elsewhere than at `backend`, or is being moved. Writes nothing.
+    pub fn has_left(&mut self, key: UserKey, backend: IpAddr) -> bool {
+        let snapshot = self.snapshot.load();
+        let known = self.user_table.peek(key, clock::wall(), snapshot);
+        known.is_some_and(|entry| entry.is_killing())
+            || matches!(Home::of(known.as_ref(), key, snapshot), Home::At(home) if home != backend)
+    }
+
     /// Enters a user whom `backend` has accepted, by the rules of a lookup.
     pub fn claim(&mut self, key: UserKey, backend: IpAddr, port: u16, now: Mono) -> Claimed {
         // A snapshot that is replaced each time is no reason to ask for ever.

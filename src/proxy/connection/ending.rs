@@ -7,7 +7,7 @@ use homing_mail::log::Trouble;
 use homing_net::tcp;
 
 use super::closing::{Closing, PATIENCE, untaken};
-use super::{Conn, FENCED, GONE, SessionContext, Side, Stage, since};
+use super::{Conn, FENCED, GONE, SessionContext, Side, Stage, checked, since};
 use crate::unreachable::is_silence;
 
 const BY_CLIENT: &str = "Disconnected by client";
@@ -88,6 +88,26 @@ impl Conn {
     /// An operator or the ring ends it.
     pub fn kick(&mut self, context: &mut SessionContext<'_>) {
         self.abort("Disconnected by proxy: Kicked by admin", context);
+    }
+
+    /// Drops the connection of a login whose user is moving or has moved, so that the old backend gets no more of it. The
+    /// login tries again after a pause.
+    pub fn leave_old_backend(&mut self, context: &mut SessionContext<'_>) {
+        let (Stage::Login(login), Some(_)) = (&self.stage, &self.backend) else {
+            return;
+        };
+        let session = &login.session;
+        // A login that is accepted sends nothing more before its claim is decided.
+        if login.claim.is_none()
+            && !checked::is_fixed(session, &self.service)
+            && let Some(backend) = session.backend()
+            && let Some(key) = checked::key(session, context.placement)
+            && context.placement.has_left(key, backend.ip())
+        {
+            let why = "no answer yet, and the user is being moved".to_owned();
+            self.backend_lost(why, Trouble::Placement, context);
+            self.drive(context);
+        }
     }
 
     /// The lease has lapsed: nothing more may reach a backend.

@@ -334,6 +334,7 @@ impl Conn {
                 login.session.tick(since(now));
                 if context.is_round {
                     self.follow_user(context);
+                    self.leave_old_backend(context);
                 }
             }
             Stage::Relay(_) if self.service.pool.is_some() => {}

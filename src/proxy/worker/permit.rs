@@ -44,11 +44,12 @@ impl Worker {
         }
     }
 
-    /// Carries out the kicks that wait, and ends each session whose user lives elsewhere by now.
+    /// Carries out the kicks that wait, and ends each connection to a backend whose user lives elsewhere by now.
     fn end_misplaced(&mut self) {
         self.read_mailbox();
         if self.knows_homes() {
             self.for_each(clock::mono(), Conn::is_relay, Conn::end_if_misplaced);
+            self.for_each(clock::mono(), Conn::is_login, Conn::leave_old_backend);
         }
     }
 }
