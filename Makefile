@@ -98,11 +98,12 @@ sim:
 sim-size:
 	$(CARGO) test --profile sim -p homing-core --test sim -- --nocapture size::
 
-# Five directors under everything that goes wrong in a machine room, for a while: make chaos CHAOS=3600 SEED=7.
-# Needs root.
+# Directors, and proxies with and without fencing, under everything that goes wrong in a machine room, for a while:
+# make chaos CHAOS=3600 SEED=7. The tests of the kernel's timeouts beside them take ten minutes. Needs root.
 chaos:
 	sh tests/setup.sh
-	HOMING_CHAOS_SECONDS=$(CHAOS) HOMING_CHAOS_SEED=$(SEED) $(CARGO) test --test chaos -- --nocapture nobody
+	HOMING_CHAOS_SECONDS=$(CHAOS) HOMING_CHAOS_SEED=$(SEED) $(CARGO) test --workspace --test chaos -- \
+	    --nocapture --test-threads 5 nobody_is random_faults:: seven_minutes::
 
 fuzz:
 	sh tests/fuzz/run.sh $(SECONDS)

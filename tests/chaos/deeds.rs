@@ -31,14 +31,14 @@ impl Dice {
         (self.0 % limit as u64) as usize
     }
 
-    fn seconds(&mut self, from: u64, to: u64) -> Duration {
+    pub fn seconds(&mut self, from: u64, to: u64) -> Duration {
         let millis = (to - from) * 1000;
         Duration::from_millis(from * 1000 + self.below(millis as usize) as u64)
     }
 }
 
 /// Has only one of these go wrong.
-const ONLY: &str = "HOMING_CHAOS_ONLY";
+pub const ONLY: &str = "HOMING_CHAOS_ONLY";
 
 const KINDS: [&str; 12] = [
     "dead backend",

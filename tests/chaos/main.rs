@@ -1,5 +1,6 @@
 //! Five directors in network namespaces of the test's own, a thousand clients that come back, and everything that
 //! goes wrong in a machine room: processes killed and stopped, backends that die, clocks that are off, networks cut, slow and narrow.
+//! `proxies` does the same to a tier of Homing's own proxies, and judges it from the backends' side.
 //! Needs root, and what `tests/setup.sh` installs. `make chaos` lasts longer; README.md says more.
 
 #[path = "../e2e/rig/mod.rs"]
@@ -15,6 +16,7 @@ mod clients;
 mod deeds;
 mod login;
 mod network;
+mod proxies;
 mod tier;
 mod vanished;
 

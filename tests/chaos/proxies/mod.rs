@@ -1,0 +1,25 @@
+//! A tier of Homing's own proxies, judged from the backends' side.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `judge` | records logins and commands, and finds commands that reached a user's old backend |
+//! | `backends` | mock IMAP and POP3 servers that report to the judge |
+//! | `rig` | the hosts, the proxies on them, and the operator's commands |
+//! | `client`, `crowd` | one session that a test drives; many that work and reconnect by themselves |
+//! | `random_faults` | tests: seeded faults, with commands during each |
+//! | `pauses`, `partitions`, `moves`, `starts`, `dead_connections`, `fencing` | tests: one fault each |
+//! | `seven_minutes` | tests: the kernel's limits in real time, for `make chaos` |
+
+mod backends;
+mod client;
+mod crowd;
+mod dead_connections;
+mod fencing;
+mod judge;
+mod moves;
+mod partitions;
+mod pauses;
+mod random_faults;
+mod rig;
+mod seven_minutes;
+mod starts;

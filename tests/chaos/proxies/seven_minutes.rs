@@ -1,0 +1,44 @@
+//! The kernel's limit for unacknowledged data, in real time.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use super::dead_connections::lose_nothing_in_a_stall;
+use super::rig::{BACKENDS, CLIENTS, Rig, Spec};
+use crate::e2e::{PATIENCE, wait_until};
+
+const LIMIT: Duration = Duration::from_mins(7);
+/// The kernel's long timers may be an eighth late.
+const SLACK: Duration = Duration::from_secs(45);
+
+#[test]
+fn sessions_with_a_vanished_client_or_backend_end() {
+    let rig = Rig::start(Spec::LONE);
+    let (mut fetching, login) = rig.log_in_at(0, BACKENDS[0], "fetching");
+    let _idle = rig.log_in_at(0, BACKENDS[0], "idle");
+    // A second client stays, and its backend vanishes.
+    let other = Rig::start(Spec::LONE);
+    let _staying = other.log_in(0, "staying");
+    other.cut(0, &BACKENDS);
+    // The command arrives, and its answer waits for the client.
+    rig.cut(0, &BACKENDS[..1]);
+    fetching.send("FETCH 16").unwrap();
+    rig.wait_unacknowledged(0, &login);
+    rig.heal();
+    rig.cut(0, &[CLIENTS]);
+    let sessions = || rig.list(0, "sessions").len() + other.list(0, "sessions").len();
+    rig.within("the end of all sessions", LIMIT + SLACK, || {
+        sleep(LIMIT - PATIENCE);
+        assert_eq!(sessions(), 3);
+        wait_until("all sessions end", 3 * PATIENCE, || {
+            sleep(Duration::from_secs(1));
+            sessions() == 0
+        });
+    });
+    assert_eq!(rig.wait_closed(&login), ["FETCH"]);
+}
+
+#[test]
+fn a_backend_that_is_slow_for_longer_loses_no_session() {
+    lose_nothing_in_a_stall(LIMIT + 2 * PATIENCE);
+}
