@@ -106,7 +106,6 @@ use registry::{EndSession, Registry, Sessions};
 use secured::Secured;
 use shutdown::Retirement;
 use tls::Certificates;
-use unreachable::Unreachable;
 use worker::Worker;
 
 /// Starts the mail thread of a core, pinned to that core's CPU.
@@ -176,7 +175,7 @@ impl MailThreads {
         let limit = config.as_ref().map(|config| config.limit);
         limit.iter().for_each(SessionLimit::announce);
         let balance = Arc::new(Balance::new(count, limit.unwrap_or_default())?);
-        let (turns, unreachable) = (Arc::default(), Arc::<Unreachable>::default());
+        let (turns, unreachable) = (Arc::default(), Arc::clone(&registry.unreachable));
         let start = |number| {
             let placement = Placement::new(
                 Arc::clone(user_table),

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -24,9 +24,9 @@ const FORGET: u64 = 120 * Mono::SECOND;
 /// Backends that are probed, each by a thread. Logins at further ones wait for their own timeout.
 const MAX_SUSPECTS: usize = 64;
 
-/// Shared by all mail threads and the probe thread.
+/// Shared by all mail threads, the probe thread and `homing status`.
 #[derive(Debug, Default)]
-pub(super) struct Unreachable {
+pub struct Unreachable {
     /// Each with the last time that a login or a session has needed it.
     suspects: Mutex<BTreeMap<SocketAddr, Mono>>,
     confirmed: ArcSwap<BTreeSet<SocketAddr>>,
@@ -42,8 +42,13 @@ pub(super) fn is_silence(error: &io::Error) -> bool {
 }
 
 impl Unreachable {
+    /// The backends at which logins of at least one protocol fail at once.
+    pub fn backends(&self) -> BTreeSet<IpAddr> {
+        self.confirmed.load().iter().map(SocketAddr::ip).collect()
+    }
+
     /// Whether a login at this backend fails at once.
-    pub fn contains(&self, backend: SocketAddr) -> bool {
+    pub(super) fn contains(&self, backend: SocketAddr) -> bool {
         let is_confirmed = self.confirmed.load().contains(&backend);
         if is_confirmed {
             self.suspect(backend);
@@ -52,7 +57,7 @@ impl Unreachable {
     }
 
     /// Packets to this backend got no answer.
-    pub fn suspect(&self, backend: SocketAddr) {
+    pub(super) fn suspect(&self, backend: SocketAddr) {
         let mut suspects = self.suspects.lock();
         if suspects.len() < MAX_SUSPECTS || suspects.contains_key(&backend) {
             suspects.insert(backend, clock::mono());
@@ -60,7 +65,7 @@ impl Unreachable {
     }
 
     /// Connects to each suspect, and waits for that.
-    pub fn probe(&self, link: &BackendLink) {
+    pub(super) fn probe(&self, link: &BackendLink) {
         let now = clock::mono();
         let suspects: BTreeSet<SocketAddr> = {
             let mut suspects = self.suspects.lock();

@@ -7,10 +7,11 @@ use crossbeam::channel::bounded;
 
 use super::messages::health::HealthHandle;
 use super::messages::ring::Message;
-use crate::core::availability::{Availability, Facts, Ring, Tag, judge};
+use crate::core::availability::{Availability, Facts, Ring, Tag, UnreachableBackend, judge};
 use crate::core::ring::Now;
 use crate::net::clock;
 use crate::net::mailbox::Mailbox;
+use crate::proxy::registry::Registry;
 use crate::user_table::UserTable;
 
 /// How long the ring thread may take to answer: it works for milliseconds at a time.
@@ -21,6 +22,7 @@ pub struct LoginStatus {
     user_table: Arc<UserTable>,
     health: Arc<HealthHandle>,
     ring: Arc<Mailbox<Message>>,
+    mail: Arc<Registry>,
 }
 
 impl LoginStatus {
@@ -29,11 +31,13 @@ impl LoginStatus {
         user_table: Arc<UserTable>,
         health: Arc<HealthHandle>,
         ring: Arc<Mailbox<Message>>,
+        mail: Arc<Registry>,
     ) -> LoginStatus {
         LoginStatus {
             user_table,
             health,
             ring,
+            mail,
         }
     }
 
@@ -50,7 +54,24 @@ impl LoginStatus {
             mono: clock::mono(),
             wall: clock::wall(),
         };
+        let unreachable = |ip| {
+            let others = checks.iter().find(|row| row.ip == ip).map(|row| row.others);
+            let others = others.unwrap_or_default();
+            UnreachableBackend {
+                ip,
+                passes_elsewhere: others.good,
+                fails_elsewhere: others.failed,
+            }
+        };
+        let mut timed_out = self.mail.unreachable.backends();
+        // Nobody needs a backend that is down and has no users.
+        for (backend, &users) in snapshot.backends.iter().zip(&users) {
+            if let Some(backend) = backend.as_ref().filter(|it| it.shown.down && users == 0) {
+                timed_out.remove(&backend.ip);
+            }
+        }
         let facts = Facts {
+            unreachable: timed_out.into_iter().map(unreachable).collect(),
             tags: Tag::all(&snapshot, &users, &failing.map(|row| row.ip).collect()),
             ring: Ring::of(view.as_ref(), &self.health.silent(), &snapshot, now),
             failures: self.user_table.failures.lock().recent(now.mono),

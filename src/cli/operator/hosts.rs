@@ -59,6 +59,7 @@ pub(super) fn status(args: &StatusArgs, only: Option<IpAddr>) -> Done {
     output::list(args.common.json, &rows, || {
         table(args, &hosts, &shares, &takers)
     })?;
+    logins::warn_of_unreachable(&mut client);
     Ok(Outcome::default())
 }
 

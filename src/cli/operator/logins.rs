@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::client::Client;
 use super::failure::Failure;
 use super::output;
+use crate::core::availability::UnreachableBackend;
 use crate::wire::admin::{Command, LoginsRow};
 
 /// What begins every line but the first.
@@ -15,11 +16,27 @@ pub(super) fn tell(client: &mut Client) -> Result<(), Failure> {
     let Some(room) = output::terminal() else {
         return Ok(());
     };
-    if !client.knows_logins()? {
-        return Ok(());
+    output::print(&text(&ask(client)?, room))
+}
+
+/// Without a terminal: names the backends that this proxy cannot connect to, which the table does not show. A failure of
+/// this question must not fail a script.
+pub(super) fn warn_of_unreachable(client: &mut Client) {
+    if output::terminal().is_some() {
+        return;
     }
-    let rows = client.rows(&Command::Logins, LoginsRow::read)?;
-    output::print(&text(&rows, room))
+    for row in ask(client).unwrap_or_default() {
+        if UnreachableBackend::is_subject_of(&row.text) {
+            eprintln!("homing: {}", output::safe(&row.text));
+        }
+    }
+}
+
+fn ask(client: &mut Client) -> Result<Vec<LoginsRow>, Failure> {
+    match client.knows_logins()? {
+        true => client.rows(&Command::Logins, LoginsRow::read),
+        false => Ok(Vec::new()),
+    }
 }
 
 /// Lines of at most `room` columns, and an empty one behind them.

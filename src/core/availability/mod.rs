@@ -1,6 +1,7 @@
 //! Whether everybody can log in: what an operator wants to know first, with what speaks against it in plain words.
 
 mod facts;
+mod unreachable;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,6 +10,7 @@ use crate::ring::FencingStatus;
 
 use crate::Mono;
 use crate::failures::Recent;
+pub use unreachable::UnreachableBackend;
 
 /// Directors say something every two seconds. One that has said nothing for this long is silent, nanoseconds.
 /// With the second between two looks of the page an operator sees it within five.
@@ -90,6 +92,8 @@ pub struct Facts {
     pub tags: Vec<Tag>,
     /// The ring.
     pub ring: Ring,
+    /// Backends at which logins through this director's own proxy fail at once.
+    pub unreachable: Vec<UnreachableBackend>,
     /// Logins that have failed lately.
     pub failures: Vec<Recent>,
 }
@@ -133,7 +137,9 @@ impl fmt::Display for Availability {
 pub fn judge(facts: &Facts) -> Availability {
     let fencing = facts.ring.fencing.as_ref().and_then(of_fencing);
     let ring = fencing.into_iter().chain(of_ring(&facts.ring));
+    let unreachable = facts.unreachable.iter();
     let mut objections: Vec<Objection> = ring
+        .chain(unreachable.map(|it| it.objection(facts.ring.directors)))
         .chain(of_tags(&facts.tags))
         .chain(missing(&facts.ring))
         .chain(facts.ring.tunnel.as_deref().map(of_tunnel))
@@ -343,7 +349,7 @@ mod tests {
                 directors: 3,
                 ..Ring::default()
             },
-            failures: Vec::new(),
+            ..Facts::default()
         }
     }
 

@@ -29,6 +29,8 @@ pub struct Row {
     pub is_failing: bool,
     /// What all directors say of the backend, by all of their checks, this one included.
     pub tally: Tally,
+    /// The same without this director.
+    pub others: Tally,
     /// How many must agree.
     pub quorum: u32,
     /// What was decided about the backend.
@@ -67,6 +69,7 @@ impl Health {
                 took: watch.and_then(|watch| watch.times.took()),
                 is_failing: watch.is_some_and(|watch| watch.in_trouble().is_some()),
                 tally: self.tally(ip, now),
+                others: self.votes.tally(ip, false, now),
                 quorum,
                 decision: self.decisions.get(&ip).cloned().unwrap_or_default(),
                 mark: self.known_mark(ip),

@@ -17,6 +17,7 @@ use super::banned::Banned;
 use super::counts::Counts;
 use super::listeners::Order;
 use super::maintenance::Maintenance;
+use super::unreachable::Unreachable;
 use homing_core::ring::Kick;
 use homing_core::{Mono, UserHash, UserKey, Wall};
 use homing_net::clock::{self, nanos};
@@ -154,6 +155,8 @@ pub struct Registry {
     pub banned: Banned,
     /// Whether readers are accepted.
     pub presence: Maintenance,
+    /// Backends that this proxy cannot connect to.
+    pub unreachable: Arc<Unreachable>,
     /// When the first certificate for readers ends; 0: nothing is known of any.
     certificate_end: AtomicU64,
     /// Users whose sessions were quiet and are about to end, and until when that counts.

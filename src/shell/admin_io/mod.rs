@@ -142,6 +142,7 @@ impl AdminIo {
             Arc::clone(&setup.user_table),
             Arc::clone(&setup.health),
             Arc::clone(&setup.ring),
+            Arc::clone(&setup.mail),
         );
         let now = clock::mono();
         Ok(AdminIo {

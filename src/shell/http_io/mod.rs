@@ -143,6 +143,7 @@ impl HttpThread {
             Arc::clone(&setup.user_table),
             Arc::clone(&setup.health),
             setup.ring,
+            Arc::clone(&setup.mail),
         );
         let app = Arc::new(App {
             config: setup.config,

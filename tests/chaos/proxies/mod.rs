@@ -7,7 +7,7 @@
 //! | `rig` | the hosts, the proxies on them, and the operator's commands |
 //! | `client`, `crowd` | one session that a test drives; many that work and reconnect by themselves |
 //! | `random_faults` | tests: seeded faults, with commands during each |
-//! | `pauses`, `partitions`, `moves`, `starts`, `dead_connections`, `fencing` | tests: one fault each |
+//! | `pauses`, `partitions`, `moves`, `starts`, `dead_connections`, `fencing`, `status` | tests: one fault each |
 //! | `seven_minutes` | tests: the kernel's limits in real time, for `make chaos` |
 
 mod backends;
@@ -23,3 +23,4 @@ mod random_faults;
 mod rig;
 mod seven_minutes;
 mod starts;
+mod status;

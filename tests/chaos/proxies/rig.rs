@@ -354,6 +354,11 @@ impl Rig {
             .expect("a backend")
     }
 
+    /// Whether everybody can log in, as `homing status` says it at a terminal.
+    pub fn summary(&self, proxy: usize) -> String {
+        admin::rows(&self.path(proxy, "admin"), "HOMING-LOGINS")[0][1].clone()
+    }
+
     /// Waits until the ring has closed without a director that is gone. A change of a backend returns only then.
     pub fn close_ring_at(&self, proxy: usize) {
         self.command(proxy, &format!("update {} 101", address(BACKENDS[0])));

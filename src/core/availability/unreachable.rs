@@ -1,0 +1,84 @@
+//! Backends that this director's own proxy cannot connect to, and whether other directors have the same trouble.
+
+use std::net::IpAddr;
+
+use super::{CanLogIn, HEALTH, Objection};
+
+/// Begins the text of each such objection, and of no other.
+const SUBJECT: &str = "this proxy";
+
+/// A backend to which connections from this proxy time out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnreachableBackend {
+    /// Its address.
+    pub ip: IpAddr,
+    /// Other directors whose health checks it passes.
+    pub passes_elsewhere: u32,
+    /// Other directors whose health checks it fails.
+    pub fails_elsewhere: u32,
+}
+
+impl UnreachableBackend {
+    /// Whether the text of an objection is about such a backend.
+    pub fn is_subject_of(text: &str) -> bool {
+        text.starts_with(SUBJECT)
+    }
+
+    /// `directors` counts this one too.
+    pub(super) fn objection(&self, directors: u32) -> Objection {
+        let (ip, passes, fails) = (self.ip, self.passes_elsewhere, self.fails_elsewhere);
+        let others = directors.saturating_sub(1).max(passes + fails);
+        let alone = if others > 0 && passes == others {
+            " alone"
+        } else {
+            ""
+        };
+        let elsewhere = match (passes, fails) {
+            _ if others == 0 => String::new(),
+            (0, 0) => "; no other director reports a health check of it".to_owned(),
+            (0, _) => format!("; it fails the checks of {fails} of {others} other directors too"),
+            _ => format!("; it passes the checks of {passes} of {others} other directors"),
+        };
+        Objection {
+            everybody: CanLogIn::Partly,
+            text: format!(
+                "{SUBJECT}{alone} cannot connect to backend {ip}, and refuses logins there{elsewhere}"
+            ),
+            look: HEALTH,
+        }
+    }
+}
+
+#[test]
+fn only_the_checks_of_all_other_directors_show_that_this_proxy_is_alone() {
+    let text = |directors, passes_elsewhere, fails_elsewhere| {
+        let backend = UnreachableBackend {
+            ip: [10, 0, 0, 1].into(),
+            passes_elsewhere,
+            fails_elsewhere,
+        };
+        let text = backend.objection(directors).text;
+        assert!(UnreachableBackend::is_subject_of(&text));
+        text.replace(
+            "cannot connect to backend 10.0.0.1, and refuses logins there",
+            "…",
+        )
+    };
+    assert_eq!(text(1, 0, 0), "this proxy …");
+    assert_eq!(
+        text(3, 2, 0),
+        "this proxy alone …; it passes the checks of 2 of 2 other directors"
+    );
+    assert_eq!(
+        text(3, 1, 0),
+        "this proxy …; it passes the checks of 1 of 2 other directors"
+    );
+    assert_eq!(
+        text(3, 0, 2),
+        "this proxy …; it fails the checks of 2 of 2 other directors too"
+    );
+    assert_eq!(
+        text(3, 0, 0),
+        "this proxy …; no other director reports a health check of it"
+    );
+}
