@@ -303,3 +303,18 @@ fn membership_changes_only_with_a_majority_that_remains_one() {
         assert_eq!(world.last_answer.take(), Some(expected), "{what}");
     }
 }
+
+#[test]
+fn a_flush_at_a_director_that_is_cut_off_is_refused_when_its_lease_expires() {
+    let mut world = calm(3);
+    world.isolate(2);
+    world.run_until(world.now + 15 * SECOND);
+    let flush = Request::ResetUsers {
+        host: None,
+        max: None,
+    };
+    world.ask(2, &flush);
+    world.run_until(world.now + 10 * SECOND);
+    let refused = Answer::Failed(RequestError::Order(OrderError::NoMajority));
+    assert_eq!(world.last_answer.take(), Some(refused));
+}

@@ -152,8 +152,8 @@ pub enum OrderError {
     Overtaken,
     /// With fencing: this director is not in a ring with a majority, or does not know yet that it is.
     #[error(
-        "this director is not part of a majority (director_fencing): look at `homing ring status`, and give the command to \
-         one that is"
+        "this director is not part of a majority (director_fencing), or does not know it yet: try again in 10 s, or give \
+         the command to a director whose `homing ring status` shows a majority"
     )]
     NoMajority,
     /// With fencing: the directors in the ring would be no majority of the changed list.

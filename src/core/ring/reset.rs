@@ -124,6 +124,12 @@ impl Ring {
     pub(super) fn go_on_resetting<T: Table>(&mut self, table: &mut T) {
         self.timers.reset = None;
         if !self.standing.synced {
+            // It would wait for as long as the partition lasts.
+            if self.fencing().is_some_and(|it| it.lease_secs == 0) {
+                for reset in std::mem::take(&mut self.resets) {
+                    self.answer(reset.ticket, Err(OrderError::NoMajority.into()));
+                }
+            }
             return;
         }
         let mut shards = SHARDS_PER_TURN;
