@@ -32,13 +32,13 @@ pub enum Input<'a> {
     Written(ConnId, usize),
     /// The time of [`super::Ring::next_deadline`] has come, or any other time.
     Tick,
-    /// Serving cores have noted something about users ([`super::users::Note`]).
+    /// Serving cores have noted something about users ([`crate::users::Note`]).
     Notes(&'a [UserKey]),
     /// Notes about users of this shard were lost, since the queue was full.
     NotesLost(usize),
     /// All shards have been swept since the last time that this was said.
     Swept,
-    /// The sessions of this user are ended here ([`Kick::Moved`]).
+    /// The sessions of this user are ended here ([`super::Kick::Moved`]).
     Kicked(UserKey),
     /// Another [`super::Output::Kick`] has been carried out, or could not be. Once for each.
     KickOver,
