@@ -14,7 +14,7 @@ use nix::sys::signal::Signal;
 use crate::backend::{Backend, OFFER};
 use crate::reader::Reader;
 use crate::rig::{SOON, Site, wait_until};
-use crate::stage::{Ground, Stage, lone, open_to_all};
+use crate::stage::{Ground, Stage, give, lone, open_to_all};
 
 pub const GREETING: &[u8] = b"VERSION\t1\t2\nMECH\tPLAIN\tplaintext\nMECH\tXOAUTH2\tplaintext\n\
     MECH\tSCRAM-SHA-256\nSPID\t1\nCUID\t1\nCOOKIE\t0123456789abcdef0123456789abcdef\nDONE\n";
@@ -150,6 +150,9 @@ fn a_claim_that_waits_for_the_ring_ends_with_its_login() {
         site.set("director_servers", &format!("\"{own}:9090 {other}:9090\""))
             .append(&listener)
     };
+    let other = member(Site::new().alone(), other)
+        .set("director_mail_servers", &format!("\"{backend}\""))
+        .start();
     let site = lone(member(ground.site, own)).set("mail_auth", "\"dovecot\"");
     let stage = Stage {
         homing: site.start(),
@@ -157,17 +160,27 @@ fn a_claim_that_waits_for_the_ring_ends_with_its_login() {
         imap: ground.imap,
         network: ground.network,
     };
-    let (mut hasty, _) = Reader::connect(stage.imap);
-    let answer = hasty.ask("a LOGIN hasty x");
-    assert!(answer.starts_with("a NO [UNAVAILABLE]"), "{answer}");
-    let (mut once, _) = Reader::connect(stage.imap);
-    once.send_raw(b"a LOGIN once x\r\n");
-    stage.homing.wait_said("connection closed by the backend");
+    let is_synced = || stage.http("/metrics").contains("\nhoming_ring_synced 1");
+    wait_until("the ring is synced", is_synced);
 
-    let site = Site::new().alone();
-    let _other = member(site, other)
-        .set("director_mail_servers", &format!("\"{backend}\""))
-        .start();
+    // The ring loses its sync while the backend checks both passwords.
+    let held = stage.backends[0].hold_logins();
+    let [(mut once, _), (mut hasty, _)] = [stage.imap; 2].map(Reader::connect);
+    once.send_raw(b"a LOGIN once x\r\n");
+    hasty.send_raw(b"a LOGIN hasty x\r\n");
+    wait_until("both logins are at the backend", || {
+        stage.backends[0].count_read(" LOGIN ") == 2
+    });
+    other.signal(Signal::SIGSTOP);
+    thread::scope(|scope| {
+        scope.spawn(|| give(&stage.homing, &["update", &backend.to_string(), "99"]));
+        wait_until("the ring is not synced", || !is_synced());
+        drop(held);
+        let answer = hasty.line();
+        assert!(answer.starts_with("a NO [UNAVAILABLE]"), "{answer}");
+        stage.homing.wait_said("connection closed by the backend");
+        other.signal(Signal::SIGCONT);
+    });
     let answer = once.line();
     assert!(answer.starts_with("a OK"), "{answer}");
     assert_eq!(once.ask("b NOOP"), "b OK done NOOP");

@@ -73,7 +73,7 @@ fn removed_alive(members: &'static str) {
     ring.doveadm(&["ring", "add", &address.to_string(), PORT]);
     ring.start_member(2);
     ring.agree();
-    ring.check_logs(&REMOVED);
+    ring.check_logs(&[&REMOVED[..], &["this process stood still"]].concat());
 }
 
 /// Waits until all that are up have a director in their lists, or none.
