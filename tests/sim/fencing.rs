@@ -186,6 +186,15 @@ fn fenced_seeds() {
     );
 }
 
+/// Rare orders of events: a flush that no backend can take the users of, leases that all expire during a move, and a
+/// USER line that crosses a move at a joining director.
+#[test]
+fn the_promise_holds_in_seeds_with_rare_races() {
+    for seed in [2190, 5732, 8266, 2988, 6601, 9235, 6344] {
+        assert_eq!(run(seed, None, false).violation, None, "seed {seed}");
+    }
+}
+
 #[test]
 fn a_proxy_that_outlives_its_lease_is_found() {
     let broken = |seed| run(seed, Some(Bug::LeaseOutlived), false).violation;

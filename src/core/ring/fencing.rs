@@ -27,6 +27,8 @@ pub(super) struct Lease {
     inherited: Option<Mono>,
     /// Until then the kernel may still send what was written under an earlier lease, or by an earlier process.
     leftovers_until: Mono,
+    /// That lease was this process's own, and its held moves were released with it.
+    has_expired: bool,
     /// Roll calls before these serials were sent with other neighbours or directors, and with other backends.
     ring_since: u64,
     backends_since: u64,
@@ -154,7 +156,10 @@ impl Ring {
         {
             return;
         }
-        self.lease = Some(Lease::new(self.now.mono));
+        self.lease = Some(Lease {
+            has_expired: true,
+            ..Lease::new(self.now.mono)
+        });
         // The next lease may come before a mail thread has looked.
         table.end_all_sessions();
         self.rolls.abandon();
@@ -249,7 +254,9 @@ impl Ring {
         };
         flags.has_holder |= self.standing.handshaked;
         flags.places_users |= self.standing.handshaked && lease.places_users;
-        flags.ending_others |= self.now.mono < lease.leftovers_until;
+        let has_leftovers = self.now.mono < lease.leftovers_until;
+        flags.ending_others |= has_leftovers;
+        flags.just_fenced |= has_leftovers && lease.has_expired;
     }
 
     /// A roll call of ours is home. Returns whether it has passed a majority; without fencing any ring counts as one.
@@ -286,7 +293,8 @@ impl Ring {
     }
 
     /// Whether this director knows all that any director with a lease may know. One without a lease must have been told by
-    /// one with. If there is none in the ring, those outside of it must have stopped.
+    /// one with. If there is none in the ring, nobody holds moves any more, so all writes under earlier leases
+    /// must be over.
     fn is_up_to_date(&self, outcome: &Outcome) -> bool {
         let left = self.left.and_then(|id| self.conns.get(id));
         // While fencing is being switched on, nothing is promised yet.
@@ -294,7 +302,7 @@ impl Ring {
             || outcome.call.flags.unfenced
             || match outcome.call.flags.has_holder {
                 true => left.is_some_and(|conn| conn.gave_hosts),
-                false => outcome.is_complete(),
+                false => outcome.is_complete() && !outcome.call.flags.just_fenced,
             }
     }
 

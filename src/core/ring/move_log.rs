@@ -252,6 +252,14 @@ impl Ring {
         past: StaleSide,
         table: &mut T,
     ) -> bool {
+        // A line that has crossed a move. Our entry is the newer one even while this director joins.
+        if self.lease.is_some() && self.held.contains_key(&key) {
+            let is_moving = |it: Entry| it.is_killing() && !it.is_remembered();
+            let entry = self.entry_of(key, table);
+            if entry.is_some_and(|it| is_moving(it) && it.backend() != theirs) {
+                return true;
+            }
+        }
         // Nearly always there is no move and no such backend, and the table need not be asked.
         let may_decide = self.move_log.get(key).is_some() || self.has_idle_backend;
         let knows_moves = self
@@ -283,7 +291,8 @@ impl Ring {
             return false;
         };
         let stamp = self.move_log.next_stamp(self.now.wall);
-        self.follow_move((key, slot), LoggedMove { host, stamp }, false, None, table);
+        // The user may have sessions at the loser, whichever side wins.
+        self.follow_move((key, slot), LoggedMove { host, stamp }, true, None, table);
         true
     }
 

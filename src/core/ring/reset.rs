@@ -314,7 +314,10 @@ impl Ring {
             // Sessions elsewhere, and new ones here, would be left behind when the user is forgotten; and
             // before SYNC, after which it may be placed again.
             self.round.frozen = true;
-            let _ = self.drop_backend(host, false);
+            // With fencing they stay: a user that is forgotten would be placed again without waiting for its sessions.
+            if self.lease.is_none() {
+                let _ = self.drop_backend(host, false);
+            }
             for hash in stranded {
                 self.kick_everywhere(hash);
             }

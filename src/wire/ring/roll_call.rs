@@ -54,6 +54,8 @@ pub struct RollFlags {
     pub places_users: bool,
     /// A director runs without `director_fencing`.
     pub unfenced: bool,
+    /// The lease of a director has just expired, and its kernel may still retransmit to backends.
+    pub just_fenced: bool,
 }
 
 /// A `ROLL` line.
@@ -82,6 +84,7 @@ impl RollFlags {
             self.has_holder,
             self.places_users,
             self.unfenced,
+            self.just_fenced,
         ];
         flags
             .iter()
@@ -98,6 +101,7 @@ impl RollFlags {
             has_holder: bit(3),
             places_users: bit(4),
             unfenced: bit(5),
+            just_fenced: bit(6),
         }
     }
 }
