@@ -12,6 +12,8 @@ PROCESSES = abuse admin chaos cli dovecot_service e2e health http keeper mail na
 PROXY_SUITES = binary(mail)
 # Seconds for each fuzz target.
 SECONDS ?= 60
+# Inputs for each property test.
+CASES ?= 5000
 # Seeds of the simulator.
 SEEDS ?= 10000
 # Of the chaos: seconds, and the seed of what goes wrong.
@@ -23,7 +25,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm soak pictures demo screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -63,6 +65,10 @@ test-imaptest:
 test-epoll:
 	sh tests/setup.sh
 	CARGO="$(CARGO)" tests/without_io_uring.py sh tests/run.sh --profile $(TESTS) $(PROCESSES:%=--test %)
+
+# The property tests of the libraries with new inputs, and more of them: make test-properties CASES=100000
+test-properties:
+	PROPTEST_RNG_SEED=$$(date +%s | tee /dev/stderr) PROPTEST_CASES=$(CASES) CARGO="$(CARGO)" sh tests/run.sh --lib
 
 # Tests that need no other program, after a change: make unit ONLY=moves. Each needs a process of its own, which
 # cargo-nextest gives it.

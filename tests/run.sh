@@ -5,6 +5,8 @@ set -eu
 CARGO=${CARGO:-cargo}
 # How many tests may need their second run. More are no accident.
 MOST=3
+# Property tests take the same inputs in every run. `make test-properties` draws new ones.
+export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
 
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT

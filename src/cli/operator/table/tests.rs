@@ -115,7 +115,7 @@ proptest! {
         let mut table = Table::new(&["name", "text", "number#"]);
         let mut names = Vec::new();
         for (name, text, number) in cells {
-            names.push(name.clone());
+            names.push(safe(&name));
             table.row([name, text, number]);
         }
         let text = table.render(Some(room));
