@@ -95,6 +95,7 @@ fn a_pure_proxy_has_one_pinned_thread_for_each_core_also_after_an_upgrade() {
     let mut line = Line::start(site);
     for _ in 0..2 {
         wait_for_threads(line.main(), false);
+        assert!(!threads(line.main()).contains_key("admin"));
         assert!(!is_dumpable(line.main()));
         line.upgrade();
     }

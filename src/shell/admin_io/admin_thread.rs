@@ -48,31 +48,48 @@ pub enum Message {
 /// The thread, as seen by control. It ends when it is told to.
 pub struct AdminThread {
     mailbox: Arc<Mailbox<Message>>,
+    /// What the thread needs, until it is started.
+    setup: RefCell<Option<Setup>>,
     thread: RefCell<Option<JoinHandle<()>>>,
 }
 
 impl AdminThread {
-    /// Starts it.
+    /// The thread starts with its first listener, or by [`AdminThread::start`].
+    ///
+    /// # Errors
+    /// Out of descriptors.
+    pub fn new(setup: Setup) -> io::Result<AdminThread> {
+        Ok(AdminThread {
+            mailbox: Arc::new(Mailbox::new()?),
+            setup: RefCell::new(Some(setup)),
+            thread: RefCell::default(),
+        })
+    }
+
+    /// Starts the thread, unless it was started before.
     ///
     /// # Errors
     /// Out of descriptors or threads.
-    pub fn start(setup: Setup) -> io::Result<AdminThread> {
-        let mailbox = Arc::new(Mailbox::new()?);
-        let mut admin = AdminIo::new(setup, Arc::clone(&mailbox))?;
+    pub fn start(&self) -> io::Result<()> {
+        let Some(setup) = self.setup.take() else {
+            return Ok(());
+        };
+        let mut admin = AdminIo::new(setup, Arc::clone(&self.mailbox))?;
         let thread = threads::spawn("admin", Cpus::All, move || {
             let turn = || admin.turn().map(|()| !admin.left);
             take_turns("serve the admin listeners", turn);
         })?;
-        Ok(AdminThread {
-            mailbox,
-            thread: RefCell::new(Some(thread)),
-        })
+        *self.thread.borrow_mut() = Some(thread);
+        Ok(())
     }
 
-    /// Takes no order and answers nothing while the guard is there. `None`: it is busy.
+    /// Takes no command and answers nothing while the guard is there. `None`: it is busy.
     pub fn rest(&self, limit: Duration) -> Option<Paused> {
         let (message, asked) = pause();
-        self.mailbox.send(Message::PauseRequest(message));
+        match *self.thread.borrow() {
+            Some(_) => self.mailbox.send(Message::PauseRequest(message)),
+            None => drop(message),
+        }
         asked.wait(limit)
     }
 
@@ -93,6 +110,7 @@ impl AdminThread {
 impl Service for AdminThread {
     fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
         let BoundListener { fd, gate, .. } = listener;
+        self.start()?;
         self.mailbox.send(Message::Listen(number, fd, gate));
         Ok(())
     }

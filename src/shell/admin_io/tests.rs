@@ -80,7 +80,7 @@ impl Stage {
         let replies = Arc::new(Replies::new().unwrap());
         let (settings, read) = mpsc::channel();
         let read = parking_lot::Mutex::new(read);
-        let thread = AdminThread::start(Setup {
+        let thread = AdminThread::new(Setup {
             mail: Arc::default(),
             ring_history: Arc::default(),
             health: Arc::new(crate::shell::messages::health::HealthHandle::new().unwrap()),

@@ -143,7 +143,12 @@ impl Shared {
         // The one before goes on for a moment.
         let number = self.listens.replace(self.listens.get() + 1);
         let kind = listener.kind;
-        match self.service(kind).listen(number, listener) {
+        // The admin thread carries out the commands that come by HTTP.
+        let started = match kind {
+            ListenerKind::Http => self.admin.start(),
+            _ => Ok(()),
+        };
+        match started.and_then(|()| self.service(kind).listen(number, listener)) {
             Ok(()) => Some(Accepted { kind, number }),
             Err(error) => {
                 tracing::error!("cannot accept connections of {}: {error}", kind.name());

@@ -196,7 +196,7 @@ pub fn run(mut control: Control, made: Vec<KeeperEvent>) -> Result<(), StartErro
         lookups,
         &handles,
     )?;
-    let admin = start_admin(
+    let admin = prepare_admin(
         (initial, configured(&control.reload)),
         context,
         lookups,
@@ -212,7 +212,7 @@ pub fn run(mut control: Control, made: Vec<KeeperEvent>) -> Result<(), StartErro
     });
     let health = start_health((control.health, control.marks), &handles, lookups, &ring)?;
     let keep = StateThread::start(control.state, lookups.user_table(), &handles.health);
-    let http = start_http(control.http, lookups, &admin, &handles, &ring);
+    let http = prepare_http(control.http, lookups, &admin, &handles, &ring);
     let tasks = Tasks::new(threads::cpu_of_ring())?;
     let shared = Shared {
         mail: start_mail(control.mail, lookups, &handles)?,
@@ -305,7 +305,7 @@ fn start_ring(
     RingThread::start(setup)
 }
 
-fn start_admin(
+fn prepare_admin(
     (initial, configured): (Arc<Snapshot>, Configured),
     context: Context,
     lookups: &LookupService,
@@ -316,7 +316,7 @@ fn start_admin(
         Arc::clone(&handles.sessions),
         Arc::clone(lookups.user_table()),
     );
-    AdminThread::start(admin_io::Setup {
+    AdminThread::new(admin_io::Setup {
         mail: Arc::clone(&sessions.load().own),
         user_table: Arc::clone(lookups.user_table()),
         initial,
@@ -331,7 +331,7 @@ fn start_admin(
     })
 }
 
-fn start_http(
+fn prepare_http(
     config: Arc<ArcSwap<http_io::Config>>,
     lookups: &LookupService,
     admin: &AdminThread,
