@@ -2,6 +2,7 @@
 //!
 //! Setters ignore errors. An option that the kernel lacks leaves its default, and a connection that is gone needs none.
 
+use std::mem::offset_of;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::time::Duration;
 
@@ -25,11 +26,11 @@ fn set(fd: BorrowedFd<'_>, level: libc::c_int, name: libc::c_int, value: libc::c
     unsafe { libc::setsockopt(fd.as_raw_fd(), level, name, (&raw const value).cast(), size) };
 }
 
-/// Fields that the kernel does not know stay zero.
+/// An option, and how many of its bytes the kernel has written. Fields that the kernel does not know stay zero.
 ///
 /// # Safety
 /// Any bytes must be a valid `T`.
-unsafe fn get<T>(fd: BorrowedFd<'_>, level: libc::c_int, name: libc::c_int) -> T {
+unsafe fn get<T>(fd: BorrowedFd<'_>, level: libc::c_int, name: libc::c_int) -> (T, usize) {
     let mut size = size_of::<T>() as libc::socklen_t;
     // SAFETY: the caller vouches for `T`, and the kernel writes at most `size` bytes.
     unsafe {
@@ -41,7 +42,7 @@ unsafe fn get<T>(fd: BorrowedFd<'_>, level: libc::c_int, name: libc::c_int) -> T
             (&raw mut value).cast(),
             &raw mut size,
         );
-        value
+        (value, size as usize)
     }
 }
 
@@ -73,7 +74,7 @@ pub fn start_narrow(fd: BorrowedFd<'_>) {
 /// Bytes of kernel memory in the receive queue and the send queue.
 pub fn queued_memory(fd: BorrowedFd<'_>) -> usize {
     // SAFETY: any bytes are valid integers.
-    let info: [u32; 6] = unsafe { get(fd, libc::SOL_SOCKET, libc::SO_MEMINFO) };
+    let (info, _) = unsafe { get::<[u32; 6]>(fd, libc::SOL_SOCKET, libc::SO_MEMINFO) };
     let of = |field: libc::c_int| info[field as usize] as usize;
     of(libc::SK_MEMINFO_RMEM_ALLOC) + of(libc::SK_MEMINFO_WMEM_QUEUED)
 }
@@ -97,7 +98,7 @@ pub struct Delivery {
 /// See [`Delivery`].
 pub fn delivery(fd: BorrowedFd<'_>) -> Delivery {
     // SAFETY: it has only integers.
-    let info: libc::tcp_info = unsafe { get(fd, libc::IPPROTO_TCP, libc::TCP_INFO) };
+    let (info, _) = unsafe { get::<libc::tcp_info>(fd, libc::IPPROTO_TCP, libc::TCP_INFO) };
     let millis = |count: u32| Duration::from_millis(count.into());
     Delivery {
         is_unanswered: info.tcpi_retransmits > 0 || info.tcpi_probes > 1,
@@ -107,6 +108,22 @@ pub fn delivery(fd: BorrowedFd<'_>) -> Delivery {
                 .saturating_sub(info.tcpi_last_ack_recv),
         ),
     }
+}
+
+/// How many bytes of a dialled connection the peer's receive window has had room for, from the first byte on.
+///
+/// It is `u64::MAX` where a write is to go ahead: the connection is over, or the kernel is older than Linux 5.4.
+pub fn window_end(fd: BorrowedFd<'_>) -> u64 {
+    /// ESTABLISHED and CLOSE_WAIT.
+    const WRITABLE: [u8; 2] = [1, 8];
+    const NEEDED: usize = offset_of!(libc::tcp_info, tcpi_snd_wnd) + size_of::<u32>();
+    // SAFETY: it has only integers.
+    let (info, size) = unsafe { get::<libc::tcp_info>(fd, libc::IPPROTO_TCP, libc::TCP_INFO) };
+    if size < NEEDED || !WRITABLE.contains(&info.tcpi_state) {
+        return u64::MAX;
+    }
+    // The SYN counts as an acknowledged byte.
+    info.tcpi_bytes_acked.saturating_sub(1) + u64::from(info.tcpi_snd_wnd)
 }
 
 /// Whether the peer has closed its sending side, or is gone. What it has sent before may still be unread.

@@ -202,6 +202,15 @@ pub(super) fn keep_alive(fd: &impl AsFd) {
     let _ = SockRef::from(fd).set_tcp_keepalive(&keepalive);
 }
 
+/// Probes a backend every second, until [`keep_alive`]. With fencing the kernel has no bytes for a closed window, so it
+/// sends no window probes. These take their place: they find a lost window update and a backend that is gone.
+pub(super) fn probe_window(fd: &impl AsFd) {
+    let second = Duration::from_secs(1);
+    let keepalive = TcpKeepalive::new().with_time(second).with_interval(second);
+    // The usual keepalive finds both, later.
+    let _ = SockRef::from(fd).set_tcp_keepalive(&keepalive);
+}
+
 fn marks(authorities: &Authorities) -> Vec<Mark> {
     let dir = authorities.dir.as_deref().map(files_in);
     let files = dir.and_then(Result::ok).unwrap_or_default();

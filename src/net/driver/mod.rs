@@ -11,6 +11,7 @@ mod slot;
 #[cfg(test)]
 mod tests;
 mod uring;
+mod windowed;
 
 use std::collections::HashMap;
 use std::io;
@@ -26,6 +27,8 @@ use socket2::SockRef;
 use crate::clock;
 use crate::wake::Wake;
 use homing_core::Mono;
+
+pub use windowed::WindowedDriver;
 
 /// Pause after the kernel refused a connection for want of memory or descriptors: it would refuse the next one too.
 const REFUSED_PAUSE: u64 = Mono::SECOND / 20;

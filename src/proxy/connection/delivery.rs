@@ -7,7 +7,7 @@ use homing_net::tcp;
 
 use super::closing::untaken;
 use super::{Conn, SessionContext, Stage};
-use crate::backend_link::{SEND_LIMIT, keep_alive};
+use crate::backend_link::{SEND_LIMIT, keep_alive, probe_window};
 
 /// From this age on the kernel looks whether a session's backend is still there. Short sessions are spared the calls.
 const LASTING: u64 = 10 * Mono::SECOND;
@@ -23,8 +23,8 @@ pub(super) struct DeliveryWatch {
     confirmed: u16,
     /// Rounds since more were sent.
     rounds: u8,
-    /// The kernel's limit was moved for a backend that answers, but takes nothing.
-    is_extended: bool,
+    /// The socket has the options for a backend that answers, but takes nothing.
+    is_stalled: bool,
 }
 
 impl Conn {
@@ -56,8 +56,10 @@ impl Conn {
             return;
         }
         if untaken(backend, context.io) == 0 {
-            if watch.is_extended {
-                tcp::set_send_limit(fd, SEND_LIMIT);
+            match watch.is_stalled {
+                true if is_fenced => keep_alive(&fd),
+                true => tcp::set_send_limit(fd, SEND_LIMIT),
+                false => {}
             }
             let confirmed = backend.sent as u16;
             *watch = DeliveryWatch {
@@ -71,9 +73,10 @@ impl Conn {
             .silence
             .min(Duration::from_secs(watch.rounds.into()));
         if !delivery.is_unanswered {
-            watch.is_extended = !is_fenced;
-            if watch.is_extended {
-                tcp::set_send_limit(fd, SEND_LIMIT + delivery.stalled);
+            watch.is_stalled = true;
+            match is_fenced {
+                true => probe_window(&fd),
+                false => tcp::set_send_limit(fd, SEND_LIMIT + delivery.stalled),
             }
         } else if silence >= SILENCE_LIMIT {
             self.abort(

@@ -38,7 +38,7 @@ use admission::Newcomers;
 use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
 use homing_net::clock;
-use homing_net::driver::{self, Event};
+use homing_net::driver::{self, Event, WindowedDriver};
 use homing_net::wiping_allocator::wipe_freed_memory;
 
 /// How often time is told to connections.
@@ -96,9 +96,13 @@ impl Worker {
     ) -> io::Result<Worker> {
         let mailbox = Arc::clone(balance.mailbox(number));
         let now = clock::mono();
+        let mut io = driver::new(mailbox.as_fd())?;
+        if placement.permit().is_lease() {
+            io = Box::new(WindowedDriver::new(io));
+        }
         Ok(Worker {
             thread: ThreadResources {
-                io: driver::new(mailbox.as_fd())?,
+                io,
                 placement,
                 checks: Checks::default(),
                 budget: Budget::new(balance.limit().is_strict),

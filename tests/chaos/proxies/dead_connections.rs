@@ -51,11 +51,11 @@ fn a_proxy_that_has_lost_a_backend_ends_its_sessions_and_refuses_logins_until_th
 }
 
 /// Stalls a backend. One session has a command in the backend's kernel, and one more data than the kernel takes.
-pub fn lose_nothing_in_a_stall(time: Duration) {
-    let rig = Rig::start(Spec::LONE);
+pub fn lose_nothing_in_a_stall(spec: Spec, time: Duration) {
+    let rig = Rig::start(spec);
     let slow = BACKENDS[0];
     let (mut small, login) = rig.log_in_at(0, slow, "small");
-    let (mut large, large_login) = rig.log_in_at(0, slow, "large");
+    let (mut large, _) = rig.log_in_at(0, slow, "large");
     rig.backend(slow).set(State::Stalled);
     small.send("NOOP").unwrap();
     large
@@ -63,7 +63,6 @@ pub fn lose_nothing_in_a_stall(time: Duration) {
         .set_write_timeout(Some(time + PATIENCE))
         .unwrap();
     let upload = thread::spawn(move || large.send_append(LARGE).and_then(|()| large.answer()));
-    rig.wait_unacknowledged(0, &large_login);
     sleep(time);
     assert!(!upload.is_finished(), "{:?}", upload.join());
     let mut late = rig.begin_login(0, &login.user, slow);
@@ -75,7 +74,7 @@ pub fn lose_nothing_in_a_stall(time: Duration) {
 
 #[test]
 fn a_backend_that_is_only_slow_loses_no_session() {
-    lose_nothing_in_a_stall(Duration::from_secs(65));
+    lose_nothing_in_a_stall(Spec::LONE, Duration::from_secs(65));
 }
 
 /// Fetches without reading, until the proxy leaves the backend's data in its socket. Returns the number of lines.

@@ -3,9 +3,8 @@
 use std::thread::{self, sleep};
 use std::time::Duration;
 
-use super::backends::State;
 use super::client::Client;
-use super::dead_connections::LARGE;
+use super::dead_connections::lose_nothing_in_a_stall;
 use super::judge::Login;
 use super::rig::{CLIENTS, Health, PROXIES, Rig, Spec, imap, next_backend};
 use crate::e2e::clock::wait_for;
@@ -81,28 +80,14 @@ fn neither_a_paused_proxy_nor_its_kernel_delivers_after_the_move() {
     }
 }
 
-/// The kernel cannot limit the wait for an acknowledgement without limiting the wait for a window.
+/// The stall is longer than the kernel's limit for unacknowledged data.
 #[test]
-fn a_stalled_backend_loses_only_sessions_whose_data_it_does_not_take() {
-    let rig = Rig::start(Spec {
+fn a_backend_that_is_only_slow_loses_no_session() {
+    let spec = Spec {
         health: Health::Off,
         ..Spec::FENCED
-    });
-    let (mut small, login) = rig.log_in(0, "ann");
-    let (mut large, _) = rig.log_in(0, "ann");
-    rig.backend(login.backend).set(State::Stalled);
-    small.send("NOOP").unwrap();
-    let begun = now();
-    // The proxy may close the connection before or after the last byte.
-    let _ = large.send_append(LARGE);
-    large.expect_end(PATIENCE);
-    assert!(
-        begun.elapsed() > Duration::from_secs(10),
-        "{:?}",
-        begun.elapsed()
-    );
-    rig.backend(login.backend).set(State::Serving);
-    small.answer().unwrap();
+    };
+    lose_nothing_in_a_stall(spec, Duration::from_secs(25));
 }
 
 #[test]

@@ -40,5 +40,5 @@ fn sessions_with_a_vanished_client_or_backend_end() {
 
 #[test]
 fn a_backend_that_is_slow_for_longer_loses_no_session() {
-    lose_nothing_in_a_stall(LIMIT + 2 * PATIENCE);
+    lose_nothing_in_a_stall(Spec::LONE, LIMIT + 2 * PATIENCE);
 }

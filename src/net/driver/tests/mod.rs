@@ -2,6 +2,7 @@
 
 mod closed;
 mod crowded;
+mod windowed;
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};

@@ -1,0 +1,64 @@
+//! Bytes beyond a peer's window wait in the process, over each driver.
+
+use super::*;
+use crate::io::unconfirmed;
+use crate::tcp;
+
+const OWNER: u32 = 7;
+/// Far more than the window of a peer that does not read.
+const LARGE: usize = 4 << 20;
+const SEND_LIMIT: Duration = Duration::from_millis(500);
+
+/// A dialled socket with a short limit, which has filled the window of a peer that does not read.
+fn stalled(rig: Rig) -> (Rig, Sock, TcpStream, Vec<u8>) {
+    let io = Box::new(WindowedDriver::new(rig.io));
+    let mut rig = Rig { io, ..rig };
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let socket = Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), None).unwrap();
+    tcp::set_send_limit(socket.as_fd(), SEND_LIMIT);
+    let (to, until) = (
+        listener.local_addr().unwrap(),
+        clock::mono().after(PATIENCE),
+    );
+    let sock = rig.io.dial(socket.into(), to, until, OWNER).unwrap();
+    assert!(matches!(rig.next(), Event::Connected(OWNER)));
+    let bytes: Vec<u8> = (0..LARGE).map(|at| (at % 251) as u8).collect();
+    for piece in bytes.chunks(50_000) {
+        rig.io.send(sock, secret(piece));
+    }
+    let end = clock::mono().after(4 * SEND_LIMIT.as_nanos() as u64);
+    while clock::mono() < end {
+        rig.io.wait(Duration::from_millis(100)).unwrap();
+        while rig.io.next().is_some() {}
+    }
+    (rig, sock, listener.accept().unwrap().0, bytes)
+}
+
+#[test]
+fn a_peer_that_stalls_for_longer_than_the_send_limit_gets_all_bytes_in_order() {
+    both(|rig| {
+        let (mut rig, sock, mut peer, bytes) = stalled(rig);
+        assert_eq!(unconfirmed(rig.io.fd(sock)), 0, "{}", rig.name);
+        assert!(!rig.io.has_room(sock, LARGE / 2), "{}", rig.name);
+        let peer = std::thread::spawn(move || {
+            let mut arrived = vec![0; LARGE];
+            peer.read_exact(&mut arrived).map(|()| arrived)
+        });
+        while rig.io.waiting(sock) > 0 {
+            assert!(matches!(rig.next(), Event::Sent(OWNER)), "{}", rig.name);
+        }
+        assert!(peer.join().unwrap().unwrap() == bytes, "{}", rig.name);
+    });
+}
+
+#[test]
+fn a_reset_behind_a_closed_window_is_reported() {
+    both(|rig| {
+        let (mut rig, sock, peer, _) = stalled(rig);
+        drop(peer);
+        while !rig.io.is_deaf(sock) {
+            rig.next();
+        }
+        assert_eq!(rig.io.waiting(sock), 0, "{}", rig.name);
+    });
+}

@@ -1,0 +1,262 @@
+//! A driver that gives the kernel only what the peer's receive window has room for, on the sockets that it dials.
+//!
+//! Fencing needs a short `TCP_USER_TIMEOUT`. The kernel applies that limit to a closed window too, and starts it again
+//! whenever the window opens. So it would end the session of a slow backend, and feed a very slow one after the lease.
+//! Bytes that wait here do neither. The kernel reports no window updates, so a closed window is polled.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::time::Duration;
+
+use homing_core::Mono;
+use homing_mail::Secret;
+
+use super::outbox::Outbox;
+use super::{Any, Driver, Event, Sock};
+use crate::{clock, tcp};
+
+/// The first pause before a closed window is polled again, in nanoseconds. One window in this time is some 2 Gbit/s.
+const MIN_POLL: u64 = Mono::SECOND / 4000;
+/// The pause doubles up to this, which is what a stalled backend's sessions lose when it resumes.
+const MAX_POLL: u64 = Mono::SECOND / 4;
+
+/// The account of one dialled socket. Offsets count from the first byte of the connection.
+struct Window {
+    owner: u32,
+    /// The inner driver was given all bytes before this offset.
+    given: u64,
+    /// The peer's window reaches at least to this offset.
+    end: u64,
+    held: Option<Box<Held>>,
+}
+
+/// Bytes beyond the window.
+#[derive(Default)]
+struct Held {
+    bytes: Outbox,
+    pause: u64,
+    next_poll: Mono,
+}
+
+/// Wraps a driver. Its owner must bound what waits for a socket, by [`Driver::has_room`].
+pub struct WindowedDriver {
+    inner: Any,
+    windows: HashMap<Sock, Window>,
+    /// Sockets with held bytes, by the time of their next poll.
+    polls: BTreeSet<(Mono, u32)>,
+    /// Sockets that are owed an [`Event::Sent`].
+    drained: VecDeque<Sock>,
+}
+
+impl WindowedDriver {
+    /// `inner` must have no dialled socket yet.
+    pub fn new(inner: Any) -> WindowedDriver {
+        WindowedDriver {
+            inner,
+            windows: HashMap::new(),
+            polls: BTreeSet::new(),
+            drained: VecDeque::new(),
+        }
+    }
+
+    fn held(&self, sock: Sock) -> Option<&Outbox> {
+        Some(&self.windows.get(&sock)?.held.as_ref()?.bytes)
+    }
+
+    /// Takes room for `count` more bytes, if they may go to the inner driver now. It asks the kernel once a window.
+    fn reserve(&mut self, sock: Sock, count: usize) -> bool {
+        let Some(window) = self.windows.get_mut(&sock) else {
+            return true;
+        };
+        let wanted = window.given + count as u64;
+        if window.held.is_none() && wanted > window.end {
+            window.end = tcp::window_end(self.inner.fd(sock));
+        }
+        let fits = window.held.is_none() && wanted <= window.end;
+        if fits {
+            window.given = wanted;
+        }
+        fits
+    }
+
+    /// Keeps bytes for which [`WindowedDriver::reserve`] has found no room.
+    fn keep(&mut self, sock: Sock, bytes: Secret) {
+        let Some(window) = self.windows.get_mut(&sock) else {
+            return;
+        };
+        if window.held.is_none() {
+            self.polls.insert((Mono::default(), sock.0));
+        }
+        window.held.get_or_insert_default().bytes.hold_all(bytes);
+    }
+
+    /// Sends as much of the held bytes as the window takes now, and plans the next poll for the rest.
+    fn poll(&mut self, sock: Sock, now: Mono) {
+        let Some(window) = self.windows.get_mut(&sock) else {
+            return;
+        };
+        let Some(held) = &mut window.held else {
+            return;
+        };
+        window.end = tcp::window_end(self.inner.fd(sock));
+        held.pause = (2 * held.pause).clamp(MIN_POLL, MAX_POLL);
+        while window.given < window.end && held.bytes.advance() {
+            let first = held.bytes.first();
+            let count = (window.end - window.given).min(first.len() as u64) as usize;
+            self.inner.send(sock, Secret::new(first[..count].to_vec()));
+            held.bytes.took(count);
+            window.given += count as u64;
+            held.pause = MIN_POLL;
+        }
+        if held.bytes.len() == 0 {
+            window.held = None;
+            self.drained.push_back(sock);
+        } else {
+            held.next_poll = now.after(held.pause);
+            self.polls.insert((held.next_poll, sock.0));
+        }
+    }
+}
+
+impl Driver for WindowedDriver {
+    fn dial(&mut self, fd: OwnedFd, to: SocketAddr, until: Mono, owner: u32) -> io::Result<Sock> {
+        let sock = self.inner.dial(fd, to, until, owner)?;
+        let window = Window {
+            owner,
+            given: 0,
+            end: 0,
+            held: None,
+        };
+        self.windows.insert(sock, window);
+        Ok(sock)
+    }
+
+    fn pass(&mut self, to: Sock) {
+        let count = self.inner.received().len();
+        if self.reserve(to, count) {
+            return self.inner.pass(to);
+        }
+        let bytes = Secret::new(self.inner.received().to_vec());
+        self.keep(to, bytes);
+    }
+
+    fn send(&mut self, sock: Sock, bytes: Secret) {
+        match self.reserve(sock, bytes.len()) {
+            true => self.inner.send(sock, bytes),
+            false => self.keep(sock, bytes),
+        }
+    }
+
+    fn unsent(&self, sock: Sock) -> Secret {
+        let held = self.held(sock).map(Outbox::waiting).unwrap_or_default();
+        Secret::new([&self.inner.unsent(sock)[..], &held[..]].concat())
+    }
+
+    fn waiting(&self, sock: Sock) -> usize {
+        self.inner.waiting(sock) + self.held(sock).map_or(0, Outbox::len)
+    }
+
+    fn buffered(&self, sock: Sock) -> usize {
+        self.inner.buffered(sock) + self.held(sock).map_or(0, Outbox::capacity)
+    }
+
+    fn has_room(&self, sock: Sock, most: usize) -> bool {
+        let held = self.held(sock).map_or(0, Outbox::len);
+        self.inner.has_room(sock, most.saturating_sub(held))
+    }
+
+    fn close(&mut self, sock: Sock) {
+        if let Some(held) = self.windows.remove(&sock).and_then(|window| window.held) {
+            self.polls.remove(&(held.next_poll, sock.0));
+        }
+        self.inner.close(sock);
+    }
+
+    fn wait(&mut self, mut longest: Duration) -> io::Result<()> {
+        if !self.polls.is_empty() {
+            let now = clock::mono();
+            // Each poll plans the next one for a later time.
+            while let Some(&(due, sock)) = self.polls.first() {
+                if due > now {
+                    longest = longest.min(Duration::from_nanos(due.since(now)));
+                    break;
+                }
+                self.polls.pop_first();
+                self.poll(Sock(sock), now);
+            }
+        }
+        match self.drained.is_empty() {
+            true => self.inner.wait(longest),
+            false => self.inner.wait(Duration::ZERO),
+        }
+    }
+
+    fn next(&mut self) -> Option<Event> {
+        self.inner.next().or_else(|| {
+            let mut drained = std::iter::from_fn(|| self.drained.pop_front());
+            drained.find_map(|sock| Some(Event::Sent(self.windows.get(&sock)?.owner)))
+        })
+    }
+
+    fn listen(&mut self, number: usize, fd: OwnedFd) {
+        self.inner.listen(number, fd);
+    }
+
+    fn unlisten(&mut self, number: usize) {
+        self.inner.unlisten(number);
+    }
+
+    fn adopt(&mut self, fd: OwnedFd, owner: u32) -> io::Result<Sock> {
+        self.inner.adopt(fd, owner)
+    }
+
+    fn watch(&mut self, fd: OwnedFd, owner: u32) -> io::Result<Sock> {
+        self.inner.watch(fd, owner)
+    }
+
+    fn accept(&mut self, accepts: bool) {
+        self.inner.accept(accepts);
+    }
+
+    fn hold(&mut self) {
+        self.inner.hold();
+    }
+
+    fn is_still(&self) -> bool {
+        self.inner.is_still()
+    }
+
+    fn resume(&mut self) {
+        self.inner.resume();
+    }
+
+    fn fd(&self, sock: Sock) -> BorrowedFd<'_> {
+        self.inner.fd(sock)
+    }
+
+    fn read(&mut self, sock: Sock) {
+        self.inner.read(sock);
+    }
+
+    fn read_ahead(&mut self, sock: Sock) {
+        self.inner.read_ahead(sock);
+    }
+
+    fn received(&mut self) -> &mut [u8] {
+        self.inner.received()
+    }
+
+    fn bound(&mut self, most: usize) {
+        self.inner.bound(most);
+    }
+
+    fn is_deaf(&self, sock: Sock) -> bool {
+        self.inner.is_deaf(sock)
+    }
+
+    fn gather(&mut self, longest: Duration) {
+        self.inner.gather(longest);
+    }
+}
