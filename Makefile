@@ -23,7 +23,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -129,6 +129,12 @@ bench-storm:
 	$(CARGO) build --release --workspace
 	$(CARGO) build --release -p loadgen --example mail_proxies
 	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
+
+# One session over a link with a round trip of 50 ms, into benches/results.md: two minutes, root, two CPUs.
+# Beside another build, whose figures are only printed: make bench-long-link BESIDE=PROGRAM
+bench-long-link:
+	$(CARGO) build --release --workspace
+	python3 benches/long_link.py --rounds $(ROUNDS) $(if $(BESIDE),--beside "$(BESIDE)")
 
 # An hour at half load: memory and descriptors must stay as they are. For benches/results.md: make soak MINUTES=60
 soak:

@@ -68,11 +68,12 @@ def homing(program: pathlib.Path, name: str = "homing") -> Target:
     return Target(name, "homing.toml", HOMING, [str(program.resolve()), "run", "--config", "{file}"], False)
 
 
-def add_programs(parser: argparse.ArgumentParser) -> None:
-    """The options that say which programs run."""
+def add_programs(parser: argparse.ArgumentParser, load: bool = True) -> None:
+    """The options that say which programs run. `load`: the bench needs the load generator."""
     parser.add_argument("--homing", type=pathlib.Path, default=RELEASE / "homing")
     parser.add_argument("--beside", type=pathlib.Path, help="another build of Homing, to compare")
-    parser.add_argument("--program", type=pathlib.Path, default=RELEASE / "examples/mail_proxies", help="the load")
+    if load:
+        parser.add_argument("--program", type=pathlib.Path, default=RELEASE / "examples/mail_proxies", help="the load")
 
 
 def builds(options: argparse.Namespace) -> list[Target]:
@@ -129,8 +130,8 @@ def memory(root: int) -> int:
 class Running:
     """A started proxy."""
 
-    def __init__(self, target: Target, number: int) -> None:
-        self.address = f"{NET}.1.{number + 1}"
+    def __init__(self, target: Target, number: int, net: str = f"{NET}.1") -> None:
+        self.address = f"{net}.{number + 1}"
         place = DEBIAN / "tmp" if target.inside else None
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="bench-", dir=place))
         self.folder.chmod(0o755)
