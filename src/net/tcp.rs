@@ -15,6 +15,8 @@ const SO_BUF_LOCK: libc::c_int = 72;
 /// Unsent bytes that the kernel takes for one socket. Bytes in flight do not count, so a long link stays full. This much
 /// feeds 1 Gbit/s for a millisecond, in which the next write comes.
 const UNSENT: libc::c_int = 128 * 1024;
+/// The same for a fast transfer. It must not run dry while its thread serves others or waits for a CPU.
+const UNSENT_DEEP: libc::c_int = 1024 * 1024;
 /// The receive buffer from which the kernel's own sizing goes on. The kernel doubles it.
 const RECEIVE: libc::c_int = 64 * 1024;
 /// Both of these where memory is short: a few packets.
@@ -49,6 +51,11 @@ unsafe fn get<T>(fd: BorrowedFd<'_>, level: libc::c_int, name: libc::c_int) -> (
 /// Bounds the unsent bytes in the kernel, which would take megabytes. Accepted sockets inherit this from their listener.
 pub fn bound_unsent(fd: BorrowedFd<'_>) {
     set(fd, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, UNSENT);
+}
+
+/// A higher bound than that of [`bound_unsent`], which also undoes it.
+pub fn deepen(fd: BorrowedFd<'_>) {
+    set(fd, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, UNSENT_DEEP);
 }
 
 /// Bounds the receive buffer and the unsent bytes to a few packets.

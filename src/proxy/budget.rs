@@ -5,6 +5,8 @@
 
 /// What wide buffers count as until they are measured: 64 KB here, and 128 KB for each socket with room to grow.
 pub(super) const WIDE_COST: usize = 512 * 1024;
+/// The same for deep buffers, which a fast transfer has.
+pub(super) const DEEP_COST: usize = 2 * 1024 * 1024;
 /// The same for narrow buffers.
 pub(super) const NARROW_COST: usize = 24 * 1024;
 
@@ -66,7 +68,16 @@ impl Budget {
 
     /// Whether one more session may have wide buffers.
     pub fn may_widen(&self) -> bool {
-        self.used - self.logins + WIDE_COST <= self.wide_share() && !self.is_exceeded()
+        self.has_room_for(WIDE_COST)
+    }
+
+    /// Whether one more session may have deep buffers.
+    pub fn may_deepen(&self) -> bool {
+        self.has_room_for(DEEP_COST)
+    }
+
+    fn has_room_for(&self, cost: usize) -> bool {
+        self.used - self.logins + cost <= self.wide_share() && !self.is_exceeded()
     }
 
     /// Whether sessions that have wide buffers lose them.

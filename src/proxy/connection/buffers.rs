@@ -4,7 +4,7 @@ use homing_net::driver::Driver;
 use homing_net::{Stream, tcp};
 
 use super::{Conn, Stage};
-use crate::budget::{Budget, Charge, NARROW_COST, WIDE_COST};
+use crate::budget::{Budget, Charge, DEEP_COST, NARROW_COST, WIDE_COST};
 
 /// While this many bytes wait for one side of a session, nothing more is read from the other.
 const MAX_WAITING: usize = 64 * 1024;
@@ -12,6 +12,8 @@ const MAX_WAITING: usize = 64 * 1024;
 const MAX_WAITING_FOR_LOGIN: usize = 4 * 1024;
 /// A session that has passed this many bytes is charged until its buffers are seen to be empty.
 const BULK: u32 = 16 * 1024;
+/// A session that passes this many bytes in a second is fast: no slow client does.
+const FAST: u32 = 1024 * 1024;
 /// What a login takes beyond an idle session, before any byte: its dialogue, and the state of a TLS handshake.
 const LOGIN_COST: usize = 8 * 1024;
 /// No usual login counts as this much, not even one with a long token.
@@ -22,8 +24,20 @@ enum Width {
     /// As the kernel and the listener have made them.
     #[default]
     Initial,
+    Deep,
     Wide,
     Narrow,
+}
+
+impl Width {
+    /// What a session counts as at least while it moves data.
+    fn cost(self) -> usize {
+        match self {
+            Width::Deep => DEEP_COST,
+            Width::Wide => WIDE_COST,
+            Width::Initial | Width::Narrow => NARROW_COST,
+        }
+    }
 }
 
 /// The account of one connection.
@@ -101,16 +115,17 @@ impl Conn {
                             .for_each(|it| tcp::narrow(io.fd(it.sock)));
                     }
                 }
-                if self.buffers.charge.bytes == 0
-                    && self.passed().wrapping_sub(self.buffers.mark) >= BULK
-                {
-                    let (width, cost) = match budget.may_widen() {
-                        true => (Width::Wide, WIDE_COST),
-                        false => (Width::Narrow, NARROW_COST),
-                    };
-                    self.set_width(width, io);
-                    self.charge(cost, false, budget);
-                }
+                let passed = self.passed().wrapping_sub(self.buffers.mark);
+                let is_charged = self.buffers.charge.bytes > 0;
+                let width = match self.buffers.width {
+                    _ if passed < BULK => return,
+                    _ if !is_charged && budget.may_widen() => Width::Wide,
+                    _ if !is_charged => Width::Narrow,
+                    Width::Wide if passed >= FAST && budget.may_deepen() => Width::Deep,
+                    _ => return,
+                };
+                self.set_width(width, io);
+                self.charge(width.cost(), false, budget);
             }
             Stage::Closing(_) | Stage::Over => {}
         }
@@ -122,25 +137,21 @@ impl Conn {
             return;
         }
         let passed = self.passed();
-        let is_moving =
-            passed.wrapping_sub(std::mem::replace(&mut self.buffers.mark, passed)) >= BULK;
+        let moved = passed.wrapping_sub(std::mem::replace(&mut self.buffers.mark, passed));
+        let is_moving = moved >= BULK;
         let held = |end: &Stream| io.buffered(end.sock) + tcp::queued_memory(io.fd(end.sock));
         let held: usize = self.ends().map(held).sum();
         self.charge(held, false, budget);
         let width = match self.buffers.width {
             _ if !is_moving && budget.starts_narrow() => Width::Narrow,
-            Width::Wide if budget.must_narrow() => Width::Narrow,
+            Width::Deep | Width::Wide if budget.must_narrow() => Width::Narrow,
+            Width::Deep if moved < FAST => Width::Wide,
             Width::Narrow if is_moving && budget.may_widen() => Width::Wide,
             width => width,
         };
         self.set_width(width, io);
         if is_moving {
-            let least = if width == Width::Wide {
-                WIDE_COST
-            } else {
-                NARROW_COST
-            };
-            self.charge(held.max(least), false, budget);
+            self.charge(held.max(width.cost()), false, budget);
         } else if let Some(backend) = self.backend.as_ref().filter(|_| held > 0) {
             self.buffers.has_closed =
                 [&self.client, backend].map(|it| tcp::has_closed(io.fd(it.sock)));
@@ -163,9 +174,10 @@ impl Conn {
 
     fn set_width(&mut self, width: Width, io: &dyn Driver) {
         let change = match (std::mem::replace(&mut self.buffers.width, width), width) {
-            (Width::Initial, Width::Wide) => tcp::bound_unsent,
+            (Width::Initial | Width::Deep, Width::Wide) => tcp::bound_unsent,
+            (Width::Wide, Width::Deep) => tcp::deepen,
             (Width::Narrow, Width::Wide) => tcp::widen,
-            (Width::Initial | Width::Wide, Width::Narrow) => tcp::narrow,
+            (Width::Initial | Width::Deep | Width::Wide, Width::Narrow) => tcp::narrow,
             _ => return,
         };
         self.ends().for_each(|end| change(io.fd(end.sock)));
