@@ -23,6 +23,10 @@ const REMEMBER: Duration = Duration::from_hours(24);
 const MAX_PER_ADDRESS: usize = 32;
 /// Logins of one lane that are under way at a time: half of the 100 login processes that Dovecot has by default.
 pub const MAX_OPEN: usize = 50;
+/// The same for all known users of an address together. With the other two lanes an address stays below the 100.
+pub const MAX_OPEN_KNOWN: usize = 30;
+/// A check that has no answer after this long delays the next one no more than a wrong password would have.
+pub const MAX_DELAY: Duration = Duration::from_secs(DELAYS[DELAYS.len() - 1]);
 /// Checks of repeated wrong passwords at a time. Each may occupy a login process for the backend's own delay.
 const MAX_REPEATED: usize = 10;
 
@@ -160,8 +164,10 @@ impl Penalties {
             return Penalties::least();
         }
         let delay = Duration::from_secs(DELAYS[before.min(DELAYS.len() - 1)]);
+        // A forgiven failure goes first. Else typing errors at one's own account would push out the guesses at another.
+        let forgiven = failures.iter().position(|it| it.until.is_none());
         match failures.len() {
-            MAX_PER_ADDRESS => _ = failures.remove(0),
+            MAX_PER_ADDRESS => _ = failures.remove(forgiven.unwrap_or(0)),
             _ => *added += 1,
         }
         failures.reserve_exact(1);
@@ -188,6 +194,12 @@ impl Penalties {
             let own = failures.iter_mut().filter(|it| it.user == attempt.user);
             own.for_each(|it| it.until = None);
         }
+    }
+
+    /// Forgets what is too old. Without this call the hashes would stay until the next login.
+    pub fn expire(&mut self, now: Duration) {
+        self.failures.age(FORGET, self.max_failures, now);
+        self.known.age(REMEMBER, self.max_known, now);
     }
 
     fn of(&self, network: IpAddr) -> &[Failure] {
@@ -285,6 +297,36 @@ mod tests {
         assert_eq!(penalties.refused(&attempt(ANN, 4), at(3)), at(4));
         penalties.accepted(&attempt(ANN, 5), at(4));
         assert_eq!(checks(&penalties, attempt(3, 6), 4), MAX_OPEN);
+    }
+
+    #[test]
+    fn forgiven_failures_do_not_push_out_those_of_another_user() {
+        let mut penalties = Penalties::new(1000, 100);
+        penalties.refused(&attempt(ANN, 1), at(0));
+        for typo in 0..2 * MAX_PER_ADDRESS as u32 {
+            penalties.refused(&attempt(BEN, 100 + typo), at(3));
+            penalties.accepted(&attempt(BEN, 2), at(3));
+        }
+        assert_eq!(checks(&penalties, attempt(ANN, 3), 4), 1);
+    }
+
+    #[test]
+    fn hashes_expire_on_a_quiet_proxy() {
+        let mut penalties = Penalties::new(100, 100);
+        penalties.accepted(&attempt(BEN, 2), at(0));
+        penalties.refused(&attempt(ANN, 1), at(0));
+        let lanes = [599, 600, 1200, 2 * 86_400].map(|now| {
+            penalties.expire(at(now));
+            [attempt(ANN, 1), attempt(BEN, 2)].map(|it| penalties.lane(&it))
+        });
+        let (kept, known) = (Lane::Repeated, Lane::User(BEN));
+        let expected = [
+            [kept, known],
+            [kept, known],
+            [Lane::Address, known],
+            [Lane::Address; 2],
+        ];
+        assert_eq!(lanes, expected);
     }
 
     #[test]

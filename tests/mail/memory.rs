@@ -226,10 +226,16 @@ fn slow_clients_and_unfinished_handshakes_end_no_session_under_a_cap_of_128_mib(
         }
     };
     let mut sessions: Vec<Session> = (0..CLIENTS).map(log_in).collect();
+    let early = unfinished_handshakes(imaps);
+    wait_until("hundreds of handshakes are held", || {
+        metric(&homing, "homing_mail_buffer_bytes") > f64::from(200 * (15 << 10))
+    });
     flood(&mut sessions);
+    let before = metric(&homing, "homing_mail_turned_away_total");
+    drop(early);
     let handshakes = unfinished_handshakes(imaps);
     wait_until("new clients are turned away", || {
-        metric(&homing, "homing_mail_turned_away_total") > 0.0
+        metric(&homing, "homing_mail_turned_away_total") > before
     });
     let used = group
         .as_ref()
@@ -255,4 +261,29 @@ fn slow_clients_and_unfinished_handshakes_end_no_session_under_a_cap_of_128_mib(
         metric(&homing, "homing_mail_buffer_bytes") == 0.0
     });
     log_in(CLIENTS);
+}
+
+/// By a resource limit, so that this kind of cap is tested on every machine.
+#[test]
+fn silent_logins_from_an_unlimited_network_make_room_when_memory_is_short() {
+    many_descriptors();
+    let network = Network::claim();
+    let imap = SocketAddr::from((network.address(1), 1143));
+    let _logged_in = backend((network.address(11), 10143).into());
+    let site = lone(lone_site(&network))
+        .set("imap_backend_port", "10143")
+        .set("log_level", "\"info\"")
+        .set("mail_unlimited_networks", &format!("\"{}\"", address(0)));
+    let homing = start(site, None);
+    let begin = |_| {
+        let mut socket = connect(0, imap);
+        let line = format!("a LOGIN {}", "x".repeat(11_500));
+        // It may have had to make room already.
+        let _ = socket.write_all(line.as_bytes());
+        socket
+    };
+    let _silent: Vec<TcpStream> = (0..1500).map(begin).collect();
+    wait_until("some make room", || homing.log().contains("no_room"));
+    let (mut client, _) = Reader::over(connect(1, imap));
+    assert!(client.ask("a LOGIN ann secret").starts_with("a OK"));
 }

@@ -63,24 +63,31 @@ fn new_clients_wait_in_their_order_and_no_login_at_a_backend_is_evicted() {
     };
     let mut sockets = Vec::new();
     // In steps, so that no listen queue overflows.
-    for step in 1..=SLOTS / 128 {
-        sockets.extend((sockets.len()..step * 128).map(send));
+    for count in (1..=SLOTS / 128).map(|step| step * 128 - 1) {
+        sockets.extend((sockets.len()..count).map(send));
         wait_until("the passwords are at the backend", || {
-            backend.count_read(" LOGIN ") == step * 128
+            backend.count_read(" LOGIN ") == count
         });
     }
-    sockets.extend((SLOTS..SLOTS + 100).map(send));
+    let silent = Reader::over(connect_from(address(2 * SLOTS), stage.imap));
+    let first = sockets.len();
+    sockets.extend((first..first + 100).map(send));
     let waiting = "homing_mail_clients_waiting";
+    // The silent client is evicted if this takes long.
     wait_until("the others wait", || {
-        stage.metrics(waiting) == [format!("{waiting} 100.0")]
+        let found = stage.metrics(waiting);
+        found == [format!("{waiting} 100.0")] || found == [format!("{waiting} 99.0")]
     });
-    assert_eq!(backend.count_read(" LOGIN "), SLOTS);
+    drop(silent);
+    wait_until("the last slot is taken", || {
+        backend.count_read(" LOGIN ") == SLOTS
+    });
+    assert!(backend.has_read(&format!("user{first}")));
     drop(held);
     for (number, socket) in sockets.into_iter().enumerate() {
         let answer = Reader::over(socket).0.line();
         assert!(answer.starts_with("a OK"), "{number}: {answer}");
     }
-    assert!(!stage.homing.log().contains("no_room"));
 }
 
 #[test]

@@ -93,6 +93,8 @@ impl Session {
                     // Whatever the answer is, it changes nothing.
                     Some((verdict, stamp)) => self.authenticated(verdict, &stamp, now),
                     None => {
+                        // The delay of a wrong proof counts from here, however long the client has waited.
+                        self.login.iter_mut().for_each(|it| it.since = now);
                         let answer = Request::Answer(message(credentials.proof));
                         self.actions.push_back(Action::Authenticate(answer));
                     }

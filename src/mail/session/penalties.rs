@@ -64,6 +64,11 @@ impl Session {
         matches!(self.stage, Stage::Challenged(_) | Stage::Answering(_))
     }
 
+    /// Whether its backend is being connected, and so has no password yet.
+    pub fn is_connecting(&self) -> bool {
+        matches!(self.stage, Stage::Connecting)
+    }
+
     /// Whether a login is under way whose outcome is open.
     pub fn needs_turn(&self) -> bool {
         !matches!(

@@ -1,6 +1,7 @@
 //! Whole logins with a scripted placement and scripted backends, in simulated time.
 
 use super::*;
+use crate::check::Verdict;
 use crate::features::Features;
 use crate::log::{Event, Trouble};
 use crate::sasl::Mechanism;
@@ -220,6 +221,17 @@ fn a_reader_that_hangs_up_is_not_entered() {
 }
 
 /// Otherwise nobody would learn of a wrong password whose answer the reader does not wait for.
+#[test]
+fn the_delay_of_a_wrong_proof_counts_from_the_answer_to_its_challenge() {
+    let mut session = session_offering(Protocol::Imap, vec![Mechanism::ScramSha256]);
+    Arc::get_mut(&mut session.policy).unwrap().is_checked = true;
+    session.from_client(b"a AUTHENTICATE SCRAM-SHA-256 biwsbj1hbm4scj14\r\n", at(1));
+    session.authenticated(Verdict::Challenge(b"PDE+".to_vec()), "", at(1));
+    assert!(session.is_challenged());
+    session.from_client(b"YW5uIDAw\r\n", at(20));
+    assert_eq!(session.asked(), Some(at(20)));
+}
+
 #[test]
 fn a_password_is_checked_to_the_end_though_the_reader_has_gone() {
     let mut session = logging_in();

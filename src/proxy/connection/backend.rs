@@ -23,6 +23,7 @@ use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse};
 impl Conn {
     /// Finds the backend of the login, when its turn has come.
     pub(super) fn place(&mut self, context: &mut SessionContext<'_>) {
+        let key = self.key();
         let Stage::Login(login) = &mut self.stage else {
             return;
         };
@@ -51,9 +52,16 @@ impl Conn {
             return;
         }
         match checked::place(session, &self.service, context.placement, now) {
-            UserBackend::At(place) => session.placed(Some(place), since(now)),
+            UserBackend::At(place) => {
+                if login.has_turn(key, context) {
+                    login.session.placed(Some(place), since(now));
+                }
+            }
             UserBackend::Nowhere => session.placed(None, since(now)),
-            UserBackend::Moving => login.is_waiting = true,
+            UserBackend::Moving => {
+                login.is_waiting = true;
+                login.step_aside();
+            }
         }
     }
 
@@ -77,6 +85,7 @@ impl Conn {
         let Stage::Login(login) = &mut self.stage else {
             return;
         };
+        login.step_aside();
         let now = since(context.now);
         let most = self.service.most_sessions;
         let client = login.session.origin().client.ip();
@@ -258,6 +267,9 @@ impl Conn {
     ) {
         self.hang_up(context.io);
         if let Stage::Login(login) = &mut self.stage {
+            if login.session.is_connecting() {
+                login.step_aside();
+            }
             login
                 .session
                 .backend_failed(why, trouble, since(context.now));

@@ -1,6 +1,7 @@
 //! What a client says before its login, and its turn at the password check.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use homing_mail::Secret;
 use homing_net::TlsFault;
@@ -114,15 +115,29 @@ impl Login {
         answer == TurnAnswer::Granted
     }
 
+    /// The password stays here for now, so other logins of the address go first.
+    pub(super) fn step_aside(&mut self) {
+        self.password.iter_mut().for_each(|(_, it)| it.leave());
+    }
+
+    /// Ends a login whose unanswered challenge keeps the other logins of its address out.
+    pub(super) fn end_if_in_the_way(&mut self, now: Duration) {
+        let mut turn = self.password.iter();
+        if self.session.is_challenged() && turn.any(|(_, it)| it.is_in_the_way(now)) {
+            self.session.dismiss(now);
+        }
+    }
+
     /// Gives up the turns that the session does not need now.
-    pub(super) fn return_turns(&mut self) {
+    pub(super) fn return_turns(&mut self, now: Duration) {
         if !self.session.waits_for_backend() {
             self.turn.end();
         }
-        if self.session.is_challenged() {
-            self.password.iter_mut().for_each(|(_, it)| it.challenged());
-        } else if !self.session.needs_turn() {
-            (self.password, self.answer) = (None, None);
+        match &mut self.password {
+            _ if !self.session.needs_turn() => (self.password, self.answer) = (None, None),
+            Some((_, turn)) if self.session.is_challenged() => turn.challenged(now),
+            Some((_, turn)) => turn.yield_if_overdue(now),
+            None => {}
         }
     }
 }

@@ -332,6 +332,7 @@ impl Conn {
         match &mut self.stage {
             Stage::Login(login) => {
                 login.session.tick(since(now));
+                login.end_if_in_the_way(since(now));
                 if context.is_round {
                     self.follow_user(context);
                     self.leave_old_backend(context);
@@ -420,7 +421,7 @@ impl Conn {
             self.carry_out(context);
         }
         if let Stage::Login(login) = &mut self.stage {
-            login.return_turns();
+            login.return_turns(since(context.now));
         }
     }
 

@@ -11,7 +11,9 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use crossbeam::utils::CachePadded;
 use homing_core::UserHash;
-use homing_mail::penalty::{Attempt, Lane, Penalties, network};
+use homing_mail::penalty::{
+    Attempt, Lane, MAX_DELAY, MAX_OPEN, MAX_OPEN_KNOWN, Penalties, network,
+};
 use homing_mail::sasl::{Credentials, Proof};
 use homing_mail::unnamed_proxy::ProxyDetector;
 use ipnet::IpNet;
@@ -26,11 +28,40 @@ const SHARDS: usize = 32;
 const MAX_FAILURES: usize = 50_000;
 /// Users with their address that are remembered in any case.
 const MIN_KNOWN: usize = 32_768;
+/// A client that leaves a challenge unanswered for this long gives way, if its address has no room for more logins.
+const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 struct Shard {
     penalties: Penalties,
     queues: BTreeMap<(IpAddr, Lane), Queue>,
+    /// The open logins in all lanes of known users, by address.
+    open_known: BTreeMap<IpAddr, usize>,
+}
+
+impl Shard {
+    /// Whether one more login may be open in a lane.
+    fn has_room(&self, key: (IpAddr, Lane)) -> bool {
+        match key {
+            (network, Lane::User(_)) => self.open_known.get(&network) < Some(&MAX_OPEN_KNOWN),
+            _ => self.queues.get(&key).map_or(0, Queue::open) < MAX_OPEN,
+        }
+    }
+
+    /// Every change of a queue goes through here, so that the counts are right and no empty queue stays.
+    fn change<T>(&mut self, key: (IpAddr, Lane), change: impl FnOnce(&mut Queue) -> T) -> T {
+        let queue = self.queues.entry(key).or_default();
+        let (before, result) = (queue.open(), change(queue));
+        if let (network, Lane::User(_)) = key {
+            let open = self.open_known.remove(&network).unwrap_or(0) + queue.open() - before;
+            self.open_known
+                .extend((open > 0).then_some((network, open)));
+        }
+        if queue.is_empty() {
+            self.queues.remove(&key);
+        }
+        result
+    }
 }
 
 /// The penalties and queues of all addresses.
@@ -57,6 +88,7 @@ impl SharedPenalties {
             CachePadded::new(Mutex::new(Shard {
                 penalties: Penalties::new(MAX_FAILURES / SHARDS, sessions.max(MIN_KNOWN) / SHARDS),
                 queues: BTreeMap::new(),
+                open_known: BTreeMap::new(),
             }))
         };
         SharedPenalties {
@@ -83,6 +115,12 @@ impl SharedPenalties {
         self.unlimited.load().iter().any(|it| it.contains(&client))
     }
 
+    /// Forgets old failures and logins.
+    pub fn expire(&self, now: Duration) {
+        let shards = self.shards.iter();
+        shards.for_each(|it| it.lock().penalties.expire(now));
+    }
+
     /// The check of one login, which has no turn yet.
     pub fn check(self: &Arc<Self>, client: IpAddr, credentials: &Credentials) -> PasswordTurn {
         let network = network(client);
@@ -101,6 +139,7 @@ impl SharedPenalties {
             shared: Arc::clone(self),
             client,
             place: None,
+            since: Duration::ZERO,
             delay: None,
         }
     }
@@ -146,6 +185,8 @@ pub(super) struct PasswordTurn {
     client: IpAddr,
     attempt: Attempt,
     place: Option<(Lane, Position)>,
+    /// Since when it runs, or is challenged.
+    since: Duration,
     /// The password was wrong, and has this delay.
     delay: Option<Duration>,
 }
@@ -162,13 +203,13 @@ impl PasswordTurn {
             return TurnAnswer::Granted;
         }
         let (shared, network) = (&self.shared, self.attempt.network);
-        let Shard { penalties, queues } = &mut *shared.shards[self.shard].lock();
-        let first = || (penalties.lane(&self.attempt), Position::New);
+        let shard = &mut *shared.shards[self.shard].lock();
+        let first = || (shard.penalties.lane(&self.attempt), Position::New);
         let (lane, position) = self.place.unwrap_or_else(first);
-        let limit = penalties.limit(network, lane, now);
-        let queue = queues.entry((network, lane)).or_default();
-        let position = queue.ask(position, limit.checks, waker);
-        self.place = Some((lane, position));
+        let limit = shard.penalties.limit(network, lane, now);
+        let room = (limit.checks, shard.has_room((network, lane)));
+        let position = shard.change((network, lane), |it| it.ask(position, room, waker));
+        (self.place, self.since) = (Some((lane, position)), now);
         match position {
             Position::Running => TurnAnswer::Granted,
             _ => TurnAnswer::Waits {
@@ -183,13 +224,25 @@ impl PasswordTurn {
     }
 
     /// The client must answer a challenge. Others have their turn meanwhile, and the answer needs a new one.
-    pub fn challenged(&mut self) {
-        if let Some((lane, position @ Position::Running)) = &mut self.place {
-            let mut shard = self.shared.shards[self.shard].lock();
-            if let Some(queue) = shard.queues.get_mut(&(self.attempt.network, *lane)) {
-                *position = queue.challenged();
-            }
+    pub fn challenged(&mut self, now: Duration) {
+        if let Some((lane, Position::Running)) = self.place {
+            let key = (self.attempt.network, lane);
+            let position = self.lock().change(key, Queue::challenged);
+            (self.place, self.since) = (Some((lane, position)), now);
         }
+    }
+
+    /// Lets others have their turn if this check is overdue, as at a backend that hangs.
+    pub fn yield_if_overdue(&mut self, now: Duration) {
+        if now >= self.since + MAX_DELAY {
+            self.challenged(now);
+        }
+    }
+
+    /// Whether its challenge has been open for long, and its address has no room for another login.
+    pub fn is_in_the_way(&self, now: Duration) -> bool {
+        matches!(self.place, Some((lane, Position::Challenged))
+            if now >= self.since + CHALLENGE_TIMEOUT && !self.lock().has_room((self.attempt.network, lane)))
     }
 
     /// The auth service has named the user.
@@ -210,7 +263,7 @@ impl PasswordTurn {
 
     /// The user is logged in.
     pub fn accepted(self, now: Duration) {
-        if self.place.is_some() {
+        if !self.shared.is_unlimited(self.client) {
             self.lock().penalties.accepted(&self.attempt, now);
         }
     }
@@ -219,16 +272,11 @@ impl PasswordTurn {
         self.shared.shards[self.shard].lock()
     }
 
-    fn leave(&mut self) {
-        let Some((lane, position)) = self.place.take() else {
-            return;
-        };
-        let (mut shard, key) = (self.lock(), (self.attempt.network, lane));
-        if let Some(queue) = shard.queues.get_mut(&key) {
-            queue.leave(position);
-            if queue.is_empty() {
-                shard.queues.remove(&key);
-            }
+    /// Gives the turn up. It must ask again before its password goes out.
+    pub fn leave(&mut self) {
+        if let Some((lane, position)) = self.place.take() {
+            let key = (self.attempt.network, lane);
+            self.lock().change(key, |queue| queue.leave(position));
         }
     }
 }

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use homing_mail::penalty::MAX_OPEN;
-
 /// Tells a login's thread to ask for its turn again.
 pub(crate) type Waker = Box<dyn Fn() + Send>;
 
@@ -22,7 +20,7 @@ pub(super) enum Position {
     New,
     Waiting(QueueNumber),
     Running,
-    /// It is open at a backend or an auth service, and waits for its client.
+    /// It is open at a backend or an auth service, and waits for its client or for an overdue answer.
     Challenged,
 }
 
@@ -42,11 +40,12 @@ impl fmt::Debug for Queue {
 }
 
 impl Queue {
-    /// Lets a login run if none is before it and fewer than `checks` run. Returns where it stands then.
+    /// Lets a login run if none is before it and fewer than `checks` run. A new one also needs `has_room` among the open
+    /// logins. Returns where it stands then.
     pub fn ask(
         &mut self,
         position: Position,
-        checks: usize,
+        (checks, has_room): (usize, bool),
         waker: impl FnOnce() -> Waker,
     ) -> Position {
         let own = match position {
@@ -61,7 +60,7 @@ impl Queue {
             }
         };
         let is_first = self.waiting.keys().next().is_none_or(|first| own <= *first);
-        if !is_first || self.running >= checks || own.is_new && self.open >= MAX_OPEN {
+        if !is_first || self.running >= checks || own.is_new && !has_room {
             self.waiting.entry(own).or_insert_with(waker);
             return Position::Waiting(own);
         }
@@ -93,6 +92,10 @@ impl Queue {
             Position::Challenged => self.open -= 1,
         }
         self.wake_first();
+    }
+
+    pub fn open(&self) -> usize {
+        self.open
     }
 
     pub fn is_empty(&self) -> bool {

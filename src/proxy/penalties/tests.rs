@@ -1,7 +1,6 @@
 use std::sync::mpsc::{Sender, channel};
 
 use homing_mail::Secret;
-use homing_mail::penalty::MAX_OPEN;
 use homing_mail::sasl::Mechanism;
 
 use super::*;
@@ -31,7 +30,8 @@ fn penalised() -> Arc<SharedPenalties> {
 }
 
 fn is_idle(shared: &SharedPenalties) -> bool {
-    shared.shards.iter().all(|it| it.lock().queues.is_empty())
+    let mut shards = shared.shards.iter().map(|it| it.lock());
+    shards.all(|it| it.queues.is_empty() && it.open_known.is_empty())
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn one_address_has_a_limit_of_open_logins_and_the_next_is_woken() {
         turn
     };
     let mut open: Vec<_> = (0..MAX_OPEN).map(begin).collect();
-    open[0].challenged();
+    open[0].challenged(Duration::ZERO);
     let (sender, woken) = channel();
     let waker = |sender: Sender<()>| Box::new(move || _ = sender.send(())) as Waker;
     let mut next = turn(&shared, OFFICE, "ben", "secret");
@@ -96,7 +96,7 @@ fn answers_to_challenges_go_one_by_one_too() {
     let mut turns = ["a", "b"].map(|guess| turn(&shared, OFFICE, "ann", guess));
     for turn in &mut turns {
         assert_eq!(ask(turn, 2), TurnAnswer::Granted);
-        turn.challenged();
+        turn.challenged(Duration::ZERO);
     }
     assert_eq!(
         turns.each_mut().map(|it| ask(it, 2)),
@@ -125,4 +125,47 @@ fn unlimited_networks_are_exempt_at_once() {
     assert_eq!(ask(&mut held, 0), TurnAnswer::Granted);
     assert_eq!(held.refused(Duration::ZERO), Penalties::least());
     assert!(is_idle(&shared));
+}
+
+#[test]
+fn the_known_users_of_an_address_share_one_limit() {
+    let shared = Arc::default();
+    let login = |n: usize| turn(&shared, OFFICE, &format!("user{}", n % 5), "secret");
+    (0..5).for_each(|n| login(n).accepted(Duration::ZERO));
+    let mut turns: Vec<_> = (0..100).map(login).collect();
+    let granted = turns.iter_mut().map(|it| ask(it, 0));
+    let granted = granted.filter(|it| *it == TurnAnswer::Granted).count();
+    assert_eq!(granted, MAX_OPEN_KNOWN);
+    drop(turns);
+    assert!(is_idle(&shared));
+}
+
+#[test]
+fn a_check_without_an_answer_delays_the_next_one_as_long_as_a_wrong_password() {
+    let shared = penalised();
+    let [mut hung, mut next] = ["ben", "cy"].map(|user| turn(&shared, OFFICE, user, "right"));
+    assert_eq!(ask(&mut hung, 2), TurnAnswer::Granted);
+    let answers = [16, 17].map(|now| {
+        hung.yield_if_overdue(Duration::from_secs(now));
+        ask(&mut next, now)
+    });
+    assert_eq!(answers, [HELD, TurnAnswer::Granted]);
+    drop((hung, next));
+    assert!(is_idle(&shared));
+}
+
+#[test]
+fn an_unanswered_challenge_gives_way_only_if_its_address_has_no_room() {
+    let shared = Arc::default();
+    let begin = |n: usize| {
+        let mut turn = turn(&shared, OFFICE, &format!("user{n}"), "secret");
+        assert_eq!(ask(&mut turn, 0), TurnAnswer::Granted);
+        turn.challenged(Duration::ZERO);
+        turn
+    };
+    let mut open: Vec<_> = (0..MAX_OPEN).map(begin).collect();
+    assert!(!open[0].is_in_the_way(Duration::from_secs(4)));
+    assert!(open[0].is_in_the_way(CHALLENGE_TIMEOUT));
+    open.pop();
+    assert!(!open[0].is_in_the_way(CHALLENGE_TIMEOUT));
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_core::log_limit::left_out;
-use homing_mail::login_slots::Urgency;
+use homing_mail::login_slots::{LoginSlots, Urgency};
 use homing_net::io::{has_hung_up, unread, write};
 use homing_net::{clock, refusal, say, tcp};
 use socket2::SockRef;
@@ -86,7 +86,7 @@ impl Worker {
         // Each has a time of its own: only those that came before it make room for it.
         let arrived = clock::mono();
         self.count();
-        if let Some(SessionLimit { most, set_by, .. }) = self.balance.is_full() {
+        if let Some(limit) = self.balance.is_full() {
             // Nobody has to go for a client that is not served anyway.
             let banned = self.thread.placement.sessions.banned();
             if addresses(&fd, &service).is_some_and(|(client, _)| banned.has(client.ip(), now)) {
@@ -96,7 +96,7 @@ impl Worker {
                 Some(own) if own == self.number => self.newcomers.owe(arrived),
                 Some(other) => self.balance.mailbox(other).send(Message::MakeRoom(arrived)),
                 None => {
-                    let why = format!("{most} are connected, and {set_by} allows no more");
+                    let why = limit_reached(limit);
                     return self.turn_away(&fd, &service, (TurnedAway::Limit, &why), now);
                 }
             }
@@ -214,7 +214,7 @@ impl Worker {
             return;
         }
         if self.thread.budget.is_exceeded() {
-            let why = "the buffers of slow clients use all the memory for buffers";
+            let why = "slow clients use all the memory for buffers; raise the memory limit, or add a proxy";
             return self.turn_away(&fd, &service, (TurnedAway::Memory, why), now);
         }
         let place = self.conns.vacant_entry();
@@ -226,10 +226,11 @@ impl Worker {
         if is_narrow {
             conn.note_narrow();
         }
-        if takes_slot {
-            self.login_slots
-                .enter(key, client, since(arrived), since(now));
-        }
+        let slots = match takes_slot {
+            true => &mut self.login_slots,
+            false => &mut self.unlimited_logins,
+        };
+        slots.enter(key, client, since(arrived), since(now));
         self.settle(key, now);
     }
 
@@ -243,11 +244,8 @@ impl Worker {
                     break;
                 }
                 let late = queue.pop_front();
-                self.turn_away_waiting(
-                    late,
-                    (TurnedAway::Wait, "it has waited a minute for other logins"),
-                    now,
-                );
+                let why = "it has waited a minute for other logins; check the backends and the auth service";
+                self.turn_away_waiting(late, (TurnedAway::Wait, why), now);
             }
         }
         let wanted = match self.next_queue() {
@@ -255,8 +253,9 @@ impl Worker {
             None => self.newcomers.len(),
             Some(_) => 0,
         };
-        if wanted > 0 && self.login_slots.evictable() > 0 {
-            self.evict_some(Urgency::CanWait, wanted, now);
+        let left = wanted - self.evict_some(|it| &it.login_slots, Urgency::CanWait, wanted, now);
+        if self.thread.budget.is_exceeded() || self.thread.budget.is_full_of_logins() {
+            self.evict_some(|it| &it.unlimited_logins, Urgency::CanWait, left, now);
         }
     }
 
@@ -267,24 +266,31 @@ impl Worker {
             return;
         }
         let now = clock::mono();
-        let mut left = owed - self.evict_some(Urgency::Arrived(arrived), owed, now);
+        let urgency = Urgency::Arrived(arrived);
+        let mut left = owed - self.evict_some(|it| &it.login_slots, urgency, owed, now);
         // While clients are being greeted, they are the victims of the next turn.
         if self.next_queue().is_none() && left == owed {
+            let why = limit_reached(self.balance.limit());
             for _ in 0..std::mem::take(&mut left) {
                 let last = self.newcomers.queues[LIMITED].pop_back();
-                self.turn_away_waiting(
-                    last,
-                    (TurnedAway::Limit, "the limit of connections is reached"),
-                    now,
-                );
+                self.turn_away_waiting(last, (TurnedAway::Limit, &why), now);
             }
         }
         self.newcomers.owed.0 = left;
     }
 
     /// Returns how many have gone.
-    fn evict_some(&mut self, urgency: Urgency, wanted: usize, now: Mono) -> usize {
-        let mut victims = self.login_slots.victims(urgency, since(now));
+    fn evict_some(
+        &mut self,
+        among: fn(&Worker) -> &LoginSlots,
+        urgency: Urgency,
+        wanted: usize,
+        now: Mono,
+    ) -> usize {
+        if wanted == 0 || among(self).evictable() == 0 {
+            return 0;
+        }
+        let mut victims = among(self).victims(urgency, since(now));
         victims.truncate(wanted.min(MAX_EVICTIONS));
         victims.iter().for_each(|&key| self.evict(key, now));
         victims.len()
@@ -337,6 +343,10 @@ impl Worker {
         }
         say_full(fd, service);
     }
+}
+
+fn limit_reached(SessionLimit { most, set_by, .. }: SessionLimit) -> String {
+    format!("{most} are connected, and {set_by} allows no more")
 }
 
 fn say_full(fd: &OwnedFd, service: &Service) {

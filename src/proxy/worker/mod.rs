@@ -64,6 +64,8 @@ pub(super) struct Worker {
     arrivals: Arrivals,
     newcomers: Newcomers,
     login_slots: LoginSlots,
+    /// Logins from networks without limits. They need no slot, and go only when memory is short.
+    unlimited_logins: LoginSlots,
     /// Logins whose turn at the password check may have come.
     woken: Vec<usize>,
     /// The last ban that this thread knows.
@@ -117,6 +119,7 @@ impl Worker {
             arrivals: Arrivals::default(),
             newcomers: Newcomers::default(),
             login_slots: LoginSlots::default(),
+            unlimited_logins: LoginSlots::default(),
             woken: Vec::new(),
             last_ban: 0,
             next_tick: now,
@@ -284,6 +287,9 @@ impl Worker {
         self.next_round = now.after(ROUND);
         let thread = &mut self.thread;
         thread.placement.begin_round();
+        if self.number == 0 {
+            thread.placement.penalties.expire(since(now));
+        }
         for service in self.listeners.values() {
             thread.checks.prepare(service, &mut *thread.io, now);
         }
@@ -337,10 +343,12 @@ impl Worker {
             return self.remove(key);
         }
         let waits_for = conn.waits_for();
-        match waits_for {
-            Some(waits_for) => self.login_slots.update(key, waits_for, since(now)),
-            None if conn.was_login() => self.login_slots.leave(key),
-            None => {}
+        for slots in [&mut self.login_slots, &mut self.unlimited_logins] {
+            match waits_for {
+                Some(waits_for) => slots.update(key, waits_for, since(now)),
+                None if conn.was_login() => slots.leave(key),
+                None => {}
+            }
         }
         conn.account(&**io, budget);
         let is_short = || budget.is_full_of_logins() || budget.is_exceeded();
@@ -355,6 +363,7 @@ impl Worker {
             .remove(key)
             .close(&mut self.thread.context(Mono(0)));
         self.login_slots.leave(key);
+        self.unlimited_logins.leave(key);
     }
 
     fn read_mailbox(&mut self) {

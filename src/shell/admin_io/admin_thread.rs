@@ -72,7 +72,8 @@ impl AdminThread {
     /// Out of descriptors or threads.
     pub fn start(&self) -> io::Result<()> {
         let Some(setup) = self.setup.take() else {
-            return Ok(());
+            let failed = || io::Error::other("its thread could not start; restart Homing");
+            return self.thread.borrow().as_ref().map(drop).ok_or_else(failed);
         };
         let mut admin = AdminIo::new(setup, Arc::clone(&self.mailbox))?;
         let thread = threads::spawn("admin", Cpus::All, move || {

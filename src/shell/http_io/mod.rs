@@ -203,6 +203,11 @@ impl Service for HttpThread {
             let thread = threads::spawn("http", Cpus::All, move || work(runtime))?;
             *self.thread.borrow_mut() = Some(thread);
         }
+        if self.thread.borrow().is_none() {
+            return Err(io::Error::other(
+                "its thread could not start; restart Homing",
+            ));
+        }
         self.send(Message::Listen(number, fd, gate));
         Ok(())
     }
