@@ -3,6 +3,7 @@
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::Arc;
 
+use crossbeam::channel::Sender;
 use nix::sys::socket::{Shutdown, shutdown};
 use parking_lot::Mutex;
 use socket2::SockRef;
@@ -13,11 +14,17 @@ pub(super) struct AcceptPause {
     fds: Vec<OwnedFd>,
     /// Whether they are still meant to be shut.
     is_wanted: Arc<Mutex<bool>>,
+    /// Dropped after the sockets are shut, which ends the wait of the operator's command.
+    _done: Sender<()>,
 }
 
 impl AcceptPause {
-    pub fn new(fds: Vec<OwnedFd>, is_wanted: Arc<Mutex<bool>>) -> AcceptPause {
-        AcceptPause { fds, is_wanted }
+    pub fn new(fds: Vec<OwnedFd>, is_wanted: Arc<Mutex<bool>>, done: Sender<()>) -> AcceptPause {
+        AcceptPause {
+            fds,
+            is_wanted,
+            _done: done,
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam::channel::{RecvTimeoutError, Sender, bounded};
+use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use homing_mail::Protocol;
 use parking_lot::Mutex;
 use socket2::SockRef;
@@ -157,7 +157,7 @@ impl Listeners {
     }
 
     /// Accepts nobody until [`Listeners::reopen`], and has connections refused. `ending`: how sessions end meanwhile;
-    /// `None`: they go on.
+    /// `None`: they go on. Returns when the kernel refuses connections.
     ///
     /// # Errors
     /// Out of descriptors.
@@ -169,13 +169,16 @@ impl Listeners {
         if let Some(before) = state.closed.replace(Arc::clone(&is_wanted)) {
             *before.lock() = false;
         }
-        let accept_pause = Arc::new(AcceptPause::new(fds, is_wanted));
+        let (done, shut) = bounded(0);
+        let accept_pause = Arc::new(AcceptPause::new(fds, is_wanted, done));
         for mailbox in &self.mailboxes {
             mailbox.send(Message::Close(Arc::clone(&accept_pause), ending));
         }
         for listener in state.listeners.values_mut() {
             listener.number = None;
         }
+        drop((state, accept_pause));
+        wait_for_threads(&shut);
         Ok(())
     }
 
@@ -191,11 +194,7 @@ impl Listeners {
         for listener in state.listeners.values_mut() {
             listener.number = None;
         }
-        // Nobody says anything: the last thread that lets go ends this.
-        let limit = Duration::from_nanos(RETIRE_LIMIT);
-        if all.recv_timeout(limit) == Err(RecvTimeoutError::Timeout) {
-            tracing::error!("a thread of the mail proxy does not answer");
-        }
+        wait_for_threads(&all);
     }
 
     /// Accepts readers again after [`Listeners::pause`], unless an operator has had the listeners closed.
@@ -322,5 +321,12 @@ impl Listeners {
         for mailbox in &self.mailboxes {
             mailbox.send(Message::Leave);
         }
+    }
+}
+
+/// Waits until the last sender is dropped. Nothing is ever sent.
+fn wait_for_threads(done: &Receiver<()>) {
+    if done.recv_timeout(Duration::from_nanos(RETIRE_LIMIT)) == Err(RecvTimeoutError::Timeout) {
+        tracing::error!("a thread of the mail proxy does not answer");
     }
 }

@@ -145,7 +145,9 @@ fn serve_all(address: SocketAddr, number: usize, serve: Serve, ledger: Arc<Ledge
                     doing: String::new(),
                 };
                 let served = socket.set_nodelay(true).and_then(|()| serve(&mut visit));
+                // A login whose user is moved may go during the greeting.
                 if let Err(error) = served
+                    && !visit.doing.is_empty()
                     && !ledger.is_over()
                 {
                     let doing = &visit.doing;
