@@ -65,9 +65,9 @@ impl Conn {
         self.drive(context);
     }
 
-    /// If the client of a session has finished, its backend still gets all commands, and may answer them. The session
-    /// ends sooner if no byte moves for long, or if the client is gone and the backend has acknowledged all. Until then
-    /// it stays a session, so that a move can abort it.
+    /// If the client of a session has finished, its backend still gets all commands, and may answer them. Once the
+    /// backend has acknowledged all, the session ends if the client is gone, or if no byte moves for long. Until then it
+    /// stays a session, so that a move can abort it. [`Conn::watch_delivery`] ends it if the backend is dead.
     pub(super) fn pass_half_close(&mut self, context: &mut SessionContext<'_>) {
         let (true, Stage::Relay(relay), Some(backend)) =
             (self.has_finished, &mut self.stage, &mut self.backend)
@@ -75,11 +75,16 @@ impl Conn {
             return;
         };
         let is_gone = self.is_gone || context.io.is_deaf(self.client.sock);
-        if relay.upstream == Upstream::Unused || is_gone && untaken(backend, context.io) == 0 {
+        let is_delivered = untaken(backend, context.io) == 0;
+        if relay.upstream == Upstream::Unused || is_gone && is_delivered {
             self.end(BY_CLIENT, context);
         } else if relay.upstream == Upstream::Open {
             relay.upstream = Upstream::Finishing;
             backend.finish(context.io);
+        } else if !is_delivered {
+            // The time for the backend's answer begins when it has all commands.
+            let sent = self.client.sent;
+            relay.entered.touch(context.now, backend.sent, sent);
         } else if context.now.since(relay.entered.live().active()) >= PATIENCE {
             self.end(BY_CLIENT, context);
         }

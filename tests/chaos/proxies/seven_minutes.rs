@@ -1,8 +1,10 @@
 //! The kernel's limit for unacknowledged data, in real time.
 
+use std::net::Shutdown;
 use std::thread::sleep;
 use std::time::Duration;
 
+use super::backends::State;
 use super::dead_connections::lose_nothing_in_a_stall;
 use super::rig::{BACKENDS, CLIENTS, Rig, Spec};
 use crate::e2e::{PATIENCE, wait_until};
@@ -41,4 +43,25 @@ fn sessions_with_a_vanished_client_or_backend_end() {
 #[test]
 fn a_backend_that_is_slow_for_longer_loses_no_session() {
     lose_nothing_in_a_stall(Spec::LONE, LIMIT + 2 * PATIENCE);
+}
+
+#[test]
+fn a_half_close_delivers_everything_to_a_backend_that_stalls_for_minutes() {
+    const SIZE: usize = 200_000;
+    let rig = Rig::start(Spec::LONE);
+    let (mut client, login) = rig.log_in(0, "ann");
+    let backend = rig.backend(login.backend);
+    backend.set(State::Stalled);
+    // The backend reads one line before it stalls.
+    client.send("NOOP").unwrap();
+    client.send_append(SIZE).unwrap();
+    client.send("LOGOUT").unwrap();
+    client.stream().shutdown(Shutdown::Write).unwrap();
+    sleep(Duration::from_secs(130));
+    let queues = rig.queues(0, &login).expect("the session lasts");
+    assert!(queues.unacknowledged > 0, "{queues:?}");
+    backend.set(State::Serving);
+    let answers = [(); 3].map(|()| client.answer().unwrap());
+    assert_eq!(answers, ["done", &SIZE.to_string(), "done"]);
+    assert_eq!(rig.wait_closed(&login), ["NOOP", "APPEND", "LOGOUT"]);
 }
