@@ -595,7 +595,7 @@ def ignored_name(stage: Stage) -> None:
 # With several backends: for each server its settings and its checks.
 NAME_CHECKS = {
     "cyrus": (
-        f'[[listener]]\ntype = "managesieve"\naddress = "{PROXY}:4190"',
+        f'auth_username_translation = "%@"\n[[listener]]\ntype = "managesieve"\naddress = "{PROXY}:4190"',
         (blanks, cyrus_names, imap_unauthenticate, sieve_unauthenticate),
     ),
     "courier": ("mail_master_logins = false", (blanks, ignored_name)),

@@ -281,6 +281,7 @@ pub fn names(settings: &Settings) -> Result<Rules, String> {
         default_domain: mail.default_domain.clone(),
         master_separator: separator.map(char::from),
         detail_delimiters: mail.detail_delimiters.clone(),
+        translation: mail.translation.clone(),
         aliases: Arc::default(),
         refuses_master_logins: !mail.master_logins,
     };

@@ -41,7 +41,10 @@ fn consequence(key: &str) -> &'static str {
             ", of all directors together: one that forgets users sooner than others sends them elsewhere \
              (docs/operations.md, settings of the whole ring)"
         }
-        "auth_default_domain" | "recipient_delimiter" | "username_alias_file" => {
+        "auth_default_domain"
+        | "auth_username_translation"
+        | "recipient_delimiter"
+        | "username_alias_file" => {
             "; sessions of mailboxes that have another name now end, and mail readers connect again"
         }
         _ => "",

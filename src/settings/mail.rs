@@ -64,6 +64,8 @@ pub struct Mail {
     pub default_domain: String,
     /// Each of these characters begins a detail in a name; all are ASCII.
     pub detail_delimiters: String,
+    /// Pairs of ASCII characters: in a name the first of each counts as the second.
+    pub translation: String,
     /// Whether the authorization name of a login may differ from its user.
     pub master_logins: bool,
     /// Backends that may be logged in to without TLS though they have had it.
@@ -104,6 +106,7 @@ impl Mail {
             auth_tls_required: document.yes("mail_auth_tls_required"),
             default_domain: document.text("auth_default_domain"),
             detail_delimiters: document.text("recipient_delimiter"),
+            translation: document.text("auth_username_translation"),
             master_logins: document.yes("mail_master_logins"),
             plain_backends: plain_backends(document).filter_map(Result::ok).collect(),
             authorities: Authorities {
@@ -168,6 +171,13 @@ pub(super) fn check(document: &Document, problems: &mut Problems<'_>) {
             let accepted = "a host name, as imap.example.org";
             problems.error(document.place(key), key, what, accepted);
         }
+    }
+    let key = "auth_username_translation";
+    let pairs = document.text(key);
+    if !pairs.is_ascii() || !pairs.len().is_multiple_of(2) {
+        let what = format!("'{pairs}' is not a list of pairs");
+        let accepted = "pairs of ASCII characters, as \"%@\" or \"#@/@\"";
+        problems.error(document.place(key), key, what, accepted);
     }
     let key = "recipient_delimiter";
     let delimiters = document.text(key);

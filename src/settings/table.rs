@@ -386,6 +386,9 @@ pub static TABLE: &[Spec] = &[
     row("auth_default_domain", Text, "", Live(|s| s.mail.default_domain.clone()),
         "Homing's own proxy takes names without a domain for names of this one when it chooses a backend, which \
          still gets what was typed. Empty: they have none."),
+    row("auth_username_translation", Text, "", Live(|s| s.mail.translation.clone()),
+        "Pairs of characters. Homing's own proxy takes the first of each pair for the second when it chooses a \
+         backend. Set it as in Dovecot's auth, or to %@ for Cyrus."),
     row("recipient_delimiter", Text, "+", Live(|s| s.mail.detail_delimiters.clone()),
         "Homing's own proxy leaves out what follows one of these characters in the part of a name before the @, when it \
          chooses a backend. Empty: nothing."),

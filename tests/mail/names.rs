@@ -21,10 +21,12 @@ fn all_names_of_a_mailbox_lead_to_one_backend() {
         lone(site)
             .set("auth_default_domain", "\"example.org\"")
             .set("auth_master_user_separator", "\"*\"")
+            .set("auth_username_translation", "\"%@\"")
             .set("username_alias_file", &format!("{aliases:?}"))
     });
     let home = stage.home("ann");
     for name in [
+        "ann%example.org",
         "ANN",
         "Ann@Example.org",
         "ann+lists",

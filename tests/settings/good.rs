@@ -117,6 +117,7 @@ fn the_shipped_file_loads_and_shows_the_defaults() {
         "state_path",
         "http_tokens",
         "auth_default_domain",
+        "auth_username_translation",
         "login_source_ips",
         "mail_auth_header_file",
         "mail_backend_tls_name",

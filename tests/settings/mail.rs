@@ -76,6 +76,10 @@ fn our_addresses_towards_backends_are_as_in_dovecot() {
 #[test]
 fn names_and_addresses_are_checked() {
     check(
+        "auth_username_translation = '%@#'",
+        "auth_username_translation: '%@#' is not a list of pairs",
+    );
+    check(
         "recipient_delimiter = '+x'",
         "recipient_delimiter: 'x' can begin no detail in a name",
     );

@@ -21,6 +21,7 @@ impl Server {
         Rules {
             master_separator: (self == Server::Dovecot).then_some('*'),
             detail_delimiters: "+".into(),
+            translation: if self == Server::Cyrus { "%@" } else { "" }.into(),
             refuses_master_logins: self == Server::Courier,
             ..Rules::default()
         }
@@ -100,7 +101,7 @@ proptest! {
                 let placed = rules.mailbox(credentials.mailbox());
                 prop_assert_eq!(&placed, &rules.mailbox(opened.as_bytes()));
                 // A lookup for LMTP or doveadm hashes the name that Dovecot has made.
-                if server == Server::Dovecot && !opened.contains('%') {
+                if server == Server::Dovecot {
                     prop_assert_eq!(placed, opened.as_bytes());
                 }
             }

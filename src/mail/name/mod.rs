@@ -22,6 +22,9 @@ pub struct Rules {
     /// Each of these characters may stand between a user and a detail, as `+` in `ann+lists@example.org`. Empty: there
     /// are no details.
     pub detail_delimiters: String,
+    /// Pairs of ASCII characters: the first of each counts as the second, as `%@` for Cyrus. It must be what the backends
+    /// do, since lookups hash the name that Dovecot's auth has made.
+    pub translation: String,
     /// Names that lead to another mailbox.
     pub aliases: Arc<Aliases>,
     /// Backends may ignore the authorization name of SASL, so nobody can say whose mailbox a login with one opens.
@@ -59,18 +62,19 @@ impl Rules {
         &name[..end.unwrap_or(name.len())]
     }
 
-    /// In lower case, with a domain, without blanks around it, master user and detail.
+    /// Translated, in lower case, with a domain, without blanks around it, master user and detail.
     ///
     /// Only ASCII letters are lowered, as Dovecot's auth and director do it: lookups must lead to the same backend.
     pub(crate) fn plain(&self, typed: &[u8]) -> Vec<u8> {
-        let mut name = without_blanks(self.cut_master(typed)).to_ascii_lowercase();
-        let is_delimiter = |byte: &u8| self.detail_delimiters.as_bytes().contains(byte);
-        let last = |wanted: u8| name.iter().rposition(|&byte| byte == wanted);
-        // Cyrus takes `ann%example.org` for `ann@example.org`.
-        let domain = last(b'@').or_else(|| last(b'%').filter(|_| !is_delimiter(&b'%')));
-        if let Some(at) = domain {
-            name[at] = b'@';
+        let mut name = without_blanks(self.cut_master(typed)).to_vec();
+        for byte in &mut name {
+            // As in Dovecot, the last pair for a character wins.
+            let mut pairs = self.translation.as_bytes().chunks_exact(2);
+            let pair = pairs.rfind(|pair| pair[0] == *byte);
+            *byte = pair.map_or(*byte, |pair| pair[1]).to_ascii_lowercase();
         }
+        let is_delimiter = |byte: &u8| self.detail_delimiters.as_bytes().contains(byte);
+        let domain = name.iter().rposition(|&byte| byte == b'@');
         let local = domain.unwrap_or(name.len());
         // A name that begins with a delimiter is no user's detail.
         if let Some(at) = name[..local]
@@ -98,6 +102,7 @@ mod tests {
             default_domain: "Example.org".into(),
             master_separator: Some('*'),
             detail_delimiters: "+-".into(),
+            translation: "#@%@".into(),
             ..Rules::default()
         };
         for typed in [
@@ -126,5 +131,6 @@ mod tests {
         let rules = Rules::default();
         assert_eq!(rules.mailbox(b"Ann+x*y@Z"), b"ann+x*y@z");
         assert_eq!(rules.mailbox(b"Ann"), b"ann");
+        assert_eq!(rules.mailbox(b"Ann%sales"), b"ann%sales");
     }
 }

@@ -10,7 +10,7 @@ use crate::listener::DEFAULT_MODE;
 use crate::{ListenerKind, table};
 
 /// A setting here, and what it is in Dovecot.
-const SAME: [(&str, &[&str]); 11] = [
+const SAME: [(&str, &[&str]); 12] = [
     ("hostname", &["hostname"]),
     (
         "auth_master_user_separator",
@@ -27,6 +27,7 @@ const SAME: [(&str, &[&str]); 11] = [
         "auth_default_domain",
         &["auth_default_domain", "auth_default_realm"],
     ),
+    ("auth_username_translation", &["auth_username_translation"]),
     ("recipient_delimiter", &["recipient_delimiter"]),
 ];
 
