@@ -28,7 +28,7 @@ enum Certainty {
     Exact,
     /// A literal had to wait for the backend's `+`. If the backend refused it, the scanner has skipped commands in its place.
     Guessed,
-    /// The stream is compressed.
+    /// The stream is compressed, or its framing is in doubt. The backend lacks UNAUTHENTICATE, so nothing is checked.
     Blind,
 }
 
@@ -82,7 +82,7 @@ impl CommandScanner {
     /// The name of a command is complete. `next` is the byte behind it.
     fn named(&mut self, next: &mut u8) -> Result<(), Violation> {
         let name = self.command.recent();
-        check_name(self.protocol, name)?;
+        check_name(self.protocol, name, *next)?;
         if self.protocol != Protocol::Imap || name != COMPRESS.as_bytes() || *next != b' ' {
             return Ok(());
         }
@@ -103,7 +103,11 @@ impl CommandScanner {
                 self.literal = size;
                 self.command = LineScanner::at_arguments();
                 if waits {
-                    self.certainty = Certainty::Guessed;
+                    self.certainty = match self.unframed {
+                        Some(_) => Certainty::Guessed,
+                        // A wrong guess would take a message for commands, and end the session for no gain.
+                        None => Certainty::Blind,
+                    };
                 }
             }
             None => self.command = new_line(self.protocol),
@@ -115,9 +119,22 @@ fn new_line(protocol: Protocol) -> LineScanner {
     LineScanner::at_command(protocol == Protocol::Imap)
 }
 
-fn check_name(protocol: Protocol, name: &[u8]) -> Result<(), Violation> {
+/// `next` is the byte behind the letters of `name`. In IMAP a visible one makes it another word.
+fn check_name(protocol: Protocol, name: &[u8], next: u8) -> Result<(), Violation> {
+    if protocol == Protocol::Imap && next > b' ' {
+        return Ok(());
+    }
     let found = forbidden(protocol).iter().find(|it| it.as_bytes() == name);
     found.map_or(Ok(()), |name| Err(Violation::Command(name)))
+}
+
+/// Whether a backend could take the end of `recent` for `command`.
+///
+/// In IMAP a blank stands between the tag and the command. ManageSieve has no tags, so a command may begin directly
+/// behind any byte, such as the last one of a literal.
+fn ends_with_command(protocol: Protocol, recent: &[u8], command: &str) -> bool {
+    let before = recent.strip_suffix(command.as_bytes());
+    before.is_some_and(|it| protocol != Protocol::Imap || matches!(it, [] | [.., b' ']))
 }
 
 /// The second pass. A command that begins within a line still has to end with it.
@@ -129,13 +146,12 @@ fn check_every_line(
     while let (count, Some(mark)) = line.advance(bytes) {
         bytes = &bytes[count..];
         let recent = line.recent();
-        let compresses = || match mark {
-            Mark::Nul if recent.ends_with(b"COMPRESS") => true,
-            _ => recent.ends_with(b"COMPRESSDEFLATE"),
-        };
+        let ends_with = |command| ends_with_command(protocol, recent, command);
+        let compresses =
+            || mark == Mark::Nul && ends_with(COMPRESS) || ends_with("COMPRESS DEFLATE");
         if mark == Mark::Name {
-            check_name(protocol, recent)?;
-        } else if recent.ends_with(UNAUTHENTICATE.as_bytes()) {
+            check_name(protocol, recent, bytes[0])?;
+        } else if ends_with(UNAUTHENTICATE) {
             return Err(Violation::Command(UNAUTHENTICATE));
         } else if protocol == Protocol::Imap && compresses() {
             return Err(Violation::Command(COMPRESS));

@@ -2,8 +2,8 @@
 
 use memchr::{memchr2, memchr3};
 
-/// Bytes that are remembered: enough for the longest name that is looked for, and for the size of any literal.
-const RECENT: usize = 16;
+/// Bytes that are remembered: enough for `COMPRESS DEFLATE` between two blanks, and for the size of any literal.
+const RECENT: usize = 18;
 
 /// Where in its line the stream stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(super) enum Mark {
 #[derive(Clone, Debug)]
 pub(super) struct LineScanner {
     part: Part,
-    /// Filled from its end; zeros stand before what it holds.
+    /// Filled from its end; spaces stand before what it holds.
     recent: [u8; RECENT],
 }
 
@@ -42,7 +42,7 @@ impl LineScanner {
                 true => Part::BeforeTag,
                 false => Part::BeforeName,
             },
-            recent: [0; RECENT],
+            recent: [b' '; RECENT],
         }
     }
 
@@ -50,14 +50,14 @@ impl LineScanner {
     pub fn at_arguments() -> LineScanner {
         LineScanner {
             part: Part::Arguments,
-            recent: [0; RECENT],
+            recent: [b' '; RECENT],
         }
     }
 
-    /// The last bytes that were read, in upper case, without blanks and control characters.
+    /// The last bytes that were read, in upper case. One space stands for each run of blanks and control characters
+    /// between words.
     pub fn recent(&self) -> &[u8] {
-        let unused = u128::from_be_bytes(self.recent).leading_zeros() / 8;
-        &self.recent[unused as usize..]
+        self.recent.trim_ascii()
     }
 
     /// Reads up to the next mark. Returns how many bytes that were; without a mark they were all.
@@ -76,14 +76,17 @@ impl LineScanner {
                     return (at, Some(Mark::Name));
                 }
                 _ if byte == b'\n' => return (at + 1, Some(Mark::LineEnd)),
-                Part::Arguments if byte == 0 => return (at + 1, Some(Mark::Nul)),
+                Part::Arguments if byte == 0 => {
+                    self.skip(b" ", |_| None);
+                    return (at + 1, Some(Mark::Nul));
+                }
                 Part::Arguments => at += self.skip(&bytes[at..], |it| memchr2(b'\n', 0, it)),
                 Part::BeforeTag | Part::BeforeName if byte <= b' ' => at += 1,
                 Part::BeforeTag => self.part = Part::Tag,
                 Part::Tag if matches!(byte, b' ' | b'\t') => self.part = Part::BeforeName,
                 Part::Tag => at += self.skip(&bytes[at..], |it| memchr3(b' ', b'\t', b'\n', it)),
                 Part::BeforeName => {
-                    self.recent = [0; RECENT];
+                    self.recent = [b' '; RECENT];
                     self.part = Part::Name;
                 }
             }
@@ -94,14 +97,19 @@ impl LineScanner {
     /// Passes over the bytes before what `find` finds, and looks at the last of them only. Returns their number.
     fn skip(&mut self, bytes: &[u8], find: impl Fn(&[u8]) -> Option<usize>) -> usize {
         let skipped = &bytes[..find(bytes).unwrap_or(bytes.len())];
-        let visible = skipped.iter().rev().filter(|byte| **byte > b' ');
         let mut last = [0; RECENT];
-        let mut count = 0;
-        for (place, byte) in last.iter_mut().rev().zip(visible) {
-            *place = *byte;
-            count += 1;
+        let mut start = RECENT;
+        for byte in skipped.iter().rev().map(|&byte| byte.max(b' ')) {
+            if start == 0 {
+                break;
+            } else if byte != b' ' || last.get(start) != Some(&b' ') {
+                start -= 1;
+                last[start] = byte;
+            }
         }
-        self.remember(&last[RECENT - count..]);
+        // A run of blanks may have begun in the bytes before.
+        let continues = self.recent.ends_with(b" ") && last.get(start) == Some(&b' ');
+        self.remember(&last[start + usize::from(continues)..]);
         skipped.len()
     }
 

@@ -70,7 +70,7 @@ fn unauthenticate_ends_an_imap_session() {
             " a \t UNAUTHENTICATE now\r\n",
             "a UNAUTHENTICATE\0x\r\n",
             "a IDLE\r\nDONE\r\nb UNAUTHENTICATE\r\n",
-            "a APPEND INBOX {2}\r\nhi ~{0+}\r\n\r\nb UNAUTHENTICATE\r\n",
+            "a APPEND INBOX {2+}\r\nhi ~{0+}\r\n\r\nb UNAUTHENTICATE\r\n",
             "a SELECT \"{30}\"\r\nb UNAUTHENTICATE\r\n",
         ] {
             ends(Protocol::Imap, backend, command, "UNAUTHENTICATE");
@@ -95,6 +95,50 @@ fn no_literal_hides_a_command_from_a_backend_that_knows_it() {
     }
     let text = "We compress the\r\nunauthenticated mail {5}\r\nof unauthenticated users.\r\n";
     passes(Protocol::Imap, CYRUS, &literal("a APPEND INBOX", text));
+}
+
+#[test]
+fn only_whole_words_of_a_message_count_as_commands() {
+    for line in [
+        "$ npm run authenticate",
+        "we un\tauthenticate",
+        "we un\0authenticate",
+        "see cmd_unauthenticate",
+        "see the reunauthenticate",
+        "To unauthenticate, x",
+        "we then decompress deflate",
+        "we then compressdeflate",
+        "we then com press deflate",
+        "we then decompress\0",
+    ] {
+        let message = format!("{line}\r\n");
+        passes(Protocol::Imap, CYRUS, &literal("a APPEND INBOX", &message));
+    }
+    let script = literal("PUTSCRIPT \"a\"", "# npm run authenticate\r\nstop;");
+    passes(Protocol::ManageSieve, CYRUS, &script);
+    let blanks = " \t".repeat(20);
+    let hidden = format!("a X {{99+}}\r\nb c{blanks}COMPRESS{blanks}DEFLATE{blanks}\r\n");
+    ends(Protocol::Imap, CYRUS, &hidden, "COMPRESS");
+    let behind = literal("NOOP", "abc").replace("abc", "abcUNAUTHENTICATE");
+    ends(Protocol::ManageSieve, CYRUS, &behind, "UNAUTHENTICATE");
+}
+
+#[test]
+fn no_message_ends_a_session_whose_backend_lacks_unauthenticate() {
+    for last in [
+        "To unauthenticate, x",
+        "To unauthenticate",
+        "To unauthenticate x",
+    ] {
+        let message = format!("Subject: x\r\n\r\n{}{last}\r\n", "text\r\n".repeat(20));
+        let append = format!("APPEND nope {{{}}}\r\n", message.len());
+        let session = format!(
+            "a {append}|a NO [TRYCREATE]\r\n|b CREATE nope\r\n|b OK\r\n|c {append}|+ OK\r\n|{message}\r\n"
+        );
+        passes(Protocol::Imap, DOVECOT, &session);
+    }
+    let accepted = "a APPEND INBOX {2}\r\nhi\r\nb UNAUTHENTICATE\r\n";
+    ends(Protocol::Imap, CYRUS, accepted, "UNAUTHENTICATE");
 }
 
 #[test]

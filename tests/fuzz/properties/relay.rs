@@ -85,8 +85,9 @@ impl Backend {
         let size = size.and_then(|(_, size)| size.trim_end_matches('+').parse().ok());
         if self.protocol != Protocol::Pop3 && self.choose() {
             self.skipped = size.unwrap_or(0);
-            // The command goes on behind the literal.
-            self.line.extend(b"X X ".iter().filter(|_| size.is_some()));
+            // The command goes on behind the literal. Only in ManageSieve does a word begin there without a blank.
+            let before = if tags == 0 { "X X " } else { "X X" };
+            self.line.extend(before.bytes().filter(|_| size.is_some()));
         }
     }
 }
