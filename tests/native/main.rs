@@ -123,7 +123,7 @@ fn a_drain_takes_its_time_and_ends() {
         json!([{
             "address": "10.2.0.1", "state": "done", "rate": 10, "users_moved": users,
             "users_left": 0, "vhosts_before": 100, "begun": said[0]["begun"],
-            "director": null, "ends": null, "until": null,
+            "director": null, "ends": null, "until": null, "unconfirmed_directors": [],
         }])
     );
     assert_eq!(stand.backend("10.2.0.1"), (0, 0));

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
+use serde::Serialize;
 
 use super::args::DrainArgs;
 use super::client::{Client, now};
@@ -29,6 +30,16 @@ const NO_DRAIN: &str = "it is not being drained: `homing drain --status` shows t
 /// What the director says when no user is left (docs/protocol/admin.md, drains).
 const DONE: &str = "done";
 
+/// A drain in JSON.
+#[derive(Serialize)]
+struct Shown<'a> {
+    #[serde(flatten)]
+    drain: &'a Drain,
+    /// Directors that have not confirmed that the sessions are gone there. Absent if nobody was asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unconfirmed_directors: Option<&'a [String]>,
+}
+
 /// Orders, ends, shows or waits for drains.
 pub(super) fn run(args: &DrainArgs) -> Done {
     let targets = args.host.as_deref().map(addresses).transpose()?;
@@ -46,7 +57,7 @@ pub(super) fn run(args: &DrainArgs) -> Done {
     )?;
     if args.status {
         let (drains, hosts) = look(&mut client)?;
-        return show(args, targets.as_deref(), &drains, &hosts).map(|()| Outcome::default());
+        return show(args, targets.as_deref(), &drains, &hosts, None).map(|()| Outcome::default());
     }
     let targets = targets.unwrap_or_default();
     if args.cancel {
@@ -110,7 +121,8 @@ fn wait(mut client: Client, args: &DrainArgs, targets: &[IpAddr]) -> Done {
             );
             outcome.failed(Code::Temporary);
         }
-        sessions::name_unconfirmed(now(unconfirmed(&mut client))?.as_deref());
+        let directors = now(unconfirmed(&mut client))?;
+        sessions::name_unconfirmed(directors.as_deref());
         for ip in targets {
             let astray = now(astray_at(&mut client, *ip))?;
             if let Some(failure) = sessions::failure(astray.as_ref()) {
@@ -118,7 +130,7 @@ fn wait(mut client: Client, args: &DrainArgs, targets: &[IpAddr]) -> Done {
                 outcome.failed(failure.code);
             }
         }
-        show(args, Some(targets), &drains, &hosts)?;
+        show(args, Some(targets), &drains, &hosts, directors.as_deref())?;
         return Ok(outcome);
     }
 }
@@ -142,11 +154,17 @@ fn show(
     targets: Option<&[IpAddr]>,
     drains: &[DrainRow],
     hosts: &[Host],
+    unconfirmed_directors: Option<&[String]>,
 ) -> Result<(), Failure> {
     let all: Vec<IpAddr> = drains.iter().map(|drain| drain.ip).collect();
     let row = |ip: &IpAddr| Drain::of(*ip, drains, hosts, clock::wall().0);
     let rows: Vec<_> = targets.unwrap_or(&all).iter().map(row).collect();
-    output::list(args.common.json, &rows, || table(&rows, args.common.wide))
+    let shown = |drain| Shown {
+        drain,
+        unconfirmed_directors,
+    };
+    let shown: Vec<_> = rows.iter().map(shown).collect();
+    output::list(args.common.json, &shown, || table(&rows, args.common.wide))
 }
 
 fn table(rows: &[Drain], is_wide: bool) -> Table {
