@@ -166,10 +166,14 @@ impl Worker {
             known.is_none_or(|known| now >= known.next)
         };
         let due: Vec<Target> = targets.iter().filter(is_due).copied().collect();
-        for some in due.chunks(AT_ONCE) {
+        for (index, some) in due.chunks(AT_ONCE).enumerate() {
             // Anyone who stops the process does not wait for all.
             if stopped.try_recv() != Err(TryRecvError::Empty) {
                 return;
+            }
+            // Each chunk with a dead backend takes seconds, and logins must not wait for all of them.
+            if index > 0 {
+                self.unreachable.probe(&self.listeners.link());
             }
             self.ask(some);
             self.secured.save(clock::mono());

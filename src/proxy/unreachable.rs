@@ -41,6 +41,27 @@ pub(super) fn is_silence(error: &io::Error) -> bool {
     )
 }
 
+/// For the log: why a probe has failed, and what to check. `kind` is one that [`is_silence`] accepts.
+fn complaint(backend: SocketAddr, kind: ErrorKind) -> String {
+    let (cause, remedy) = match kind {
+        ErrorKind::NetworkUnreachable => (
+            "network is unreachable",
+            "this host's interfaces and routes",
+        ),
+        ErrorKind::HostUnreachable => (
+            "no route to host",
+            "that the backend's host is up, and the routes and firewalls to it",
+        ),
+        _ => (
+            "connection timed out",
+            "that the backend's host is up, and that no firewall drops the packets",
+        ),
+    };
+    format!(
+        "this proxy cannot connect to {backend} ({cause}): logins there fail at once. Check {remedy}"
+    )
+}
+
 impl Unreachable {
     /// The backends at which logins of at least one protocol fail at once.
     pub fn backends(&self) -> BTreeSet<IpAddr> {
@@ -72,31 +93,26 @@ impl Unreachable {
             suspects.retain(|_, needed| now.since(*needed) < FORGET);
             suspects.keys().copied().collect()
         };
-        let is_silent = |to: SocketAddr| {
+        let failure = |to: SocketAddr| {
             let connect = |fd| Socket::from(fd).connect_timeout(&to.into(), PROBE_LIMIT);
-            link.socket(to)
-                .and_then(connect)
-                .is_err_and(|it| is_silence(&it))
+            let error = link.socket(to).and_then(connect).err()?;
+            is_silence(&error).then_some((to, error.kind()))
         };
-        let silent: BTreeSet<SocketAddr> = std::thread::scope(|scope| {
-            let start = |&to| {
-                threads::spawn_scoped(scope, "mail-probe", Cpus::All, move || {
-                    is_silent(to).then_some(to)
-                })
-            };
+        let failures: BTreeMap<SocketAddr, ErrorKind> = std::thread::scope(|scope| {
+            let start =
+                |&to| threads::spawn_scoped(scope, "mail-probe", Cpus::All, move || failure(to));
             let probes: Vec<_> = suspects.iter().flat_map(start).collect();
             probes
                 .into_iter()
                 .filter_map(|it| it.join().ok()?)
                 .collect()
         });
+        let silent: BTreeSet<SocketAddr> = failures.keys().copied().collect();
         let is_cleared = |it: &SocketAddr| suspects.contains(it) && !silent.contains(it);
         self.suspects.lock().retain(|it, _| !is_cleared(it));
         let before = self.confirmed.swap(silent.clone().into());
         for backend in silent.difference(&before) {
-            tracing::error!(
-                "connections from this proxy to {backend} time out: logins there fail at once"
-            );
+            tracing::error!("{}", complaint(*backend, failures[backend]));
         }
         for backend in before
             .difference(&silent)
@@ -104,5 +120,29 @@ impl Unreachable {
         {
             tracing::info!("this proxy reaches {backend} again");
         }
+    }
+}
+
+#[test]
+fn the_log_names_the_cause_and_a_remedy() {
+    for (code, cause, remedy) in [
+        (
+            nix::libc::ETIMEDOUT,
+            "(connection timed out)",
+            "no firewall drops",
+        ),
+        (nix::libc::EHOSTUNREACH, "(no route to host)", "host is up"),
+        (
+            nix::libc::ENETUNREACH,
+            "(network is unreachable)",
+            "interfaces and routes",
+        ),
+    ] {
+        let error = io::Error::from_raw_os_error(code);
+        let line = complaint(([192, 0, 2, 1], 143).into(), error.kind());
+        assert!(
+            is_silence(&error) && line.contains(cause) && line.contains(remedy),
+            "{line}"
+        );
     }
 }

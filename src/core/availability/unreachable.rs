@@ -7,7 +7,7 @@ use super::{CanLogIn, HEALTH, Objection};
 /// Begins the text of each such objection, and of no other.
 const SUBJECT: &str = "this proxy";
 
-/// A backend to which connections from this proxy time out.
+/// A backend that this proxy cannot connect to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnreachableBackend {
     /// Its address.

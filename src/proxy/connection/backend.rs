@@ -146,7 +146,7 @@ impl Conn {
             return;
         };
         if context.unreachable.contains(place.address) {
-            let why = "connection failed: connections from this proxy time out";
+            let why = "connection failed: this proxy cannot reach the backend";
             // A listener's own backends stand in for each other.
             return match self.service.pool {
                 Some(_) => self.backend_lost(why.to_owned(), Trouble::Connection, context),

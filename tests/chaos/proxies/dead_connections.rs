@@ -13,6 +13,7 @@ use super::client::Client;
 use super::judge::Login;
 use super::rig::{BACKENDS, Rig, Spec, imap, next_backend};
 use crate::e2e::{PATIENCE, now, wait_until};
+use crate::network::address;
 
 /// More than all buffers between a client and its backend hold.
 pub const LARGE: usize = 16 << 20;
@@ -48,6 +49,25 @@ fn a_proxy_that_has_lost_a_backend_ends_its_sessions_and_refuses_logins_until_th
     wait_until("logins work again", PATIENCE, || log_in(2).is_ok());
     idle.ask("NOOP").unwrap();
     assert_eq!(rig.wait_closed(&login), [""; 0]);
+}
+
+#[test]
+fn many_dead_backends_do_not_delay_the_probe_of_a_lost_one() {
+    let rig = Rig::start(Spec::LONE);
+    let (mut busy, login) = rig.log_in(0, "ann");
+    // The test's network has no such hosts. Asking all for their capabilities takes a minute.
+    for host in 100..180 {
+        rig.command(0, &format!("add {}", address(host)));
+    }
+    rig.cut(0, &[login.backend]);
+    busy.send_append(100).unwrap();
+    let line = format!(
+        "cannot connect to {} (connection timed out)",
+        imap(login.backend)
+    );
+    rig.within("the probe", Duration::from_secs(25), || {
+        wait_until(&line, 2 * PATIENCE, || rig.log(0).contains(&line));
+    });
 }
 
 /// Stalls a backend. One session has a command in the backend's kernel, and one more data than the kernel takes.

@@ -169,7 +169,7 @@ impl Rig {
         self.site.path().join(format!("p{proxy}.log"))
     }
 
-    fn log(&self, proxy: usize) -> String {
+    pub fn log(&self, proxy: usize) -> String {
         fs::read_to_string(self.log_path(proxy)).unwrap_or_default()
     }
 
