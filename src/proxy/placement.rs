@@ -19,6 +19,8 @@ use homing_user_table::{SnapshotCache, UserTable};
 /// Sessions that end in a round because their mailboxes have other names. All at once would hold up the others of their
 /// thread, and come back in a storm.
 const MOST_RENAMED: usize = 500;
+/// Rounds begin once a second. A thread that has had none for this long has stalled.
+const STALL: u64 = 3 * Mono::SECOND;
 
 /// A thread's view of the user table.
 pub(super) struct Placement {
@@ -34,6 +36,8 @@ pub(super) struct Placement {
     pub turns: Arc<LoginTurns>,
     /// How many more sessions may be found renamed in this round.
     renamed_left: usize,
+    /// When the last round began.
+    last_round: Mono,
 }
 
 /// Where a mailbox is.
@@ -80,6 +84,7 @@ impl Placement {
             penalties,
             turns,
             renamed_left: MOST_RENAMED,
+            last_round: clock::mono(),
         }
     }
 
@@ -187,6 +192,12 @@ impl Placement {
     /// All sessions are about to be looked after.
     pub fn begin_round(&mut self) {
         self.renamed_left = MOST_RENAMED;
+        self.last_round = clock::mono();
+    }
+
+    /// Whether this thread has stalled, and has not looked after its sessions since.
+    pub fn has_stalled(&self, now: Mono) -> bool {
+        now.since(self.last_round) >= STALL
     }
 
     /// Whether the rules for names give a session's mailbox another name since it began, so that new logins may have

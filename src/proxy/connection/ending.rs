@@ -11,6 +11,8 @@ use super::{Conn, FENCED, GONE, SessionContext, Side, Stage, checked, since};
 use crate::unreachable::is_silence;
 
 const BY_CLIENT: &str = "Disconnected by client";
+pub(super) const MOVED_IN_STALL: &str = "Disconnected by proxy: User was moved while this proxy was stalled; \
+                                         check this host for pauses, swapping and overload";
 
 /// What goes from the reader of a session to its backend.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -90,8 +92,15 @@ impl Conn {
         }
     }
 
-    /// An operator or the ring ends it.
+    /// An operator or the ring ends it. The ring also does so for each move that it learns of after a stall.
     pub fn kick(&mut self, context: &mut SessionContext<'_>) {
+        if context.placement.has_stalled(context.now)
+            && let Stage::Relay(relay) = &self.stage
+            && let Some(key) = relay.key
+            && context.placement.has_left(key, relay.entered.backend())
+        {
+            return self.abort(MOVED_IN_STALL, context);
+        }
         self.abort("Disconnected by proxy: Kicked by admin", context);
     }
 

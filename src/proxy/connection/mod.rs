@@ -28,7 +28,7 @@ use homing_mail::session::{Action, Session};
 use self::buffers::Buffers;
 use self::closing::{Closing, untaken};
 use self::delivery::DeliveryWatch;
-use self::ending::Upstream;
+use self::ending::{MOVED_IN_STALL, Upstream};
 use self::handshake::Handshake;
 use self::relay::Relay;
 use super::Service;
@@ -379,7 +379,7 @@ impl Conn {
                 .look_after(key, relay.entered.backend(), false, context.now)
                 != PlaceCheck::Here
         {
-            self.kick(context);
+            self.abort(MOVED_IN_STALL, context);
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::backends::State;
 use super::crowd::Crowd;
 use super::rig::{BACKENDS, PROXIES, Rig, Spec, next_backend};
-use crate::e2e::{PATIENCE, now};
+use crate::e2e::{PATIENCE, now, wait_until};
 use crate::network::address;
 
 #[test]
@@ -26,6 +26,10 @@ fn a_woken_proxy_relays_nothing_to_a_flushed_backend_and_brings_nobody_back() {
     staying.answer().unwrap();
     moved.expect_end(PATIENCE);
     assert_eq!(rig.wait_closed(&login), [""; 0]);
+    wait_until("the log has the cause", PATIENCE, || {
+        rig.log(2)
+            .contains("User was moved while this proxy was stalled")
+    });
     rig.wait_synced(&PROXIES);
     crowd.wait_served(&PROXIES);
     rig.wait_empty(old);
