@@ -17,12 +17,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use homing::daemon::dovecot_log::LogPipe;
+use homing::daemon::dovecot_master::DovecotService;
+use homing::daemon::keeper::{Keeper, KeeperEvent};
+use homing::daemon::signals::{ControlSource, Notice, block};
+use homing::daemon::sockets::{BindClass, bind, is_fifo, is_listening};
 use homing::settings::{ListenAddress, Listener, ListenerKind};
-use homing::shell::dovecot_log::LogPipe;
-use homing::shell::dovecot_master::DovecotService;
-use homing::shell::keeper::{Keeper, KeeperEvent};
-use homing::shell::signals::{ControlSource, Notice, block};
-use homing::shell::sockets::{BindClass, bind, is_fifo, is_listening};
 use homing::wire::log::{FATAL, INFO};
 use networks::Network;
 

@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use homing::daemon::keeper::{Keeper, KeeperError, KeeperEvent};
+use homing::daemon::sockets::{BindClass, is_fifo, is_listening};
+use homing::director::privileges;
 use homing::settings::{ListenAddress, Listener, ListenerKind};
-use homing::shell::keeper::{Keeper, KeeperError, KeeperEvent};
-use homing::shell::privileges;
-use homing::shell::sockets::{BindClass, is_fifo, is_listening};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_homing");
 /// Where a role finds its directory; unset: the role has nothing to do.

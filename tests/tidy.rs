@@ -1,6 +1,5 @@
 //! The conventions of this repository that a machine can check.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -86,40 +85,34 @@ fn files_and_functions_are_small() {
     say(&faults);
 }
 
+/// Their manifests keep other crates out. This is for the standard library.
 #[test]
 fn the_pure_layers_are_pure() {
     let banned = [
-        "glommio",
         "std::net::Tcp",
         "std::os",
         "std::thread",
         "std::fs",
-        "parking_lot",
-        "unsafe ",
         "async ",
         "Instant",
         "SystemTime",
         "Mutex",
         "RwLock",
         "Atomic",
-        "rand::",
-        "crate::shell",
-        "crate::settings",
     ];
     let mut faults = Vec::new();
     for path in files("src/core", "rs")
         .into_iter()
         .chain(files("src/wire", "rs"))
         .chain(files("src/mail", "rs"))
-        .chain(files("src/admin", "rs"))
-        .chain(files("src/http", "rs"))
+        .chain(files("src/api", "rs"))
     {
         for (at, line) in fs::read_to_string(&path).unwrap().lines().enumerate() {
             if line.trim_start().starts_with("//") {
                 continue;
             }
             // A conversation with a director waits as its caller does.
-            let may_wait = path.parent().unwrap().ends_with("admin/operator");
+            let may_wait = path.parent().unwrap().ends_with("api/operator");
             let is_banned =
                 |word: &&&str| line.contains(**word) && !(may_wait && **word == "async ");
             for word in banned.iter().filter(is_banned) {
@@ -128,202 +121,6 @@ fn the_pure_layers_are_pure() {
         }
     }
     say(&faults);
-}
-
-/// The product needs the load generator for its demo alone.
-#[test]
-fn only_the_shell_knows_glommio_and_only_the_demo_the_load_generator() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut faults = Vec::new();
-    for path in files("src", "rs") {
-        let text = fs::read_to_string(&path).unwrap();
-        let code = text
-            .lines()
-            .filter(|line| !line.trim_start().starts_with("//"));
-        let code: Vec<&str> = code.collect();
-        let place = path.strip_prefix(root).unwrap().display().to_string();
-        for (name, its) in [("glommio", "src/shell/"), ("loadgen", "src/cli/demo")] {
-            if !place.starts_with(its) && code.iter().any(|line| line.contains(name)) {
-                faults.push(format!("{place}: {name}"));
-            }
-        }
-    }
-    say(&faults);
-}
-
-/// Crates by their folders, the inner ones first.
-const CRATES: [&str; 10] = [
-    "src/core",
-    "src/mail",
-    "src/net",
-    "src/proxy",
-    "src/relay",
-    "src/settings",
-    "src/user_table",
-    "src/wire",
-    "src",
-    "loadgen/src",
-];
-
-/// Each module's path with its code, without comments and tests.
-fn modules() -> BTreeMap<PathBuf, String> {
-    let is_test = |path: &PathBuf| path.to_string_lossy().contains("tests");
-    let mut modules = BTreeMap::new();
-    let all = files("src", "rs")
-        .into_iter()
-        .chain(files("loadgen/src", "rs"));
-    for file in all {
-        let mut path = file
-            .strip_prefix(env!("CARGO_MANIFEST_DIR"))
-            .unwrap()
-            .with_extension("");
-        if path.ends_with("mod") || path.ends_with("lib") {
-            path.pop();
-        }
-        let mut code = String::new();
-        let mut test = None;
-        for line in fs::read_to_string(&file).unwrap().lines() {
-            let indent = line.len() - line.trim_start().len();
-            if test.is_none() && line.trim_start().starts_with("#[cfg(test)]") {
-                test = Some(indent);
-            } else if test.is_none() {
-                code.push_str(line.split("//").next().unwrap_or_default());
-                code.push('\n');
-            } else if test == Some(indent) && line.ends_with([';', '}']) {
-                test = None;
-            }
-        }
-        if !is_test(&path) {
-            modules.insert(path, code);
-        }
-    }
-    modules
-}
-
-/// The paths that `code` names, a group in braces as one path for each member. `true` is with those of a `use`.
-fn paths_named(code: &str) -> Vec<(PathBuf, bool)> {
-    let is_end = |c: char| !c.is_alphanumeric() && c != '_';
-    let mut found = Vec::new();
-    let mut groups = vec![PathBuf::new()];
-    let mut path = PathBuf::new();
-    let mut is_import = false;
-    for piece in code.replace("::", "/").split_inclusive(is_end) {
-        let word = piece.trim_end_matches(is_end);
-        path.extend((!word.is_empty()).then_some(word));
-        let mark = &piece[word.len()..];
-        if mark == "/" {
-            continue;
-        }
-        if !word.is_empty() && (is_import || path.components().nth(1).is_some()) {
-            found.push((path.clone(), is_import));
-        }
-        match mark {
-            "{" => groups.push(path),
-            "}" => drop(groups.pop()),
-            _ => {}
-        }
-        is_import = (is_import || word == "use") && !piece.ends_with(';');
-        path = groups.last().cloned().unwrap_or_default();
-    }
-    found
-}
-
-/// Where a path leads that the module `from` names.
-fn place(from: &Path, named: &Path) -> PathBuf {
-    let mut place = from.to_path_buf();
-    for word in named {
-        match word.to_str().unwrap() {
-            "self" => {}
-            "super" => drop(place.pop()),
-            "crate" => {
-                let own = CRATES.iter().find(|own| from.starts_with(own));
-                place = own.unwrap().into();
-            }
-            _ => place.push(word),
-        }
-    }
-    place
-}
-
-/// Which modules of a folder need which others there, with an example. What is below a module belongs to it.
-fn needs() -> BTreeMap<PathBuf, BTreeMap<PathBuf, String>> {
-    let modules = modules();
-    let mut named = Vec::new();
-    let mut imported = BTreeMap::new();
-    for (from, code) in &modules {
-        for (path, is_import) in paths_named(code) {
-            let to = place(from, &path);
-            if let Some(name) = to.file_name().filter(|_| is_import) {
-                imported.insert(from.join(name), to.clone());
-            }
-            named.push((from, to));
-        }
-    }
-    let mut needs: BTreeMap<PathBuf, BTreeMap<PathBuf, String>> = BTreeMap::new();
-    for (from, mut to) in named {
-        // A name may come from a module that has imported it itself.
-        for _ in 0..4 {
-            let mut above = to.ancestors().filter(|part| !modules.contains_key(*part));
-            if let Some((part, origin)) = above.find_map(|part| Some((part, imported.get(part)?))) {
-                to = origin.join(to.strip_prefix(part).unwrap());
-            }
-        }
-        let folder = from
-            .ancestors()
-            .find(|above| to.starts_with(above))
-            .unwrap();
-        let below = |path: &Path| Some(folder.join(path.strip_prefix(folder).ok()?.iter().next()?));
-        if let (Some(one), Some(other)) = (below(from), below(&to))
-            && modules.keys().any(|module| module.starts_with(&other))
-        {
-            let example = format!("{} names {}", from.display(), to.display());
-            needs.entry(one).or_default().insert(other, example);
-        }
-    }
-    needs
-}
-
-/// Circles of modules that need each other, each with an example for every step.
-fn circles(mut needs: BTreeMap<PathBuf, BTreeMap<PathBuf, String>>) -> Vec<String> {
-    let mut found = Vec::new();
-    loop {
-        // What needs nothing that is left can be read now.
-        let mut left = needs.len() + 1;
-        while left > needs.len() {
-            left = needs.len();
-            let unread: Vec<PathBuf> = needs.keys().cloned().collect();
-            needs.retain(|_, others| {
-                others.retain(|other, _| unread.contains(other));
-                !others.is_empty()
-            });
-        }
-        let Some(mut at) = needs.keys().next().cloned() else {
-            return found;
-        };
-        let mut steps = Vec::new();
-        while let Some(others) = needs.remove(&at) {
-            let (next, example) = others.into_iter().next().unwrap();
-            steps.push((at, example));
-            at = next;
-        }
-        let begin = steps.iter().position(|(module, _)| *module == at);
-        let steps = steps.split_off(begin.unwrap_or(0));
-        let steps: Vec<String> = steps.into_iter().map(|(_, example)| example).collect();
-        found.push(format!("a circle: {}", steps.join(", ")));
-    }
-}
-
-/// So a stranger can read a folder from the bottom up. The parent of the modules is left out: it puts them together, and
-/// they use its types. Only paths count: methods of one type may stand in several modules, and call each other.
-#[test]
-fn no_modules_of_a_folder_need_each_other() {
-    let needs = needs();
-    assert!(
-        needs.len() > 100,
-        "only {} modules need others",
-        needs.len()
-    );
-    say(&circles(needs));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use criterion::{Criterion, Throughput};
 use homing::core::ring::{ConnId, Input, Limits, Now, Output, Ring, Tls};
 use homing::core::{Mono, Via, Wall};
-use homing::shell::ring_io::{Driver, Machine};
+use homing::director::ring_io::{Driver, Machine};
 use homing::user_table::UserTable;
 use homing::wire::ring::DirectorId;
 

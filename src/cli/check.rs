@@ -5,15 +5,16 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use super::direct::AS_ROOT;
-use super::faults::{self, Subject};
+use super::ConfigArgs;
 use super::operator::trust_remarks;
 use super::print::counted;
-use super::{ConfigArgs, refuse, ring};
-use crate::settings::mail::serves_mail;
-use crate::settings::network::SystemNetwork;
-use crate::settings::{self, Loaded, Problem, Settings, Sockets};
-use crate::shell::privileges;
+use homing_daemon::start::direct::AS_ROOT;
+use homing_daemon::start::faults::{self, Subject};
+use homing_daemon::start::{refuse, ring};
+use homing_director::privileges;
+use homing_settings::mail::serves_mail;
+use homing_settings::network::SystemNetwork;
+use homing_settings::{self as settings, Loaded, Problem, Settings, Sockets};
 
 /// `homing check`.
 #[derive(Args)]

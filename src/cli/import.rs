@@ -5,9 +5,9 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use crate::settings::import::{Way, import_with};
-use crate::shell::doveconf;
-use crate::shell::preflight::Exit;
+use homing_daemon::doveconf;
+use homing_daemon::preflight::Exit;
+use homing_settings::import::{Way, import_with};
 
 #[derive(Args)]
 pub(super) struct ImportArgs {

@@ -1,14 +1,9 @@
-//! The command line: one module per command.
+//! The command line: one module per command. `homing run` is [`homing_daemon::start`].
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | `run`, `takeover` | `homing run`, and the same in the place of a director that runs |
-//! | `direct` | from settings to a running director; what a reload changes |
-//! | `ring`, `admin`, `http` | what the ring, admin and HTTP listeners need of the settings |
-//! | `adopted` | descriptors that systemd hands over |
-//! | `state` | the state on disk |
-//! | `log` | where the log goes |
-//! | `check`, `faults`, `refused` | `homing check`; what is wrong beyond the text of settings; why a director does not start |
+//! | `check` | `homing check` |
+//! | `state` | `homing state` |
 //! | `operator` | the commands for operators |
 //! | `import`, `example`, `demo` | `homing import-dovecot`, `example` and `demo` |
 //! | `guide`, `leading` | completions and manual pages; options before the command |
@@ -18,36 +13,24 @@
 #[macro_use]
 mod print;
 
-mod admin;
-mod adopted;
 mod check;
 mod demo;
-mod direct;
 mod example;
-mod faults;
 mod guide;
-mod http;
 mod import;
 mod leading;
-mod log;
 mod operator;
-mod refused;
-mod ring;
-mod run;
 mod state;
-mod takeover;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
-use crate::settings::{self, ListenAddress, Problem};
-use crate::shell::preflight::Exit;
-use crate::shell::sockets;
-
-/// Exit status for a wrong command line (EX_USAGE).
-const USAGE: u8 = 64;
+use homing_daemon::preflight::Exit;
+use homing_daemon::sockets;
+use homing_daemon::start::{RunOptions, USAGE, refuse, run};
+use homing_settings::{self as settings, ListenAddress};
 
 /// Keeps all mail connections of one user on one backend.
 #[derive(Parser)]
@@ -116,6 +99,16 @@ struct RunArgs {
     take_over: bool,
 }
 
+impl From<RunArgs> for RunOptions {
+    fn from(args: RunArgs) -> RunOptions {
+        RunOptions {
+            file: args.config.config,
+            cores: args.cores,
+            take_over: args.take_over,
+        }
+    }
+}
+
 /// Runs the command that the process was started with.
 pub fn main() -> ExitCode {
     let line = leading::behind_the_command(std::env::args_os().collect(), &Cli::command());
@@ -128,8 +121,8 @@ pub fn main() -> ExitCode {
         }
     };
     match cli.command {
-        Command::Run(args) => run::run(&args),
-        Command::DovecotService(args) => run::dovecot_service(&args),
+        Command::Run(args) => run::run(&args.into()),
+        Command::DovecotService(args) => run::dovecot_service(&args.into()),
         Command::Check(args) => check::check(&args),
         Command::ImportDovecot(args) => import::import(&args),
         Command::Settings => {
@@ -143,22 +136,9 @@ pub fn main() -> ExitCode {
         Command::Man { dir } => guide::man(&dir),
         Command::Example(args) => example::example(&args),
         Command::Clean(args) => clean(&args.config),
-        Command::Keeper => crate::shell::keeper::run(),
+        Command::Keeper => homing_daemon::keeper::run(),
         Command::KeepSockets => keep_sockets(),
     }
-}
-
-/// Prints all problems, and how many; the status for wrong settings.
-fn refuse(problems: &[Problem]) -> ExitCode {
-    for line in settings::describe_problems(problems) {
-        eprintln!("{line}");
-    }
-    let count = problems.len();
-    eprintln!(
-        "homing: {count} error{} in the settings",
-        if count == 1 { "" } else { "s" }
-    );
-    ExitCode::from(Exit::Config.code())
 }
 
 fn keep_sockets() -> ExitCode {
@@ -167,7 +147,7 @@ fn keep_sockets() -> ExitCode {
         eprintln!("homing keep-sockets is run by systemd itself, not by hand");
         return ExitCode::from(Exit::Config.code());
     };
-    match crate::shell::keeper::rescue(main) {
+    match homing_daemon::keeper::rescue(main) {
         Ok(0) => ExitCode::SUCCESS,
         Ok(count) => {
             println!("systemd keeps {count} sockets for the next start");

@@ -2,32 +2,20 @@
 //! of the same names would panic then.
 
 use std::fmt::{Arguments, Display};
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 
-use crate::core::words;
-use crate::shell::preflight::Exit;
-use crate::wire::escape::escape_controls;
+use homing_core::words;
+use homing_daemon::console::{error, write};
+use homing_daemon::preflight::Exit;
 
 macro_rules! print {
-    ($($text:tt)*) => { $crate::cli::print::out(format_args!($($text)*)) };
+    ($($text:tt)*) => { $crate::print::out(format_args!($($text)*)) };
 }
 macro_rules! println {
-    ($($text:tt)*) => { $crate::cli::print::out(format_args!("{}\n", format_args!($($text)*))) };
+    ($($text:tt)*) => { $crate::print::out(format_args!("{}\n", format_args!($($text)*))) };
 }
 macro_rules! eprintln {
-    ($($text:tt)*) => { $crate::cli::print::error(format_args!($($text)*)) };
-}
-
-/// Writes text with its control characters escaped. All output of commands goes this way.
-///
-/// # Errors
-/// It cannot be written, and not since nobody reads it.
-pub(super) fn write(text: &str, mut out: impl Write) -> io::Result<()> {
-    let text = escape_controls(text);
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
-        _ => Ok(()),
-    }
+    ($($text:tt)*) => { homing_daemon::console::error(format_args!($($text)*)) };
 }
 
 /// Whether somebody reads standard output. What programs read stays as it was released.
@@ -51,10 +39,4 @@ pub(super) fn out(text: Arguments<'_>) {
         ));
         std::process::exit(Exit::Environment.code().into());
     }
-}
-
-/// For the macros: one line.
-pub(super) fn error(text: Arguments<'_>) {
-    // There is nowhere else to say it.
-    let _ = write(&format!("{text}\n"), io::stderr().lock());
 }

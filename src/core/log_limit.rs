@@ -72,6 +72,22 @@ pub fn left_out(suppressed: u64) -> String {
     }
 }
 
+/// Logs a line of one of the core's levels, and the number of lines left out before it. A macro, so that
+/// the line belongs to the module that says it.
+#[macro_export]
+macro_rules! say {
+    ($level:expr, $text:expr, $more:expr) => {{
+        use $crate::ring::Level;
+        let (text, more) = (&$text, $crate::log_limit::left_out($more));
+        match $level {
+            Level::Error => tracing::error!("{text}{more}"),
+            Level::Warning => tracing::warn!("{text}{more}"),
+            Level::Info => tracing::info!("{text}{more}"),
+            Level::Debug => tracing::debug!("{text}{more}"),
+        }
+    }};
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -30,6 +30,8 @@
 //! | [`log_limit`] | how many lines of one cause the log gets |
 //! | [`state`] | backends and users in bytes, for a start after a power cut |
 
+#![forbid(unsafe_code)]
+
 use std::fmt;
 
 pub mod admission;
@@ -55,6 +57,7 @@ pub mod times;
 pub mod user_hash;
 pub mod users;
 
+pub use homing_wire::time::{Mono, Wall};
 pub use homing_wire::{ip_text, words};
 
 /// First 32 bits of MD5 over the expanded `director_username_hash`; never 0
@@ -70,30 +73,6 @@ pub struct BackendSlot(pub u16);
 /// Index of a director tag; 0 is the empty tag, i.e. "no tag".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TagId(pub u16);
-
-/// Wall clock, whole seconds since 1970. For user time stamps only.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Wall(pub u64);
-
-/// Monotonic clock, nanoseconds since an arbitrary start. For timeouts only.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Mono(pub u64);
-
-impl Mono {
-    /// Nanoseconds of a second.
-    pub const SECOND: u64 = 1_000_000_000;
-
-    /// This many nanoseconds later.
-    #[must_use]
-    pub fn after(self, nanos: u64) -> Mono {
-        Mono(self.0.saturating_add(nanos))
-    }
-
-    /// Nanoseconds from `earlier` to `self`, 0 when the order is the other way round.
-    pub fn since(self, earlier: Mono) -> u64 {
-        self.0.saturating_sub(earlier.0)
-    }
-}
 
 /// A user's identity: the hash under one tag. Names that share a hash share a backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

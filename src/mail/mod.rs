@@ -33,6 +33,8 @@
 //! | [`proxy_protocol`] | how a load balancer names its client |
 //! | [`log`] | the lines that Dovecot's login processes would log |
 
+#![forbid(unsafe_code)]
+
 use std::time::Duration;
 
 pub mod back;

@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 
 use crate::outbound::Word;
 
+pub use homing_wire::tls::Suite;
+
 /// Where a login comes from, as backends that trust the proxy are told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
@@ -29,15 +31,6 @@ pub struct Origin {
     pub hello: Hello,
     /// What a proxy in front passes on of its passdb: names and values.
     pub forward: Vec<(Vec<u8>, Vec<u8>)>,
-}
-
-/// What both sides of TLS have agreed on, in OpenSSL's words.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Suite {
-    /// As `TLSv1.3`.
-    pub protocol: &'static str,
-    /// As `TLS_AES_256_GCM_SHA384`.
-    pub cipher: &'static str,
 }
 
 /// How SMTP has both sides introduce themselves.

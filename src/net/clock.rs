@@ -6,7 +6,7 @@ use std::time::Duration;
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, ClockNanosleepFlags, clock_gettime, clock_nanosleep};
 
-use homing_core::{Mono, Wall};
+use homing_wire::time::{Mono, Wall};
 
 fn read(clock: ClockId) -> (u64, u64) {
     let time = clock_gettime(clock).expect("every supported kernel has this clock");

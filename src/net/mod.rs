@@ -23,7 +23,6 @@ pub mod key_exchange;
 pub mod mailbox;
 pub mod process_channel;
 pub mod random;
-mod say;
 pub mod spread;
 mod stream;
 pub mod tcp;
@@ -33,8 +32,6 @@ pub mod trust;
 pub mod wake;
 pub mod wiping_allocator;
 
-#[doc(hidden)]
-pub use homing_core::{log_limit::left_out, ring::Level};
 pub use stream::Stream;
 pub use tls::{Tls, TlsFault};
 

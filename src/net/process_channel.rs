@@ -12,10 +12,10 @@ use nix::poll::{PollFlags, PollTimeout};
 use super::descriptors;
 use crate::clock;
 use crate::io::wait;
-use homing_core::Mono;
 use homing_wire::takeover::{
     Fault, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello, knows_permits,
 };
+use homing_wire::time::Mono;
 
 /// Pause while the kernel has too many of our descriptors on their way to the other process.
 const CROWDED_PAUSE: u64 = 1_000_000;

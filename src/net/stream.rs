@@ -2,8 +2,8 @@
 
 use std::net::Shutdown;
 
-use homing_mail::Secret;
-use homing_mail::origin::Suite;
+use homing_wire::tls::Suite;
+use homing_wire::wiping::Secret;
 use socket2::SockRef;
 
 use super::driver::{Driver, Sock};

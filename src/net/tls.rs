@@ -2,7 +2,7 @@
 
 use std::io::{Read as _, Write as _};
 
-use homing_mail::origin::Suite;
+use homing_wire::tls::Suite;
 use rustls::{CipherSuite, Connection, Error, ProtocolVersion};
 
 use homing_wire::wiping::make_room;

@@ -24,17 +24,8 @@ const WORDS: [(&str, &[&str]); 6] = [
 
 /// Modules that a filter names begin so.
 const OURS: &str = "homing";
-/// Layers that are crates of their own. The log knows `homing::net` as `homing_net`.
-const CRATES: [&str; 8] = [
-    "core",
-    "mail",
-    "net",
-    "proxy",
-    "relay",
-    "settings",
-    "user_table",
-    "wire",
-];
+/// The crates that have the modules of `homing::shell`, which released configurations name.
+const SHELL: [&str; 4] = ["daemon", "director", "operator", "relay"];
 
 /// The text as a filter understands it, and the words in it that nobody understands, which count as `info`. A filter by
 /// itself would take such a word for a module, and log nothing else.
@@ -50,11 +41,8 @@ pub fn filter(text: &str) -> (String, Vec<&str>) {
             "" => String::new(),
             word => format!("={}", level(word).unwrap_or(word)),
         };
-        match name.trim() {
-            // It had the relay in it.
-            "homing::shell" => format!("homing::shell{level},homing_relay{level}"),
-            name => module(name) + &level,
-        }
+        let targets = targets(name.trim()).into_iter().map(|it| it + &level);
+        targets.collect::<Vec<_>>().join(",")
     };
     let parts = text.split(',').map(str::trim).map(|it| {
         if let Some(level) = level(it) {
@@ -73,19 +61,20 @@ pub fn filter(text: &str) -> (String, Vec<&str>) {
     (parts.join(","), unknown)
 }
 
-/// A module's name as the log knows it.
-fn module(name: &str) -> String {
-    let inner = name.strip_prefix(OURS).and_then(|it| it.strip_prefix("::"));
-    // The name that it has in settings of earlier versions.
-    let inner = inner.map(|it| match it.strip_prefix("shell::") {
-        Some(relay) if relay.split("::").next() == Some("relay") => relay,
-        _ => it,
-    });
-    match inner {
-        Some(inner) if CRATES.contains(&inner.split("::").next().unwrap_or_default()) => {
-            format!("{OURS}_{inner}")
-        }
-        _ => name.to_owned(),
+/// What the log calls a module. It knows `homing::net` as `homing_net`.
+fn targets(name: &str) -> Vec<String> {
+    let Some(inner) = name.strip_prefix(OURS).and_then(|it| it.strip_prefix("::")) else {
+        return vec![name.to_owned()];
+    };
+    let (layer, below) = inner.split_at(inner.find("::").unwrap_or(inner.len()));
+    match (layer, below.strip_prefix("::relay")) {
+        ("shell", Some(below)) => vec![format!("{OURS}_relay{below}")],
+        ("shell", None) => SHELL.map(|it| format!("{OURS}_{it}{below}")).into(),
+        ("cli", _) => vec![
+            format!("{OURS}_cli{below}"),
+            format!("{OURS}_daemon::start{below}"),
+        ],
+        _ => vec![format!("{OURS}_{inner}")],
     }
 }
 
@@ -119,11 +108,15 @@ mod tests {
             ("info, homing::proxy::worker", "info,homing_proxy::worker"),
             (
                 "info,homing::shell=debug",
-                "info,homing::shell=debug,homing_relay=debug",
+                "info,homing_daemon=debug,homing_director=debug,homing_operator=debug,homing_relay=debug",
             ),
             (
                 "homing::shell::relay::report=debug",
                 "homing_relay::report=debug",
+            ),
+            (
+                "homing::cli::run=warn",
+                "homing_cli::run=warn,homing_daemon::start::run=warn",
             ),
             ("homing=loud", "homing=loud"),
         ] {
@@ -134,14 +127,5 @@ mod tests {
         assert_eq!(filter(spans), ("info".to_owned(), vec![spans]));
         let some = filter("loud,homing::wire=debug");
         assert_eq!(some, ("info,homing_wire=debug".to_owned(), vec!["loud"]));
-    }
-
-    #[test]
-    fn every_layer_that_is_a_crate_is_known() {
-        let workspace: toml::Value = toml::from_str(include_str!("../../Cargo.toml")).unwrap();
-        let members = workspace["workspace"]["members"].as_array().unwrap();
-        let members = members.iter().filter_map(toml::Value::as_str);
-        let layers: Vec<&str> = members.filter_map(|it| it.strip_prefix("src/")).collect();
-        assert_eq!(layers, CRATES);
     }
 }

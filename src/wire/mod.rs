@@ -14,9 +14,12 @@
 //! | [`takeover`] | an old process and the one that takes its place |
 //! | [`mod@line`], [`words`] | lines of escaped fields; numbers and times in sentences |
 //! | [`ip_text`] | addresses as text |
+//! | [`time`], [`tls`] | values that the pure crates share with those that have clocks and sockets |
 //! | [`text`] | text files as editors save them |
 //! | [`wiping`] | buffers of lines that carry passwords |
 //! | [`hgrm`], [`ranks`] | HdrHistogram's distributions; percentiles |
+
+#![forbid(unsafe_code)]
 
 pub mod admin;
 pub mod anvil;
@@ -34,5 +37,7 @@ pub mod ring;
 pub mod script;
 pub mod takeover;
 pub mod text;
+pub mod time;
+pub mod tls;
 pub mod wiping;
 pub mod words;

@@ -7,8 +7,8 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use homing::daemon::doveconf;
 use homing::settings::import::{Way, import_dovecot, import_with};
-use homing::shell::doveconf;
 
 use crate::everyday::everything_reaches_one_backend;
 use crate::rig::process::Proc;

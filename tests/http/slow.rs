@@ -148,6 +148,6 @@ fn an_answer_that_nobody_reads_is_cut() {
     });
     let mut said = Vec::new();
     let _ = deaf.read_to_end(&mut said);
-    let whole = asked * homing::http::page::JS.len();
+    let whole = asked * homing::api::http::page::JS.len();
     assert!(said.len() < whole, "{} of {whole} bytes", said.len());
 }

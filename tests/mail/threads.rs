@@ -53,7 +53,7 @@ fn faults(pid: u32, has_lookups: bool) -> Vec<String> {
     let mut executors: Vec<usize> = pinned.values().copied().collect();
     helpers.sort_unstable();
     executors.sort_unstable();
-    if helpers != executors && homing::shell::preflight::io_uring().is_ok() {
+    if helpers != executors && homing::daemon::preflight::io_uring().is_ok() {
         faults.push(format!("executors on {helpers:?}"));
     }
     for (name, cpu) in pinned {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::thread;
 
 use homing::core::Wall;
+use homing::director::director_tls::{Certificates, Link, Opened};
 use homing::settings::RingTls;
-use homing::shell::director_tls::{Certificates, Link, Opened};
 
 use super::authority::{Authority, write};
 use super::neighbour::{PORT, Ring, connect_from};

@@ -19,7 +19,7 @@ const SILENCE: Duration = Duration::from_secs(30 * 60);
 const TRIES: usize = 20;
 /// After an accept that has failed, such as for want of descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
-use crate::net::threads::{self, Cpus};
+use homing_net::threads::{self, Cpus};
 
 /// Serves at these addresses, on one port, until the process ends. Returns the port.
 ///

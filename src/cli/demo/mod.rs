@@ -19,23 +19,23 @@ use loadgen::{
 };
 use socket2::SockRef;
 
-use super::direct::start_tier;
-use super::refused::Refused;
-use super::{faults, ring};
-use crate::net::clock;
-use crate::proxy::{self, MailThreads};
-use crate::settings::{
+use homing_daemon::control::{self, Control, Handed, Reload};
+use homing_daemon::preflight::{self, Exit};
+use homing_daemon::signals::{self, ControlSource};
+use homing_daemon::sockets::{Bound, bind};
+use homing_daemon::start::direct::start_tier;
+use homing_daemon::start::refused::Refused;
+use homing_daemon::start::{faults, ring};
+use homing_director::executor::spawn_mail;
+use homing_director::listener::{BoundListener, Gate, Service};
+use homing_director::lookup_service::LookupService;
+use homing_director::privileges::{self, PrivilegeError};
+use homing_director::ring_io::Driver;
+use homing_net::clock;
+use homing_proxy::{self as proxy, MailThreads};
+use homing_settings::{
     KickService, ListenAddress, Listener, ListenerKind, Loaded, LogFormat, MailServer, Settings,
 };
-use crate::shell::control::{self, Control, Handed, Reload};
-use crate::shell::executor::spawn_mail;
-use crate::shell::listener::{BoundListener, Gate, Service};
-use crate::shell::lookup_service::LookupService;
-use crate::shell::preflight::{self, Exit};
-use crate::shell::privileges::{self, PrivilegeError};
-use crate::shell::ring_io::Driver;
-use crate::shell::signals::{self, ControlSource};
-use crate::shell::sockets::{Bound, bind};
 
 /// Addresses of loopback: at each a small mail server answers.
 const BACKENDS: RangeInclusive<u8> = 11..=30;
@@ -78,7 +78,7 @@ impl Drop for Scratch {
 pub fn demo(args: &DemoArgs) -> ExitCode {
     // Before there is any thread, since each has rights of its own.
     let place = begin();
-    if let Err(error) = super::log::start("error", LogFormat::Plain) {
+    if let Err(error) = homing_daemon::start::log::start("error", LogFormat::Plain) {
         eprintln!("homing: there is no log: {error}");
     }
     match place.and_then(|place| run(args, &place)) {
@@ -366,11 +366,11 @@ fn serve(
         settings: settings.clone(),
         warnings: Vec::new(),
     };
-    let http = super::http::config(settings)?;
+    let http = homing_daemon::start::http::config(settings)?;
     let control = Control {
         lookups,
         driver,
-        sessions: crate::shell::sessions::Config::of(settings, Arc::default()),
+        sessions: homing_director::sessions::Config::of(settings, Arc::default()),
         learnt: Vec::new(),
         saved: None,
         marks: Vec::new(),
@@ -383,7 +383,7 @@ fn serve(
         before: None,
         succession: None,
         http: Arc::new(ArcSwap::from_pointee(http)),
-        health: crate::shell::messages::health::Config::of(settings, None),
+        health: homing_director::messages::health::Config::of(settings, None),
         mail: proxy::config::Config::of(settings).map_err(Refused::environment)?,
         names: ring::names(settings),
         resolve_interval: settings.resolve_interval,

@@ -22,7 +22,7 @@ fn parallel(text: &str) -> Result<NonZeroU32, String> {
 
 /// Commands for operators.
 #[derive(Subcommand, Debug)]
-pub(in crate::cli) enum OperatorCommand {
+pub(crate) enum OperatorCommand {
     /// Show the backends; or, with USER, where a user is and would go.
     Status(StatusArgs),
     /// Show which users are on which backend.
@@ -71,7 +71,7 @@ pub(in crate::cli) enum OperatorCommand {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct StatusArgs {
+pub(crate) struct StatusArgs {
     #[command(flatten)]
     pub(super) common: Common,
     /// A user's login name, or a user hash if no such name is known; or the address of a backend.
@@ -111,7 +111,7 @@ impl StatusArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct MapArgs {
+pub(crate) struct MapArgs {
     #[command(flatten)]
     pub(super) common: Common,
     #[command(flatten)]
@@ -133,7 +133,7 @@ pub(in crate::cli) struct MapArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct AddArgs {
+pub(crate) struct AddArgs {
     #[command(flatten)]
     pub(super) common: Common,
     /// Tag of a new backend; a known one keeps its own.
@@ -147,7 +147,7 @@ pub(in crate::cli) struct AddArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct UpdateArgs {
+pub(crate) struct UpdateArgs {
     #[command(flatten)]
     pub(super) common: Common,
     /// Address or host name, which stands for all of its addresses.
@@ -158,7 +158,7 @@ pub(in crate::cli) struct UpdateArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct HostArgs {
+pub(crate) struct HostArgs {
     #[command(flatten)]
     pub(super) common: Common,
     /// Address or host name, which stands for all of its addresses.
@@ -166,7 +166,7 @@ pub(in crate::cli) struct HostArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct UpArgs {
+pub(crate) struct UpArgs {
     #[command(flatten)]
     pub(super) common: Common,
     /// Leave it to its health checks. Otherwise they change nothing until `homing health release HOST`.
@@ -177,7 +177,7 @@ pub(in crate::cli) struct UpArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct MoveArgs {
+pub(crate) struct MoveArgs {
     #[command(flatten)]
     pub(super) common: Common,
     #[command(flatten)]
@@ -193,7 +193,7 @@ pub(in crate::cli) struct MoveArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct KickArgs {
+pub(crate) struct KickArgs {
     #[command(flatten)]
     pub(super) common: Common,
     /// USER is the value of this passdb field, not the login name.
@@ -207,7 +207,7 @@ pub(in crate::cli) struct KickArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct FlushArgs {
+pub(crate) struct FlushArgs {
     #[command(flatten)]
     pub(super) common: Common,
     /// Only forget the users: no kicks, no flush script. Their old sessions at Dovecot's proxies go on beside new ones on
@@ -226,7 +226,7 @@ pub(in crate::cli) struct FlushArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct DrainArgs {
+pub(crate) struct DrainArgs {
     #[command(flatten)]
     pub(super) common: Common,
     /// Users that leave in a second; of a backend that is being drained, from now on.
@@ -255,7 +255,7 @@ pub(in crate::cli) struct DrainArgs {
 
 #[derive(Args, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
-pub(in crate::cli) struct HealthArgs {
+pub(crate) struct HealthArgs {
     #[command(subcommand)]
     pub(super) command: Option<HealthCommand>,
     #[command(flatten)]
@@ -271,7 +271,7 @@ pub(super) enum HealthCommand {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct SessionsArgs {
+pub(crate) struct SessionsArgs {
     /// The proxy's admin socket, as of other commands. It may be given several times: each proxy knows its own sessions.
     #[arg(short = 'a', long = "socket-path", value_name = "SOCKET")]
     sockets: Vec<String>,
@@ -304,7 +304,7 @@ impl SessionsArgs {
 
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("order").args(["time", "end"]))]
-pub(in crate::cli) struct BanArgs {
+pub(crate) struct BanArgs {
     #[command(flatten)]
     pub(super) common: Common,
     /// For how long, as "1 hour"; a number alone is seconds, and -1 is for good.
@@ -323,7 +323,7 @@ pub(in crate::cli) struct BanArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct LeaveArgs {
+pub(crate) struct LeaveArgs {
     #[command(flatten)]
     pub(super) common: Common,
     /// End the sessions too: each when nothing is under way in it, and all by then, as "10 min"; a number alone is seconds.
@@ -332,19 +332,19 @@ pub(in crate::cli) struct LeaveArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct JoinArgs {
+pub(crate) struct JoinArgs {
     #[command(flatten)]
     pub(super) common: Common,
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct DumpArgs {
+pub(crate) struct DumpArgs {
     #[command(flatten)]
     pub(super) common: Common,
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct RestoreArgs {
+pub(crate) struct RestoreArgs {
     #[command(flatten)]
     pub(super) common: Common,
     /// What `homing dump` printed; - is standard input.
@@ -359,7 +359,7 @@ pub(in crate::cli) struct RestoreArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct RingArgs {
+pub(crate) struct RingArgs {
     #[command(subcommand)]
     pub(super) command: RingCommand,
 }
@@ -406,7 +406,7 @@ pub(super) struct DirectorArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct PlanArgs {
+pub(crate) struct PlanArgs {
     #[command(subcommand)]
     pub(super) command: PlanCommand,
 }
@@ -426,7 +426,7 @@ pub(super) enum PlanCommand {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct WhyArgs {
+pub(crate) struct WhyArgs {
     #[command(flatten)]
     pub(super) common: Common,
     #[command(flatten)]
@@ -439,7 +439,7 @@ pub(in crate::cli) struct WhyArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct HistogramArgs {
+pub(crate) struct HistogramArgs {
     #[command(flatten)]
     pub(super) common: Common,
     /// Only these: login, userdb, authreply, "weak user" and so on; sockets or delays are all of a kind.

@@ -7,9 +7,9 @@ use super::client::Client;
 use super::failure::{Failure, Outcome};
 use super::output::{self, Table};
 use super::{Done, connect_to_proxy};
-use crate::admin::documents::Ban;
-use crate::admin::operator::Answer;
-use crate::wire::admin::{BanCommand, BanRow, Command, Reply};
+use homing_api::documents::Ban;
+use homing_api::operator::Answer;
+use homing_wire::admin::{BanCommand, BanRow, Command, Reply};
 
 /// Bans a network, ends a ban, or lists them.
 pub(super) fn run(args: &BanArgs) -> Done {

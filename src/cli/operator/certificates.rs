@@ -17,11 +17,11 @@ use super::Done;
 use super::args::CertificatesArgs;
 use super::failure::{Failure, Outcome};
 use super::output::{self, Table, time};
-use crate::core::Wall;
-use crate::core::ip_text::ip_text;
-use crate::net::clock;
-use crate::settings::RingTls;
-use crate::shell::director_tls::Certificates;
+use homing_core::Wall;
+use homing_core::ip_text::ip_text;
+use homing_director::director_tls::Certificates;
+use homing_net::clock;
+use homing_settings::RingTls;
 
 /// The authority's name. It signs by its key; the name is only for people who look into a certificate.
 const NAME: &str = "Homing ring";

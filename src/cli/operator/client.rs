@@ -14,10 +14,10 @@ use std::time::Duration;
 use super::failure::Failure;
 use super::output;
 use super::place::Place;
-use crate::admin::operator::{Answer, Conversation};
-use crate::net::clock;
-use crate::wire::admin::read::{self, Host, Unexpected};
-use crate::wire::admin::{Command, FAILED, Fact, GREETING, MAX_LINE, User, handshake};
+use homing_api::operator::{Answer, Conversation};
+use homing_net::clock;
+use homing_wire::admin::read::{self, Host, Unexpected};
+use homing_wire::admin::{Command, FAILED, Fact, GREETING, MAX_LINE, User, handshake};
 
 /// A director greets at once; one that is just being started by Dovecot's master, soon.
 const GREETING_LIMIT: Duration = Duration::from_secs(5);

@@ -15,13 +15,13 @@ use super::hosts::Changes;
 use super::output::{self, Table};
 use super::place::addresses;
 use super::{Done, connect, sessions};
-use crate::admin::documents::Drain;
-use crate::admin::operator::drain::{self, Pace, users_of};
-use crate::admin::operator::sessions::{astray_at, unconfirmed};
-use crate::core::ip_text::ip_text;
-use crate::net::clock;
-use crate::wire::admin::read::{self, Host};
-use crate::wire::admin::{Command, DrainRow};
+use homing_api::documents::Drain;
+use homing_api::operator::drain::{self, Pace, users_of};
+use homing_api::operator::sessions::{astray_at, unconfirmed};
+use homing_core::ip_text::ip_text;
+use homing_net::clock;
+use homing_wire::admin::read::{self, Host};
+use homing_wire::admin::{Command, DrainRow};
 
 /// How often a drain is looked at: often enough for a bar, and nothing to a director.
 const LOOK_PAUSE: Duration = Duration::from_millis(300);

@@ -10,9 +10,9 @@ use super::output::{self, Table};
 use super::place::addresses;
 use super::source::Common;
 use super::{Done, connect};
-use crate::admin::documents::Health;
-use crate::core::ip_text::ip_text;
-use crate::wire::admin::{Command, HealthRow, read};
+use homing_api::documents::Health;
+use homing_core::ip_text::ip_text;
+use homing_wire::admin::{Command, HealthRow, read};
 
 /// Shows health, or says who decides about a backend.
 pub(super) fn run(args: &HealthArgs) -> Done {

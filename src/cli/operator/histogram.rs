@@ -11,10 +11,10 @@ use super::client::Client;
 use super::failure::{Failure, Outcome};
 use super::output::{self, Table};
 use super::{Done, connect};
-use crate::core::stats;
-use crate::wire::admin::Command;
-use crate::wire::admin::histograms::{HistogramRow, histogram};
-use crate::wire::hgrm;
+use homing_core::stats;
+use homing_wire::admin::Command;
+use homing_wire::admin::histograms::{HistogramRow, histogram};
+use homing_wire::hgrm;
 
 /// Lookups of one kind that did not have to wait: the kind that `--hgrm` shows if none is named.
 const SOCKET: &str = "socket";

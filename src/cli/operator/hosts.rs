@@ -12,14 +12,14 @@ use super::output::{self, Table, lossy};
 use super::place::addresses;
 use super::source::Common;
 use super::{Done, connect, logins, sessions};
-use crate::admin::documents::{Backend, state};
-use crate::admin::in_service::takes_users;
-use crate::admin::operator::flush::{self, Flush, Flushed};
-use crate::admin::operator::{Answer, backends};
-use crate::admin::shares::{Shares, balance};
-use crate::core::ip_text::{ip_order, ip_text};
-use crate::wire::admin::read::{self, Host};
-use crate::wire::admin::{Command, HealthRow, Reply, Weight};
+use homing_api::documents::{Backend, state};
+use homing_api::in_service::takes_users;
+use homing_api::operator::flush::{self, Flush, Flushed};
+use homing_api::operator::{Answer, backends};
+use homing_api::shares::{Shares, balance};
+use homing_core::ip_text::{ip_order, ip_text};
+use homing_wire::admin::read::{self, Host};
+use homing_wire::admin::{Command, HealthRow, Reply, Weight};
 
 /// Who has taken backends out of service, where directors check their health.
 fn takers(client: &mut Client, hosts: &[Host]) -> Result<BTreeMap<IpAddr, &'static str>, Failure> {

@@ -3,8 +3,8 @@
 use super::failure::{Failure, Outcome};
 use super::source::Common;
 use super::{Done, connect_to_proxy};
-use crate::admin::operator::Answer;
-use crate::wire::admin::{Command, Presence, Reply};
+use homing_api::operator::Answer;
+use homing_wire::admin::{Command, Presence, Reply};
 
 /// Has the proxy accept readers, or not.
 pub(super) fn run(common: &Common, order: Presence) -> Done {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::client::Client;
 use super::failure::Failure;
 use super::output;
-use crate::core::availability::UnreachableBackend;
-use crate::wire::admin::{Command, LoginsRow};
+use homing_core::availability::UnreachableBackend;
+use homing_wire::admin::{Command, LoginsRow};
 
 /// What begins every line but the first.
 const INDENT: &str = "  ";

@@ -5,8 +5,8 @@ use super::failure::{Failure, Outcome};
 use super::output::{self, Table};
 use super::source::Common;
 use super::{Done, connect, sessions};
-use crate::admin::documents::MailSession;
-use crate::wire::admin::{Command, read};
+use homing_api::documents::MailSession;
+use homing_wire::admin::{Command, read};
 
 /// Lists them, of one proxy after the other. One that does not answer hides no other.
 pub(super) fn run(args: &SessionsArgs) -> Done {

@@ -57,7 +57,7 @@ use client::Client;
 use failure::{Failure, Outcome};
 use source::{Common, Source};
 
-use crate::wire::admin::{Command, Presence};
+use homing_wire::admin::{Command, Presence};
 
 /// Runs one command; its exit status.
 pub(super) fn run(command: &OperatorCommand) -> ExitCode {

@@ -32,7 +32,7 @@ pub(super) fn json<T: Serialize + ?Sized>(value: &T) -> Result<(), Failure> {
 
 /// Prints text. A reader that has gone away, such as `head`, is no failure.
 pub(super) fn print(text: &str) -> Result<(), Failure> {
-    let written = crate::cli::print::write(text, io::stdout().lock());
+    let written = homing_daemon::console::write(text, io::stdout().lock());
     written
         .map_err(|error| Failure::temporary(format!("standard output cannot be written: {error}")))
 }

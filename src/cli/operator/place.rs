@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
 use super::failure::Failure;
-use crate::core::ip_text::parse_lenient;
+use homing_core::ip_text::parse_lenient;
 
 /// Where a director is.
 #[derive(Clone, Debug, PartialEq, Eq)]

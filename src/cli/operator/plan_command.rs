@@ -9,10 +9,10 @@ use super::output::{self, Table, lossy};
 use super::place::addresses;
 use super::source::Common;
 use super::{Done, connect};
-use crate::admin::operator::{self, plan::Unplanned};
-use crate::admin::plan::{Change, Flow, Plan, Refused};
-use crate::core::ip_text::ip_text;
-use crate::wire::admin::MAX_VHOSTS;
+use homing_api::operator::{self, plan::Unplanned};
+use homing_api::plan::{Change, Flow, Plan, Refused};
+use homing_core::ip_text::ip_text;
+use homing_wire::admin::MAX_VHOSTS;
 
 /// Plans one of the changes.
 pub(super) fn run(args: &PlanArgs) -> Done {
@@ -150,7 +150,7 @@ fn percent(share: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::plan::Load;
+    use homing_api::plan::Load;
 
     fn flow(to: Option<IpAddr>, users: u64, share: f64) -> Flow {
         Flow {

@@ -8,11 +8,11 @@ use super::client::now;
 use super::failure::{Code, Failure, Outcome};
 use super::hosts::judge;
 use super::{Done, connect, output};
-use crate::admin::dump::{Dump, Step};
-use crate::admin::operator::Answer;
-use crate::admin::operator::restore::{self, Restored};
-use crate::core::words::counted;
-use crate::settings::text_file::{self, TextFault};
+use homing_api::dump::{Dump, Step};
+use homing_api::operator::Answer;
+use homing_api::operator::restore::{self, Restored};
+use homing_core::words::counted;
+use homing_settings::text_file::{self, TextFault};
 
 /// Longest dump: 16,384 backends with long tags have a tenth of it.
 const MAX_FILE: u64 = 32 << 20;

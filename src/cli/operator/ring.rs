@@ -6,11 +6,11 @@ use super::failure::{Failure, Outcome};
 use super::hosts::UNSYNCED;
 use super::output::{self, Table, time};
 use super::{Done, connect};
-use crate::admin::documents::Director;
-use crate::admin::operator::{Answer, ring};
-use crate::core::ip_text::{ip_text, parse_lenient};
-use crate::wire::admin::read::{self, Peer};
-use crate::wire::admin::{Command, Reply};
+use homing_api::documents::Director;
+use homing_api::operator::{Answer, ring};
+use homing_core::ip_text::{ip_text, parse_lenient};
+use homing_wire::admin::read::{self, Peer};
+use homing_wire::admin::{Command, Reply};
 
 /// One of the three.
 pub(super) fn run(args: &RingArgs) -> Done {

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 
 use super::client::Client;
 use super::failure::{Code, Failure};
-use crate::admin::operator::Ended;
-use crate::wire::admin::{Astray, Command, read};
+use homing_api::operator::Ended;
+use homing_wire::admin::{Astray, Command, read};
 
 /// Sessions that go on although they should have ended, if there are any. That is no success, whatever else the order
 /// has done.

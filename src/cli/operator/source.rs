@@ -11,12 +11,12 @@ use homing_mail::name::{Rules, hashed};
 use super::client::Client;
 use super::failure::{Code, Failure};
 use super::place::Place;
-use crate::core::user_hash::Template;
-use crate::proxy;
-use crate::settings::mail::{serves_mail, serves_only_mail};
-use crate::settings::network::SystemNetwork;
-use crate::settings::{self, ListenerKind, Settings, Sockets};
-use crate::wire::admin::{Command, User, read};
+use homing_core::user_hash::Template;
+use homing_proxy as proxy;
+use homing_settings::mail::{serves_mail, serves_only_mail};
+use homing_settings::network::SystemNetwork;
+use homing_settings::{self as settings, ListenerKind, Settings, Sockets};
+use homing_wire::admin::{Command, User, read};
 
 /// Dovecot's own place for it.
 const DEFAULT_SOCKET: &str = "/run/dovecot/director-admin";

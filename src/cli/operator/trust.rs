@@ -4,12 +4,12 @@ use super::client::Client;
 use super::failure::Failure;
 use super::place::Place;
 use super::source::admin_listener;
-use crate::core::ip_text::ip_text;
-use crate::settings::{ListenAddress, ListenerKind, Settings};
-use crate::wire::admin::{Command, TrustRow};
+use homing_core::ip_text::ip_text;
+use homing_settings::{ListenAddress, ListenerKind, Settings};
+use homing_wire::admin::{Command, TrustRow};
 
 /// What there is to say about that, a line each.
-pub(in crate::cli) fn remarks(settings: &Settings) -> Vec<String> {
+pub(crate) fn remarks(settings: &Settings) -> Vec<String> {
     let mut listeners = settings.fixed.listeners.iter();
     let admin = listeners.find_map(|listener| match &listener.place {
         ListenAddress::Unix(path) if listener.kind == ListenerKind::Admin => Some(path),

@@ -8,9 +8,9 @@ use super::failure::{Code, Failure};
 use super::hosts::{Changes, judge};
 use super::place::addresses;
 use super::{Done, connect};
-use crate::admin::operator::backends;
-use crate::core::ip_text::ip_text;
-use crate::wire::admin::{Command, read};
+use homing_api::operator::backends;
+use homing_core::ip_text::ip_text;
+use homing_wire::admin::{Command, read};
 
 /// Puts backends into service, and says what still keeps users away or health out.
 pub(super) fn up(args: &UpArgs) -> Done {

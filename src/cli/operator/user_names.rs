@@ -7,9 +7,9 @@ use std::path::Path;
 
 use super::failure::Failure;
 use super::source::Source;
-use crate::settings::text_file;
-use crate::shell::auth_users::{self, next_line};
-use crate::wire::text;
+use homing_operator::auth_users::{self, next_line};
+use homing_settings::text_file;
+use homing_wire::text;
 
 /// Most memory for names, in bytes: enough for 25 million users, more than one director is made for.
 const MAX_BYTES: usize = 2 << 30;

@@ -12,13 +12,13 @@ use super::output::{self, Table, lossy};
 use super::place::addresses;
 use super::source::{HashArgs, Source};
 use super::{Done, connect, hosts, sessions, user_names};
-use crate::admin::documents::{Mapped, UserLocation};
-use crate::admin::operator::Answer;
-use crate::admin::operator::users::{self, Moved};
-use crate::core::ip_text::ip_text;
-use crate::wire::admin::read;
-use crate::wire::admin::{Command, Reply, User};
+use homing_api::documents::{Mapped, UserLocation};
+use homing_api::operator::Answer;
+use homing_api::operator::users::{self, Moved};
+use homing_core::ip_text::ip_text;
 use homing_mail::name::hashed;
+use homing_wire::admin::read;
+use homing_wire::admin::{Command, Reply, User};
 
 /// Whom somebody means with a word that may be a name or a user hash: the name, unless only the hash is known.
 fn meant<'u>(

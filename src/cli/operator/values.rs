@@ -4,9 +4,9 @@ use std::num::NonZeroU32;
 
 use ipnet::IpNet;
 
-use crate::core::ring::MAX_RATE;
-use crate::settings::kinds::{self, Kind, Value};
-use crate::wire::admin;
+use homing_core::ring::MAX_RATE;
+use homing_settings::kinds::{self, Kind, Value};
+use homing_wire::admin;
 
 /// The NETWORK of a command line.
 pub(super) fn network(text: &str) -> Result<IpNet, String> {

@@ -6,9 +6,9 @@ use super::failure::{Failure, Outcome};
 use super::output::{self, Table};
 use super::source::Source;
 use super::{Done, connect};
-use crate::admin::documents::{FailedLogin, Why};
-use crate::admin::operator::why;
-use crate::wire::admin::FAILED;
+use homing_api::documents::{FailedLogin, Why};
+use homing_api::operator::why;
+use homing_wire::admin::FAILED;
 
 /// Tells it.
 pub(super) fn run(args: &WhyArgs) -> Done {

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
-use homing_mail::Secret;
+use homing_wire::wiping::Secret;
 use homing_wire::wiping::wipe;
 use nix::errno::Errno;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::clock;
 use crate::io::{Read, accept, receive, write};
-use homing_core::Mono;
+use homing_wire::time::Mono;
 
 const WAKE: u64 = u64::MAX;
 /// Tokens of sockets have a 0 here.

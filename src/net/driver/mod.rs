@@ -21,12 +21,12 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use homing_mail::Secret;
+use homing_wire::wiping::Secret;
 use socket2::SockRef;
 
 use crate::clock;
 use crate::wake::Wake;
-use homing_core::Mono;
+use homing_wire::time::Mono;
 
 pub use windowed::WindowedDriver;
 

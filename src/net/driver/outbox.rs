@@ -2,7 +2,7 @@
 
 use std::os::fd::BorrowedFd;
 
-use homing_mail::Secret;
+use homing_wire::wiping::Secret;
 
 use crate::io::write;
 use homing_wire::wiping::append;

@@ -2,7 +2,7 @@
 
 use std::os::fd::OwnedFd;
 
-use homing_mail::Secret;
+use homing_wire::wiping::Secret;
 
 use super::buffers::Piece;
 use super::outbox::Outbox;

@@ -10,8 +10,8 @@ use std::net::SocketAddr;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::time::Duration;
 
-use homing_core::Mono;
-use homing_mail::Secret;
+use homing_wire::time::Mono;
+use homing_wire::wiping::Secret;
 
 use super::outbox::Outbox;
 use super::{Any, Driver, Event, Sock};

@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_core::log_limit::left_out;
+use homing_core::say;
 use homing_mail::login_slots::{LoginSlots, Urgency};
 use homing_net::io::{has_hung_up, unread, write};
-use homing_net::{clock, refusal, say, tcp};
+use homing_net::{clock, refusal, tcp};
 use socket2::SockRef;
 
 use super::Worker;

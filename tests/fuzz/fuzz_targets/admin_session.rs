@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
-use homing::admin::{Context, Session, Work};
+use homing::api::{Context, Session, Work};
 use homing::core::backends::BackendError;
 use homing::core::ring::{Answer, OrderError, RequestError};
 use homing::core::user_hash::Template;

@@ -7,14 +7,14 @@
 
 use std::net::IpAddr;
 
-use homing::admin::dump::Dump;
+use homing::api::dump::Dump;
 use homing::core::Mono;
-use homing::http::documents::{
+use homing::api::http::documents::{
     DrainOrder, FlushOrder, KickOrder, MoveOrder, NewBackend, NewWeight,
 };
-use homing::http::exposition::{Exposition, Format, Kind};
-use homing::http::rate::Rates;
-use homing::http::tokens::{Tokens, bearer};
+use homing::api::http::exposition::{Exposition, Format, Kind};
+use homing::api::http::rate::Rates;
+use homing::api::http::tokens::{Tokens, bearer};
 use homing::wire::admin::read::Host;
 use libfuzzer_sys::fuzz_target;
 use serde::de::DeserializeOwned;

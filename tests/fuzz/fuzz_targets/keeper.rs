@@ -5,11 +5,11 @@
 
 use std::fs::File;
 
-use homing::shell::keeper::messages::{
+use homing::daemon::keeper::messages::{
     DONE, decode_event, decode_listeners, encode_listeners, encode_made, encode_problem,
 };
-use homing::shell::keeper::{KeeperEvent, LISTENER_LIMIT};
-use homing::shell::sockets::BindError;
+use homing::daemon::keeper::{KeeperEvent, LISTENER_LIMIT};
+use homing::daemon::sockets::BindError;
 use libfuzzer_sys::fuzz_target;
 
 // Input: whether a descriptor comes along in one byte, and the packet.

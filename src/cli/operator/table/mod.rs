@@ -5,7 +5,7 @@
 
 use unicode_width::UnicodeWidthStr;
 
-use crate::wire::escape::escape_controls;
+use homing_wire::escape::escape_controls;
 
 /// Blanks between columns.
 const GAP: usize = 2;

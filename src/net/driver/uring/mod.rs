@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
-use homing_mail::Secret;
+use homing_wire::wiping::Secret;
 use io_uring::squeue::{Entry, Flags};
 use io_uring::types::{CancelBuilder, Fd, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode};
@@ -31,7 +31,7 @@ use super::outbox::Outbox;
 use super::slot::{Listener, Operation, Sending, Slot};
 use super::{Dials, Driver, Event, MOST_WAITING, Sock, hang_up, too_late, unread};
 use crate::clock;
-use homing_core::Mono;
+use homing_wire::time::Mono;
 use receives::Early;
 
 /// Most that is handed to the kernel in one call; more takes another one.

@@ -9,7 +9,7 @@ use std::iter::repeat_n;
 use std::mem::take;
 use std::os::fd::AsRawFd;
 
-use homing_mail::Secret;
+use homing_wire::wiping::Secret;
 use io_uring::squeue::Flags;
 use io_uring::types::Fd;
 use io_uring::{cqueue, opcode};

@@ -1,0 +1,63 @@
+//! Backends and directors that a request names.
+
+use std::net::IpAddr;
+
+use super::problem::Problem;
+use homing_core::ip_text::parse_lenient;
+use homing_core::snapshot::BackendView;
+
+/// An address of a backend or director.
+///
+/// # Errors
+/// It is none.
+pub fn address(text: &str) -> Result<IpAddr, Problem> {
+    // A number alone would be an address to Dovecot, and is never meant to be one.
+    let ip = parse_lenient(text).filter(|_| !text.bytes().all(|byte| byte.is_ascii_digit()));
+    ip.ok_or_else(|| {
+        Problem::bad(format!(
+            "'{text}' is no address, nor a host name of a backend: names are not looked up here"
+        ))
+    })
+}
+
+/// The backend with a host name, or that there are several. `None`: there is none.
+pub fn named(backends: &[Option<BackendView>], name: &str) -> Option<Result<IpAddr, Problem>> {
+    let is_named = |it: &&BackendView| {
+        let own = it.name.as_deref();
+        own.is_some_and(|own| own.eq_ignore_ascii_case(name))
+    };
+    let mut all = backends.iter().flatten().filter(is_named);
+    let first = all.next()?;
+    Some(match all.next() {
+        None => Ok(first.ip),
+        Some(_) => Err(Problem::bad(format!(
+            "{name} is several backends: give the address of one"
+        ))),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use homing_core::snapshot::BackendState;
+
+    #[test]
+    fn a_backend_is_found_by_its_name_if_it_is_one() {
+        let backend = |last: u8, name: &str| BackendView {
+            ip: [10, 0, 0, last].into(),
+            name: Some(name.into()),
+            suffix: Box::default(),
+            shown: BackendState::default(),
+        };
+        let all = [
+            Some(backend(1, "a.example")),
+            None,
+            Some(backend(2, "b.example")),
+            Some(backend(3, "b.example")),
+        ];
+        assert_eq!(named(&all, "A.example"), Some(Ok([10, 0, 0, 1].into())));
+        let several = named(&all, "b.example").expect("some").unwrap_err();
+        assert!(several.detail.contains("several"), "{several:?}");
+        assert_eq!(named(&all, "c.example"), None);
+    }
+}

@@ -1,0 +1,317 @@
+//! The documents that only the HTTP interface has; the others are [`crate::documents`].
+
+use std::num::NonZeroU32;
+
+use hdrhistogram::Histogram;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::events::Event;
+use super::history::Sample;
+use super::logins::Logins;
+use crate::documents::{
+    Backend, Director, Drain, FailedLogin, Health, MailSession, Mapped, UserLocation, Why,
+};
+use homing_core::DelayReason;
+use homing_core::lookup::Socket;
+use homing_core::stats::Stats;
+
+/// How this director and its ring are.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Status {
+    /// Whether everybody can log in.
+    pub logins: Logins,
+    /// Of the program.
+    pub version: &'static str,
+    /// When the process began to serve, seconds since 1970.
+    pub started: u64,
+    /// What the caller may do: `read` or `admin`.
+    pub role: &'static str,
+    /// The ring was complete at least once since the start.
+    pub handshaked: bool,
+    /// All directors agree on the backends.
+    pub synced: bool,
+    /// When that last changed, seconds since 1970.
+    pub sync_since: Option<u64>,
+    /// There is no other director to ask.
+    pub alone: bool,
+    /// Users that are known.
+    pub users: u64,
+    /// Backends in the list.
+    pub backends: usize,
+    /// How many of them are down.
+    pub backends_down: usize,
+    /// Connections of login processes and the like.
+    pub connections: usize,
+    /// Sessions of mail readers at Homing itself; null: it has no listener for them.
+    pub mail_sessions: Option<usize>,
+    /// Whether mail readers are accepted; false after `homing leave`; null: there is no listener for them.
+    pub mail_accepts: Option<bool>,
+    /// The number of the last event; 0: there was none.
+    pub last_event: u64,
+}
+
+/// A part of the list of backends.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Backends {
+    /// In the order of addresses.
+    pub items: Vec<Backend>,
+    /// Where the next part begins, as `cursor`; null: this is the last one.
+    pub next: Option<String>,
+}
+
+/// What checks say of backends.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct HealthRows {
+    /// By backend, and in the order of the settings' checks.
+    pub items: Vec<Health>,
+    /// Where the next part begins, as `cursor`; null: this is the last one.
+    pub next: Option<String>,
+}
+
+/// A part of the user table.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Users {
+    /// In the order of tags and hashes.
+    pub items: Vec<Mapped>,
+    /// Where the next part begins, as `cursor`; null: this is the last one.
+    pub next: Option<String>,
+}
+
+/// Sessions of mail readers at this Homing.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct MailSessions {
+    /// The oldest first.
+    pub items: Vec<MailSession>,
+    /// Where the next part begins, as `cursor`; null: this is the last one.
+    pub next: Option<String>,
+}
+
+/// Where a user is, under each tag.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct UserPlaces {
+    /// The login name.
+    pub user: String,
+    /// Its hash.
+    pub hash: u32,
+    /// Under each tag that was asked for.
+    pub places: Vec<UserLocation>,
+}
+
+/// Why a user is where it is, under each tag.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Whys {
+    /// Under the tags where it is known, or else under all.
+    pub items: Vec<Why>,
+}
+
+/// The directors of the ring.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Directors {
+    /// Each connection, and each director without one.
+    pub items: Vec<Director>,
+    /// Where the next part begins, as `cursor`; null: this is the last one.
+    pub next: Option<String>,
+}
+
+/// Logins that have failed at this director.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Failures {
+    /// Faults of the tier first, then refused users; of both the newest first.
+    pub items: Vec<FailedLogin>,
+}
+
+/// Backends that are being drained, or are drained.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Drains {
+    /// In the order of addresses.
+    pub items: Vec<Drain>,
+    /// Where the next part begins, as `cursor`; null: this is the last one.
+    pub next: Option<String>,
+}
+
+/// The last things that happened.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Happened {
+    /// The oldest first.
+    pub items: Vec<Event>,
+    /// The number of the last event that there was.
+    pub last: u64,
+}
+
+/// What the page draws.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Live {
+    /// Seconds from one sample to the next.
+    pub step: u64,
+    /// Upper ends of the bands of latency in microseconds; one band more has all that is above.
+    pub bands_us: Vec<u64>,
+    /// The oldest first.
+    pub samples: Vec<Sample>,
+}
+
+/// Where the user with a hash is, and who that may be.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Hash {
+    /// The hash.
+    pub hash: u32,
+    /// Under each tag that was asked for.
+    pub places: Vec<UserLocation>,
+    /// Login names with this hash, a part of them, as auth lists them; null: they were not asked for.
+    pub names: Option<Vec<String>>,
+    /// Where the next part of the names begins, as `cursor`; null: this is the last one.
+    pub next: Option<String>,
+}
+
+/// A backend's weight and tag.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewBackend {
+    /// Its weight, 0 to 1000; without: the one that it has, or 100.
+    pub vhosts: Option<u32>,
+    /// Its tag; without: none, or the one that it has.
+    pub tag: Option<String>,
+}
+
+/// Another weight.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewWeight {
+    /// 0 to 1000.
+    pub vhosts: u32,
+}
+
+/// How users leave a backend.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FlushOrder {
+    /// Forget the users at once instead of moving them. Their sessions stay, so that the same users may
+    /// get sessions on two backends.
+    #[serde(default)]
+    pub force: bool,
+    /// Most users that move at a time; without: `director_max_parallel_moves`.
+    pub max_parallel: Option<NonZeroU32>,
+    /// Wait until nothing is under way in each user's sessions, this many seconds at most.
+    pub gentle: Option<NonZeroU32>,
+}
+
+/// How fast users leave.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DrainOrder {
+    /// Users a second; without: the rate at which all could leave in half of the time of `gentle`.
+    pub rate: Option<NonZeroU32>,
+    /// Wait until nothing is under way in each user's sessions, this many seconds at most.
+    pub gentle: Option<NonZeroU32>,
+}
+
+/// Where a user goes.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MoveOrder {
+    /// The address of a backend.
+    pub backend: String,
+    /// Wait until nothing is under way in the user's sessions, this many seconds at most.
+    pub gentle: Option<NonZeroU32>,
+}
+
+/// Whose sessions end.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct KickOrder {
+    /// The passdb field that has the given value; without: the login name.
+    pub passdb_field: Option<String>,
+    /// Wait until nothing is under way in the user's sessions, this many seconds at most.
+    pub gentle: Option<NonZeroU32>,
+}
+
+/// How long lookups took.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Histograms {
+    /// Lookups that did not wait, by socket.
+    pub latency: Vec<Quantiles>,
+    /// Lookups that waited, by the reason.
+    pub delay: Vec<Quantiles>,
+}
+
+impl Histograms {
+    /// Of one serving core or of all. `counts`: whether every step is told.
+    pub fn of(stats: &Stats, counts: bool) -> Histograms {
+        let latency = Socket::ALL.iter().zip(&stats.latency);
+        let delay = DelayReason::ALL.iter().zip(&stats.delay);
+        Histograms {
+            latency: latency
+                .map(|(of, it)| Quantiles::of(of.name().to_owned(), it, counts))
+                .collect(),
+            delay: delay
+                .map(|(of, it)| Quantiles::of(of.to_string(), it, counts))
+                .collect(),
+        }
+    }
+}
+
+/// A distribution of times since the start.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Quantiles {
+    /// Which lookups.
+    pub of: String,
+    /// How many there were.
+    pub count: u64,
+    /// In microseconds; 0 where there were none.
+    pub mean_us: f64,
+    /// Half of them were faster.
+    pub p50_us: u64,
+    /// Nine of ten.
+    pub p90_us: u64,
+    /// 99 of a hundred.
+    pub p99_us: u64,
+    /// 999 of a thousand.
+    pub p999_us: u64,
+    /// The slowest.
+    pub max_us: u64,
+    /// Where they were asked for: pairs of a time in nanoseconds and how many took at most that, and more than the
+    /// time before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub counts: Option<Vec<(u64, u64)>>,
+}
+
+impl Quantiles {
+    fn of(of: String, histogram: &Histogram<u64>, counts: bool) -> Quantiles {
+        let steps = histogram.iter_recorded();
+        let steps = steps.map(|it| (it.value_iterated_to(), it.count_since_last_iteration()));
+        let at = |quantile| histogram.value_at_quantile(quantile) / 1000;
+        Quantiles {
+            of,
+            count: histogram.len(),
+            mean_us: histogram.mean() / 1000.0,
+            p50_us: at(0.5),
+            p90_us: at(0.9),
+            p99_us: at(0.99),
+            p999_us: at(0.999),
+            max_us: histogram.max() / 1000,
+            counts: counts.then(|| steps.collect()),
+        }
+    }
+}
+
+/// The settings in force.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct SettingsList {
+    /// In the order of the reference.
+    pub items: Vec<Setting>,
+}
+
+/// One setting.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Setting {
+    /// Its key in the settings file.
+    pub name: &'static str,
+    /// Its value, as it would be written; empty for none.
+    pub value: String,
+    /// Its default, as above.
+    pub default: &'static str,
+    /// When a change takes effect.
+    pub reload: &'static str,
+    /// What it governs.
+    pub about: &'static str,
+}

@@ -1,0 +1,147 @@
+//! The documents about logins: whether everybody can log in.
+
+use std::net::SocketAddr;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use homing_core::Wall;
+use homing_core::availability::{Availability, Facts, Objection};
+use homing_core::failures::{Recent, SPAN};
+use homing_core::ring::FencingStatus;
+
+/// Whether everybody can log in, as this director sees it now.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Logins {
+    /// `yes`, `partly` or `no`.
+    pub everybody: &'static str,
+    /// The answer and the worst reason in one line.
+    pub summary: String,
+    /// What speaks against it, the worst first.
+    pub reasons: Vec<Reason>,
+    /// When this was so, seconds since 1970.
+    pub at: u64,
+    /// The backends by tag.
+    pub tags: Vec<Tag>,
+    /// Directors that there should be, this one included.
+    pub directors: u32,
+    /// Those that are heard.
+    pub directors_heard: u32,
+    /// Those that are not.
+    pub directors_missing: Vec<String>,
+    /// The state of `director_fencing`; null: it is off.
+    pub fencing: Option<Fencing>,
+    /// Logins that have failed lately, the most frequent reason first.
+    pub failures: Vec<Failures>,
+    /// Over how many seconds these are counted.
+    pub failures_seconds: u64,
+}
+
+/// The lease of this director.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(inline)]
+pub struct Fencing {
+    /// Seconds that it still lasts; 0: this director is fenced.
+    pub lease_seconds: u64,
+    /// Directors in the ring with this one, itself included.
+    pub directors_present: usize,
+    /// Directors outside of the ring that may still hold a lease. Moves wait for them.
+    pub directors_awaited: Vec<String>,
+    /// Users whose moves wait.
+    pub moves_held: usize,
+}
+
+impl Fencing {
+    fn of(status: &FencingStatus) -> Fencing {
+        let awaited = status
+            .awaited
+            .iter()
+            .map(|it| SocketAddr::new(it.ip, it.port).to_string());
+        Fencing {
+            lease_seconds: status.lease_secs,
+            directors_present: status.present,
+            directors_awaited: awaited.collect(),
+            moves_held: status.held_moves,
+        }
+    }
+}
+
+/// What speaks against it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Reason {
+    /// How bad it is: `partly` or `no`.
+    pub everybody: &'static str,
+    /// In words.
+    pub text: String,
+    /// The command that tells more.
+    pub look: &'static str,
+}
+
+/// The backends of a tag.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Tag {
+    /// Its name, empty for none.
+    pub tag: String,
+    /// Its backends.
+    pub backends: u32,
+    /// Those that take new users.
+    pub taking_users: u32,
+    /// Those among them that pass their health checks, or have none.
+    pub passing: u32,
+    /// Its users.
+    pub users: u64,
+    /// Users at backends that fail a check.
+    pub users_at_failing: u64,
+}
+
+/// Logins that have failed for one reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Failures {
+    /// In one word.
+    pub reason: &'static str,
+    /// In words.
+    pub text: String,
+    /// How many.
+    pub count: u64,
+    /// Seconds since the last one.
+    pub last_seconds: u64,
+}
+
+impl Logins {
+    /// Of what was seen at `at`.
+    pub fn of(facts: &Facts, availability: &Availability, at: Wall) -> Logins {
+        let reason = |it: &Objection| Reason {
+            everybody: it.everybody.word(),
+            text: it.text.clone(),
+            look: it.look,
+        };
+        let tag = |it: &homing_core::availability::Tag| Tag {
+            tag: it.name.clone(),
+            backends: it.backends,
+            taking_users: it.taking,
+            passing: it.passing,
+            users: it.users,
+            users_at_failing: it.stuck,
+        };
+        let failures = |it: &Recent| Failures {
+            reason: it.reason.word(),
+            text: it.reason.to_string(),
+            count: it.count,
+            last_seconds: it.ago,
+        };
+        let missing = u32::try_from(facts.ring.missing.len()).unwrap_or(u32::MAX);
+        Logins {
+            everybody: availability.everybody.word(),
+            summary: availability.to_string(),
+            reasons: availability.objections.iter().map(reason).collect(),
+            at: at.0,
+            tags: facts.tags.iter().map(tag).collect(),
+            directors: facts.ring.directors,
+            directors_heard: facts.ring.directors.saturating_sub(missing),
+            directors_missing: facts.ring.missing.clone(),
+            fencing: facts.ring.fencing.as_ref().map(Fencing::of),
+            failures: facts.failures.iter().map(failures).collect(),
+            failures_seconds: SPAN,
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! What the ring did, for metrics and for the page: numbers since the start, and the last events.
+
+use std::collections::BTreeMap;
+
+use super::events::{self, Events};
+use crate::last_order::LastOrders;
+use homing_core::log_limit::LogLimit;
+use homing_core::ring::{Change, Event, Kick, Level};
+use homing_core::{Mono, Wall};
+
+/// Numbers since the start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Moves that ended sessions.
+    pub moves: u64,
+    /// Flush scripts run.
+    pub flush_scripts: u64,
+    /// Kicks that were not part of a move, by whose sessions.
+    pub kicks: BTreeMap<&'static str, u64>,
+    /// Times that sessions could not be ended.
+    pub not_ended: u64,
+    /// Moves given up.
+    pub move_timeouts: u64,
+    /// Users that two directors had placed differently.
+    pub double_placements: u64,
+    /// Times that the directors began to disagree.
+    pub desyncs: u64,
+    /// What happened, by cause.
+    pub events: BTreeMap<&'static str, u64>,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct RingRecord {
+    counts: Counts,
+    /// Why sessions could not be ended the last time.
+    unended: String,
+    events: Events,
+    orders: LastOrders,
+    limits: BTreeMap<&'static str, LogLimit>,
+}
+
+impl RingRecord {
+    /// Sessions end.
+    pub fn kicked(&mut self, kick: &Kick, wall: Wall) {
+        let of = match kick {
+            Kick::Moved(key) => {
+                self.counts.moves += 1;
+                let text = |count| match count {
+                    1 => format!("user hash {} moves: its sessions end", key.hash.0),
+                    _ => "users move: their sessions end".to_owned(),
+                };
+                return self.events.grow(wall, "move", text);
+            }
+            Kick::Hash(..) => "hash",
+            Kick::User(_) => "user",
+            Kick::Alt(..) => "passdb_field",
+        };
+        *self.counts.kicks.entry(of).or_default() += 1;
+    }
+
+    /// A flush script is run.
+    pub fn flushed(&mut self) {
+        self.counts.flush_scripts += 1;
+    }
+
+    /// Sessions that should have ended go on: how many times more, and why the last time.
+    pub fn not_ended(&mut self, more: u64, why: String) {
+        self.counts.not_ended += more;
+        self.unended = why;
+    }
+
+    /// How often sessions could not be ended, and why the last time.
+    pub fn unended(&self) -> (u64, String) {
+        (self.counts.not_ended, self.unended.clone())
+    }
+
+    /// An operator has given this director an order: who, a colon, and the command.
+    pub fn ordered(&mut self, text: &str, wall: Wall, mono: Mono) {
+        self.orders.note(text, wall);
+        let line = format!("admin client {text}");
+        self.add(wall, mono, "info", "order", line);
+    }
+
+    /// What operators have changed last.
+    pub fn orders(&self) -> LastOrders {
+        self.orders.clone()
+    }
+
+    /// Something happened in the ring.
+    pub fn happened(&mut self, event: &Event, wall: Wall, mono: Mono) {
+        let counts = &mut self.counts;
+        *counts.events.entry(word(event.cause())).or_default() += 1;
+        match event {
+            Event::MoveTimedOut(..) => counts.move_timeouts += 1,
+            Event::TwoBackends { .. } => counts.double_placements += 1,
+            Event::NotSynced => counts.desyncs += 1,
+            _ => {}
+        }
+        if matches!(event, Event::OrderedAt(..)) {
+            let text = event.to_string().replacen("admin client ", "", 1);
+            self.orders.note(&text, wall);
+        }
+        // Changes of backends are seen in the snapshot, no matter who made them.
+        if !matches!(
+            event,
+            Event::Ordered(Change::Vhosts { .. } | Change::UpDown { .. })
+        ) {
+            let text = event.to_string();
+            self.say(event.level(), event.cause(), &text, wall, mono);
+        }
+    }
+
+    /// A line of the log that is for the page too.
+    pub fn say(&mut self, level: Level, cause: &'static str, text: &str, wall: Wall, mono: Mono) {
+        let level = match level {
+            // The page is not for people who look for a mistake in the program.
+            Level::Debug => return,
+            Level::Info => "info",
+            Level::Warning => "warning",
+            Level::Error => "error",
+        };
+        self.add(wall, mono, level, cause, text.to_owned());
+    }
+
+    /// Something happened elsewhere; a flood of one cause does not hide the others.
+    pub fn add(
+        &mut self,
+        wall: Wall,
+        mono: Mono,
+        level: &'static str,
+        cause: &'static str,
+        text: String,
+    ) {
+        if self.limits.entry(cause).or_default().allow(mono).is_some() {
+            self.events.add(wall, level, cause, text);
+        }
+    }
+
+    /// The numbers as they are now.
+    pub fn counts(&self) -> Counts {
+        self.counts.clone()
+    }
+
+    /// The last events with a higher number, and the number of the last one.
+    pub fn events(&self, after: u64) -> (Vec<events::Event>, u64) {
+        (self.events.after(after), self.events.last())
+    }
+}
+
+/// A label's value has no blank.
+fn word(cause: &'static str) -> &'static str {
+    match cause {
+        "two backends" => "two_backends",
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use homing_core::ring::Asker;
+    use homing_core::{TagId, UserHash, UserKey};
+
+    #[test]
+    fn everything_is_counted_and_a_flood_leaves_room_for_others() {
+        let mut record = RingRecord::default();
+        let (wall, mono) = (Wall(5), Mono(1));
+        let key = UserKey {
+            tag: TagId(0),
+            hash: UserHash(7),
+        };
+        for _ in 0..1000 {
+            record.kicked(&Kick::Moved(key), wall);
+        }
+        record.kicked(&Kick::User(b"ann".to_vec()), wall);
+        record.happened(&Event::NotSynced, wall, mono);
+        record.happened(&Event::Synced(9), wall, mono);
+        let change = Change::UpDown {
+            ip: [10, 0, 0, 1].into(),
+            down: true,
+            vhosts: 1,
+            since: wall,
+            by: Asker::Operator,
+        };
+        record.happened(&Event::Ordered(change), wall, mono);
+        let counts = record.counts();
+        assert_eq!((counts.moves, counts.desyncs), (1000, 1));
+        assert_eq!(counts.kicks, BTreeMap::from([("user", 1)]));
+        assert_eq!(counts.events["sync"], 2);
+        assert_eq!(counts.events["updown"], 1);
+        let (events, last) = record.events(0);
+        let causes: Vec<_> = events.iter().map(|event| event.cause).collect();
+        assert_eq!(causes, ["move", "sync", "sync"]);
+        assert_eq!(
+            (events[0].text.as_str(), events[0].count),
+            ("users move: their sessions end", 1000)
+        );
+        assert_eq!(last, 1002);
+    }
+}

@@ -1,0 +1,22 @@
+//! Which tags have a backend for new users.
+
+use std::collections::BTreeSet;
+
+use homing_wire::admin::read::Host;
+
+/// Whether a backend gets new users.
+pub fn takes_users(host: &Host) -> bool {
+    !host.down && host.vhosts > 0
+}
+
+/// The tags of which a backend takes new users. The empty one stands for backends without a tag.
+pub fn tags_in_service(hosts: &[Host]) -> BTreeSet<Vec<u8>> {
+    let serving = hosts.iter().filter(|host| takes_users(host));
+    serving.map(|host| host.tag.clone()).collect()
+}
+
+/// The tags that a change has left without such a backend.
+pub fn left_without(before: &BTreeSet<Vec<u8>>, after: &[Host]) -> Vec<Vec<u8>> {
+    let after = tags_in_service(after);
+    before.difference(&after).cloned().collect()
+}

@@ -1,0 +1,114 @@
+//! Who changed a backend last: `homing health` names that operator.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use homing_core::Wall;
+
+/// Backends whose last order is remembered. A tier has some hundred; one with more forgets the oldest order.
+const KEPT_MAX: usize = 4096;
+
+/// Orders that change whether a backend serves, and with which weight.
+const CHANGES: [&str; 8] = [
+    "HOST-SET",
+    "HOST-UPDATE",
+    "HOST-UP",
+    "HOST-DOWN",
+    "HOMING-DRAIN",
+    "HOMING-DRAIN-CANCEL",
+    "HOMING-HEALTH-HOLD",
+    "HOMING-HEALTH-RELEASE",
+];
+
+/// An operator's order for a backend.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LastOrder {
+    /// The line of the admin protocol, with blanks instead of tabs.
+    pub order: String,
+    /// Who gave it, in the words of the log.
+    pub by: String,
+    /// When this director heard about it.
+    pub at: Wall,
+}
+
+/// See the module.
+#[derive(Clone, Debug, Default)]
+pub struct LastOrders(BTreeMap<IpAddr, LastOrder>);
+
+impl LastOrders {
+    /// An operator has given an order, in the form of the log: who, a colon, and the command.
+    pub fn note(&mut self, text: &str, at: Wall) {
+        let Some((by, order)) = text.rsplit_once(": ") else {
+            return;
+        };
+        let mut words = order.split(' ').peekable();
+        // Behind the time of a gentle one comes the order itself.
+        if words.next_if_eq(&"HOMING-GENTLY").is_some() {
+            words.next();
+        }
+        let is_change = words.next().is_some_and(|word| CHANGES.contains(&word));
+        let Some(ip) = words.next().and_then(|word| word.parse().ok()) else {
+            return;
+        };
+        if !is_change {
+            return;
+        }
+        if self.0.len() >= KEPT_MAX && !self.0.contains_key(&ip) {
+            let oldest = self.0.iter().min_by_key(|(_, order)| order.at);
+            if let Some(oldest) = oldest.map(|(&ip, _)| ip) {
+                self.0.remove(&oldest);
+            }
+        }
+        let order = LastOrder {
+            order: order.to_owned(),
+            by: by.to_owned(),
+            at,
+        };
+        self.0.insert(ip, order);
+    }
+
+    /// The last order for this backend.
+    pub fn of(&self, ip: IpAddr) -> Option<&LastOrder> {
+        self.0.get(&ip)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_change_of_a_backend_is_known_with_its_operator() {
+        let mut orders = LastOrders::default();
+        let ip = |last: u8| IpAddr::from([10, 0, 0, last]);
+        let lines = [
+            "pid 7 uid 1000 (ann): HOST-SET 10.0.0.1 50",
+            "10.9.0.1:4711: HOST-DOWN 10.0.0.1",
+            // These change no backend.
+            "pid 8 uid 0 (root): HOST-FLUSH 10.0.0.1",
+            "pid 8 uid 0 (root): USER-MOVE HOST-UP 10.0.0.1",
+            "pid 8 uid 0 (root): HOST-DOWN",
+        ];
+        for (at, line) in lines.iter().enumerate() {
+            orders.note(line, Wall(at as u64));
+        }
+        let last = orders.of(ip(1)).expect("it was changed");
+        assert_eq!(
+            (last.order.as_str(), last.by.as_str(), last.at),
+            ("HOST-DOWN 10.0.0.1", "10.9.0.1:4711", Wall(1))
+        );
+        assert_eq!(orders.of(ip(2)), None);
+    }
+
+    #[test]
+    fn orders_for_invented_backends_push_out_the_oldest_ones() {
+        let mut orders = LastOrders::default();
+        for number in 0..KEPT_MAX as u32 + 2 {
+            let ip = std::net::Ipv4Addr::from(0x0a00_0000 + number);
+            orders.note(&format!("ann: HOST-UP {ip}"), Wall(u64::from(number)));
+        }
+        assert_eq!(orders.0.len(), KEPT_MAX);
+        assert_eq!(orders.of([10, 0, 0, 1].into()), None);
+        assert!(orders.of([10, 0, 0, 2].into()).is_some());
+    }
+}

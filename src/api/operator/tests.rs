@@ -1,0 +1,188 @@
+//! Orders to a director that other operators use too.
+
+use std::collections::VecDeque;
+use std::fmt::Display;
+use std::future::ready;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use super::conversation::{Answer, Conversation};
+use super::drain::{self, Pace};
+use super::{backends, restore, ring};
+use crate::dump::Dump;
+use homing_wire::admin::Command;
+
+const BACKEND: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
+const UP: &str = "10.0.0.1\t100\t3\tt\tU\t0\n";
+const DOWN: &str = "10.0.0.1\t100\t3\tt\tD\t5\n";
+const DRAIN: &str = "10.0.0.1\t20\tdraining\t1\t100\t5\n";
+
+/// A director with a script: from all commands so far to its lines. Without any it hangs up.
+struct Scripted<S> {
+    script: S,
+    said: Vec<String>,
+    /// The same with their arguments.
+    sent: Vec<u8>,
+    lines: VecDeque<&'static str>,
+}
+
+impl<S> Scripted<S> {
+    fn new(script: S) -> Scripted<S> {
+        Scripted {
+            script,
+            said: Vec::new(),
+            sent: Vec::new(),
+            lines: VecDeque::new(),
+        }
+    }
+}
+
+impl<S: Fn(&[String]) -> Option<&'static str> + Send> Conversation for Scripted<S> {
+    type Fault = String;
+    const COUNTS_BEFORE: u32 = 1;
+    const RESTORES_BY: usize = 2;
+
+    async fn say(&mut self, command: &Command<'_>) -> Result<(), String> {
+        self.said.push(command.word().to_owned());
+        command.write(&mut self.sent);
+        self.lines =
+            (self.script)(&self.said).map_or_else(VecDeque::new, |it| it.split('\n').collect());
+        Ok(())
+    }
+
+    async fn reply(&mut self, command: &Command<'_>) -> Result<Vec<u8>, String> {
+        let line = self.lines.pop_front();
+        line.map(|line| line.as_bytes().to_vec())
+            .ok_or_else(|| format!("hung up on {}", command.word()))
+    }
+
+    async fn long_order(&mut self, order: Command<'_>, _: Option<u32>) -> Result<Answer, String> {
+        Ok(Answer::of(&self.ask(&order).await?))
+    }
+
+    async fn is_homing(&mut self) -> Result<bool, String> {
+        Ok(true)
+    }
+
+    async fn pause(&mut self, _: Duration) {}
+
+    fn unexpected(&self, what: &dyn Display) -> String {
+        what.to_string()
+    }
+}
+
+fn now<T>(conversation: impl Future<Output = T>) -> T {
+    match pin!(conversation).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(done) => done,
+        Poll::Pending => panic!("a script waits for nothing"),
+    }
+}
+
+#[test]
+fn a_backend_comes_up_unless_its_drain_goes_on() {
+    for (cancelled, reply, last) in [
+        ("OK", "OK", "HOST-UP"),
+        // Another operator has ended it in between.
+        ("NOTFOUND", "OK", "HOST-UP"),
+        ("TRYAGAIN", "TRYAGAIN", "HOMING-DRAIN-CANCEL"),
+    ] {
+        let mut director = Scripted::new(|said: &[String]| match said.last()?.as_str() {
+            "HOST-LIST" => Some(UP),
+            "HOMING-DRAIN-LIST" => Some(DRAIN),
+            "HOMING-DRAIN-CANCEL" => Some(cancelled),
+            _ => Some("OK"),
+        });
+        let done = now(backends::up(&mut director, BACKEND)).expect("a reply");
+        assert_eq!(done.ended.reply, Answer::of(reply.as_bytes()));
+        let mut orders = director.said.iter().filter(|it| !it.ends_with("-LIST"));
+        assert_eq!(orders.next_back().map(String::as_str), Some(last));
+    }
+}
+
+#[test]
+fn a_drain_has_the_rate_that_its_time_needs() {
+    // Three users are there.
+    let rate = |users: u32| Pace::Rate(users.try_into().expect("not 0"));
+    for (pace, gentle, order) in [
+        (rate(7), None, "HOMING-DRAIN\t10.0.0.1\t7"),
+        (Pace::Within(1), None, "HOMING-DRAIN\t10.0.0.1\t3"),
+        (
+            Pace::gentle(4),
+            Some(4),
+            "HOMING-GENTLY\t4\tHOMING-DRAIN\t10.0.0.1\t2",
+        ),
+        (rate(u32::MAX), None, "HOMING-DRAIN\t10.0.0.1\t100000"),
+    ] {
+        let mut director = Scripted::new(|said: &[String]| match said.last()?.as_str() {
+            "HOST-LIST" => Some(UP),
+            _ => Some("OK"),
+        });
+        let done = now(drain::begin(&mut director, BACKEND, pace, gentle));
+        assert_eq!(done.expect("a reply").ended.reply, Answer::OK);
+        let sent = String::from_utf8_lossy(&director.sent);
+        let orders: Vec<&str> = sent.lines().filter(|it| *it != "HOST-LIST").collect();
+        assert_eq!(orders, [order]);
+    }
+}
+
+#[test]
+fn an_order_about_a_director_tells_its_port() {
+    for (is_new, port, order) in [
+        (true, Some(9090), "DIRECTOR-ADD\t10.0.0.1\t9090\n"),
+        (false, None, "DIRECTOR-REMOVE\t10.0.0.1\n"),
+    ] {
+        let mut director = Scripted::new(|_: &[String]| Some("OK"));
+        let changed = now(ring::change(&mut director, BACKEND, port, is_new));
+        let changed = changed.expect("a reply");
+        assert_eq!((changed.port, changed.ended.state), (port, "done"));
+        assert_eq!(String::from_utf8_lossy(&director.sent), order);
+    }
+}
+
+#[test]
+fn a_change_names_the_tags_that_it_leaves_alone_if_it_can() {
+    for (after, tags) in [(Some(DOWN), &["t"][..]), (Some(UP), &[]), (None, &[])] {
+        let mut director = Scripted::new(|said: &[String]| match said.len() {
+            1 => Some(UP),
+            2 => Some("OK"),
+            _ => after,
+        });
+        let done = now(backends::change(
+            &mut director,
+            BACKEND,
+            Command::HostDown(BACKEND),
+        ));
+        let done = done.expect("a reply");
+        assert_eq!(done.ended.state, "done");
+        assert_eq!(done.tags_without_backend, tags);
+    }
+}
+
+#[test]
+fn a_restore_is_content_if_another_has_removed_a_backend() {
+    let dump =
+        Dump::parse("format = 1\nbackends = []\nremoved = [\"10.0.0.1\"]\n").expect("a dump");
+    let script = |said: &[String]| match said.last()?.as_str() {
+        "HOST-LIST" => Some(UP),
+        "HOMING-HEALTH" => Some(""),
+        _ => Some("NOTFOUND"),
+    };
+    for (dry_run, expected) in [(false, Some(Answer::OK)), (true, None)] {
+        let mut replies = Vec::new();
+        let restored = now(restore::restore(
+            || ready(Ok(Scripted::new(script))),
+            &dump,
+            false,
+            dry_run,
+            |_, reply| {
+                replies.push(reply);
+                Ok(None)
+            },
+        ));
+        let restored = restored.expect("replies").expect("a dump");
+        assert_eq!((restored.steps.len(), restored.others), (1, 0));
+        assert_eq!(replies, [expected]);
+    }
+}

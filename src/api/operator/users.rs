@@ -1,0 +1,179 @@
+//! Where a user is; moves and kicks.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::conversation::{Answer, Conversation};
+use super::sessions::{Ended, count, end_sessions, unconfirmed};
+use crate::documents::tags;
+use homing_core::ip_text::ip_text;
+use homing_wire::admin::read::{self, Host};
+use homing_wire::admin::{Command, Fact, LookupRow, Reply, User, Whose};
+
+/// The tags that are asked about: one, or all that backends have.
+pub fn wanted_tags(tag: Option<&str>, hosts: &[Host]) -> Vec<Vec<u8>> {
+    tag.map_or_else(|| tags(hosts), |tag| vec![tag.as_bytes().to_vec()])
+}
+
+/// A tag, where a user is under it, and what only a Homing tells as well.
+pub type Found = (Vec<u8>, LookupRow, Vec<Fact>);
+
+/// Asks where a user is under each tag. `why`: and what a Homing tells as well; from Dovecot nothing.
+pub async fn places<C: Conversation>(
+    director: &mut C,
+    user: &User<'_>,
+    tags: Vec<Vec<u8>>,
+    why: bool,
+) -> Result<Vec<Found>, C::Fault> {
+    let mut found = Vec::new();
+    for tag in tags {
+        let question = Command::UserLookup {
+            user: user.clone(),
+            tag: Cow::Borrowed(&tag),
+            why,
+        };
+        let line = director.ask(&question).await?;
+        if read::reply(&line) == Some(Reply::TryAgain) {
+            let what = "the director cannot hash the name (its director_username_hash)";
+            return Err(director.unexpected(&what));
+        }
+        let row = read::lookup(&line).map_err(|error| director.unexpected(&error))?;
+        found.push((tag, row, read::facts(&line)));
+    }
+    Ok(found)
+}
+
+/// What came of a move.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Moved {
+    /// The login name.
+    pub user: String,
+    /// Its hash.
+    pub hash: u32,
+    /// The backend's tag, empty for none.
+    pub tag: String,
+    /// Where the user was; null: nowhere.
+    pub from: Option<String>,
+    /// Where it is now.
+    pub to: String,
+    /// And of its sessions elsewhere than at `to`.
+    #[serde(flatten)]
+    pub ended: Ended,
+    /// Sessions that stay where they are, because the auth service names their backend: the address of each.
+    pub fixed_at: Vec<String>,
+}
+
+/// Moves a user, by name and hash, and ends its sessions elsewhere. `gentle` and `counts`: as in [`kick`].
+pub async fn move_user<C: Conversation>(
+    director: &mut C,
+    (name, hash): (&str, u32),
+    host: IpAddr,
+    gentle: Option<u32>,
+    counts: bool,
+) -> Result<Moved, C::Fault> {
+    let hosts = director.hosts().await?;
+    let user = User::Hash(hash);
+    let tag = hosts.iter().find(|it| it.ip == host);
+    let tag = tag.map(|it| it.tag.clone()).into_iter().collect();
+    let found = places(director, &user, tag, false).await?.pop();
+    let (tag, from) = found.map_or_else(Default::default, |it| (it.0, it.1.current));
+    let whose = counts.then(|| Whose::User {
+        user: user.clone(),
+        except: Some(host),
+    });
+    let order = Command::UserMove { user, host };
+    let ended = end_sessions(director, order, gentle, whose).await?;
+    Ok(Moved {
+        user: name.to_owned(),
+        hash,
+        tag: String::from_utf8_lossy(&tag).into_owned(),
+        from: from.map(|(ip, _)| ip_text(ip)),
+        to: ip_text(host),
+        fixed_at: match ended.reply {
+            Answer::OK => fixed(director, name, host).await,
+            _ => Vec::new(),
+        },
+        ended,
+    })
+}
+
+/// The backend of each session that a move to `host` leaves alone, because the auth service names it.
+async fn fixed<C: Conversation>(director: &mut C, user: &str, host: IpAddr) -> Vec<String> {
+    let question = Command::MailSessions {
+        user: Some(user.as_bytes().into()),
+        host: None,
+    };
+    // Only a Homing has any, and the move is done, whatever comes of this question.
+    let rows = match director.is_homing().await {
+        Ok(true) => director.rows(&question, read::mail_session).await,
+        _ => return Vec::new(),
+    };
+    let rows = rows.unwrap_or_default().into_iter();
+    let fixed = rows.filter(|row| row.is_fixed && row.backend != host);
+    let mut backends: Vec<String> = fixed.map(|row| ip_text(row.backend)).collect();
+    backends.sort();
+    backends
+}
+
+/// What came of a kick.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Kicked {
+    /// The login name, or the value of the passdb field.
+    pub user: String,
+    /// And of the sessions.
+    #[serde(flatten)]
+    pub ended: Ended,
+    /// Sessions of the same user hash under other names, which go on. Counted only if no session had this name.
+    pub sessions_of_other_names: Option<u64>,
+    /// Always empty: no kick takes a backend out of service.
+    pub tags_without_backend: Vec<String>,
+}
+
+/// Ends a user's sessions. `field`: those whose passdb field has this value, and nobody tells which these are.
+/// `gentle`: as in [`Conversation::long_order`]. `counts`: says how many have ended, which takes Dovecot a list of all.
+pub async fn kick<C: Conversation>(
+    director: &mut C,
+    user: &str,
+    field: Option<&str>,
+    gentle: Option<u32>,
+    counts: bool,
+) -> Result<Kicked, C::Fault> {
+    let value = Cow::Borrowed(user.as_bytes());
+    let whose = (counts && field.is_none()).then(|| Whose::Name(value.clone()));
+    let nowait = false;
+    let order = match field {
+        None => Command::UserKick {
+            user: value,
+            nowait,
+        },
+        Some(field) => Command::UserKickAlt {
+            field: Cow::Borrowed(field.as_bytes()),
+            value,
+            nowait,
+        },
+    };
+    let mut ended = end_sessions(director, order, gentle, whose).await?;
+    if counts && field.is_some() && ended.reply == Answer::OK {
+        ended.unconfirmed_directors = unconfirmed(director).await?;
+    }
+    let same = Whose::User {
+        user: User::Name(user.as_bytes().into()),
+        except: None,
+    };
+    Ok(Kicked {
+        user: user.to_owned(),
+        sessions_of_other_names: match (ended.sessions_ended, ended.sessions_survived) {
+            // The kick is done, whatever comes of this question.
+            (Some(0), Some(0)) => {
+                let others = count(director, &Command::Sessions(same), 1).await;
+                others.unwrap_or_default()
+            }
+            _ => None,
+        },
+        ended,
+        tags_without_backend: Vec::new(),
+    })
+}

@@ -1,0 +1,75 @@
+//! Certificates for mail readers: the keeper reads them at the start, and whenever they have changed.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+use std::time::Duration;
+
+use homing_mail::Secret;
+
+use super::Shared;
+use crate::keeper::KeeperEvent;
+use crate::tasks::sleep;
+use homing_proxy::certificate_files;
+
+/// How often the keeper is asked for news.
+const PAUSE: Duration = Duration::from_secs(5);
+
+impl Shared {
+    /// Before the first reader comes. Returns `events`, and what else the keeper says meanwhile.
+    pub(super) fn first_certificates(&self, mut events: Vec<KeeperEvent>) -> Vec<KeeperEvent> {
+        let files = self.mail.certificate_files();
+        if files.is_empty() {
+            return events;
+        }
+        let keeper = self.keeper.borrow();
+        match keeper.as_ref().and_then(|keeper| keeper.files(&mut events)) {
+            Some(fd) => self.new_certificates(fd),
+            // An older keeper knows nothing of them.
+            None => {
+                let contents = certificate_files::read(files);
+                self.mail.renew_certificates(&contents);
+            }
+        }
+        events
+    }
+
+    /// The keeper has read the files.
+    pub(super) fn new_certificates(&self, fd: OwnedFd) {
+        let mut file = File::from(fd);
+        let mut read = || {
+            let size = file.metadata()?.len();
+            // Made large enough at once: a buffer that grows leaves pieces of keys behind.
+            let mut bytes = Secret::new(Vec::with_capacity(size as usize + 64));
+            file.read_to_end(&mut bytes)?;
+            Ok::<_, std::io::Error>(bytes)
+        };
+        match read().map(|bytes| certificate_files::decode(&bytes)) {
+            Ok(Some(contents)) => {
+                for pair in certificate_files::missing(self.mail.certificate_files(), &contents) {
+                    let (cert, key) = (pair.cert.display(), pair.key.display());
+                    tracing::error!(
+                        "readers do not see {cert} with {key}: the keeper process goes by earlier settings, since not \
+                         only root can change the file, or it is an older one: restart Homing"
+                    );
+                }
+                self.mail.renew_certificates(&contents);
+            }
+            Ok(None) => {
+                tracing::error!("the keeper process has sent no certificates: restart Homing")
+            }
+            Err(error) => tracing::error!("certificates cannot be read from the keeper: {error}"),
+        }
+    }
+
+    /// Asks for news, until the end.
+    pub(super) async fn watch_certificates(self: Rc<Self>) {
+        while !self.stop.get() && !self.mail.certificate_files().is_empty() {
+            sleep(PAUSE).await;
+            if let Some(keeper) = &*self.keeper.borrow() {
+                keeper.ask_for_files(true);
+            }
+        }
+    }
+}

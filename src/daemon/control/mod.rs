@@ -1,0 +1,571 @@
+//! The control executor: signals, listeners that come and go, the rolling sweep, and what is told to
+//! the process that started us. It serves neither lookups nor the director ring, so that it may wait and take
+//! its time; it shares its CPU with the ring thread.
+//!
+//! At the end of the process listeners close first, then the serving cores, and the ring last. So other directors still
+//! learn of the last logins.
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `shared_handles` | what several threads have in common |
+//! | `certificates` | those for mail readers |
+//! | `listening` | gives listeners to the threads that accept from them |
+//! | `elsewhere` | work that blocks, on a thread of its own |
+//! | `reload` | the settings are read again |
+//! | `periodic` | expiry, the state for Dovecot's master, the watchdog |
+//! | `predecessor` | logins wait for a process that is still stopping |
+//! | `readers` | mail readers are let go at an orderly end |
+//! | `ready` | systemd hears that logins are answered |
+//! | `upgrade` | another process takes over |
+
+mod certificates;
+mod elsewhere;
+mod listening;
+mod periodic;
+mod predecessor;
+mod readers;
+mod ready;
+mod reload;
+mod shared_handles;
+mod upgrade;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::os::fd::{AsFd, OwnedFd};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use nix::errno::Errno;
+
+use super::dovecot_master::StatusReporter;
+use super::keeper::{Keeper, KeeperEvent};
+use super::signals::{ControlSource, Notice};
+use super::systemd;
+use super::takeover::restart;
+use super::takeover::take::{InheritedState, LeavingProcess};
+use super::tasks::{Tasks, begin, blocking, readable, sleep};
+use homing_api::Context;
+use homing_core::host_names::HostNames;
+use homing_core::ip_text::ip_text;
+use homing_core::ring::Input;
+use homing_core::snapshot::Snapshot;
+use homing_director::cores::Message;
+use homing_director::executor;
+use homing_director::health::{self, HealthThread};
+use homing_director::host_names::{self, HostNamesThread};
+use homing_director::lookup_service::{LookupService, StartError};
+use homing_director::messages::health::{Config, HealthHandle};
+use homing_director::messages::ring::LiveRingSettings;
+use homing_director::ring_io::ring_thread::RingThread;
+use homing_director::ring_io::{self, Driver};
+use homing_director::sessions;
+use homing_director::state::{self, SavedUsers, StateThread};
+use homing_net::{clock, threads};
+use homing_operator::admin_io;
+use homing_operator::admin_io::Configured;
+use homing_operator::admin_io::admin_thread::AdminThread;
+use homing_operator::http_io;
+use homing_operator::http_io::HttpThread;
+use homing_proxy::{self as proxy, MailThreads};
+use homing_relay::takeover::Carried;
+use homing_settings::network::SystemNetwork;
+use homing_settings::{Listener, Loaded, Problem};
+use homing_wire::health::MarkLine;
+use listening::{Accepted, Which};
+use periodic::{report_status, sweep, watch_over};
+use shared_handles::SharedHandles;
+use upgrade::Successor;
+
+pub use listening::Handed;
+pub use upgrade::Succession;
+
+/// How often Dovecot's master is told about the number of connections, at most.
+const STATUS_PAUSE: Duration = Duration::from_secs(1);
+
+/// What the control executor looks after.
+pub struct Control {
+    /// The serving cores.
+    pub lookups: LookupService,
+    /// Signals and the end of Dovecot's master.
+    pub source: ControlSource,
+    /// The process that makes listeners; `None` when they were all handed over.
+    pub keeper: Option<Keeper>,
+    /// The listeners given to the keeper, in its order.
+    pub kept: Vec<Listener>,
+    /// Dovecot's master, when it started us.
+    pub master: Option<StatusReporter>,
+    /// The machine of the ring.
+    pub driver: Driver,
+    /// How sessions are ended.
+    pub sessions: sessions::Config,
+    /// Sessions that are there already.
+    pub learnt: Vec<sessions::DovecotSession>,
+    /// Users that were saved.
+    pub saved: Option<SavedUsers>,
+    /// Who had set which backend's state.
+    pub marks: Vec<MarkLine>,
+    /// Where the state is kept; `None`: nowhere.
+    pub state: Option<state::Setup>,
+    /// Listeners that were handed over.
+    pub handed: Vec<Handed>,
+    /// Connections that the process before this one has left with systemd.
+    pub left: Vec<Carried>,
+    /// The process that this one takes over from, with everything that it had.
+    pub before: Option<InheritedState>,
+    /// How another process takes over from this one; `None`: none may.
+    pub succession: Option<Succession>,
+    /// What the HTTP interface needs of the settings; a reload puts another one in its place.
+    pub http: Arc<ArcSwap<http_io::Config>>,
+    /// How backends are checked.
+    pub health: Config,
+    /// How mail readers are served; `None`: there are no listeners for them.
+    pub mail: Option<proxy::config::Config>,
+    /// Host names of backends.
+    pub names: HostNames,
+    /// `resolve_interval`.
+    pub resolve_interval: Duration,
+    /// What happens on SIGHUP.
+    pub reload: Reload,
+}
+
+/// What a reload read from the settings file.
+pub type Read = Result<Loaded, Vec<Problem>>;
+
+/// See [`Reload::read`].
+pub type ReadAgain = Arc<dyn Fn() -> Read + Send + Sync>;
+
+/// See [`Reload::apply`].
+pub type Apply = Box<dyn FnMut(Read, &LookupService) -> Option<LiveRingSettings>>;
+
+/// How the settings are read again.
+pub struct Reload {
+    /// Reads the file. Names of servers are looked up, which may take seconds: called on a thread of
+    /// its own.
+    pub read: ReadAgain,
+    /// Takes over what can change. Returns what the ring needs, if the settings are right.
+    pub apply: Apply,
+}
+
+struct Shared {
+    lookups: LookupService,
+    ring: RingThread,
+    admin: AdminThread,
+    http: HttpThread,
+    names: HostNamesThread,
+    keep: Option<StateThread>,
+    health: HealthThread,
+    mail: MailThreads,
+    handle: Arc<HealthHandle>,
+    /// As they are after the last reload.
+    sessions: Arc<ArcSwap<sessions::Config>>,
+    /// Never borrowed across an await.
+    keeper: RefCell<Option<Keeper>>,
+    kept: Vec<Listener>,
+    stop: Cell<bool>,
+    /// How often the settings were read again.
+    reloads: Cell<u64>,
+    /// What this process was told while it could do nothing about it.
+    put_off: RefCell<VecDeque<Notice>>,
+    /// How many listeners were accepted from: the number of the next one.
+    listens: Cell<usize>,
+    /// Those of the keeper that are accepted from, by their place in its list.
+    listening: RefCell<HashMap<usize, Accepted>>,
+    /// A descriptor of each listener, of the keeper's and of others.
+    held: RefCell<BTreeMap<Which, OwnedFd>>,
+    /// Where those of others are.
+    places: RefCell<Vec<String>>,
+}
+
+/// Runs until told to stop; then everything is closed, and what was made is removed.
+///
+/// # Errors
+/// The executor cannot be made.
+pub fn run(mut control: Control, made: Vec<KeeperEvent>) -> Result<(), StartError> {
+    if let Some(before) = &control.before {
+        control.driver.inherit_lease(before.lease());
+    }
+    let handles = SharedHandles::new(&control.sessions)?;
+    // Taken before the ring thread can change it.
+    let lookups = &control.lookups;
+    let initial = lookups.user_table().snapshot();
+    let context = context(&control.driver, &initial);
+    let ring = start_ring(
+        control.driver,
+        control.sessions,
+        (control.learnt, control.saved),
+        lookups,
+        &handles,
+    )?;
+    let admin = prepare_admin(
+        (initial, configured(&control.reload)),
+        context,
+        lookups,
+        &ring,
+        &handles,
+    )?;
+    let names = HostNamesThread::start(host_names::Setup {
+        names: control.names,
+        interval: control.resolve_interval,
+        network: Arc::new(SystemNetwork),
+        user_table: Arc::clone(lookups.user_table()),
+        ring: ring.mailbox(),
+    });
+    let health = start_health((control.health, control.marks), &handles, lookups, &ring)?;
+    let keep = StateThread::start(control.state, lookups.user_table(), &handles.health);
+    let http = prepare_http(control.http, lookups, &admin, &handles, &ring);
+    let tasks = Tasks::new(threads::cpu_of_ring())?;
+    let shared = Shared {
+        mail: start_mail(control.mail, lookups, &handles)?,
+        lookups: control.lookups,
+        ring,
+        admin,
+        http,
+        names,
+        keep,
+        health,
+        handle: handles.health,
+        sessions: handles.sessions,
+        keeper: RefCell::new(control.keeper),
+        kept: control.kept,
+        stop: Cell::new(false),
+        reloads: Cell::new(0),
+        put_off: RefCell::default(),
+        listens: Cell::new(0),
+        listening: RefCell::default(),
+        held: RefCell::default(),
+        places: RefCell::default(),
+    };
+    let (relays, leaving) = match control.before {
+        Some(before) => shared.take_over(before)?,
+        None => (control.left, None),
+    };
+    shared.look_for_predecessor();
+    shared.begin_listening(shared.first_certificates(made), control.handed, &relays);
+    shared.take_up(relays);
+    let inputs = ControlInputs {
+        source: control.source,
+        reload: control.reload,
+        succession: control.succession,
+    };
+    tasks.run(look_after(shared, inputs, control.master, leaving));
+    Ok(())
+}
+
+fn start_mail(
+    config: Option<proxy::config::Config>,
+    lookups: &LookupService,
+    handles: &SharedHandles,
+) -> Result<MailThreads, StartError> {
+    let cores = lookups.cores().count();
+    let registry = &handles.sessions.load().own;
+    let table = lookups.user_table();
+    Ok(MailThreads::start(
+        config,
+        table,
+        registry,
+        cores,
+        executor::spawn_mail,
+    )?)
+}
+
+/// What control waits for, and what it needs then.
+struct ControlInputs {
+    source: ControlSource,
+    reload: Reload,
+    succession: Option<Succession>,
+}
+
+fn context(driver: &Driver, initial: &Snapshot) -> Context {
+    Context {
+        ring_port: driver.ring().members().me().port,
+        username_hash: Arc::clone(&initial.username_hash),
+        // Each connection of an operator has those of its time.
+        names: None,
+    }
+}
+
+fn start_ring(
+    driver: Driver,
+    sessions: sessions::Config,
+    (learnt, saved): (Vec<sessions::DovecotSession>, Option<SavedUsers>),
+    lookups: &LookupService,
+    handles: &SharedHandles,
+) -> Result<RingThread, StartError> {
+    let setup = ring_io::ring_thread::Setup {
+        driver,
+        sessions,
+        learnt,
+        saved,
+        notes: Arc::clone(lookups.user_table().notes()),
+        cores: Arc::clone(lookups.cores()),
+        replies: Arc::clone(&handles.replies),
+        ring_history: Arc::clone(&handles.ring_history),
+        health: Arc::clone(&handles.health),
+    };
+    RingThread::start(setup)
+}
+
+fn prepare_admin(
+    (initial, configured): (Arc<Snapshot>, Configured),
+    context: Context,
+    lookups: &LookupService,
+    ring: &RingThread,
+    handles: &SharedHandles,
+) -> std::io::Result<AdminThread> {
+    let (sessions, user_table) = (
+        Arc::clone(&handles.sessions),
+        Arc::clone(lookups.user_table()),
+    );
+    AdminThread::new(admin_io::Setup {
+        mail: Arc::clone(&sessions.load().own),
+        user_table: Arc::clone(lookups.user_table()),
+        initial,
+        configured,
+        cores: Arc::clone(lookups.cores()),
+        count: admin_io::counter(sessions, user_table, Arc::clone(&handles.ring_history)),
+        context,
+        ring: ring.mailbox(),
+        replies: Arc::clone(&handles.replies),
+        health: Arc::clone(&handles.health),
+        ring_history: Arc::clone(&handles.ring_history),
+    })
+}
+
+fn prepare_http(
+    config: Arc<ArcSwap<http_io::Config>>,
+    lookups: &LookupService,
+    admin: &AdminThread,
+    handles: &SharedHandles,
+    ring: &RingThread,
+) -> HttpThread {
+    HttpThread::new(http_io::Setup {
+        mail: Arc::clone(&handles.sessions.load().own),
+        config,
+        user_table: Arc::clone(lookups.user_table()),
+        cores: Arc::clone(lookups.cores()),
+        admin: admin.mailbox(),
+        ring: ring.mailbox(),
+        ring_history: Arc::clone(&handles.ring_history),
+        health: Arc::clone(&handles.health),
+    })
+}
+
+fn start_health(
+    (config, marks): (Config, Vec<MarkLine>),
+    handles: &SharedHandles,
+    lookups: &LookupService,
+    ring: &RingThread,
+) -> std::io::Result<HealthThread> {
+    HealthThread::start(health::Setup {
+        config,
+        marks,
+        user_table: Arc::clone(lookups.user_table()),
+        ring: ring.mailbox(),
+        handle: Arc::clone(&handles.health),
+        ring_history: Arc::clone(&handles.ring_history),
+    })
+}
+
+/// Reads the backends of the settings as they are now.
+fn configured(reload: &Reload) -> Configured {
+    let read = Arc::clone(&reload.read);
+    Arc::new(move || match read() {
+        Ok(loaded) => {
+            let servers = &loaded.settings.fixed.director_mail_servers;
+            Some(servers.iter().map(|server| server.ip).collect())
+        }
+        Err(problems) => {
+            for problem in problems {
+                tracing::error!("HOST-LIST-REMOVED: {problem}");
+            }
+            None
+        }
+    })
+}
+
+async fn look_after(
+    shared: Shared,
+    mut inputs: ControlInputs,
+    master: Option<StatusReporter>,
+    leaving: Option<LeavingProcess>,
+) {
+    let under_master = master.is_some();
+    let takes_over = leaving.is_some();
+    let shared = Rc::new(shared);
+    if let Some(leaving) = leaving {
+        // Two of one name would be no ring. Logins are served meanwhile.
+        if let Some(channel) = blocking(move || leaving.wait()).await.flatten() {
+            shared
+                .mail
+                .take_inherited_sessions(channel, shared.lookups.user_table());
+        }
+    }
+    shared.ring.feed(Input::Start);
+    begin(predecessor::admit_logins(Rc::clone(&shared)));
+    begin(sweep(Rc::clone(&shared)));
+    let keeper = Rc::clone(&shared);
+    begin(async move { keeper.watch_keeper().await });
+    begin(Rc::clone(&shared).watch_certificates());
+    if let Some(master) = master {
+        begin(report_status(master, Rc::clone(&shared)));
+    }
+    if !under_master {
+        begin(watch_over(Rc::clone(&shared)));
+    }
+    if !under_master {
+        begin(ready::tell(Rc::clone(&shared)));
+    }
+    if takes_over {
+        // The process before may have said it last some time ago.
+        let _ = systemd::notify("STATUS=\nWATCHDOG=1");
+    }
+    tracing::info!("ready: {} serving cores", shared.lookups.cores().count());
+    let successor = take_notices(&mut inputs, under_master, &shared).await;
+    let _marks = successor.is_none().then(|| shared.mark_as_stopping());
+    if successor.is_none() {
+        shared.ring.feed(Input::Hurry);
+        shared.dismiss_readers(&mut inputs.source).await;
+    }
+    shared.stop.set(true);
+    match successor {
+        Some(successor) => shared.make_way(successor),
+        None => shared.end(under_master),
+    }
+}
+
+/// Until the end; `Some`: another process has taken over.
+async fn take_notices(
+    inputs: &mut ControlInputs,
+    under_master: bool,
+    shared: &Shared,
+) -> Option<Successor> {
+    let ControlInputs {
+        source,
+        reload,
+        succession,
+    } = inputs;
+    loop {
+        if let Err(error) = readable(source.as_fd()).await {
+            tracing::error!("cannot wait for signals: {error}");
+            sleep(STATUS_PAUSE).await;
+        }
+        loop {
+            match shared.next_notice(source) {
+                Ok(Some(Notice::Terminate)) => {
+                    tracing::info!("stopping: SIGTERM");
+                    return None;
+                }
+                Ok(Some(Notice::MasterGone)) => {
+                    tracing::info!("stopping: Dovecot's master stops or reloads");
+                    return None;
+                }
+                Ok(Some(Notice::Interrupt)) if under_master => {}
+                Ok(Some(Notice::Interrupt)) => {
+                    tracing::info!("stopping: SIGINT");
+                    return None;
+                }
+                Ok(Some(Notice::Reload)) => shared.reload(reload, source).await,
+                Ok(Some(Notice::Upgrade)) => {
+                    let successor = shared.upgrade(succession.as_ref(), source).await;
+                    if successor.is_some() {
+                        return successor;
+                    }
+                }
+                Ok(Some(Notice::User)) => shared.log_state(),
+                Ok(None) => break,
+                Err(error) => {
+                    tracing::error!("cannot read signals: {error}");
+                    break;
+                }
+            }
+        }
+    }
+}
+
+impl Shared {
+    fn next_notice(&self, source: &mut ControlSource) -> Result<Option<Notice>, Errno> {
+        let earlier = self.put_off.borrow_mut().pop_front();
+        earlier.map_or_else(|| source.notice(), |notice| Ok(Some(notice)))
+    }
+
+    /// Hears from the process before this one that everything is ours now.
+    fn take_over(
+        &self,
+        mut before: InheritedState,
+    ) -> Result<(Vec<Carried>, Option<LeavingProcess>), StartError> {
+        before
+            .wait_for_the_word()
+            .map_err(|error| StartError::NotWanted(error.to_string()))?;
+        let keeper = before.keeper.take();
+        *self.keeper.borrow_mut() = keeper.map(Keeper::taken_over);
+        let relays = std::mem::take(&mut before.relays);
+        Ok((relays, Some(before.leaving())))
+    }
+
+    /// Serves connections of the process before this one, each core as many.
+    fn take_up(&self, relays: Vec<Carried>) {
+        let cores = self.lookups.cores();
+        for (at, relay) in relays.into_iter().enumerate() {
+            cores.send(at % cores.count(), Message::TakeUp(Box::new(relay)));
+        }
+    }
+
+    /// Closes everything, and removes what was made.
+    fn end(&self, under_master: bool) {
+        if !under_master {
+            // Nothing more can be done when systemd does not listen any more.
+            let _ = systemd::notify("STOPPING=1");
+        }
+        // New logins find no socket before the ones under way are cut, and neighbours that come back
+        // at once find nobody.
+        self.ring.stop_listening();
+        self.http.leave();
+        self.mail.leave();
+        // Anyone who ends has no say any more.
+        self.health.leave();
+        self.admin.leave();
+        self.held.borrow_mut().clear();
+        if let Some(keeper) = self.keeper.borrow_mut().take() {
+            keeper.stop();
+        }
+        if under_master || !restart::leave(self.lookups.cores()) {
+            self.lookups.stop();
+        }
+        // Last of all: the users of the last lookups are still told to the others.
+        self.ring.leave();
+        if let Some(keep) = &self.keep {
+            keep.leave();
+        }
+        tracing::info!("stopped");
+    }
+
+    /// One line about users, the ring and lookups each, and one about each core (SIGUSR1).
+    fn log_state(&self) {
+        let user_table = self.lookups.user_table();
+        let snapshot = user_table.snapshot();
+        let users = user_table.users_per_backend(clock::wall(), &snapshot);
+        let mut line = format!("users: total={}", users.iter().sum::<u64>());
+        for (backend, users) in snapshot.backends.iter().zip(&users) {
+            if let Some(backend) = backend {
+                line.push_str(&format!(" backend {}={users}", ip_text(backend.ip)));
+            }
+        }
+        tracing::info!("{line}");
+        if let Some(line) = self.ring.summary() {
+            tracing::info!("{line}");
+        }
+        if let Some(keep) = &self.keep {
+            tracing::info!("{}", keep.summary());
+        }
+        for line in self.mail.state_lines() {
+            tracing::info!("{line}");
+        }
+        let counted = self.lookups.cores().counted();
+        for (core, stats) in &counted.by_core {
+            tracing::info!("core {core}: {}", stats.of_core());
+        }
+        tracing::info!("{}", counted.sum.summary());
+    }
+}

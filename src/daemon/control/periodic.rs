@@ -1,0 +1,54 @@
+//! What control does again and again while the director serves.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{STATUS_PAUSE, Shared};
+use crate::dovecot_master::StatusReporter;
+use crate::tasks::sleep;
+use crate::watchdog::Watchdog;
+use homing_core::ring::Input;
+use homing_core::users::SHARDS;
+use homing_net::clock;
+
+/// Every shard is swept once in this many rounds of [`SWEEP_PAUSE`].
+const SWEEP_ROUNDS: usize = 40;
+const SWEEP_PAUSE: Duration = Duration::from_millis(250);
+
+/// Forgets users whose time is over, a few shards at a time.
+pub(super) async fn sweep(shared: Rc<Shared>) {
+    let mut swept = 0;
+    while !shared.stop.get() {
+        sleep(SWEEP_PAUSE).await;
+        let user_table = shared.lookups.user_table();
+        let shards = SHARDS.div_ceil(SWEEP_ROUNDS);
+        user_table.sweep(shards, clock::wall());
+        swept += shards;
+        if swept >= SHARDS {
+            swept -= SHARDS;
+            shared.ring.feed(Input::Swept);
+        }
+    }
+}
+
+/// Tells Dovecot's master how many connections there are.
+pub(super) async fn report_status(mut master: StatusReporter, shared: Rc<Shared>) {
+    while !shared.stop.get() {
+        let connections = u32::try_from(shared.lookups.cores().connections()).unwrap_or(u32::MAX);
+        if let Err(error) = master.update(connections, Duration::from_nanos(clock::mono().0)) {
+            tracing::error!("cannot tell Dovecot's master how many connections fit: {error}");
+        }
+        sleep(STATUS_PAUSE).await;
+    }
+}
+
+/// Tells systemd's watchdog that the director lives.
+pub(super) async fn watch_over(shared: Rc<Shared>) {
+    let watchdog = Watchdog {
+        cores: Arc::clone(shared.lookups.cores()),
+        mail: shared.mail.liveness(),
+        ring: shared.ring.mailbox(),
+    };
+    watchdog.watch(|| shared.stop.get()).await;
+}

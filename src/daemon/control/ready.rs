@@ -1,0 +1,40 @@
+//! What systemd hears when logins are answered.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::Shared;
+use crate::systemd;
+use crate::tasks::sleep;
+use homing_net::clock;
+
+/// A ring that has not come together by then is no reason to fail a start, which systemd would after 90 s.
+const LIMIT: Duration = Duration::from_secs(20);
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// Tells systemd as soon as a login that comes now is answered now: a director that joins a ring knows no users
+/// before its neighbours have told it of them, or can be asked.
+pub(super) async fn tell(shared: Rc<Shared>) {
+    let limit = clock::mono().after(clock::nanos(LIMIT));
+    while !shared.answers() {
+        if clock::mono() >= limit {
+            tracing::info!("the ring is not complete yet: logins wait for it");
+            break;
+        }
+        sleep(PAUSE).await;
+    }
+    // A process that stops, or makes way for another one, has nothing more to say.
+    if shared.stop.get() {
+        return;
+    }
+    if let Err(error) = systemd::notify("READY=1") {
+        tracing::warn!("cannot tell systemd that we are ready: {error}");
+    }
+}
+
+impl Shared {
+    fn answers(&self) -> bool {
+        let snapshot = self.lookups.user_table().snapshot();
+        self.stop.get() || snapshot.handshaked || snapshot.asks
+    }
+}

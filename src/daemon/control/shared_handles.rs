@@ -1,0 +1,29 @@
+//! What several threads have in common.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+
+use homing_director::messages::health::HealthHandle;
+use homing_director::messages::ring::Replies;
+use homing_director::ring_history::RingHistory;
+use homing_director::sessions;
+
+/// See the module.
+pub(super) struct SharedHandles {
+    pub(super) replies: Arc<Replies>,
+    pub(super) ring_history: Arc<RingHistory>,
+    pub(super) health: Arc<HealthHandle>,
+    pub(super) sessions: Arc<ArcSwap<sessions::Config>>,
+}
+
+impl SharedHandles {
+    pub(super) fn new(sessions: &sessions::Config) -> std::io::Result<SharedHandles> {
+        Ok(SharedHandles {
+            replies: Arc::new(Replies::new()?),
+            ring_history: Arc::new(RingHistory::default()),
+            health: Arc::new(HealthHandle::new()?),
+            sessions: Arc::new(ArcSwap::from_pointee(sessions.clone())),
+        })
+    }
+}

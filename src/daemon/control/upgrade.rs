@@ -1,0 +1,239 @@
+//! SIGUSR2: the program is started again and takes over, or everything stays as it is.
+
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use super::Shared;
+use super::elsewhere::elsewhere;
+use super::listening::Which;
+use crate::keeper::{Keeper, messages};
+use crate::signals::{ControlSource, Notice};
+use crate::systemd;
+use crate::takeover::give::{HandoverState, NewProcess, Program};
+use crate::tasks::sleep;
+use homing_core::ring::Input;
+use homing_core::state::Head;
+use homing_director::pause::Paused;
+use homing_net::clock;
+use homing_wire::takeover::{Listeners, Offer};
+
+/// Users that are being moved are waited for, for longer than a move takes by default: the next process
+/// would not know that their old sessions are still about to end.
+const MOVES_LIMIT: Duration = Duration::from_secs(40);
+const MOVES_PAUSE: Duration = Duration::from_millis(250);
+/// How long operators may be busy: what they order takes milliseconds.
+const REST_LIMIT: Duration = Duration::from_secs(2);
+
+/// What the next process is, and what it must know to read the users.
+#[derive(Debug)]
+pub struct Succession {
+    /// The program.
+    pub program: Program,
+    /// The settings that say what users mean; the time in it does not count.
+    pub head: Head,
+}
+
+/// Another process serves now.
+pub(super) struct Successor {
+    next: NewProcess,
+    /// Orders, and the state on the disk, are its business.
+    _resting: [Option<Paused>; 2],
+}
+
+impl Shared {
+    /// Lets the program take over. `None`: it did not, which was logged.
+    pub(super) async fn upgrade(
+        &self,
+        how: Option<&Succession>,
+        source: &mut ControlSource,
+    ) -> Option<Successor> {
+        let done = match how {
+            Some(_) if std::process::id() == 1 => {
+                Err("its end would be that of the container, whose first process it is".to_owned())
+            }
+            Some(how) => self.try_upgrade(how, source).await,
+            None => Err(
+                "only a director that homing run has started can be taken over; Dovecot's master \
+                 starts its own again when it is reloaded"
+                    .to_owned(),
+            ),
+        };
+        done.inspect_err(|why| {
+            tracing::error!("upgrade: given up, this process goes on: {why}");
+            // Nothing can be done when systemd does not listen.
+            let _ = systemd::notify(&format!("STATUS=upgrade given up: {why}"));
+        })
+        .ok()
+    }
+
+    async fn try_upgrade(
+        &self,
+        how: &Succession,
+        source: &mut ControlSource,
+    ) -> Result<Successor, String> {
+        tracing::info!("upgrade: starting the new process");
+        // Nothing can be done when systemd does not listen.
+        let _ = systemd::notify("STATUS=upgrade: starting the new process");
+        let mut next = self.start(how, source).await?;
+        self.wait_for_moves(source).await?;
+        // More may follow.
+        self.ring.feed(Input::Hurry);
+        sleep(MOVES_PAUSE).await;
+        self.wait_for_moves(source).await?;
+        // From here on this executor does nothing else: what the keeper says meanwhile is for the next.
+        let paused = self.rest()?;
+        let began = clock::mono();
+        // The new process finds late readers in the kernel's queue.
+        self.mail.pause();
+        let gone = self.show_all(&mut next, &how.head).and_then(|end| {
+            let told = next.go().map(|()| end);
+            told.inspect_err(|_| self.lookups.cores().thaw())
+        });
+        let end = gone.inspect_err(|_| self.mail.resume())?;
+        let millis = clock::mono().since(began) / 1_000_000;
+        let (relays, parked, pid) = (end.relays, end.parked, next.pid());
+        tracing::info!(
+            "upgrade: process {pid} has taken over {relays} connections and {parked} lookups that wait; \
+             logins stood still for {millis} ms"
+        );
+        Ok(Successor {
+            next,
+            _resting: paused,
+        })
+    }
+
+    async fn start(
+        &self,
+        how: &Succession,
+        source: &mut ControlSource,
+    ) -> Result<NewProcess, String> {
+        let offer = self.offer()?;
+        let program = how.program.clone();
+        // It is ended if nobody wants it any more.
+        let start = move || NewProcess::start(&program, &offer);
+        elsewhere("upgrade", start, || self.heed(source)).await?
+    }
+
+    /// Keeps what this process is told meanwhile for later, and goes on unless it is to end.
+    fn heed(&self, source: &mut ControlSource) -> Result<(), String> {
+        let ends = self.put_off_notices(source, [Notice::Terminate, Notice::Interrupt]);
+        // One at a time.
+        let is_other = |notice: &Notice| *notice != Notice::Upgrade;
+        self.put_off.borrow_mut().retain(is_other);
+        if ends {
+            return Err("it was told to end".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Nobody changes what is shown from here on, or writes where the next process will.
+    fn rest(&self) -> Result<[Option<Paused>; 2], String> {
+        let operators = self.admin.rest(REST_LIMIT);
+        let operators = operators.ok_or("the thread of the admin listeners is busy")?;
+        // When the ring has answered this, all earlier orders are carried out.
+        self.ring
+            .summary()
+            .ok_or("the thread of the ring is busy")?;
+        let state = match &self.keep {
+            Some(keep) => Some(
+                keep.rest()
+                    .ok_or("the state is being written for too long")?,
+            ),
+            None => None,
+        };
+        Ok([Some(operators), state])
+    }
+
+    fn offer(&self) -> Result<Offer, String> {
+        let kept = messages::encode_listeners(&self.kept).map_err(|error| error.to_string())?;
+        let kinds = self.kept.iter().map(|it| it.kind.name().to_owned());
+        Ok(Offer {
+            kept,
+            kinds: kinds.collect(),
+            handed: self.places.borrow().clone(),
+        })
+    }
+
+    async fn wait_for_moves(&self, source: &mut ControlSource) -> Result<(), String> {
+        let nanos = clock::nanos(MOVES_LIMIT);
+        let end = clock::mono().after(nanos);
+        let user_table = self.lookups.user_table();
+        loop {
+            let mut moving = 0;
+            user_table.each_shard(clock::wall(), &user_table.snapshot(), |entries| {
+                moving += entries.iter().filter(|entry| entry.is_killing()).count();
+            });
+            if moving == 0 {
+                return Ok(());
+            }
+            if clock::mono() >= end {
+                return Err(format!(
+                    "{moving} users are being moved: upgrade when that is over"
+                ));
+            }
+            self.heed(source)?;
+            sleep(MOVES_PAUSE).await;
+        }
+    }
+
+    fn show_all(
+        &self,
+        next: &mut NewProcess,
+        head: &Head,
+    ) -> Result<homing_wire::takeover::End, String> {
+        let keeper = self.keeper.borrow();
+        let held = self.held.borrow();
+        let marks = self.handle.marks();
+        let mut shown = HandoverState {
+            cores: self.lookups.cores(),
+            user_table: self.lookups.user_table(),
+            head,
+            marks: &marks,
+            listeners: Listeners {
+                keeper: keeper.is_some(),
+                ..Listeners::default()
+            },
+            descriptors: keeper.iter().map(Keeper::as_fd).collect(),
+        };
+        for (which, fd) in &*held {
+            match *which {
+                Which::Kept(at) => shown.listeners.kept.push(number(at)),
+                Which::Handed(at) => shown.listeners.handed.push(number(at)),
+            }
+            shown.descriptors.push(fd.as_fd());
+        }
+        next.show_all(&shown)
+    }
+
+    /// Ends everything that the other process does not do already.
+    pub(super) fn make_way(&self, mut successor: Successor) {
+        let pid = successor.next.pid();
+        // Before it says that it is ready, or systemd would not believe it.
+        if let Err(error) = systemd::notify(&format!("MAINPID={pid}")) {
+            tracing::warn!("cannot tell systemd that process {pid} has taken over: {error}");
+        }
+        if let Some(keeper) = self.keeper.borrow_mut().take() {
+            keeper.let_go();
+        }
+        self.held.borrow_mut().clear();
+        let readers = self.mail.retire(true, Duration::MAX);
+        self.ring.stop_listening();
+        self.http.leave();
+        self.health.leave();
+        // Operators' connections end with this process: nothing is taken from them any more.
+        self.ring.leave();
+        successor.next.gone(readers.is_some());
+        if let Some(limit) = readers {
+            let seconds = limit.as_secs();
+            tracing::info!("upgrade: mail readers may go on here for {seconds} s at most");
+            self.mail
+                .hand_over(successor.next.channel(), self.lookups.user_table());
+        }
+        self.mail.leave();
+        tracing::info!("upgrade: done, this process ends");
+    }
+}
+
+fn number(at: usize) -> u32 {
+    u32::try_from(at).unwrap_or(u32::MAX)
+}

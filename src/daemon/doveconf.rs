@@ -1,0 +1,81 @@
+//! What Dovecot itself makes of a configuration: the output of its `doveconf -n`.
+
+use std::io::{self, Read};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use homing_net::threads::{self, Cpus};
+
+/// Longest output in bytes.
+const MAX_OUTPUT: u64 = 16 << 20;
+/// How long it may take: it looks up the names of hosts.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Runs `doveconf -n` on a file. `None`: there is no such program. Errors: why it refuses the file, in its words.
+pub fn print(file: &Path) -> Option<Result<String, String>> {
+    // Not what could be taken for an option.
+    let file = std::path::absolute(file).ok()?;
+    let child = Command::new("doveconf")
+        .args(["-n", "-c"])
+        .arg(file)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn();
+    match child {
+        Ok(child) => Some(wait(child)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) => Some(Err(error.to_string())),
+    }
+}
+
+fn wait(mut child: Child) -> Result<String, String> {
+    let (sender, receiver) = mpsc::channel();
+    let pipes: [(bool, Option<Box<dyn Read + Send>>); 2] = [
+        (true, child.stdout.take().map(|pipe| Box::new(pipe) as _)),
+        (false, child.stderr.take().map(|pipe| Box::new(pipe) as _)),
+    ];
+    for (is_output, pipe) in pipes {
+        let (sender, pipe) = (sender.clone(), pipe.expect("piped"));
+        let started = threads::spawn("doveconf", Cpus::All, move || {
+            let mut bytes = Vec::new();
+            let read = pipe.take(MAX_OUTPUT + 1).read_to_end(&mut bytes);
+            // Nobody waits any more after the limit.
+            let _ = sender.send((is_output, read.map(|_| bytes)));
+        });
+        started.expect("a thread for a pipe");
+    }
+    let (mut output, mut errors) = (String::new(), String::new());
+    let mut fault = None;
+    for _ in 0..2 {
+        match receiver.recv_timeout(LIMIT) {
+            Ok((_, Ok(bytes))) if bytes.len() as u64 > MAX_OUTPUT => {
+                fault = Some(format!("it prints more than {MAX_OUTPUT} bytes"));
+            }
+            Ok((true, Ok(bytes))) => output = String::from_utf8_lossy(&bytes).into_owned(),
+            Ok((false, Ok(bytes))) => errors = String::from_utf8_lossy(&bytes).into_owned(),
+            Ok((_, Err(error))) => fault = Some(error.to_string()),
+            Err(_) => fault = Some(format!("no answer in {} s", LIMIT.as_secs())),
+        }
+        if fault.is_some() {
+            // It may have ended by itself.
+            let _ = child.kill();
+            break;
+        }
+    }
+    let status = child.wait().map_err(|error| error.to_string())?;
+    match fault {
+        Some(fault) => Err(fault),
+        None if status.success() => Ok(output),
+        None => Err(reason(&errors)),
+    }
+}
+
+/// The line that says why it gave up, without warnings and the program's name.
+fn reason(errors: &str) -> String {
+    let fatal = errors.lines().find_map(|line| line.split_once("Fatal: "));
+    let last = errors.lines().last().unwrap_or_default();
+    fatal.map_or(last, |(_, reason)| reason).trim().to_owned()
+}

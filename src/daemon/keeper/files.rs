@@ -1,0 +1,112 @@
+//! Files that the main process may ask for: certificates and keys, which the user who runs often may not read. Which ones
+//! is said at the start, and later by the settings file if root alone can change that. So nobody who has become that user
+//! can ask for others.
+
+use std::fs::File;
+use std::io::{self, Seek as _, Write as _};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use nix::errno::Errno;
+use nix::sys::memfd::{MFdFlags, memfd_create};
+use nix::unistd::geteuid;
+
+use super::messages::{FILES, Readable, send};
+use homing_proxy::certificate_files::{self, Mark};
+use homing_settings as settings;
+
+/// See the module.
+pub(super) struct Files {
+    readable: Readable,
+    /// As the main process knows them.
+    last_sent: Vec<Mark>,
+}
+
+impl Files {
+    pub fn new(readable: Readable) -> Files {
+        Files {
+            readable,
+            last_sent: Vec::new(),
+        }
+    }
+
+    /// Another main process may have other settings.
+    pub fn look_up(&mut self) {
+        let settings = self.readable.settings.as_deref();
+        let settings = settings.filter(|file| !geteuid().is_root() || is_roots(file));
+        if let Some(named) = settings.and_then(settings::certificates) {
+            self.readable.certificate = named;
+        }
+    }
+
+    /// Sends what is in them; with `only_news` nothing if none has changed.
+    pub fn tell(&mut self, main: BorrowedFd<'_>, only_news: bool) {
+        let marks = certificate_files::marks(&self.readable.certificate);
+        if only_news && marks == self.last_sent {
+            return;
+        }
+        // The main process asks again for files that cannot be sent now.
+        if self.send(main).is_ok() {
+            self.last_sent = marks;
+        }
+    }
+
+    fn send(&self, main: BorrowedFd<'_>) -> io::Result<()> {
+        let contents = certificate_files::read(&self.readable.certificate);
+        // Larger than a packet, and in nobody's file system.
+        let file = memfd_create("certificates", MFdFlags::MFD_CLOEXEC)?;
+        let mut file = File::from(file);
+        file.write_all(&certificate_files::encode(&contents))?;
+        file.rewind()?;
+        send(main, FILES.as_bytes(), &[file.as_fd()]).map_err(Errno::into)
+    }
+}
+
+/// Whether root alone can change a file, or put another one in its place.
+fn is_roots(file: &Path) -> bool {
+    let is_roots = |part: &Path| {
+        part.symlink_metadata().is_ok_and(|meta| {
+            // There everybody can make files, and nobody can replace root's.
+            let is_sticky = meta.is_dir() && meta.mode() & libc::S_ISVTX != 0;
+            meta.uid() == 0 && (meta.mode() & 0o022 == 0 || is_sticky)
+        })
+    };
+    // A link may lead elsewhere a moment later.
+    let is_direct = file.canonicalize().is_ok_and(|real| real == file);
+    is_direct && file.ancestors().all(is_roots)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
+
+    use super::*;
+
+    #[test]
+    fn settings_count_that_root_alone_can_change() {
+        // Files of anybody else never count.
+        let is_root = geteuid().is_root();
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path().canonicalize().unwrap();
+        let (file, link) = (dir.join("homing.toml"), dir.join("link"));
+        fs::write(&file, "").unwrap();
+        symlink(&file, &link).unwrap();
+        let open = |path: &Path, mode| fs::set_permissions(path, Permissions::from_mode(mode));
+        open(&file, 0o644).unwrap();
+        assert_eq!(is_roots(&file), is_root);
+        assert!(!is_roots(&link));
+        open(&file, 0o664).unwrap();
+        assert!(!is_roots(&file), "its group can write");
+        open(&file, 0o644).unwrap();
+        open(&dir, 0o777).unwrap();
+        assert!(!is_roots(&file), "anybody can replace it");
+        open(&dir, 0o1777).unwrap();
+        assert_eq!(is_roots(&file), is_root);
+        if is_root {
+            chown(&file, Some(65534), None).unwrap();
+        }
+        assert!(!is_roots(&file), "it is somebody else's");
+    }
+}

@@ -1,0 +1,31 @@
+//! The daemon's life: start, reload, upgrade and stop, alone or under a service manager.
+//!
+//! | modules | what they are about |
+//! |---|---|
+//! | [`start`], [`preflight`] | from a configuration file to running threads |
+//! | [`control`], `tasks`, [`signals`], [`watchdog`] | the thread that starts, reloads and ends all others |
+//! | [`keeper`], [`sockets`] | listeners, and the process that makes them |
+//! | [`takeover`] | an upgrade |
+//! | [`systemd`], [`dovecot_master`] | service managers |
+//! | [`log_queue`], [`journal`], [`dovecot_log`], [`console`] | the log, and messages before it is open |
+//! | [`doveconf`] | what Dovecot itself makes of its configuration |
+
+// First, since its macro is for the others.
+#[macro_use]
+pub mod console;
+
+pub mod control;
+pub mod doveconf;
+pub mod dovecot_log;
+pub mod dovecot_master;
+pub mod journal;
+pub mod keeper;
+pub mod log_queue;
+pub mod preflight;
+pub mod signals;
+pub mod sockets;
+pub mod start;
+pub mod systemd;
+pub mod takeover;
+mod tasks;
+pub mod watchdog;

@@ -1,0 +1,76 @@
+//! Descriptors that systemd hands over: of socket units, and of this service's process before this one.
+
+use std::os::fd::OwnedFd;
+
+use super::direct::OpenListener;
+use super::refused::Refused;
+use crate::keeper::{self, KeeperEvent};
+use crate::sockets::BindClass;
+use crate::systemd;
+use crate::takeover::restart;
+use homing_settings::{self as settings, Settings};
+
+/// What there is to listen on.
+pub(super) struct Adopted {
+    /// Listeners of socket units.
+    pub(super) handed: Vec<OpenListener>,
+    /// All others.
+    pub(super) made_by_keeper: Vec<settings::Listener>,
+    /// Sockets that a keeper has made before.
+    pub(super) stored: Vec<(String, OwnedFd)>,
+    /// Connections, for [`restart::find`].
+    pub(super) left: Vec<(String, OwnedFd)>,
+}
+
+/// Listeners that systemd made are recognised by their address; the keeper makes the others.
+pub(super) fn sort_out(
+    settings: &Settings,
+    adopted: Vec<(String, OwnedFd)>,
+) -> Result<Adopted, Refused> {
+    let mut kept = settings.fixed.listeners.clone();
+    let (mut handed, mut stored, mut left) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, fd) in adopted {
+        if keeper::is_stored(&name) {
+            stored.push((name, fd));
+            continue;
+        }
+        if restart::is_left(&name) {
+            left.push((name, fd));
+            continue;
+        }
+        let Some(at) = kept
+            .iter()
+            .position(|listener| systemd::is_at(&fd, &listener.place))
+        else {
+            return Err(Refused::config(format!(
+                "systemd hands over a socket ({name}) that no [[listener]] has the path or address \
+                 of: make the settings and the socket unit agree"
+            )));
+        };
+        let listener = kept.remove(at);
+        handed.push((listener.kind, fd, listener.place));
+    }
+    Ok(Adopted {
+        handed,
+        made_by_keeper: kept,
+        stored,
+        left,
+    })
+}
+
+/// A listener that may appear when Dovecot starts is waited for; any other problem ends the start.
+pub(super) fn refuse_problem(event: &KeeperEvent) -> Result<(), Refused> {
+    match event {
+        KeeperEvent::Problem {
+            class: BindClass::Waiting,
+            ..
+        } => Ok(()),
+        KeeperEvent::Problem {
+            class: BindClass::Config,
+            text,
+            ..
+        } => Err(Refused::config(text.clone())),
+        KeeperEvent::Problem { text, .. } => Err(Refused::environment(text.clone())),
+        KeeperEvent::Made { .. } | KeeperEvent::Files(_) | KeeperEvent::FirstRoundDone => Ok(()),
+    }
+}

@@ -1,0 +1,283 @@
+//! What is wrong with settings beyond their text: files that cannot be read, places where nobody can listen.
+//! `homing check` and every start look for it here, with the rights of the user who will run.
+
+use std::fs::File;
+use std::path::Path;
+
+use nix::fcntl::{AT_FDCWD, AtFlags};
+use nix::unistd::{AccessFlags, faccessat};
+
+use super::refused::Refused;
+use super::{http, ring};
+use crate::preflight;
+use crate::preflight::Exit;
+use crate::sockets::{BindClass, bind_obstacle};
+use homing_director::health::target::Target;
+use homing_director::privileges::{self, Account, PrivilegeError};
+use homing_director::state;
+use homing_net::clock;
+use homing_proxy as proxy;
+use homing_proxy::certificate_files;
+use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
+use homing_settings::{FlushUri, Listener, Settings};
+
+/// One fault, in a sentence that names the setting.
+#[derive(Debug)]
+pub struct Fault {
+    /// The cause and the remedy.
+    pub sentence: String,
+    /// With which status a start ends for it; `None`: the director starts, and something will not work.
+    pub ends: Option<Exit>,
+}
+
+/// What there is to look at.
+pub struct Subject<'s> {
+    /// The configuration file.
+    pub file: &'s Path,
+    /// What it says.
+    pub settings: &'s Settings,
+    /// Listeners that must be made; `None`: Dovecot's master hands them over.
+    pub to_make: Option<&'s [Listener]>,
+    /// Who will run; `None`: the user of this process.
+    pub who: Option<&'s Account>,
+    /// The keeper will have the rights of this process, and read certificates. Else there is one, which has read them.
+    pub begins: bool,
+}
+
+/// Whom a process that was started as root becomes; `None`: nobody else.
+///
+/// # Errors
+/// There is no such user.
+pub fn account(settings: &Settings) -> Result<Option<Account>, PrivilegeError> {
+    let Some(user) = settings
+        .fixed
+        .user
+        .as_deref()
+        .filter(|_| privileges::is_root())
+    else {
+        return Ok(None);
+    };
+    let who = privileges::account(user, settings.fixed.group.as_deref())?;
+    Ok(Some(who).filter(|who| !who.uid.is_root()))
+}
+
+/// Whom a process becomes that was started as root, serves mail readers and needs nothing of Dovecot's, where the settings
+/// name nobody. `None`: nobody else.
+pub fn default_user(settings: &Settings) -> Option<String> {
+    let is_needed = privileges::is_root() && settings.fixed.user.is_none();
+    if !is_needed || !serves_only_mail(settings) || asks_dovecot(settings) {
+        return None;
+    }
+    unprivileged_user().map(str::to_owned)
+}
+
+/// A user without rights that this system has.
+pub fn unprivileged_user() -> Option<&'static str> {
+    let is_there =
+        |user: &&str| privileges::account(user, None).is_ok_and(|who| !who.uid.is_root());
+    ["homing", "nobody"].into_iter().find(is_there)
+}
+
+/// What is wrong with the certificates for mail readers. One of many that a pattern has found ends no start.
+fn certificates(settings: &Settings) -> Vec<Fault> {
+    if !serves_mail(settings) {
+        return Vec::new();
+    }
+    let contents = certificate_files::read(&settings.fixed.ssl_server);
+    let (set, faults) = proxy::tls::CertificateSet::of(&contents, None);
+    let fault = |it: proxy::tls::Fault| {
+        let sentence = format!("ssl_server_cert_file: {}", it.sentence);
+        match it.found && !set.is_empty() {
+            true => Fault::bearable(sentence),
+            false => Fault::ending(Exit::Config, sentence),
+        }
+    };
+    let ended = set.ended(clock::wall()).into_iter();
+    let ended = ended.map(|it| Fault::bearable(format!("ssl_server_cert_file: {it}")));
+    faults.into_iter().map(fault).chain(ended).collect()
+}
+
+/// All faults, those that end a start first.
+pub fn find(subject: &Subject<'_>) -> Vec<Fault> {
+    let mut faults = Vec::new();
+    if subject.to_make.is_some() && subject.settings.fixed.listeners.is_empty() {
+        let what = "the settings have no [[listener]]: nobody could reach the director";
+        faults.push(Fault::ending(Exit::Config, what));
+    }
+    faults.extend(subject.to_make.unwrap_or_default().iter().filter_map(place));
+    let mut listeners = subject.settings.fixed.listeners.iter();
+    if privileges::is_root()
+        && subject.who.is_none()
+        && listeners.any(|listener| listener.kind.mail().is_some())
+    {
+        let what = "mail readers are never served as root: set user to Dovecot's default_internal_user, who may \
+                    use auth's sockets";
+        faults.push(Fault::ending(Exit::Config, what));
+    }
+    // The keeper stays whom this process is.
+    if subject.begins && (privileges::is_root() || other_user(subject.settings).is_none()) {
+        faults.extend(certificates(subject.settings));
+    }
+    if let Err(refused) = ring::build(subject.settings, ring::SavedRing::default()) {
+        faults.push(Fault::ending(refused.exit, refused.sentence));
+    }
+    if let Err(failure) = preflight::reachable(subject.settings.fixed.client_limit) {
+        faults.push(Fault::ending(failure.exit, failure.sentence));
+    }
+    let as_user = || files(subject);
+    let found = match subject.who {
+        None => Ok(as_user()),
+        Some(who) => who.borrowed(as_user),
+    };
+    match found {
+        Ok(found) => faults.extend(found),
+        Err(error) => faults.push(Fault::ending(Exit::Config, error.to_string())),
+    }
+    faults.sort_by_key(|fault| fault.ends.is_none());
+    faults
+}
+
+/// For a start: what will not work is logged.
+///
+/// # Errors
+/// The first fault that ends it.
+pub fn report(subject: &Subject<'_>) -> Result<(), Refused> {
+    for Fault { sentence, ends } in find(subject) {
+        match ends {
+            Some(exit) => return Err(Refused { exit, sentence }),
+            None => tracing::warn!("{sentence}"),
+        }
+    }
+    Ok(())
+}
+
+impl Fault {
+    fn ending(exit: Exit, sentence: impl Into<String>) -> Fault {
+        Fault {
+            sentence: sentence.into(),
+            ends: Some(exit),
+        }
+    }
+
+    fn bearable(sentence: String) -> Fault {
+        Fault {
+            sentence,
+            ends: None,
+        }
+    }
+}
+
+fn place(listener: &Listener) -> Option<Fault> {
+    let error = bind_obstacle(listener)?;
+    let exit = match error.class {
+        // What appears when Dovecot starts is waited for.
+        BindClass::Waiting => return None,
+        BindClass::Config => Exit::Config,
+        BindClass::InUse | BindClass::Environment => Exit::Environment,
+    };
+    Some(Fault::ending(exit, error.sentence))
+}
+
+/// What the user who runs must be able to use.
+fn files(subject: &Subject<'_>) -> Vec<Fault> {
+    let settings = subject.settings;
+    let mut faults = Vec::new();
+    // Anyone who looks into it is often root, who can read everything.
+    let by_whom = |mut sentence: String| {
+        let user = settings.fixed.user.as_ref();
+        if let Some(user) = user.filter(|_| subject.who.is_some())
+            && sentence.contains("ermission denied")
+        {
+            sentence.push_str(&format!(": {user}, who will run, needs that right"));
+        }
+        sentence
+    };
+    if let Err(error) = ring::certificates(settings, settings.fixed.director_self) {
+        faults.push(Fault::ending(Exit::Config, by_whom(error.to_string())));
+    }
+    if let Err(refused) = http::config(settings) {
+        faults.push(Fault::ending(refused.exit, by_whom(refused.sentence)));
+    }
+    if let Err(sentence) = proxy::config::names(settings) {
+        faults.push(Fault::ending(Exit::Config, by_whom(sentence)));
+    }
+    let link = proxy::config::link(settings).map(drop);
+    if let Err(sentence) = link.and_then(|()| proxy::config::check_auth(settings)) {
+        faults.push(Fault::ending(Exit::Config, by_whom(sentence)));
+    }
+    if subject.who.is_none() && other_user(settings).is_some() {
+        // Of somebody else nothing more is known.
+        return faults;
+    }
+    faults.extend(
+        useless(subject)
+            .into_iter()
+            .map(|what| Fault::bearable(by_whom(what))),
+    );
+    faults
+}
+
+/// What will not work for the user who runs, though the director does.
+fn useless(subject: &Subject<'_>) -> Vec<String> {
+    let settings = subject.settings;
+    let mut said = Vec::new();
+    if let Err(error) = File::open(subject.file) {
+        let file = subject.file.display();
+        said.push(format!(
+            "{file}: {error}: every reload and upgrade will fail"
+        ));
+    }
+    for check in &settings.health_checks {
+        if let Err(error) = Target::load(check) {
+            said.push(format!("health_check {}: {error}", check.name));
+        }
+    }
+    if let Some(what) = settings.fixed.state_path.as_deref().and_then(state::look) {
+        said.push(format!("state_path: {what}"));
+    }
+    if let Some((key, program)) = flush_program(settings)
+        && let Err(error) = may(program, AccessFlags::X_OK)
+    {
+        let program = program.display();
+        said.push(format!("{key}: {program} cannot be run: {error}"));
+    }
+    for (key, socket) in [
+        ("auth_login_path", &settings.auth_login_path),
+        ("auth_userdb_path", &settings.auth_userdb_path),
+    ] {
+        // One that is not there yet may come with Dovecot.
+        if let Err(nix::errno::Errno::EACCES) = may(socket, AccessFlags::W_OK) {
+            let socket = socket.display();
+            said.push(format!(
+                "{key}: the user who runs may not connect to {socket}: set user to Dovecot's \
+                 default_internal_user"
+            ));
+        }
+    }
+    said
+}
+
+/// The user of the settings, where this process is another one.
+pub fn other_user(settings: &Settings) -> Option<&str> {
+    let user = settings.fixed.user.as_deref()?;
+    let own = nix::unistd::geteuid();
+    let is_own = privileges::account(user, Some("0")).is_ok_and(|who| who.uid == own);
+    (!is_own).then_some(user)
+}
+
+/// The program that is run when a user has been moved, if its path is known before.
+fn flush_program(settings: &Settings) -> Option<(&'static str, &Path)> {
+    if let Some(program) = &settings.director_flush_command {
+        return Some(("director_flush_command", program));
+    }
+    match &settings.director_flush_socket {
+        Some(FlushUri::Exec(program)) if !program.contains('%') => {
+            Some(("director_flush_socket", Path::new(program)))
+        }
+        _ => None,
+    }
+}
+
+fn may(path: &Path, mode: AccessFlags) -> Result<(), nix::errno::Errno> {
+    faccessat(AT_FDCWD, path, mode, AtFlags::AT_EACCESS)
+}

@@ -1,0 +1,194 @@
+//! Where the log goes: standard error, systemd's journal, or Dovecot's log process. None of them can hold up who logs.
+
+use std::cell::RefCell;
+use std::io;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::FormatTime;
+use tracing_subscriber::layer::{Layered, SubscriberExt};
+use tracing_subscriber::reload;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{Layer, Registry, fmt};
+
+use crate::dovecot_log;
+use crate::journal;
+use crate::log_queue::{self, LogQueue};
+use homing_director::executor;
+use homing_settings::{LogFormat, log_level};
+
+/// How long the last lines may take at the end of the process.
+const LAST_LINES: Duration = Duration::from_secs(1);
+
+static QUEUE: OnceLock<LogQueue> = OnceLock::new();
+
+/// Changes what is logged while the program runs.
+pub struct Level(reload::Handle<Targets, Registry>);
+
+impl Level {
+    /// Logs what `filter` says from now on.
+    pub fn set(&self, filter: &str) {
+        if let Err(error) = self.0.reload(parse(filter)) {
+            tracing::error!("cannot change log_level: {error}");
+        }
+    }
+}
+
+/// A filter, or `info` for one that is not understood; the settings are checked before.
+fn parse(filter: &str) -> Targets {
+    let (filter, _) = log_level::filter(filter);
+    let info = || Targets::new().with_default(LevelFilter::INFO);
+    let targets = filter.parse().unwrap_or_else(|_| info());
+    targets.with_target(executor::LOG_TARGET, LevelFilter::OFF)
+}
+
+/// Waits for the last lines, a moment at most. `false`: nobody takes them, nor whatever else is written there.
+pub fn flush() -> bool {
+    QUEUE.get().is_none_or(|queue| queue.flush(LAST_LINES))
+}
+
+/// Lines go to `write` from now on, on a thread of its own. Those before a panic are written before it is reported.
+fn queue(
+    at_once: usize,
+    write: impl FnMut(&[u8]) -> io::Result<()> + Send + 'static,
+) -> io::Result<LogQueue> {
+    let queue = LogQueue::start(at_once, write)?;
+    let tell = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if flush() {
+            tell(panic);
+        }
+    }));
+    Ok(QUEUE.get_or_init(|| queue).clone())
+}
+
+/// Whether standard error is the stream to systemd's journal that the variable reports. A program that a service has
+/// started with another one inherits the variable, and must not log past it.
+fn is_journal(stream: Option<&str>) -> bool {
+    let is_it = |stream: &str| {
+        let (device, inode) = stream.split_once(':')?;
+        let stat = nix::sys::stat::fstat(io::stderr()).ok()?;
+        Some(device.parse() == Ok(stat.st_dev) && inode.parse() == Ok(stat.st_ino))
+    };
+    stream.and_then(is_it).unwrap_or(false)
+}
+
+/// Logs to standard error or to systemd's journal.
+///
+/// # Errors
+/// There is no thread to be had.
+pub fn start(filter: &str, format: LogFormat) -> io::Result<Level> {
+    let (filter, handle) = reload::Layer::new(parse(filter));
+    let to_journal = is_journal(std::env::var("JOURNAL_STREAM").ok().as_deref());
+    let wanted = match format {
+        LogFormat::Auto if to_journal => LogFormat::Journal,
+        LogFormat::Auto => LogFormat::Plain,
+        other => other,
+    };
+    let (lines, problem) = lines(wanted, to_journal)?;
+    tracing_subscriber::registry()
+        .with(filter)
+        .with(lines)
+        .init();
+    if let Some(error) = problem {
+        tracing::warn!("systemd's journal cannot be reached, the log is text: {error}");
+    }
+    Ok(Level(handle))
+}
+
+type Lines = Box<dyn Layer<Layered<reload::Layer<Targets, Registry>, Registry>> + Send + Sync>;
+
+/// What makes the lines, and why it is not what was wanted.
+fn lines(format: LogFormat, to_journal: bool) -> io::Result<(Lines, Option<io::Error>)> {
+    let problem = match format {
+        LogFormat::Journal => match journal::connect() {
+            // `HOMING_SESSION=` and so on, beside `MESSAGE=` and `PRIORITY=`.
+            Ok(write) => return Ok((journal::JournalLayer(queue(0, write)?).boxed(), None)),
+            Err(error) => Some(error),
+        },
+        LogFormat::Auto | LogFormat::Plain | LogFormat::Json => None,
+    };
+    let write = |lines: &[u8]| log_queue::write_to(io::stderr(), lines);
+    let text = fmt::layer()
+        .with_writer(queue(log_queue::PIPE_ROOM, write)?)
+        // The queue does it, and faster.
+        .with_ansi_sanitization(false)
+        .with_ansi(false)
+        .with_timer(Utc)
+        .with_target(false);
+    let lines = match format {
+        LogFormat::Json => text.json().flatten_event(true).boxed(),
+        // systemd adds time stamps of its own.
+        _ if to_journal => text.without_time().boxed(),
+        _ => text.boxed(),
+    };
+    Ok((lines, problem))
+}
+
+/// Time stamps such as `2026-02-01T03:04:05.000006Z`. Up to its second each is written once: a busy proxy logs
+/// thousands of lines in that time.
+struct Utc;
+
+thread_local! {
+    static LAST: RefCell<(i64, String)> = const { RefCell::new((i64::MIN, String::new())) };
+}
+
+impl FormatTime for Utc {
+    fn format_time(&self, writer: &mut Writer<'_>) -> std::fmt::Result {
+        let now = Timestamp::now();
+        LAST.with_borrow_mut(|(second, text)| {
+            if *second != now.as_second() {
+                *second = now.as_second();
+                *text = now.strftime("%FT%T").to_string();
+            }
+            write!(writer, "{text}.{:06}Z", now.subsec_nanosecond() / 1000)
+        })
+    }
+}
+
+/// Logs in the form that Dovecot's log process reads.
+///
+/// # Errors
+/// There is no thread to be had.
+pub fn to_dovecot(filter: &str) -> io::Result<Level> {
+    let (filter, handle) = reload::Layer::new(parse(filter));
+    let pipe = dovecot_log::LogPipe::stderr();
+    let queue = queue(0, move |line| {
+        pipe.take(line);
+        Ok(())
+    })?;
+    tracing_subscriber::registry()
+        .with(filter)
+        .with(dovecot_log::layer(queue))
+        .init();
+    Ok(Level(handle))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warnings_of_the_executor_stay_out_of_the_log() {
+        let allows = |target: &str| parse("trace").would_enable(target, &tracing::Level::WARN);
+        assert!(!allows(&format!("{}::sys::uring", executor::LOG_TARGET)));
+        assert!(allows("homing_director::executor"));
+    }
+
+    #[test]
+    fn only_our_own_standard_error_is_the_journal() {
+        let stat = nix::sys::stat::fstat(io::stderr()).unwrap();
+        let (device, inode) = (stat.st_dev, stat.st_ino);
+        assert!(is_journal(Some(&format!("{device}:{inode}"))));
+        for other in [
+            Some(format!("{device}:{}", inode + 1)),
+            Some("x".into()),
+            None,
+        ] {
+            assert!(!is_journal(other.as_deref()), "{other:?}");
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! From a configuration file to a running daemon.
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | [`run`], `takeover` | `homing run`, and the same in the place of a running process |
+//! | [`direct`] | starts the threads; what a reload changes |
+//! | [`ring`], `admin`, [`http`] | what the ring, admin and HTTP listeners need of the configuration |
+//! | `adopted` | descriptors that systemd hands over |
+//! | `state` | the state on disk |
+//! | [`log`] | where the log goes |
+//! | [`faults`], [`refused`] | what is wrong beyond the text of the configuration; why the daemon does not start |
+
+mod admin;
+mod adopted;
+pub mod direct;
+pub mod faults;
+pub mod http;
+pub mod log;
+pub mod refused;
+pub mod ring;
+pub mod run;
+mod state;
+mod takeover;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use homing_settings::{self as settings, Problem};
+
+use crate::preflight::Exit;
+
+/// Exit status for a wrong command line (EX_USAGE).
+pub const USAGE: u8 = 64;
+
+/// What the command line says about a start.
+pub struct RunOptions {
+    /// The configuration file.
+    pub file: PathBuf,
+    /// Overrides the setting `cores`.
+    pub cores: Option<u16>,
+    /// The process at standard input hands its listeners and its state to this one.
+    pub take_over: bool,
+}
+
+/// Prints all problems, and how many; the status for wrong settings.
+pub fn refuse(problems: &[Problem]) -> ExitCode {
+    for line in settings::describe_problems(problems) {
+        eprintln!("{line}");
+    }
+    let count = problems.len();
+    eprintln!(
+        "homing: {count} error{} in the settings",
+        if count == 1 { "" } else { "s" }
+    );
+    ExitCode::from(Exit::Config.code())
+}

@@ -1,0 +1,256 @@
+//! `homing run` and `homing dovecot-service`: from the settings to a running director. Nothing
+//! listens before everything is known to be right.
+
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::process::ExitCode;
+
+use super::adopted::{self, Adopted};
+use super::direct::{
+    Origin, control_source, direct, drop_privileges, override_cores, prepare, read_again, warn,
+};
+use super::faults::{self, Subject};
+use super::log::{self, Level};
+use super::refused::Refused;
+use super::takeover::{succession, take_over};
+use super::{RunOptions, http, refuse, state};
+use crate::dovecot_log;
+use crate::dovecot_master::DovecotService;
+use crate::keeper::{Keeper, Readable};
+use crate::preflight::{self, Exit};
+use crate::signals::{self};
+use crate::systemd;
+use crate::takeover::give::OPTION;
+use crate::takeover::restart;
+use crate::takeover::take::OldProcess;
+use homing_director::privileges;
+use homing_director::sessions;
+use homing_settings::network::SystemNetwork;
+use homing_settings::{
+    self as settings, ListenAddress, ListenerKind, Loaded, Problem, Settings, Sockets,
+};
+
+/// Runs as a process of its own.
+pub fn run(args: &RunOptions) -> ExitCode {
+    privileges::forbid_dumps();
+    // Before anything is opened: these descriptors have fixed numbers.
+    let adopted = systemd::adopted();
+    let mut old = match args.take_over.then(OldProcess::at_stdin).transpose() {
+        Ok(old) => old,
+        Err(error) => {
+            eprintln!("homing: {OPTION} is for a running director to start another one: {error}");
+            return ExitCode::from(super::USAGE);
+        }
+    };
+    let loaded = match load(args, &Sockets::FromSettings) {
+        Ok(loaded) => loaded,
+        Err(problems) => {
+            if let (Some(old), Some(first)) = (&mut old, problems.first()) {
+                old.refuse(&first.to_string());
+            }
+            return refuse(&problems);
+        }
+    };
+    let level = log::start(&loaded.settings.log_level, loaded.settings.fixed.log_format);
+    let ended = level.map_err(no_log).and_then(|level| {
+        warn(&loaded.warnings);
+        match old {
+            Some(old) => take_over(args, loaded.settings, old, level),
+            None => start(args, loaded.settings, adopted, level),
+        }
+    });
+    let is_read = log::flush();
+    match ended {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(refused) => {
+            if is_read {
+                eprintln!("homing: {}", refused.sentence);
+            }
+            ExitCode::from(refused.exit.code())
+        }
+    }
+}
+
+/// Runs in place of Dovecot's own director.
+pub fn dovecot_service(args: &RunOptions) -> ExitCode {
+    let fail = |refused: Refused| {
+        log::flush();
+        dovecot_log::fatal(&refused.sentence);
+        ExitCode::from(refused.exit.code())
+    };
+    let service = match DovecotService::from_env() {
+        Ok(Some(service)) => service,
+        Ok(None) => {
+            eprintln!(
+                "homing: dovecot-service is for Dovecot's master to start, by service director \
+                 {{ executable = homing dovecot-service }}; by hand use homing run"
+            );
+            return ExitCode::from(super::USAGE);
+        }
+        Err(error) => return fail(Refused::environment(error.to_string())),
+    };
+    let rings = service
+        .listeners
+        .iter()
+        .filter_map(|listener| match listener.place {
+            ListenAddress::Tcp(address) if listener.kind == ListenerKind::Ring => Some(address),
+            _ => None,
+        });
+    let rings: Vec<SocketAddr> = rings.collect();
+    let sockets = Sockets::HandedOver(rings);
+    let mut loaded = match load(args, &sockets) {
+        Ok(loaded) => loaded,
+        Err(problems) => {
+            let lines = settings::describe_problems(&problems);
+            lines.iter().for_each(|line| dovecot_log::fatal(line));
+            return ExitCode::from(Exit::Config.code());
+        }
+    };
+    // Auth's sockets are in the directory of the Dovecot that started us.
+    loaded.settings.move_to(&service.base_dir);
+    let level = log::to_dovecot(&loaded.settings.log_level);
+    let ended = level.map_err(no_log).and_then(|level| {
+        warn(&loaded.warnings);
+        start_service(args, loaded.settings, sockets, service, level)
+    });
+    match ended {
+        Ok(()) => {
+            log::flush();
+            ExitCode::SUCCESS
+        }
+        Err(refused) => fail(refused),
+    }
+}
+
+fn no_log(error: std::io::Error) -> Refused {
+    Refused::environment(format!("there is no thread for the log: {error}"))
+}
+
+fn load(args: &RunOptions, sockets: &Sockets) -> Result<Loaded, Vec<Problem>> {
+    let mut loaded = settings::load_with(&args.file, &SystemNetwork, sockets)?;
+    override_cores(&mut loaded.settings, args.cores);
+    Ok(loaded)
+}
+
+fn start(
+    args: &RunOptions,
+    mut settings: Settings,
+    adopted: Vec<(String, OwnedFd)>,
+    level: Level,
+) -> Result<(), Refused> {
+    let Adopted {
+        handed,
+        made_by_keeper,
+        stored,
+        left,
+    } = adopted::sort_out(&settings, adopted)?;
+    let unnamed = faults::default_user(&settings);
+    if let Some(user) = &unnamed {
+        tracing::info!(
+            "user is not set: running as {user}, since mail readers are never served as root"
+        );
+        settings.fixed.user = Some(user.clone());
+    }
+    prepare(args, &settings, &made_by_keeper, true)?;
+    state::prepare(&settings);
+    sessions::open_doors(&settings, None);
+    let readable = Readable {
+        settings: std::path::absolute(&args.file).ok(),
+        certificate: settings.fixed.ssl_server.clone(),
+    };
+    let keeper = Keeper::spawn(&made_by_keeper, &readable, &stored);
+    let keeper = keeper.map_err(|error| Refused::environment(error.to_string()))?;
+    drop(stored);
+    let made = keeper
+        .first_round()
+        .map_err(|error| Refused::environment(error.to_string()))?;
+    made.iter().try_for_each(adopted::refuse_problem)?;
+    drop_privileges(&settings)?;
+    let cores = args.cores;
+    let kept = state::recall(&settings);
+    let origin = Origin {
+        source: control_source(None)?,
+        keeper: Some(keeper),
+        kept: made_by_keeper,
+        made,
+        left: restart::find(left),
+        before: None,
+        succession: Some(succession(&settings)?),
+        master: None,
+        read: read_again(args, Sockets::FromSettings),
+        level,
+    };
+    let adjust = move |new: &mut Settings| {
+        override_cores(new, cores);
+        new.fixed.user = new.fixed.user.take().or(unnamed.clone());
+    };
+    let handed = handed.into_iter();
+    direct(settings, handed, origin, kept, adjust)
+}
+
+fn start_service(
+    args: &RunOptions,
+    mut settings: Settings,
+    sockets: Sockets,
+    service: DovecotService,
+    level: Level,
+) -> Result<(), Refused> {
+    let (client_limit, few) = preflight::fitting(service.client_limit);
+    settings.fixed.client_limit = client_limit;
+    http::check_handed(&settings, &service.listeners)?;
+    let who = match service.restrict.account() {
+        None => faults::account(&settings).map_err(|error| Refused::config(error.to_string()))?,
+        who => who,
+    };
+    faults::report(&Subject {
+        file: &args.file,
+        settings: &settings,
+        to_make: None,
+        who: who.as_ref(),
+        begins: true,
+    })?;
+    let address_space = preflight::address_space();
+    let report = preflight::check(&settings)?;
+    few.iter()
+        .chain(&address_space)
+        .chain(&report.warnings)
+        .for_each(|warning| tracing::warn!("{warning}"));
+    signals::block()
+        .map_err(|error| Refused::environment(format!("signals cannot be blocked: {error}")))?;
+    let user = settings
+        .fixed
+        .user
+        .as_deref()
+        .map(|user| (user, settings.fixed.group.as_deref()));
+    state::prepare_for(&settings, service.restrict.uid, service.restrict.gid);
+    sessions::open_doors(&settings, service.restrict.uid);
+    service
+        .restrict
+        .apply(user)
+        .map_err(|error| Refused::config(error.to_string()))?;
+    let listeners = service.listeners.into_iter();
+    let listeners = listeners.map(|it| (it.kind, it.fd, it.place));
+    let adjust = {
+        let (cores, base_dir) = (args.cores, settings.fixed.base_dir.clone());
+        let client_limit = settings.fixed.client_limit;
+        move |new: &mut Settings| {
+            override_cores(new, cores);
+            new.move_to(&base_dir);
+            new.fixed.client_limit = client_limit;
+        }
+    };
+    let kept = state::recall(&settings);
+    let origin = Origin {
+        source: control_source(Some(service.death_watch))?,
+        keeper: None,
+        kept: Vec::new(),
+        made: Vec::new(),
+        left: Vec::new(),
+        before: None,
+        succession: None,
+        master: Some(service.status),
+        read: read_again(args, sockets),
+        level,
+    };
+    direct(settings, listeners, origin, kept, adjust)
+}

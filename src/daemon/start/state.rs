@@ -1,0 +1,290 @@
+//! The state on disk, as a start takes it.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use nix::unistd::{Gid, Uid};
+
+use homing_core::Wall;
+use homing_core::ip_text::ip_text;
+use homing_core::state::{Head, Listed, Saved, SavedBackend, SavedUser, follow};
+use homing_core::words::counted;
+use homing_director::privileges;
+use homing_director::state::{self, SavedUsers, Setup, Unread};
+use homing_net::clock;
+use homing_proxy::config::{own_certificate_file, tls_list};
+use homing_settings::Settings;
+use homing_wire::health::MarkLine;
+use homing_wire::ring::Drain;
+
+/// Differences from the settings file that are logged one by one.
+const DIFFERENCES: usize = 20;
+
+/// What the file had at the start.
+#[derive(Default)]
+pub(super) struct SavedState {
+    /// To begin with instead of the settings'; empty: there are none.
+    pub(super) backends: Vec<SavedBackend>,
+    /// Backends that had been removed, and when.
+    pub(super) gone: Vec<(IpAddr, Wall)>,
+    /// Backends that were being drained.
+    pub(super) drains: Vec<Drain>,
+    /// Users, if there is a file at all.
+    pub(super) saved: Option<SavedUsers>,
+    /// Who has set which backend's state.
+    pub(super) marks: Vec<MarkLine>,
+    /// How it is written from now on.
+    pub(super) setup: Option<Setup>,
+}
+
+/// Reads the file of the settings. Whatever is wrong with it is logged, and no reason not to start.
+pub(super) fn recall(settings: &Settings) -> SavedState {
+    let Some(path) = &settings.fixed.state_path else {
+        return SavedState::default();
+    };
+    let shown = path.display();
+    let saved = match state::at_start(path, settings.user_table_limit) {
+        Ok(saved) => Some(saved),
+        Err(Unread::Missing) => {
+            tracing::info!("state: {shown}: there is none yet");
+            None
+        }
+        Err(error) => {
+            tracing::error!("state: {shown} is not used: {error}");
+            None
+        }
+    };
+    if let Some(saved) = &saved {
+        tell(settings, saved);
+    }
+    kept(settings, saved)
+}
+
+/// What a start has of the director that it takes over: as of a file made just now. Users are taken out of it.
+pub(super) fn taken_over(settings: &Settings, saved: &mut Saved) -> SavedState {
+    let saved = Saved {
+        head: saved.head.clone(),
+        backends: std::mem::take(&mut saved.backends),
+        gone: std::mem::take(&mut saved.gone),
+        flushing: std::mem::take(&mut saved.flushing),
+        drains: std::mem::take(&mut saved.drains),
+        users: std::mem::take(&mut saved.users),
+    };
+    kept(settings, Some(saved))
+}
+
+fn kept(settings: &Settings, mut saved: Option<Saved>) -> SavedState {
+    let gone = saved.as_mut().map(|saved| std::mem::take(&mut saved.gone));
+    let drains = saved
+        .as_mut()
+        .map(|saved| std::mem::take(&mut saved.drains));
+    saved.iter().for_each(tell_flushes);
+    let settled = Arc::new(AtomicBool::new(saved.is_none()));
+    let setup = settings.fixed.state_path.as_ref().map(|path| Setup {
+        path: path.clone(),
+        interval: settings.state_interval,
+        head: Head {
+            created: clock::wall(),
+            expire_secs: settings.fixed.director_user_expire,
+            username_hash: settings.fixed.director_username_hash.clone(),
+            master_user_separator: settings.fixed.auth_master_user_separator,
+            listed: Some(listed(settings)),
+        },
+        settled: Arc::clone(&settled),
+    });
+    let marks = saved.iter().flat_map(marks).collect();
+    let (backends, saved) = match saved {
+        None => (Vec::new(), None),
+        Some(saved) => take(settings, saved, settled),
+    };
+    SavedState {
+        backends,
+        gone: gone.unwrap_or_default(),
+        drains: drains.unwrap_or_default(),
+        saved,
+        marks,
+        setup,
+    }
+}
+
+/// Flushes that ended with the process before.
+fn tell_flushes(saved: &Saved) {
+    for ip in &saved.flushing {
+        let at = saved.backends.iter().position(|it| it.ip == *ip);
+        let left = at.map_or(0, |at| saved.users[at].len());
+        if left > 0 {
+            let ip = ip_text(*ip);
+            tracing::warn!(
+                "state: backend {ip} was being flushed when the director ended, and {left} users were left \
+                 there: homing flush {ip} goes on with them"
+            );
+        }
+    }
+}
+
+/// Who has set which state.
+fn marks(saved: &Saved) -> Vec<MarkLine> {
+    saved.backends.iter().filter_map(|it| it.mark).collect()
+}
+
+fn take(
+    settings: &Settings,
+    mut saved: Saved,
+    settled: Arc<AtomicBool>,
+) -> (Vec<SavedBackend>, Option<SavedUsers>) {
+    let hash = &settings.fixed.director_username_hash;
+    let mut users = Vec::new();
+    match saved.misfit(hash, settings.fixed.auth_master_user_separator) {
+        Some(why) => tracing::warn!("state: its users are not used: {why}"),
+        None => {
+            let of = |(backend, its): (&SavedBackend, _)| (backend.ip, its);
+            users.extend(saved.backends.iter().zip(saved.users).map(of));
+        }
+    }
+    if settings.fixed.director_servers.len() < 2 {
+        carry_out(settings, &mut saved.backends, saved.head.listed.as_deref());
+    }
+    // Those of a backend with another tag are other users.
+    let emptied = |ip| {
+        let backend = saved.backends.iter().find(|it| it.ip == ip);
+        backend.map_or(0, |it| it.stamps.emptied)
+    };
+    for (ip, its) in &mut users {
+        let emptied = emptied(*ip);
+        its.retain(|user: &SavedUser| user.stamp().0 > emptied);
+    }
+    let recollection = SavedUsers {
+        users,
+        taken: 0,
+        settled,
+    };
+    (saved.backends, Some(recollection))
+}
+
+/// `director_mail_servers`, to be compared with what it is at the next start.
+pub(super) fn listed(settings: &Settings) -> Vec<Listed> {
+    let servers = settings.fixed.director_mail_servers.iter();
+    let listed = servers.map(|server| Listed {
+        ip: server.ip,
+        name: server.name.clone(),
+        tag: server.tag.clone().into_bytes(),
+        vhosts: server.vhosts,
+    });
+    listed.collect()
+}
+
+/// Without a ring nobody else says what the backends are: what was changed in the settings since they were last
+/// read is an order. In a ring that would be one for each director, at the time of its restart.
+fn carry_out(settings: &Settings, backends: &mut Vec<SavedBackend>, before: Option<&[Listed]>) {
+    let Some(before) = before else {
+        tracing::info!(
+            "state: the file does not say what director_mail_servers was: the saved backends stay as they are, \
+             and changes of director_mail_servers are carried out from the next start on"
+        );
+        return;
+    };
+    let after = listed(settings);
+    for change in follow(backends, (before, &after), clock::wall()) {
+        tracing::warn!("state: director_mail_servers was changed: {change}");
+    }
+}
+
+/// What the log says of it.
+fn tell(settings: &Settings, saved: &Saved) {
+    let backends = counted(saved.backends.len(), "backend");
+    let users = counted(saved.user_count(), "user");
+    match saved.age(clock::wall()) {
+        None => tracing::warn!(
+            "state: {backends} and {users}, from the future: the clock was set back. Its \
+             users count as seen now"
+        ),
+        Some(age) if age > settings.fixed.director_user_expire.into() => tracing::warn!(
+            "state: {backends} and {users}, {age} s old: users have expired since \
+             (director_user_expire)"
+        ),
+        Some(age) => {
+            tracing::info!("state: {backends} and {users}, {age} s old");
+        }
+    }
+}
+
+/// Says in what the backends are not those of the settings file; removed ones are returned, and when that was,
+/// if it is known.
+pub(super) fn differences(
+    settings: &Settings,
+    saved: &[SavedBackend],
+    removed: &[(IpAddr, Wall)],
+) -> Vec<(IpAddr, Wall)> {
+    let servers = &settings.fixed.director_mail_servers;
+    let mut lines = Vec::new();
+    let mut gone = removed.to_vec();
+    for server in servers {
+        let ip = ip_text(server.ip);
+        match saved.iter().find(|backend| backend.ip == server.ip) {
+            None => {
+                if removed.iter().all(|(ip, _)| *ip != server.ip) {
+                    gone.push((server.ip, Wall(0)));
+                }
+                lines.push(format!(
+                    "{ip} had been removed (to add it: homing add {ip})"
+                ));
+            }
+            Some(it) if it.tag != server.tag.as_bytes() => {
+                let (old, new) = (String::from_utf8_lossy(&it.tag), &server.tag);
+                tracing::warn!(
+                    "state: {ip} has the tag '{old}', and '{new}' in director_mail_servers: users of that tag may \
+                     find no backend. To change it: homing remove {ip}, then homing add {ip} --tag '{new}'"
+                );
+            }
+            Some(it) if it.down => lines.push(format!("{ip} is down")),
+            Some(it) if it.vhosts != server.vhosts => {
+                lines.push(format!("{ip} has weight {}", it.vhosts));
+            }
+            Some(_) => {}
+        }
+    }
+    let added = saved
+        .iter()
+        .filter(|it| servers.iter().all(|server| server.ip != it.ip));
+    lines.extend(added.map(|it| format!("{} had been added", ip_text(it.ip))));
+    for line in lines.iter().take(DIFFERENCES) {
+        tracing::info!("state: not as in director_mail_servers: {line}");
+    }
+    if let Some(more @ 1..) = lines.len().checked_sub(DIFFERENCES) {
+        tracing::info!("state: {more} more backends are not as in director_mail_servers");
+    }
+    gone
+}
+
+/// Before the process becomes the user of the settings.
+pub(super) fn prepare(settings: &Settings) {
+    let user = settings.fixed.user.as_deref();
+    // An unknown user is reported when the process should become that.
+    let who = user.and_then(|user| privileges::account(user, settings.fixed.group.as_deref()).ok());
+    let uid = who.as_ref().map(|who| who.uid.as_raw());
+    prepare_for(settings, uid, who.map(|who| who.gid.as_raw()));
+}
+
+/// As [`prepare`], for a known user.
+pub(super) fn prepare_for(settings: &Settings, uid: Option<u32>, gid: Option<u32>) {
+    let ids = match (uid, gid) {
+        (Some(uid), Some(gid)) if privileges::is_root() => {
+            Some((Uid::from_raw(uid), Gid::from_raw(gid)))
+        }
+        _ => None,
+    };
+    let files = [
+        settings.fixed.state_path.clone(),
+        tls_list(settings),
+        own_certificate_file(settings),
+    ];
+    for path in files.iter().flatten() {
+        if let Err(error) = state::prepare(path, ids) {
+            tracing::warn!(
+                "state: the place of {} is not ready: {error}",
+                path.display()
+            );
+        }
+    }
+}

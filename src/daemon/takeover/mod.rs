@@ -1,0 +1,20 @@
+//! A process that takes the place of another one while logins go on (docs/protocol/takeover.md).
+//!
+//! | module | what it is |
+//! |---|---|
+//! | [`process_channel`](homing_net::process_channel) | the socket between the two |
+//! | [`give`] | the old process: starts the new one, and shows it everything |
+//! | [`take`] | the new process: takes it in, and waits for the word |
+//! | [`restart`] | no process at the other end yet: systemd keeps connections until the next start |
+//!
+//! The old process shows what it has and changes nothing by it, while its cores stand still. The word to go
+//! is the only moment that counts. Before it the new process has touched nothing, and the old one can go on as if nothing
+//! had happened. After it the old one never reads, writes or accepts again.
+//!
+//! [`Cores::freeze`](homing_director::cores::Cores::freeze) stops the cores between two turns.
+//! [`Relay::show`](homing_relay::Relay::show) writes their connections, and
+//! [`Relay::take_up`](homing_relay::Relay::take_up) goes on with them in the new process.
+
+pub mod give;
+pub mod restart;
+pub mod take;

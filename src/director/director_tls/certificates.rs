@@ -1,0 +1,330 @@
+//! The certificates of `director_ring_tls_*`: read, checked against each other, and made into what
+//! rustls needs for both ends of a connection.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_mail::Secret;
+use rustls::client::{
+    Resumption, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor, verify_server_name,
+};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    ServerConfig, SignatureScheme, version,
+};
+use zeroize::Zeroize;
+
+use super::fault::certificate_fault;
+use homing_core::Wall;
+use homing_net::key_exchange::all_groups;
+use homing_net::trust;
+use homing_settings::RingTls;
+
+const CERT: &str = "director_ring_tls_cert";
+const KEY: &str = "director_ring_tls_key";
+const CA: &str = "director_ring_tls_ca";
+
+/// An operator is warned so long before the others refuse our certificate, seconds: time to find who can make another.
+const SOON: u64 = 21 * DAY;
+const DAY: u64 = 86_400;
+/// The last second of the year 9999, which is "never" in certificates.
+const NEVER: u64 = 253_402_300_799;
+/// Longest chain whose ends are looked for.
+const LONGEST_CHAIN: usize = 16;
+
+/// Files that cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{setting}: {what}")]
+pub struct Unusable {
+    /// The setting that names the file.
+    pub setting: &'static str,
+    /// What is wrong with it.
+    pub what: String,
+}
+
+fn unusable(setting: &'static str, file: &Path, what: impl fmt::Display) -> Unusable {
+    Unusable {
+        setting,
+        what: format!("{}: {what}", file.display()),
+    }
+}
+
+/// Who we are, and whom we believe.
+pub struct Certificates {
+    own: Arc<SingleCertAndKey>,
+    client: Arc<ClientConfig>,
+    /// Of the authorities; whose certificate it is, is [`Named`]'s.
+    diallers: Arc<dyn ClientCertVerifier>,
+    provider: Arc<CryptoProvider>,
+    /// Its file, and when the other directors will refuse it; `None`: never.
+    file: PathBuf,
+    ends: Option<Wall>,
+}
+
+/// Nothing of the key.
+impl fmt::Debug for Certificates {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Certificates")
+    }
+}
+
+/// Certificates, and what an operator should know of them.
+#[derive(Debug)]
+pub struct Loaded {
+    /// To be used from now on.
+    pub certificates: Arc<Certificates>,
+    /// What other directors will not like.
+    pub warnings: Vec<String>,
+}
+
+impl Certificates {
+    /// Reads the files. `own`: our address in the ring, which the certificate must name.
+    ///
+    /// A certificate out of its time is only a warning: time passes in a running director as well,
+    /// and logins should not stop for it. The other directors will refuse it.
+    ///
+    /// # Errors
+    /// A file cannot be read or is no PEM, or they do not belong together.
+    pub fn load(files: &RingTls, own: Option<IpAddr>, now: Wall) -> Result<Loaded, Unusable> {
+        let provider = all_groups();
+        let chain = certificates(CERT, &files.cert)?;
+        let mut roots = RootCertStore::empty();
+        for authority in certificates(CA, &files.ca)? {
+            roots
+                .add(authority)
+                .map_err(|error| unusable(CA, &files.ca, error))?;
+        }
+        let roots = Arc::new(roots);
+        let key = certified_key((CERT, &files.cert), (KEY, &files.key), chain.clone())?;
+        let fault = |error: &dyn fmt::Display| unusable(CA, &files.ca, error);
+        let diallers = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
+            .build()
+            .map_err(|error| fault(&error))?;
+        let mut warnings = Vec::new();
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(now.0));
+        match check_own(&chain, &roots, &*diallers, &provider, own, time) {
+            Ok(()) => {}
+            Err(error) if is_of_time(&error) => {
+                let what = certificate_fault(&error);
+                warnings.push(format!("{}", unusable(CERT, &files.cert, what)));
+            }
+            Err(error) => {
+                let what = certificate_fault(&error);
+                return Err(unusable(CERT, &files.cert, what));
+            }
+        }
+        let ends = end_of(|time| check_own(&chain, &roots, &*diallers, &provider, own, time));
+        let own = Arc::new(SingleCertAndKey::from(key));
+        let acceptors = WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
+            .build()
+            .map_err(|error| fault(&error))?;
+        let mut client = ClientConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(&[&version::TLS13])
+            .map_err(|error| fault(&error))?
+            .with_webpki_verifier(acceptors)
+            .with_client_cert_resolver(own.clone());
+        // A resumed session is not checked again; the certificates may be others by then.
+        client.resumption = Resumption::disabled();
+        // Only names can be told this way, and we dial addresses.
+        client.enable_sni = false;
+        let certificates = Certificates {
+            own,
+            client: Arc::new(client),
+            diallers,
+            provider,
+            file: files.cert.clone(),
+            ends,
+        };
+        if warnings.is_empty() {
+            warnings.extend(certificates.ends_soon(now));
+        }
+        Ok(Loaded {
+            certificates: Arc::new(certificates),
+            warnings,
+        })
+    }
+
+    /// When the other directors will refuse ours; `None`: never.
+    pub fn ends(&self) -> Option<Wall> {
+        self.ends
+    }
+
+    /// What an operator should know if that is soon, or was.
+    pub fn ends_soon(&self, now: Wall) -> Option<String> {
+        let ends = self.ends?.0;
+        let what = match ends.saturating_sub(now.0) {
+            0 => "it has expired, and the other directors refuse it".to_owned(),
+            left if left < SOON => format!("it expires in {} days", left / DAY),
+            _ => return None,
+        };
+        let what = format!("{what}: `homing ring certificates` makes a new one");
+        Some(unusable(CERT, &self.file, what).to_string())
+    }
+
+    /// For a connection that we make.
+    pub(super) fn client(&self) -> Arc<ClientConfig> {
+        Arc::clone(&self.client)
+    }
+
+    /// For a connection that comes from this address.
+    pub(super) fn server(&self, peer: IpAddr) -> Result<Arc<ServerConfig>, Error> {
+        let named = Named {
+            authorities: Arc::clone(&self.diallers),
+            peer,
+        };
+        let mut config = ServerConfig::builder_with_provider(self.provider.clone())
+            .with_protocol_versions(&[&version::TLS13])?
+            .with_client_cert_verifier(Arc::new(named))
+            .with_cert_resolver(self.own.clone());
+        // As for the client.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok(Arc::new(config))
+    }
+}
+
+/// Reads a file that may hold a secret; what was read is wiped.
+pub fn read(setting: &'static str, file: &Path) -> Result<Secret, Unusable> {
+    trust::read_pem(file).map_err(|what| unusable(setting, file, what))
+}
+
+/// The certificates of a PEM file.
+pub fn certificates(
+    setting: &'static str,
+    file: &Path,
+) -> Result<Vec<CertificateDer<'static>>, Unusable> {
+    trust::certificates(file).map_err(|what| unusable(setting, file, what))
+}
+
+/// Our key with its certificate. The bytes of the key are wiped; rustls has its own copy.
+pub fn certified_key(
+    (cert_setting, cert): (&'static str, &Path),
+    (setting, file): (&'static str, &Path),
+    chain: Vec<CertificateDer<'static>>,
+) -> Result<CertifiedKey, Unusable> {
+    let fault = |what: &str| unusable(setting, file, what);
+    let bytes = read(setting, file)?;
+    // What the parser says could quote the file.
+    let mut key = PrivateKeyDer::from_pem_slice(&bytes)
+        .map_err(|_| fault("no PEM private key without passphrase in it"))?;
+    let signing = rustls::crypto::ring::sign::any_supported_type(&key);
+    key.zeroize();
+    let signing = signing.map_err(|_| fault("no key of RSA, ECDSA P-256, P-384 or Ed25519"))?;
+    let key = CertifiedKey::new(chain, signing);
+    match key.keys_match() {
+        Ok(()) => Ok(key),
+        Err(Error::InconsistentKeys(_)) => {
+            Err(fault(&format!("it is not the key of {cert_setting}")))
+        }
+        Err(error) => Err(unusable(cert_setting, cert, certificate_fault(&error))),
+    }
+}
+
+/// What the other directors will check of us.
+fn check_own(
+    chain: &[CertificateDer<'static>],
+    roots: &RootCertStore,
+    diallers: &dyn ClientCertVerifier,
+    provider: &CryptoProvider,
+    own: Option<IpAddr>,
+    now: UnixTime,
+) -> Result<(), Error> {
+    let Some((first, others)) = chain.split_first() else {
+        return Err(Error::NoCertificatesPresented);
+    };
+    let parsed = ParsedCertificate::try_from(first)?;
+    if let Some(own) = own {
+        verify_server_name(&parsed, &ServerName::IpAddress(own.into()))?;
+    }
+    let algorithms = provider.signature_verification_algorithms.all;
+    verify_server_cert_signed_by_trust_anchor(&parsed, roots, others, now, algorithms)?;
+    diallers.verify_client_cert(first, others, now)?;
+    Ok(())
+}
+
+/// When the first certificate of a chain ends, by what the check of it says at a time; `None`: never, or it is wrong for
+/// another reason.
+fn end_of(check: impl Fn(UnixTime) -> Result<(), Error>) -> Option<Wall> {
+    let mut time = NEVER;
+    for _ in 0..LONGEST_CHAIN {
+        match check(UnixTime::since_unix_epoch(Duration::from_secs(time))) {
+            Ok(()) => return Some(Wall(time)).filter(|_| time != NEVER),
+            Err(Error::InvalidCertificate(CertificateError::ExpiredContext {
+                not_after, ..
+            })) => time = not_after.as_secs(),
+            Err(_) => return None,
+        }
+    }
+    None
+}
+
+fn is_of_time(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::InvalidCertificate(
+            CertificateError::Expired
+                | CertificateError::ExpiredContext { .. }
+                | CertificateError::NotValidYet
+                | CertificateError::NotValidYetContext { .. }
+        )
+    )
+}
+
+/// Takes a dialler's certificate that comes from an authority and names the address that it dials
+/// from: any director's certificate would do otherwise, wherever it was stolen.
+#[derive(Debug)]
+struct Named {
+    authorities: Arc<dyn ClientCertVerifier>,
+    peer: IpAddr,
+}
+
+impl ClientCertVerifier for Named {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.authorities.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let verified = self
+            .authorities
+            .verify_client_cert(end_entity, intermediates, now)?;
+        let parsed = ParsedCertificate::try_from(end_entity)?;
+        verify_server_name(&parsed, &ServerName::IpAddress(self.peer.into()))?;
+        Ok(verified)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<rustls::client::danger::HandshakeSignatureValid, Error> {
+        self.authorities.verify_tls12_signature(message, cert, dss)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<rustls::client::danger::HandshakeSignatureValid, Error> {
+        self.authorities.verify_tls13_signature(message, cert, dss)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.authorities.supported_verify_schemes()
+    }
+}

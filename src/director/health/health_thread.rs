@@ -1,0 +1,495 @@
+//! The thread: probes, connections of other directors, and what is decided a few times a second.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use crossbeam::channel::bounded;
+use parking_lot::Mutex;
+
+use super::Worker;
+use super::links::Links;
+use super::probe::{Probing, plainly};
+use super::target::Target;
+use crate::listener::{BoundListener, Service};
+use crate::messages::health::{Config, FIRST_TICKET, HealthHandle, Message};
+use crate::messages::ring;
+use crate::ring_history::RingHistory;
+use homing_core::Mono;
+use homing_core::availability::SILENT;
+use homing_core::health::{Backend, Health, Probe, Step, View};
+use homing_core::ip_text::ip_text;
+use homing_core::log_limit::{LogLimit, left_out};
+use homing_core::ring::{Level, Order, Request, Ticket};
+use homing_core::say;
+use homing_net::clock;
+use homing_net::driver::{self, Event, take_turns};
+use homing_net::mailbox::Mailbox;
+use homing_net::random;
+use homing_net::threads::{self, Cpus};
+use homing_net::wiping_allocator::wipe_freed_memory;
+use homing_user_table::UserTable;
+use homing_wire::health::MarkLine;
+
+/// How often is decided.
+const TICK: u64 = Mono::SECOND / 4;
+/// How often the others are told, if nothing is new.
+const BEAT: u64 = Mono::SECOND;
+/// An older view of the ring does not count: its thread may stand still.
+const RING_VIEW_LIMIT: u64 = 5 * Mono::SECOND;
+/// Probes under way at a time; each is a descriptor. With a timeout of 5 s, 50 hanging backends are
+/// found out each second, and others wait for their turn.
+const PROBES_MAX: usize = 256;
+/// Longest wait while there is nothing to do.
+const IDLE: Duration = Duration::from_secs(60);
+
+/// What the thread needs.
+pub struct Setup {
+    /// What the settings say.
+    pub config: Config,
+    /// What the state on disk says of who has set which backend's state.
+    pub marks: Vec<MarkLine>,
+    /// The snapshot and the user table.
+    pub user_table: Arc<UserTable>,
+    /// Of the ring thread, which carries requests out.
+    pub ring: Arc<Mailbox<ring::Message>>,
+    /// Where others leave messages.
+    pub handle: Arc<HealthHandle>,
+    /// What happened, for the page.
+    pub ring_history: Arc<RingHistory>,
+}
+
+/// The thread, as seen by control. It ends when it is told to.
+pub struct HealthThread {
+    handle: Arc<HealthHandle>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl HealthThread {
+    /// Starts it.
+    ///
+    /// # Errors
+    /// Out of descriptors or threads.
+    pub fn start(setup: Setup) -> io::Result<HealthThread> {
+        let handle = Arc::clone(&setup.handle);
+        let worker = Worker::new(setup)?;
+        let thread = threads::spawn("health", Cpus::All, move || worker.work())?;
+        Ok(HealthThread {
+            handle,
+            thread: Mutex::new(Some(thread)),
+        })
+    }
+
+    /// After a reload. The port is that of the start: listeners are not changed by a reload.
+    pub fn tune(&self, config: Config) {
+        self.handle.send(Message::Tune(Box::new(config)));
+    }
+
+    /// The process ends: everything is closed, and the thread ends. Waits for that.
+    pub fn leave(&self) {
+        self.handle.send(Message::Leave);
+        if let Some(Err(_)) = self.thread.lock().take().map(JoinHandle::join) {
+            tracing::error!("the thread of the health checks ended with an error");
+        }
+    }
+}
+
+impl Service for HealthThread {
+    fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
+        self.handle.send(Message::Listen(number, listener.fd));
+        Ok(())
+    }
+
+    fn unlisten(&self, number: usize) {
+        self.handle.send(Message::Unlisten(number));
+    }
+}
+
+impl Worker {
+    fn new(setup: Setup) -> io::Result<Worker> {
+        let io = driver::new(setup.handle.mailbox.as_fd())?;
+        let now = clock::mono();
+        let mut worker = Worker {
+            health: Health::new(setup.config.policy.clone()).recalling(setup.marks),
+            config: setup.config,
+            targets: Vec::new(),
+            user_table: setup.user_table,
+            ring: setup.ring,
+            handle: setup.handle,
+            ring_history: setup.ring_history,
+            io,
+            links: Links::default(),
+            probing: BTreeMap::new(),
+            last_owner: 0,
+            ring_view: None,
+            ring_view_at: now,
+            asked: None,
+            next_tick: now,
+            next_beat: now,
+            last_news: 0,
+            ticket: FIRST_TICKET,
+            flushes: BTreeMap::new(),
+            seed: random::seed() | 1,
+            now,
+            log: LogLimit::default(),
+            log_of_all: LogLimit::default(),
+            left: false,
+        };
+        worker.load_targets();
+        // For a file that is written before anything is decided.
+        worker
+            .handle
+            .marks
+            .store(Arc::new(worker.health.all_marks()));
+        Ok(worker)
+    }
+
+    fn load_targets(&mut self) {
+        let load = |check| Target::load(check).map(Arc::new);
+        self.targets = self.config.checks.iter().map(load).collect();
+        for (check, target) in self.config.checks.iter().zip(&self.targets) {
+            if let Err(why) = target {
+                tracing::error!("health check {}: {why}: it is not made", check.name);
+            }
+        }
+    }
+
+    fn work(mut self) {
+        // Some checks log in.
+        wipe_freed_memory();
+        let turn = || self.turn().map(|()| !self.left);
+        take_turns("check the health of backends", turn);
+    }
+
+    fn turn(&mut self) -> io::Result<()> {
+        self.io.wait(self.longest())?;
+        self.now = clock::mono();
+        while let Some(event) = self.io.next() {
+            match event {
+                Event::Woken => self.read_mailbox(),
+                Event::Accepted(_, fd) => self.take(fd),
+                Event::Refused(error) => {
+                    self.warn(|| format!("health: cannot accept other directors: {error}"));
+                }
+                Event::Connected(owner)
+                | Event::Received(owner)
+                | Event::Readable(owner)
+                | Event::Sent(owner)
+                | Event::Deaf(owner)
+                | Event::Ended(owner, _) => self.happened(owner, &event),
+                Event::Unlistened(_) => {}
+            }
+        }
+        if !self.is_idle() {
+            self.end_late_probes();
+            if self.next_tick <= self.now {
+                self.next_tick = self.now.after(TICK);
+                self.tick();
+            }
+        }
+        Ok(())
+    }
+
+    /// There is nothing to check, nobody to tell, and no backend that health has taken down before.
+    fn is_idle(&self) -> bool {
+        self.config.checks.is_empty() && self.config.port.is_none() && !self.health.has_taken_down()
+    }
+
+    fn happened(&mut self, owner: u32, event: &Event) {
+        if self.probing.contains_key(&owner) {
+            self.probe_goes_on(owner, event);
+        } else if self.links.incoming.contains_key(&owner) {
+            self.incoming_goes_on(owner, event);
+        } else {
+            self.outgoing_goes_on(owner, event);
+        }
+    }
+
+    fn longest(&self) -> Duration {
+        if self.is_idle() {
+            return IDLE;
+        }
+        let late = self.probing.values().map(|it| it.deadline).min();
+        let next = late.map_or(self.next_tick, |late| late.min(self.next_tick));
+        Duration::from_nanos(next.since(clock::mono()))
+    }
+
+    fn read_mailbox(&mut self) {
+        let handle = Arc::clone(&self.handle);
+        for message in handle.mailbox.take() {
+            match message {
+                Message::Listen(number, fd) => self.io.listen(number, fd),
+                Message::Unlisten(number) => self.io.unlisten(number),
+                Message::Tune(config) => self.tune(*config),
+                Message::Hold(ip) => self.health.hold(ip),
+                Message::Removed(ip) => self.health.removed(ip, self.now),
+                Message::Weighed(ip, vhosts) => self.health.weighed(ip, vhosts),
+                Message::Release(ip) => self.health.release(ip),
+                Message::Answered(ticket) => {
+                    if let Some(ip) = self.flushes.remove(&ticket) {
+                        self.health.flushed(ip, self.now);
+                    }
+                }
+                Message::Leave => self.left = true,
+            }
+        }
+    }
+
+    fn tune(&mut self, config: Config) {
+        if config.checks != self.config.checks {
+            // Their numbers may mean others.
+            for (_, probing) in std::mem::take(&mut self.probing) {
+                self.io.close(probing.end.sock);
+                let why = "the checks have changed".to_owned();
+                self.health.not_probed(probing.probe, why);
+            }
+        }
+        let port = self.config.port;
+        self.health.tune(config.policy.clone());
+        self.config = Config { port, ..config };
+        // Files may be others under the same names.
+        self.load_targets();
+        if self.is_idle() {
+            self.handle.rows.store(Arc::default());
+        }
+    }
+
+    /// Decides, begins probes, and tells the others.
+    fn tick(&mut self) {
+        self.refresh_ring_view();
+        let Some(view) = self.view() else {
+            return;
+        };
+        let (now, wall) = (self.now, clock::wall());
+        let mut seed = self.seed;
+        let steps = self.health.look(view, || next_random(&mut seed), now, wall);
+        self.seed = seed;
+        for step in steps {
+            match step {
+                Step::Say(level, text) => {
+                    // What concerns all backends is not lost among what is said of each.
+                    let (limit, cause) = match level {
+                        Level::Error => (&mut self.log_of_all, "outage"),
+                        _ => (&mut self.log, "health"),
+                    };
+                    self.ring_history.say(level, cause, &text, wall, now);
+                    if let Some(more) = limit.allow(now) {
+                        say!(level, text, more);
+                    }
+                }
+                Step::Ask(request) => {
+                    let ticket = Ticket(self.ticket);
+                    self.ticket += 1;
+                    tracing::info!("health orders {}", in_words(&request));
+                    if let Request::ResetUsers { host: Some(ip), .. } = request {
+                        self.flushes.insert(ticket, ip);
+                    }
+                    self.ring.send(ring::Message::Request(ticket, request));
+                }
+            }
+        }
+        self.begin_probes();
+        self.tend_links();
+        let news = self.health.news();
+        if self.next_beat <= now || news != self.last_news {
+            self.last_news = news;
+            self.next_beat = now.after(BEAT);
+            self.tell_all();
+        }
+        self.handle.rows.store(Arc::new(self.health.rows(now)));
+        self.handle.marks.store(Arc::new(self.health.all_marks()));
+        let silent = self.health.votes().silent(SILENT, now);
+        self.handle.silent.store(Arc::new(silent.collect()));
+    }
+
+    /// Takes the answer to the last question to the ring thread, and asks again.
+    fn refresh_ring_view(&mut self) {
+        if let Some(answer) = self.asked.as_ref().and_then(|it| it.try_recv().ok()) {
+            self.ring_view = Some(answer);
+            self.ring_view_at = self.now;
+            self.asked = None;
+        }
+        if self.asked.is_none() {
+            let (sender, receiver) = bounded(1);
+            self.ring.send(ring::Message::RingView(sender));
+            self.asked = Some(receiver);
+        }
+    }
+
+    fn view(&self) -> Option<View> {
+        let ring_view = self.ring_view.as_ref()?;
+        let snapshot = self.user_table.snapshot();
+        let mut tags: Vec<&[u8]> = vec![b""; snapshot.tag_count()];
+        for (name, tag) in snapshot.tags.iter() {
+            if let Some(place) = tags.get_mut(usize::from(tag.0)) {
+                *place = name;
+            }
+        }
+        // Only of those that are down it matters, and counting millions costs.
+        let count = self
+            .health
+            .marks()
+            .iter()
+            .any(|line| line.mark.is_down_by_health());
+        let users = match count {
+            true => self.user_table.counted_per_backend(snapshot.backends.len()),
+            false => Vec::new(),
+        };
+        let slots = snapshot.backends.iter().enumerate();
+        let backends = slots.filter_map(|(slot, backend)| {
+            let backend = backend.as_ref()?;
+            let shown = backend.shown;
+            let tag = tags.get(usize::from(shown.tag.0)).copied();
+            let it = Backend {
+                tag: tag.unwrap_or_default().to_vec(),
+                vhosts: shown.vhosts,
+                down: shown.down,
+                changed: shown.last_updown_change,
+                users: users.get(slot).copied().unwrap_or(0),
+            };
+            Some((backend.ip, it))
+        });
+        let is_fresh = self.now.since(self.ring_view_at) < RING_VIEW_LIMIT;
+        Some(View {
+            me: ring_view.me,
+            directors: ring_view.directors.clone(),
+            neighbours: ring_view.neighbours.clone(),
+            handshaked: ring_view.handshaked && is_fresh,
+            joined: ring_view.joined && is_fresh,
+            backends: backends.collect(),
+        })
+    }
+
+    fn begin_probes(&mut self) {
+        let room = PROBES_MAX.saturating_sub(self.probing.len());
+        let mut seed = self.seed;
+        let due = self.health.due(room, || next_random(&mut seed), self.now);
+        self.seed = seed;
+        for probe in due {
+            self.begin_probe(probe);
+        }
+    }
+
+    fn begin_probe(&mut self, probe: Probe) {
+        let target = match self.targets.get(probe.check) {
+            Some(Ok(target)) => Arc::clone(target),
+            Some(Err(why)) => return self.health.not_probed(probe, format!("not made: {why}")),
+            None => return,
+        };
+        let name = self
+            .ring_view
+            .as_ref()
+            .and_then(|it| it.names.get(&probe.ip).cloned());
+        let owner = self.next_owner();
+        match Probing::begin(probe, target, name, (&mut *self.io, owner), self.now) {
+            Ok(probing) => drop(self.probing.insert(owner, probing)),
+            // Of ours, not of the backend.
+            Err(error) if is_our_own(&error) => self.not_begun(probe, &error),
+            Err(error) => self.ended(probe, Err(plainly(&error))),
+        }
+    }
+
+    fn not_begun(&mut self, probe: Probe, error: &io::Error) {
+        let why = format!("not made: {}", plainly(error));
+        self.warn(|| format!("health: backend {} cannot be checked: {error}", probe.ip));
+        self.health.not_probed(probe, why);
+    }
+
+    fn probe_goes_on(&mut self, owner: u32, event: &Event) {
+        let Some(probing) = self.probing.get_mut(&owner) else {
+            return;
+        };
+        let Some(result) = probing.happened(event, &mut *self.io) else {
+            return;
+        };
+        let (probe, connected) = (probing.probe, probing.connected);
+        self.end_probe(owner);
+        match event {
+            Event::Ended(_, Some(error)) if !connected && is_our_own(error) => {
+                self.not_begun(probe, error);
+            }
+            _ => self.ended(probe, result),
+        }
+    }
+
+    fn end_probe(&mut self, owner: u32) {
+        if let Some(probing) = self.probing.remove(&owner) {
+            self.io.close(probing.end.sock);
+        }
+    }
+
+    fn end_late_probes(&mut self) {
+        let now = self.now;
+        let late = self.probing.iter().filter(|(_, it)| it.deadline <= now);
+        let late: Vec<_> = late
+            .map(|(owner, it)| (*owner, it.probe, it.is_late()))
+            .collect();
+        for (owner, probe, why) in late {
+            self.end_probe(owner);
+            self.ended(probe, Err(why));
+        }
+    }
+
+    fn ended(&mut self, probe: Probe, result: Result<(), String>) {
+        self.health.probed(probe, result, self.now, clock::wall());
+    }
+
+    /// A number for a new socket.
+    pub(super) fn next_owner(&mut self) -> u32 {
+        // The last one with this number has ended long ago.
+        self.last_owner = self.last_owner.wrapping_add(1);
+        self.last_owner
+    }
+
+    pub(super) fn random(&mut self) -> u64 {
+        next_random(&mut self.seed)
+    }
+
+    pub(super) fn warn(&mut self, text: impl FnOnce() -> String) {
+        if let Some(more) = self.log.allow(self.now) {
+            tracing::warn!("{}{}", text(), left_out(more));
+        }
+    }
+}
+
+/// As an operator would order it.
+fn in_words(request: &Request) -> String {
+    match request {
+        Request::Order(Order::Down(ip)) => format!("down {}", ip_text(*ip)),
+        Request::Order(Order::Up(ip)) => format!("up {}", ip_text(*ip)),
+        Request::Order(Order::UpdateBackend {
+            ip,
+            vhosts: Some(vhosts),
+            ..
+        }) => format!("update {} {vhosts}", ip_text(*ip)),
+        Request::ResetUsers { host: Some(ip), .. } => format!("flush {}", ip_text(*ip)),
+        other => format!("{other:?}"),
+    }
+}
+
+/// Errors of the kernel that say nothing of the other side.
+fn is_our_own(error: &io::Error) -> bool {
+    use nix::errno::Errno;
+    let ours = [
+        Errno::EMFILE,
+        Errno::ENFILE,
+        Errno::ENOBUFS,
+        Errno::ENOMEM,
+        Errno::EADDRNOTAVAIL,
+        Errno::EADDRINUSE,
+    ];
+    error
+        .raw_os_error()
+        .is_some_and(|number| ours.contains(&Errno::from_raw(number)))
+}
+
+/// xorshift64*: it only scatters times.
+fn next_random(seed: &mut u64) -> u64 {
+    *seed ^= *seed >> 12;
+    *seed ^= *seed << 25;
+    *seed ^= *seed >> 27;
+    seed.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 16
+}

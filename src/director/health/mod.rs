@@ -1,0 +1,75 @@
+//! Health of backends: probes, what directors tell each other of them, and what is ordered then
+//! (docs/health.md). [`homing_core::health`] decides.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `links` | connections between Homing directors |
+//! | `probe` | one probe of a backend |
+//! | [`health_thread`] | the thread |
+//! | [`target`] | what a check needs of the machine: authorities, the password |
+//!
+//! One thread has a driver, from which everything comes. It shares no CPU by right: like control it
+//! is mostly asleep. A probe that hangs costs a descriptor until its time is over, and nobody waits for it.
+//!
+//! Its orders go to the ring thread like those of an operator, with tickets of their own. The ring thread reports every
+//! `up` and `down` of others, and health leaves those backends alone.
+
+pub mod health_thread;
+mod links;
+mod probe;
+pub mod target;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crossbeam::channel::Receiver;
+
+use super::messages::health::{Config, HealthHandle};
+use super::messages::ring::Message;
+use super::ring_history::RingHistory;
+use homing_core::Mono;
+use homing_core::health::Health;
+use homing_core::log_limit::LogLimit;
+use homing_core::ring::{RingView, Ticket};
+use homing_net::driver;
+use homing_net::mailbox::Mailbox;
+use homing_user_table::UserTable;
+use links::Links;
+use probe::Probing;
+use target::Target;
+
+pub use health_thread::{HealthThread, Setup};
+
+/// What the thread works on.
+struct Worker {
+    pub config: Config,
+    /// By the numbers of the policy's checks; errors: why one cannot be made.
+    targets: Vec<Result<Arc<Target>, String>>,
+    user_table: Arc<UserTable>,
+    ring: Arc<Mailbox<Message>>,
+    handle: Arc<HealthHandle>,
+    ring_history: Arc<RingHistory>,
+    pub health: Health,
+    pub io: driver::Any,
+    pub links: Links,
+    /// By the owners of their sockets.
+    probing: BTreeMap<u32, Probing>,
+    last_owner: u32,
+    /// How the ring is, and when it said so.
+    pub ring_view: Option<RingView>,
+    ring_view_at: Mono,
+    asked: Option<Receiver<RingView>>,
+    next_tick: Mono,
+    next_beat: Mono,
+    /// What of [`Health::news`] all were told.
+    last_news: u64,
+    ticket: u64,
+    /// Backends whose users are being moved away, by the tickets of these requests.
+    flushes: BTreeMap<Ticket, IpAddr>,
+    seed: u64,
+    pub now: Mono,
+    log: LogLimit,
+    log_of_all: LogLimit,
+    left: bool,
+}

@@ -1,0 +1,160 @@
+//! The running director: the shared user table and the serving cores.
+
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::Path;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use parking_lot::Mutex;
+
+use super::cores::{Cores, Message};
+use super::executor;
+use super::listener::{BoundListener, Service};
+use super::serving_core::serve;
+use homing_core::lookup::Socket;
+use homing_core::snapshot::Snapshot;
+use homing_net::driver;
+use homing_net::io::UnixAddress;
+use homing_net::threads;
+use homing_relay::login_process::{Greeting, Role};
+use homing_relay::{Relay, Setup};
+use homing_settings::{ListenerKind, Settings};
+use homing_user_table::{LookupSettings, UserTable};
+
+/// Why the cores could not be started; the environment is at fault.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// A descriptor or thread could not be made.
+    #[error("cannot start the serving cores: {0}")]
+    Io(#[from] io::Error),
+    /// It was to take over from a process that goes on.
+    #[error("the director that was to be taken over goes on itself: {0}")]
+    NotWanted(String),
+    /// A socket path is too long.
+    #[error("{setting} is longer than the 107 bytes that a unix socket's path may have")]
+    PathTooLong {
+        /// Which setting.
+        setting: &'static str,
+    },
+}
+
+/// The serving cores and what they share.
+pub struct LookupService {
+    cores: Arc<Cores>,
+    user_table: Arc<UserTable>,
+    threads: Mutex<Vec<JoinHandle<()>>>,
+}
+
+impl LookupService {
+    /// Starts one thread for each CPU, or `settings.cores` of them; none unless `has_listeners` for Dovecot's processes.
+    /// Nothing is listened on yet. `seed` should be random.
+    pub fn start(
+        settings: &Settings,
+        snapshot: Arc<Snapshot>,
+        has_listeners: bool,
+        seed: u64,
+    ) -> Result<LookupService, StartError> {
+        let user_table = UserTable::new(snapshot, tunables(settings)?, seed as u32)?;
+        let user_table = Arc::new(user_table);
+        let count = settings.fixed.cores.unwrap_or(threads::allowed().len());
+        let cores = Cores::new(count.max(1), settings.fixed.client_limit as usize)?;
+        let (count, cores) = match has_listeners {
+            true => (cores.count(), cores),
+            false => (0, cores.without_threads()),
+        };
+        let mut service = LookupService {
+            cores: Arc::new(cores),
+            user_table,
+            threads: Mutex::default(),
+        };
+        for core in 0..count {
+            let setup = Setup {
+                io: driver::new(service.cores.mailbox_of(core).as_fd())?,
+                user_table: Arc::clone(&service.user_table),
+                waits: service.cores.waits_of(core),
+                seed: seed.rotate_left(core as u32 % 64) ^ core as u64,
+            };
+            service.start_core(core, setup)?;
+        }
+        Ok(service)
+    }
+
+    fn start_core(&mut self, core: usize, setup: Setup) -> Result<(), StartError> {
+        let cores = Arc::clone(&self.cores);
+        let relay = Relay::new(setup);
+        let cpu = threads::cpu_of_core(core);
+        let name = format!("serve-{core}-{cpu}");
+        let thread = executor::spawn(&name, cpu, move || serve(core, cores, relay))?;
+        self.threads.lock().push(thread);
+        Ok(())
+    }
+
+    /// What the cores share.
+    pub fn user_table(&self) -> &Arc<UserTable> {
+        &self.user_table
+    }
+
+    /// The cores' mailboxes.
+    pub fn cores(&self) -> &Arc<Cores> {
+        &self.cores
+    }
+
+    /// Ends all cores and waits for them.
+    pub fn stop(&self) {
+        for core in 0..self.cores.count() {
+            self.cores.send(core, Message::Stop);
+        }
+        for thread in std::mem::take(&mut *self.threads.lock()) {
+            if thread.join().is_err() {
+                tracing::error!("a serving core has panicked");
+            }
+        }
+    }
+}
+
+impl Service for LookupService {
+    /// All cores accept; a FIFO is read by the first one.
+    fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
+        let role = match listener.kind {
+            ListenerKind::Userdb => Role::Relay(Socket::Userdb),
+            ListenerKind::Authreply => Role::Authreply(Greeting::Awaited),
+            ListenerKind::Notify => Role::Notify,
+            ListenerKind::Login => Role::Relay(Socket::Login),
+            _ => return Err(io::ErrorKind::Unsupported.into()),
+        };
+        if listener.is_fifo {
+            self.cores.send(0, Message::Adopt(listener.fd, role));
+            return Ok(());
+        }
+        let own = (0..self.cores.count()).map(|_| listener.fd.try_clone());
+        let own: Vec<OwnedFd> = own.collect::<io::Result<_>>()?;
+        for (core, fd) in own.into_iter().enumerate() {
+            self.cores.send(core, Message::Listen(number, fd, role));
+        }
+        Ok(())
+    }
+
+    fn unlisten(&self, number: usize) {
+        for core in 0..self.cores.count() {
+            self.cores.send(core, Message::Unlisten(number));
+        }
+    }
+}
+
+/// The settings that a reload changes at once.
+///
+/// # Errors
+/// A path that is too long.
+pub fn tunables(settings: &Settings) -> Result<LookupSettings, StartError> {
+    let address =
+        |path: &Path, setting| UnixAddress::new(path).ok_or(StartError::PathTooLong { setting });
+    Ok(LookupSettings {
+        users: settings.user_table_limit,
+        new_per_second: settings.new_user_rate,
+        auth_login: address(&settings.auth_login_path, "auth_login_path")?,
+        auth_userdb: address(&settings.auth_userdb_path, "auth_userdb_path")?,
+        lookup_timeout: homing_net::clock::nanos(settings.lookup_timeout),
+        batch_delay: u64::from(settings.lookup_batch_delay) * 1000,
+    })
+}

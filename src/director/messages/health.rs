@@ -1,0 +1,137 @@
+//! Messages to the health thread, and the state that it shows.
+
+use std::net::IpAddr;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+
+use crate::director_tls::Certificates;
+use homing_core::health::{Plan, Policy, Row};
+use homing_core::ring::Ticket;
+use homing_net::mailbox::Mailbox;
+use homing_settings::{HealthCheck, ListenAddress, ListenerKind, Settings};
+use homing_wire::health::MarkLine;
+use homing_wire::ring::DirectorId;
+
+/// Tickets of our requests begin here, so that they are none of an operator's, nor of [`crate::host_names`]'.
+/// The list of backends shows the result of a request. Its answer only says that it is over.
+pub const FIRST_TICKET: u64 = Ticket::FIRST_OF_HEALTH.0;
+
+/// What the thread needs of the settings; a reload changes it at once.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// What is decided.
+    pub policy: Policy,
+    /// How checks are made; one for each of the policy.
+    pub checks: Vec<HealthCheck>,
+    /// Where other directors listen: the port of our own listener. `None`: nobody is told anything.
+    pub port: Option<u16>,
+    /// For connections between directors; `None`: they are plain.
+    pub certificates: Option<Arc<Certificates>>,
+}
+
+impl Config {
+    /// That of these settings.
+    pub fn of(settings: &Settings, certificates: Option<Arc<Certificates>>) -> Config {
+        let nanos = homing_net::clock::nanos;
+        let plan = |check: &HealthCheck| Plan {
+            name: check.name.clone(),
+            rhythm: homing_core::health::Rhythm {
+                interval: nanos(check.interval),
+                timeout: nanos(check.timeout),
+                rise: check.rise,
+                fall: check.fall,
+                fall_share: check.fall_share,
+            },
+            tag: check.tag.clone().map(String::into_bytes),
+            backends: check.backends.clone(),
+        };
+        let policy = Policy {
+            checks: settings.health_checks.iter().map(plan).collect(),
+            quorum: settings.health_quorum,
+            floor: settings.health_floor,
+            slow_start: nanos(settings.health_slow_start),
+            relapse_wait: nanos(settings.health_relapse_wait),
+            act: settings.health_act,
+        };
+        let mut listeners = settings.fixed.listeners.iter();
+        let port = listeners.find_map(|listener| match listener.place {
+            ListenAddress::Tcp(address) if listener.kind == ListenerKind::Health => {
+                Some(address.port())
+            }
+            _ => None,
+        });
+        Config {
+            policy,
+            checks: settings.health_checks.clone(),
+            port,
+            certificates,
+        }
+    }
+}
+
+/// A message to the thread.
+pub enum Message {
+    /// Accept other directors from this listener, to be called by this number.
+    Listen(usize, OwnedFd),
+    /// No longer accept from a listener.
+    Unlisten(usize),
+    /// After a reload.
+    Tune(Box<Config>),
+    /// An operator has taken a backend up or down.
+    Hold(IpAddr),
+    /// An operator has removed a backend.
+    Removed(IpAddr),
+    /// An operator wants a backend to have this weight.
+    Weighed(IpAddr, u32),
+    /// An operator leaves a backend to health again.
+    Release(IpAddr),
+    /// The ring is done with one of our requests, whatever came of it.
+    Answered(Ticket),
+    /// The process ends.
+    Leave,
+}
+
+/// Where others leave messages for the thread, and read what it knows.
+pub struct HealthHandle {
+    pub(crate) mailbox: Mailbox<Message>,
+    pub(crate) rows: ArcSwap<Vec<Row>>,
+    pub(crate) marks: ArcSwap<Vec<MarkLine>>,
+    pub(crate) silent: ArcSwap<Vec<DirectorId>>,
+}
+
+impl HealthHandle {
+    /// An empty one.
+    ///
+    /// # Errors
+    /// Out of descriptors.
+    pub fn new() -> std::io::Result<HealthHandle> {
+        Ok(HealthHandle {
+            mailbox: Mailbox::new()?,
+            rows: ArcSwap::default(),
+            marks: ArcSwap::default(),
+            silent: ArcSwap::default(),
+        })
+    }
+
+    /// Leaves a message.
+    pub fn send(&self, message: Message) {
+        self.mailbox.send(message);
+    }
+
+    /// Each check of each backend, as of a moment ago. For commands, metrics and pages alike.
+    pub fn rows(&self) -> Arc<Vec<Row>> {
+        self.rows.load_full()
+    }
+
+    /// Other directors that have voted and say nothing any more, as of a moment ago.
+    pub fn silent(&self) -> Arc<Vec<DirectorId>> {
+        self.silent.load_full()
+    }
+
+    /// Who has set which backend's state, as of a moment ago, by address. For the state on disk.
+    pub fn marks(&self) -> Arc<Vec<MarkLine>> {
+        self.marks.load_full()
+    }
+}

@@ -1,0 +1,26 @@
+//! The director's threads: lookups, the ring, health checks, kicks, host names and the state on disk.
+//!
+//! | modules | what they are about |
+//! |---|---|
+//! | [`lookup_service`], `serving_core`, [`cores`] | serving cores: logins of Dovecot's processes |
+//! | [`ring_io`], [`director_tls`], [`ring_history`] | the ring thread, and what it did |
+//! | [`health`], [`host_names`], [`messages`] | backends are checked, and their names looked up |
+//! | [`sessions`], [`privileges`] | sessions at Dovecot's login processes; the user that ends them |
+//! | [`state`] | backends and users for the next start |
+//! | [`executor`], [`listener`], [`pause`] | how a thread is pinned, gets its listeners, and pauses for an upgrade |
+
+pub mod cores;
+pub mod director_tls;
+pub mod executor;
+pub mod health;
+pub mod host_names;
+pub mod listener;
+pub mod lookup_service;
+pub mod messages;
+pub mod pause;
+pub mod privileges;
+pub mod ring_history;
+pub mod ring_io;
+mod serving_core;
+pub mod sessions;
+pub mod state;

@@ -1,0 +1,77 @@
+//! Connections that other directors make to us.
+
+use std::io;
+use std::os::fd::OwnedFd;
+
+use socket2::SockRef;
+
+use super::tcp::Conn;
+use super::{Machine, RingIo, owner};
+use crate::director_tls::Link;
+use homing_core::ring::{Input, Level};
+use homing_net::acceptor::Limits;
+use homing_net::{peer, refusal};
+
+/// Connections that came to our listener. A director has one left; a few more are new ones whose directors did not say
+/// yet who they are, and old ones that are about to end. Anyone who is in the list could open more, and each would hold
+/// buffers until its handshake times out. A director whose network fails again and again dials every second, and each of
+/// its lost connections is kept for ten.
+pub(super) const LIMITS: Limits = Limits {
+    all: 64,
+    of_peer: 16,
+};
+
+impl<M: Machine> RingIo<M> {
+    /// Accepts from a listening socket from now on.
+    pub(super) fn listen(&mut self, number: usize, fd: OwnedFd) {
+        self.listeners.insert(number);
+        self.io.listen(number, fd);
+    }
+
+    /// No longer accepts from any listener.
+    pub(super) fn stop_listening(&mut self) {
+        for &number in &self.listeners {
+            self.io.unlisten(number);
+        }
+    }
+
+    /// The kernel refuses connections for a moment.
+    pub(super) fn not_accepted(&mut self, error: &io::Error) {
+        let text = || refusal("another director", error);
+        self.log
+            .line(Level::Error, "not accepted", self.now.mono, text);
+    }
+
+    /// Another director has connected.
+    pub(super) fn take(&mut self, fd: OwnedFd) {
+        // It may have gone already, or be no TCP socket: then nobody can say who it is.
+        let Some(source) = peer(&fd).map(|address| address.ip()) else {
+            return;
+        };
+        let accepted = self.conns.values().filter(|conn| conn.dialled.is_none());
+        if let Err(why) = LIMITS.admit(source, accepted.map(|conn| conn.peer)) {
+            let text = || format!("connection from {source} refused: {why}");
+            return self.log.line(Level::Warning, "flood", self.now.mono, text);
+        }
+        let id = self.machine.next_conn();
+        // Lines are sent together already, and who waits for one should not wait for the acknowledgement of the one before.
+        // TCP keep-alive would say later what PING says.
+        let adopted = SockRef::from(&fd)
+            .set_tcp_nodelay(true)
+            .and_then(|()| self.io.adopt(fd, owner(id)));
+        let sock = match adopted {
+            Ok(sock) => sock,
+            Err(error) => {
+                let text =
+                    || format!("cannot watch a connection from {source}, closing it: {error}");
+                self.log.line(Level::Error, "watch", self.now.mono, text);
+                return;
+            }
+        };
+        self.io.read(sock);
+        let link = Link::accepted(self.machine.certificates().as_ref(), source);
+        self.conns.insert(id, Conn::accepted(sock, source, link));
+        self.handle(Input::Accepted { conn: id, source });
+        self.perform();
+    }
+}

@@ -1,0 +1,336 @@
+//! The machine of the ring together with what it works on: the table that serving cores share.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use crate::director_tls::Certificates;
+use crate::messages::ring::LiveRingSettings;
+use crate::sessions::{DovecotSession, User};
+use crate::state::SavedUsers;
+use homing_core::ring::{
+    ConnId, Draining, Input, Now, Output, Permission, Recall, Report, Ring, RingState, RingView,
+    Table, Whereabouts,
+};
+use homing_core::snapshot::Snapshot;
+use homing_core::user_hash::cut_master_user;
+use homing_core::users::Shard;
+use homing_core::{Mono, Refusal, UserHash, UserKey};
+use homing_proxy::registry::Registry;
+use homing_user_table::UserTable;
+use homing_wire::ring::DirectorId;
+
+/// What [`super::RingIo`] needs of the machine, so that sockets can be tested with another one.
+pub trait Machine {
+    /// Something has happened.
+    fn handle(&mut self, input: Input<'_>, now: Now);
+
+    /// What to do since the last call.
+    fn take_outputs(&mut self) -> Vec<Output>;
+
+    /// Shows the bytes that wait to be written; they must be taken out.
+    fn unwritten(&mut self, each: &mut dyn FnMut(ConnId, &mut Vec<u8>));
+
+    /// When [`Input::Tick`] is due.
+    fn next_deadline(&self) -> Option<Mono>;
+
+    /// Whether somebody may be waiting for what other directors say.
+    fn is_awaited(&self) -> bool;
+
+    /// What the mail threads may do.
+    fn permission(&self) -> Permission {
+        Permission::Always
+    }
+
+    /// A number for a connection that was accepted.
+    fn next_conn(&mut self) -> ConnId;
+
+    /// For new connections; `None`: they are plain.
+    fn certificates(&self) -> Option<Arc<Certificates>>;
+
+    /// Sessions that were there at the start; false: it is too early to place their users.
+    fn learn(&mut self, learnt: &[DovecotSession], now: Now) -> bool;
+
+    /// Users that were saved are taken in at once; false: it is too early to say whether they are needed.
+    fn recall(&mut self, saved: &mut SavedUsers, now: Now) -> bool;
+
+    /// Whether lookups have got a new snapshot since the last call.
+    fn take_published(&mut self) -> bool;
+
+    /// Every note that was there after the last snapshot was published has been told.
+    fn caught_up(&mut self, now: Now);
+
+    /// After a reload.
+    fn tune(&mut self, tuning: LiveRingSettings);
+
+    /// One line for the log.
+    fn summary(&self) -> String;
+
+    /// Our place among the directors by address, from 0.
+    fn rank(&self) -> usize;
+
+    /// Whether there is such a backend.
+    fn has_backend(&self, ip: IpAddr) -> bool;
+
+    /// Where we stand.
+    fn ring_view(&self) -> RingView;
+
+    /// The rows of DIRECTOR-LIST.
+    fn report(&self, now: Now) -> Report;
+
+    /// The rows of HOMING-DRAIN-LIST.
+    fn drains(&self) -> Vec<Draining>;
+
+    /// What is known of a user under a tag.
+    fn whereabouts(&mut self, hash: UserHash, tag: &[u8], now: Now) -> Option<Whereabouts>;
+}
+
+/// The user table and the snapshot, as the machine is given them.
+struct SharedTable {
+    user_table: Arc<UserTable>,
+    published: bool,
+    /// Since the last snapshot was published not all notes were told that may be older.
+    behind: bool,
+    /// Sessions of Homing's own proxy.
+    mail: Arc<Registry>,
+}
+
+impl Table for SharedTable {
+    fn publish(&mut self, snapshot: &Arc<Snapshot>) {
+        self.user_table.publish(Arc::clone(snapshot));
+        self.published = true;
+        self.behind = true;
+    }
+
+    fn is_caught_up(&self) -> bool {
+        !self.behind
+    }
+
+    fn with<R>(&mut self, shard: usize, action: impl FnOnce(&mut Shard) -> R) -> R {
+        self.user_table.with_shard(shard, action)
+    }
+
+    fn fetch(&self, users: impl Iterator<Item = UserKey> + Clone) {
+        for user in users.clone() {
+            self.user_table.fetch_shard(user.hash);
+        }
+        for user in users {
+            self.user_table.fetch_entry(user);
+        }
+    }
+
+    fn is_quiet(&mut self, user: UserHash, ends: bool) -> bool {
+        self.mail.is_quiet(user, ends)
+    }
+
+    fn ending(&mut self) -> Vec<UserHash> {
+        self.mail.ending()
+    }
+
+    fn end_all_sessions(&mut self) {
+        self.mail.end(&self.mail.find(|_| true));
+    }
+
+    fn room(&self) -> Result<(), Refusal> {
+        self.user_table.room()
+    }
+}
+
+/// The machine and its table. Knows neither sockets nor clocks.
+pub struct Driver {
+    ring: Ring,
+    table: SharedTable,
+    certificates: Option<Arc<Certificates>>,
+}
+
+impl Driver {
+    /// `user_table` must have begun with the ring's first snapshot, and `certificates` be there if the
+    /// ring's limits are for TLS. `mail`: the sessions of Homing's own proxy.
+    pub fn new(
+        ring: Ring,
+        user_table: Arc<UserTable>,
+        certificates: Option<Arc<Certificates>>,
+        mail: Arc<Registry>,
+    ) -> Driver {
+        Driver {
+            ring,
+            certificates,
+            table: SharedTable {
+                user_table,
+                published: false,
+                behind: false,
+                mail,
+            },
+        }
+    }
+
+    /// The snapshot and the user table.
+    pub fn user_table(&self) -> &Arc<UserTable> {
+        &self.table.user_table
+    }
+
+    /// This process takes over from one whose lease ends at this moment of the boot clock.
+    pub fn inherit_lease(&mut self, until: u64) {
+        self.ring.inherit_lease(super::permit::mono_of(until));
+    }
+
+    /// The machine, to be asked.
+    pub fn ring(&self) -> &Ring {
+        &self.ring
+    }
+}
+
+fn who(id: Option<DirectorId>) -> String {
+    id.map_or_else(
+        || "none".to_owned(),
+        |id| std::net::SocketAddr::new(id.ip, id.port).to_string(),
+    )
+}
+
+impl Machine for Driver {
+    fn handle(&mut self, input: Input<'_>, now: Now) {
+        self.ring.handle(input, now, &mut self.table);
+    }
+
+    fn caught_up(&mut self, now: Now) {
+        if std::mem::take(&mut self.table.behind) {
+            // What was held back goes on.
+            self.handle(Input::Notes(&[]), now);
+        }
+    }
+
+    fn take_outputs(&mut self) -> Vec<Output> {
+        self.ring.take_outputs()
+    }
+
+    fn unwritten(&mut self, each: &mut dyn FnMut(ConnId, &mut Vec<u8>)) {
+        for (id, bytes) in self.ring.unwritten() {
+            each(id, bytes);
+        }
+    }
+
+    fn next_deadline(&self) -> Option<Mono> {
+        self.ring.next_deadline()
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.ring.is_awaited()
+    }
+
+    fn permission(&self) -> Permission {
+        self.ring.permission()
+    }
+
+    fn next_conn(&mut self) -> ConnId {
+        self.ring.next_conn()
+    }
+
+    fn certificates(&self) -> Option<Arc<Certificates>> {
+        self.certificates.clone()
+    }
+
+    fn take_published(&mut self) -> bool {
+        std::mem::take(&mut self.table.published)
+    }
+
+    fn learn(&mut self, learnt: &[DovecotSession], now: Now) -> bool {
+        if !self.ring.standing().handshaked {
+            return false;
+        }
+        let snapshot = Arc::clone(self.ring.snapshot());
+        let (mut scratch, mut users) = (Vec::new(), 0);
+        for DovecotSession { user, backend } in learnt {
+            let hash = match user {
+                User::Hash(hash) => UserHash(*hash),
+                User::Name(name) => {
+                    let name = cut_master_user(name, snapshot.master_user_separator);
+                    snapshot.username_hash.hash(name, &mut scratch)
+                }
+            };
+            let Some(backend) = self.ring.backends().find(*backend) else {
+                continue;
+            };
+            let tag = backend.tag;
+            let key = UserKey { tag, hash };
+            let user_table = &self.table.user_table;
+            users += usize::from(user_table.learn(key, backend.slot, now.wall, &snapshot));
+        }
+        tracing::info!("{users} users stay where their sessions are");
+        true
+    }
+
+    fn recall(&mut self, saved: &mut SavedUsers, now: Now) -> bool {
+        let user_table = &self.table.user_table;
+        let snapshot = Arc::clone(self.ring.snapshot());
+        // Before anybody is met: those who start too compare with it what they remember.
+        for (backend, its) in std::mem::take(&mut saved.users) {
+            if let Some(backend) = self.ring.backends().find(backend) {
+                let home = (backend.tag, backend.slot);
+                saved.taken += user_table.recall(&its, home, now.wall, &snapshot);
+            }
+        }
+        match self.ring.recall() {
+            Recall::NotYet => return false,
+            Recall::Now => {
+                if !self.ring.members().are_all_homing() {
+                    user_table.tell_remembered();
+                }
+                tracing::info!("state: {} users stay where they were", saved.taken);
+            }
+            Recall::Never => {
+                tracing::info!("state: not needed, the ring tells of its backends and users");
+            }
+        }
+        saved.settled.store(true, Ordering::Release);
+        true
+    }
+
+    fn tune(&mut self, tuning: LiveRingSettings) {
+        self.ring.set_limits(tuning.limits);
+        self.certificates = tuning.certificates;
+    }
+
+    fn summary(&self) -> String {
+        let RingState {
+            handshaked,
+            synced,
+            alone,
+            tell,
+            min_version,
+            ..
+        } = self.ring.standing();
+        format!(
+            "ring: members={} left={} right={} handshaked={handshaked} synced={synced} \
+             alone={alone} tell={tell} version={min_version}",
+            self.ring.members().iter().count(),
+            who(self.ring.left()),
+            who(self.ring.right()),
+        )
+    }
+
+    fn rank(&self) -> usize {
+        self.ring.members().rank()
+    }
+
+    fn has_backend(&self, ip: IpAddr) -> bool {
+        self.ring.backends().find(ip).is_some()
+    }
+
+    fn ring_view(&self) -> RingView {
+        self.ring.view()
+    }
+
+    fn report(&self, now: Now) -> Report {
+        self.ring.report(now)
+    }
+
+    fn drains(&self) -> Vec<Draining> {
+        self.ring.drains()
+    }
+
+    fn whereabouts(&mut self, hash: UserHash, tag: &[u8], now: Now) -> Option<Whereabouts> {
+        let tag = self.ring.snapshot().tag(tag)?;
+        let key = UserKey { tag, hash };
+        Some(self.ring.whereabouts(key, now, &mut self.table))
+    }
+}

@@ -1,0 +1,328 @@
+//! The ring thread.
+//!
+//! It waits in its driver itself, as the serving cores do: parking through an executor's ring costs many system
+//! calls for each wait.
+
+use std::cell::RefCell;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use crossbeam::channel::bounded;
+
+use super::orders::Orders;
+use super::permit::PermitKeeper;
+use super::tcp::Conn;
+use super::{Driver, LOST_PER_TURN, Machine, RingIo};
+use crate::cores::Cores;
+use crate::executor;
+use crate::listener::{BoundListener, Service};
+use crate::lookup_service::StartError;
+use crate::messages::health::{self, HealthHandle};
+use crate::messages::ring::{LiveRingSettings, Message, Replies, Reply};
+use crate::ring_history::RingHistory;
+use crate::sessions::{self, DovecotSession, Sessions};
+use crate::state::SavedUsers;
+use homing_core::Mono;
+use homing_core::ring::{Input, Order, Request, Ticket};
+use homing_core::users::SHARDS;
+use homing_net::clock;
+use homing_net::driver::{self, Event, take_turns};
+use homing_net::mailbox::Mailbox;
+use homing_net::threads::cpu_of_ring;
+use homing_user_table::notes::Notes;
+
+/// Longest wait without events.
+const IDLE: Duration = Duration::from_secs(1);
+/// At the end, how long neighbours may take to read what they are told, and how often that is looked at.
+const FLUSH_LIMIT: u64 = Mono::SECOND;
+const FLUSH_PAUSE: Duration = Duration::from_millis(5);
+/// How long the summary is waited for.
+const SUMMARY_LIMIT: Duration = Duration::from_secs(1);
+
+/// What the thread is given.
+pub struct Setup {
+    /// The machine.
+    pub driver: Driver,
+    /// How sessions are ended.
+    pub sessions: sessions::Config,
+    /// Sessions that are there already.
+    pub learnt: Vec<DovecotSession>,
+    /// Users that were saved.
+    pub saved: Option<SavedUsers>,
+    /// What serving cores note.
+    pub notes: Arc<Notes>,
+    /// The serving cores.
+    pub cores: Arc<Cores>,
+    /// Where the replies to operators go.
+    pub replies: Arc<Replies>,
+    /// What is counted and remembered for others.
+    pub ring_history: Arc<RingHistory>,
+    /// Learns of states that operators set.
+    pub health: Arc<HealthHandle>,
+}
+
+/// The thread, as seen by control. It ends when it is told to.
+pub struct RingThread {
+    mailbox: Arc<Mailbox<Message>>,
+    thread: RefCell<Option<JoinHandle<()>>>,
+}
+
+impl RingThread {
+    /// Starts it on the last of the CPUs, and the thread that ends sessions on any. The machine is told
+    /// nothing yet.
+    ///
+    /// # Errors
+    /// Out of descriptors or threads.
+    pub fn start(setup: Setup) -> Result<RingThread, StartError> {
+        let own: IpAddr = setup.driver.ring().members().me().ip;
+        let mailbox = Arc::new(Mailbox::new()?);
+        let user_table = Arc::clone(setup.driver.user_table());
+        let mut ring = RingIo::new(
+            setup.driver,
+            own,
+            setup.notes,
+            setup.cores,
+            Arc::clone(&mailbox),
+            setup.replies,
+        )?;
+        let answers = {
+            let (mailbox, ring_history) = (Arc::clone(&mailbox), Arc::clone(&setup.ring_history));
+            Arc::new(move |answer| match answer {
+                sessions::Answer::NotEnded(more, why) => ring_history.not_ended(more, why),
+                answer => mailbox.send(Message::Over(answer)),
+            })
+        };
+        let permission = ring.machine.permission();
+        ring.permit = Some(PermitKeeper::new(Arc::clone(&user_table), permission));
+        ring.health = Some(setup.health);
+        ring.learnt = setup.learnt;
+        let homes = {
+            let user_table = Arc::clone(&user_table);
+            Arc::new(move |user| user_table.home_of(user, clock::wall()))
+        };
+        ring.saved = setup.saved;
+        ring.ring_history = setup.ring_history;
+        // A director without others places them here and now, before anybody asks.
+        ring.learn();
+        ring.orders = Orders::carried_out_by(Sessions::start(setup.sessions, answers, homes)?);
+        let cpu = cpu_of_ring();
+        let thread = executor::spawn(&format!("ring-{cpu}"), cpu, move || serve(ring))?;
+        Ok(RingThread {
+            mailbox,
+            thread: RefCell::new(Some(thread)),
+        })
+    }
+
+    /// No longer accepts from any listener.
+    pub fn stop_listening(&self) {
+        self.mailbox.send(Message::StopListening);
+    }
+
+    /// Something has happened.
+    pub fn feed(&self, input: Input<'static>) {
+        self.mailbox.send(Message::Input(input));
+    }
+
+    /// Where anybody may leave messages for it.
+    pub fn mailbox(&self) -> Arc<Mailbox<Message>> {
+        Arc::clone(&self.mailbox)
+    }
+
+    /// After a reload.
+    pub fn tune(&self, tuning: LiveRingSettings) {
+        self.mailbox.send(Message::Tune(Box::new(tuning)));
+    }
+
+    /// One line for the log; `None`: the thread does not answer.
+    pub fn summary(&self) -> Option<String> {
+        let (sender, receiver) = bounded(1);
+        self.mailbox.send(Message::Summary(sender));
+        receiver.recv_timeout(SUMMARY_LIMIT).ok()
+    }
+
+    /// The process ends and no serving core works any more: the others are told what is left to be
+    /// said, everything is closed, and the thread ends. Waits for that.
+    pub fn leave(&self) {
+        self.mailbox.send(Message::Leave);
+        let thread = self.thread.borrow_mut().take();
+        if let Some(Err(_)) = thread.map(JoinHandle::join) {
+            tracing::error!("the thread of the director ring has panicked");
+        }
+    }
+}
+
+impl Service for RingThread {
+    fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
+        self.mailbox.send(Message::Listen(number, listener.fd));
+        Ok(())
+    }
+
+    fn unlisten(&self, number: usize) {
+        self.mailbox.send(Message::Unlisten(number));
+    }
+}
+
+fn serve(mut ring: RingIo<Driver>) {
+    take_turns("serve the director ring", || {
+        ring.pause();
+        ring.turn(IDLE).map(|_| !ring.left)
+    });
+}
+
+impl<M: Machine> RingIo<M> {
+    /// Sleeps until the next turn is to come, when this one had something to do.
+    pub(super) fn pause(&mut self) {
+        if let Some(at) = self.next_turn.take() {
+            clock::sleep_until(at);
+        }
+    }
+
+    pub(super) fn read_mailbox(&mut self) {
+        let mut requests = Vec::new();
+        for message in self.mailbox.take() {
+            if !matches!(message, Message::Request(..)) {
+                self.request(&mut requests);
+            }
+            match message {
+                Message::Listen(number, fd) => self.listen(number, fd),
+                Message::Unlisten(number) => self.io.unlisten(number),
+                Message::StopListening => self.stop_listening(),
+                Message::Input(input) => self.handle(input),
+                Message::Request(ticket, request) => {
+                    self.note_hand(ticket, &request);
+                    requests.push((ticket, request));
+                }
+                Message::Ordered(text) => self.ordered(&text),
+                Message::Report(ticket) => {
+                    let report = self.machine.report(self.now);
+                    self.replies.send((ticket, Reply::Report(report)));
+                }
+                Message::ReportTls(ticket) => {
+                    let report = self.machine.report(self.now);
+                    let certificates = self.machine.certificates();
+                    let ends = certificates.and_then(|it| it.ends());
+                    self.replies.send((ticket, Reply::ReportTls(report, ends)));
+                }
+                Message::Drains(ticket) => {
+                    let drains = self.machine.drains();
+                    self.replies.send((ticket, Reply::Drains(drains)));
+                }
+                Message::Why(ticket, hash, tag) => {
+                    let known = self.machine.whereabouts(hash, &tag, self.now);
+                    self.replies.send((ticket, Reply::Why(hash, tag, known)));
+                }
+                Message::Over(answer) => {
+                    if let Some(input) = self.orders.over(answer) {
+                        self.handle(input);
+                    }
+                }
+                Message::Tune(tuning) => {
+                    let tuning = *tuning;
+                    self.orders.tune(&tuning.sessions);
+                    self.machine.tune(tuning);
+                }
+                Message::Summary(sender) => {
+                    // A full or closed channel means that nobody waits for the answer any more.
+                    let _ = sender.try_send(self.machine.summary());
+                }
+                Message::Rank(sender) => {
+                    // As above.
+                    let _ = sender.try_send(self.machine.rank());
+                }
+                Message::RingView(sender) => {
+                    // As above.
+                    let _ = sender.try_send(self.machine.ring_view());
+                }
+                Message::Leave => self.left = true,
+            }
+        }
+        self.request(&mut requests);
+    }
+
+    /// An operator's order is an event here, and a line in the logs of other directors.
+    fn ordered(&mut self, text: &str) {
+        let now = self.now;
+        self.ring_history.ordered(text, now.wall, now.mono);
+        self.handle(Input::Ordered(text));
+    }
+
+    /// Hands on what came one after the other.
+    fn request(&mut self, requests: &mut Vec<(Ticket, Request)>) {
+        if !requests.is_empty() {
+            self.handle(Input::Requests(requests));
+            requests.clear();
+        }
+    }
+
+    /// Tells health which state an operator has ordered. Health leaves that alone from then on, even if the order
+    /// changes nothing or has to wait.
+    fn note_hand(&mut self, ticket: Ticket, request: &Request) {
+        if ticket.0 >= health::FIRST_TICKET {
+            return;
+        }
+        let (Some(handle), Request::Order(order)) = (&self.health, request) else {
+            return;
+        };
+        match *order {
+            Order::Up(ip) | Order::Down(ip) => handle.send(health::Message::Hold(ip)),
+            Order::Remove(ip) => self.removals.push((ticket, ip)),
+            Order::UpdateBackend {
+                ip,
+                vhosts: Some(vhosts),
+                ..
+            } => handle.send(health::Message::Weighed(ip, vhosts)),
+            _ => {}
+        }
+    }
+
+    /// Tells health that a backend has been removed, if that order is answered now. The answer may only be that the others
+    /// did not confirm it in time.
+    pub(super) fn note_removal(&mut self, ticket: Ticket) {
+        let at = self.removals.iter().position(|(it, _)| *it == ticket);
+        if let Some((_, ip)) = at.map(|at| self.removals.swap_remove(at))
+            && let Some(handle) = &self.health
+            && !self.machine.has_backend(ip)
+        {
+            handle.send(health::Message::Removed(ip));
+        }
+    }
+
+    /// Waits until no listener accepts and all that was said is with the kernel, or a neighbour does not take it. Lines
+    /// of neighbours are of no use any more.
+    fn flush_all(&mut self) {
+        let end = clock::mono().after(FLUSH_LIMIT);
+        let waits = |conn: &Conn, io: &dyn driver::Driver| io.waiting(conn.sock) > 0;
+        while clock::mono() < end
+            && (!self.listeners.is_empty() || self.conns.values().any(|it| waits(it, &*self.io)))
+            && self.io.wait(FLUSH_PAUSE).is_ok()
+        {
+            while let Some(event) = self.io.next() {
+                if let Event::Unlistened(number) = event {
+                    self.listeners.remove(&number);
+                }
+            }
+        }
+    }
+
+    /// Says what is left to be said, and closes everything.
+    pub(super) fn leave(&mut self) {
+        self.stop_listening();
+        // No serving core works any more: what they have left is all that there is.
+        for _ in 0..=SHARDS / LOST_PER_TURN {
+            self.drain_notes();
+            self.settle();
+            if self.notes.is_empty() {
+                break;
+            }
+        }
+        self.flush_all();
+        self.handle(Input::Leave);
+        self.settle();
+        for (_, conn) in std::mem::take(&mut self.conns) {
+            self.io.close(conn.sock);
+        }
+    }
+}

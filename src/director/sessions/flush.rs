@@ -1,0 +1,219 @@
+//! Flush scripts (docs/protocol/kicks.md, flush scripts), each on a thread of its own: a script may do
+//! what it likes, and looking up a name or connecting to a socket may take a while.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use socket2::{Domain, SockAddr, Socket, Type};
+
+use super::running::{Handle, Running, register};
+use super::{Answer, Answers, Ticket};
+use homing_core::Mono;
+use homing_core::ip_text::ip_text;
+use homing_core::ring::{Flush, FlushResult};
+use homing_net::clock;
+use homing_net::threads::{self, Cpus};
+use homing_settings::FlushUri;
+use homing_wire::script::{Arguments, arguments, expand, request};
+
+/// Scripts that run at a time. Each costs a thread, and perhaps a program.
+const RUNNING_MAX: usize = 32;
+/// How long connecting may take.
+const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+
+/// Where a flush request goes, with the variables replaced.
+#[derive(Clone, Debug)]
+enum FlushTarget {
+    Unix(String),
+    Tcp(String, u16),
+    Exec(String),
+}
+
+struct Job {
+    ticket: Ticket,
+    flush: Flush,
+    place: Result<FlushTarget, String>,
+    /// How long it may run if nobody aborts it, since its user was forgotten: as long as a move, nanoseconds.
+    limit: u64,
+}
+
+/// What runs and what waits.
+#[derive(Default)]
+struct FlushQueue {
+    waiting: VecDeque<Job>,
+    running: BTreeMap<Ticket, Handle>,
+}
+
+pub(super) struct Flushes {
+    answers: Answers,
+    queue: Arc<Mutex<FlushQueue>>,
+}
+
+impl Flushes {
+    pub fn new(answers: Answers) -> Flushes {
+        Flushes {
+            answers,
+            queue: Arc::default(),
+        }
+    }
+
+    /// Runs a script, now or when others have ended.
+    pub fn begin(&self, ticket: Ticket, flush: Flush, script: Option<&FlushUri>, limit: u64) {
+        let place = match script {
+            Some(script) => place(script, &flush),
+            None => Err("a reload has taken it away".to_owned()),
+        };
+        let job = Job {
+            ticket,
+            flush,
+            place,
+            limit,
+        };
+        self.queue.lock().waiting.push_back(job);
+        start(&self.queue, &self.answers);
+    }
+
+    /// Ends a script, and whatever it has started.
+    pub fn abort(&self, ticket: Ticket) {
+        let mut queue = self.queue.lock();
+        queue.waiting.retain(|job| job.ticket != ticket);
+        let Some(handle) = queue.running.get(&ticket).cloned() else {
+            return;
+        };
+        drop(queue);
+        handle.lock().end();
+    }
+}
+
+fn start(queue: &Arc<Mutex<FlushQueue>>, answers: &Answers) {
+    let mut locked = queue.lock();
+    while locked.running.len() < RUNNING_MAX {
+        let Some(job) = locked.waiting.pop_front() else {
+            return;
+        };
+        let handle: Handle = Arc::new(Mutex::new(Running::Nothing));
+        let (ticket, key) = (job.ticket, job.flush.key);
+        locked.running.insert(ticket, Arc::clone(&handle));
+        let (theirs, answer) = (Arc::clone(queue), Arc::clone(answers));
+        let spawned = threads::spawn("flush", Cpus::All, move || {
+            let result = run(&job, &handle);
+            theirs.lock().running.remove(&job.ticket);
+            answer(Answer::Flush(job.ticket, job.flush.key, result));
+            start(&theirs, &answer);
+        });
+        if let Err(error) = spawned {
+            tracing::error!("cannot run a flush script: {error}");
+            locked.running.remove(&ticket);
+            answers(Answer::Flush(ticket, key, FlushResult::Failed));
+        }
+    }
+}
+
+/// Runs it and says in the log why it failed.
+fn run(job: &Job, handle: &Handle) -> FlushResult {
+    let flush = &job.flush;
+    let hash = flush.key.hash.0;
+    let done = job.place.clone().and_then(|place| {
+        let arguments = arguments(hash, flush.old, flush.new, flush.old_down, flush.old_vhosts);
+        let until = clock::mono().after(job.limit);
+        carry_out(&place, &arguments, handle, until)
+    });
+    if matches!(*handle.lock(), Running::Aborted) {
+        tracing::error!("flush script for user hash {hash}: ended, the move has taken too long");
+        return FlushResult::Failed;
+    }
+    match done {
+        Ok(()) => FlushResult::Succeeded,
+        Err(why) => {
+            tracing::error!("flush script for user hash {hash}: {why}");
+            FlushResult::Failed
+        }
+    }
+}
+
+/// Errors: in words.
+fn carry_out(
+    place: &FlushTarget,
+    arguments: &Arguments,
+    handle: &Handle,
+    until: Mono,
+) -> Result<(), String> {
+    let (name, stream) = match place {
+        FlushTarget::Exec(path) => return super::program::run(path, arguments, handle, until),
+        FlushTarget::Unix(path) => (path.clone(), connect_unix(path)),
+        FlushTarget::Tcp(host, port) => (format!("{host}:{port}"), connect_tcp(host, *port)),
+    };
+    let stream = stream.map_err(|error| format!("connect({name}): {error}"))?;
+    let fault = |error: io::Error| format!("{name}: {error}");
+    register(handle, Running::Stream(stream.try_clone().map_err(fault)?))?;
+    let dots = matches!(place, FlushTarget::Tcp(..));
+    let answer = ask(stream, arguments, dots, until).map_err(fault)?;
+    match answer.result(dots) {
+        Some(true) => Ok(()),
+        Some(false) => Err(format!("failed: {}", answer.text())),
+        None => Err(format!(
+            "it did not say whether it succeeded: {}",
+            answer.text()
+        )),
+    }
+}
+
+fn connect_unix(path: &str) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    // Connecting waits while the backlog is full, as long as writing would.
+    socket.set_write_timeout(Some(CONNECT_LIMIT))?;
+    socket.connect(&SockAddr::unix(path)?)?;
+    Ok(socket)
+}
+
+fn connect_tcp(host: &str, port: u16) -> io::Result<Socket> {
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    for address in (host, port).to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, CONNECT_LIMIT) {
+            Ok(stream) => return Ok(stream.into()),
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
+}
+
+fn ask(
+    mut stream: Socket,
+    arguments: &Arguments,
+    dots: bool,
+    until: Mono,
+) -> io::Result<homing_wire::script::Answer> {
+    stream.write_all(&request(arguments, dots))?;
+    stream.shutdown(Shutdown::Write)?;
+    let mut answer = homing_wire::script::Answer::default();
+    let mut buffer = [0; 4096];
+    loop {
+        let left = until.since(clock::mono());
+        if left == 0 {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        // Less than a microsecond would be no limit.
+        let left = Duration::from_nanos(left).max(Duration::from_micros(1));
+        stream.set_read_timeout(Some(left))?;
+        match stream.read(&mut buffer) {
+            Ok(0) => return Ok(answer),
+            Ok(count) => answer.push(&buffer[..count]),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Replaces the variables. Errors: in words.
+fn place(uri: &FlushUri, flush: &Flush) -> Result<FlushTarget, String> {
+    let fill = |text: &str| expand(text, &ip_text(flush.new), flush.new_name.as_deref());
+    Ok(match uri {
+        FlushUri::Unix(path) => FlushTarget::Unix(fill(path)?),
+        FlushUri::Tcp(host, port) => FlushTarget::Tcp(fill(host)?, *port),
+        FlushUri::Exec(path) => FlushTarget::Exec(fill(path)?),
+    })
+}

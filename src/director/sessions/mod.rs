@@ -1,0 +1,181 @@
+//! Sessions are ended and flush scripts are run here, away from the ring thread, which must
+//! wait for nobody (docs/protocol/kicks.md).
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `sessions_thread` | the thread: a connection to Dovecot's service, and what [`core::sessions`](homing_core::sessions) wants |
+//! | `listing` | which sessions there are |
+//! | `permissions` | whether this process may end sessions |
+//! | `flush` | flush scripts, each on a thread of its own |
+//! | `program`, `running` | a program and its children; how a script is ended early |
+
+use std::io;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use homing_core::ring::{Flush, FlushResult, Kick};
+use homing_core::sessions::Names;
+use homing_core::user_hash::Template;
+use homing_core::{UserHash, UserKey};
+use homing_net::clock;
+use homing_net::mailbox::Mailbox;
+use homing_net::threads::{self, Cpus};
+use homing_proxy::registry::Registry;
+use homing_settings::mail::{serves_mail, serves_only_mail};
+use homing_settings::{FlushUri, KickService, Settings};
+
+mod flush;
+mod listing;
+mod permissions;
+mod program;
+mod running;
+mod sessions_thread;
+#[cfg(test)]
+mod tests;
+
+pub use listing::{DovecotSession, Listed, Unlisted, User, learn, list};
+pub use permissions::open_doors;
+
+/// How sessions are ended and scripts are run.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// Dovecot's run directory.
+    pub base_dir: PathBuf,
+    /// Who is asked.
+    pub service: KickService,
+    /// What is run when a user has been moved.
+    pub script: Option<FlushUri>,
+    /// `kick_timeout`, nanoseconds.
+    pub reply_limit: u64,
+    /// `move_timeout`, nanoseconds.
+    pub move_limit: u64,
+    /// How names of master users are read, where there are any.
+    pub names: Option<Names>,
+    /// Sessions of Homing's own proxy.
+    pub own: Arc<Registry>,
+    /// Whether there may be any.
+    pub serves_mail: bool,
+}
+
+impl Config {
+    /// From the settings. `own`: the sessions of Homing's own proxy.
+    pub fn of(settings: &Settings, own: Arc<Registry>) -> Config {
+        let serves_mail = serves_mail(settings);
+        // Readers who all come to Homing itself have no sessions at anybody else's processes.
+        let service = match settings.kick_service {
+            KickService::Auto if serves_only_mail(settings) => KickService::None,
+            service => service,
+        };
+        let command = settings.director_flush_command.as_ref();
+        // A percent sign in a program's name is one.
+        let command = command.map(|path| path.display().to_string().replace('%', "%%"));
+        Config {
+            base_dir: settings.fixed.base_dir.clone(),
+            service,
+            script: settings
+                .director_flush_socket
+                .clone()
+                .or(command.map(FlushUri::Exec)),
+            reply_limit: clock::nanos(settings.kick_timeout),
+            move_limit: clock::nanos(settings.move_timeout),
+            names: master_users(settings),
+            own,
+            serves_mail,
+        }
+    }
+}
+
+fn master_users(settings: &Settings) -> Option<Names> {
+    let environment = |name: &str| {
+        use std::os::unix::ffi::OsStringExt;
+        std::env::var_os(name).map(OsStringExt::into_vec)
+    };
+    let separator = settings.fixed.auth_master_user_separator?;
+    // Anyone who places users has refused a wrong one.
+    let template = Template::parse(&settings.fixed.director_username_hash, &environment).ok()?;
+    Some(Names {
+        template: Arc::new(template),
+        separator,
+    })
+}
+
+/// Tells an order from an earlier one about the same user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Ticket(pub u64);
+
+/// What is over.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// An order to end sessions, whatever came of it.
+    Kick(Ticket, Kick),
+    /// A flush script.
+    Flush(Ticket, UserKey, FlushResult),
+    /// Sessions that should have ended go on: how many times more, and why the last time.
+    NotEnded(u64, String),
+}
+
+/// Takes answers, on any thread.
+pub type Answers = Arc<dyn Fn(Answer) + Send + Sync>;
+
+/// Says where a user is. `None`: nowhere, or its hash is known under several tags.
+pub type Homes = Arc<dyn Fn(UserHash) -> Option<IpAddr> + Send + Sync>;
+
+enum Message {
+    Kick(Ticket, Kick),
+    AbortKick(Ticket),
+    Flush(Ticket, Flush),
+    AbortFlush(Ticket),
+    Tune(Config),
+    Stop,
+}
+
+/// The thread, as seen by the ring. It ends when this is dropped; nobody waits for it, and scripts that
+/// run go on by themselves.
+pub struct Sessions {
+    mailbox: Arc<Mailbox<Message>>,
+}
+
+impl Sessions {
+    /// Starts it.
+    ///
+    /// # Errors
+    /// Out of descriptors or threads.
+    pub fn start(config: Config, answers: Answers, homes: Homes) -> io::Result<Sessions> {
+        let mailbox = Arc::new(Mailbox::new()?);
+        let thread = sessions_thread::Thread::new(config, answers, homes, Arc::clone(&mailbox))?;
+        threads::spawn("sessions", Cpus::All, move || thread.run())?;
+        Ok(Sessions { mailbox })
+    }
+
+    /// Ends sessions; the answer has the same ticket.
+    pub fn kick(&self, ticket: Ticket, kick: Kick) {
+        self.mailbox.send(Message::Kick(ticket, kick));
+    }
+
+    /// Nobody waits for this answer any more. It may come all the same.
+    pub fn abort_kick(&self, ticket: Ticket) {
+        self.mailbox.send(Message::AbortKick(ticket));
+    }
+
+    /// Runs the flush script; the answer has the same ticket.
+    pub fn flush(&self, ticket: Ticket, flush: Flush) {
+        self.mailbox.send(Message::Flush(ticket, flush));
+    }
+
+    /// Ends a flush script. An answer may come all the same.
+    pub fn abort_flush(&self, ticket: Ticket) {
+        self.mailbox.send(Message::AbortFlush(ticket));
+    }
+
+    /// After a reload; what is under way is not changed by it.
+    pub fn tune(&self, config: Config) {
+        self.mailbox.send(Message::Tune(config));
+    }
+}
+
+impl Drop for Sessions {
+    fn drop(&mut self) {
+        self.mailbox.send(Message::Stop);
+    }
+}

@@ -1,0 +1,38 @@
+//! The state of the director on disk, for a start after a power cut ([`homing_core::state`]).
+//!
+//! | file | what |
+//! |---|---|
+//! | `read` | at the start: read within a time, or not at all |
+//! | `write` | one whole file in the place of the one before |
+//! | `state_thread` | the thread that writes now and then, and at the end |
+//! | `place` | the directory, and what is wrong with it |
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use homing_core::state::SavedUser;
+
+mod place;
+mod read;
+mod state_thread;
+mod write;
+
+pub use place::{look, prepare};
+pub use read::{LIMIT, Unread, at_start, read};
+pub use state_thread::{Setup, StateThread};
+pub use write::write_to;
+
+/// Users that were saved, until it is known whether they are needed.
+#[derive(Debug)]
+pub struct SavedUsers {
+    /// By the address of their backend.
+    pub users: Vec<(IpAddr, Vec<SavedUser>)>,
+    /// How many were taken in.
+    pub taken: u64,
+    /// Set when they were taken in, or are not needed: what is written before has not got them.
+    pub settled: Arc<AtomicBool>,
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,131 @@
+//! Who may connect, and how many.
+
+use std::io;
+use std::net::IpAddr;
+use std::os::fd::OwnedFd;
+
+use nix::sys::socket::{getsockopt, sockopt};
+use socket2::SockRef;
+
+use super::client::Conn;
+use super::{AdminIo, IDLE_LIMIT};
+use crate::peer;
+use homing_api::{Context, Session};
+use homing_core::Mono;
+use homing_core::log_limit::left_out;
+use homing_core::say;
+use homing_director::listener::Gate;
+use homing_net::{self as net, refusal};
+
+/// Most connections at once; more wait in the listener's queue. The descriptors are among those that
+/// are kept back for other things than logins.
+pub(super) const CONNS_MAX: usize = 256;
+/// Of one address over TCP: a quarter, so that nobody takes all of them. Health checks, scripts and people of one
+/// host have a few each.
+pub(super) const CONNS_OF_PEER: usize = 64;
+/// How long a connection may have nothing to do while there are this many, in all or of its address.
+const IDLE_WHEN_FULL: u64 = 10 * Mono::SECOND;
+
+impl AdminIo {
+    pub(super) fn listen(&mut self, number: usize, fd: OwnedFd, gate: Gate) {
+        self.listeners.insert(number, gate);
+        self.io.listen(number, fd);
+    }
+
+    /// Connections live on.
+    pub(super) fn unlisten(&mut self, number: usize) {
+        self.io.unlisten(number);
+    }
+
+    /// How long a connection may have nothing to do.
+    pub(super) fn idle_limit(&self, conn: &Conn) -> u64 {
+        let is_full = conn.ip.is_some_and(|ip| self.of_peer(ip) >= CONNS_OF_PEER);
+        match is_full || self.conns.len() >= CONNS_MAX {
+            true => IDLE_WHEN_FULL,
+            false => IDLE_LIMIT,
+        }
+    }
+
+    fn of_peer(&self, ip: IpAddr) -> usize {
+        let all = self.conns.values();
+        all.filter(|conn| conn.ip == Some(ip)).count()
+    }
+
+    /// Somebody has connected to a listener.
+    pub(super) fn accepted(&mut self, fd: OwnedFd, at: usize) {
+        match self.conns.len() < CONNS_MAX {
+            true => self.take(fd, at),
+            false => self.early.keep((fd, at), &mut *self.io),
+        }
+    }
+
+    pub(super) fn not_accepted(&mut self, error: &io::Error) {
+        if let Some(more) = self.faults.allow(self.now) {
+            say!(Level::Error, refusal("an admin connection", error), more);
+        }
+    }
+
+    fn take(&mut self, fd: OwnedFd, at: usize) {
+        let Some(address) = net::peer(&fd) else {
+            let peer = match getsockopt(&fd, sockopt::PeerCredentials) {
+                Ok(it) => peer::on_path(it.pid(), it.uid()),
+                Err(_) => "on a path".to_owned(),
+            };
+            return self.serve(fd, None, peer);
+        };
+        let ip = address.ip();
+        if let Err(why) = self.admit(ip, at) {
+            if let Some(more) = self.refused.allow(self.now) {
+                let more = left_out(more);
+                tracing::warn!("admin connection from {ip} refused: {why}{more}");
+            }
+            return;
+        }
+        // Replies are short, and each is waited for. Only speed is lost without it.
+        let _ = SockRef::from(&fd).set_tcp_nodelay(true);
+        self.serve(fd, Some(ip), address.to_string());
+    }
+
+    /// Whether a client with this address may connect to a listener, or why not.
+    fn admit(&self, ip: IpAddr, at: usize) -> Result<(), String> {
+        let gate = self.listeners.get(&at);
+        if !gate.is_some_and(|gate| gate.lets_in(ip)) {
+            return Err("it is in no network of the listener's allow list".to_owned());
+        }
+        match self.of_peer(ip) < CONNS_OF_PEER {
+            true => Ok(()),
+            false => Err(format!("it has {CONNS_OF_PEER} already")),
+        }
+    }
+
+    /// Serves a connection of another part of this process. They are few, by its own limits, and are
+    /// served however many others there are.
+    pub(super) fn join(&mut self, fd: OwnedFd, peer: String) {
+        self.serve(fd, None, peer);
+    }
+
+    fn serve(&mut self, fd: OwnedFd, ip: Option<IpAddr>, peer: String) {
+        // The last one with this number has ended long ago. 0 is the watch for replies.
+        self.last_conn = self.last_conn.wrapping_add(1).max(1);
+        let id = self.last_conn;
+        let session = Session::new(Context {
+            names: self.setup.mail.names(),
+            ..self.setup.context.clone()
+        });
+        let sock = match self.io.adopt(fd, id) {
+            Ok(sock) => sock,
+            Err(error) => return self.not_accepted(&error),
+        };
+        let conn = Conn::new(sock, (ip, peer), session, self.now);
+        self.conns.insert(id, conn);
+        self.work(id);
+        self.look_for_room();
+    }
+
+    /// More are accepted while there are places.
+    pub(super) fn look_for_room(&mut self) {
+        while let Some((fd, at)) = self.early.next(self.conns.len() < CONNS_MAX, &mut *self.io) {
+            self.take(fd, at);
+        }
+    }
+}

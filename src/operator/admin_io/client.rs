@@ -1,0 +1,97 @@
+//! One connection of a client.
+
+use std::net::IpAddr;
+
+use homing_mail::Secret;
+
+use homing_api::{Session, SessionCount, UserList, Whose};
+use homing_core::Mono;
+use homing_net::driver::{Driver, Sock};
+
+/// A client.
+pub(super) struct Conn {
+    pub(super) sock: Sock,
+    /// Its address, over TCP.
+    pub(super) ip: Option<IpAddr>,
+    /// Who it is, for the log.
+    pub(super) peer: String,
+    pub(super) session: Session,
+    /// What came when the session had no room for it.
+    early: Vec<u8>,
+    /// The client says nothing more.
+    ended: bool,
+    /// A list that is being written.
+    pub(super) list: Option<UserList>,
+    /// Sessions that HOMING-SESSIONS has remembered.
+    pub(super) watched_sessions: Option<(Whose, SessionCount)>,
+    /// Of those that are left only the ones that should have ended are asked for.
+    pub(super) wants_astray: bool,
+    /// Why nobody could list them, nor end any.
+    pub(super) denied: Option<String>,
+    /// When something was last read or written.
+    pub(super) active: Mono,
+}
+
+impl Conn {
+    /// Of a client with this address and this name.
+    pub(super) fn new(
+        sock: Sock,
+        (ip, peer): (Option<IpAddr>, String),
+        session: Session,
+        now: Mono,
+    ) -> Conn {
+        Conn {
+            sock,
+            ip,
+            peer,
+            session,
+            early: Vec::new(),
+            ended: false,
+            list: None,
+            watched_sessions: None,
+            wants_astray: false,
+            denied: None,
+            active: now,
+        }
+    }
+
+    /// The client has said something.
+    pub(super) fn receive(&mut self, bytes: &[u8], now: Mono) {
+        self.active = now;
+        self.early.extend_from_slice(bytes);
+        self.take_early();
+    }
+
+    /// The client says nothing more.
+    pub(super) fn end(&mut self) {
+        self.ended = true;
+        self.take_early();
+    }
+
+    /// Gives the session what there is room for. True: there was something.
+    pub(super) fn take_early(&mut self) -> bool {
+        let room = self.session.room();
+        let count = self.early.len().min(room);
+        if count > 0 {
+            self.session.receive(&self.early[..count]);
+            self.early.drain(..count);
+        }
+        if self.early.is_empty() && self.ended {
+            self.session.end();
+        }
+        count > 0
+    }
+
+    /// Whether there is more to read.
+    pub(super) fn has_room(&self) -> bool {
+        self.early.is_empty() && self.session.room() > 0
+    }
+
+    /// Sends what the session says. Nothing is sent to a client that is gone, but its commands count.
+    pub(super) fn flush(&mut self, io: &mut dyn Driver) {
+        let out = self.session.out();
+        if !out.is_empty() {
+            io.send(self.sock, Secret::new(std::mem::take(out)));
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! What takes long, each on a thread that ends with it.
+//!
+//! Long lists of users are copied, sorted and written there, so that neither lookups nor other operators wait.
+
+use std::collections::VecDeque;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use super::admin_thread::Message;
+use crate::login_status::LoginStatus;
+use homing_api::{SessionCount, Uncounted, UserList, Whose};
+use homing_core::ring::Ticket;
+use homing_director::cores::Cores;
+use homing_net::clock;
+use homing_net::mailbox::Mailbox;
+use homing_net::threads::{self, Cpus};
+use homing_user_table::UserTable;
+
+/// Reads the settings' backends again, which may wait for name servers. `None`: they are wrong now.
+pub type Configured = Arc<dyn Fn() -> Option<Vec<IpAddr>> + Send + Sync>;
+
+/// Counts the sessions that there are of somebody; called on a thread of its own.
+pub type Count = Arc<dyn Fn(&Whose) -> Result<SessionCount, Uncounted> + Send + Sync>;
+
+/// Counts of sessions that are under way at a time; each may make Dovecot list all that there are.
+const COUNTS_MAX: usize = 4;
+
+/// Threads at a time that ask the serving cores what they counted; each makes every core copy that.
+const ASKS_MAX: usize = 2;
+
+/// Users in all lists that are being made or written: 64 MiB. One list may be larger, alone.
+const LISTED_MAX: usize = 4 << 20;
+
+/// What is under way, and what waits for its turn.
+pub(super) struct Jobs {
+    user_table: Arc<UserTable>,
+    configured: Configured,
+    mailbox: Arc<Mailbox<Message>>,
+    /// Users in lists under way.
+    listed: usize,
+    lists: usize,
+    lists_waiting: VecDeque<(Ticket, Option<IpAddr>)>,
+    /// Those that the settings are being read for, and those that came later.
+    reading: Vec<Ticket>,
+    readers_waiting: Vec<Ticket>,
+    count: Count,
+    counts: usize,
+    cores: Arc<Cores>,
+    asks: usize,
+    asks_waiting: VecDeque<(Ticket, Option<usize>)>,
+}
+
+impl Jobs {
+    pub(super) fn new(
+        user_table: Arc<UserTable>,
+        configured: Configured,
+        count: Count,
+        cores: Arc<Cores>,
+        mailbox: Arc<Mailbox<Message>>,
+    ) -> Jobs {
+        Jobs {
+            user_table,
+            configured,
+            mailbox,
+            listed: 0,
+            lists: 0,
+            lists_waiting: VecDeque::new(),
+            reading: Vec::new(),
+            readers_waiting: Vec::new(),
+            count,
+            counts: 0,
+            cores,
+            asks: 0,
+            asks_waiting: VecDeque::new(),
+        }
+    }
+
+    /// [`Message::Users`] follows.
+    pub(super) fn list_users(&mut self, ticket: Ticket, host: Option<IpAddr>) {
+        self.lists_waiting.push_back((ticket, host));
+        self.begin_lists();
+    }
+
+    /// A list was made; there may be room for another now, if it is smaller than it could have been.
+    pub(super) fn list_is_made(&mut self, about: usize, users: usize) {
+        self.listed = (self.listed + users).saturating_sub(about);
+        self.begin_lists();
+    }
+
+    /// A list of this many users is no longer in memory.
+    pub(super) fn list_is_over(&mut self, users: usize) {
+        self.lists -= 1;
+        self.listed = self.listed.saturating_sub(users);
+        self.begin_lists();
+    }
+
+    fn begin_lists(&mut self) {
+        let about = usize::try_from(self.user_table.users()).unwrap_or(usize::MAX);
+        while self.lists == 0 || self.listed.saturating_add(about) <= LISTED_MAX {
+            let Some((ticket, host)) = self.lists_waiting.pop_front() else {
+                return;
+            };
+            self.lists += 1;
+            self.listed = self.listed.saturating_add(about);
+            let user_table = Arc::clone(&self.user_table);
+            let begun = self.begin("admin-users", Message::Failed(ticket), move || {
+                Message::Users(ticket, make_list(&user_table, host, about), about)
+            });
+            if !begun {
+                self.lists -= 1;
+                self.listed = self.listed.saturating_sub(about);
+            }
+        }
+    }
+
+    /// [`Message::Sessions`] follows, or [`Message::Failed`]. `false`: too many are being counted.
+    pub(super) fn count_sessions(&mut self, ticket: Ticket, whose: Whose) -> bool {
+        if self.counts >= COUNTS_MAX {
+            return false;
+        }
+        let count = Arc::clone(&self.count);
+        let begun = self.begin("admin-sessions", Message::Failed(ticket), move || {
+            let counted = count(&whose);
+            Message::Sessions(ticket, whose, counted)
+        });
+        self.counts += usize::from(begun);
+        true
+    }
+
+    /// One of them is over.
+    pub(super) fn sessions_are_counted(&mut self) {
+        self.counts -= 1;
+    }
+
+    /// [`Message::Counted`] follows, or [`Message::Failed`].
+    pub(super) fn ask_cores(&mut self, ticket: Ticket, core: Option<usize>) {
+        self.asks_waiting.push_back((ticket, core));
+        self.begin_asking();
+    }
+
+    /// One of them is over.
+    pub(super) fn cores_have_answered(&mut self) {
+        self.asks -= 1;
+        self.begin_asking();
+    }
+
+    fn begin_asking(&mut self) {
+        while self.asks < ASKS_MAX
+            && let Some((ticket, core)) = self.asks_waiting.pop_front()
+        {
+            let cores = Arc::clone(&self.cores);
+            let begun = self.begin("admin-counted", Message::Failed(ticket), move || {
+                let counted = match core {
+                    Some(core) => cores.counted_by(core),
+                    None => cores.counted(),
+                };
+                Message::Counted(ticket, Box::new(counted))
+            });
+            self.asks += usize::from(begun);
+        }
+    }
+
+    /// [`Message::Outlook`] follows, or [`Message::Failed`]. Takes two seconds at most, once for each connection.
+    pub(super) fn look_out(&self, ticket: Ticket, login_status: &Arc<LoginStatus>) {
+        let login_status = Arc::clone(login_status);
+        self.begin("admin-logins", Message::Failed(ticket), move || {
+            Message::Availability(ticket, login_status.look().1)
+        });
+    }
+
+    /// [`Message::Configured`] follows. A question that comes while they are being read waits until they are read
+    /// again.
+    pub(super) fn read_settings(&mut self, ticket: Ticket) {
+        self.readers_waiting.push(ticket);
+        self.begin_reading();
+    }
+
+    /// The settings were read; returns for whom.
+    pub(super) fn settings_are_read(&mut self) -> Vec<Ticket> {
+        let done = std::mem::take(&mut self.reading);
+        self.begin_reading();
+        done
+    }
+
+    fn begin_reading(&mut self) {
+        if !self.reading.is_empty() || self.readers_waiting.is_empty() {
+            return;
+        }
+        self.reading = std::mem::take(&mut self.readers_waiting);
+        let configured = Arc::clone(&self.configured);
+        self.begin("admin-names", Message::Configured(None), move || {
+            Message::Configured(configured())
+        });
+    }
+
+    /// Does it on a thread of its own, and sends what comes of it. False: none can be had, and `failed` was sent.
+    fn begin(
+        &self,
+        name: &str,
+        failed: Message,
+        work: impl FnOnce() -> Message + Send + 'static,
+    ) -> bool {
+        let mailbox = Arc::clone(&self.mailbox);
+        let spawned = threads::spawn(name, Cpus::All, move || mailbox.send(work()));
+        if let Err(error) = &spawned {
+            tracing::error!("cannot start the thread {name}: {error}");
+            self.mailbox.send(failed);
+        }
+        spawned.is_ok()
+    }
+}
+
+fn make_list(user_table: &UserTable, host: Option<IpAddr>, about: usize) -> UserList {
+    let snapshot = user_table.snapshot();
+    let mut list = UserList::new(Arc::clone(&snapshot), host, about);
+    if !list.is_vain() {
+        user_table.each_shard(clock::wall(), &snapshot, |users| list.add(users));
+        list.sort();
+    }
+    list
+}

@@ -1,0 +1,189 @@
+//! How many sessions somebody has, and how many are left of them (docs/protocol/admin.md, sessions).
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+
+use super::AdminIo;
+use super::client::Conn;
+use super::jobs::Count;
+use homing_api::{SessionCount, Uncounted, Whose, session_count};
+use homing_core::ring::Ticket;
+use homing_core::user_hash::cut_master_user;
+use homing_core::{Mono, UserHash};
+use homing_director::ring_history::RingHistory;
+use homing_director::sessions::{self, Listed, Unlisted};
+use homing_net::clock;
+use homing_proxy::registry;
+use homing_user_table::UserTable;
+use homing_wire::admin::{Astray, Reply};
+
+/// How long Dovecot may take to list its sessions.
+const LIST_LIMIT: u64 = 10 * Mono::SECOND;
+
+impl AdminIo {
+    /// Sessions of Homing's own proxy.
+    pub(super) fn list_sessions(&mut self, id: u32, user: Option<&[u8]>, host: Option<IpAddr>) {
+        let sessions = self.setup.mail.find_for(user, host);
+        self.list(id, |out| registry::write(&sessions, out));
+    }
+
+    /// Whether backends take readers' addresses from it.
+    pub(super) fn list_trust(&mut self, id: u32) {
+        let mail = Arc::clone(&self.setup.mail);
+        self.list(id, |out| mail.counts.write_trust(out));
+    }
+}
+
+/// Counts what Dovecot lists by these settings, which a reload may change.
+pub fn counter(
+    config: Arc<ArcSwap<sessions::Config>>,
+    user_table: Arc<UserTable>,
+    ring_history: Arc<RingHistory>,
+) -> Count {
+    Arc::new(move |whose| {
+        let (snapshot, wall) = (user_table.snapshot(), clock::wall());
+        let (mut scratch, mut session_count) = (Vec::new(), SessionCount::default());
+        let mut each = |listed: Listed<'_>| {
+            let name = cut_master_user(listed.name, snapshot.master_user_separator);
+            let hash = match listed.hash {
+                Some(hash) => UserHash(hash),
+                None => snapshot.username_hash.hash(name, &mut scratch),
+            };
+            let mut session = session_count::Session {
+                hash,
+                name: listed.name,
+                backend: listed.backend,
+                id: listed.id,
+                is_astray: false,
+            };
+            if whose.has(&session) {
+                // Where sessions have no numbers one that has come back after a kick looks the same.
+                let is_kicked = matches!(whose, Whose::Name(_)) && listed.hash.is_some();
+                session.is_astray =
+                    is_kicked || user_table.is_elsewhere(hash, listed.backend, wall, &snapshot);
+                session_count.add(&session);
+            }
+        };
+        let config = config.load_full();
+        let listed = sessions::list(&config, LIST_LIMIT, &mut each);
+        count_own(&config, whose, &mut session_count, |hash, backend| {
+            user_table.is_elsewhere(hash, backend, wall, &snapshot)
+        });
+        (session_count.failures, session_count.why) = ring_history.unended();
+        let unknown = |why| format!("sessions are not known: {why}");
+        match listed {
+            Ok(()) => Ok(session_count),
+            Err(Unlisted::Off) if config.serves_mail => Ok(session_count),
+            Err(Unlisted::Off) => Err(Uncounted::Off),
+            Err(Unlisted::Denied(why)) => Err(Uncounted::Denied(unknown(why))),
+            Err(Unlisted::Nobody(why) | Unlisted::Cut(why)) => {
+                Err(Uncounted::Unknown(unknown(why)))
+            }
+        }
+    })
+}
+
+/// Sessions of Homing's own proxy.
+fn count_own(
+    config: &sessions::Config,
+    whose: &Whose,
+    session_count: &mut SessionCount,
+    is_elsewhere: impl Fn(UserHash, IpAddr) -> bool,
+) {
+    let mut own = match whose {
+        Whose::User(hash, _) => config.own.of_hash(*hash),
+        // However it was typed.
+        Whose::Name(name) => config.own.of_name(name),
+        Whose::Backend(backend) => config.own.find_for(None, *backend),
+    };
+    // A move ends only sessions whose users have a place by them; a kick by name ends all.
+    own.retain(|live| live.about.tag.is_some() || matches!(whose, Whose::Name(_)));
+    for live in own {
+        let about = &live.about;
+        let (backend, is_kicked) = (about.backend.ip(), matches!(whose, Whose::Name(_)));
+        let session = session_count::Session {
+            hash: about.hash,
+            name: match whose {
+                Whose::Name(name) => name,
+                _ => &about.user,
+            },
+            backend,
+            id: about.id.as_bytes(),
+            is_astray: is_kicked || about.tag.is_some() && is_elsewhere(about.hash, backend),
+        };
+        if whose.has(&session) {
+            session_count.add(&session);
+        }
+    }
+}
+
+impl AdminIo {
+    pub(super) fn count(&mut self, id: u32, whose: Whose) {
+        let ticket = self.ticket(id);
+        if !self.jobs.count_sessions(ticket, whose) {
+            self.redeem(ticket);
+            if let Some(conn) = self.conns.get_mut(&id) {
+                conn.session.reply(Reply::TryAgain);
+            }
+        }
+    }
+
+    /// Of those that were remembered; `astray`: only of those that should have ended.
+    pub(super) fn count_left(&mut self, id: u32, astray: bool) {
+        let Some(conn) = self.conns.get_mut(&id) else {
+            return;
+        };
+        conn.wants_astray = astray;
+        match (&conn.watched_sessions, &conn.denied) {
+            (Some((whose, _)), _) => {
+                let whose = whose.clone();
+                self.count(id, whose);
+            }
+            (None, Some(why)) if astray => {
+                let why = why.clone();
+                conn.session.astray(&Astray { count: None, why });
+            }
+            (None, _) => conn.session.reply(Reply::NotFound),
+        }
+    }
+
+    /// The first count is remembered, each later one is compared with it.
+    pub(super) fn sessions(
+        &mut self,
+        ticket: Ticket,
+        whose: Whose,
+        counted: Result<SessionCount, Uncounted>,
+    ) {
+        let Some(id) = self.redeem(ticket) else {
+            return;
+        };
+        if let Some(conn) = self.conns.get_mut(&id) {
+            conn.counted(whose, counted);
+        }
+        self.work(id);
+    }
+}
+
+impl Conn {
+    fn counted(&mut self, whose: Whose, counted: Result<SessionCount, Uncounted>) {
+        let now = match counted {
+            Ok(now) => now,
+            Err(Uncounted::Off) => return self.session.count(Err(String::new())),
+            Err(Uncounted::Unknown(why)) => return self.session.count(Err(why)),
+            Err(Uncounted::Denied(why)) => {
+                self.denied = Some(why.clone());
+                return self.session.count(Err(why));
+            }
+        };
+        match &self.watched_sessions {
+            Some((_, before)) if self.wants_astray => self.session.astray(&before.astray(&now)),
+            Some((_, before)) => self.session.count(Ok(before.left(&now))),
+            None => {
+                self.session.count(Ok(now.len()));
+                self.watched_sessions = Some((whose, now));
+            }
+        }
+    }
+}

@@ -1,0 +1,295 @@
+//! Backends: the list, changes, drains, plans, dumps.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+
+use super::call::{Answer, Call, json, json_with};
+use super::director::{Session, judge};
+use homing_api::documents::{Backend, BackendHealth, Drain};
+use homing_api::dump::{Dump, Step};
+use homing_api::http::addresses::address;
+use homing_api::http::documents as doc;
+use homing_api::http::paging::Wanted;
+use homing_api::http::problem::{Fault, Problem};
+use homing_api::operator::drain::{self, Pace};
+use homing_api::operator::plan::Unplanned;
+use homing_api::operator::{self, Conversation, backends, flush, restore};
+use homing_api::plan::{Change, Refused};
+use homing_api::shares::Shares;
+use homing_core::ip_text::{ip_order, ip_text};
+use homing_core::ring::MAX_RATE;
+use homing_core::snapshot::Snapshot;
+use homing_core::times::Took;
+use homing_net::clock;
+use homing_wire::admin::read::{self, Host};
+use homing_wire::admin::{Command, HealthRow, MAX_VHOSTS, Reply, Weight};
+
+pub(super) async fn list(call: Call) -> Answer {
+    let limit = call.limit()?;
+    let after = call.query("cursor").map(address).transpose()?;
+    let mut director = call.director().await?;
+    let all = director.hosts().await?;
+    let mut hosts: Vec<_> = all.iter().collect();
+    if let Some(after) = after {
+        hosts.retain(|host| ip_order(host.ip, after).is_gt());
+    }
+    let more = hosts.len() > limit;
+    hosts.truncate(limit);
+    let next = hosts.last().filter(|_| more).map(|host| ip_text(host.ip));
+    let details = Details::gather(&call, &mut director, &all).await?;
+    json(&doc::Backends {
+        items: hosts.into_iter().map(|host| details.of(host)).collect(),
+        next,
+    })
+}
+
+/// What the list of backends does not have.
+struct Details<'a> {
+    snapshot: Arc<Snapshot>,
+    health: Vec<HealthRow>,
+    shares: Shares<'a>,
+    logins: BTreeMap<IpAddr, Took>,
+}
+
+impl<'a> Details<'a> {
+    async fn gather(
+        call: &Call,
+        director: &mut Session,
+        all: &'a [Host],
+    ) -> Result<Details<'a>, Problem> {
+        Ok(Details {
+            shares: Shares::of(all),
+            snapshot: call.app.user_table.snapshot(),
+            health: director.rows(&Command::HealthList, read::health).await?,
+            logins: call.app.mail.counts.times(),
+        })
+    }
+
+    fn of(&self, host: &Host) -> Backend {
+        let mut backends = self.snapshot.backends.iter().flatten();
+        let known = backends.find(|it| it.ip == host.ip);
+        let logins = self.logins.get(&host.ip);
+        Backend {
+            login_us: logins.map(|it| it.last),
+            login_p99_us: logins.map(|it| it.p99),
+            name: known.and_then(|it| it.name.as_deref().map(str::to_owned)),
+            health: BackendHealth::of(host.ip, &self.health),
+            ..Backend::of(host, &self.shares)
+        }
+    }
+}
+
+pub(super) fn find(hosts: &[Host], ip: IpAddr) -> Result<&Host, Problem> {
+    let host = hosts.iter().find(|host| host.ip == ip);
+    host.ok_or_else(|| Problem::of_reply(Reply::NotFound, &name(ip)))
+}
+
+pub(super) fn name(ip: IpAddr) -> String {
+    format!("backend {}", ip_text(ip))
+}
+
+pub(super) async fn show(call: Call) -> Answer {
+    let ip = call.backend()?;
+    let mut director = call.director().await?;
+    let hosts = director.hosts().await?;
+    let host = find(&hosts, ip)?;
+    let details = Details::gather(&call, &mut director, &hosts).await?;
+    json(&details.of(host))
+}
+
+/// Gives an order about a backend.
+pub(super) async fn order(call: &Call, ip: IpAddr, command: Command<'_>) -> Answer {
+    let done = backends::change(&mut call.director().await?, ip, command).await?;
+    json_with(judge(&done.ended.reply, &name(ip))?, &done)
+}
+
+pub(super) async fn add(call: Call) -> Answer {
+    let ip = call.address()?;
+    let new: doc::NewBackend = call.document()?;
+    let tag = new.tag.filter(|tag| !tag.is_empty());
+    if tag
+        .as_deref()
+        .is_some_and(|tag| tag.contains(['@', '\n', '\r', '\0']))
+    {
+        return Err(Problem::bad("a tag has neither '@' nor line breaks"));
+    }
+    let weight = Weight {
+        ip,
+        tag: tag.map(|tag| Cow::Owned(tag.into_bytes())),
+        vhosts: new.vhosts.map(vhosts).transpose()?,
+    };
+    order(&call, ip, Command::HostSet(weight)).await
+}
+
+fn vhosts(vhosts: u32) -> Result<u32, Problem> {
+    match vhosts <= MAX_VHOSTS {
+        true => Ok(vhosts),
+        false => Err(Problem::of_reply(Reply::TooManyVhosts, "vhosts")),
+    }
+}
+
+pub(super) async fn update(call: Call) -> Answer {
+    let ip = call.backend()?;
+    let new: doc::NewWeight = call.document()?;
+    let weight = Weight {
+        ip,
+        tag: None,
+        vhosts: Some(vhosts(new.vhosts)?),
+    };
+    order(&call, ip, Command::HostUpdate(weight)).await
+}
+
+pub(super) async fn remove(call: Call) -> Answer {
+    let ip = call.backend()?;
+    order(&call, ip, Command::HostRemove(ip)).await
+}
+
+pub(super) async fn up(call: Call) -> Answer {
+    let ip = call.backend()?;
+    let done = backends::up(&mut call.director().await?, ip).await?;
+    json_with(judge(&done.ended.reply, &name(ip))?, &done)
+}
+
+pub(super) async fn down(call: Call) -> Answer {
+    let ip = call.backend()?;
+    order(&call, ip, Command::HostDown(ip)).await
+}
+
+/// Of one backend or of all.
+pub(super) async fn flush(call: Call, all: bool) -> Answer {
+    let host = match all {
+        true => None,
+        false => Some(call.backend()?),
+    };
+    let wanted: doc::FlushOrder = call.document()?;
+    let (force, most) = (wanted.force, wanted.max_parallel);
+    if force && most.is_some() {
+        let what = "max_parallel has no meaning with force: nobody is moved";
+        return Err(Problem::bad(what));
+    }
+    if force && wanted.gentle.is_some() {
+        let what = "gentle has no meaning with force: no session ends";
+        return Err(Problem::bad(what));
+    }
+    let (gentle, counts) = (wanted.gentle.map(Into::into), call.counts()?);
+    let mut director = call.director().await?;
+    let mut flush = flush::flush(&mut director, host, force, most, gentle, counts).await?;
+    let what = host.map_or_else(|| "the backends".to_owned(), name);
+    let status = judge(&flush.ended.reply, &what)?;
+    if status == StatusCode::ACCEPTED {
+        flush.after = call.director().await?.hosts().await?;
+    }
+    let mut flushed = flush.of(host);
+    // A backend that is removed meanwhile has no users.
+    flushed.users_before.get_or_insert_default();
+    flushed.users_after.get_or_insert_default();
+    json_with(status, &flushed)
+}
+
+async fn some_drains(call: &Call, wanted: Wanted) -> Result<doc::Drains, Problem> {
+    let mut director = call.director().await?;
+    let rows = director.rows(&Command::DrainList, read::drain).await?;
+    let (rows, next) = wanted.part(rows, |row| Some(row.ip));
+    let hosts = director.hosts().await?;
+    Ok(doc::Drains {
+        items: rows
+            .iter()
+            .map(|row| Drain::of(row.ip, &rows, &hosts, clock::wall().0))
+            .collect(),
+        next,
+    })
+}
+
+pub(super) async fn drains(call: Call) -> Answer {
+    json(&some_drains(&call, call.wanted()?).await?)
+}
+
+pub(super) async fn drain(call: Call) -> Answer {
+    let address = ip_text(call.backend()?);
+    let drains = some_drains(&call, Wanted::ALL).await?.items;
+    let drain = drains.iter().find(|drain| drain.address == address);
+    match drain {
+        Some(drain) => json(drain),
+        None => Err(Problem::not_found(format!(
+            "{address} is not being drained"
+        ))),
+    }
+}
+
+pub(super) async fn drain_begin(call: Call) -> Answer {
+    let ip = call.backend()?;
+    let doc::DrainOrder { rate, gentle } = call.document()?;
+    let gentle = gentle.map(NonZeroU32::get);
+    if rate.is_some_and(|rate| rate.get() > MAX_RATE) {
+        let what = format!("rate: 1 to {MAX_RATE} users a second");
+        return Err(Problem::bad(what));
+    }
+    let pace = rate.map(Pace::Rate).or(gentle.map(Pace::gentle));
+    let pace =
+        pace.ok_or_else(|| Problem::bad("rate or gentle is needed: how fast users leave"))?;
+    let done = drain::begin(&mut call.director().await?, ip, pace, gentle).await?;
+    json_with(judge(&done.ended.reply, &name(ip))?, &done)
+}
+
+pub(super) async fn drain_cancel(call: Call) -> Answer {
+    let ip = call.backend()?;
+    order(&call, ip, Command::DrainCancel(ip)).await
+}
+
+pub(super) async fn plan(call: Call) -> Answer {
+    let backend = call.query("backend");
+    let backend = backend.ok_or_else(|| Problem::bad("backend: an address is needed"))?;
+    let ip = call.known_backend(backend)?;
+    let weight = call.number("vhosts")?.map(vhosts).transpose()?;
+    let tag = call.query("tag").filter(|tag| !tag.is_empty());
+    let change = match (call.query("change"), weight) {
+        (Some("add"), vhosts) => {
+            let tag = tag.map(|tag| tag.as_bytes().to_vec());
+            Change::Add { tag, vhosts }
+        }
+        (Some("update"), Some(vhosts)) => Change::Update(vhosts),
+        (Some("update"), None) => return Err(Problem::bad("vhosts: a number is needed")),
+        (Some("up"), None) => Change::Up,
+        (Some("down"), None) => Change::Down,
+        (Some("remove"), None) => Change::Remove,
+        _ => {
+            let what = "change: add, update, up, down or remove; vhosts only with the first two";
+            return Err(Problem::bad(what));
+        }
+    };
+    let lists = operator::plan::lists(&mut call.director().await?).await?;
+    // There may be millions of users.
+    let planned = tokio::task::spawn_blocking(move || lists.plan(&[ip], &change)).await;
+    let planned = planned.map_err(|error| Problem::director(error.to_string()))?;
+    let (_, document) = planned.map_err(|why| match why {
+        Unplanned::Refused(ip, Refused::Unknown) => Problem::of_reply(Reply::NotFound, &name(ip)),
+        Unplanned::Refused(_, Refused::Not(what)) => Problem::new(409, Fault::Client, what),
+        Unplanned::TooMany(what) => Problem::new(422, Fault::Client, what),
+    })?;
+    json(&document)
+}
+
+pub(super) async fn dump(call: Call) -> Answer {
+    let dump = restore::dump(&mut call.director().await?).await?;
+    json(&dump.map_err(Problem::director)?)
+}
+
+pub(super) async fn restore(call: Call) -> Answer {
+    let (dry, others) = (call.flag("dry_run")?, call.flag("remove_others")?);
+    let dump =
+        Dump::parse_json(&call.body).map_err(|what| Problem::bad(format!("the dump: {what}")))?;
+    let tell = |step: &Step, reply: Option<operator::Answer>| {
+        let text = |reply: operator::Answer| match judge(&reply, &name(step.ip())) {
+            Ok(_) => reply.text().to_owned(),
+            Err(problem) => problem.detail,
+        };
+        Ok(reply.map(text))
+    };
+    let restored = restore::restore(|| call.director(), &dump, others, dry, tell).await?;
+    json(&restored.map_err(|what| Problem::new(422, Fault::Client, what))?)
+}

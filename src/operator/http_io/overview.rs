@@ -1,0 +1,83 @@
+//! What is not about one backend, user or director.
+
+use axum::http::StatusCode;
+
+use super::call::{Answer, Call, json, text};
+use super::facts;
+use homing_api::http::documents as doc;
+use homing_api::http::exposition::Format;
+use homing_api::http::problem::Problem;
+use homing_api::http::{history, metrics, openapi};
+
+pub(super) fn openapi() -> Answer {
+    json(&openapi::document())
+}
+
+pub(super) async fn metrics(call: Call) -> Answer {
+    let format = Format::of(&call.accept);
+    let facts = facts::facts(&call).await?;
+    let body = metrics::text(&facts, format);
+    Ok(text(StatusCode::OK, format.media_type(), body))
+}
+
+pub(super) async fn status(call: Call) -> Answer {
+    let logins = facts::logins(&call.app).await?;
+    let snapshot = call.app.user_table.snapshot();
+    let backends = || snapshot.backends.iter().flatten();
+    let serves_mail = call.app.config.load().serves_mail;
+    json(&doc::Status {
+        logins,
+        version: env!("CARGO_PKG_VERSION"),
+        started: call.app.started.0,
+        role: call.caller.role.name(),
+        handshaked: snapshot.handshaked,
+        synced: snapshot.is_whole(),
+        sync_since: snapshot.sync_since.map(|at| at.0),
+        alone: snapshot.alone,
+        users: call.app.user_table.users(),
+        backends: backends().count(),
+        backends_down: backends().filter(|it| it.shown.down).count(),
+        connections: call.app.cores.connections(),
+        mail_sessions: serves_mail.then(|| call.app.mail.len()),
+        mail_accepts: serves_mail
+            .then(|| call.app.mail.presence.is_open())
+            .flatten(),
+        last_event: call.app.ring_history.events(u64::MAX).1,
+    })
+}
+
+pub(super) async fn histograms(call: Call) -> Answer {
+    let counted = facts::counted(&call.app).await?;
+    let counts = call.flag("counts")?;
+    let sum = match call.number::<usize>("core")? {
+        None => counted.sum,
+        Some(core) => {
+            let mut cores = counted.by_core.into_iter();
+            let found = cores.find(|(own, _)| *own == core);
+            let what = || Problem::not_found(format!("there is no serving core {core}"));
+            found.ok_or_else(what)?.1
+        }
+    };
+    json(&doc::Histograms::of(&sum, counts))
+}
+
+pub(super) fn settings(call: &Call) -> Answer {
+    json(&doc::SettingsList {
+        items: call.app.config.load().settings.clone(),
+    })
+}
+
+pub(super) fn events(call: &Call) -> Answer {
+    let after = call.number("after")?.unwrap_or(0);
+    let (items, last) = call.app.ring_history.events(after);
+    json(&doc::Happened { items, last })
+}
+
+pub(super) fn live(call: &Call) -> Answer {
+    let after = call.number("after")?.unwrap_or(0);
+    json(&doc::Live {
+        step: history::STEP,
+        bands_us: history::BANDS.to_vec(),
+        samples: call.app.history.lock().after(after),
+    })
+}

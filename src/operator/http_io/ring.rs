@@ -1,0 +1,35 @@
+//! The directors of the ring.
+
+use super::call::{Answer, Call, json};
+use super::director::judge;
+use homing_api::documents::Director;
+use homing_api::http::documents::Directors;
+use homing_api::http::problem::Problem;
+use homing_api::operator::{Conversation, ring};
+use homing_wire::admin::{Command, read};
+
+pub(super) async fn list(call: Call) -> Answer {
+    let wanted = call.wanted()?;
+    let mut director = call.director().await?;
+    let peers = director.rows(&Command::DirectorListTls, read::peer).await?;
+    let (peers, next) = wanted.part(peers, |peer| peer.director.map(|it| it.ip));
+    json(&Directors {
+        items: peers.iter().map(Director::of).collect(),
+        next,
+    })
+}
+
+/// Adds a director, or removes it.
+pub(super) async fn change(call: Call, is_new: bool) -> Answer {
+    let ip = call.address()?;
+    let port = call.number("port")?;
+    if port == Some(0) {
+        return Err(Problem::bad("port: 1 to 65535 is needed"));
+    }
+    let changed = ring::change(&mut call.director().await?, ip, port, is_new).await?;
+    judge(
+        &changed.ended.reply,
+        &format!("director {}", changed.address),
+    )?;
+    json(&changed)
+}

@@ -1,0 +1,34 @@
+//! What the page draws: logins and latencies, looked at every two seconds, and changes of backends,
+//! no matter who made them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::{App, facts};
+use homing_api::http::backend_events::changes;
+use homing_api::http::history::{STEP, Totals};
+use homing_net::clock;
+
+/// Looks, for ever.
+pub(super) async fn run(app: Arc<App>) {
+    let mut tick = interval(Duration::from_secs(STEP));
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut before = app.user_table.snapshot();
+    loop {
+        tick.tick().await;
+        if let Ok(counted) = facts::counted(&app).await {
+            let totals = Totals::of(&counted.sum);
+            app.history.lock().add(clock::wall(), totals);
+        }
+        let now = app.user_table.snapshot();
+        if now.generation != before.generation {
+            for (level, text) in changes(&before, &now, &app.health.marks()) {
+                app.ring_history
+                    .add(clock::wall(), clock::mono(), level, "backend", text);
+            }
+            before = now;
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Names of users, which only auth knows: it is asked for all of them, and those are kept that are wanted.
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::sync::Arc;
+
+use super::call::Call;
+use crate::auth_users;
+use homing_api::http::problem::{Fault, Problem};
+use homing_core::Mono;
+use homing_mail::name::hashed;
+use homing_net::clock;
+
+/// How long auth may take for all of them.
+const LIMIT: u64 = 120 * Mono::SECOND;
+
+/// Which names of each hash are kept: this many, behind this many others.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Span {
+    pub(super) behind: usize,
+    pub(super) most: usize,
+}
+
+/// The names with these hashes, in auth's order. One such list is made at a time.
+pub(super) async fn listed(
+    call: &Call,
+    wanted: HashSet<u32>,
+    span: Span,
+) -> Result<HashMap<u32, Vec<String>>, Problem> {
+    let Ok(turn) = Arc::clone(&call.app.naming).try_acquire_owned() else {
+        let what = "auth is listing its users for somebody else; try again in a while";
+        return Err(Problem::new(409, Fault::State, what));
+    };
+    let socket = call.app.config.load().auth_userdb.clone();
+    let snapshot = call.app.user_table.snapshot();
+    let rules = call.app.mail.names();
+    let list = move || {
+        let _turn = turn;
+        let mut found: HashMap<u32, (usize, Vec<String>)> = HashMap::new();
+        let mut scratch = Vec::new();
+        let end = clock::mono().after(LIMIT);
+        let listed = auth_users::each(&socket, |name| {
+            if clock::mono() > end {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            let hashed = hashed(rules.as_ref(), name);
+            let hash = snapshot.username_hash.hash(&hashed, &mut scratch).0;
+            if wanted.contains(&hash) {
+                let (seen, names) = found.entry(hash).or_default();
+                *seen += 1;
+                if *seen > span.behind && names.len() < span.most {
+                    names.push(String::from_utf8_lossy(name).into_owned());
+                }
+            }
+            Ok(())
+        });
+        match listed {
+            Ok(()) => Ok(found.into_iter().map(|(hash, it)| (hash, it.1)).collect()),
+            Err(error) => {
+                let socket = socket.display();
+                let what = format!("auth cannot list the users ({socket}): {error}");
+                Err(Problem::new(503, Fault::Director, what))
+            }
+        }
+    };
+    let listed = tokio::task::spawn_blocking(list).await;
+    listed.map_err(|error| Problem::director(error.to_string()))?
+}

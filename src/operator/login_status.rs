@@ -1,0 +1,82 @@
+//! What is known of logins, gathered for operators: on the command line, over HTTP, in metrics.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossbeam::channel::bounded;
+
+use homing_core::availability::{Availability, Facts, Ring, Tag, UnreachableBackend, judge};
+use homing_core::ring::Now;
+use homing_director::messages::health::HealthHandle;
+use homing_director::messages::ring::Message;
+use homing_net::clock;
+use homing_net::mailbox::Mailbox;
+use homing_proxy::registry::Registry;
+use homing_user_table::UserTable;
+
+/// How long the ring thread may take to answer: it works for milliseconds at a time.
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+
+/// See the module.
+pub struct LoginStatus {
+    user_table: Arc<UserTable>,
+    health: Arc<HealthHandle>,
+    ring: Arc<Mailbox<Message>>,
+    mail: Arc<Registry>,
+}
+
+impl LoginStatus {
+    /// Looks at these.
+    pub fn new(
+        user_table: Arc<UserTable>,
+        health: Arc<HealthHandle>,
+        ring: Arc<Mailbox<Message>>,
+        mail: Arc<Registry>,
+    ) -> LoginStatus {
+        LoginStatus {
+            user_table,
+            health,
+            ring,
+            mail,
+        }
+    }
+
+    /// How things are now, and what that means. Waits for the ring thread, two seconds at most.
+    pub fn look(&self) -> (Facts, Availability) {
+        let (sender, receiver) = bounded(1);
+        self.ring.send(Message::RingView(sender));
+        let view = receiver.recv_timeout(ANSWER_LIMIT).ok();
+        let snapshot = self.user_table.snapshot();
+        let users = self.user_table.counted_per_backend(snapshot.backends.len());
+        let checks = self.health.rows();
+        let failing = checks.iter().filter(|row| row.is_failing);
+        let now = Now {
+            mono: clock::mono(),
+            wall: clock::wall(),
+        };
+        let unreachable = |ip| {
+            let others = checks.iter().find(|row| row.ip == ip).map(|row| row.others);
+            let others = others.unwrap_or_default();
+            UnreachableBackend {
+                ip,
+                passes_elsewhere: others.good,
+                fails_elsewhere: others.failed,
+            }
+        };
+        let mut timed_out = self.mail.unreachable.backends();
+        // Nobody needs a backend that is down and has no users.
+        for (backend, &users) in snapshot.backends.iter().zip(&users) {
+            if let Some(backend) = backend.as_ref().filter(|it| it.shown.down && users == 0) {
+                timed_out.remove(&backend.ip);
+            }
+        }
+        let facts = Facts {
+            unreachable: timed_out.into_iter().map(unreachable).collect(),
+            tags: Tag::all(&snapshot, &users, &failing.map(|row| row.ip).collect()),
+            ring: Ring::of(view.as_ref(), &self.health.silent(), &snapshot, now),
+            failures: self.user_table.failures.lock().recent(now.mono),
+        };
+        let availability = judge(&facts);
+        (facts, availability)
+    }
+}

@@ -1,0 +1,19 @@
+//! The operator's interfaces: the admin socket and HTTP. [`homing_api`] has their requests and documents.
+//!
+//! | modules | what they are about |
+//! |---|---|
+//! | [`admin_io`] | the thread of the admin listeners |
+//! | [`http_io`] | the thread of the HTTP listeners |
+//! | [`peer`] | the client of either, for the log |
+//! | [`login_status`] | whether everybody can log in |
+//! | [`auth_users`] | the users that Dovecot's auth lists |
+
+pub mod admin_io;
+pub mod auth_users;
+pub mod http_io;
+pub mod login_status;
+pub mod peer;
+
+#[path = "../user_table/fixture.rs"]
+#[cfg(test)]
+mod user_tables;
