@@ -281,6 +281,22 @@ fn director(options: &Options) -> SnapshotBuilder {
     SnapshotBuilder::new(config, seeds).unwrap()
 }
 
+/// The settings of a process that starts now.
+pub fn limits(options: &Options, now: Now) -> Limits {
+    Limits {
+        ping_idle: 30 * SECOND,
+        ping_max: 60 * SECOND,
+        kick_delay: 2 * SECOND,
+        move_limit: 30 * SECOND,
+        max_parallel_moves: 100,
+        max_parallel_kicks: 2,
+        output_buffer: options.output_buffer,
+        flush_script: options.flush_script,
+        tls: Tls::Off,
+        jitter: now.mono.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20,
+    }
+}
+
 impl Process {
     pub fn new(
         options: &Options,
@@ -289,18 +305,7 @@ impl Process {
         memory: Option<&Memory>,
         now: Now,
     ) -> Process {
-        let limits = Limits {
-            ping_idle: 30 * SECOND,
-            ping_max: 60 * SECOND,
-            kick_delay: 2 * SECOND,
-            move_limit: 30 * SECOND,
-            max_parallel_moves: 100,
-            max_parallel_kicks: 2,
-            output_buffer: options.output_buffer,
-            flush_script: options.flush_script,
-            tls: Tls::Off,
-            jitter: now.mono.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20,
-        };
+        let limits = limits(options, now);
         let mut director = director(options);
         if let Some(memory) = memory {
             let (backends, gone) = (&memory.backends, &memory.gone);

@@ -27,6 +27,7 @@ mod report;
 mod rng;
 mod sessions;
 mod size;
+mod stale_moves;
 mod trace;
 mod vanish;
 mod world;

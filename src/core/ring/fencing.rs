@@ -163,6 +163,7 @@ impl Ring {
         // The next lease may come before a mail thread has looked.
         table.end_all_sessions();
         self.rolls.abandon();
+        self.void_held_moves(self.now.mono, table);
         self.say(Event::Notice(Notice::LeaseExpired));
         self.rejoin("Lease expired, joining again", table);
     }
@@ -175,6 +176,9 @@ impl Ring {
         let has_one = self.informant().is_some();
         if had_one && !has_one && !self.standing.handshaked {
             self.remember_users(table);
+        }
+        if !has_one && !self.standing.handshaked {
+            self.void_old_moves(table);
         }
         let is_blocked = self.right.is_some() && !self.can_call_roll();
         if is_blocked {

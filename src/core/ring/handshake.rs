@@ -175,18 +175,22 @@ impl Ring {
         }
     }
 
-    pub(super) fn hosts_end(&mut self, id: ConnId) {
+    pub(super) fn hosts_end<T: Table>(&mut self, id: ConnId, table: &mut T) {
         let Some(conn) = self.conns.get_mut(id) else {
             return;
         };
         let unnamed = conn.gives_hosts.take();
-        conn.gave_hosts = unnamed.is_some();
+        let took_over = unnamed.is_some();
+        conn.gave_hosts = took_over;
         // Users of the others stay: news of them may have come before these hosts, and only once.
         for ip in unnamed.into_iter().flatten() {
             self.forget_host(ip, true);
         }
         // Perhaps it can be asked from now on.
         self.stale = true;
+        if took_over {
+            self.repeat_held_moves(table);
+        }
     }
 
     /// HOST in the block.

@@ -2,8 +2,11 @@
 //!
 //! USER-KILLED passes only the directors that are in the ring, and `move_timeout` ends a move whatever is missing. With
 //! fencing that is not enough, so every move is held. Without it, only moves that a gap in the ring would cut short are.
+//!
+//! A held move may be unknown to the majority. So a director without a lease either tells the majority of it, or declares
+//! it void. It must never pass such a move on as a finished one.
 
-use super::roll_call::Outcome;
+use super::roll_call::{LEASE, Outcome};
 use super::{Ring, Table};
 use crate::{Mono, UserKey};
 
@@ -12,6 +15,8 @@ use crate::{Mono, UserKey};
 pub(super) struct Hold {
     /// Serial of the first roll call that was sent behind the move.
     since: u64,
+    /// When this director heard of the move.
+    begun: Mono,
     /// The move ends then in any case; `None`: with fencing, never.
     pub until: Option<Mono>,
 }
@@ -19,8 +24,30 @@ pub(super) struct Hold {
 impl Ring {
     /// With fencing: a move begins, or gets another backend.
     pub(super) fn hold_move(&mut self, key: UserKey) {
-        let since = self.rolls.next;
-        self.held.insert(key, Hold { since, until: None });
+        let hold = Hold {
+            since: self.rolls.next,
+            begun: self.now.mono,
+            until: None,
+        };
+        self.held.insert(key, hold);
+    }
+
+    /// With fencing: forgets the held moves that began at `latest` or before. If the majority knows one, it tells this
+    /// director again before the next lease.
+    pub(super) fn void_held_moves<T: Table>(&mut self, latest: Mono, table: &mut T) {
+        let is_void = |_: &UserKey, hold: &Hold| hold.begun <= latest;
+        for (&key, _) in self.held.iter().filter(|(key, hold)| is_void(key, hold)) {
+            self.move_log.remove(key);
+        }
+        self.release_where(is_void, table);
+    }
+
+    /// With fencing, while no director with a lease informs this one. Whoever ordered an old move may be fenced by now,
+    /// and the move must not undo what the majority decides in a long partition.
+    pub(super) fn void_old_moves<T: Table>(&mut self, table: &mut T) {
+        if let Some(latest) = self.now.mono.0.checked_sub(LEASE) {
+            self.void_held_moves(Mono(latest), table);
+        }
     }
 
     /// The end of every input, without fencing. A director without a right cannot send USER-KILLED, and would end its moves
@@ -33,6 +60,7 @@ impl Ring {
             for moving in self.moves.iter() {
                 self.held.entry(moving.key).or_insert(Hold {
                     since: self.rolls.next,
+                    begun: moving.since,
                     until: Some(moving.since.after(self.limits.move_limit)),
                 });
             }

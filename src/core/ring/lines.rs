@@ -115,7 +115,7 @@ impl Ring {
             Command::Me { id: who, time } => self.me_received(id, *who, *time),
             Command::Options => {}
             Command::HostHandStart(handshaked) => self.hosts_begin(id, *handshaked, table),
-            Command::HostHandEnd(_) => self.hosts_end(id),
+            Command::HostHandEnd(_) => self.hosts_end(id, table),
             Command::HandHost(host) => {
                 self.hand_host(id, &host_by_our_clock(host, self.correction(id)));
             }

@@ -81,7 +81,7 @@ impl MoveLog {
         }
     }
 
-    pub fn clear(&mut self) {
+    fn clear(&mut self) {
         self.by_user.clear();
         self.by_age.clear();
     }
@@ -152,6 +152,35 @@ impl Ring {
         }
     }
 
+    /// A complete ring hands over its backends, and its moves follow. With fencing held moves stay for
+    /// [`Ring::repeat_held_moves`].
+    pub(super) fn forget_finished_moves(&mut self) {
+        let held = self.fenced_moves();
+        self.move_log.clear();
+        for (key, logged) in held {
+            self.move_log.put(key, logged);
+        }
+    }
+
+    /// A director with a lease has handed over its backends. It may not know the moves that are held here, and its users
+    /// do not count against them. So everybody is told, and the holds wait for a roll call behind that.
+    pub(super) fn repeat_held_moves<T: Table>(&mut self, table: &mut T) {
+        for (key, logged) in self.fenced_moves() {
+            let backend = self.director.backends().find(logged.host);
+            match backend.filter(|it| it.tag == key.tag).map(|it| it.slot) {
+                Some(slot) => self.follow_move((key, slot), logged, true, None, table),
+                None => self.move_log.remove(key),
+            }
+        }
+    }
+
+    /// The moves that fencing holds.
+    fn fenced_moves(&self) -> Vec<(UserKey, LoggedMove)> {
+        let held = self.held.keys().filter(|_| self.lease.is_some());
+        held.filter_map(|&key| Some((key, self.move_log.get(key)?)))
+            .collect()
+    }
+
     /// Logs a USER-MOVE, and returns where the user goes. With fencing the later of two moves that cross counts. Without,
     /// they count as they come, since older directors in the ring know no stamps.
     pub(super) fn log_move<T: Table>(
@@ -187,13 +216,21 @@ impl Ring {
         let hash = UserHash(line.hash.get());
         let (key, new) = (UserKey { tag, hash }, LoggedMove { host, stamp });
         let is_elsewhere = |entry: Entry| entry.backend() != slot;
-        match self.move_log.get(key).map(|known| known.against(new)) {
-            Some(Ordering::Greater) => drop(self.send_move(id, key, table)),
-            Some(Ordering::Equal) if !self.entry_of(key, table).is_some_and(is_elsewhere) => {}
-            _ => {
-                let sender = self.conns.director(id);
-                self.follow_move((key, slot), new, line.is_held, sender, table);
+        let is_fenced = line.is_held && self.lease.is_some();
+        let is_news = match self.move_log.get(key).map(|known| known.against(new)) {
+            // The sender will let the user in there, unless it hears of a later move.
+            Some(Ordering::Greater) => !self.send_move(id, key, table) && is_fenced,
+            Some(Ordering::Equal) => {
+                // A joining director may have been told of it as finished, by one that knew no better.
+                let must_hold = is_fenced && !self.standing.handshaked;
+                must_hold && !self.held.contains_key(&key)
+                    || self.entry_of(key, table).is_some_and(is_elsewhere)
             }
+            Some(Ordering::Less) | None => true,
+        };
+        if is_news {
+            let sender = self.conns.director(id);
+            self.follow_move((key, slot), new, line.is_held, sender, table);
         }
     }
 
@@ -214,7 +251,8 @@ impl Ring {
             self.hold_move(key);
         }
         if let Some(line) = self.moved_line(key, logged) {
-            self.broadcast(&line, sender);
+            // A sender that takes the move for finished must hold it too.
+            self.broadcast(&line, sender.filter(|_| is_held || !holds));
         }
         if left.is_none() && !holds {
             return;
@@ -245,6 +283,9 @@ impl Ring {
 
     /// Whether a command has decided against the backend that a line names for a user. The line is dropped then, and its
     /// sender told. A move decides, and so does taking one of the two backends out of service.
+    ///
+    /// With fencing every conflict ends here, since only a held move keeps the promise. The backend that is known here
+    /// stays: the line may come from a fenced director.
     pub(super) fn overrules<T: Table>(
         &mut self,
         id: ConnId,
@@ -261,7 +302,8 @@ impl Ring {
             }
         }
         // Nearly always there is no move and no such backend, and the table need not be asked.
-        let may_decide = self.move_log.get(key).is_some() || self.has_idle_backend;
+        let is_fenced = self.lease.is_some();
+        let may_decide = is_fenced || self.has_idle_backend || self.move_log.get(key).is_some();
         let knows_moves = self
             .conns
             .get(id)
@@ -277,16 +319,20 @@ impl Ring {
             return true;
         }
         let is_near = self.snapshot.expiry.is_near(entry.stamp(), self.now.wall);
-        let is_conflict = past == StaleSide::Neither
-            && !is_near
-            && !entry.is_weak()
-            && !entry.is_remembered()
-            && !self.moves.has_settled(key, self.now.mono);
+        let is_fresh = !is_near && !entry.is_weak() && !entry.is_remembered();
+        // What a director with a lease has told counts more than what another joining director remembers.
+        if is_fenced && is_fresh && past == StaleSide::Both && self.informant().is_some() {
+            return true;
+        }
+        let is_conflict =
+            past == StaleSide::Neither && is_fresh && !self.moves.has_settled(key, self.now.mono);
         let in_service = |slot| {
             let backend = self.snapshot.backend(slot)?;
             (!backend.shown.down && backend.shown.vhosts > 0).then_some((slot, backend.ip))
         };
+        let ours = self.address_of(entry.backend()).filter(|_| is_fenced);
         let winner = in_service(entry.backend()).xor(in_service(theirs));
+        let winner = winner.or(ours.map(|host| (entry.backend(), host)));
         let Some((slot, host)) = winner.filter(|_| is_conflict) else {
             return false;
         };

@@ -64,7 +64,7 @@ impl Ring {
             Some(recalled) if stamped => recalled.missed = true,
             recalled => *recalled = None,
         }
-        self.move_log.clear();
+        self.forget_finished_moves();
         // These may have sessions here, which must end if the ring has them elsewhere.
         if self.is_rejoining {
             return;
