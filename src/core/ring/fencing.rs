@@ -107,6 +107,14 @@ impl Ring {
         })
     }
 
+    /// Whether fencing is on, and this director has no lease now.
+    pub(super) fn is_fenced(&self) -> bool {
+        self.lease.as_ref().is_some_and(|lease| {
+            let until = lease.until(self.standing.handshaked);
+            until.is_none_or(|until| until <= self.now.mono)
+        })
+    }
+
     fn voters(&self) -> impl Iterator<Item = DirectorId> {
         self.members.iter().filter(|it| !it.removed).map(|it| it.id)
     }

@@ -216,13 +216,13 @@ impl Ring {
         let hash = UserHash(line.hash.get());
         let (key, new) = (UserKey { tag, hash }, LoggedMove { host, stamp });
         let is_elsewhere = |entry: Entry| entry.backend() != slot;
-        let is_fenced = line.is_held && self.lease.is_some();
+        let is_binding = line.is_held && self.lease.is_some();
         let is_news = match self.move_log.get(key).map(|known| known.against(new)) {
             // The sender will let the user in there, unless it hears of a later move.
-            Some(Ordering::Greater) => !self.send_move(id, key, table) && is_fenced,
+            Some(Ordering::Greater) => !self.send_move(id, key, table) && is_binding,
             Some(Ordering::Equal) => {
                 // A joining director may have been told of it as finished, by one that knew no better.
-                let must_hold = is_fenced && !self.standing.handshaked;
+                let must_hold = is_binding && !self.standing.handshaked;
                 must_hold && !self.held.contains_key(&key)
                     || self.entry_of(key, table).is_some_and(is_elsewhere)
             }
@@ -302,8 +302,8 @@ impl Ring {
             }
         }
         // Nearly always there is no move and no such backend, and the table need not be asked.
-        let is_fenced = self.lease.is_some();
-        let may_decide = is_fenced || self.has_idle_backend || self.move_log.get(key).is_some();
+        let has_fencing = self.lease.is_some();
+        let may_decide = has_fencing || self.has_idle_backend || self.move_log.get(key).is_some();
         let knows_moves = self
             .conns
             .get(id)
@@ -321,7 +321,7 @@ impl Ring {
         let is_near = self.snapshot.expiry.is_near(entry.stamp(), self.now.wall);
         let is_fresh = !is_near && !entry.is_weak() && !entry.is_remembered();
         // What a director with a lease has told counts more than what another joining director remembers.
-        if is_fenced && is_fresh && past == StaleSide::Both && self.informant().is_some() {
+        if has_fencing && is_fresh && past == StaleSide::Both && self.informant().is_some() {
             return true;
         }
         let is_conflict =
@@ -330,7 +330,7 @@ impl Ring {
             let backend = self.snapshot.backend(slot)?;
             (!backend.shown.down && backend.shown.vhosts > 0).then_some((slot, backend.ip))
         };
-        let ours = self.address_of(entry.backend()).filter(|_| is_fenced);
+        let ours = self.address_of(entry.backend()).filter(|_| has_fencing);
         let winner = in_service(entry.backend()).xor(in_service(theirs));
         let winner = winner.or(ours.map(|host| (entry.backend(), host)));
         let Some((slot, host)) = winner.filter(|_| is_conflict) else {

@@ -125,7 +125,7 @@ impl Ring {
         self.timers.reset = None;
         if !self.standing.synced {
             // It would wait for as long as the partition lasts.
-            if self.fencing().is_some_and(|it| it.lease_secs == 0) {
+            if self.is_fenced() {
                 for reset in std::mem::take(&mut self.resets) {
                     self.answer(reset.ticket, Err(OrderError::NoMajority.into()));
                 }
