@@ -27,7 +27,7 @@ pub(super) struct Lease {
     inherited: Option<Mono>,
     /// Until then the kernel may still send what was written under an earlier lease, or by an earlier process.
     leftovers_until: Mono,
-    /// That lease was this process's own, and its held moves were released with it.
+    /// That lease has expired in this process, so no held move may wait for its sessions any more.
     has_expired: bool,
     /// Roll calls before these serials were sent with other neighbours or directors, and with other backends.
     ring_since: u64,
@@ -149,10 +149,7 @@ impl Ring {
 
     /// When [`Ring::check_lease`] has something to do.
     pub(super) fn lease_deadline(&self) -> Option<Mono> {
-        self.lease
-            .as_ref()?
-            .granted
-            .filter(|_| self.standing.handshaked)
+        self.lease.as_ref()?.until(self.standing.handshaked)
     }
 
     /// The beginning of every input. Without a lease nothing that is known here counts against a majority any more.
@@ -164,15 +161,21 @@ impl Ring {
         {
             return;
         }
+        // The next lease may come before a mail thread has looked.
+        table.end_all_sessions();
+        self.say(Event::Notice(Notice::LeaseExpired));
+        // An inherited lease: this process is joining already, and its handshakes go on.
+        if let Some(lease) = self.lease.as_mut().filter(|_| !self.standing.handshaked) {
+            (lease.inherited, lease.has_expired) = (None, true);
+            lease.leftovers_until = self.now.mono.after(RETRANSMIT);
+            return;
+        }
         self.lease = Some(Lease {
             has_expired: true,
             ..Lease::new(self.now.mono)
         });
-        // The next lease may come before a mail thread has looked.
-        table.end_all_sessions();
         self.rolls.abandon();
         self.void_held_moves(self.now.mono, table);
-        self.say(Event::Notice(Notice::LeaseExpired));
         self.rejoin("Lease expired, joining again", table);
     }
 

@@ -16,6 +16,7 @@ mod everywhere;
 mod floods;
 mod gentle;
 mod history;
+mod leases;
 mod news;
 mod reports;
 mod requests;
@@ -34,6 +35,8 @@ pub(super) struct Users {
     pub(super) behind: bool,
     /// Something is under way in sessions of these.
     pub(super) busy: BTreeSet<UserHash>,
+    /// How often all sessions were ended.
+    pub(super) fenced: u32,
 }
 
 impl Table for Users {
@@ -52,6 +55,10 @@ impl Table for Users {
 
     fn is_quiet(&mut self, user: UserHash, _ends: bool) -> bool {
         !self.busy.contains(&user)
+    }
+
+    fn end_all_sessions(&mut self) {
+        self.fenced += 1;
     }
 
     fn room(&self) -> Result<(), Refusal> {
@@ -148,6 +155,7 @@ impl World {
                     published: 1,
                     behind: false,
                     busy: BTreeSet::new(),
+                    fenced: 0,
                 },
                 ends: BTreeMap::new(),
                 up: false,
@@ -187,6 +195,7 @@ impl World {
             published: 1,
             behind: false,
             busy: BTreeSet::new(),
+            fenced: 0,
         };
     }
 

@@ -107,6 +107,7 @@ impl Scripted {
         Scripted {
             ring: Ring::new(director, d(setup.us), others, setup.limits, now).unwrap(),
             users: Users {
+                fenced: 0,
                 shards: (0..SHARDS).map(|_| Shard::new(1)).collect(),
                 published: 1,
                 behind: false,
