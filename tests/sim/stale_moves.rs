@@ -1,5 +1,5 @@
-//! With fencing: a director is cut off just as it moves a user, so the majority never hears of the move. The user keeps a
-//! session at the old backend there. No director may let the user in at the new one when the parts meet.
+//! With fencing: a director is cut off just as it moves a user, so the majority never hears of the move. The user keeps
+//! a session at the old backend there. No director may let the user in at the new one when the parts meet.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -79,7 +79,7 @@ impl Scene {
         self.world.refresh(0, self.user);
     }
 
-    /// The links come back one by one, and the user tries every director all the time. Returns where it lives in the end.
+    /// The links come back one by one, and the user tries every director all the time. Returns its final backend.
     fn heal(&mut self) -> Result<Option<IpAddr>, String> {
         let (all, world) = (0..self.world.options.directors, &mut self.world);
         let likely = world.rng.pick(&[2, 10, 100]);

@@ -188,7 +188,11 @@ impl Ring {
 
     /// How far what a connection says of users is the past; `handed`: it says so in its handshake.
     pub(super) fn past_of(&self, id: ConnId, handed: bool) -> StaleSide {
-        let joining = self.conns.get(id).is_some_and(|conn| conn.joining);
+        // With fencing: a director may get its lease between its VERSION and its hosts. Its users must not count as
+        // remembered then, or they would be forgotten with our first lease.
+        let has_lease = |conn: &super::Conn| self.lease.is_some() && conn.gave_hosts;
+        let conn = self.conns.get(id);
+        let joining = conn.is_some_and(|conn| conn.joining && !has_lease(conn));
         match (self.speaks_for_a_ring(id), joining) {
             (false, true) => StaleSide::Both,
             (false, false) if self.is_rejoining || self.lease.is_some() => StaleSide::Outdated,

@@ -3,8 +3,8 @@
 //! USER-KILLED passes only the directors that are in the ring, and `move_timeout` ends a move whatever is missing. With
 //! fencing that is not enough, so every move is held. Without it, only moves that a gap in the ring would cut short are.
 //!
-//! A held move may be unknown to the majority. So a director without a lease either tells the majority of it, or declares
-//! it void. It must never pass such a move on as a finished one.
+//! A held move may be unknown to the majority. So a director without a lease either tells the majority of it, or
+//! declares it void. It must never pass such a move on as a finished one.
 
 use super::roll_call::{LEASE, Outcome};
 use super::{Ring, Table};

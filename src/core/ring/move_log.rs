@@ -162,8 +162,8 @@ impl Ring {
         }
     }
 
-    /// A director with a lease has handed over its backends. It may not know the moves that are held here, and its users
-    /// do not count against them. So everybody is told, and the holds wait for a roll call behind that.
+    /// A director with a lease has handed over its backends. It may not know the moves that are held here, and its
+    /// users do not count against them. So everybody is told, and the holds wait for a roll call behind that.
     pub(super) fn repeat_held_moves<T: Table>(&mut self, table: &mut T) {
         for (key, logged) in self.fenced_moves() {
             let backend = self.director.backends().find(logged.host);
