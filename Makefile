@@ -9,9 +9,11 @@ TESTS ?= default
 # Suites that run whole processes of Homing.
 PROCESSES = abuse admin chaos cli dovecot_service e2e health http keeper mail native released ring ring_io takeover
 # Those of the mail proxy run a second time, by epoll. The proxy's tests with real Dovecots name both drivers themselves.
-PROXY_SUITES = binary(mail)
+PROXY_SUITES = binary(mail) | test(proxies::moves::) | test(proxies::dead_connections::)
 # Seconds for each fuzz target.
 SECONDS ?= 60
+# Inputs for each property test.
+CASES ?= 5000
 # Seeds of the simulator.
 SEEDS ?= 10000
 # Of the chaos: seconds, and the seed of what goes wrong.
@@ -23,7 +25,9 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll test-properties unit
+.PHONY: lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-long-link soak pictures demo
+.PHONY: screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -63,6 +67,10 @@ test-imaptest:
 test-epoll:
 	sh tests/setup.sh
 	CARGO="$(CARGO)" tests/without_io_uring.py sh tests/run.sh --profile $(TESTS) $(PROCESSES:%=--test %)
+
+# The property tests of the libraries with new inputs, and more of them: make test-properties CASES=100000
+test-properties:
+	PROPTEST_RNG_SEED=$$(date +%s | tee /dev/stderr) PROPTEST_CASES=$(CASES) CARGO="$(CARGO)" sh tests/run.sh --lib
 
 # Tests that need no other program, after a change: make unit ONLY=moves. Each needs a process of its own, which
 # cargo-nextest gives it.
@@ -129,6 +137,12 @@ bench-storm:
 	$(CARGO) build --release --workspace
 	$(CARGO) build --release -p loadgen --example mail_proxies
 	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
+
+# One session over a link with a round trip of 50 ms, into benches/results.md: two minutes, root, two CPUs.
+# Beside another build, whose figures are only printed: make bench-long-link BESIDE=PROGRAM
+bench-long-link:
+	$(CARGO) build --release --workspace
+	python3 benches/long_link.py --rounds $(ROUNDS) $(if $(BESIDE),--beside "$(BESIDE)")
 
 # An hour at half load: memory and descriptors must stay as they are. For benches/results.md: make soak MINUTES=60
 soak:

@@ -2,6 +2,7 @@
 //!
 //! Setters ignore errors. An option that the kernel lacks leaves its default, and a connection that is gone needs none.
 
+use std::mem::offset_of;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::time::Duration;
 
@@ -14,6 +15,8 @@ const SO_BUF_LOCK: libc::c_int = 72;
 /// Unsent bytes that the kernel takes for one socket. Bytes in flight do not count, so a long link stays full. This much
 /// feeds 1 Gbit/s for a millisecond, in which the next write comes.
 const UNSENT: libc::c_int = 128 * 1024;
+/// The same for a fast transfer. It must not run dry while its thread serves others or waits for a CPU.
+const UNSENT_DEEP: libc::c_int = 1024 * 1024;
 /// The receive buffer from which the kernel's own sizing goes on. The kernel doubles it.
 const RECEIVE: libc::c_int = 64 * 1024;
 /// Both of these where memory is short: a few packets.
@@ -25,11 +28,11 @@ fn set(fd: BorrowedFd<'_>, level: libc::c_int, name: libc::c_int, value: libc::c
     unsafe { libc::setsockopt(fd.as_raw_fd(), level, name, (&raw const value).cast(), size) };
 }
 
-/// Fields that the kernel does not know stay zero.
+/// An option, and how many of its bytes the kernel has written. Fields that the kernel does not know stay zero.
 ///
 /// # Safety
 /// Any bytes must be a valid `T`.
-unsafe fn get<T>(fd: BorrowedFd<'_>, level: libc::c_int, name: libc::c_int) -> T {
+unsafe fn get<T>(fd: BorrowedFd<'_>, level: libc::c_int, name: libc::c_int) -> (T, usize) {
     let mut size = size_of::<T>() as libc::socklen_t;
     // SAFETY: the caller vouches for `T`, and the kernel writes at most `size` bytes.
     unsafe {
@@ -41,13 +44,18 @@ unsafe fn get<T>(fd: BorrowedFd<'_>, level: libc::c_int, name: libc::c_int) -> T
             (&raw mut value).cast(),
             &raw mut size,
         );
-        value
+        (value, size as usize)
     }
 }
 
 /// Bounds the unsent bytes in the kernel, which would take megabytes. Accepted sockets inherit this from their listener.
 pub fn bound_unsent(fd: BorrowedFd<'_>) {
     set(fd, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, UNSENT);
+}
+
+/// A higher bound than that of [`bound_unsent`], which also undoes it.
+pub fn deepen(fd: BorrowedFd<'_>) {
+    set(fd, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, UNSENT_DEEP);
 }
 
 /// Bounds the receive buffer and the unsent bytes to a few packets.
@@ -73,7 +81,7 @@ pub fn start_narrow(fd: BorrowedFd<'_>) {
 /// Bytes of kernel memory in the receive queue and the send queue.
 pub fn queued_memory(fd: BorrowedFd<'_>) -> usize {
     // SAFETY: any bytes are valid integers.
-    let info: [u32; 6] = unsafe { get(fd, libc::SOL_SOCKET, libc::SO_MEMINFO) };
+    let (info, _) = unsafe { get::<[u32; 6]>(fd, libc::SOL_SOCKET, libc::SO_MEMINFO) };
     let of = |field: libc::c_int| info[field as usize] as usize;
     of(libc::SK_MEMINFO_RMEM_ALLOC) + of(libc::SK_MEMINFO_WMEM_QUEUED)
 }
@@ -97,7 +105,7 @@ pub struct Delivery {
 /// See [`Delivery`].
 pub fn delivery(fd: BorrowedFd<'_>) -> Delivery {
     // SAFETY: it has only integers.
-    let info: libc::tcp_info = unsafe { get(fd, libc::IPPROTO_TCP, libc::TCP_INFO) };
+    let (info, _) = unsafe { get::<libc::tcp_info>(fd, libc::IPPROTO_TCP, libc::TCP_INFO) };
     let millis = |count: u32| Duration::from_millis(count.into());
     Delivery {
         is_unanswered: info.tcpi_retransmits > 0 || info.tcpi_probes > 1,
@@ -107,6 +115,22 @@ pub fn delivery(fd: BorrowedFd<'_>) -> Delivery {
                 .saturating_sub(info.tcpi_last_ack_recv),
         ),
     }
+}
+
+/// How many bytes of a dialled connection the peer's receive window has had room for, from the first byte on.
+///
+/// It is `u64::MAX` where a write is to go ahead: the connection is over, or the kernel is older than Linux 5.4.
+pub fn window_end(fd: BorrowedFd<'_>) -> u64 {
+    /// ESTABLISHED and CLOSE_WAIT.
+    const WRITABLE: [u8; 2] = [1, 8];
+    const NEEDED: usize = offset_of!(libc::tcp_info, tcpi_snd_wnd) + size_of::<u32>();
+    // SAFETY: it has only integers.
+    let (info, size) = unsafe { get::<libc::tcp_info>(fd, libc::IPPROTO_TCP, libc::TCP_INFO) };
+    if size < NEEDED || !WRITABLE.contains(&info.tcpi_state) {
+        return u64::MAX;
+    }
+    // The SYN counts as an acknowledged byte.
+    info.tcpi_bytes_acked.saturating_sub(1) + u64::from(info.tcpi_snd_wnd)
 }
 
 /// Whether the peer has closed its sending side, or is gone. What it has sent before may still be unread.

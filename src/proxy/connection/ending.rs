@@ -11,6 +11,8 @@ use super::{Conn, FENCED, GONE, SessionContext, Side, Stage, checked, since};
 use crate::unreachable::is_silence;
 
 const BY_CLIENT: &str = "Disconnected by client";
+pub(super) const MOVED_IN_STALL: &str = "Disconnected by proxy: User was moved while this proxy was stalled; \
+                                         check this host for pauses, swapping and overload";
 
 /// What goes from the reader of a session to its backend.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -65,9 +67,9 @@ impl Conn {
         self.drive(context);
     }
 
-    /// If the client of a session has finished, its backend still gets all commands, and may answer them. The session
-    /// ends sooner if no byte moves for long, or if the client is gone and the backend has acknowledged all. Until then
-    /// it stays a session, so that a move can abort it.
+    /// If the client of a session has finished, its backend still gets all commands, and may answer them. Once the
+    /// backend has acknowledged all, the session ends if the client is gone, or if no byte moves for long. Until then it
+    /// stays a session, so that a move can abort it. [`Conn::watch_delivery`] ends it if the backend is dead.
     pub(super) fn pass_half_close(&mut self, context: &mut SessionContext<'_>) {
         let (true, Stage::Relay(relay), Some(backend)) =
             (self.has_finished, &mut self.stage, &mut self.backend)
@@ -75,18 +77,30 @@ impl Conn {
             return;
         };
         let is_gone = self.is_gone || context.io.is_deaf(self.client.sock);
-        if relay.upstream == Upstream::Unused || is_gone && untaken(backend, context.io) == 0 {
+        let is_delivered = untaken(backend, context.io) == 0;
+        if relay.upstream == Upstream::Unused || is_gone && is_delivered {
             self.end(BY_CLIENT, context);
         } else if relay.upstream == Upstream::Open {
             relay.upstream = Upstream::Finishing;
             backend.finish(context.io);
+        } else if !is_delivered {
+            // The time for the backend's answer begins when it has all commands.
+            let sent = self.client.sent;
+            relay.entered.touch(context.now, backend.sent, sent);
         } else if context.now.since(relay.entered.live().active()) >= PATIENCE {
             self.end(BY_CLIENT, context);
         }
     }
 
-    /// An operator or the ring ends it.
+    /// An operator or the ring ends it. The ring also does so for each move that it learns of after a stall.
     pub fn kick(&mut self, context: &mut SessionContext<'_>) {
+        if context.placement.has_stalled(context.now)
+            && let Stage::Relay(relay) = &self.stage
+            && let Some(key) = relay.key
+            && context.placement.has_left(key, relay.entered.backend())
+        {
+            return self.abort(MOVED_IN_STALL, context);
+        }
         self.abort("Disconnected by proxy: Kicked by admin", context);
     }
 

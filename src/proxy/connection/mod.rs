@@ -28,7 +28,7 @@ use homing_mail::session::{Action, Session};
 use self::buffers::Buffers;
 use self::closing::{Closing, untaken};
 use self::delivery::DeliveryWatch;
-use self::ending::Upstream;
+use self::ending::{MOVED_IN_STALL, Upstream};
 use self::handshake::Handshake;
 use self::relay::Relay;
 use super::Service;
@@ -332,6 +332,7 @@ impl Conn {
         match &mut self.stage {
             Stage::Login(login) => {
                 login.session.tick(since(now));
+                login.end_if_in_the_way(since(now));
                 if context.is_round {
                     self.follow_user(context);
                     self.leave_old_backend(context);
@@ -379,7 +380,7 @@ impl Conn {
                 .look_after(key, relay.entered.backend(), false, context.now)
                 != PlaceCheck::Here
         {
-            self.kick(context);
+            self.abort(MOVED_IN_STALL, context);
         }
     }
 
@@ -420,7 +421,7 @@ impl Conn {
             self.carry_out(context);
         }
         if let Stage::Login(login) = &mut self.stage {
-            login.return_turns();
+            login.return_turns(since(context.now));
         }
     }
 

@@ -38,7 +38,7 @@ use admission::Newcomers;
 use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
 use homing_net::clock;
-use homing_net::driver::{self, Event};
+use homing_net::driver::{self, Event, WindowedDriver};
 use homing_net::wiping_allocator::wipe_freed_memory;
 
 /// How often time is told to connections.
@@ -64,6 +64,8 @@ pub(super) struct Worker {
     arrivals: Arrivals,
     newcomers: Newcomers,
     login_slots: LoginSlots,
+    /// Logins from networks without limits. They need no slot, and go only when memory is short.
+    unlimited_logins: LoginSlots,
     /// Logins whose turn at the password check may have come.
     woken: Vec<usize>,
     /// The last ban that this thread knows.
@@ -96,9 +98,13 @@ impl Worker {
     ) -> io::Result<Worker> {
         let mailbox = Arc::clone(balance.mailbox(number));
         let now = clock::mono();
+        let mut io = driver::new(mailbox.as_fd())?;
+        if placement.permit().is_lease() {
+            io = Box::new(WindowedDriver::new(io));
+        }
         Ok(Worker {
             thread: ThreadResources {
-                io: driver::new(mailbox.as_fd())?,
+                io,
                 placement,
                 checks: Checks::default(),
                 budget: Budget::new(balance.limit().is_strict),
@@ -113,6 +119,7 @@ impl Worker {
             arrivals: Arrivals::default(),
             newcomers: Newcomers::default(),
             login_slots: LoginSlots::default(),
+            unlimited_logins: LoginSlots::default(),
             woken: Vec::new(),
             last_ban: 0,
             next_tick: now,
@@ -280,6 +287,9 @@ impl Worker {
         self.next_round = now.after(ROUND);
         let thread = &mut self.thread;
         thread.placement.begin_round();
+        if self.number == 0 {
+            thread.placement.penalties.expire(since(now));
+        }
         for service in self.listeners.values() {
             thread.checks.prepare(service, &mut *thread.io, now);
         }
@@ -333,10 +343,12 @@ impl Worker {
             return self.remove(key);
         }
         let waits_for = conn.waits_for();
-        match waits_for {
-            Some(waits_for) => self.login_slots.update(key, waits_for, since(now)),
-            None if conn.was_login() => self.login_slots.leave(key),
-            None => {}
+        for slots in [&mut self.login_slots, &mut self.unlimited_logins] {
+            match waits_for {
+                Some(waits_for) => slots.update(key, waits_for, since(now)),
+                None if conn.was_login() => slots.leave(key),
+                None => {}
+            }
         }
         conn.account(&**io, budget);
         let is_short = || budget.is_full_of_logins() || budget.is_exceeded();
@@ -351,6 +363,7 @@ impl Worker {
             .remove(key)
             .close(&mut self.thread.context(Mono(0)));
         self.login_slots.leave(key);
+        self.unlimited_logins.leave(key);
     }
 
     fn read_mailbox(&mut self) {

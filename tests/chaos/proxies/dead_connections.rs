@@ -13,6 +13,7 @@ use super::client::Client;
 use super::judge::Login;
 use super::rig::{BACKENDS, Rig, Spec, imap, next_backend};
 use crate::e2e::{PATIENCE, now, wait_until};
+use crate::network::address;
 
 /// More than all buffers between a client and its backend hold.
 pub const LARGE: usize = 16 << 20;
@@ -50,12 +51,31 @@ fn a_proxy_that_has_lost_a_backend_ends_its_sessions_and_refuses_logins_until_th
     assert_eq!(rig.wait_closed(&login), [""; 0]);
 }
 
-/// Stalls a backend. One session has a command in the backend's kernel, and one more data than the kernel takes.
-pub fn lose_nothing_in_a_stall(time: Duration) {
+#[test]
+fn many_dead_backends_do_not_delay_the_probe_of_a_lost_one() {
     let rig = Rig::start(Spec::LONE);
+    let (mut busy, login) = rig.log_in(0, "ann");
+    // The test's network has no such hosts. Asking all for their capabilities takes a minute.
+    for host in 100..180 {
+        rig.command(0, &format!("add {}", address(host)));
+    }
+    rig.cut(0, &[login.backend]);
+    busy.send_append(100).unwrap();
+    let line = format!(
+        "cannot connect to {} (connection timed out)",
+        imap(login.backend)
+    );
+    rig.within("the probe", Duration::from_secs(25), || {
+        wait_until(&line, 2 * PATIENCE, || rig.log(0).contains(&line));
+    });
+}
+
+/// Stalls a backend. One session has a command in the backend's kernel, and one more data than the kernel takes.
+pub fn lose_nothing_in_a_stall(spec: Spec, time: Duration) {
+    let rig = Rig::start(spec);
     let slow = BACKENDS[0];
     let (mut small, login) = rig.log_in_at(0, slow, "small");
-    let (mut large, large_login) = rig.log_in_at(0, slow, "large");
+    let (mut large, _) = rig.log_in_at(0, slow, "large");
     rig.backend(slow).set(State::Stalled);
     small.send("NOOP").unwrap();
     large
@@ -63,7 +83,6 @@ pub fn lose_nothing_in_a_stall(time: Duration) {
         .set_write_timeout(Some(time + PATIENCE))
         .unwrap();
     let upload = thread::spawn(move || large.send_append(LARGE).and_then(|()| large.answer()));
-    rig.wait_unacknowledged(0, &large_login);
     sleep(time);
     assert!(!upload.is_finished(), "{:?}", upload.join());
     let mut late = rig.begin_login(0, &login.user, slow);
@@ -75,7 +94,7 @@ pub fn lose_nothing_in_a_stall(time: Duration) {
 
 #[test]
 fn a_backend_that_is_only_slow_loses_no_session() {
-    lose_nothing_in_a_stall(Duration::from_secs(65));
+    lose_nothing_in_a_stall(Spec::LONE, Duration::from_secs(65));
 }
 
 /// Fetches without reading, until the proxy leaves the backend's data in its socket. Returns the number of lines.
