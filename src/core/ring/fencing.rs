@@ -27,7 +27,7 @@ pub(super) struct Lease {
     inherited: Option<Mono>,
     /// Until then the kernel may still send what was written under an earlier lease, or by an earlier process.
     leftovers_until: Mono,
-    /// That lease was this process's own, and its held moves were released with it.
+    /// That lease has expired in this process, so no held move may wait for its sessions any more.
     has_expired: bool,
     /// Roll calls before these serials were sent with other neighbours or directors, and with other backends.
     ring_since: u64,
@@ -107,6 +107,14 @@ impl Ring {
         })
     }
 
+    /// Whether fencing is on, and this director has no lease now.
+    pub(super) fn is_fenced(&self) -> bool {
+        self.lease.as_ref().is_some_and(|lease| {
+            let until = lease.until(self.standing.handshaked);
+            until.is_none_or(|until| until <= self.now.mono)
+        })
+    }
+
     fn voters(&self) -> impl Iterator<Item = DirectorId> {
         self.members.iter().filter(|it| !it.removed).map(|it| it.id)
     }
@@ -141,10 +149,7 @@ impl Ring {
 
     /// When [`Ring::check_lease`] has something to do.
     pub(super) fn lease_deadline(&self) -> Option<Mono> {
-        self.lease
-            .as_ref()?
-            .granted
-            .filter(|_| self.standing.handshaked)
+        self.lease.as_ref()?.until(self.standing.handshaked)
     }
 
     /// The beginning of every input. Without a lease nothing that is known here counts against a majority any more.
@@ -156,14 +161,21 @@ impl Ring {
         {
             return;
         }
+        // The next lease may come before a mail thread has looked.
+        table.end_all_sessions();
+        self.say(Event::Notice(Notice::LeaseExpired));
+        // An inherited lease: this process is joining already, and its handshakes go on.
+        if let Some(lease) = self.lease.as_mut().filter(|_| !self.standing.handshaked) {
+            (lease.inherited, lease.has_expired) = (None, true);
+            lease.leftovers_until = self.now.mono.after(RETRANSMIT);
+            return;
+        }
         self.lease = Some(Lease {
             has_expired: true,
             ..Lease::new(self.now.mono)
         });
-        // The next lease may come before a mail thread has looked.
-        table.end_all_sessions();
         self.rolls.abandon();
-        self.say(Event::Notice(Notice::LeaseExpired));
+        self.void_held_moves(self.now.mono, table);
         self.rejoin("Lease expired, joining again", table);
     }
 
@@ -175,6 +187,9 @@ impl Ring {
         let has_one = self.informant().is_some();
         if had_one && !has_one && !self.standing.handshaked {
             self.remember_users(table);
+        }
+        if !has_one && !self.standing.handshaked {
+            self.void_old_moves(table);
         }
         let is_blocked = self.right.is_some() && !self.can_call_roll();
         if is_blocked {
