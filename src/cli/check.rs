@@ -14,7 +14,7 @@ use homing_daemon::start::{refuse, ring};
 use homing_director::privileges;
 use homing_settings::mail::serves_mail;
 use homing_settings::network::SystemNetwork;
-use homing_settings::{self as settings, Loaded, Problem, Settings, Sockets};
+use homing_settings::{self as settings, Config, Loaded, Problem, Sockets};
 
 /// `homing check`.
 #[derive(Args)]
@@ -55,7 +55,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     let warn = |what: &str| println!("warning: {}: {what}", file.display());
     if let Some(user) = faults::default_user(&settings) {
         warn(&format!("user is not set: it will run as {user}"));
-        settings.fixed.user = Some(user);
+        settings.user = Some(user);
     }
     let who = match faults::account(&settings) {
         Ok(who) => who,
@@ -70,13 +70,13 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         ));
     }
     // Errors of certificates are among the faults below.
-    if let Ok((_, warnings)) = ring::certificates(&settings, settings.fixed.director_self) {
+    if let Ok((_, warnings)) = ring::certificates(&settings, settings.director_self) {
         warnings.iter().for_each(|warning| warn(warning));
     }
     let found = faults::find(&Subject {
         file,
         settings: &settings,
-        to_make: (!args.dovecot_service).then_some(&settings.fixed.listeners),
+        to_make: (!args.dovecot_service).then_some(&settings.listeners),
         who: who.as_ref(),
         begins: true,
     });
@@ -90,16 +90,16 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         return refuse(&problems);
     }
     describe_backends(&settings, args.can_start);
-    let backends = counted(settings.fixed.director_mail_servers.len(), "backend");
-    let listeners = counted(settings.fixed.listeners.len(), "listener");
+    let backends = counted(settings.director_mail_servers.len(), "backend");
+    let listeners = counted(settings.listeners.len(), "listener");
     let file = file.display();
     println!("{file}: valid, {backends}, {listeners}");
     ExitCode::SUCCESS
 }
 
 /// What backends must do for the mail proxy. `starts`: the director is about to start, and waits for nothing.
-fn describe_backends(settings: &Settings, starts: bool) {
-    if settings.mail.backend_haproxy {
+fn describe_backends(settings: &Config, starts: bool) {
+    if settings.mail_backend_haproxy {
         println!(
             "note: mail_backend_haproxy: every backend must expect a PROXY header from this proxy, or nobody can log in there"
         );

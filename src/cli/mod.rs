@@ -165,8 +165,8 @@ fn clean(file: &Path) -> ExitCode {
         Ok(loaded) => loaded.settings,
         Err(problems) => return refuse(&problems),
     };
-    let login = settings.fixed.base_dir.join("login");
-    for listener in &settings.fixed.listeners {
+    let login = settings.base_dir.join("login");
+    for listener in &settings.listeners {
         sockets::remove_stale(listener);
         if let ListenAddress::Unix(path) | ListenAddress::Fifo(path) = &listener.place
             && let Some(directory) = path.parent()

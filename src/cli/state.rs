@@ -50,7 +50,7 @@ fn find(args: &StateArgs) -> Result<PathBuf, String> {
     let config = args.config.display();
     let loaded = settings::load(&args.config)
         .map_err(|_| format!("{config} is not right (homing check), or name the file"))?;
-    let path = loaded.settings.fixed.state_path;
+    let path = loaded.settings.state_path;
     path.ok_or_else(|| format!("{config} has no state_path: name the file"))
 }
 

@@ -13,7 +13,7 @@ use homing_net::driver::{try_io_uring, use_io_uring};
 use homing_net::io::PATH_LIMIT;
 use homing_proxy::session_limit::{DESCRIPTOR_RESERVE, DESCRIPTORS_PER_CONNECTION};
 use homing_settings::mail::{asks_dovecot, serves_only_mail};
-use homing_settings::{IoDriver, ListenAddress, Settings};
+use homing_settings::{Config, IoDriver, ListenAddress};
 
 /// Exit status of a process that cannot run, as in sysexits.h.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,16 +65,12 @@ const MEMLOCK_FLOOR: u64 = 512 * 1024;
 ///
 /// # Errors
 /// The first check that failed.
-pub fn check(settings: &Settings) -> Result<Report, Failure> {
+pub fn check(settings: &Config) -> Result<Report, Failure> {
     paths(settings)?;
     // How much there is counts where io_uring is asked for.
     let _ = raise(Resource::RLIMIT_MEMLOCK);
     let needs_all = !serves_only_mail(settings);
-    descriptors(if needs_all {
-        settings.fixed.client_limit
-    } else {
-        0
-    })?;
+    descriptors(if needs_all { settings.client_limit } else { 0 })?;
     let needs_login = needs_all || asks_dovecot(settings);
     let warnings = [
         (&settings.auth_login_path, needs_login),
@@ -91,9 +87,8 @@ pub fn check(settings: &Settings) -> Result<Report, Failure> {
 ///
 /// # Errors
 /// Names the listener.
-pub fn paths(settings: &Settings) -> Result<(), Failure> {
+pub fn paths(settings: &Config) -> Result<(), Failure> {
     let listeners = settings
-        .fixed
         .listeners
         .iter()
         .filter_map(|listener| match &listener.place {

@@ -19,7 +19,7 @@ use homing_net::io::UnixAddress;
 use homing_net::threads;
 use homing_relay::login_process::{Greeting, Role};
 use homing_relay::{Relay, Setup};
-use homing_settings::{ListenerKind, Settings};
+use homing_settings::{Config, ListenerKind};
 use homing_user_table::{LookupSettings, UserTable};
 
 /// Why the cores could not be started; the environment is at fault.
@@ -50,15 +50,15 @@ impl LookupService {
     /// Starts one thread for each CPU, or `settings.cores` of them; none unless `has_listeners` for Dovecot's processes.
     /// Nothing is listened on yet. `seed` should be random.
     pub fn start(
-        settings: &Settings,
+        settings: &Config,
         snapshot: Arc<Snapshot>,
         has_listeners: bool,
         seed: u64,
     ) -> Result<LookupService, StartError> {
         let user_table = UserTable::new(snapshot, tunables(settings)?, seed as u32)?;
         let user_table = Arc::new(user_table);
-        let count = settings.fixed.cores.unwrap_or(threads::allowed().len());
-        let cores = Cores::new(count.max(1), settings.fixed.client_limit as usize)?;
+        let count = settings.cores.unwrap_or(threads::allowed().len());
+        let cores = Cores::new(count.max(1), settings.client_limit as usize)?;
         let (count, cores) = match has_listeners {
             true => (cores.count(), cores),
             false => (0, cores.without_threads()),
@@ -146,7 +146,7 @@ impl Service for LookupService {
 ///
 /// # Errors
 /// A path that is too long.
-pub fn tunables(settings: &Settings) -> Result<LookupSettings, StartError> {
+pub fn tunables(settings: &Config) -> Result<LookupSettings, StartError> {
     let address =
         |path: &Path, setting| UnixAddress::new(path).ok_or(StartError::PathTooLong { setting });
     Ok(LookupSettings {

@@ -16,7 +16,8 @@ use socket2::{SockRef, TcpKeepalive};
 
 use crate::certificate_files::{Mark, mark};
 use homing_net::trust::{certificates, trusting, verifying};
-use homing_settings::mail::{Authorities, Mail};
+use homing_settings::Config;
+use homing_settings::mail::Authorities;
 
 /// Most files of a directory that are read. Debian's has some three hundred.
 const MAX_FILES: usize = 10_000;
@@ -52,10 +53,10 @@ impl BackendLink {
     ///
     /// # Errors
     /// One cannot be used: which, and why.
-    pub fn of(mail: &Mail) -> Result<BackendLink, String> {
-        let link = BackendLink::by(mail.authorities.clone(), mail.sources.clone())?;
+    pub fn of(settings: &Config) -> Result<BackendLink, String> {
+        let link = BackendLink::by(settings.authorities(), settings.login_source_ips.clone())?;
         Ok(BackendLink {
-            is_named: mail.backend_haproxy,
+            is_named: settings.mail_backend_haproxy,
             ..link
         })
     }

@@ -28,8 +28,8 @@ use crate::session_limit::{SessionLimit, mail_sessions};
 use homing_net::clock;
 use homing_net::io::UnixAddress;
 use homing_net::key_exchange::ServerConfigs;
-use homing_settings::mail::{Mail, serves_mail};
-use homing_settings::{Certificate, Haproxy, ListenAddress, Settings, text_file};
+use homing_settings::mail::serves_mail;
+use homing_settings::{Certificate, Haproxy, ListenAddress, text_file};
 
 /// From the connect to the login, as in Dovecot.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(180);
@@ -92,10 +92,10 @@ pub struct Balancers {
 }
 
 impl Balancers {
-    fn of(mail: &Mail) -> Balancers {
+    fn of(settings: &homing_settings::Config) -> Balancers {
         Balancers {
-            networks: mail.balancers.clone(),
-            timeout: clock::nanos(mail.balancer_timeout),
+            networks: settings.haproxy_trusted_networks.clone(),
+            timeout: clock::nanos(settings.haproxy_timeout),
             named: Mutex::default(),
         }
     }
@@ -108,8 +108,8 @@ impl Balancers {
 }
 
 /// The listeners that take PROXY headers.
-fn haproxy(settings: &Settings) -> Vec<(SocketAddr, Haproxy)> {
-    let listeners = settings.fixed.listeners.iter();
+fn haproxy(settings: &homing_settings::Config) -> Vec<(SocketAddr, Haproxy)> {
+    let listeners = settings.listeners.iter();
     let listeners = listeners.filter(|it| it.haproxy != Haproxy::No);
     listeners
         .filter_map(|it| match it.place {
@@ -120,8 +120,8 @@ fn haproxy(settings: &Settings) -> Vec<(SocketAddr, Haproxy)> {
 }
 
 /// The listeners whose settings say how TLS begins.
-fn ssl(settings: &Settings) -> BTreeMap<SocketAddr, bool> {
-    let listeners = settings.fixed.listeners.iter();
+fn ssl(settings: &homing_settings::Config) -> BTreeMap<SocketAddr, bool> {
+    let listeners = settings.listeners.iter();
     let chosen = listeners.filter_map(|it| match it.place {
         ListenAddress::Tcp(address) => Some((address, it.ssl?)),
         _ => None,
@@ -211,19 +211,19 @@ impl LiveMailSettings {
     ///
     /// # Errors
     /// As [`names`], or as [`link`]; or who checks passwords cannot be asked.
-    pub fn of(settings: &Settings) -> Result<LiveMailSettings, String> {
+    pub fn of(settings: &homing_settings::Config) -> Result<LiveMailSettings, String> {
         let link = link(settings)?;
         Ok(LiveMailSettings {
             names: names(settings)?,
-            plain: settings.mail.plain_backends.clone(),
-            unlimited: settings.mail.unlimited.clone(),
+            plain: settings.mail_backends_without_tls.clone(),
+            unlimited: settings.mail_unlimited_networks.clone(),
             password_check: PasswordCheck::of(settings, &link)?,
             link: Arc::new(link),
-            shutdown_timeout: settings.mail.shutdown_timeout,
-            balancers: Arc::new(Balancers::of(&settings.mail)),
-            rights: Arc::new(Rights::of(&settings.mail)),
-            most_sessions: settings.mail.most_sessions,
-            closes_on_failure: settings.mail.closes_on_failure,
+            shutdown_timeout: settings.shutdown_timeout,
+            balancers: Arc::new(Balancers::of(settings)),
+            rights: Arc::new(Rights::of(settings)),
+            most_sessions: settings.mail_max_userip_connections,
+            closes_on_failure: settings.mail_close_on_failure,
         })
     }
 }
@@ -237,23 +237,23 @@ pub(super) fn trusted(unlimited: &[IpNet], balancers: &Balancers, rights: &Right
 ///
 /// # Errors
 /// A file with authorities cannot be used: which, and why.
-pub fn link(settings: &Settings) -> Result<BackendLink, String> {
+pub fn link(settings: &homing_settings::Config) -> Result<BackendLink, String> {
     match serves_mail(settings) {
-        true => BackendLink::of(&settings.mail),
-        false => BackendLink::of(&Settings::default().mail),
+        true => BackendLink::of(settings),
+        false => BackendLink::of(&homing_settings::Config::default()),
     }
 }
 
 /// Where the list of backends that have had TLS is kept for the next start. `None`: nowhere, or nobody needs it.
-pub fn tls_list(settings: &Settings) -> Option<PathBuf> {
+pub fn tls_list(settings: &homing_settings::Config) -> Option<PathBuf> {
     let directories = std::env::var_os("STATE_DIRECTORY");
-    let place = || secured::place(settings.fixed.state_path.as_deref(), directories.as_deref());
+    let place = || secured::place(settings.state_path.as_deref(), directories.as_deref());
     serves_mail(settings).then(place).flatten()
 }
 
 /// Where the certificate is kept that Homing signs itself. `None`: nowhere, or the settings have others.
-pub fn own_certificate_file(settings: &Settings) -> Option<PathBuf> {
-    let is_needed = settings.fixed.ssl_server.is_empty();
+pub fn own_certificate_file(settings: &homing_settings::Config) -> Option<PathBuf> {
+    let is_needed = settings.ssl_server_cert_file.is_empty();
     tls_list(settings)
         .filter(|_| is_needed)
         .map(|list| list.with_extension("pem"))
@@ -263,7 +263,7 @@ pub fn own_certificate_file(settings: &Settings) -> Option<PathBuf> {
 ///
 /// # Errors
 /// One cannot be used: which, and why.
-pub fn check_auth(settings: &Settings) -> Result<(), String> {
+pub fn check_auth(settings: &homing_settings::Config) -> Result<(), String> {
     match serves_mail(settings) {
         true => PasswordCheck::of(settings, &link(settings)?).map(drop),
         false => Ok(()),
@@ -274,18 +274,21 @@ pub fn check_auth(settings: &Settings) -> Result<(), String> {
 ///
 /// # Errors
 /// The file of aliases cannot be used: which line is wrong, and what would be right.
-pub fn names(settings: &Settings) -> Result<Rules, String> {
-    let separator = settings.fixed.auth_master_user_separator;
-    let mail = &settings.mail;
+pub fn names(settings: &homing_settings::Config) -> Result<Rules, String> {
+    let separator = settings.auth_master_user_separator;
     let rules = Rules {
-        default_domain: mail.default_domain.clone(),
+        default_domain: settings.auth_default_domain.clone(),
         master_separator: separator.map(char::from),
-        detail_delimiters: mail.detail_delimiters.clone(),
-        translation: mail.translation.clone(),
+        detail_delimiters: settings.recipient_delimiter.clone(),
+        translation: settings.auth_username_translation.clone(),
         aliases: Arc::default(),
-        refuses_master_logins: !mail.master_logins,
+        refuses_master_logins: !settings.mail_master_logins,
     };
-    let Some(file) = mail.aliases.as_deref().filter(|_| serves_mail(settings)) else {
+    let Some(file) = settings
+        .username_alias_file
+        .as_deref()
+        .filter(|_| serves_mail(settings))
+    else {
         return Ok(rules);
     };
     let fault = |what: String| format!("username_alias_file {}: {what}", file.display());
@@ -298,8 +301,8 @@ pub fn names(settings: &Settings) -> Result<Rules, String> {
     })
 }
 
-fn pools(settings: &Settings) -> BTreeMap<SocketAddr, Arc<Pool>> {
-    let listeners = settings.fixed.listeners.iter();
+fn pools(settings: &homing_settings::Config) -> BTreeMap<SocketAddr, Arc<Pool>> {
+    let listeners = settings.listeners.iter();
     let pools = listeners.filter_map(|listener| match listener.place {
         ListenAddress::Tcp(address) => Some((address, Arc::new(Pool::of(&listener.backends)?))),
         _ => None,
@@ -324,11 +327,11 @@ impl Config {
     ///
     /// # Errors
     /// A file cannot be used: which one, and why.
-    pub fn of(settings: &Settings) -> Result<Option<Config>, String> {
+    pub fn of(settings: &homing_settings::Config) -> Result<Option<Config>, String> {
         if !serves_mail(settings) {
             return Ok(None);
         }
-        let files = settings.fixed.ssl_server.clone();
+        let files = settings.server_certificates();
         if files.is_empty() {
             tracing::warn!(
                 "mail readers see a certificate that Homing has signed itself: set ssl_server_cert_file and \
@@ -345,7 +348,7 @@ impl Config {
         let list = tls_list(settings).filter(|it| it.parent().is_some_and(Path::is_dir));
         let is_kept = list.is_some();
         let secured = Secured::open(list);
-        secured.exempt(settings.mail.plain_backends.clone());
+        secured.exempt(settings.mail_backends_without_tls.clone());
         let link = link(settings)?;
         secured.need_all(link.verifies());
         if !link.verifies() {
@@ -362,25 +365,25 @@ impl Config {
             names: names(settings)?,
             secured: Arc::new(secured),
             penalties: Arc::new(SharedPenalties::new(
-                settings.mail.unlimited.clone(),
+                settings.mail_unlimited_networks.clone(),
                 limit.most,
             )),
-            shutdown_timeout: settings.mail.shutdown_timeout,
+            shutdown_timeout: settings.shutdown_timeout,
             limit,
-            host: match settings.fixed.hostname.as_str() {
+            host: match settings.hostname.as_str() {
                 "" => name.into_owned(),
                 host => host.to_owned(),
             },
             time_zone: TimeZone::system(),
-            ports: settings.fixed.backend_ports,
+            ports: Protocol::ALL.map(|it| settings.backend_port(it)),
             pools: pools(settings),
             offers: BTreeMap::new(),
             haproxy: haproxy(settings),
             ssl: ssl(settings),
-            most_sessions: settings.mail.most_sessions,
-            closes_on_failure: settings.mail.closes_on_failure,
-            balancers: Arc::new(Balancers::of(&settings.mail)),
-            rights: Arc::new(Rights::of(&settings.mail)),
+            most_sessions: settings.mail_max_userip_connections,
+            closes_on_failure: settings.mail_close_on_failure,
+            balancers: Arc::new(Balancers::of(settings)),
+            rights: Arc::new(Rights::of(settings)),
         }))
     }
 

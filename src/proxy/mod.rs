@@ -461,7 +461,7 @@ mod tests {
     use nix::poll::PollFlags;
 
     use super::*;
-    use homing_settings::{ListenAddress, Listener, ListenerKind, Settings};
+    use homing_settings::{ListenAddress, Listener, ListenerKind};
 
     #[test]
     fn readers_wait_in_the_queue_while_another_process_may_take_over() {
@@ -469,8 +469,10 @@ mod tests {
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
         let kind = ListenerKind::Mail(Protocol::Imap);
-        let mut settings = Settings::default();
-        settings.fixed.listeners = vec![Listener::new(kind, ListenAddress::Tcp(address), 0)];
+        let settings = homing_settings::Config {
+            listeners: vec![Listener::new(kind, ListenAddress::Tcp(address), 0)],
+            ..Default::default()
+        };
         let config = Config::of(&settings).unwrap();
         let user_table = Arc::new(fixture::with_backends(0));
         let spawn: SpawnMail = |_, work| threads::spawn("mail", Cpus::All, work);

@@ -9,7 +9,7 @@ use homing_mail::sasl::encode;
 use ipnet::IpNet;
 
 use homing_net::clock;
-use homing_settings::mail::Mail;
+use homing_settings::Config;
 
 /// How many proxies may follow, as Dovecot says it.
 const TTL: u8 = 6;
@@ -55,10 +55,10 @@ pub struct Rights {
 }
 
 impl Rights {
-    pub fn of(mail: &Mail) -> Rights {
+    pub fn of(settings: &Config) -> Rights {
         Rights {
-            naming: mail.proxies.clone(),
-            plain: mail.plain_clients.clone(),
+            naming: settings.login_trusted_networks.clone(),
+            plain: settings.login_plain_networks.clone(),
         }
     }
 

@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 use super::backend_link::{BackendLink, public};
 use homing_net::io::UnixAddress;
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
-use homing_settings::{Settings, text_file};
+use homing_settings::{Config, text_file};
 
 /// Longest file of headers: servers take no more.
 const MAX_HEADERS: u64 = 4096;
@@ -67,11 +67,11 @@ impl PasswordCheck {
     ///
     /// # Errors
     /// A path is too long, the system has no authorities, or the file of headers cannot be used.
-    pub(super) fn of(settings: &Settings, link: &BackendLink) -> Result<PasswordCheck, String> {
+    pub(super) fn of(settings: &Config, link: &BackendLink) -> Result<PasswordCheck, String> {
         let address = |path: &Path| {
             UnixAddress::new(path).ok_or_else(|| format!("{} is too long", path.display()))
         };
-        Ok(match &settings.mail.auth {
+        Ok(match &settings.mail_auth {
             MailAuth::Backend => PasswordCheck::Backend,
             MailAuth::Dovecot => PasswordCheck::Dovecot(address(&settings.auth_login_path)?),
             MailAuth::Server(server) => {
@@ -89,7 +89,7 @@ impl PasswordCheck {
                     url: server.url.clone(),
                     host: server.host.clone(),
                     path: server.path.clone(),
-                    headers: Arc::new(headers(settings.mail.auth_headers.as_deref())?),
+                    headers: Arc::new(headers(settings.mail_auth_header_file.as_deref())?),
                     place,
                     client: client.map_err(|what| format!("mail_auth: {what}"))?,
                 })

@@ -6,7 +6,7 @@ use std::path::Path;
 use nix::sys::resource::{Resource, getrlimit};
 use nix::unistd::{SysconfVar, sysconf};
 
-use homing_settings::Settings;
+use homing_settings::Config;
 use homing_settings::mail::serves_only_mail;
 
 /// Descriptors in addition to those of connections: listeners, rings and event descriptors of
@@ -52,10 +52,10 @@ impl SessionLimit {
 
 /// How many mail readers fit beside `client_limit` connections of login processes, if any come: each needs a
 /// descriptor and another one to its backend. They must fit into memory too.
-pub fn mail_sessions(settings: &Settings) -> SessionLimit {
+pub fn mail_sessions(settings: &Config) -> SessionLimit {
     let login = match serves_only_mail(settings) {
         true => 0,
-        false => DESCRIPTORS_PER_CONNECTION * u64::from(settings.fixed.client_limit),
+        false => DESCRIPTORS_PER_CONNECTION * u64::from(settings.client_limit),
     };
     let all = getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(_, hard)| hard);
     let free = all.saturating_sub(login + DESCRIPTOR_RESERVE);

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::table::{Reload, TABLE};
+use super::table::{Reload, Spec, TABLE};
 use super::written::{mail_server, place_text};
-use super::{HealthCheck, Listener, MailServer, Settings};
+use super::{Config, HealthCheck, Listener, MailServer, key};
 
 /// One difference between two configurations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,38 +31,35 @@ impl fmt::Display for Change {
 }
 
 /// What the change does that one would not expect.
-fn consequence(key: &str) -> &'static str {
-    match key {
-        "director_username_hash" | "auth_master_user_separator" => {
-            ", after which users have other hashes: those with sessions may log in to another backend. Restart \
-             all directors together (docs/operations.md, settings of the whole ring)"
-        }
-        "director_user_expire" => {
-            ", of all directors together: one that forgets users sooner than others sends them elsewhere \
-             (docs/operations.md, settings of the whole ring)"
-        }
-        "auth_default_domain"
-        | "auth_username_translation"
-        | "recipient_delimiter"
-        | "username_alias_file" => {
-            "; sessions of mailboxes that have another name now end, and mail readers connect again"
-        }
-        _ => "",
+fn consequence(name: &str) -> &'static str {
+    let is_one_of = |keys: &[&Spec]| keys.iter().any(|key| key.name == name);
+    if is_one_of(&[key::director_username_hash, key::auth_master_user_separator]) {
+        ", after which users have other hashes: those with sessions may log in to another backend. Restart \
+         all directors together (docs/operations.md, settings of the whole ring)"
+    } else if is_one_of(&[key::director_user_expire]) {
+        ", of all directors together: one that forgets users sooner than others sends them elsewhere \
+         (docs/operations.md, settings of the whole ring)"
+    } else if is_one_of(&[
+        key::auth_default_domain,
+        key::auth_username_translation,
+        key::recipient_delimiter,
+        key::username_alias_file,
+    ]) {
+        "; sessions of mailboxes that have another name now end, and mail readers connect again"
+    } else {
+        ""
     }
 }
 
 /// All differences: settings in the table's order, one line for each backend that differs, then
 /// listeners.
-pub fn diff(old: &Settings, new: &Settings) -> Vec<Change> {
+pub fn diff(old: &Config, new: &Config) -> Vec<Change> {
     // Changes of `base_dir` are not told once more with everything that is in it.
     let live = new.clone().in_place_of(old);
     let mut changes = Vec::new();
     for spec in TABLE {
         if spec.reload() == Reload::RingDecides {
-            let lines = mail_servers(
-                &old.fixed.director_mail_servers,
-                &new.fixed.director_mail_servers,
-            );
+            let lines = mail_servers(&old.director_mail_servers, &new.director_mail_servers);
             let change = |text| Change {
                 key: spec.name,
                 reload: spec.reload(),
@@ -98,7 +95,7 @@ pub fn diff(old: &Settings, new: &Settings) -> Vec<Change> {
         text,
     };
     changes.extend(
-        listeners(&old.fixed.listeners, &new.fixed.listeners)
+        listeners(&old.listeners, &new.listeners)
             .into_iter()
             .map(change),
     );

@@ -6,11 +6,11 @@ use std::ops::Range;
 
 use toml::de::{DeTable, DeValue};
 
-use super::HealthCheck;
+use super::Config;
 use super::brackets;
 use super::health;
 use super::items;
-use super::kinds::{self, Kind, Value};
+use super::kinds::Kind;
 use super::listener::{self, Listed};
 use super::problem::Problems;
 use super::table::{self, Spec, TABLE};
@@ -23,91 +23,84 @@ pub(crate) struct Item {
     pub(crate) at: usize,
 }
 
-/// All values of a file, defaults filled in.
+/// Where a file has its settings, and how they are written there.
 #[derive(Default)]
 pub(crate) struct Document {
-    values: BTreeMap<&'static str, Value>,
-    lists: BTreeMap<&'static str, Vec<Item>>,
+    /// The items of each list, and any other valid value as one item.
+    items: BTreeMap<&'static str, Vec<Item>>,
     places: BTreeMap<&'static str, usize>,
     pub(crate) listeners: Vec<Listed>,
-    pub(crate) health_checks: Vec<HealthCheck>,
 }
 
-/// Reads a text. `None` when it is not TOML.
-pub(crate) fn read(text: &str, problems: &mut Problems<'_>) -> Option<Document> {
+/// Reads a text. An invalid value leaves its default in the configuration. `None` when it is not TOML.
+pub(crate) fn read(text: &str, problems: &mut Problems<'_>) -> Option<(Document, Config)> {
     let (root, faults) = DeTable::parse_recoverable(text);
     if !faults.is_empty() {
         return None;
     }
-    let mut document = defaults();
+    let (mut document, mut config) = (Document::default(), Config::unresolved());
     for (key, value) in root.get_ref() {
         let at = key.span().start;
         let name = key.get_ref().as_ref();
         if name == "listener" {
             document.listeners = listener::read(value.get_ref(), at, problems);
         } else if name == "health_check" {
-            document.health_checks = health::read(value.get_ref(), at, problems);
+            config.health_checks = health::read(value.get_ref(), at, problems);
         } else if let Some(spec) = table::find(name) {
             document.places.insert(spec.name, at);
-            setting(spec, value.get_ref(), value.span(), &mut document, problems);
+            let mut items = written(spec, value.get_ref(), value.span(), problems);
+            items.retain(|item| store(spec, item, &mut config, problems));
+            document.items.insert(spec.name, items);
         } else {
             unknown(name, value.get_ref(), at, problems);
         }
     }
-    Some(document)
-}
-
-/// Every default of the table.
-pub(crate) fn defaults() -> Document {
-    let mut document = Document::default();
-    for spec in TABLE.iter().filter(|s| s.kind != Kind::List) {
-        let value = kinds::parse(spec.kind, spec.default, spec.max).expect("defaults are valid");
-        document.values.insert(spec.name, value);
-    }
-    document
+    Some((document, config))
 }
 
 impl Document {
-    /// The value of a setting that is no list.
-    pub(crate) fn value(&self, name: &str) -> &Value {
-        self.values
-            .get(name)
-            .expect("every setting of the table has a value")
+    /// The text of a setting that is no list: as written if that is valid, else its default.
+    pub(crate) fn text(&self, key: &Spec) -> &str {
+        self.list(key).first().map_or(key.default, |it| &it.text)
     }
 
     /// Items of a list; empty when it is not set.
-    pub(crate) fn list(&self, name: &str) -> &[Item] {
-        self.lists.get(name).map_or(&[], Vec::as_slice)
+    pub(crate) fn list(&self, key: &Spec) -> &[Item] {
+        self.items.get(key.name).map_or(&[], Vec::as_slice)
     }
 
     /// Byte offset of the setting's key; `None` when the file does not set it.
-    pub(crate) fn place(&self, name: &str) -> Option<usize> {
-        self.places.get(name).copied()
+    pub(crate) fn place(&self, key: &Spec) -> Option<usize> {
+        self.places.get(key.name).copied()
     }
 }
 
-fn setting(
-    spec: &'static Spec,
+/// The items of a list, or another value as one item.
+fn written(
+    spec: &Spec,
     value: &DeValue<'_>,
     span: Range<usize>,
-    document: &mut Document,
     problems: &mut Problems<'_>,
-) {
+) -> Vec<Item> {
     if spec.kind == Kind::List {
-        let items = list(spec, value, span, problems);
-        document.lists.insert(spec.name, items);
-        return;
+        return list(spec, value, span, problems);
     }
-    let text = match as_text(spec.kind, value) {
-        Ok(text) => text,
-        Err(what) => return problems.error(Some(span.start), spec.name, what, spec.accepts()),
+    let at = span.start;
+    let text = as_text(spec.kind, value);
+    let text = text.map_err(|what| problems.error(Some(at), spec.name, what, spec.accepts()));
+    text.into_iter().map(|text| Item { text, at }).collect()
+}
+
+/// Returns whether the item is valid.
+fn store(spec: &Spec, item: &Item, config: &mut Config, problems: &mut Problems<'_>) -> bool {
+    let Err(invalid) = spec.set(config, &item.text) else {
+        return true;
     };
-    match kinds::parse(spec.kind, &text, spec.max).and_then(|v| in_range(spec, v)) {
-        Ok(value) => {
-            document.values.insert(spec.name, value);
-        }
-        Err(what) => problems.error(Some(span.start), spec.name, what, spec.accepts()),
-    }
+    let accepted = invalid
+        .accepted
+        .map_or_else(|| spec.accepts(), str::to_owned);
+    problems.error(Some(item.at), spec.name, invalid.what, accepted);
+    false
 }
 
 /// The text of a string; of an integer too, where numbers are accepted.
@@ -133,20 +126,6 @@ fn article(value: &DeValue<'_>) -> String {
     match value.type_str() {
         kind @ ("integer" | "array") => format!("An {kind}"),
         kind => format!("A {kind}"),
-    }
-}
-
-/// Checks a value against its row's range.
-pub(crate) fn in_range(spec: &Spec, value: Value) -> Result<Value, String> {
-    let number = match value {
-        Value::Time(n) => n.into(),
-        Value::Uint(n) | Value::Size(n) => n,
-        Value::Bool(_) | Value::Text(_) | Value::Path(_) => return Ok(value),
-    };
-    match number {
-        n if n < spec.min => Err(format!("{} is too low", spec.name)),
-        n if n > spec.max => Err(format!("{} is too high", spec.name)),
-        _ => Ok(value),
     }
 }
 

@@ -2,25 +2,20 @@
 
 use homing_wire::ring::MAX_ROLL_DIRECTORS;
 
-use super::Settings;
 use super::listener_kind::Clients;
 use super::problem::Problems;
+use super::{Config, key};
 
-const KEY: &str = "director_fencing";
+const KEY: &str = key::director_fencing.name;
 /// With a shorter `director_user_expire` a majority may forget a user while a director that is cut off still serves it.
 const MIN_USER_EXPIRE: u32 = 180;
 
 /// `at`: where the setting is in the file.
-pub(crate) fn check(
-    s: &Settings,
-    at: Option<usize>,
-    has_dovecot: bool,
-    problems: &mut Problems<'_>,
-) {
-    if !s.fixed.director_fencing {
+pub(crate) fn check(s: &Config, at: Option<usize>, has_dovecot: bool, problems: &mut Problems<'_>) {
+    if !s.director_fencing {
         return;
     }
-    let directors = s.fixed.director_servers.len();
+    let directors = s.director_servers.len();
     if !(3..=MAX_ROLL_DIRECTORS).contains(&directors) {
         let what = format!("director_servers has {directors} directors");
         let accepted = format!(
@@ -28,12 +23,12 @@ pub(crate) fn check(
         );
         problems.error(at, KEY, what, accepted);
     }
-    let mut listeners = s.fixed.listeners.iter();
+    let mut listeners = s.listeners.iter();
     if has_dovecot || listeners.any(|it| it.kind.clients() == Clients::Dovecot) {
         let what = "Dovecot's login processes cannot be fenced: their sessions go on when this director loses its lease";
         problems.warning(at, KEY, what);
     }
-    if s.fixed.director_user_expire < MIN_USER_EXPIRE {
+    if s.director_user_expire < MIN_USER_EXPIRE {
         let what = "director_user_expire is below 3 min: users may expire while a director that is cut off still serves them";
         problems.warning(at, KEY, what);
     }

@@ -15,7 +15,7 @@ use super::problem::Problems;
 use super::ranges;
 use super::table::HEALTH_KEYS;
 use super::unknown::unknown_in;
-use super::{CheckTls, Fixed, HealthCheck, ListenerKind, Settings, address, kinds};
+use super::{CheckTls, Config, HealthCheck, ListenerKind, address, kinds};
 
 /// Most checks. A backend has a few services.
 const MAX_CHECKS: usize = 16;
@@ -91,21 +91,21 @@ pub(crate) fn read(
 
 /// What is checked where mail readers are served and the settings say nothing of checks: the service that they are logged
 /// in to.
-pub(super) fn usual(fixed: &Fixed) -> Vec<HealthCheck> {
+pub(super) fn usual(config: &Config) -> Vec<HealthCheck> {
     let check = |spoken: MailProtocol| Raw {
         protocol: protocol(spoken.name()).ok(),
-        port: Some(fixed.backend_port(spoken)),
+        port: Some(config.backend_port(spoken)),
         ..Raw::default()
     };
-    served(fixed)
+    served(config)
         .filter_map(|it| assemble(check(it)).ok())
         .collect()
 }
 
 /// What mail readers speak who are logged in to the backends of the director.
-fn served(fixed: &Fixed) -> impl Iterator<Item = MailProtocol> {
+fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
     MailProtocol::ALL.into_iter().filter(|it| {
-        let mut listeners = fixed.listeners.iter();
+        let mut listeners = config.listeners.iter();
         listeners.any(|listener| {
             listener.kind == ListenerKind::Mail(*it) && listener.backends.is_empty()
         })
@@ -113,12 +113,10 @@ fn served(fixed: &Fixed) -> impl Iterator<Item = MailProtocol> {
 }
 
 /// A port at which logins begin with a PROXY header expects one of checks too.
-pub(super) fn follow_logins(s: &mut Settings) {
-    let ports: Vec<u16> = served(&s.fixed)
-        .map(|it| s.fixed.backend_port(it))
-        .collect();
+pub(super) fn follow_logins(s: &mut Config) {
+    let ports: Vec<u16> = served(s).map(|it| s.backend_port(it)).collect();
     for check in &mut s.health_checks {
-        let is_login = s.mail.backend_haproxy && ports.contains(&check.port);
+        let is_login = s.mail_backend_haproxy && ports.contains(&check.port);
         check.haproxy.get_or_insert(is_login);
     }
 }

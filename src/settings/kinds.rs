@@ -1,7 +1,7 @@
 //! Values of single settings: text to value, with Dovecot's grammar and error texts
 //! (docs/protocol/configuration.md, values).
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The type of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,44 +54,12 @@ impl Kind {
     }
 }
 
-/// A setting's value before anything is looked up or compared with other settings.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Value {
-    /// Seconds.
-    Time(u32),
-    /// Number.
-    Uint(u64),
-    /// Bytes.
-    Size(u64),
-    /// Yes.
-    Bool(bool),
-    /// Text.
-    Text(String),
-    /// Path; empty for none.
-    Path(PathBuf),
-}
-
 /// The value of a setting that is yes or no.
 pub(crate) fn yes(text: &str) -> Result<bool, String> {
     match text.to_ascii_lowercase().as_str() {
         "yes" | "true" => Ok(true),
         "no" | "false" => Ok(false),
         _ => Err(format!("Invalid boolean value: {text} (use yes or no)")),
-    }
-}
-
-/// Reads a value of any kind but [`Kind::List`]. `max` bounds numbers while they are read; ranges
-/// are the caller's. Errors are one sentence, Dovecot's where it has one.
-pub fn parse(kind: Kind, text: &str, max: u64) -> Result<Value, String> {
-    match kind {
-        Kind::Time => time(text).map(Value::Time),
-        Kind::Uint => uint(text, max).map(Value::Uint),
-        Kind::Size => size(text).map(Value::Size),
-        Kind::Bool => yes(text).map(Value::Bool),
-        Kind::Text => plain(text).map(Value::Text),
-        Kind::Path => plain(text).map(|t| Value::Path(t.into())),
-        Kind::AbsolutePath => absolute(text).map(Value::Path),
-        Kind::List => unreachable!("lists are read item by item"),
     }
 }
 
@@ -102,19 +70,21 @@ pub(crate) fn parse_number(kind: Kind, text: &str) -> Option<u64> {
         .flatten()
 }
 
-fn plain(text: &str) -> Result<String, String> {
+/// Refuses control characters.
+pub(crate) fn plain(text: &str) -> Result<(), String> {
     match text.chars().find(|c| c.is_control()) {
         Some(c) => Err(format!("The control character {c:?} is not accepted")),
-        None => Ok(text.to_owned()),
+        None => Ok(()),
     }
 }
 
-fn absolute(text: &str) -> Result<PathBuf, String> {
-    let text = plain(text)?;
-    if !text.is_empty() && !Path::new(&text).is_absolute() {
+/// Accepts an absolute path, or an empty one.
+pub(crate) fn absolute(text: &str) -> Result<(), String> {
+    plain(text)?;
+    if !text.is_empty() && !Path::new(text).is_absolute() {
         return Err(format!("The path '{text}' is not absolute"));
     }
-    Ok(text.into())
+    Ok(())
 }
 
 /// Units of time in seconds, each name allowing any of its beginnings. Order decides: `m` is

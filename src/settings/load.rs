@@ -6,7 +6,7 @@ use super::network::{Anything, Network, SystemNetwork};
 use super::problem::{Problem, Problems};
 use super::resolve::{self, Sockets};
 use super::text_file::{self, TextFault};
-use super::{Certificate, Settings, document, mail, syntax, table};
+use super::{Certificate, Config, document, mail, syntax, table};
 
 /// Longest settings file in bytes: room for some ten thousand backends written out one by one.
 const MAX_FILE: u64 = 4 << 20;
@@ -15,7 +15,7 @@ const MAX_FILE: u64 = 4 << 20;
 #[derive(Clone, Debug)]
 pub struct Loaded {
     /// The settings.
-    pub settings: Settings,
+    pub settings: Config,
     /// What was accepted but is probably not meant, in order of the file.
     pub warnings: Vec<Problem>,
 }
@@ -45,9 +45,12 @@ pub fn load_with(
 pub fn certificates(path: &Path) -> Option<Vec<Certificate>> {
     let text = read(path).ok()?;
     let mut problems = Problems::new(path, &text);
-    let document = document::read(&text, &mut problems)?;
-    let named = mail::certificates(&document, &mut problems);
-    problems.errors.is_empty().then_some(named)
+    let (document, config) = document::read(&text, &mut problems)?;
+    mail::check_certificates(&document, &mut problems);
+    problems
+        .errors
+        .is_empty()
+        .then(|| config.server_certificates())
 }
 
 /// The text of a settings file. Blanks that do not break, as web pages have them, look like others and become such.
@@ -67,8 +70,9 @@ pub fn parse(
     sockets: &Sockets,
 ) -> Result<Loaded, Vec<Problem>> {
     let mut problems = Problems::new(file, text);
-    let settings = document::read(text, &mut problems)
-        .map(|document| resolve::resolve(&document, network, sockets, &mut problems));
+    let settings = document::read(text, &mut problems).map(|(document, config)| {
+        resolve::resolve(&document, config, network, sockets, &mut problems)
+    });
     if settings.is_none() {
         syntax::tell(text, &wrong_value, &mut problems);
     }

@@ -1,7 +1,7 @@
 //! What a listener for mail readers expects of load balancers in front of it.
 
 use super::problem::Problems;
-use super::{Haproxy, ListenerKind, Settings};
+use super::{Config, Haproxy, ListenerKind, key};
 
 /// The keys of a `[[listener]]` table, each with its place in the file.
 #[derive(Clone, Copy, Default)]
@@ -34,11 +34,11 @@ impl LoadBalancers {
 }
 
 /// Whether some load balancer can be named.
-pub(super) fn check(s: &Settings, problems: &mut Problems<'_>) {
-    let mut listeners = s.fixed.listeners.iter();
-    if s.mail.balancers.is_empty() && listeners.any(|it| it.haproxy != Haproxy::No) {
+pub(super) fn check(s: &Config, problems: &mut Problems<'_>) {
+    let mut listeners = s.listeners.iter();
+    if s.haproxy_trusted_networks.is_empty() && listeners.any(|it| it.haproxy != Haproxy::No) {
         let what = "It is not set, so that haproxy = true of a listener has no effect: name the networks of the load \
                     balancers";
-        problems.warning(None, "haproxy_trusted_networks", what);
+        problems.warning(None, key::haproxy_trusted_networks.name, what);
     }
 }

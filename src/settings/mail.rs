@@ -2,35 +2,33 @@
 
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use ipnet::IpNet;
 use rustls::pki_types::DnsName;
 
 use super::document::{Document, Item};
-use super::listener::network;
 use super::mail_auth::MailAuth;
 use super::network::Network;
 use super::problem::Problems;
 use super::ranges;
-use super::{Certificate, Clients, ListenAddress, Settings};
+use super::table::Spec;
+use super::{Clients, Config, ListenAddress, key};
 
 /// Whether there are listeners for mail readers.
-pub fn serves_mail(settings: &Settings) -> bool {
-    let mut listeners = settings.fixed.listeners.iter();
+pub fn serves_mail(settings: &Config) -> bool {
+    let mut listeners = settings.listeners.iter();
     listeners.any(|listener| listener.kind.mail().is_some())
 }
 
 /// Whether there are listeners for mail readers, and none for Dovecot's processes.
-pub fn serves_only_mail(settings: &Settings) -> bool {
-    let mut listeners = settings.fixed.listeners.iter();
+pub fn serves_only_mail(settings: &Config) -> bool {
+    let mut listeners = settings.listeners.iter();
     let needs_dovecot = listeners.any(|it| it.kind.clients() == Clients::Dovecot);
     serves_mail(settings) && !needs_dovecot
 }
 
 /// Whether Dovecot's auth checks the passwords of mail readers at Homing itself.
-pub fn asks_dovecot(settings: &Settings) -> bool {
-    serves_mail(settings) && settings.mail.auth == MailAuth::Dovecot
+pub fn asks_dovecot(settings: &Config) -> bool {
+    serves_mail(settings) && settings.mail_auth == MailAuth::Dovecot
 }
 
 /// Which certificates of backends are right. Without file and directory all are.
@@ -51,163 +49,51 @@ impl Authorities {
     }
 }
 
-/// What a reload changes for mail readers that connect from then on.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mail {
-    /// Who checks passwords.
-    pub auth: MailAuth,
-    /// File with headers for an auth server; absolute.
-    pub auth_headers: Option<PathBuf>,
-    /// Whether they need TLS on their way to an auth server on another machine.
-    pub auth_tls_required: bool,
-    /// Domain of names that were typed without one; empty: they stay so.
-    pub default_domain: String,
-    /// Each of these characters begins a detail in a name; all are ASCII.
-    pub detail_delimiters: String,
-    /// Pairs of ASCII characters: in a name the first of each counts as the second.
-    pub translation: String,
-    /// Whether the authorization name of a login may differ from its user.
-    pub master_logins: bool,
-    /// Backends that may be logged in to without TLS though they have had it.
-    pub plain_backends: Vec<IpAddr>,
-    /// Which certificates of backends are right.
-    pub authorities: Authorities,
-    /// Whether connections to backends begin with a PROXY header, which names the client.
-    pub backend_haproxy: bool,
-    /// Our addresses for connections to backends, in turn; empty: the system chooses.
-    pub sources: Vec<IpAddr>,
-    /// Networks whose readers never wait longer for the answer to a wrong password than others.
-    pub unlimited: Vec<IpNet>,
-    /// Most sessions of a user from one address; 0: any number.
-    pub most_sessions: usize,
-    /// Whether a reader that no backend can log in now is closed without an answer.
-    pub closes_on_failure: bool,
-    /// Networks of load balancers, which name their clients.
-    pub balancers: Vec<IpNet>,
-    /// How long a load balancer may take to name its client. Whole seconds.
-    pub balancer_timeout: Duration,
-    /// Networks of proxies, which name their clients.
-    pub proxies: Vec<IpNet>,
-    /// Networks from which passwords may come without TLS.
-    pub plain_clients: Vec<IpNet>,
-    /// How long sessions may go on when the process is to end. Whole seconds.
-    pub shutdown_timeout: Duration,
-    /// File of names that lead to another mailbox.
-    pub aliases: Option<PathBuf>,
-}
-
-impl Mail {
-    pub(super) fn of(document: &Document) -> Mail {
-        let all = |key| networks(document, key).filter_map(Result::ok).collect();
-        Mail {
-            // A host name has to be looked up: see `MailAuth::of`.
-            auth: MailAuth::default(),
-            auth_headers: document.file("mail_auth_header_file"),
-            auth_tls_required: document.yes("mail_auth_tls_required"),
-            default_domain: document.text("auth_default_domain"),
-            detail_delimiters: document.text("recipient_delimiter"),
-            translation: document.text("auth_username_translation"),
-            master_logins: document.yes("mail_master_logins"),
-            plain_backends: plain_backends(document).filter_map(Result::ok).collect(),
-            authorities: Authorities {
-                file: document.file("ssl_client_ca_file"),
-                dir: document.file("ssl_client_ca_dir"),
-                name: Some(document.text("mail_backend_tls_name")).filter(|name| !name.is_empty()),
-            },
-            backend_haproxy: document.yes("mail_backend_haproxy"),
-            // Host names have to be looked up: see `sources`.
-            sources: Vec::new(),
-            unlimited: all(UNLIMITED),
-            balancers: all(BALANCERS),
-            proxies: all(PROXIES),
-            plain_clients: all(PLAIN_CLIENTS),
-            balancer_timeout: document.duration("haproxy_timeout"),
-            most_sessions: document.number("mail_max_userip_connections") as usize,
-            closes_on_failure: document.yes("mail_close_on_failure"),
-            shutdown_timeout: document.duration("shutdown_timeout"),
-            aliases: document.file("username_alias_file"),
-        }
-    }
-}
-
-fn plain_backends(document: &Document) -> impl Iterator<Item = Result<IpAddr, &Item>> {
-    let items = document.list("mail_backends_without_tls").iter();
-    items.map(|item| item.text.parse().map_err(|_| item))
-}
-
-const UNLIMITED: &str = "mail_unlimited_networks";
-const BALANCERS: &str = "haproxy_trusted_networks";
-const PROXIES: &str = "login_trusted_networks";
-const PLAIN_CLIENTS: &str = "login_plain_networks";
-
-fn networks<'d>(
-    document: &'d Document,
-    key: &str,
-) -> impl Iterator<Item = Result<IpNet, (&'d Item, String)>> + use<'d> {
-    let items = document.list(key).iter();
-    items.map(|item| network(&item.text).map_err(|what| (item, what)))
-}
-
-/// What is wrong with them together.
-pub(super) fn check(document: &Document, problems: &mut Problems<'_>) {
-    for item in plain_backends(document).filter_map(Result::err) {
-        let what = ranges::refusal(&item.text);
-        let what = what.unwrap_or_else(|| format!("'{}' is no address", item.text));
-        let accepted = "addresses of backends";
-        problems.error(Some(item.at), "mail_backends_without_tls", what, accepted);
-    }
-    for key in [UNLIMITED, BALANCERS, PROXIES, PLAIN_CLIENTS] {
-        for (item, what) in networks(document, key).filter_map(Result::err) {
-            problems.error(Some(item.at), key, what, "networks, as 10.0.0.0/8");
-        }
-    }
+/// Checks the names and characters that the proxy uses.
+pub(super) fn check(document: &Document, config: &Config, problems: &mut Problems<'_>) {
+    let mut error = |key: &Spec, what: String, accepted: &str| {
+        problems.error(document.place(key), key.name, what, accepted);
+    };
     for (key, of) in [
-        ("mail_backend_tls_name", "a certificate"),
-        ("hostname", "a host"),
+        (key::mail_backend_tls_name, "a certificate"),
+        (key::hostname, "a host"),
     ] {
         let name = document.text(key);
-        if !name.is_empty() && DnsName::try_from(name.as_str()).is_err() {
+        if !name.is_empty() && DnsName::try_from(name).is_err() {
             let what = format!("'{name}' is no name that {of} can have");
-            let accepted = "a host name, as imap.example.org";
-            problems.error(document.place(key), key, what, accepted);
+            error(key, what, "a host name, as imap.example.org");
         }
     }
-    let key = "auth_username_translation";
-    let pairs = document.text(key);
+    let pairs = &config.auth_username_translation;
     if !pairs.is_ascii() || !pairs.len().is_multiple_of(2) {
         let what = format!("'{pairs}' is not a list of pairs");
         let accepted = "pairs of ASCII characters, as \"%@\" or \"#@/@\"";
-        problems.error(document.place(key), key, what, accepted);
+        error(key::auth_username_translation, what, accepted);
     }
-    let key = "recipient_delimiter";
-    let delimiters = document.text(key);
     let odd = |c: &char| !c.is_ascii_punctuation() || *c == '@';
-    if let Some(odd) = delimiters.chars().find(odd) {
+    if let Some(odd) = config.recipient_delimiter.chars().find(odd) {
         let what = format!("'{odd}' can begin no detail in a name");
         let accepted = "ASCII punctuation other than @, as \"+\" or \"+-\"";
-        problems.error(document.place(key), key, what, accepted);
+        error(key::recipient_delimiter, what, accepted);
     }
 }
 
-/// Each certificate with the key that has the same place in its list.
-pub(super) fn certificates(document: &Document, problems: &mut Problems<'_>) -> Vec<Certificate> {
-    let keys = ["ssl_server_cert_file", "ssl_server_key_file"];
+/// Each certificate needs a key at the same place of the other list.
+pub(super) fn check_certificates(document: &Document, problems: &mut Problems<'_>) {
+    let keys = [key::ssl_server_cert_file, key::ssl_server_key_file];
     let [certs, private] = keys.map(|key| document.list(key));
     if certs.len() != private.len() {
-        let (more, fewer) = if certs.len() > private.len() {
-            (0, 1)
-        } else {
-            (1, 0)
+        let (more, fewer) = match certs.len() > private.len() {
+            true => (keys[0], keys[1]),
+            false => (keys[1], keys[0]),
         };
-        let what = format!("{} has fewer files", keys[fewer]);
+        let what = format!("{} has fewer files", fewer.name);
         let accepted = "a key for each certificate, in the same order";
-        problems.error(document.place(keys[more]), keys[more], what, accepted);
-        return Vec::new();
+        return problems.error(document.place(more), more.name, what, accepted);
     }
     let stars = |item: &Item| item.text.matches('*').count();
-    let mut all = Vec::new();
     for (cert, key) in certs.iter().zip(private) {
-        for (name, item) in [(keys[0], cert), (keys[1], key)] {
+        for (name, item) in [(keys[0].name, cert), (keys[1].name, key)] {
             if !item.text.starts_with('/') {
                 let what = format!("'{}' is no absolute path", item.text);
                 problems.error(Some(item.at), name, what, "a path that begins with /");
@@ -216,14 +102,9 @@ pub(super) fn certificates(document: &Document, problems: &mut Problems<'_>) -> 
         if stars(cert) > 1 || stars(cert) != stars(key) {
             let what = format!("'{}' and '{}' do not go together", cert.text, key.text);
             let accepted = "one * in both, which stands for the same part of a name, or none";
-            problems.error(Some(key.at), keys[1], what, accepted);
+            problems.error(Some(key.at), keys[1].name, what, accepted);
         }
-        all.push(Certificate {
-            cert: (&cert.text).into(),
-            key: (&key.text).into(),
-        });
     }
-    all
 }
 
 /// `login_source_ips`, as Dovecot understands it: with a `?` before the first, those count that this machine has.
@@ -232,8 +113,8 @@ pub(super) fn sources(
     network: &dyn Network,
     problems: &mut Problems<'_>,
 ) -> Vec<IpAddr> {
-    let key = "login_source_ips";
-    let items = document.list(key);
+    let key = key::login_source_ips.name;
+    let items = document.list(key::login_source_ips);
     let only_own = items.first().is_some_and(|it| it.text.starts_with('?'));
     let mut sources = Vec::new();
     for item in items {
@@ -268,23 +149,23 @@ pub(super) fn sources(
 
 /// A backend must not be this proxy itself: each login would come back to it.
 pub(super) fn check_backends(
-    s: &Settings,
+    s: &Config,
     network: &dyn Network,
     at: Option<usize>,
     problems: &mut Problems<'_>,
 ) {
-    let listeners = s.fixed.listeners.iter();
+    let listeners = s.listeners.iter();
     for listener in listeners.filter(|it| it.backends.is_empty()) {
         let (Some(protocol), ListenAddress::Tcp(address)) = (listener.kind.mail(), &listener.place)
         else {
             continue;
         };
-        let port = s.fixed.backend_port(protocol);
+        let port = s.backend_port(protocol);
         let is_here = |ip: IpAddr| {
             let is_everywhere = address.ip().is_unspecified() && address.is_ipv4() == ip.is_ipv4();
             ip == address.ip() || is_everywhere && network.is_local(ip)
         };
-        let backends = &s.fixed.director_mail_servers;
+        let backends = &s.director_mail_servers;
         if let Some(own) = backends
             .iter()
             .find(|it| port == address.port() && is_here(it.ip))
@@ -296,7 +177,7 @@ pub(super) fn check_backends(
                 "backends on other machines, or at another port by {}_backend_port",
                 protocol.name()
             );
-            problems.error(at, "director_mail_servers", what, accepted);
+            problems.error(at, key::director_mail_servers.name, what, accepted);
         }
     }
 }

@@ -10,12 +10,13 @@ use super::document::Document;
 use super::listener::MAX_SOCKET_PATH;
 use super::network::Network;
 use super::problem::Problems;
+use super::{Config, key};
 
-const KEY: &str = "mail_auth";
+const KEY: &str = key::mail_auth.name;
 const ACCEPTED: &str =
     "backend, dovecot, or an auth server as https://auth.example.org/mail or unix:/run/auth.sock";
 
-/// See the module.
+/// Who checks the passwords of clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum MailAuth {
     /// The backend alone.
@@ -68,17 +69,18 @@ impl MailAuth {
     /// Looks up the host name of an auth server.
     pub(super) fn of(
         document: &Document,
+        config: &Config,
         network: &dyn Network,
         problems: &mut Problems<'_>,
     ) -> MailAuth {
-        let text = document.text(KEY);
-        let at = document.place(KEY);
+        let text = document.text(key::mail_auth);
+        let at = document.place(key::mail_auth);
         match text.to_ascii_lowercase().as_str() {
             "backend" => return MailAuth::Backend,
             "dovecot" => return MailAuth::Dovecot,
             _ => {}
         }
-        match server(&text) {
+        match server(text) {
             Ok(Parsed::Unix(server)) => MailAuth::Server(server),
             Ok(Parsed::Tcp {
                 host,
@@ -95,7 +97,7 @@ impl MailAuth {
                     }),
                 };
                 let is_here = |ip: &IpAddr| ip.is_loopback() || network.is_local(*ip);
-                if !tls && document.yes("mail_auth_tls_required") && !ips.iter().all(is_here) {
+                if !tls && config.mail_auth_tls_required && !ips.iter().all(is_here) {
                     let what = "Passwords would cross the network in clear text";
                     let accepted = "https://, or mail_auth_tls_required = false";
                     problems.error(at, KEY, what, accepted);
@@ -105,7 +107,7 @@ impl MailAuth {
                     .map(|ip| SocketAddr::new(ip, port))
                     .collect();
                 MailAuth::Server(AuthServer {
-                    url: text,
+                    url: text.to_owned(),
                     place: AuthServerAddress::Tcp { addresses, tls },
                     host,
                     path,

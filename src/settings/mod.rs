@@ -3,11 +3,12 @@
 //!
 //! | file | what |
 //! |---|---|
-//! | [`table`] | the one list of all settings; [`reference()`] prints it |
+//! | `config` | the declaration of every setting |
+//! | [`table`], `value` | what a declaration expands to, and the types that it can have; [`reference()`] prints all |
 //! | `keys` | those of the `[[listener]]` and `[[health_check]]` tables |
 //! | [`kinds`] | times, sizes, numbers: text to value |
-//! | [`load`] | a TOML file to [`Settings`], or everything that is wrong with it |
-//! | `document`, `resolve` | its two steps: TOML to single values; these to [`Settings`] |
+//! | [`load`] | a TOML file to [`Config`], or everything that is wrong with it |
+//! | `document`, `resolve` | its two steps: TOML to single values; these to [`Config`] |
 //! | `syntax`, `brackets` | what makes a text no TOML; tables in single brackets instead of double ones |
 //! | `problem` | what is wrong with a file, and where |
 //! | [`address`], [`log_level`] | addresses as Dovecot reads them; the value of `log_level` |
@@ -32,6 +33,7 @@
 
 pub mod address;
 mod brackets;
+mod config;
 pub mod diff;
 mod document;
 mod fencing;
@@ -58,8 +60,10 @@ mod syntax;
 pub mod table;
 pub mod text_file;
 mod unknown;
+mod value;
 mod written;
 
+pub use config::{Config, key};
 pub use diff::{Change, diff};
 pub use import::import_dovecot;
 pub use listener::MAX_LISTENERS;
@@ -82,136 +86,7 @@ use serde::{Deserialize, Serialize};
 use homing_mail::Protocol as MailProtocol;
 use homing_mail::health_check::Protocol;
 use homing_mail::sasl::Mechanism;
-
-/// A complete, valid configuration. [`Settings::default`] has every default of the table, no
-/// backends and no listeners.
-///
-/// A reload changes all fields but `fixed`.
-#[derive(Clone, Debug)]
-pub struct Settings {
-    /// What a running director keeps, whatever a reload reads.
-    pub fixed: Fixed,
-    /// How often their host names are looked up again; 0: never. Whole seconds.
-    pub resolve_interval: Duration,
-    /// Whom to ask when a user has been moved (`director_flush_socket`, or its older name
-    /// `director_flush_script`).
-    pub director_flush_socket: Option<FlushUri>,
-    /// Program run directly when a user has been moved, with the same arguments. Never together
-    /// with `director_flush_socket`.
-    pub director_flush_command: Option<PathBuf>,
-    /// No input at all for this long after a PING ends a ring connection. Whole seconds.
-    pub director_ping_idle_timeout: Duration,
-    /// No PONG for this long after a PING ends a ring connection. Whole seconds, at least
-    /// `director_ping_idle_timeout`.
-    pub director_ping_max_timeout: Duration,
-    /// Pause after a move's kicks. Whole seconds; may be 0.
-    pub director_user_kick_delay: Duration,
-    /// Who is asked to end sessions.
-    pub kick_service: KickService,
-    /// How long an answer of who ends sessions may take. Whole seconds.
-    pub kick_timeout: Duration,
-    /// How long a move may take. Whole seconds.
-    pub move_timeout: Duration,
-    /// Default number of users that `director flush` moves at a time (1..).
-    pub director_max_parallel_moves: u32,
-    /// Kicks of administrators under way at a time (1..).
-    pub director_max_parallel_kicks: u32,
-    /// Most bytes waiting for one ring neighbour; a write that does not fit ends the connection.
-    pub director_output_buffer_size: u64,
-    /// Certificates for ring connections between Homing directors; `None`: plain.
-    pub director_ring_tls: Option<RingTls>,
-    /// With certificates: directors without TLS are refused.
-    pub director_ring_tls_required: bool,
-    /// File of bearer tokens for HTTP; absolute.
-    pub http_tokens: Option<PathBuf>,
-    /// Certificate for HTTP over TCP; `None`: plain.
-    pub http_tls: Option<HttpTls>,
-    /// HTTP listeners that others can reach must have a certificate.
-    pub http_tls_required: bool,
-    /// How backends are checked; empty: they are not.
-    pub health_checks: Vec<HealthCheck>,
-    /// The settings file has none of these: they follow the listeners for mail readers.
-    pub has_usual_checks: bool,
-    /// This many directors must agree about a backend; 0: the majority of all.
-    pub health_quorum: u32,
-    /// This many of a hundred of a tag's backends stay in service, whatever their health (0..=100).
-    pub health_floor: u32,
-    /// How long a backend that comes back takes to get its whole weight. Whole seconds.
-    pub health_slow_start: Duration,
-    /// Whether backends that fail are taken down. Else it is only told.
-    pub health_act: bool,
-    /// How long a backend that keeps failing must be good before it comes back, at most; 0: no time.
-    pub health_relapse_wait: Duration,
-    /// Dovecot's auth client socket.
-    pub auth_login_path: PathBuf,
-    /// Dovecot's auth master socket.
-    pub auth_userdb_path: PathBuf,
-    /// Longest time a lookup may wait before it is answered with a temporary failure.
-    pub lookup_timeout: Duration,
-    /// Longest time that a busy core lets lookups gather, in microseconds; 0: never.
-    pub lookup_batch_delay: u32,
-    /// Most users the table may hold; new ones beyond it get a temporary failure.
-    pub user_table_limit: u64,
-    /// Most new users per second, over all cores; 0: no limit.
-    pub new_user_rate: u32,
-    /// How often that is written; zero: only at the end.
-    pub state_interval: Duration,
-    /// How mail readers are served that connect to Homing itself.
-    pub mail: mail::Mail,
-    /// Filter of the log, for [`log_level::filter`].
-    pub log_level: String,
-}
-
-/// Settings that count from the start of a process to its end.
-#[derive(Clone, Debug)]
-pub struct Fixed {
-    /// Directors of the ring, ourselves included, sorted by address (IPv4 first) and port, all of
-    /// one family; empty: alone.
-    pub director_servers: Vec<SocketAddr>,
-    /// The entry of `director_servers` that is this process; `None` when alone.
-    pub director_self: Option<SocketAddr>,
-    /// Backends at start, sorted by address (IPv4 first), without duplicates.
-    pub director_mail_servers: Vec<MailServer>,
-    /// How long a user stays assigned after its last refresh, in seconds (10..=4294967295).
-    pub director_user_expire: u32,
-    /// Whether this director serves only under a lease from a majority.
-    pub director_fencing: bool,
-    /// What is hashed, e.g. `%Lu`. Known to parse.
-    pub director_username_hash: String,
-    /// Dovecot's run directory, absolute. Relative paths of the settings are taken from here.
-    pub base_dir: PathBuf,
-    /// First byte of `auth_master_user_separator`.
-    pub auth_master_user_separator: Option<u8>,
-    /// File in which backends and users outlive the process; `None`: they do not.
-    pub state_path: Option<PathBuf>,
-    /// Unix user and group to become when started as root.
-    pub user: Option<String>,
-    /// Group to become when started as root; default: the user's.
-    pub group: Option<String>,
-    /// Serving cores; `None`: one for every CPU this process may use.
-    pub cores: Option<usize>,
-    /// Most client connections at once, over all listeners.
-    pub client_limit: u32,
-    /// See [`IoDriver`].
-    pub io_driver: IoDriver,
-    /// See [`LogFormat`].
-    pub log_format: LogFormat,
-    /// Certificates for mail readers; empty: one that Homing signs itself.
-    pub ssl_server: Vec<Certificate>,
-    /// Our name in SMTP; empty: that of the machine.
-    pub hostname: String,
-    /// Where backends listen, in the order of [`MailProtocol::ALL`].
-    pub backend_ports: [u16; MailProtocol::ALL.len()],
-    /// Sockets to make. Empty when Dovecot's master hands them over.
-    pub listeners: Vec<Listener>,
-}
-
-impl Fixed {
-    /// Where backends listen for a protocol.
-    pub fn backend_port(&self, protocol: MailProtocol) -> u16 {
-        self.backend_ports[protocol as usize]
-    }
-}
+use value::choice;
 
 /// One backend of `director_mail_servers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -363,31 +238,17 @@ pub enum FlushUri {
     Exec(String),
 }
 
-/// Which of Dovecot's services ends sessions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KickService {
-    /// Whichever is there.
-    Auto,
-    /// Dovecot 2.3's `ipc`.
-    Ipc,
-    /// Dovecot 2.4's `anvil`.
-    Anvil,
-    /// None: sessions are not ended.
-    None,
-}
-
-impl KickService {
-    /// Every value, with its name in settings.
-    pub const ALL: [(KickService, &str); 4] = [
-        (KickService::Auto, "auto"),
-        (KickService::Ipc, "ipc"),
-        (KickService::Anvil, "anvil"),
-        (KickService::None, "none"),
-    ];
-
-    /// Its name in settings.
-    pub fn name(self) -> &'static str {
-        KickService::ALL[self as usize].1
+choice! {
+    /// Which of Dovecot's services ends sessions.
+    KickService, "auto, ipc, anvil or none" {
+        /// Whichever is there.
+        Auto = "auto",
+        /// Dovecot 2.3's `ipc`.
+        Ipc = "ipc",
+        /// Dovecot 2.4's `anvil`.
+        Anvil = "anvil",
+        /// None: sessions are not ended.
+        None = "none",
     }
 }
 
@@ -409,56 +270,29 @@ pub struct HttpTls {
     pub key: PathBuf,
 }
 
-/// How threads wait for sockets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IoDriver {
-    /// io_uring where the kernel has it and nobody denies it, else epoll.
-    Auto,
-    /// io_uring, or no start.
-    IoUring,
-    /// epoll, and no io_uring in the whole process.
-    Epoll,
-}
-
-impl IoDriver {
-    /// Every value, with its name in settings.
-    pub const ALL: [(IoDriver, &str); 3] = [
-        (IoDriver::Auto, "auto"),
-        (IoDriver::IoUring, "io_uring"),
-        (IoDriver::Epoll, "epoll"),
-    ];
-
-    /// Its name in settings.
-    pub fn name(self) -> &'static str {
-        IoDriver::ALL[self as usize].1
+choice! {
+    /// How threads wait for sockets.
+    IoDriver, "auto, io_uring or epoll" {
+        /// io_uring where the kernel has it and nobody denies it, else epoll.
+        Auto = "auto",
+        /// io_uring, or no start.
+        IoUring = "io_uring",
+        /// epoll, and no io_uring in the whole process.
+        Epoll = "epoll",
     }
 }
 
-/// How a line of the log is written. A service of Dovecot's master writes what Dovecot's log process reads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogFormat {
-    /// Fields for systemd's journal where standard error leads there, text elsewhere.
-    Auto,
-    /// Text.
-    Plain,
-    /// One JSON object a line.
-    Json,
-    /// Fields for systemd's journal.
-    Journal,
-}
-
-impl LogFormat {
-    /// Every value, with its name in settings.
-    pub const ALL: [(LogFormat, &str); 4] = [
-        (LogFormat::Auto, "auto"),
-        (LogFormat::Plain, "plain"),
-        (LogFormat::Json, "json"),
-        (LogFormat::Journal, "journal"),
-    ];
-
-    /// Its name in settings.
-    pub fn name(self) -> &'static str {
-        LogFormat::ALL[self as usize].1
+choice! {
+    /// How a line of the log is written. A service of Dovecot's master writes what Dovecot's log process reads.
+    LogFormat, "auto, plain, json or journal" {
+        /// Fields for systemd's journal where standard error leads there, text elsewhere.
+        Auto = "auto",
+        /// Text.
+        Plain = "plain",
+        /// One JSON object a line.
+        Json = "json",
+        /// Fields for systemd's journal.
+        Journal = "journal",
     }
 }
 
@@ -473,14 +307,63 @@ pub struct RingTls {
     pub ca: PathBuf,
 }
 
-impl Settings {
+impl Config {
+    /// Where backends listen for a protocol.
+    pub fn backend_port(&self, protocol: MailProtocol) -> u16 {
+        match protocol {
+            MailProtocol::Imap => self.imap_backend_port,
+            MailProtocol::Pop3 => self.pop3_backend_port,
+            MailProtocol::ManageSieve => self.managesieve_backend_port,
+            MailProtocol::Submission => self.submission_backend_port,
+        }
+    }
+
+    /// The files for TLS between directors; `None`: ring connections are plain.
+    pub fn ring_tls(&self) -> Option<RingTls> {
+        Some(RingTls {
+            cert: self.director_ring_tls_cert.clone()?,
+            key: self.director_ring_tls_key.clone()?,
+            ca: self.director_ring_tls_ca.clone()?,
+        })
+    }
+
+    /// The files for HTTP over TCP; `None`: it is plain.
+    pub fn http_tls(&self) -> Option<HttpTls> {
+        Some(HttpTls {
+            cert: self.http_tls_cert.clone()?,
+            key: self.http_tls_key.clone()?,
+        })
+    }
+
+    /// The certificates for mail clients, each with its key. Empty: Homing signs one itself.
+    pub fn server_certificates(&self) -> Vec<Certificate> {
+        let certs = self.ssl_server_cert_file.iter().cloned();
+        let pairs = certs.zip(self.ssl_server_key_file.iter().cloned());
+        pairs.map(|(cert, key)| Certificate { cert, key }).collect()
+    }
+
+    /// Which certificates of backends are accepted.
+    pub fn authorities(&self) -> mail::Authorities {
+        mail::Authorities {
+            file: self.ssl_client_ca_file.clone(),
+            dir: self.ssl_client_ca_dir.clone(),
+            name: self.mail_backend_tls_name.clone(),
+        }
+    }
+
+    /// Takes relative paths of auth's sockets from `base_dir`.
+    fn anchor_auth_paths(&mut self) {
+        self.auth_login_path = self.base_dir.join(&self.auth_login_path);
+        self.auth_userdb_path = self.base_dir.join(&self.auth_userdb_path);
+    }
+
     /// These, as a process has them that was started with `old`.
-    pub fn in_place_of(mut self, old: &Settings) -> Settings {
-        self.move_to(&old.fixed.base_dir);
-        self.fixed = old.fixed.clone();
+    pub fn in_place_of(mut self, old: &Config) -> Config {
+        self.move_to(&old.base_dir);
+        self.keep_fixed(old);
         // Logins go on to the ports that they have.
         if self.has_usual_checks {
-            self.health_checks = health::usual(&self.fixed);
+            self.health_checks = health::usual(&self);
             health::follow_logins(&mut self);
         }
         self
@@ -488,7 +371,7 @@ impl Settings {
 
     /// Takes another `base_dir`, with everything that is in it.
     pub fn move_to(&mut self, base_dir: &Path) {
-        let old = std::mem::replace(&mut self.fixed.base_dir, base_dir.to_owned());
+        let old = std::mem::replace(&mut self.base_dir, base_dir.to_owned());
         let moved = |path: &Path| Some(base_dir.join(path.strip_prefix(&old).ok()?));
         for path in [&mut self.auth_login_path, &mut self.auth_userdb_path] {
             if let Some(moved) = moved(path) {
@@ -503,8 +386,10 @@ impl Settings {
     }
 }
 
-impl Default for Settings {
-    fn default() -> Settings {
-        resolve::defaults()
+impl Default for Config {
+    fn default() -> Config {
+        let mut config = Config::unresolved();
+        config.anchor_auth_paths();
+        config
     }
 }

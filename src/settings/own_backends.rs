@@ -10,7 +10,7 @@ use super::items;
 use super::network::Network;
 use super::problem::Problems;
 use super::ranges;
-use super::{Fixed, ListenAddress, Listener, kinds};
+use super::{Config, ListenAddress, Listener, kinds};
 
 /// A backend of one listener alone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +64,7 @@ fn item(text: &str) -> Result<Written, String> {
 /// Gives each listener its own backends. `all`: the listeners that have some, with the place of these in the file.
 pub(super) fn resolve<'l>(
     all: impl Iterator<Item = (&'l Listener, &'l [Written], usize)>,
-    fixed: &mut Fixed,
+    config: &mut Config,
     network: &dyn Network,
     problems: &mut Problems<'_>,
 ) {
@@ -74,11 +74,11 @@ pub(super) fn resolve<'l>(
         let Some(protocol) = one.kind.mail() else {
             continue;
         };
-        let port = fixed.backend_port(protocol);
+        let port = config.backend_port(protocol);
         let found = known
             .entry(at)
-            .or_insert_with(|| look_up(written, port, fixed, network, at, problems));
-        let mut listeners = fixed.listeners.iter_mut();
+            .or_insert_with(|| look_up(written, port, config, network, at, problems));
+        let mut listeners = config.listeners.iter_mut();
         if let Some(listener) = listeners.find(|it| it.place == one.place) {
             listener.backends.clone_from(found);
         }
@@ -89,7 +89,7 @@ pub(super) fn resolve<'l>(
 fn look_up(
     written: &[Written],
     usual_port: u16,
-    fixed: &Fixed,
+    config: &Config,
     network: &dyn Network,
     at: usize,
     problems: &mut Problems<'_>,
@@ -110,7 +110,7 @@ fn look_up(
         };
         for ip in found {
             let address = SocketAddr::new(ip, port.unwrap_or(usual_port));
-            if is_here(address, fixed, network) {
+            if is_here(address, config, network) {
                 let what = format!("{address} is this proxy itself: it has a listener there");
                 problems.error(Some(at), key, what, "another host or port");
             }
@@ -124,15 +124,18 @@ fn look_up(
 }
 
 /// Whether mail readers are served there: each login would come back.
-fn is_here(address: SocketAddr, fixed: &Fixed, network: &dyn Network) -> bool {
+fn is_here(address: SocketAddr, config: &Config, network: &dyn Network) -> bool {
     let (ip, port) = (address.ip(), address.port());
     let is_at = |own: IpAddr| {
         own == ip || own.is_unspecified() && own.is_ipv4() == ip.is_ipv4() && network.is_local(ip)
     };
-    fixed.listeners.iter().any(|listener| match listener.place {
-        ListenAddress::Tcp(own) => {
-            listener.kind.mail().is_some() && own.port() == port && is_at(own.ip())
-        }
-        _ => false,
-    })
+    config
+        .listeners
+        .iter()
+        .any(|listener| match listener.place {
+            ListenAddress::Tcp(own) => {
+                listener.kind.mail().is_some() && own.port() == port && is_at(own.ip())
+            }
+            _ => false,
+        })
 }

@@ -6,11 +6,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::address::{is_plain, parse_address, split_host_port};
 use super::document::Item;
+use super::key;
 use super::kinds;
 use super::network::Network;
 use super::problem::{Problem, Problems};
 use super::ranges::{self, ends_of_range};
-use super::table;
 use super::written::mail_server;
 use super::{ListenAddress, Listener, ListenerKind, MailServer};
 
@@ -24,8 +24,8 @@ pub const START_VHOSTS: u32 = 100;
 /// The port that Dovecot's manual gives directors.
 const RING_PORT: u16 = 9090;
 
-const DIRECTORS: &str = "director_servers";
-const BACKENDS: &str = "director_mail_servers";
+const DIRECTORS: &str = key::director_servers.name;
+const BACKENDS: &str = key::director_mail_servers.name;
 
 /// One entry of `director_servers` with its place in the file.
 struct Entry<'i> {
@@ -134,7 +134,7 @@ fn director_entries<'i>(
 type Wrong = (String, String);
 
 fn director_item(item: &str, network: &dyn Network) -> Result<(Vec<IpAddr>, Option<u16>), Wrong> {
-    let accepts = || table::find(DIRECTORS).expect("in the table").accepts();
+    let accepts = || key::director_servers.accepts();
     let invalid = || (format!("Invalid director host:port in '{item}'"), accepts());
     let (host, port) = split_host_port(item).ok_or_else(invalid)?;
     if let Some(what) = ranges::refusal(host) {
@@ -317,7 +317,7 @@ pub(crate) fn mail_servers(
     network: &dyn Network,
     problems: &mut Problems<'_>,
 ) -> Vec<MailServer> {
-    let accepts = table::find(BACKENDS).expect("in the table").accepts();
+    let accepts = key::director_mail_servers.accepts();
     if problems.errors.iter().any(|p| p.key == BACKENDS) {
         return Vec::new();
     }

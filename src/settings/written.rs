@@ -1,6 +1,6 @@
 //! How places and backends are written in a settings file.
 
-use super::{ListenAddress, MailServer};
+use super::{FlushUri, ListenAddress, MailServer};
 
 /// A place as it is written in a settings file.
 pub fn place_text(place: &ListenAddress) -> String {
@@ -15,5 +15,15 @@ pub fn mail_server(server: &MailServer) -> String {
     match server.tag.as_str() {
         "" => server.ip.to_string(),
         tag => format!("{}@{tag}", server.ip),
+    }
+}
+
+/// The target of flush requests as it is written in a settings file.
+pub fn flush_uri(uri: &FlushUri) -> String {
+    match uri {
+        FlushUri::Unix(path) => format!("unix:{path}"),
+        FlushUri::Tcp(host, port) if host.contains(':') => format!("tcp:[{host}]:{port}"),
+        FlushUri::Tcp(host, port) => format!("tcp:{host}:{port}"),
+        FlushUri::Exec(path) => format!("exec:{path}"),
     }
 }

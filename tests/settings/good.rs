@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing::settings::table::{LISTENER_KEYS, Reload, TABLE};
 use homing::settings::{
-    FlushUri, ListenAddress, ListenerKind, Loaded, Settings, Sockets, diff, load_with, parse,
+    Config, FlushUri, ListenAddress, ListenerKind, Loaded, Sockets, diff, load_with, parse,
     reference,
 };
 
@@ -19,7 +19,7 @@ fn load(text: &str) -> Loaded {
         .unwrap_or_else(|problems| panic!("{text}\n{problems:?}"))
 }
 
-pub fn settings(text: &str) -> Settings {
+pub fn settings(text: &str) -> Config {
     load(text).settings
 }
 
@@ -38,10 +38,10 @@ fn backends(value: &str) -> Vec<String> {
         assert_eq!(m.vhosts, 100);
         format!("{}@{}{name}", m.ip, m.tag)
     };
-    s.fixed.director_mail_servers.iter().map(show).collect()
+    s.director_mail_servers.iter().map(show).collect()
 }
 
-fn ring(servers: &str, listener: &str) -> Settings {
+fn ring(servers: &str, listener: &str) -> Config {
     let listener = format!("[[listener]]\ntype = \"ring\"\naddress = \"{listener}\"\n");
     settings(&format!(
         "director_servers = {servers}\n{BACKEND}{listener}"
@@ -73,21 +73,18 @@ fn the_example_loads() {
     } = load(EXAMPLE);
     assert_eq!(warnings, []);
     let me: SocketAddr = "10.1.0.2:9090".parse().unwrap();
-    assert_eq!(
-        s.fixed.director_servers,
-        [me, "10.1.0.3:9090".parse().unwrap()]
-    );
-    assert_eq!(s.fixed.director_self, Some(me));
-    assert_eq!(s.fixed.director_mail_servers.len(), 21);
-    assert_eq!(s.fixed.director_mail_servers[0].tag, "name2");
-    assert_eq!(s.fixed.director_user_expire, 900);
-    let login = &s.fixed.listeners[0];
+    assert_eq!(s.director_servers, [me, "10.1.0.3:9090".parse().unwrap()]);
+    assert_eq!(s.director_self, Some(me));
+    assert_eq!(s.director_mail_servers.len(), 21);
+    assert_eq!(s.director_mail_servers[0].tag, "name2");
+    assert_eq!(s.director_user_expire, 900);
+    let login = &s.listeners[0];
     assert_eq!((login.kind, login.mode), (ListenerKind::Login, 0o666));
     assert_eq!(
         login.place,
         ListenAddress::Unix("/run/dovecot/login/director/auth".into())
     );
-    assert_eq!(s.fixed.listeners[1].place, ListenAddress::Tcp(me));
+    assert_eq!(s.listeners[1].place, ListenAddress::Tcp(me));
 }
 
 #[test]
@@ -95,7 +92,7 @@ fn the_shipped_file_loads_and_shows_the_defaults() {
     let text = std::fs::read_to_string("dist/homing.toml").unwrap();
     let shipped = load(&text);
     assert_eq!(shipped.warnings, []);
-    assert_eq!(shipped.settings.fixed.listeners.len(), 4);
+    assert_eq!(shipped.settings.listeners.len(), 4);
     // With every commented setting turned on it still loads, one of each "one of the two".
     let on: String = text
         .lines()
@@ -108,7 +105,7 @@ fn the_shipped_file_loads_and_shows_the_defaults() {
         .flat_map(|l| [l, "\n"])
         .collect();
     let s = settings(&on);
-    assert_eq!(s.fixed.director_servers.len(), 2);
+    assert_eq!(s.director_servers.len(), 2);
     let not_default = [
         "director_servers",
         "director_mail_servers",
@@ -134,7 +131,7 @@ fn the_shipped_file_loads_and_shows_the_defaults() {
         "user",
         "group",
     ];
-    let default = Settings::default();
+    let default = Config::default();
     for spec in TABLE
         .iter()
         .filter(|spec| !not_default.contains(&spec.name))
@@ -154,7 +151,7 @@ fn tls_is_required_with_certificates_unless_it_is_said() {
     let files = "director_ring_tls_cert = '/c'\ndirector_ring_tls_key = '/k'\n\
                  director_ring_tls_ca = '/a'\n";
     let s = settings(&format!("{files}{BACKEND}"));
-    assert!(s.director_ring_tls.is_some() && s.director_ring_tls_required);
+    assert!(s.ring_tls().is_some() && s.director_ring_tls_required);
     for (text, required) in [
         ("true", true),
         ("'Yes'", true),
@@ -171,8 +168,8 @@ fn tls_is_required_with_certificates_unless_it_is_said() {
 #[test]
 fn defaults_are_dovecots() {
     let s = settings(BACKEND);
-    assert_eq!(s.fixed.director_user_expire, 900);
-    assert_eq!(s.fixed.director_username_hash, "%Lu");
+    assert_eq!(s.director_user_expire, 900);
+    assert_eq!(s.director_username_hash, "%Lu");
     assert_eq!(s.director_ping_idle_timeout, Duration::from_secs(30));
     assert_eq!(s.director_ping_max_timeout, Duration::from_secs(60));
     assert_eq!(s.director_user_kick_delay, Duration::from_secs(2));
@@ -187,8 +184,8 @@ fn defaults_are_dovecots() {
     );
     assert_eq!(s.lookup_timeout, Duration::from_secs(45));
     assert_eq!(s.auth_login_path, Path::new("/run/dovecot/auth-login"));
-    assert_eq!(s.fixed.auth_master_user_separator, None);
-    assert_eq!((s.fixed.cores, s.new_user_rate), (None, 0));
+    assert_eq!(s.auth_master_user_separator, None);
+    assert_eq!((s.cores, s.new_user_rate), (None, 0));
     assert_eq!(s.resolve_interval, Duration::from_secs(60));
 }
 
@@ -241,9 +238,8 @@ fn t11_one_address_twice_is_one_backend() {
 
 #[test]
 fn director_lists() {
-    let text = |s: &Settings| {
-        s.fixed
-            .director_servers
+    let text = |s: &Config| {
+        s.director_servers
             .iter()
             .map(ToString::to_string)
             .collect::<Vec<_>>()
@@ -263,21 +259,15 @@ fn director_lists() {
     );
     let s = ring("\"::1 [::2] [::3]:7\"", "[::1]:9090");
     assert_eq!(text(&s), ["[::1]:9090", "[::2]:9090", "[::3]:7"]);
-    assert_eq!(s.fixed.director_self, Some("[::1]:9090".parse().unwrap()));
+    assert_eq!(s.director_self, Some("[::1]:9090".parse().unwrap()));
     // A wildcard listener: the entry that is an address of this machine.
     let s = ring("\"10.1.0.1 10.1.0.2\"", "*:9090");
-    assert_eq!(
-        s.fixed.director_self,
-        Some("10.1.0.2:9090".parse().unwrap())
-    );
+    assert_eq!(s.director_self, Some("10.1.0.2:9090".parse().unwrap()));
     // Several directors on one machine.
     let s = ring("\"127.0.3.1 127.0.3.2\"", "127.0.3.2:9090");
-    assert_eq!(
-        s.fixed.director_self,
-        Some("127.0.3.2:9090".parse().unwrap())
-    );
+    assert_eq!(s.director_self, Some("127.0.3.2:9090".parse().unwrap()));
     let s = ring("\"10.1.0.2 10.1.9.2:9091\"", "*:9090");
-    assert_eq!(s.fixed.director_servers.len(), 2);
+    assert_eq!(s.director_servers.len(), 2);
 }
 
 #[test]
@@ -286,7 +276,7 @@ fn sockets_that_are_handed_over() {
     let handed = Sockets::HandedOver(vec!["10.1.0.3:9090".parse().unwrap()]);
     let loaded = parse(Path::new("t"), &text, &Lab, &handed).unwrap();
     assert_eq!(
-        loaded.settings.fixed.director_self,
+        loaded.settings.director_self,
         Some("10.1.0.3:9090".parse().unwrap())
     );
     assert_eq!(loaded.warnings, []);
@@ -332,18 +322,12 @@ fn listeners() {
 [[listener]]\ntype = 'admin'\naddress = '[::]:9091'\nallow = ['10.0.0.0/8', '::1']\n
 [[listener]]\ntype = 'http'\npath = '/a/http'\n"
     ));
-    assert_eq!(
-        s.fixed.listeners[0].place,
-        ListenAddress::Fifo("/a/b/n".into())
-    );
-    assert_eq!(s.fixed.listeners[0].owner.as_deref(), Some("1000"));
-    assert_eq!(s.fixed.listeners[0].mode, 0o600);
-    assert_eq!(
-        s.fixed.listeners[1].place,
-        ListenAddress::Unix("/a/s".into())
-    );
-    assert_eq!(s.fixed.listeners[2].allow.len(), 2);
-    assert_eq!(s.fixed.listeners[3].kind, ListenerKind::Http);
+    assert_eq!(s.listeners[0].place, ListenAddress::Fifo("/a/b/n".into()));
+    assert_eq!(s.listeners[0].owner.as_deref(), Some("1000"));
+    assert_eq!(s.listeners[0].mode, 0o600);
+    assert_eq!(s.listeners[1].place, ListenAddress::Unix("/a/s".into()));
+    assert_eq!(s.listeners[2].allow.len(), 2);
+    assert_eq!(s.listeners[3].kind, ListenerKind::Http);
 }
 
 #[test]
@@ -467,5 +451,5 @@ fn blanks_that_do_not_break_are_blanks() {
     let text = format!("{BACKEND}director_user_expire\u{a0}= \"20\u{202f}min\"\n");
     std::fs::write(&file, text).expect("settings");
     let loaded = load_with(&file, &Lab, &Sockets::FromSettings).expect("good settings");
-    assert_eq!(loaded.settings.fixed.director_user_expire, 1200);
+    assert_eq!(loaded.settings.director_user_expire, 1200);
 }

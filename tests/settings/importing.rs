@@ -8,7 +8,7 @@ use homing::settings::import::{
     ImportError, Imported, NoteKind, Way, import_dovecot, import_text, import_with,
 };
 use homing::settings::network::Network;
-use homing::settings::{ListenAddress, ListenerKind, Settings, Sockets, diff, parse};
+use homing::settings::{Config, ListenAddress, ListenerKind, Sockets, diff, parse};
 
 /// The machine on which the golden configurations are at home.
 struct Home;
@@ -23,7 +23,7 @@ impl Network for Home {
     }
 }
 
-fn load(toml: &str) -> Settings {
+fn load(toml: &str) -> Config {
     parse(
         Path::new("imported.toml"),
         toml,
@@ -34,7 +34,7 @@ fn load(toml: &str) -> Settings {
     .settings
 }
 
-fn check_golden(input: &Path) -> Settings {
+fn check_golden(input: &Path) -> Config {
     let imported = import_dovecot(input).unwrap();
     let golden = PathBuf::from(format!("{}.toml", input.display()));
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
@@ -55,8 +55,8 @@ fn imports_are_golden_and_load_alike() {
         changes.retain(|c| c.key != "listener");
         assert_eq!(changes, [], "{name}");
         // The output of doveconf alone has them sorted by their names.
-        let sorted = |s: &Settings| {
-            let mut all: Vec<_> = s.fixed.listeners.iter().map(|l| format!("{l:?}")).collect();
+        let sorted = |s: &Config| {
+            let mut all: Vec<_> = s.listeners.iter().map(|l| format!("{l:?}")).collect();
             all.sort();
             all
         };
@@ -65,10 +65,7 @@ fn imports_are_golden_and_load_alike() {
         let from_both = import_with(&file("conf"), Way::Alone, &|_| Some(Ok(said.clone())));
         let from_both = load(&from_both.unwrap().toml);
         assert_eq!(diff(&from_files, &from_both), [], "{name}");
-        assert_eq!(
-            from_files.fixed.listeners, from_both.fixed.listeners,
-            "{name}"
-        );
+        assert_eq!(from_files.listeners, from_both.listeners, "{name}");
     }
 }
 
@@ -95,7 +92,7 @@ fn a_configuration_of_2_4_is_refused() {
 #[test]
 fn the_user_is_that_of_dovecots_director() {
     let user = |text: &str| import_text("t", &format!("director_mail_servers = ::1\n{text}"));
-    let user = |text: &str| load(&user(text).unwrap().toml).fixed.user;
+    let user = |text: &str| load(&user(text).unwrap().toml).user;
     let service = "service director {\n  user = ";
     assert_eq!(user("").as_deref(), Some("dovecot"));
     assert_eq!(
@@ -115,17 +112,17 @@ fn the_user_is_that_of_dovecots_director() {
 fn the_built_in_admin_socket_is_there_and_the_others_are_off() {
     let imported = import_text("t", "director_mail_servers = 10.0.0.1\n").unwrap();
     let s = load(&imported.toml);
-    assert_eq!(s.fixed.listeners.len(), 1);
-    assert_eq!(s.fixed.listeners[0].kind, ListenerKind::Admin);
+    assert_eq!(s.listeners.len(), 1);
+    assert_eq!(s.listeners[0].kind, ListenerKind::Admin);
     // Where doveadm looks, and where a group can reach it.
     let place = ListenAddress::Unix("/run/dovecot/director-admin".into());
-    assert_eq!(s.fixed.listeners[0].place, place);
+    assert_eq!(s.listeners[0].place, place);
     // Section names do not care for case, their type does.
     let text =
         "director_mail_servers = ::1\nservice director {\nunix_listener Director-Admin {\n}\n}\n";
     let s = load(&import_text("t", text).unwrap().toml);
-    assert_eq!(s.fixed.listeners.len(), 1);
-    assert_eq!(s.fixed.listeners[0].kind, ListenerKind::Login);
+    assert_eq!(s.listeners.len(), 1);
+    assert_eq!(s.listeners[0].kind, ListenerKind::Login);
 }
 
 #[test]
@@ -159,19 +156,14 @@ fn notes_name_what_is_lost() {
         NoteKind::Change,
         "unix_listener director-admin {\n    mode = 0",
     );
-    assert_eq!(
-        load(&imported.toml).fixed.auth_master_user_separator,
-        Some(b'*')
-    );
+    assert_eq!(load(&imported.toml).auth_master_user_separator, Some(b'*'));
 }
 
 #[test]
 fn the_language() {
     let value = |line: &str| {
         let text = format!("director_mail_servers = ::1\n{line}\n");
-        load(&import_text("t", &text).unwrap().toml)
-            .fixed
-            .director_username_hash
+        load(&import_text("t", &text).unwrap().toml).director_username_hash
     };
     assert_eq!(value("director_username_hash = %u # comment"), "%u");
     assert_eq!(value("director_username_hash = \"%u # x\""), "%u # x");
@@ -265,7 +257,6 @@ fn two_listeners_without_a_name_are_two() {
     );
     let imported = import_text("t", &text).unwrap();
     let ports: Vec<u16> = load(&imported.toml)
-        .fixed
         .listeners
         .iter()
         .filter_map(|l| match l.place {
@@ -378,7 +369,7 @@ fn sockets_outside_of_login_stay_where_they_are() {
          unix_listener director-admin {{\n    mode = 0660\n    group = mail\n  }}\n}}\n"
     );
     let imported = import_text("t", &text).unwrap();
-    let listeners = load(&imported.toml).fixed.listeners;
+    let listeners = load(&imported.toml).listeners;
     let places: Vec<_> = listeners.iter().map(|l| l.place.clone()).collect();
     let place = |name: &str| ListenAddress::Unix(format!("/run/dovecot/{name}").into());
     assert_eq!(places, [place("director-userdb"), place("director-admin")]);

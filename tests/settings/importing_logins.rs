@@ -30,7 +30,7 @@ fn load(toml: &str) -> Loaded {
 
 /// Type and IPv4 address of each listener for mail readers. Those on IPv6 are the same.
 fn listeners(toml: &str) -> Vec<(&'static str, String, Haproxy)> {
-    let all = load(toml).settings.fixed.listeners;
+    let all = load(toml).settings.listeners;
     let all = all.into_iter().filter_map(|it| match (it.kind, it.place) {
         (ListenerKind::Mail(protocol), ListenAddress::Tcp(at)) if at.is_ipv4() => {
             Some((protocol.name(), at.to_string(), it.haproxy))
@@ -139,7 +139,7 @@ fn every_protocol_of_login_processes_is_served() {
 #[test]
 fn certificates_come_with_their_keys() {
     let list = |imported: &Imported| -> Vec<_> {
-        let files = load(&imported.toml).settings.fixed.ssl_server;
+        let files = load(&imported.toml).settings.server_certificates();
         let name = |path: &Path| path.file_name().unwrap().to_str().unwrap().to_owned();
         files
             .iter()
@@ -189,7 +189,7 @@ fn debians_authorities_are_not_demanded_of_backends() {
     let with = |dir: &str| {
         let text = format!("protocols = imap\nssl_client_ca_dir = {dir}\n");
         let imported = import_text(&text).unwrap();
-        load(&imported.toml).settings.mail.authorities.dir
+        load(&imported.toml).settings.authorities().dir
     };
     assert_eq!(with("/etc/ssl/certs"), None);
     assert_eq!(with("/etc/ssl/own"), Some("/etc/ssl/own".into()));
@@ -220,8 +220,8 @@ fn a_passdb_that_names_backends_is_still_asked() {
             &format!("passdb: {name}: Homing asks"),
         );
         let settings = load(&imported.toml).settings;
-        assert_eq!(settings.mail.auth.to_string(), "dovecot", "{text}");
-        assert_eq!(settings.fixed.user.as_deref(), Some("dovecot"));
+        assert_eq!(settings.mail_auth.to_string(), "dovecot", "{text}");
+        assert_eq!(settings.user.as_deref(), Some("dovecot"));
     }
     let other = format!("{head}passdb {{\n  driver = static\n  args = proxy=y nopassword=y\n}}\n");
     assert!(!import_text(&other).unwrap().toml.contains("\nmail_auth ="));

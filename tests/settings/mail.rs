@@ -20,9 +20,7 @@ fn a_backend_is_not_the_proxy_itself() {
         ]
     );
     assert_eq!(
-        settings(&text("imap_backend_port = 10143"))
-            .fixed
-            .backend_port(Protocol::Imap),
+        settings(&text("imap_backend_port = 10143")).backend_port(Protocol::Imap),
         10143
     );
 }
@@ -36,7 +34,7 @@ fn each_certificate_has_its_key() {
         "director_mail_servers = '10.2.0.11'\n{}",
         both("['/a.pem', '/live/*/cert.pem']", "'/a.key /live/*/key.pem'")
     );
-    let found = settings(&text).fixed.ssl_server;
+    let found = settings(&text).server_certificates();
     assert_eq!(found.len(), 2);
     assert_eq!(found[1].key.to_str(), Some("/live/*/key.pem"));
     check(
@@ -63,7 +61,7 @@ fn each_certificate_has_its_key() {
 fn our_addresses_towards_backends_are_as_in_dovecot() {
     let read = |value: &str| {
         let text = format!("director_mail_servers = '10.2.0.11'\nlogin_source_ips = {value}\n");
-        settings(&text).mail.sources
+        settings(&text).login_source_ips
     };
     let own = |text: &str| text.parse::<std::net::IpAddr>().unwrap();
     assert_eq!(read("'10.1.0.2'"), [own("10.1.0.2")]);
@@ -97,7 +95,7 @@ fn names_and_addresses_are_checked() {
 fn passwords_are_checked_by_one_of_three() {
     let of = |value: &str| {
         let text = format!("director_mail_servers = '10.2.0.11'\nmail_auth = '{value}'\n");
-        settings(&text).mail.auth
+        settings(&text).mail_auth
     };
     assert_eq!(of("backend"), MailAuth::Backend);
     assert_eq!(of("dovecot"), MailAuth::Dovecot);
@@ -131,7 +129,7 @@ fn passwords_cross_no_network_in_clear_text_unless_that_is_meant() {
         ["t.toml:2: mail_auth: Passwords would cross the network in clear text"]
     );
     let meant = settings(&format!("{text}mail_auth_tls_required = false\n"));
-    assert!(matches!(meant.mail.auth, MailAuth::Server(_)));
+    assert!(matches!(meant.mail_auth, MailAuth::Server(_)));
     for (value, fault) in [
         ("nobody", "Unknown value 'nobody'"),
         ("ftp://10.2.0.9/", "Unknown value 'ftp://10.2.0.9/'"),
@@ -157,7 +155,7 @@ fn submission_may_have_backends_of_its_own() {
         )
     };
     let found = settings(&text("submission", "'10.3.0.2 [fd00::1]:25'"));
-    for listener in &found.fixed.listeners {
+    for listener in &found.listeners {
         let addresses = listener.backends.iter().map(|it| it.address.to_string());
         assert_eq!(
             addresses.collect::<Vec<_>>(),

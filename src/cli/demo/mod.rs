@@ -34,7 +34,7 @@ use homing_director::ring_io::Driver;
 use homing_net::clock;
 use homing_proxy::{self as proxy, MailThreads};
 use homing_settings::{
-    KickService, ListenAddress, Listener, ListenerKind, Loaded, LogFormat, MailServer, Settings,
+    Config, KickService, ListenAddress, Listener, ListenerKind, Loaded, LogFormat, MailServer,
 };
 
 /// Addresses of loopback: at each a small mail server answers.
@@ -116,7 +116,7 @@ fn run(args: &DemoArgs, place: &Scratch) -> Result<bool, Refused> {
     preflight::check(&settings)?;
     let (lookups, driver, _) =
         start_tier(&settings, true, ring::SavedRing::default(), &Arc::default())?;
-    let login = listen(&lookups, &settings.fixed.listeners[0])?;
+    let login = listen(&lookups, &settings.listeners[0])?;
     println!(
         "Homing with {} serving cores and {} backends; a stub auth server answers for any \
          user; {} logins of {} users through {}",
@@ -168,7 +168,7 @@ fn make_place() -> Result<Scratch, Refused> {
 }
 
 /// The demo's settings, and the socket at which mail readers connect.
-fn settings(dir: &Path) -> Result<(Settings, Bound), Refused> {
+fn settings(dir: &Path) -> Result<(Config, Bound), Refused> {
     let address = |last: u8| IpAddr::from([127, 0, 0, last]);
     let addresses: Vec<IpAddr> = BACKENDS.map(address).collect();
     let port = backends::serve(&addresses).map_err(environment("there are no mail servers"))?;
@@ -179,20 +179,20 @@ fn settings(dir: &Path) -> Result<(Settings, Bound), Refused> {
         vhosts: 100,
     };
     let listener = |kind, place| Listener::new(kind, place, 0o600);
-    let mut settings = Settings {
+    let mut settings = Config {
         auth_login_path: dir.join("auth-login"),
         auth_userdb_path: dir.join("auth-userdb"),
         // There is no Dovecot whose sessions could be ended.
         kick_service: KickService::None,
-        ..Settings::default()
+        ..Config::default()
     };
-    settings.fixed.director_mail_servers = addresses.into_iter().map(backend).collect();
-    settings.fixed.backend_ports[Protocol::Imap as usize] = port;
-    settings.fixed.client_limit = 200;
+    settings.director_mail_servers = addresses.into_iter().map(backend).collect();
+    settings.imap_backend_port = port;
+    settings.client_limit = 200;
     let anywhere = ListenAddress::Tcp((Ipv4Addr::LOCALHOST, 0).into());
     let mut imap = make(&listener(ListenerKind::Mail(Protocol::Imap), anywhere))?;
     imap.place = ListenAddress::Tcp(address_of(&imap)?);
-    settings.fixed.listeners = vec![
+    settings.listeners = vec![
         listener(ListenerKind::Login, ListenAddress::Unix(dir.join("login"))),
         listener(ListenerKind::Admin, ListenAddress::Unix(dir.join(ADMIN))),
         listener(ListenerKind::Mail(Protocol::Imap), imap.place.clone()),
@@ -223,7 +223,7 @@ fn listen(lookups: &LookupService, listener: &Listener) -> Result<Bound, Refused
     Ok(bound)
 }
 
-fn stub(settings: &Settings) -> StubConfig {
+fn stub(settings: &Config) -> StubConfig {
     StubConfig {
         login: Some(settings.auth_login_path.clone()),
         ..StubConfig::default()
@@ -245,7 +245,7 @@ fn hashes(lookups: &LookupService, prefix: &str, users: u32) -> u64 {
 }
 
 /// Drives the logins, prints what came of them, and says whether every check held.
-fn drive(args: &DemoArgs, settings: &Settings, lookups: &LookupService) -> Result<bool, Refused> {
+fn drive(args: &DemoArgs, settings: &Config, lookups: &LookupService) -> Result<bool, Refused> {
     let login = settings.auth_login_path.with_file_name("login");
     let plan = Plan {
         stub_auth: Some(stub(settings)),
@@ -271,7 +271,7 @@ fn drive(args: &DemoArgs, settings: &Settings, lookups: &LookupService) -> Resul
 /// The same users as mail readers: Homing itself logs them in at their backends.
 fn drive_imap(
     args: &DemoArgs,
-    settings: &Settings,
+    settings: &Config,
     lookups: &LookupService,
     imap: &Bound,
 ) -> Result<bool, Refused> {
@@ -340,12 +340,12 @@ fn measure(plan: &Plan) -> Result<Report, Refused> {
 /// As a director without a settings file, until interrupted.
 fn serve(
     (lookups, driver): (LookupService, Driver),
-    settings: &Settings,
+    settings: &Config,
     imap: Bound,
 ) -> Result<(), Refused> {
     let _auth = StubAuth::spawn(&stub(settings)).map_err(environment("no stub auth server"))?;
     let source = ControlSource::new(None).map_err(environment("signals cannot be watched"))?;
-    let admin = make(&settings.fixed.listeners[1])?;
+    let admin = make(&settings.listeners[1])?;
     let handed = |fd, kind, place| Handed {
         kind,
         fd,

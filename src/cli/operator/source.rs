@@ -15,7 +15,7 @@ use homing_core::user_hash::Template;
 use homing_proxy as proxy;
 use homing_settings::mail::{serves_mail, serves_only_mail};
 use homing_settings::network::SystemNetwork;
-use homing_settings::{self as settings, ListenerKind, Settings, Sockets};
+use homing_settings::{self as settings, Config, ListenerKind, Sockets};
 use homing_wire::admin::{Command, User, read};
 
 /// Dovecot's own place for it.
@@ -67,7 +67,7 @@ pub(super) struct HashArgs {
 /// The settings of the director, as far as somebody asks.
 pub(super) struct Source<'a> {
     common: &'a Common,
-    settings: OnceCell<Option<Settings>>,
+    settings: OnceCell<Option<Config>>,
 }
 
 impl<'a> Source<'a> {
@@ -78,7 +78,7 @@ impl<'a> Source<'a> {
     }
 
     /// The settings; `None`: no file was named, and there is none in the usual place.
-    pub(super) fn settings(&self) -> Result<Option<&Settings>, Failure> {
+    pub(super) fn settings(&self) -> Result<Option<&Config>, Failure> {
         if self.settings.get().is_none() {
             let read = match &self.common.config {
                 Some(file) => Some(load(file)?),
@@ -110,7 +110,7 @@ impl<'a> Source<'a> {
             let is_admin = |listener: &settings::Listener| listener.kind == ListenerKind::Admin;
             if self.common.socket_path.is_none()
                 && let Ok(Some(settings)) = self.settings()
-                && !settings.fixed.listeners.iter().any(is_admin)
+                && !settings.listeners.iter().any(is_admin)
             {
                 let lines = admin_listener(settings);
                 failure.text.push_str(&format!(
@@ -174,13 +174,10 @@ impl<'a> Source<'a> {
             Some(text) => (text.clone(), "--username-hash"),
             None => match self.settings()? {
                 Some(settings) => (
-                    settings.fixed.director_username_hash.clone(),
+                    settings.director_username_hash.clone(),
                     "director_username_hash",
                 ),
-                None => (
-                    Settings::default().fixed.director_username_hash,
-                    "the default",
-                ),
+                None => (Config::default().director_username_hash, "the default"),
             },
         };
         let environment = |name: &str| {
@@ -195,13 +192,13 @@ impl<'a> Source<'a> {
     pub(super) fn auth_userdb(&self) -> Result<PathBuf, Failure> {
         let settings = self.settings()?;
         Ok(settings.map_or_else(
-            || Settings::default().auth_userdb_path,
+            || Config::default().auth_userdb_path,
             |settings| settings.auth_userdb_path.clone(),
         ))
     }
 }
 
-fn load(file: &Path) -> Result<Settings, Failure> {
+fn load(file: &Path) -> Result<Config, Failure> {
     let problems = match settings::load(file) {
         Ok(loaded) => return Ok(loaded.settings),
         Err(problems) => problems,
@@ -226,7 +223,7 @@ const RING: &str = "director_servers";
 
 /// The settings but for the list of directors. That must name the machine that it is read on, by a ring
 /// listener; but Dovecot's master may have that listener, and operators may be on another machine.
-fn without_ring(file: &Path) -> Option<Settings> {
+fn without_ring(file: &Path) -> Option<Config> {
     let text = settings::read(file).ok()?;
     let mut table: toml::Table = text.parse().ok()?;
     table.remove(RING)?;
@@ -236,18 +233,17 @@ fn without_ring(file: &Path) -> Option<Settings> {
 }
 
 /// What the settings lack so that operators' commands find the director.
-pub(super) fn admin_listener(settings: &Settings) -> String {
+pub(super) fn admin_listener(settings: &Config) -> String {
     let path = match serves_only_mail(settings) {
         true => PathBuf::from("/run/homing-admin"),
-        false => settings.fixed.base_dir.join("director-admin"),
+        false => settings.base_dir.join("director-admin"),
     };
     format!("[[listener]]\ntype = \"admin\"\npath = {path:?}\nmode = \"0600\"")
 }
 
 /// The first admin listener, or Dovecot's own place below `base_dir`.
-fn of_settings(settings: &Settings) -> Place {
+fn of_settings(settings: &Config) -> Place {
     let mut admin = settings
-        .fixed
         .listeners
         .iter()
         .filter(|listener| listener.kind == ListenerKind::Admin);
@@ -262,7 +258,7 @@ fn of_settings(settings: &Settings) -> Place {
                 addresses: vec![address],
             }
         }
-        None => Place::Unix(settings.fixed.base_dir.join("director-admin")),
+        None => Place::Unix(settings.base_dir.join("director-admin")),
     }
 }
 
@@ -282,15 +278,17 @@ mod tests {
 
     #[test]
     fn the_settings_name_the_socket() {
-        let mut settings = Settings::default();
-        settings.fixed.base_dir = PathBuf::from("/srv/mail");
+        let settings = Config {
+            base_dir: PathBuf::from("/srv/mail"),
+            ..Default::default()
+        };
         let unix = |path: &str| Place::Unix(PathBuf::from(path));
         assert_eq!(of_settings(&settings), unix("/srv/mail/director-admin"));
         let everywhere = settings::ListenAddress::Tcp("0.0.0.0:9091".parse().expect("an address"));
         let listener = settings::Listener::new(ListenerKind::Admin, everywhere, 0);
-        settings.fixed.listeners = vec![listener];
+        settings.listeners = vec![listener];
         assert_eq!(of_settings(&settings).to_string(), "127.0.0.1:9091");
-        settings.fixed.listeners[0].place = settings::ListenAddress::Unix(PathBuf::from("/run/a"));
+        settings.listeners[0].place = settings::ListenAddress::Unix(PathBuf::from("/run/a"));
         assert_eq!(of_settings(&settings), unix("/run/a"));
     }
 }

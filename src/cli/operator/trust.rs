@@ -5,12 +5,12 @@ use super::failure::Failure;
 use super::place::Place;
 use super::source::admin_listener;
 use homing_core::ip_text::ip_text;
-use homing_settings::{ListenAddress, ListenerKind, Settings};
+use homing_settings::{Config, ListenAddress, ListenerKind};
 use homing_wire::admin::{Command, TrustRow};
 
 /// What there is to say about that, a line each.
-pub(crate) fn remarks(settings: &Settings) -> Vec<String> {
-    let mut listeners = settings.fixed.listeners.iter();
+pub(crate) fn remarks(settings: &Config) -> Vec<String> {
+    let mut listeners = settings.listeners.iter();
     let admin = listeners.find_map(|listener| match &listener.place {
         ListenAddress::Unix(path) if listener.kind == ListenerKind::Admin => Some(path),
         _ => None,
@@ -22,7 +22,7 @@ pub(crate) fn remarks(settings: &Settings) -> Vec<String> {
         _ => {
             let unknown = "note: whether backends trust this proxy is unknown: a Homing that runs by these settings, \
                            with an admin socket, finds it out";
-            let mut listeners = settings.fixed.listeners.iter();
+            let mut listeners = settings.listeners.iter();
             vec![match listeners.any(|it| it.kind == ListenerKind::Admin) {
                 true => unknown.to_owned(),
                 false => format!(

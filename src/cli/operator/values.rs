@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use ipnet::IpNet;
 
 use homing_core::ring::MAX_RATE;
-use homing_settings::kinds::{self, Kind, Value};
+use homing_settings::kinds;
 use homing_wire::admin;
 
 /// The NETWORK of a command line.
@@ -20,8 +20,8 @@ pub(super) fn seconds(text: &str) -> Result<u32, String> {
     if let Ok(seconds @ 1..) = text.parse() {
         return Ok(seconds);
     }
-    match kinds::parse(Kind::Time, text, u64::MAX) {
-        Ok(Value::Time(seconds)) if seconds > 0 => Ok(seconds),
+    match kinds::time(text) {
+        Ok(seconds) if seconds > 0 => Ok(seconds),
         _ => Err(needed.to_owned()),
     }
 }

@@ -52,7 +52,7 @@ fn of_user(args: &WhyArgs, name: &str) -> Done {
     // Only the settings of this director say how long its users stay.
     let stay = source
         .settings()?
-        .map(|it| u64::from(it.fixed.director_user_expire));
+        .map(|it| u64::from(it.director_user_expire));
     let mut client = source.connect()?;
     let hash = source.hash(&mut client, (&args.hash, &template), name)?;
     let found = now(why::why(

@@ -373,7 +373,7 @@ fn configured(reload: &Reload) -> Configured {
     let read = Arc::clone(&reload.read);
     Arc::new(move || match read() {
         Ok(loaded) => {
-            let servers = &loaded.settings.fixed.director_mail_servers;
+            let servers = &loaded.settings.director_mail_servers;
             Some(servers.iter().map(|server| server.ip).collect())
         }
         Err(problems) => {

@@ -5,16 +5,15 @@ use std::net::{IpAddr, SocketAddr};
 use ipnet::IpNet;
 
 use homing_director::listener::Gate;
-use homing_settings::{ListenAddress, ListenerKind, Settings};
+use homing_settings::{Config, ListenAddress, ListenerKind};
 
 /// The gate of a listener at this place. Dovecot's master knows no list of networks: it is that of the
 /// listener in the settings that has the same type and address, or only this machine.
-pub(super) fn gate(settings: &Settings, kind: ListenerKind, place: &ListenAddress) -> Gate {
+pub(super) fn gate(settings: &Config, kind: ListenerKind, place: &ListenAddress) -> Gate {
     let ListenAddress::Tcp(address) = place else {
         return Gate::default();
     };
     let own = settings
-        .fixed
         .listeners
         .iter()
         .find(|listener| listener.kind == kind && is_at(&listener.place, *address));
@@ -52,8 +51,10 @@ mod tests {
             allow: vec!["10.0.0.0/8".parse().unwrap()],
             ..Listener::new(ListenerKind::Admin, address(1), 0)
         };
-        let mut settings = Settings::default();
-        settings.fixed.listeners = vec![listener.clone()];
+        let settings = Config {
+            listeners: vec![listener.clone()],
+            ..Default::default()
+        };
         assert_eq!(
             gate(&settings, ListenerKind::Admin, &address(1)).0,
             listener.allow

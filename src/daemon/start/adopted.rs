@@ -8,7 +8,7 @@ use crate::keeper::{self, KeeperEvent};
 use crate::sockets::BindClass;
 use crate::systemd;
 use crate::takeover::restart;
-use homing_settings::{self as settings, Settings};
+use homing_settings::{self as settings, Config};
 
 /// What there is to listen on.
 pub(super) struct Adopted {
@@ -24,10 +24,10 @@ pub(super) struct Adopted {
 
 /// Listeners that systemd made are recognised by their address; the keeper makes the others.
 pub(super) fn sort_out(
-    settings: &Settings,
+    settings: &Config,
     adopted: Vec<(String, OwnedFd)>,
 ) -> Result<Adopted, Refused> {
-    let mut kept = settings.fixed.listeners.clone();
+    let mut kept = settings.listeners.clone();
     let (mut handed, mut stored, mut left) = (Vec::new(), Vec::new(), Vec::new());
     for (name, fd) in adopted {
         if keeper::is_stored(&name) {

@@ -34,13 +34,13 @@ use homing_relay::takeover::Carried;
 use homing_settings::network::SystemNetwork;
 use homing_settings::table;
 use homing_settings::{
-    self as settings, Clients, ListenAddress, ListenerKind, Problem, Settings, Sockets,
+    self as settings, Clients, Config, ListenAddress, ListenerKind, Problem, Sockets,
 };
 
 /// The command line wins.
-pub(super) fn override_cores(settings: &mut Settings, cores: Option<u16>) {
+pub(super) fn override_cores(settings: &mut Config, cores: Option<u16>) {
     if let Some(cores) = cores {
-        settings.fixed.cores = Some(usize::from(cores));
+        settings.cores = Some(usize::from(cores));
     }
 }
 
@@ -54,7 +54,7 @@ pub(super) fn warn(warnings: &[Problem]) {
 /// taken over.
 pub(super) fn prepare(
     args: &RunOptions,
-    settings: &Settings,
+    settings: &Config,
     to_make: &[settings::Listener],
     begins: bool,
 ) -> Result<(), Refused> {
@@ -97,11 +97,11 @@ pub(super) type OpenListener = (ListenerKind, OwnedFd, ListenAddress);
 
 /// Directs until told to stop. The process is by now whom it will be.
 pub(super) fn direct(
-    settings: Settings,
+    settings: Config,
     listeners: impl Iterator<Item = OpenListener>,
     origin: Origin,
     kept: SavedState,
-    adjust: impl Fn(&mut Settings) + 'static,
+    adjust: impl Fn(&mut Config) + 'static,
 ) -> Result<(), Refused> {
     // The change of user has reset this to what `fs.suid_dumpable` says.
     privileges::forbid_dumps();
@@ -156,7 +156,7 @@ pub(super) fn direct(
     control::run(control, origin.made).map_err(|error| Refused::environment(error.to_string()))
 }
 
-fn handed((kind, fd, place): OpenListener, settings: &Settings) -> Handed {
+fn handed((kind, fd, place): OpenListener, settings: &Config) -> Handed {
     let gate = match kind.clients() {
         Clients::Operators => admin::gate(settings, kind, &place),
         _ => Gate::default(),
@@ -182,14 +182,14 @@ fn health_port(handed: &[Handed]) -> Option<u16> {
 pub const AS_ROOT: &str = "running as root: set user to Dovecot's default_internal_user, who may open \
                                   auth's sockets";
 
-pub(super) fn drop_privileges(settings: &Settings) -> Result<(), Refused> {
+pub(super) fn drop_privileges(settings: &Config) -> Result<(), Refused> {
     let refused = |error: PrivilegeError| Refused::config(error.to_string());
     if privileges::is_root() && faults::account(settings).map_err(refused)?.is_none() {
         tracing::warn!("{AS_ROOT}");
         return Ok(());
     }
-    match &settings.fixed.user {
-        Some(user) => privileges::drop(user, settings.fixed.group.as_deref()).map_err(refused),
+    match &settings.user {
+        Some(user) => privileges::drop(user, settings.group.as_deref()).map_err(refused),
         None => Ok(()),
     }
 }
@@ -200,9 +200,9 @@ pub(super) fn control_source(death_watch: Option<OwnedFd>) -> Result<ControlSour
 }
 
 fn ring_certificates(
-    settings: &Settings,
+    settings: &Config,
 ) -> Result<(Option<Arc<Certificates>>, Vec<String>), Refused> {
-    ring::certificates(settings, settings.fixed.director_self)
+    ring::certificates(settings, settings.director_self)
         .map_err(|error| Refused::config(error.to_string()))
 }
 
@@ -211,7 +211,7 @@ fn ring_certificates(
 /// `saved`: backends to begin with instead of those of the settings, and removed ones. `own`: the sessions of Homing's own
 /// proxy. `serves_dovecot`: a listener needs threads for lookups.
 pub fn start_tier(
-    settings: &Settings,
+    settings: &Config,
     serves_dovecot: bool,
     before: ring::SavedRing<'_>,
     own: &Arc<Registry>,
@@ -222,7 +222,7 @@ pub fn start_tier(
     warnings
         .iter()
         .for_each(|warning| tracing::warn!("{warning}"));
-    preflight::choose_driver(settings.fixed.io_driver).map_err(Refused::environment)?;
+    preflight::choose_driver(settings.io_driver).map_err(Refused::environment)?;
     let lookups = LookupService::start(
         settings,
         Arc::clone(ring.snapshot()),
@@ -249,10 +249,10 @@ pub(super) fn read_again(args: &RunOptions, sockets: Sockets) -> ReadAgain {
 /// The other half: takes over what can change, and says what needs a restart. `adjust` makes of a
 /// file's settings what they are in this process, as was done at the start.
 fn apply(
-    mut current: Settings,
+    mut current: Config,
     level: Level,
     (http, own): (Arc<ArcSwap<http_io::Config>>, Arc<Registry>),
-    adjust: impl Fn(&mut Settings),
+    adjust: impl Fn(&mut Config),
 ) -> impl FnMut(Read, &LookupService) -> Option<LiveRingSettings> {
     move |read, lookups| {
         let mut new = match read {
@@ -306,7 +306,7 @@ fn apply(
 }
 
 /// At a reload; `None`: they cannot be used, which was logged.
-fn certificates_again(new: &Settings) -> Option<Option<Arc<Certificates>>> {
+fn certificates_again(new: &Config) -> Option<Option<Arc<Certificates>>> {
     match ring_certificates(new) {
         Ok((certificates, warnings)) => {
             warnings
@@ -323,7 +323,7 @@ fn certificates_again(new: &Settings) -> Option<Option<Arc<Certificates>>> {
 }
 
 /// Tokens and certificates of HTTP at a reload; `None`: they cannot be used, which was logged.
-fn http_again(new: &Settings) -> Option<http_io::Config> {
+fn http_again(new: &Config) -> Option<http_io::Config> {
     http_io::Config::load(new)
         .inspect_err(|error| {
             tracing::error!("{error}");
@@ -333,7 +333,7 @@ fn http_again(new: &Settings) -> Option<http_io::Config> {
 }
 
 /// For mail readers, at a reload; `None`: a file cannot be used, which was logged.
-fn mail_again(new: &Settings) -> Option<LiveMailSettings> {
+fn mail_again(new: &Config) -> Option<LiveMailSettings> {
     LiveMailSettings::of(new)
         .inspect_err(|error| tracing::error!("{error}; nothing was changed"))
         .ok()

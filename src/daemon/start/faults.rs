@@ -19,7 +19,7 @@ use homing_net::clock;
 use homing_proxy as proxy;
 use homing_proxy::certificate_files;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
-use homing_settings::{FlushUri, Listener, Settings};
+use homing_settings::{Config, FlushUri, Listener};
 
 /// One fault, in a sentence that names the setting.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub struct Subject<'s> {
     /// The configuration file.
     pub file: &'s Path,
     /// What it says.
-    pub settings: &'s Settings,
+    pub settings: &'s Config,
     /// Listeners that must be made; `None`: Dovecot's master hands them over.
     pub to_make: Option<&'s [Listener]>,
     /// Who will run; `None`: the user of this process.
@@ -48,23 +48,18 @@ pub struct Subject<'s> {
 ///
 /// # Errors
 /// There is no such user.
-pub fn account(settings: &Settings) -> Result<Option<Account>, PrivilegeError> {
-    let Some(user) = settings
-        .fixed
-        .user
-        .as_deref()
-        .filter(|_| privileges::is_root())
-    else {
+pub fn account(settings: &Config) -> Result<Option<Account>, PrivilegeError> {
+    let Some(user) = settings.user.as_deref().filter(|_| privileges::is_root()) else {
         return Ok(None);
     };
-    let who = privileges::account(user, settings.fixed.group.as_deref())?;
+    let who = privileges::account(user, settings.group.as_deref())?;
     Ok(Some(who).filter(|who| !who.uid.is_root()))
 }
 
 /// Whom a process becomes that was started as root, serves mail readers and needs nothing of Dovecot's, where the settings
 /// name nobody. `None`: nobody else.
-pub fn default_user(settings: &Settings) -> Option<String> {
-    let is_needed = privileges::is_root() && settings.fixed.user.is_none();
+pub fn default_user(settings: &Config) -> Option<String> {
+    let is_needed = privileges::is_root() && settings.user.is_none();
     if !is_needed || !serves_only_mail(settings) || asks_dovecot(settings) {
         return None;
     }
@@ -79,11 +74,11 @@ pub fn unprivileged_user() -> Option<&'static str> {
 }
 
 /// What is wrong with the certificates for mail readers. One of many that a pattern has found ends no start.
-fn certificates(settings: &Settings) -> Vec<Fault> {
+fn certificates(settings: &Config) -> Vec<Fault> {
     if !serves_mail(settings) {
         return Vec::new();
     }
-    let contents = certificate_files::read(&settings.fixed.ssl_server);
+    let contents = certificate_files::read(&settings.server_certificates());
     let (set, faults) = proxy::tls::CertificateSet::of(&contents, None);
     let fault = |it: proxy::tls::Fault| {
         let sentence = format!("ssl_server_cert_file: {}", it.sentence);
@@ -100,12 +95,12 @@ fn certificates(settings: &Settings) -> Vec<Fault> {
 /// All faults, those that end a start first.
 pub fn find(subject: &Subject<'_>) -> Vec<Fault> {
     let mut faults = Vec::new();
-    if subject.to_make.is_some() && subject.settings.fixed.listeners.is_empty() {
+    if subject.to_make.is_some() && subject.settings.listeners.is_empty() {
         let what = "the settings have no [[listener]]: nobody could reach the director";
         faults.push(Fault::ending(Exit::Config, what));
     }
     faults.extend(subject.to_make.unwrap_or_default().iter().filter_map(place));
-    let mut listeners = subject.settings.fixed.listeners.iter();
+    let mut listeners = subject.settings.listeners.iter();
     if privileges::is_root()
         && subject.who.is_none()
         && listeners.any(|listener| listener.kind.mail().is_some())
@@ -121,7 +116,7 @@ pub fn find(subject: &Subject<'_>) -> Vec<Fault> {
     if let Err(refused) = ring::build(subject.settings, ring::SavedRing::default()) {
         faults.push(Fault::ending(refused.exit, refused.sentence));
     }
-    if let Err(failure) = preflight::reachable(subject.settings.fixed.client_limit) {
+    if let Err(failure) = preflight::reachable(subject.settings.client_limit) {
         faults.push(Fault::ending(failure.exit, failure.sentence));
     }
     let as_user = || files(subject);
@@ -184,7 +179,7 @@ fn files(subject: &Subject<'_>) -> Vec<Fault> {
     let mut faults = Vec::new();
     // Anyone who looks into it is often root, who can read everything.
     let by_whom = |mut sentence: String| {
-        let user = settings.fixed.user.as_ref();
+        let user = settings.user.as_ref();
         if let Some(user) = user.filter(|_| subject.who.is_some())
             && sentence.contains("ermission denied")
         {
@@ -192,7 +187,7 @@ fn files(subject: &Subject<'_>) -> Vec<Fault> {
         }
         sentence
     };
-    if let Err(error) = ring::certificates(settings, settings.fixed.director_self) {
+    if let Err(error) = ring::certificates(settings, settings.director_self) {
         faults.push(Fault::ending(Exit::Config, by_whom(error.to_string())));
     }
     if let Err(refused) = http::config(settings) {
@@ -232,7 +227,7 @@ fn useless(subject: &Subject<'_>) -> Vec<String> {
             said.push(format!("health_check {}: {error}", check.name));
         }
     }
-    if let Some(what) = settings.fixed.state_path.as_deref().and_then(state::look) {
+    if let Some(what) = settings.state_path.as_deref().and_then(state::look) {
         said.push(format!("state_path: {what}"));
     }
     if let Some((key, program)) = flush_program(settings)
@@ -258,15 +253,15 @@ fn useless(subject: &Subject<'_>) -> Vec<String> {
 }
 
 /// The user of the settings, where this process is another one.
-pub fn other_user(settings: &Settings) -> Option<&str> {
-    let user = settings.fixed.user.as_deref()?;
+pub fn other_user(settings: &Config) -> Option<&str> {
+    let user = settings.user.as_deref()?;
     let own = nix::unistd::geteuid();
     let is_own = privileges::account(user, Some("0")).is_ok_and(|who| who.uid == own);
     (!is_own).then_some(user)
 }
 
 /// The program that is run when a user has been moved, if its path is known before.
-fn flush_program(settings: &Settings) -> Option<(&'static str, &Path)> {
+fn flush_program(settings: &Config) -> Option<(&'static str, &Path)> {
     if let Some(program) = &settings.director_flush_command {
         return Some(("director_flush_command", program));
     }

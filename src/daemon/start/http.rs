@@ -3,16 +3,19 @@
 use super::refused::Refused;
 use crate::dovecot_master::Inherited;
 use homing_operator::http_io::Config;
+use homing_settings::ListenAddress;
 use homing_settings::ListenerKind;
-use homing_settings::{ListenAddress, Settings};
 
 /// Tokens and certificates.
-pub fn config(settings: &Settings) -> Result<Config, Refused> {
+pub fn config(settings: &homing_settings::Config) -> Result<Config, Refused> {
     Config::load(settings).map_err(|error| Refused::config(error.to_string()))
 }
 
 /// Dovecot's master may hand over sockets that the settings do not know; they need no less.
-pub fn check_handed(settings: &Settings, listeners: &[Inherited]) -> Result<(), Refused> {
+pub fn check_handed(
+    settings: &homing_settings::Config,
+    listeners: &[Inherited],
+) -> Result<(), Refused> {
     for listener in listeners {
         let ListenAddress::Tcp(address) = listener.place else {
             continue;
@@ -27,7 +30,9 @@ pub fn check_handed(settings: &Settings, listeners: &[Inherited]) -> Result<(), 
                  set http_tokens, or make it a unix_listener"
             )));
         }
-        if settings.http_tls.is_none() && settings.http_tls_required && !address.ip().is_loopback()
+        if settings.http_tls().is_none()
+            && settings.http_tls_required
+            && !address.ip().is_loopback()
         {
             return Err(Refused::config(format!(
                 "Dovecot's listener {name} is HTTP on an address, and tokens would cross the network in clear \

@@ -13,7 +13,6 @@ use homing_core::{Mono, Wall};
 use homing_director::director_tls::{Certificates, Unusable};
 use homing_net::clock;
 use homing_net::random;
-use homing_settings::Settings;
 use homing_wire::ring::{DirectorId, Drain};
 
 /// Whom a director without others takes itself for; nobody can connect to port 0.
@@ -33,18 +32,14 @@ pub struct SavedRing<'a> {
 /// The director of these settings, with its place among the others or alone.
 ///
 /// `before`: backends to begin with instead of those of the settings.
-pub fn build(settings: &Settings, before: SavedRing<'_>) -> Result<Ring, Refused> {
+pub fn build(settings: &homing_settings::Config, before: SavedRing<'_>) -> Result<Ring, Refused> {
     let SavedRing {
         backends: saved,
         gone: removed,
         drains,
     } = before;
-    let me = settings.fixed.director_self.unwrap_or(NOBODY);
-    let others = settings
-        .fixed
-        .director_servers
-        .iter()
-        .filter(|&&it| it != me);
+    let me = settings.director_self.unwrap_or(NOBODY);
+    let others = settings.director_servers.iter().filter(|&&it| it != me);
     let now = Now {
         mono: clock::mono(),
         wall: clock::wall(),
@@ -65,7 +60,7 @@ pub fn build(settings: &Settings, before: SavedRing<'_>) -> Result<Ring, Refused
         now,
     )
     .map_err(|error| Refused::config(format!("director_servers: {error}")))?;
-    if settings.fixed.director_fencing {
+    if settings.director_fencing {
         ring.enable_fencing();
     }
     if let Some(gone) = gone {
@@ -82,45 +77,41 @@ fn id(address: SocketAddr) -> DirectorId {
     }
 }
 
-fn director(settings: &Settings) -> Result<SnapshotBuilder, Refused> {
+fn director(settings: &homing_settings::Config) -> Result<SnapshotBuilder, Refused> {
     let environment = |name: &str| {
         use std::os::unix::ffi::OsStringExt;
         std::env::var_os(name).map(OsStringExt::into_vec)
     };
-    let template = Template::parse(&settings.fixed.director_username_hash, &environment)
+    let template = Template::parse(&settings.director_username_hash, &environment)
         .map_err(|error| Refused::config(format!("director_username_hash: {error}")))?;
     let config = Config {
-        expire_secs: settings.fixed.director_user_expire,
+        expire_secs: settings.director_user_expire,
         username_hash: Arc::new(template),
-        master_user_separator: settings.fixed.auth_master_user_separator,
+        master_user_separator: settings.auth_master_user_separator,
         hasher: ahash::RandomState::with_seed(random::seed() as usize),
     };
-    let seeds = settings
-        .fixed
-        .director_mail_servers
-        .iter()
-        .map(|server| Seed {
-            ip: server.ip,
-            name: server.name.as_deref(),
-            tag: &server.tag,
-            vhosts: server.vhosts,
-        });
+    let seeds = settings.director_mail_servers.iter().map(|server| Seed {
+        ip: server.ip,
+        name: server.name.as_deref(),
+        tag: &server.tag,
+        vhosts: server.vhosts,
+    });
     SnapshotBuilder::new(config, seeds)
         .map_err(|error| Refused::config(format!("director_mail_servers: {error}")))
 }
 
 /// The host names among the backends.
-pub fn names(settings: &Settings) -> HostNames {
-    let servers = settings.fixed.director_mail_servers.iter();
+pub fn names(settings: &homing_settings::Config) -> HostNames {
+    let servers = settings.director_mail_servers.iter();
     let names = HostNames::new(servers.filter_map(|server| {
         let name = server.name.as_deref()?;
         Some((name, server.tag.as_str(), server.ip))
     }));
-    names.expire_after(u64::from(settings.fixed.director_user_expire) * Mono::SECOND)
+    names.expire_after(u64::from(settings.director_user_expire) * Mono::SECOND)
 }
 
 /// What the machine needs of the settings as well; a reload changes it at once.
-pub fn limits(settings: &Settings) -> Limits {
+pub fn limits(settings: &homing_settings::Config) -> Limits {
     let number = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
     Limits {
         ping_idle: clock::nanos(settings.director_ping_idle_timeout),
@@ -137,11 +128,8 @@ pub fn limits(settings: &Settings) -> Limits {
     }
 }
 
-fn tls(settings: &Settings) -> Tls {
-    match (
-        &settings.director_ring_tls,
-        settings.director_ring_tls_required,
-    ) {
+fn tls(settings: &homing_settings::Config) -> Tls {
+    match (&settings.ring_tls(), settings.director_ring_tls_required) {
         (None, _) => Tls::Off,
         (Some(_), false) => Tls::Offered,
         (Some(_), true) => Tls::Required,
@@ -150,10 +138,10 @@ fn tls(settings: &Settings) -> Tls {
 
 /// The certificates of these settings, if there are any, and what an operator should know of them.
 pub fn certificates(
-    settings: &Settings,
+    settings: &homing_settings::Config,
     me: Option<SocketAddr>,
 ) -> Result<(Option<Arc<Certificates>>, Vec<String>), Unusable> {
-    let Some(files) = &settings.director_ring_tls else {
+    let Some(files) = &settings.ring_tls() else {
         return Ok((None, Vec::new()));
     };
     let own = me.map(|me| me.ip());

@@ -27,7 +27,7 @@ use homing_director::privileges;
 use homing_director::sessions;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{
-    self as settings, ListenAddress, ListenerKind, Loaded, Problem, Settings, Sockets,
+    self as settings, Config, ListenAddress, ListenerKind, Loaded, Problem, Sockets,
 };
 
 /// Runs as a process of its own.
@@ -51,7 +51,7 @@ pub fn run(args: &RunOptions) -> ExitCode {
             return refuse(&problems);
         }
     };
-    let level = log::start(&loaded.settings.log_level, loaded.settings.fixed.log_format);
+    let level = log::start(&loaded.settings.log_level, loaded.settings.log_format);
     let ended = level.map_err(no_log).and_then(|level| {
         warn(&loaded.warnings);
         match old {
@@ -134,7 +134,7 @@ fn load(args: &RunOptions, sockets: &Sockets) -> Result<Loaded, Vec<Problem>> {
 
 fn start(
     args: &RunOptions,
-    mut settings: Settings,
+    mut settings: Config,
     adopted: Vec<(String, OwnedFd)>,
     level: Level,
 ) -> Result<(), Refused> {
@@ -149,14 +149,14 @@ fn start(
         tracing::info!(
             "user is not set: running as {user}, since mail readers are never served as root"
         );
-        settings.fixed.user = Some(user.clone());
+        settings.user = Some(user.clone());
     }
     prepare(args, &settings, &made_by_keeper, true)?;
     state::prepare(&settings);
     sessions::open_doors(&settings, None);
     let readable = Readable {
         settings: std::path::absolute(&args.file).ok(),
-        certificate: settings.fixed.ssl_server.clone(),
+        certificate: settings.server_certificates(),
     };
     let keeper = Keeper::spawn(&made_by_keeper, &readable, &stored);
     let keeper = keeper.map_err(|error| Refused::environment(error.to_string()))?;
@@ -180,9 +180,9 @@ fn start(
         read: read_again(args, Sockets::FromSettings),
         level,
     };
-    let adjust = move |new: &mut Settings| {
+    let adjust = move |new: &mut Config| {
         override_cores(new, cores);
-        new.fixed.user = new.fixed.user.take().or(unnamed.clone());
+        new.user = new.user.take().or(unnamed.clone());
     };
     let handed = handed.into_iter();
     direct(settings, handed, origin, kept, adjust)
@@ -190,13 +190,13 @@ fn start(
 
 fn start_service(
     args: &RunOptions,
-    mut settings: Settings,
+    mut settings: Config,
     sockets: Sockets,
     service: DovecotService,
     level: Level,
 ) -> Result<(), Refused> {
     let (client_limit, few) = preflight::fitting(service.client_limit);
-    settings.fixed.client_limit = client_limit;
+    settings.client_limit = client_limit;
     http::check_handed(&settings, &service.listeners)?;
     let who = match service.restrict.account() {
         None => faults::account(&settings).map_err(|error| Refused::config(error.to_string()))?,
@@ -218,10 +218,9 @@ fn start_service(
     signals::block()
         .map_err(|error| Refused::environment(format!("signals cannot be blocked: {error}")))?;
     let user = settings
-        .fixed
         .user
         .as_deref()
-        .map(|user| (user, settings.fixed.group.as_deref()));
+        .map(|user| (user, settings.group.as_deref()));
     state::prepare_for(&settings, service.restrict.uid, service.restrict.gid);
     sessions::open_doors(&settings, service.restrict.uid);
     service
@@ -231,12 +230,12 @@ fn start_service(
     let listeners = service.listeners.into_iter();
     let listeners = listeners.map(|it| (it.kind, it.fd, it.place));
     let adjust = {
-        let (cores, base_dir) = (args.cores, settings.fixed.base_dir.clone());
-        let client_limit = settings.fixed.client_limit;
-        move |new: &mut Settings| {
+        let (cores, base_dir) = (args.cores, settings.base_dir.clone());
+        let client_limit = settings.client_limit;
+        move |new: &mut Config| {
             override_cores(new, cores);
             new.move_to(&base_dir);
-            new.fixed.client_limit = client_limit;
+            new.client_limit = client_limit;
         }
     };
     let kept = state::recall(&settings);

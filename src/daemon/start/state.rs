@@ -14,7 +14,7 @@ use homing_director::privileges;
 use homing_director::state::{self, SavedUsers, Setup, Unread};
 use homing_net::clock;
 use homing_proxy::config::{own_certificate_file, tls_list};
-use homing_settings::Settings;
+use homing_settings::Config;
 use homing_wire::health::MarkLine;
 use homing_wire::ring::Drain;
 
@@ -39,8 +39,8 @@ pub(super) struct SavedState {
 }
 
 /// Reads the file of the settings. Whatever is wrong with it is logged, and no reason not to start.
-pub(super) fn recall(settings: &Settings) -> SavedState {
-    let Some(path) = &settings.fixed.state_path else {
+pub(super) fn recall(settings: &Config) -> SavedState {
+    let Some(path) = &settings.state_path else {
         return SavedState::default();
     };
     let shown = path.display();
@@ -62,7 +62,7 @@ pub(super) fn recall(settings: &Settings) -> SavedState {
 }
 
 /// What a start has of the director that it takes over: as of a file made just now. Users are taken out of it.
-pub(super) fn taken_over(settings: &Settings, saved: &mut Saved) -> SavedState {
+pub(super) fn taken_over(settings: &Config, saved: &mut Saved) -> SavedState {
     let saved = Saved {
         head: saved.head.clone(),
         backends: std::mem::take(&mut saved.backends),
@@ -74,21 +74,21 @@ pub(super) fn taken_over(settings: &Settings, saved: &mut Saved) -> SavedState {
     kept(settings, Some(saved))
 }
 
-fn kept(settings: &Settings, mut saved: Option<Saved>) -> SavedState {
+fn kept(settings: &Config, mut saved: Option<Saved>) -> SavedState {
     let gone = saved.as_mut().map(|saved| std::mem::take(&mut saved.gone));
     let drains = saved
         .as_mut()
         .map(|saved| std::mem::take(&mut saved.drains));
     saved.iter().for_each(tell_flushes);
     let settled = Arc::new(AtomicBool::new(saved.is_none()));
-    let setup = settings.fixed.state_path.as_ref().map(|path| Setup {
+    let setup = settings.state_path.as_ref().map(|path| Setup {
         path: path.clone(),
         interval: settings.state_interval,
         head: Head {
             created: clock::wall(),
-            expire_secs: settings.fixed.director_user_expire,
-            username_hash: settings.fixed.director_username_hash.clone(),
-            master_user_separator: settings.fixed.auth_master_user_separator,
+            expire_secs: settings.director_user_expire,
+            username_hash: settings.director_username_hash.clone(),
+            master_user_separator: settings.auth_master_user_separator,
             listed: Some(listed(settings)),
         },
         settled: Arc::clone(&settled),
@@ -129,20 +129,20 @@ fn marks(saved: &Saved) -> Vec<MarkLine> {
 }
 
 fn take(
-    settings: &Settings,
+    settings: &Config,
     mut saved: Saved,
     settled: Arc<AtomicBool>,
 ) -> (Vec<SavedBackend>, Option<SavedUsers>) {
-    let hash = &settings.fixed.director_username_hash;
+    let hash = &settings.director_username_hash;
     let mut users = Vec::new();
-    match saved.misfit(hash, settings.fixed.auth_master_user_separator) {
+    match saved.misfit(hash, settings.auth_master_user_separator) {
         Some(why) => tracing::warn!("state: its users are not used: {why}"),
         None => {
             let of = |(backend, its): (&SavedBackend, _)| (backend.ip, its);
             users.extend(saved.backends.iter().zip(saved.users).map(of));
         }
     }
-    if settings.fixed.director_servers.len() < 2 {
+    if settings.director_servers.len() < 2 {
         carry_out(settings, &mut saved.backends, saved.head.listed.as_deref());
     }
     // Those of a backend with another tag are other users.
@@ -163,8 +163,8 @@ fn take(
 }
 
 /// `director_mail_servers`, to be compared with what it is at the next start.
-pub(super) fn listed(settings: &Settings) -> Vec<Listed> {
-    let servers = settings.fixed.director_mail_servers.iter();
+pub(super) fn listed(settings: &Config) -> Vec<Listed> {
+    let servers = settings.director_mail_servers.iter();
     let listed = servers.map(|server| Listed {
         ip: server.ip,
         name: server.name.clone(),
@@ -176,7 +176,7 @@ pub(super) fn listed(settings: &Settings) -> Vec<Listed> {
 
 /// Without a ring nobody else says what the backends are: what was changed in the settings since they were last
 /// read is an order. In a ring that would be one for each director, at the time of its restart.
-fn carry_out(settings: &Settings, backends: &mut Vec<SavedBackend>, before: Option<&[Listed]>) {
+fn carry_out(settings: &Config, backends: &mut Vec<SavedBackend>, before: Option<&[Listed]>) {
     let Some(before) = before else {
         tracing::info!(
             "state: the file does not say what director_mail_servers was: the saved backends stay as they are, \
@@ -191,7 +191,7 @@ fn carry_out(settings: &Settings, backends: &mut Vec<SavedBackend>, before: Opti
 }
 
 /// What the log says of it.
-fn tell(settings: &Settings, saved: &Saved) {
+fn tell(settings: &Config, saved: &Saved) {
     let backends = counted(saved.backends.len(), "backend");
     let users = counted(saved.user_count(), "user");
     match saved.age(clock::wall()) {
@@ -199,7 +199,7 @@ fn tell(settings: &Settings, saved: &Saved) {
             "state: {backends} and {users}, from the future: the clock was set back. Its \
              users count as seen now"
         ),
-        Some(age) if age > settings.fixed.director_user_expire.into() => tracing::warn!(
+        Some(age) if age > settings.director_user_expire.into() => tracing::warn!(
             "state: {backends} and {users}, {age} s old: users have expired since \
              (director_user_expire)"
         ),
@@ -212,11 +212,11 @@ fn tell(settings: &Settings, saved: &Saved) {
 /// Says in what the backends are not those of the settings file; removed ones are returned, and when that was,
 /// if it is known.
 pub(super) fn differences(
-    settings: &Settings,
+    settings: &Config,
     saved: &[SavedBackend],
     removed: &[(IpAddr, Wall)],
 ) -> Vec<(IpAddr, Wall)> {
-    let servers = &settings.fixed.director_mail_servers;
+    let servers = &settings.director_mail_servers;
     let mut lines = Vec::new();
     let mut gone = removed.to_vec();
     for server in servers {
@@ -258,16 +258,16 @@ pub(super) fn differences(
 }
 
 /// Before the process becomes the user of the settings.
-pub(super) fn prepare(settings: &Settings) {
-    let user = settings.fixed.user.as_deref();
+pub(super) fn prepare(settings: &Config) {
+    let user = settings.user.as_deref();
     // An unknown user is reported when the process should become that.
-    let who = user.and_then(|user| privileges::account(user, settings.fixed.group.as_deref()).ok());
+    let who = user.and_then(|user| privileges::account(user, settings.group.as_deref()).ok());
     let uid = who.as_ref().map(|who| who.uid.as_raw());
     prepare_for(settings, uid, who.map(|who| who.gid.as_raw()));
 }
 
 /// As [`prepare`], for a known user.
-pub(super) fn prepare_for(settings: &Settings, uid: Option<u32>, gid: Option<u32>) {
+pub(super) fn prepare_for(settings: &Config, uid: Option<u32>, gid: Option<u32>) {
     let ids = match (uid, gid) {
         (Some(uid), Some(gid)) if privileges::is_root() => {
             Some((Uid::from_raw(uid), Gid::from_raw(gid)))
@@ -275,7 +275,7 @@ pub(super) fn prepare_for(settings: &Settings, uid: Option<u32>, gid: Option<u32
         _ => None,
     };
     let files = [
-        settings.fixed.state_path.clone(),
+        settings.state_path.clone(),
         tls_list(settings),
         own_certificate_file(settings),
     ];

@@ -11,13 +11,13 @@ use crate::keeper::{KeeperEvent, messages};
 use crate::takeover::give::Program;
 use crate::takeover::take::OldProcess;
 use homing_core::state::Head;
-use homing_settings::{Listener, Settings, Sockets, place_text};
+use homing_settings::{Config, Listener, Sockets, place_text};
 use homing_wire::takeover::Offer;
 
 /// Takes over, and directs until told to stop.
 pub(super) fn take_over(
     args: &RunOptions,
-    settings: Settings,
+    settings: Config,
     mut old: OldProcess,
     level: Level,
 ) -> Result<(), Refused> {
@@ -46,18 +46,14 @@ pub(super) fn take_over(
         read: read_again(args, Sockets::FromSettings),
         level,
     };
-    let adjust = move |new: &mut Settings| override_cores(new, cores);
+    let adjust = move |new: &mut Config| override_cores(new, cores);
     direct(settings, handed.into_iter(), origin, kept_state, adjust)
 }
 
 type Ready = (Vec<Listener>, Vec<Listener>);
 
 /// Everything that may fail, while the other process serves on.
-fn get_ready(
-    args: &RunOptions,
-    settings: &Settings,
-    old: &mut OldProcess,
-) -> Result<Ready, Refused> {
+fn get_ready(args: &RunOptions, settings: &Config, old: &mut OldProcess) -> Result<Ready, Refused> {
     // The listeners are there.
     prepare(args, settings, &[], false)?;
     drop_privileges(settings)?;
@@ -68,16 +64,16 @@ fn get_ready(
 }
 
 /// How another process will take over from this one.
-pub(super) fn succession(settings: &Settings) -> Result<Succession, Refused> {
+pub(super) fn succession(settings: &Config) -> Result<Succession, Refused> {
     let program = Program::this()
         .map_err(|error| Refused::environment(format!("cannot read /proc/self/exe: {error}")))?;
     Ok(Succession {
         program,
         head: Head {
             created: homing_net::clock::wall(),
-            expire_secs: settings.fixed.director_user_expire,
-            username_hash: settings.fixed.director_username_hash.clone(),
-            master_user_separator: settings.fixed.auth_master_user_separator,
+            expire_secs: settings.director_user_expire,
+            username_hash: settings.director_username_hash.clone(),
+            master_user_separator: settings.auth_master_user_separator,
             listed: Some(super::state::listed(settings)),
         },
     })
@@ -86,10 +82,10 @@ pub(super) fn succession(settings: &Settings) -> Result<Succession, Refused> {
 /// The listeners of the settings: those of the keeper, and others. They must be the running director's: its
 /// keeper knows no others, and only root could make them.
 fn same_listeners(
-    settings: &Settings,
+    settings: &Config,
     offer: &Offer,
 ) -> Result<(Vec<Listener>, Vec<Listener>), String> {
-    let mut kept = settings.fixed.listeners.clone();
+    let mut kept = settings.listeners.clone();
     let mut handed = Vec::new();
     let other = "the listeners of the settings are not those of the running director: restart it";
     for place in &offer.handed {
@@ -116,8 +112,10 @@ mod tests {
     fn listeners_must_be_the_same_but_for_their_order_among_those_of_others() {
         use ListenerKind::{Admin, Login, Userdb};
         let of = |listeners: &[Listener]| {
-            let mut settings = Settings::default();
-            settings.fixed.listeners = listeners.to_vec();
+            let settings = Config {
+                listeners: listeners.to_vec(),
+                ..Default::default()
+            };
             settings
         };
         let (login, userdb) = (at(Login, "/a", 0o666), at(Userdb, "/b", 0o600));

@@ -10,7 +10,7 @@ use crate::director_tls::Certificates;
 use homing_core::health::{Plan, Policy, Row};
 use homing_core::ring::Ticket;
 use homing_net::mailbox::Mailbox;
-use homing_settings::{HealthCheck, ListenAddress, ListenerKind, Settings};
+use homing_settings::{HealthCheck, ListenAddress, ListenerKind};
 use homing_wire::health::MarkLine;
 use homing_wire::ring::DirectorId;
 
@@ -33,7 +33,10 @@ pub struct Config {
 
 impl Config {
     /// That of these settings.
-    pub fn of(settings: &Settings, certificates: Option<Arc<Certificates>>) -> Config {
+    pub fn of(
+        settings: &homing_settings::Config,
+        certificates: Option<Arc<Certificates>>,
+    ) -> Config {
         let nanos = homing_net::clock::nanos;
         let plan = |check: &HealthCheck| Plan {
             name: check.name.clone(),
@@ -55,7 +58,7 @@ impl Config {
             relapse_wait: nanos(settings.health_relapse_wait),
             act: settings.health_act,
         };
-        let mut listeners = settings.fixed.listeners.iter();
+        let mut listeners = settings.listeners.iter();
         let port = listeners.find_map(|listener| match listener.place {
             ListenAddress::Tcp(address) if listener.kind == ListenerKind::Health => {
                 Some(address.port())

@@ -23,7 +23,7 @@ use homing_net::mailbox::Mailbox;
 use homing_net::threads::{self, Cpus};
 use homing_proxy::registry::Registry;
 use homing_settings::mail::{serves_mail, serves_only_mail};
-use homing_settings::{FlushUri, KickService, Settings};
+use homing_settings::{FlushUri, KickService};
 
 mod flush;
 mod listing;
@@ -60,7 +60,7 @@ pub struct Config {
 
 impl Config {
     /// From the settings. `own`: the sessions of Homing's own proxy.
-    pub fn of(settings: &Settings, own: Arc<Registry>) -> Config {
+    pub fn of(settings: &homing_settings::Config, own: Arc<Registry>) -> Config {
         let serves_mail = serves_mail(settings);
         // Readers who all come to Homing itself have no sessions at anybody else's processes.
         let service = match settings.kick_service {
@@ -71,7 +71,7 @@ impl Config {
         // A percent sign in a program's name is one.
         let command = command.map(|path| path.display().to_string().replace('%', "%%"));
         Config {
-            base_dir: settings.fixed.base_dir.clone(),
+            base_dir: settings.base_dir.clone(),
             service,
             script: settings
                 .director_flush_socket
@@ -86,14 +86,14 @@ impl Config {
     }
 }
 
-fn master_users(settings: &Settings) -> Option<Names> {
+fn master_users(settings: &homing_settings::Config) -> Option<Names> {
     let environment = |name: &str| {
         use std::os::unix::ffi::OsStringExt;
         std::env::var_os(name).map(OsStringExt::into_vec)
     };
-    let separator = settings.fixed.auth_master_user_separator?;
+    let separator = settings.auth_master_user_separator?;
     // Anyone who places users has refused a wrong one.
-    let template = Template::parse(&settings.fixed.director_username_hash, &environment).ok()?;
+    let template = Template::parse(&settings.director_username_hash, &environment).ok()?;
     Some(Names {
         template: Arc::new(template),
         separator,

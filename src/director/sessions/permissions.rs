@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use nix::unistd::{AccessFlags, access};
 
 use crate::privileges;
-use homing_settings::{KickService, Settings};
+use homing_settings::{Config, KickService};
 
 /// Sockets in base_dir, in the order in which they are tried.
 pub(super) fn names(service: KickService) -> &'static [&'static str] {
@@ -37,14 +37,14 @@ fn directories(base_dir: &Path) -> Vec<PathBuf> {
 }
 
 /// As root: lets the user that this process becomes end sessions. `uid`: who that is, if not the settings' `user`.
-pub fn open_doors(settings: &Settings, uid: Option<u32>) {
-    let who = |user: &String| privileges::account(user, settings.fixed.group.as_deref()).ok();
-    let of_settings = || Some(settings.fixed.user.as_ref().and_then(who)?.uid.as_raw());
+pub fn open_doors(settings: &Config, uid: Option<u32>) {
+    let who = |user: &String| privileges::account(user, settings.group.as_deref()).ok();
+    let of_settings = || Some(settings.user.as_ref().and_then(who)?.uid.as_raw());
     let Some(uid) = uid.or_else(of_settings).filter(|_| privileges::is_root()) else {
         return;
     };
     // A later error names each path that is still closed.
-    if let Err(error) = open(&settings.fixed.base_dir, uid) {
+    if let Err(error) = open(&settings.base_dir, uid) {
         tracing::warn!("a directory of Dovecot's cannot be given away: {error}");
     }
 }

@@ -15,7 +15,7 @@ use homing_director::director_tls::Unusable;
 use homing_director::director_tls::certificates::{certificates, certified_key, read};
 use homing_net::key_exchange::ServerConfigs;
 use homing_settings::mail::serves_mail;
-use homing_settings::{HttpTls, Settings, table};
+use homing_settings::{HttpTls, table};
 
 const TOKENS: &str = "http_tokens";
 const CERT: &str = "http_tls_cert";
@@ -51,9 +51,9 @@ impl Config {
     ///
     /// # Errors
     /// One of them cannot be used.
-    pub fn load(settings: &Settings) -> Result<Config, Unusable> {
+    pub fn load(settings: &homing_settings::Config) -> Result<Config, Unusable> {
         let tokens = settings.http_tokens.as_deref();
-        let shown = |spec: &table::Spec| Setting {
+        let shown = |spec: &&table::Spec| Setting {
             name: spec.name,
             value: spec.show(settings),
             default: spec.default,
@@ -62,8 +62,8 @@ impl Config {
         };
         Ok(Config {
             tokens: tokens.map(tokens_of).transpose()?.unwrap_or_default(),
-            tls: settings.http_tls.as_ref().map(tls_of).transpose()?,
-            stay: settings.fixed.director_user_expire.into(),
+            tls: settings.http_tls().as_ref().map(tls_of).transpose()?,
+            stay: settings.director_user_expire.into(),
             users_max: settings.user_table_limit,
             auth_userdb: settings.auth_userdb_path.clone(),
             serves_mail: serves_mail(settings),

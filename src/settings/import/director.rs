@@ -2,8 +2,7 @@
 
 use super::conf::Section;
 use super::{Import, ImportError, Note, NoteKind, write};
-use crate::document::in_range;
-use crate::kinds::{self, Value};
+use crate::key;
 use crate::resolve::check_username_hash;
 use crate::table::{self, TABLE};
 
@@ -16,13 +15,13 @@ pub(super) fn import(
     consistent_hashing(import, name, version)?;
     username_hash(import.root)?;
     for spec in TABLE {
-        if spec.name == "auth_master_user_separator" {
+        if spec.name == key::auth_master_user_separator.name {
             separator(import);
-        } else if spec.name == "client_limit" {
+        } else if spec.name == key::client_limit.name {
             client_limit(import);
-        } else if spec.name == "user" {
+        } else if spec.name == key::user.name {
             user(import);
-        } else if spec.name.starts_with("director_") || spec.name == "base_dir" {
+        } else if spec.name.starts_with("director_") || spec.name == key::base_dir.name {
             setting(import, spec);
         }
     }
@@ -142,7 +141,7 @@ fn separator(import: &mut Import<'_>) {
     if value.is_ascii() {
         import
             .settings
-            .push(("auth_master_user_separator", write::string(&value)));
+            .push((key::auth_master_user_separator.name, write::string(&value)));
     } else {
         import.note(
             NoteKind::Dropped,
@@ -173,7 +172,7 @@ pub(super) fn user(import: &mut Import<'_>) {
         Some(set) if !set.value.is_empty() => &set.value,
         _ => internal,
     };
-    import.settings.push(("user", write::string(user)));
+    import.settings.push((key::user.name, write::string(user)));
 }
 
 fn client_limit(import: &mut Import<'_>) {
@@ -184,11 +183,11 @@ fn client_limit(import: &mut Import<'_>) {
     let Some(value) = own.or(import.root.get("default_client_limit")) else {
         return;
     };
-    let spec = table::find("client_limit").expect("in the table");
-    let number = kinds::uint(value, spec.max);
-    match number.and_then(|n| in_range(spec, Value::Uint(n)).map(|_| n)) {
+    match key::client_limit.number(value) {
         // Not as it was written: TOML's numbers have no leading zeros.
-        Ok(number) => import.settings.push(("client_limit", number.to_string())),
+        Ok(number) => import
+            .settings
+            .push((key::client_limit.name, number.to_string())),
         Err(wrong) => import.note(NoteKind::Dropped, format!("client_limit: {wrong}")),
     }
 }

@@ -22,7 +22,6 @@ mod write;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use super::document::in_range;
 use super::kinds::{self, Kind};
 use super::network::Anything;
 use super::resolve::Sockets;
@@ -241,12 +240,7 @@ impl Import<'_> {
     /// Whether a value is valid here. If not there is a note.
     fn is_valid(&mut self, spec: &Spec, set: &Set) -> bool {
         let value = &set.value;
-        let wrong = match spec.kind {
-            Kind::List => None,
-            kind => kinds::parse(kind, value, spec.max)
-                .and_then(|v| in_range(spec, v))
-                .err(),
-        };
+        let wrong = spec.check(value).err();
         if let Some(wrong) = &wrong {
             let text = format!(
                 "{}: {} = {value}: {wrong}; the default is used",

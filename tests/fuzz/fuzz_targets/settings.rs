@@ -29,7 +29,7 @@ impl Network for Stub {
 
 fuzz_target!(|text: &str| {
     match parse(Path::new("fuzz.toml"), text, &Stub, &Sockets::FromSettings) {
-        Ok(loaded) => assert!(loaded.settings.fixed.director_user_expire >= 10),
+        Ok(loaded) => assert!(loaded.settings.director_user_expire >= 10),
         Err(problems) => {
             assert!(!problems.is_empty());
             for problem in problems {
