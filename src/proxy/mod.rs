@@ -31,6 +31,7 @@
 //! | `accept_pause` | listening sockets that accept nobody for a while |
 //! | [`tls`], [`certificate_files`] | certificates, and the files that they are in |
 //! | `backend_link` | how backends are reached, and which certificates they must have |
+//! | `token` | what each socket belongs to |
 //! | `worker` | one thread's loop |
 //!
 //! Each serving core has one thread with a driver ([`homing_net::driver`]). All accept from the same listeners. A
@@ -67,6 +68,7 @@ mod secured;
 pub mod session_limit;
 mod shutdown;
 pub mod tls;
+mod token;
 mod unreachable;
 mod worker;
 

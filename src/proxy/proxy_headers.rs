@@ -14,14 +14,13 @@ use slab::Slab;
 
 use super::Service;
 use super::origin::Peer;
+use super::token::Token;
 use homing_core::Mono;
 use homing_net::driver::{Driver, Sock};
 use homing_settings::Haproxy;
 
-/// Owners of these sockets begin here. Those of mail readers are far below, and those of `checks` above.
-pub(super) const FIRST_OWNER: u32 = 1 << 30;
 /// Connections that may wait for their header. A load balancer sends it with its first packet.
-const PLACES: usize = 4096;
+const MAX_WAITING_HEADERS: usize = 4096;
 
 struct Arrival {
     fd: OwnedFd,
@@ -71,7 +70,7 @@ impl Arrivals {
                 return None;
             }
         };
-        if self.waiting.len() >= PLACES {
+        if self.waiting.len() >= MAX_WAITING_HEADERS {
             complain(
                 &service,
                 balancer,
@@ -80,7 +79,7 @@ impl Arrivals {
             return None;
         }
         let place = self.waiting.vacant_entry();
-        let owner = FIRST_OWNER + place.key() as u32;
+        let owner = Token::Balancer(place.key()).into();
         let sock = io.watch(fd.try_clone().ok()?, owner).ok()?;
         if !is_partial {
             io.read(sock);
@@ -97,8 +96,7 @@ impl Arrivals {
     }
 
     /// Something has come, or the load balancer has gone.
-    pub fn readable(&mut self, owner: u32, io: &mut dyn Driver) -> Option<Known> {
-        let key = (owner - FIRST_OWNER) as usize;
+    pub fn readable(&mut self, key: usize, io: &mut dyn Driver) -> Option<Known> {
         let arrival = self.waiting.get_mut(key)?;
         match look(&arrival.fd) {
             Look::Partial(false) => {

@@ -220,7 +220,7 @@ impl Relay {
                 | Event::Readable(owner)
                 | Event::Connected(owner)
                 | Event::Sent(owner)
-                | Event::Deaf(owner)
+                | Event::WriteClosed(owner)
                 | Event::Ended(owner, _) => owner,
                 event => return Some(event),
             };
@@ -244,9 +244,9 @@ impl Relay {
             Event::Received(_) => forward::from_client(conn, id, &mut **io, cx),
             Event::Readable(_) => forward::from_notifier(conn, &**io, cx),
             // Its last words come first, as soon as the client takes them.
-            Event::Deaf(_) if is_auth => Next::Open,
+            Event::WriteClosed(_) if is_auth => Next::Open,
             Event::Ended(..) if is_auth => forward::auth_ended(conn, cx),
-            Event::Ended(..) | Event::Deaf(_) => Next::Close,
+            Event::Ended(..) | Event::WriteClosed(_) => Next::Close,
             _ => Next::Open,
         };
         self.go_on(id, next);

@@ -178,7 +178,7 @@ impl Worker {
                 | Event::Received(owner)
                 | Event::Readable(owner)
                 | Event::Sent(owner)
-                | Event::Deaf(owner)
+                | Event::WriteClosed(owner)
                 | Event::Ended(owner, _) => self.happened(owner, &event),
                 Event::Unlistened(_) => {}
             }

@@ -285,7 +285,7 @@ impl<M: Machine> RingIo<M> {
                 return;
             }
             // The turn looks at all that wait for their peers.
-            Event::Sent(_) | Event::Deaf(_) => return,
+            Event::Sent(_) | Event::WriteClosed(_) => return,
             Event::Connected(id) | Event::Received(id) | Event::Ended(id, _) => {
                 ConnId(u64::from(id))
             }

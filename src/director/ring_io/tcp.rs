@@ -75,7 +75,7 @@ impl Conn {
     /// unsent. Returns the number of bytes.
     fn write_now(&self, bytes: &[u8], io: &dyn Driver) -> usize {
         let mut sent = 0;
-        while sent < bytes.len() && io.waiting(self.sock) == 0 && !io.is_deaf(self.sock) {
+        while sent < bytes.len() && io.waiting(self.sock) == 0 && !io.is_write_closed(self.sock) {
             match write(io.fd(self.sock), &bytes[sent..]) {
                 // If the peer is gone the driver finds out.
                 None | Some(0) => break,
@@ -88,7 +88,7 @@ impl Conn {
     /// Tries once to send `rest`, and closes. Received bytes are read away first: with unread ones the kernel would
     /// reset the connection, and take back what is on its way.
     pub fn close(mut self, mut rest: Vec<u8>, io: &mut dyn Driver) {
-        if !self.dialling && !io.is_deaf(self.sock) {
+        if !self.dialling && !io.is_write_closed(self.sock) {
             self.link.seal_last(&mut rest);
             self.write_now(&rest, io);
             let mut away = vec![0; LAST_READ];

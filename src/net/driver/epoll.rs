@@ -56,11 +56,11 @@ struct Slot {
     /// Epoll tells when it can be written to.
     tells_writable: bool,
     /// It takes nothing more. What it has said can still be read.
-    deaf: bool,
+    write_closed: bool,
     /// Since it has left too much unread.
     flooded: bool,
     /// That was told.
-    told_deaf: bool,
+    told_write_closed: bool,
     /// It has a place in the queue.
     queued: bool,
     /// Its end was told.
@@ -125,9 +125,9 @@ impl EpollDriver {
             hung_up: false,
             writable: false,
             tells_writable: dialling,
-            deaf: false,
+            write_closed: false,
             flooded: false,
-            told_deaf: false,
+            told_write_closed: false,
             queued: false,
             ended: false,
             out: None,
@@ -212,8 +212,8 @@ impl EpollDriver {
             && let Some(out) = &mut slot.out
         {
             slot.writable = false;
-            slot.deaf = !out.flush(slot.fd.as_fd());
-            if slot.deaf || out.len() == 0 {
+            slot.write_closed = !out.flush(slot.fd.as_fd());
+            if slot.write_closed || out.len() == 0 {
                 slot.out = None;
                 let owner = slot.owner;
                 self.queue(sock);
@@ -221,10 +221,11 @@ impl EpollDriver {
             }
         }
         if !slot.reads {
-            let is_news = slot.deaf && !std::mem::replace(&mut slot.told_deaf, slot.deaf);
-            return is_news.then_some(Event::Deaf(slot.owner));
+            let is_news = slot.write_closed
+                && !std::mem::replace(&mut slot.told_write_closed, slot.write_closed);
+            return is_news.then_some(Event::WriteClosed(slot.owner));
         }
-        if !slot.readable && !slot.deaf {
+        if !slot.readable && !slot.write_closed {
             return None;
         }
         if slot.watched {
@@ -239,13 +240,13 @@ impl EpollDriver {
                 slot.reads = false;
                 // The end that was told comes behind the bytes.
                 slot.readable = count == self.buffer.len() || slot.hung_up;
-                let (owner, deaf) = (slot.owner, slot.deaf);
-                if deaf {
+                let (owner, write_closed) = (slot.owner, slot.write_closed);
+                if write_closed {
                     self.queue(sock);
                 }
                 Some(Event::Received(owner))
             }
-            Read::Empty if slot.deaf => self.end(sock, None),
+            Read::Empty if slot.write_closed => self.end(sock, None),
             Read::Empty => {
                 slot.readable = false;
                 None
@@ -256,7 +257,7 @@ impl EpollDriver {
 
     fn look_at_dial(&mut self, sock: Sock) -> Option<Event> {
         let slot = &mut self.slots[sock.at()];
-        if slot.deaf {
+        if slot.write_closed {
             return self.end(sock, Some(too_late()));
         }
         if !slot.writable {
@@ -285,7 +286,7 @@ impl EpollDriver {
         slot.reads = false;
         slot.readable = false;
         // The end says that as well.
-        slot.told_deaf |= slot.deaf;
+        slot.told_write_closed |= slot.write_closed;
         let told = std::mem::replace(&mut slot.ended, true);
         let error = error.or_else(|| slot.flooded.then(unread));
         (!told).then_some(Event::Ended(slot.owner, error))
@@ -294,7 +295,7 @@ impl EpollDriver {
     /// Sends what the kernel takes now; the rest waits until it takes more.
     fn put(&mut self, sock: Sock, bytes: &[u8]) {
         let slot = &mut self.slots[sock.at()];
-        if slot.deaf || bytes.is_empty() {
+        if slot.write_closed || bytes.is_empty() {
             return;
         }
         let fd = slot.fd.as_fd();
@@ -304,7 +305,7 @@ impl EpollDriver {
                 return out.hold(bytes);
             }
             hang_up(&slot.fd);
-            (slot.deaf, slot.flooded, slot.out) = (true, true, None);
+            (slot.write_closed, slot.flooded, slot.out) = (true, true, None);
             return self.queue(sock);
         }
         match write(fd, bytes) {
@@ -319,7 +320,7 @@ impl EpollDriver {
                 }
             }
             None => {
-                slot.deaf = true;
+                slot.write_closed = true;
                 self.queue(sock);
             }
         }
@@ -442,8 +443,8 @@ impl Driver for EpollDriver {
         out.map_or(0, Outbox::capacity)
     }
 
-    fn is_deaf(&self, sock: Sock) -> bool {
-        self.slots[sock.at()].deaf
+    fn is_write_closed(&self, sock: Sock) -> bool {
+        self.slots[sock.at()].write_closed
     }
 
     fn close(&mut self, sock: Sock) {
@@ -475,7 +476,7 @@ impl Driver for EpollDriver {
             self.note(self.events[at]);
         }
         for sock in self.dials.take_late() {
-            self.slots[sock.at()].deaf = true;
+            self.slots[sock.at()].write_closed = true;
             self.queue(sock);
         }
         if self.full.is_some_and(|until| clock::mono() >= until) {

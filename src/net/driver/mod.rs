@@ -75,7 +75,7 @@ pub enum Event {
     /// All that was to be sent is with the kernel. Told to an owner that asked how much waits.
     Sent(u32),
     /// The other side takes nothing more, and nobody reads what it has said: that may still be done.
-    Deaf(u32),
+    WriteClosed(u32),
     /// The other side has finished, or is gone. Nothing more comes from it.
     Ended(u32, Option<io::Error>),
 }
@@ -159,7 +159,7 @@ pub trait Driver {
     }
 
     /// Whether it takes nothing more: the other side is gone.
-    fn is_deaf(&self, sock: Sock) -> bool;
+    fn is_write_closed(&self, sock: Sock) -> bool;
 
     /// Closes a socket. Nothing more is told about it, and what waits is not sent.
     fn close(&mut self, sock: Sock);

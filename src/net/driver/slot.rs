@@ -67,7 +67,7 @@ pub struct Slot {
     /// There were more bytes than it could give.
     pub nonempty: bool,
     /// It takes nothing more. What it has said can still be read.
-    pub deaf: bool,
+    pub write_closed: bool,
     /// Since it has left too much unread.
     pub flooded: bool,
     /// Its end was told.
@@ -92,7 +92,7 @@ impl Slot {
             asked: false,
             reads_ahead: false,
             nonempty: false,
-            deaf: false,
+            write_closed: false,
             flooded: false,
             ended: false,
             closing: false,

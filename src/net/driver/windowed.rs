@@ -252,8 +252,8 @@ impl Driver for WindowedDriver {
         self.inner.bound(most);
     }
 
-    fn is_deaf(&self, sock: Sock) -> bool {
-        self.inner.is_deaf(sock)
+    fn is_write_closed(&self, sock: Sock) -> bool {
+        self.inner.is_write_closed(sock)
     }
 
     fn gather(&mut self, longest: Duration) {

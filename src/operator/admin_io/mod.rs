@@ -205,7 +205,7 @@ impl AdminIo {
             Event::Connected(id)
             | Event::Received(id)
             | Event::Sent(id)
-            | Event::Deaf(id)
+            | Event::WriteClosed(id)
             | Event::Ended(id, _) => id,
         };
         let Some(conn) = self.conns.get_mut(&id) else {
@@ -430,7 +430,7 @@ impl AdminIo {
             return;
         };
         // A client that is gone reads none of them.
-        if !self.io.is_deaf(conn.sock) && list.write(ROWS_PER_STEP, conn.session.out()) {
+        if !self.io.is_write_closed(conn.sock) && list.write(ROWS_PER_STEP, conn.session.out()) {
             return;
         }
         conn.session.end_list();

@@ -101,7 +101,7 @@ impl Call {
         match event {
             Event::Connected(_) => self.connected(io),
             Event::Received(_) => self.received(io),
-            Event::Deaf(_) | Event::Ended(..) if self.verdict.is_none() => {
+            Event::WriteClosed(_) | Event::Ended(..) if self.verdict.is_none() => {
                 let has_more = match &self.server().map(|it| &it.place) {
                     Some(ServerAddress::Tcp { addresses, .. }) => self.address < addresses.len(),
                     _ => false,

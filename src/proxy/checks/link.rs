@@ -127,7 +127,7 @@ impl Link {
                     io.read(sock);
                 }
             }
-            Event::Deaf(_) | Event::Ended(..) => self.lost(&ended(&event), io),
+            Event::WriteClosed(_) | Event::Ended(..) => self.lost(&ended(&event), io),
             _ => {}
         }
     }

@@ -15,6 +15,7 @@ use slab::Slab;
 
 use super::Service;
 use super::password_check::PasswordCheck;
+use crate::token::Token;
 use homing_core::Mono;
 use homing_net::driver::{Driver, Event};
 use homing_net::io::UnixAddress;
@@ -26,9 +27,6 @@ mod link;
 use call::Call;
 use link::Link;
 
-/// Owners of sockets that belong here have this bit; no connection of a reader has.
-const OURS: u32 = 1 << 31;
-
 /// Numbers of processes are below.
 const LEAST_NUMBER: u32 = 1 << 30;
 
@@ -38,11 +36,6 @@ pub(super) struct Ticket {
     /// What the thread calls the connection.
     pub conn: usize,
     number: u64,
-}
-
-/// Whether a socket with this owner belongs here.
-pub(super) fn is_ours(owner: u32) -> bool {
-    owner & OURS != 0
 }
 
 /// Who is asked.
@@ -101,7 +94,7 @@ impl Checks {
                 let key = entry.key();
                 let question = (Arc::clone(credentials), attempt);
                 let service = Arc::clone(service);
-                let call = Call::new(ticket, service, about, question, owner(key));
+                let call = Call::new(ticket, service, about, question, Token::Auth(key).into());
                 entry.insert(Peer::Call(call));
                 if let Peer::Call(call) = &mut self.peers[key] {
                     call.dial(io, now);
@@ -138,7 +131,7 @@ impl Checks {
         let key = known.next().map(|(key, _)| key).unwrap_or_else(|| {
             let entry = self.peers.vacant_entry();
             let key = entry.key();
-            let link = Link::new(address.clone(), owner(key));
+            let link = Link::new(address.clone(), Token::Auth(key).into());
             entry.insert(Peer::Link(Box::new(link)));
             key
         });
@@ -168,8 +161,7 @@ impl Checks {
     }
 
     /// Something happened to a socket that belongs here.
-    pub fn happened(&mut self, owner: u32, event: Event, io: &mut dyn Driver, now: Mono) {
-        let key = (owner & !OURS) as usize;
+    pub fn happened(&mut self, key: usize, event: Event, io: &mut dyn Driver, now: Mono) {
         match self.peers.get_mut(key) {
             Some(Peer::Link(link)) => link.happened(event, io, now),
             Some(Peer::Call(call)) => call.happened(event, io, now),
@@ -225,10 +217,6 @@ impl Checks {
 /// For a connection to Dovecot's auth, which takes each number once at a time.
 pub(super) fn number() -> u32 {
     LEAST_NUMBER | seed() as u32 >> 2
-}
-
-fn owner(key: usize) -> u32 {
-    OURS | key as u32
 }
 
 /// Why a connection ended, in words.

@@ -15,6 +15,7 @@ use super::{
 use crate::backend_link::BackendLink;
 use crate::login_turns::Progress;
 use crate::placement::{Claimed, UserBackend};
+use crate::token::Token;
 use homing_core::UserKey;
 use homing_net::tcp::{self, has_closed};
 use homing_net::{Stream, Tls};
@@ -117,7 +118,7 @@ impl Conn {
         let now = context.now;
         // In this order. A move changes the user table, and then looks for sessions: so either the claim sees the move, or
         // the move sees the session.
-        let entered = relay::enter(&login.session, &self.service, self.owner, context);
+        let entered = relay::enter(&login.session, &self.service, self.key, context);
         let claimed = context.placement.claim(key, backend, port, now);
         login.entered = entered.filter(|_| matches!(claimed, Claimed::Now(Claim::Granted)));
         match claimed {
@@ -173,7 +174,12 @@ impl Conn {
             if context.placement.permit().is_lease() {
                 tcp::set_send_limit(fd.as_fd(), FENCED_SEND_LIMIT);
             }
-            context.io.dial(fd, place.address, until, self.owner + 1)
+            context.io.dial(
+                fd,
+                place.address,
+                until,
+                Token::Backend(self.key as usize).into(),
+            )
         });
         match dialled {
             Ok(sock) => self.backend = Some(Stream::new(sock)),

@@ -56,7 +56,7 @@ impl Conn {
             };
             let asked = (&self.service, &about);
             let question = (credentials, *attempt);
-            let key = (self.owner / 2) as usize;
+            let key = self.key as usize;
             let ticket = context
                 .checks
                 .begin(key, asked, question, context.io, context.now);

@@ -16,7 +16,7 @@ pub(super) const MOVED_IN_STALL: &str = "Disconnected by proxy: User was moved w
 
 /// What goes from the reader of a session to its backend.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Upstream {
+pub(super) enum ClientFlow {
     /// Nothing since the login, so the backend owes no answer.
     Unused,
     Open,
@@ -35,7 +35,7 @@ impl Conn {
         context: &mut SessionContext<'_>,
     ) {
         self.has_finished |= side == Side::Client;
-        let may_read = error.is_none() && !context.io.is_deaf(self.client.sock);
+        let may_read = error.is_none() && !context.io.is_write_closed(self.client.sock);
         self.is_gone |= side == Side::Client && !may_read;
         match (&mut self.stage, side) {
             (Stage::Login(login), Side::Client)
@@ -76,12 +76,12 @@ impl Conn {
         else {
             return;
         };
-        let is_gone = self.is_gone || context.io.is_deaf(self.client.sock);
+        let is_gone = self.is_gone || context.io.is_write_closed(self.client.sock);
         let is_delivered = untaken(backend, context.io) == 0;
-        if relay.upstream == Upstream::Unused || is_gone && is_delivered {
+        if relay.client_flow == ClientFlow::Unused || is_gone && is_delivered {
             self.end(BY_CLIENT, context);
-        } else if relay.upstream == Upstream::Open {
-            relay.upstream = Upstream::Finishing;
+        } else if relay.client_flow == ClientFlow::Open {
+            relay.client_flow = ClientFlow::Finishing;
             backend.finish(context.io);
         } else if !is_delivered {
             // The time for the backend's answer begins when it has all commands.

@@ -28,7 +28,7 @@ use homing_mail::session::{Action, Session};
 use self::buffers::Buffers;
 use self::closing::{Closing, untaken};
 use self::delivery::DeliveryWatch;
-use self::ending::{MOVED_IN_STALL, Upstream};
+use self::ending::{ClientFlow, MOVED_IN_STALL};
 use self::handshake::Handshake;
 use self::relay::Relay;
 use super::Service;
@@ -42,6 +42,7 @@ use super::penalties::PasswordTurn;
 use super::placement::PlaceCheck;
 use super::registry::SessionGuard;
 use super::report::report;
+use super::token::Token;
 use homing_core::{Mono, UserKey};
 use homing_net::driver::Driver;
 use homing_net::{Stream, tcp};
@@ -58,17 +59,6 @@ const GONE: &str = "connection closed by the backend";
 pub(super) enum Side {
     Client,
     Backend,
-}
-
-impl Side {
-    /// The side that an owner of a socket stands for.
-    pub fn of(owner: u32) -> Side {
-        if owner.is_multiple_of(2) {
-            Side::Client
-        } else {
-            Side::Backend
-        }
-    }
 }
 
 /// A client that is not logged in.
@@ -130,8 +120,8 @@ enum Stage {
 /// A million of these may wait: what only a login needs is in its stage.
 pub(super) struct Conn {
     service: Arc<Service>,
-    /// The owner of the reader's socket; the next number is the backend's.
-    owner: u32,
+    /// Its index in the thread's table of connections.
+    key: u32,
     client: Stream,
     /// Nothing more comes from the reader.
     has_finished: bool,
@@ -150,7 +140,7 @@ impl Conn {
     /// Out of memory.
     pub fn begin(
         fd: OwnedFd,
-        owner: u32,
+        key: usize,
         service: Arc<Service>,
         peer: Peer,
         context: &mut SessionContext<'_>,
@@ -175,8 +165,8 @@ impl Conn {
         };
         let mut conn = Conn {
             service,
-            owner,
-            client: Stream::new(context.io.adopt(fd, owner)?),
+            key: key as u32,
+            client: Stream::new(context.io.adopt(fd, Token::Client(key).into())?),
             has_finished: false,
             is_gone: false,
             backend: None,
@@ -215,7 +205,7 @@ impl Conn {
 
     /// What its thread calls it.
     fn key(&self) -> usize {
-        (self.owner / 2) as usize
+        self.key as usize
     }
 
     /// Its place is needed for somebody else, before its login.
@@ -252,10 +242,10 @@ impl Conn {
     /// Passes a half-close on when all is sent, and asks for what is to come next.
     pub fn listen(&mut self, io: &mut dyn Driver, budget: &Budget) {
         if let (Stage::Relay(relay), Some(backend)) = (&mut self.stage, &self.backend)
-            && relay.upstream == Upstream::Finishing
+            && relay.client_flow == ClientFlow::Finishing
             && backend.half_close(io)
         {
-            relay.upstream = Upstream::Closed;
+            relay.client_flow = ClientFlow::Closed;
         }
         self.read_on(io, budget);
     }

@@ -11,7 +11,7 @@ use homing_mail::sasl::Mechanism;
 use homing_mail::scanner::{Scanner, Violation};
 use homing_mail::session::Session;
 
-use super::ending::Upstream;
+use super::ending::ClientFlow;
 use super::{Conn, SessionContext, Side, Stage, checked, say};
 use crate::config::Service;
 use crate::registry::{SessionGuard, SessionInfo};
@@ -35,7 +35,7 @@ pub(super) struct Relay {
     pub is_kept_alive: bool,
     /// What the backend says next begins a line.
     pub begins_line: bool,
-    pub upstream: Upstream,
+    pub client_flow: ClientFlow,
     /// Sees all bytes before they pass.
     pub scanner: Scanner,
     /// For operators.
@@ -67,7 +67,7 @@ impl Conn {
         let (mut verdict, mut last_word) = (Ok(()), None);
         let passed = match side {
             Side::Client => self.client.pass_to(backend, context.io, |said| {
-                relay.upstream = Upstream::Open;
+                relay.client_flow = ClientFlow::Open;
                 last_word = Some(None);
                 verdict = relay.scanner.scan_client(said);
                 verdict.is_ok()
@@ -112,7 +112,7 @@ impl Conn {
         report(session, &self.service, context);
         say(&mut self.client, session.client_out(), context.io);
         let entered = login.entered.take();
-        let entered = entered.or_else(|| enter(session, &self.service, self.owner, context));
+        let entered = entered.or_else(|| enter(session, &self.service, self.key, context));
         let (Some(entered), Some(credentials)) = (entered, session.credentials()) else {
             return;
         };
@@ -131,9 +131,9 @@ impl Conn {
             ends_gently: false,
             is_kept_alive: false,
             begins_line: true,
-            upstream: match behind.is_empty() {
-                true => Upstream::Unused,
-                false => Upstream::Open,
+            client_flow: match behind.is_empty() {
+                true => ClientFlow::Unused,
+                false => ClientFlow::Open,
             },
             entered,
             key,
@@ -157,7 +157,7 @@ impl Conn {
 pub(super) fn enter(
     session: &Session,
     service: &Service,
-    owner: u32,
+    key: u32,
     context: &mut SessionContext<'_>,
 ) -> Option<SessionGuard> {
     let origin = session.origin();
@@ -177,6 +177,6 @@ pub(super) fn enter(
         context
             .placement
             .sessions
-            .enter(u64::from(owner / 2), about, context.now),
+            .enter(u64::from(key), about, context.now),
     )
 }

@@ -219,8 +219,8 @@ impl Worker {
             return self.turn_away(&fd, &service, (TurnedAway::Memory, why), now);
         }
         let place = self.conns.vacant_entry();
-        let (key, owner) = (place.key(), place.key() as u32 * 2);
-        let Ok(conn) = Conn::begin(fd, owner, service, peer, &mut self.thread.context(now)) else {
+        let key = place.key();
+        let Ok(conn) = Conn::begin(fd, key, service, peer, &mut self.thread.context(now)) else {
             return;
         };
         let conn = place.insert(conn);

@@ -24,14 +24,15 @@ use slab::Slab;
 use super::accept_pause::AcceptPause;
 use super::balance::Balance;
 use super::budget::Budget;
-use super::checks::{self, Checks};
+use super::checks::Checks;
 use super::connection::{Conn, Side, since};
 use super::context::{HandshakeQueue, SessionContext, ThreadResources};
 use super::counts::ThreadLoad;
 use super::listeners::Order;
 use super::placement::Placement;
-use super::proxy_headers::{Arrivals, FIRST_OWNER};
+use super::proxy_headers::Arrivals;
 use super::shutdown::Retiring;
+use super::token::Token;
 use super::unreachable::Unreachable;
 use super::{Message, Service};
 use admission::Newcomers;
@@ -233,24 +234,25 @@ impl Worker {
             | Event::Received(owner)
             | Event::Readable(owner)
             | Event::Sent(owner)
-            | Event::Deaf(owner)
+            | Event::WriteClosed(owner)
             | Event::Ended(owner, _) => owner,
         };
         let io = &mut *self.thread.io;
-        if checks::is_ours(owner) {
-            return self.thread.checks.happened(owner, event, io, now);
-        }
-        if owner >= FIRST_OWNER {
-            if let Some(known) = self.arrivals.readable(owner, io) {
-                self.enqueue(known, clock::mono());
+        let (key, side) = match Token::from(owner) {
+            Token::Client(key) => (key, Side::Client),
+            Token::Backend(key) => (key, Side::Backend),
+            Token::Auth(key) => return self.thread.checks.happened(key, event, io, now),
+            Token::Balancer(key) => {
+                if let Some(known) = self.arrivals.readable(key, io) {
+                    self.enqueue(known, clock::mono());
+                }
+                return;
             }
-            return;
-        }
-        let (key, side) = ((owner / 2) as usize, Side::of(owner));
+        };
         self.with_conn(key, now, |conn, context| match event {
             Event::Received(_) => conn.received(side, context),
             Event::Connected(_) => conn.connected(context),
-            Event::Deaf(_) => conn.ended(side, None, context),
+            Event::WriteClosed(_) => conn.ended(side, None, context),
             Event::Ended(_, error) => conn.ended(side, error, context),
             // There may be room for more.
             _ => {}

@@ -18,7 +18,7 @@ fn a_peer_that_hangs_up_while_it_is_written_to() {
         drop(peer);
         rig.io.send(sock, secret(b"bye"));
         assert!(
-            rig.io.waiting(sock) > 0 || rig.io.is_deaf(sock),
+            rig.io.waiting(sock) > 0 || rig.io.is_write_closed(sock),
             "{}",
             rig.name
         );

@@ -220,7 +220,7 @@ fn who_cannot_be_written_to_has_ended_even_if_nobody_reads_it() {
         for _ in 0..1000 {
             rig.io.send(sock, secret(b"hello?"));
             rig.io.wait(Duration::from_millis(10)).unwrap();
-            if let Some(Event::Deaf(1)) = rig.io.next() {
+            if let Some(Event::WriteClosed(1)) = rig.io.next() {
                 // It is told once, and then the end if somebody reads.
                 assert!(rig.is_quiet(), "{}", rig.name);
                 rig.read(sock);
@@ -257,7 +257,7 @@ fn who_never_reads_is_hung_up_on_when_too_much_waits() {
                 Event::Ended(5, Some(error)) if reads => {
                     assert!(error.to_string().contains("does not read"), "{error}");
                 }
-                Event::Deaf(5) if !reads => {}
+                Event::WriteClosed(5) if !reads => {}
                 event => panic!("{}: {event:?}", rig.name),
             }
             assert!(rig.is_quiet(), "{}", rig.name);

@@ -56,7 +56,7 @@ fn a_reset_behind_a_closed_window_is_reported() {
     both(|rig| {
         let (mut rig, sock, peer, _) = stalled(rig);
         drop(peer);
-        while !rig.io.is_deaf(sock) {
+        while !rig.io.is_write_closed(sock) {
             rig.next();
         }
         assert_eq!(rig.io.waiting(sock), 0, "{}", rig.name);

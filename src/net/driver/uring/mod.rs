@@ -165,7 +165,7 @@ impl UringDriver {
         if !bears_more {
             // What the kernel does with it ends, and says so.
             hang_up(&slot.fd);
-            (slot.deaf, slot.flooded) = (true, true);
+            (slot.write_closed, slot.flooded) = (true, true);
         }
         bears_more
     }
@@ -238,11 +238,11 @@ impl UringDriver {
     fn next_dying(&mut self) -> Option<Event> {
         while let Some(sock) = self.dying.pop_front() {
             let slot = self.slots.get(sock.at());
-            let Some(slot) = slot.filter(|slot| slot.deaf && !slot.closing) else {
+            let Some(slot) = slot.filter(|slot| slot.write_closed && !slot.closing) else {
                 continue;
             };
             if !slot.dialling && !slot.ended {
-                return Some(Event::Deaf(slot.owner));
+                return Some(Event::WriteClosed(slot.owner));
             }
             let event = self.end(sock, Some(too_late()));
             if event.is_some() {
@@ -266,7 +266,7 @@ impl UringDriver {
             self.accept_from_all();
         }
         for sock in self.dials.take_late() {
-            self.slots[sock.at()].deaf = true;
+            self.slots[sock.at()].write_closed = true;
             self.dying.push_back(sock);
         }
     }
@@ -415,7 +415,7 @@ impl Driver for UringDriver {
             return self.send(to, early);
         };
         let slot = &mut self.slots[to.at()];
-        if slot.deaf {
+        if slot.write_closed {
             self.buffers.release(piece);
         } else if matches!(slot.sending, Sending::Nothing) && !self.held {
             slot.sending = Sending::Piece(piece);
@@ -431,7 +431,7 @@ impl Driver for UringDriver {
     }
 
     fn send(&mut self, sock: Sock, bytes: Secret) {
-        if self.slots[sock.at()].deaf || bytes.is_empty() || !self.bears_more(sock) {
+        if self.slots[sock.at()].write_closed || bytes.is_empty() || !self.bears_more(sock) {
             return;
         }
         let slot = &mut self.slots[sock.at()];
@@ -468,8 +468,8 @@ impl Driver for UringDriver {
         out.map_or(0, Outbox::capacity) + self.early_bytes_of(sock)
     }
 
-    fn is_deaf(&self, sock: Sock) -> bool {
-        self.slots[sock.at()].deaf
+    fn is_write_closed(&self, sock: Sock) -> bool {
+        self.slots[sock.at()].write_closed
     }
 
     fn close(&mut self, sock: Sock) {

@@ -80,13 +80,13 @@ impl UringDriver {
                     let rest = &self.buffers.bytes(&piece)[count as usize..];
                     slot.out.get_or_insert_default().begin_with(rest);
                 } else if count < piece.length {
-                    slot.deaf = true;
+                    slot.write_closed = true;
                 }
                 self.buffers.release(piece);
             }
             Sending::Own => match (sent, &mut slot.out) {
                 (Ok(count), Some(out)) if count > 0 => out.took(count as usize),
-                _ => slot.deaf |= result == 0 || !is_patient(result),
+                _ => slot.write_closed |= result == 0 || !is_patient(result),
             },
             Sending::Nothing => {}
         }
@@ -99,7 +99,7 @@ impl UringDriver {
         if slot.closing {
             return None;
         }
-        if slot.deaf {
+        if slot.write_closed {
             slot.out = None;
             let owner = slot.owner;
             // A read that is under way reports the end by itself.

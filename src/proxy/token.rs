@@ -1,0 +1,50 @@
+//! What each socket of a mail thread belongs to. The driver carries this as one number.
+
+/// The kind stands in the low bits, and the key above them. That leaves room for 500 million connections a thread.
+const KIND_BITS: u32 = 3;
+
+/// The owner of a socket. Each key is an index into that kind's own table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Token {
+    /// The client's side of a connection.
+    Client(usize),
+    /// Its backend's side.
+    Backend(usize),
+    /// A load balancer that has not sent its PROXY header yet.
+    Balancer(usize),
+    /// A connection to the auth service.
+    Auth(usize),
+}
+
+impl From<Token> for u32 {
+    fn from(token: Token) -> u32 {
+        let (kind, key) = match token {
+            Token::Client(key) => (0, key),
+            Token::Backend(key) => (1, key),
+            Token::Balancer(key) => (2, key),
+            Token::Auth(key) => (3, key),
+        };
+        (key as u32) << KIND_BITS | kind
+    }
+}
+
+impl From<u32> for Token {
+    fn from(number: u32) -> Token {
+        let key = (number >> KIND_BITS) as usize;
+        match number & ((1 << KIND_BITS) - 1) {
+            0 => Token::Client(key),
+            1 => Token::Backend(key),
+            2 => Token::Balancer(key),
+            _ => Token::Auth(key),
+        }
+    }
+}
+
+#[test]
+fn a_token_comes_back_from_the_driver_as_it_went() {
+    for kind in [Token::Client, Token::Backend, Token::Balancer, Token::Auth] {
+        for token in [0, 1, 500_000_000].map(kind) {
+            assert_eq!(Token::from(u32::from(token)), token);
+        }
+    }
+}
