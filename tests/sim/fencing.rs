@@ -186,8 +186,8 @@ fn fenced_seeds() {
     );
 }
 
-/// Rare orders of events: a flush that no backend can take the users of, leases that all expire during a move, a
-/// USER line that crosses a move at a joining director, and a left that gets its lease in the middle of its handshake.
+/// Rare orders of events. No backend can take the users of a flush. All leases expire during a move. A USER line crosses
+/// a move at a joining director. A left gets its lease in the middle of its handshake.
 #[test]
 fn the_promise_holds_in_seeds_with_rare_races() {
     for seed in [2190, 5732, 8266, 2988, 6601, 9235, 6344, 11572] {

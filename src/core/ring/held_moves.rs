@@ -15,7 +15,7 @@ use crate::{Mono, UserKey};
 pub(super) struct Hold {
     /// Serial of the first roll call that was sent behind the move.
     since: u64,
-    /// When this director heard of the move.
+    /// When this director learnt of the move.
     begun: Mono,
     /// The move ends then in any case; `None`: with fencing, never.
     pub until: Option<Mono>,

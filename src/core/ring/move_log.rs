@@ -218,10 +218,10 @@ impl Ring {
         let is_elsewhere = |entry: Entry| entry.backend() != slot;
         let is_binding = line.is_held && self.lease.is_some();
         let is_news = match self.move_log.get(key).map(|known| known.against(new)) {
-            // The sender will let the user in there, unless it hears of a later move.
+            // The sender will let the user in there, unless it learns of a later move.
             Some(Ordering::Greater) => !self.send_move(id, key, table) && is_binding,
             Some(Ordering::Equal) => {
-                // A joining director may have been told of it as finished, by one that knew no better.
+                // A joining director may have received it as finished, from one that knew no better.
                 let must_hold = is_binding && !self.standing.handshaked;
                 must_hold && !self.held.contains_key(&key)
                     || self.entry_of(key, table).is_some_and(is_elsewhere)
