@@ -1,4 +1,4 @@
-//! With fencing: a director is cut off just as it moves a user, so the majority never hears of the move. The user keeps
+//! With fencing: a director is cut off just as it moves a user, so the majority never learns of the move. The user keeps
 //! a session at the old backend there. No director may let the user in at the new one when the parts meet.
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -153,7 +153,7 @@ fn a_fenced_director_does_not_pass_its_move_to_another_fenced_one() {
     });
 }
 
-/// The new process hears of the move while the mover still has its lease. Either backend may count in the end.
+/// The new process learns of the move while the mover still has its lease. Either backend may count in the end.
 #[test]
 fn a_joining_director_tells_the_majority_of_a_move_that_it_holds() {
     assert_ends_on(&[OLD, NEW], 5, |scene, seed| {

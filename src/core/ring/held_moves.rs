@@ -42,7 +42,7 @@ impl Ring {
         self.release_where(is_void, table);
     }
 
-    /// With fencing, while no director with a lease informs this one. Whoever ordered an old move may be fenced by now,
+    /// With fencing, while no director with a lease informs this one. The issuer of an old move may be fenced by now,
     /// and the move must not undo what the majority decides in a long partition.
     pub(super) fn void_old_moves<T: Table>(&mut self, table: &mut T) {
         if let Some(latest) = self.now.mono.0.checked_sub(LEASE) {
