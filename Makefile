@@ -25,9 +25,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll test-properties unit
-.PHONY: lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-long-link soak pictures demo
-.PHONY: screenshots deb rpm oci package-test image-test
+.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
