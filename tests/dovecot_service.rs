@@ -1,8 +1,6 @@
 //! Under the real master of Dovecot 2.3, and beside it. Needs root and dovecot-core
 //! (`apt-get install dovecot-core`); each test has its own `base_dir` and loopback addresses.
 
-#[path = "networks/mod.rs"]
-mod networks;
 #[path = "dovecot_service/stand_in.rs"]
 mod stand_in;
 
@@ -24,21 +22,11 @@ use homing::daemon::signals::{ControlSource, Notice, block};
 use homing::daemon::sockets::{BindClass, bind, is_fifo, is_listening};
 use homing::settings::{ListenAddress, Listener, ListenerKind};
 use homing::wire::log::{FATAL, INFO};
-use networks::Network;
+use homing_kit::networks::Network;
+use homing_kit::standalone::wait_for as eventually;
+use homing_kit::{HOMING as PROGRAM, child};
 
 const DOVECOT: &str = "/usr/sbin/dovecot";
-const PROGRAM: &str = env!("CARGO_BIN_EXE_homing");
-
-/// Tries for a minute.
-fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..3000 {
-        if let Some(value) = attempt() {
-            return value;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    panic!("{what}: not within a minute");
-}
 
 /// A running Dovecot in a directory of its own; killed at the end of the test.
 struct Dovecot {
@@ -131,13 +119,11 @@ impl Drop for Dovecot {
     }
 }
 
-/// The body of `service director` with this test program in the place of the director.
-fn service(role: &str, listeners: &str) -> String {
-    let program = std::env::current_exe().unwrap();
-    format!(
-        "  executable = {} --exact {role} --nocapture\n  process_min_avail = 1\n{listeners}",
-        program.display()
-    )
+/// The body of `service director` with the calling test in the place of the director. That test must begin with
+/// [`play_service`].
+fn service(listeners: &str) -> String {
+    let command = child::command_line().join(" ");
+    format!("  executable = {command}\n  process_min_avail = 1\n{listeners}")
 }
 
 fn listeners(address: &str) -> String {
@@ -149,10 +135,10 @@ fn listeners(address: &str) -> String {
     )
 }
 
-/// Role: a director under the master. Reports what it got into `report` in the base directory,
-/// logs, drops privileges, and finishes when the master says so.
-#[test]
-fn role_service() {
+/// In a child of the master, plays a director and ends the process. In the test itself it does nothing.
+///
+/// It reports what it got into `report` in the base directory, logs, drops privileges, and ends when the master says so.
+fn play_service() {
     let Some(mut service) = DovecotService::from_env().unwrap() else {
         return;
     };
@@ -233,10 +219,11 @@ fn reports(dovecot: &Dovecot, count: usize, complete: impl Fn(&str) -> bool) -> 
 
 #[test]
 fn a_service_of_2_3_gets_its_listeners_and_leaves_with_the_master() {
+    play_service();
     let network = Network::claim();
     let address = network.address(1).to_string();
     let address = address.as_str();
-    let body = service("role_service", &listeners(address));
+    let body = service(&listeners(address));
     let mut dovecot = Dovecot::start(address, &(body + "  extra_groups = mail\n"));
     let first = reports(&dovecot, 1, has_all).remove(0);
     let base = dovecot.base();
@@ -379,10 +366,11 @@ fn http_listeners_of_the_master_are_served() {
 
 #[test]
 fn a_killed_2_3_master_takes_its_service_along() {
+    play_service();
     let network = Network::claim();
     let address = network.address(1).to_string();
     let address = address.as_str();
-    let mut dovecot = Dovecot::start(address, &service("role_service", &listeners(address)));
+    let mut dovecot = Dovecot::start(address, &service(&listeners(address)));
     reports(&dovecot, 1, has_all);
     dovecot.master.kill().unwrap();
     dovecot.end_of_master();

@@ -1,7 +1,6 @@
 //! The keeper as a real process of the built binary.
 //!
-//! Tests that need a second process run this test program again, with one "role" test and an
-//! environment variable that says it is meant.
+//! A test that needs a second process runs itself again, and the child plays a role ([`play_role`]).
 
 use std::fs;
 use std::fs::OpenOptions;
@@ -17,9 +16,11 @@ use homing::daemon::keeper::{Keeper, KeeperError, KeeperEvent};
 use homing::daemon::sockets::{BindClass, is_fifo, is_listening};
 use homing::director::privileges;
 use homing::settings::{ListenAddress, Listener, ListenerKind};
+use homing_kit::standalone::wait_for as eventually;
+use homing_kit::{HOMING as PROGRAM, child};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_homing");
-/// Where a role finds its directory; unset: the role has nothing to do.
+/// The role of a child process, and its directory. Both are unset in the test itself.
+const ROLE: &str = "HOMING_TEST_ROLE";
 const ROLE_DIR: &str = "HOMING_TEST_ROLE_DIR";
 
 fn listener(kind: ListenerKind, place: ListenAddress) -> Listener {
@@ -46,33 +47,36 @@ fn spawn(listeners: &[Listener]) -> Keeper {
     Keeper::spawn_program(PROGRAM.as_ref(), listeners).unwrap()
 }
 
-/// Tries for a minute.
-fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..3000 {
-        if let Some(value) = attempt() {
-            return value;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    panic!("{what}: not within a minute");
-}
-
 fn next(keeper: &Keeper) -> KeeperEvent {
     eventually("the keeper's next word", || keeper.recv().unwrap())
 }
 
-/// Runs one of the roles below as a process of its own.
+/// Starts a child process in a role. The calling test must begin with [`play_role`].
 fn role(name: &str, dir: &Path) -> Child {
-    Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", name, "--nocapture"])
+    let [program, arguments @ ..] = child::command_line();
+    Command::new(program)
+        .args(arguments)
+        .env(ROLE, name)
         .env(ROLE_DIR, dir)
         .stdout(Stdio::null())
         .spawn()
         .unwrap()
 }
 
-fn role_dir() -> Option<PathBuf> {
-    std::env::var_os(ROLE_DIR).map(PathBuf::from)
+/// In a child of [`role`], plays the role and ends the process. In the test itself it does nothing.
+fn play_role() {
+    let Ok(name) = std::env::var(ROLE) else {
+        return;
+    };
+    let dir = PathBuf::from(std::env::var_os(ROLE_DIR).unwrap());
+    match name.as_str() {
+        "main_process" => role_main_process(&dir),
+        "login_process" => role_login_process(&dir),
+        "drops_privileges" => role_drops_privileges(&dir),
+        "stranger" => role_stranger(&dir),
+        other => panic!("no role {other}"),
+    }
+    std::process::exit(0);
 }
 
 fn login_dir() -> tempfile::TempDir {
@@ -218,10 +222,8 @@ fn a_keeper_that_died_is_noticed() {
 }
 
 /// Role: the main process. Says `ready` by a file, and waits to be killed.
-#[test]
-fn role_main_process() {
-    let Some(dir) = role_dir() else { return };
-    let keeper = spawn(&listeners(&dir));
+fn role_main_process(dir: &Path) {
+    let keeper = spawn(&listeners(dir));
     let events = keeper.first_round().unwrap();
     assert_eq!(events.len(), 2);
     fs::write(dir.join("ready"), "").unwrap();
@@ -230,11 +232,9 @@ fn role_main_process() {
 
 /// Role: a login process. Opens the FIFO for writing, blocking, and writes, again and again, until
 /// the FIFO is gone.
-#[test]
-fn role_login_process() {
-    let Some(dir) = role_dir() else { return };
+fn role_login_process(dir: &Path) {
     loop {
-        match OpenOptions::new().write(true).open(notify(&dir)) {
+        match OpenOptions::new().write(true).open(notify(dir)) {
             Ok(mut fifo) => {
                 // Nobody reads: the pipe fills slowly enough for the seconds that this runs.
                 let _ = fifo.write(b"u");
@@ -250,15 +250,14 @@ fn role_login_process() {
 
 #[test]
 fn after_kill_9_nothing_is_left_and_no_writer_hangs() {
+    play_role();
     for _ in 0..3 {
         let dir = login_dir();
-        let mut main = role("role_main_process", dir.path());
+        let mut main = role("main_process", dir.path());
         eventually("the main process", || {
             dir.path().join("ready").exists().then_some(())
         });
-        let mut writers: Vec<Child> = (0..4)
-            .map(|_| role("role_login_process", dir.path()))
-            .collect();
+        let mut writers: Vec<Child> = (0..4).map(|_| role("login_process", dir.path())).collect();
         std::thread::sleep(Duration::from_millis(300));
         for writer in &mut writers {
             assert!(
@@ -285,10 +284,8 @@ fn require_root() {
 }
 
 /// Role: a main process that starts the keeper as root and becomes `nobody`.
-#[test]
-fn role_drops_privileges() {
-    let Some(dir) = role_dir() else { return };
-    let keeper = spawn(&listeners(&dir));
+fn role_drops_privileges(dir: &Path) {
+    let keeper = spawn(&listeners(dir));
     keeper.first_round().unwrap();
     privileges::drop("nobody", Some("mail")).unwrap();
     let nobody = nix::unistd::User::from_name("nobody").unwrap().unwrap();
@@ -323,10 +320,11 @@ fn role_drops_privileges() {
 
 #[test]
 fn root_makes_listeners_where_the_main_process_may_not_go() {
+    play_role();
     require_root();
     let dir = login_dir();
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o700)).unwrap();
-    let mut main = role("role_drops_privileges", dir.path());
+    let mut main = role("drops_privileges", dir.path());
     eventually("the FIFO", || notify(dir.path()).exists().then_some(()));
     std::thread::sleep(Duration::from_millis(500));
     fs::remove_file(auth(dir.path())).unwrap();
@@ -337,20 +335,18 @@ fn root_makes_listeners_where_the_main_process_may_not_go() {
 
 /// Role: a login process, to whom the mode alone gives access. It may find nothing, or nobody who listens
 /// yet; it must never be told that it may not, after which Dovecot's would give up for a while.
-#[test]
-fn role_stranger() {
-    let Some(dir) = role_dir() else { return };
+fn role_stranger(dir: &Path) {
     privileges::drop("nobody", Some("mail")).unwrap();
     while !dir.join("enough").exists() {
         for _ in 0..100 {
-            if let Err(error) = UnixStream::connect(auth(&dir)) {
+            if let Err(error) = UnixStream::connect(auth(dir)) {
                 let kind = error.kind();
                 let allowed = [ErrorKind::NotFound, ErrorKind::ConnectionRefused];
                 assert!(allowed.contains(&kind), "auth: {error}");
             }
             let mut fifo = OpenOptions::new();
             fifo.write(true).custom_flags(libc::O_NONBLOCK);
-            if let Err(error) = fifo.open(notify(&dir)) {
+            if let Err(error) = fifo.open(notify(dir)) {
                 assert_eq!(error.kind(), ErrorKind::NotFound, "notify: {error}");
             }
         }
@@ -359,12 +355,13 @@ fn role_stranger() {
 
 #[test]
 fn nobody_is_turned_away_while_listeners_are_made() {
+    play_role();
     require_root();
     let dir = login_dir();
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
     let keeper = spawn(&listeners(dir.path()));
     keeper.first_round().unwrap();
-    let mut strangers = [0; 2].map(|_| role("role_stranger", dir.path()));
+    let mut strangers = [0; 2].map(|_| role("stranger", dir.path()));
     for _ in 0..60 {
         for path in [auth(dir.path()), notify(dir.path())] {
             fs::remove_file(path).unwrap();

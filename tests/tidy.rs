@@ -140,6 +140,26 @@ fn no_test_is_ignored_and_nothing_is_left_to_do() {
     say(&faults);
 }
 
+/// The kit derives the path from the layout of cargo's directories. A wrong one would test another build.
+#[test]
+fn the_kit_runs_the_program_of_this_build() {
+    assert_eq!(homing_kit::HOMING, env!("CARGO_BIN_EXE_homing"));
+}
+
+/// Such a module is compiled once for each user, and its tests are counted as often. Shared rigs belong in `tests/kit`.
+#[test]
+fn no_module_is_included_from_another_folder() {
+    let mut faults = Vec::new();
+    let all = sources().into_iter().chain(files("loadgen/tests", "rs"));
+    // The fuzz targets are a workspace of their own.
+    for path in all.filter(|path| !path.ends_with("fuzz/shared/lib.rs")) {
+        if fs::read_to_string(&path).unwrap().contains("#[path = \"..") {
+            faults.push(path.display().to_string());
+        }
+    }
+    say(&faults);
+}
+
 /// The tables of traps and lessons, where each row has a test by its name.
 #[test]
 fn tests_that_the_ring_page_names_exist() {

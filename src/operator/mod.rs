@@ -13,7 +13,3 @@ pub mod auth_users;
 pub mod http_io;
 pub mod login_status;
 pub mod peer;
-
-#[path = "../user_table/fixture.rs"]
-#[cfg(test)]
-mod user_tables;

@@ -452,9 +452,6 @@ fn tells(mailboxes: &[Arc<Mailbox<Message>>], inherited: &Arc<SegQueue<Order>>) 
     all
 }
 
-#[path = "../user_table/fixture.rs"]
-#[cfg(test)]
-mod fixture;
 #[cfg(test)]
 mod tests {
     use std::io::{BufRead as _, BufReader};
@@ -476,7 +473,7 @@ mod tests {
             ..Default::default()
         };
         let config = Config::of(&settings).unwrap();
-        let user_table = Arc::new(fixture::with_backends(0));
+        let user_table = Arc::new(homing_kit::user_table::with_backends(0));
         let spawn: SpawnMail = |_, work| threads::spawn("mail", Cpus::All, work);
         let mail = MailThreads::start(config, &user_table, &Arc::default(), 2, spawn).unwrap();
         let shared = listener.try_clone().unwrap().into();

@@ -413,8 +413,5 @@ impl Drop for Context {
     }
 }
 
-#[path = "../user_table/fixture.rs"]
-#[cfg(test)]
-mod fixture;
 #[cfg(test)]
 mod tests;

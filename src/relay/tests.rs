@@ -5,8 +5,8 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 
 use super::*;
-use crate::fixture::{tunables, with_backends};
 use homing_core::lookup::Socket;
+use homing_kit::user_table::{tunables, with_backends};
 use homing_net::io::UnixAddress;
 use homing_net::wake::Wake;
 use homing_user_table::LookupSettings;

@@ -449,9 +449,4 @@ impl UserTable {
 }
 
 #[cfg(test)]
-extern crate self as homing_user_table;
-#[cfg(test)]
-#[allow(dead_code, reason = "other crates test with the rest of it")]
-mod fixture;
-#[cfg(test)]
 mod tests;

@@ -1,8 +1,8 @@
 use std::collections::BTreeSet;
 
 use homing_core::snapshot::RingState;
+use homing_kit::user_table::director;
 
-use super::fixture::{director, tunables};
 use super::*;
 
 const NOW: u64 = 1_800_000_000;
@@ -10,6 +10,19 @@ const USER: UserKey = UserKey {
     tag: TagId(0),
     hash: UserHash(0x1234_5678),
 };
+
+/// Room for `users`, and no auth. The kit's function gives the type of another build of this crate.
+fn tunables(users: u64) -> LookupSettings {
+    let nowhere = || UnixAddress::new("/nonexistent".as_ref()).unwrap();
+    LookupSettings {
+        users,
+        new_per_second: 0,
+        auth_login: nowhere(),
+        auth_userdb: nowhere(),
+        lookup_timeout: 1,
+        batch_delay: 0,
+    }
+}
 
 /// A directory for two users, with a snapshot with and without a director to tell.
 fn user_table() -> (UserTable, [Arc<Snapshot>; 2]) {

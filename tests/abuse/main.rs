@@ -10,14 +10,12 @@ mod limits;
 mod lmtp;
 mod load;
 mod log_format;
-#[path = "../networks/mod.rs"]
-#[allow(dead_code, reason = "these tests need one address")]
-mod networks;
 mod parked;
-mod rig;
 mod secrets;
 mod settings;
 mod spread;
 mod state;
 mod stickiness;
 mod watchdog;
+
+use homing_kit::{networks, standalone as rig};

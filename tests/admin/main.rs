@@ -10,15 +10,9 @@
 //! `raw` writes what doveadm never would: a health check that hangs up without reading, a thousand commands at once,
 //! unfinished and wrong lines.
 
-#[path = "../e2e/rig/mod.rs"]
-#[allow(
-    dead_code,
-    unused_imports,
-    reason = "the end-to-end tests use the rest of it"
-)]
-mod e2e;
-
 mod commands;
 mod raw;
 mod stage;
 mod transcript;
+
+use homing_kit::e2e;

@@ -3,27 +3,12 @@
 //!
 //! Not part of `cargo test --workspace`: `make test-released`. Needs root and what `tests/setup.sh` installs.
 
-#[path = "../e2e/rig/mod.rs"]
-#[allow(
-    dead_code,
-    unused_imports,
-    reason = "the end-to-end tests use the rest of it"
-)]
-mod e2e;
-#[path = "../takeover/line.rs"]
-#[allow(dead_code, reason = "the tests of takeovers use the rest of it")]
-mod line;
-#[path = "../abuse/rig/mod.rs"]
-#[allow(
-    dead_code,
-    unused_imports,
-    reason = "these tests need only a part of it"
-)]
-mod rig;
-
 mod member;
 mod ring;
 mod successor;
+
+use homing_kit::standalone::line;
+use homing_kit::{e2e, standalone as rig};
 
 /// The released program.
 fn released() -> String {

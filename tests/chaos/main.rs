@@ -3,14 +3,6 @@
 //! `proxies` does the same to a tier of Homing's own proxies, and judges it from the backends' side.
 //! Needs root, and what `tests/setup.sh` installs. `make chaos` lasts longer; README.md says more.
 
-#[path = "../e2e/rig/mod.rs"]
-#[allow(
-    dead_code,
-    unused_imports,
-    reason = "the end-to-end tests use the rest of it"
-)]
-mod e2e;
-
 mod backends;
 mod clients;
 mod deeds;
@@ -25,6 +17,7 @@ use std::time::Duration;
 
 use deeds::Deeds;
 use e2e::now;
+use homing_kit::e2e;
 use tier::Tier;
 
 /// How long things go wrong, in seconds.

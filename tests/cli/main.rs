@@ -3,13 +3,6 @@
 //!
 //! They need root and what `tests/setup.sh` installs; without it they fail.
 
-#[path = "../e2e/rig/mod.rs"]
-#[allow(
-    dead_code,
-    unused_imports,
-    reason = "the end-to-end tests use the rest of it"
-)]
-mod e2e;
 mod stand;
 
 mod certificates;
@@ -23,3 +16,5 @@ mod plans;
 mod rings;
 mod users;
 mod whys;
+
+use homing_kit::e2e;

@@ -2,10 +2,12 @@
 
 use std::net::Ipv4Addr;
 
+use homing_kit::base64::base64;
+
 use crate::cases::{ALL_23, ALL_24};
 use crate::lone;
 use crate::mail_proxy::BY_DEFAULT;
-use crate::plain_client::{PlainClient, base64};
+use crate::plain_client::PlainClient;
 use crate::postfix::Postfix;
 use crate::rig::{
     Case, DirectorPlacement, PATIENCE, Relay, Site, Tier, TierSpec, User, wait_until,

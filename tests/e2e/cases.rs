@@ -92,27 +92,3 @@ const fn case(proxy: Version, backends: Version, mode: LoginMode) -> Case {
         placement: DirectorPlacement::Standalone,
     }
 }
-
-impl Case {
-    /// The same column with this director.
-    pub const fn with(self, director: DirectorKind) -> Self {
-        Self { director, ..self }
-    }
-
-    /// Homing in this column, at this place.
-    pub const fn homing(self, placement: DirectorPlacement) -> Self {
-        Self {
-            director: DirectorKind::Homing,
-            placement,
-            ..self
-        }
-    }
-
-    /// The proxy's own director in this column.
-    pub const fn built_in(self) -> Self {
-        Self {
-            placement: DirectorPlacement::DovecotService,
-            ..self
-        }
-    }
-}

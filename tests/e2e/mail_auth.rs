@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
-use homing_mail::sasl::{decode, encode};
+use homing_kit::base64::{base64, unbase64};
 use md5::{Digest, Md5};
 use sha2::Sha256;
 
@@ -63,7 +63,7 @@ impl Talk {
     /// The answer to a login.
     pub fn log_in(server: (Ipv4Addr, u16), protocol: &str, user: &str, password: &str) -> String {
         let mut talk = Talk::to(server, protocol);
-        let plain = base64(&format!("\0{user}\0{password}"));
+        let plain = base64(format!("\0{user}\0{password}"));
         match protocol {
             "imap" => talk.ask(&format!("a LOGIN {user} {password}")),
             "pop3" => {
@@ -200,7 +200,7 @@ fn scram_is_passed_on(tier: &Tier) {
         }
         assert_eq!(first, "+");
         let ours = "n=scram,r=fyko";
-        let server = challenge(&talk.ask(&base64(&format!("n,,{ours}"))));
+        let server = challenge(&talk.ask(&base64(format!("n,,{ours}"))));
         let part = |name: &str| {
             let mut parts = server.split(',');
             let found = parts.find_map(|part| part.strip_prefix(name));
@@ -210,7 +210,7 @@ fn scram_is_passed_on(tier: &Tier) {
         };
         let salted = salted(
             password,
-            &decode(part("s=").as_bytes()).unwrap(),
+            &unbase64(&part("s=")),
             part("i=").parse().unwrap(),
         );
         let client_key = hmac(&salted, b"Client Key");
@@ -220,11 +220,11 @@ fn scram_is_passed_on(tier: &Tier) {
         let proof: Vec<u8> = (client_key.iter().zip(signature))
             .map(|(a, b)| a ^ b)
             .collect();
-        let proof = String::from_utf8(encode(&proof).to_vec()).unwrap();
-        let last = challenge(&talk.ask(&base64(&format!("{without_proof},p={proof}"))));
+        let proof = base64(proof);
+        let last = challenge(&talk.ask(&base64(format!("{without_proof},p={proof}"))));
         let server_key = hmac(&salted, b"Server Key");
-        let expected = encode(&hmac(&server_key, all.as_bytes()));
-        assert_eq!(last, format!("v={}", String::from_utf8_lossy(&expected)));
+        let expected = base64(hmac(&server_key, all.as_bytes()));
+        assert_eq!(last, format!("v={expected}"));
         let answer = talk.ask("");
         assert!(answer.starts_with("a OK"), "{answer}");
         true
@@ -254,13 +254,9 @@ fn apop_is_passed_on(tier: &Tier) {
     assert_eq!(wrong, "-ERR [AUTH] Authentication failed.");
 }
 
-fn base64(text: &str) -> String {
-    String::from_utf8(encode(text.as_bytes()).to_vec()).unwrap()
-}
-
 fn challenge(line: &str) -> String {
     let text = line.strip_prefix("+ ").unwrap_or_else(|| panic!("{line}"));
-    String::from_utf8(decode(text.as_bytes()).unwrap().to_vec()).unwrap()
+    String::from_utf8(unbase64(text)).unwrap()
 }
 
 fn hmac(key: &[u8], text: &[u8]) -> [u8; 32] {

@@ -39,9 +39,10 @@ mod published;
 mod refusals;
 mod replay;
 mod restarts;
-mod rig;
 mod senders;
 mod service;
 mod submission;
 mod supervised;
 mod webmail;
+
+use homing_kit::e2e as rig;

@@ -6,10 +6,12 @@ use std::net::Ipv4Addr;
 
 use sha2::{Digest, Sha256};
 
+use homing_kit::base64::base64;
+
 use crate::cases::ALL_23;
 use crate::lone;
 use crate::mail_proxy::BY_DEFAULT;
-use crate::plain_client::{PlainClient, base64};
+use crate::plain_client::PlainClient;
 use crate::rig::{
     DirectorPlacement, Dovecot, PATIENCE, Site, Tier, TierSpec, User, Version, wait_until,
 };

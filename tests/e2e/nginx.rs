@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
 
-use homing_mail::sasl::encode;
+use homing_kit::base64::base64;
 use parking_lot::Mutex;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 use serde_json::json;
@@ -67,10 +67,6 @@ const PROTOCOLS: [Protocol; 3] = [
         ask: "EHLO client.example.org",
     },
 ];
-
-fn base64(text: &str) -> String {
-    String::from_utf8(encode(text.as_bytes()).to_vec()).expect("base64")
-}
 
 /// The headers of a request, in order.
 type Headers = Vec<(String, String)>;
@@ -255,7 +251,7 @@ fn outcomes(address: IpAddr, protocol: Protocol, password: &str) -> Vec<(String,
     };
     let is_backend = |line: &str| line.contains("backend");
     let plain = |user: &str, password: &str| {
-        let message = base64(&format!("\0{user}\0{password}"));
+        let message = base64(format!("\0{user}\0{password}"));
         vec![protocol.plain.to_owned(), message]
     };
     for user in USERS {

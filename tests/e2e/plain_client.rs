@@ -3,8 +3,6 @@
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use homing_mail::sasl::encode;
-
 use crate::rig::PATIENCE;
 
 pub struct PlainClient {
@@ -40,8 +38,4 @@ impl PlainClient {
             }
         }
     }
-}
-
-pub fn base64(bytes: impl AsRef<[u8]>) -> String {
-    encode(bytes.as_ref()).escape_ascii().to_string()
 }

@@ -44,8 +44,8 @@ pub fn dovecot(site: &Site, host: u8, version: Version, more: &str) -> Dovecot {
             ("LOGIN_MODE", login_mode(version, LoginMode::ManyPerProcess)),
         ]);
         let template = match version {
-            Version::V23 => include_str!("../e2e/rig/conf/backend-2.3.conf"),
-            Version::V24 => include_str!("../e2e/rig/conf/backend-2.4.conf"),
+            Version::V23 => include_str!("../kit/e2e/conf/backend-2.3.conf"),
+            Version::V24 => include_str!("../kit/e2e/conf/backend-2.4.conf"),
         };
         render(template, &values) + NO_PENALTY + more
     })

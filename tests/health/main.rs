@@ -14,18 +14,6 @@
 //! start. A proptest holds, releases, blinds and cuts off at random: enough backends must serve at every moment, and all do in
 //! the end.
 
-#[path = "../e2e/rig/mod.rs"]
-#[allow(
-    dead_code,
-    unused_imports,
-    reason = "the end-to-end tests use the rest of it"
-)]
-mod e2e;
-
-#[path = "../ring_io/authority.rs"]
-#[allow(dead_code, reason = "other tests want bad certificates too")]
-mod authority;
-
 mod backends;
 mod checks;
 mod homing;
@@ -38,3 +26,5 @@ mod partial;
 mod three;
 mod tls;
 mod wedged;
+
+use homing_kit::{authority, e2e};

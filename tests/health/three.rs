@@ -102,7 +102,7 @@ fn three_spec<'a>(site: &'a Site, host: u8, settings: &str) -> Spec<'a> {
 
 #[test]
 fn a_director_that_is_cut_off_empties_nothing() {
-    if !enter("three::a_director_that_is_cut_off_empties_nothing") {
+    if !enter() {
         return;
     }
     let three = Three::start("health_slow_start = \"0\"\n");
@@ -138,7 +138,7 @@ fn a_director_that_is_cut_off_empties_nothing() {
 /// The connections between directors stay, and no end of theirs says a word.
 #[test]
 fn a_network_that_swallows_packets_is_seen_in_the_first_line() {
-    if !enter("three::a_network_that_swallows_packets_is_seen_in_the_first_line") {
+    if !enter() {
         return;
     }
     let heartbeat = Heartbeat::start();
@@ -172,7 +172,7 @@ fn a_network_that_swallows_packets_is_seen_in_the_first_line() {
 
 #[test]
 fn a_quorum_and_the_floor_are_kept() {
-    if !enter("three::a_quorum_and_the_floor_are_kept") {
+    if !enter() {
         return;
     }
     let three = Three::start("health_slow_start = \"0\"\n");
@@ -236,7 +236,7 @@ fn one_directors_settings_do_not_switch_health_off() {
 
 #[test]
 fn marks_and_slow_starts_outlive_the_director_that_decides() {
-    if !enter("three::marks_and_slow_starts_outlive_the_director_that_decides") {
+    if !enter() {
         return;
     }
     let mut three = Three::start("health_slow_start = \"20 s\"\n");
@@ -277,7 +277,7 @@ fn marks_and_slow_starts_outlive_the_director_that_decides() {
 
 #[test]
 fn after_a_power_cut_of_all_what_was_set_by_hand_stays_and_health_goes_on() {
-    if !enter("three::after_a_power_cut_of_all_what_was_set_by_hand_stays_and_health_goes_on") {
+    if !enter() {
         return;
     }
     let site = Site::new();

@@ -10,25 +10,8 @@
 //! | `page` | clicks through the page in chromium, and fails when its console complains |
 //! | `access` | uses the keyboard alone, measures the contrast of each text, and asks for the names that a screen reader says |
 
-#[path = "../e2e/rig/mod.rs"]
-#[allow(
-    dead_code,
-    unused_imports,
-    reason = "the end-to-end tests use the rest of it"
-)]
-mod e2e;
-
-#[path = "../ring_io/authority.rs"]
-#[allow(dead_code, reason = "not every program of tests needs all of it")]
-mod authority;
-
-#[path = "../mail/backend.rs"]
-#[allow(dead_code, reason = "not every program of tests needs all of it")]
-mod backend;
-
 mod access;
 mod browser;
-mod client;
 mod counts;
 mod handed;
 mod health;
@@ -42,3 +25,5 @@ mod schema;
 mod slow;
 mod stage;
 mod tls;
+
+use homing_kit::{authority, e2e, http_client as client, imap_backend as backend};

@@ -6,7 +6,6 @@ mod after_login;
 mod auth;
 mod auth_server;
 mod authorities;
-mod backend;
 mod balancers;
 mod bans;
 mod brute_force;
@@ -18,25 +17,13 @@ mod guessers;
 mod half_close;
 mod key_exchange;
 mod limits;
-#[path = "../takeover/line.rs"]
-#[allow(dead_code, reason = "not every program of tests needs all of it")]
-mod line;
 mod mechanisms;
 mod memory;
 mod names;
-#[path = "../networks/mod.rs"]
-mod networks;
 mod noon;
 mod protocols;
 mod proxies;
 mod reader;
-#[path = "../abuse/rig/mod.rs"]
-#[allow(
-    dead_code,
-    unused_imports,
-    reason = "not every program of tests needs all of it"
-)]
-mod rig;
 mod rings;
 mod services;
 mod sessions;
@@ -46,3 +33,6 @@ mod storms;
 mod threads;
 mod trust;
 mod upgrade;
+
+use homing_kit::standalone::line;
+use homing_kit::{imap_backend as backend, networks, standalone as rig};

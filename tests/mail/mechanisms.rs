@@ -1,6 +1,6 @@
 //! Ways to say who one is.
 
-use homing_mail::sasl::encode;
+use homing_kit::base64::base64;
 
 use crate::backend::OFFER;
 use crate::reader::Reader;
@@ -37,8 +37,7 @@ fn a_mechanism_is_offered_if_all_backends_have_it() {
 /// Logs a user in by SCRAM with this proof; the last answer.
 fn prove(stage: &Stage, user: &str, proof: &str) -> String {
     let (mut reader, _) = Reader::connect(stage.imap);
-    let first = encode(format!("n,,n={user},r=fyko").as_bytes());
-    let first = String::from_utf8(first.to_vec()).unwrap();
+    let first = base64(format!("n,,n={user},r=fyko"));
     let asked = reader.ask(&format!("a AUTHENTICATE SCRAM-SHA-256 {first}"));
     assert_eq!(asked, "+ YXNrZWQ=");
     match reader.say(proof).as_str() {

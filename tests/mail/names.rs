@@ -5,6 +5,8 @@ use std::fs;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
+use homing_kit::base64::base64;
+
 use crate::reader::Reader;
 use crate::rig::wait_until;
 use crate::stage::{Stage, list, lone, open_to_all, order};
@@ -161,10 +163,7 @@ fn a_very_long_name_leaves_room_for_the_list() {
 /// Courier opens the mailbox of the user, whatever the authorization name is.
 #[test]
 fn master_logins_can_be_switched_off() {
-    let plain = |message: &str| {
-        let message = homing_mail::sasl::encode(message.as_bytes());
-        format!("a AUTHENTICATE PLAIN {}", message.escape_ascii())
-    };
+    let plain = |message: &str| format!("a AUTHENTICATE PLAIN {}", base64(message));
     for (setting, answer, listed) in [
         ("true", "a OK", &["ann", "ben"][..]),
         ("false", "a NO [AUTHORIZATIONFAILED] ", &["ann"]),

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use homing_mail::sasl::{decode, encode};
+use homing_kit::base64::{base64, unbase64};
 use parking_lot::Mutex;
 
 use crate::backend::OFFER;
@@ -204,7 +204,7 @@ fn serve_submission(visit: &mut Visit<'_>) -> io::Result<()> {
             "EHLO" => write!(out, "250-backend\r\n250 AUTH PLAIN\r\n")?,
             "AUTH" => {
                 let message = command.rsplit(' ').next().unwrap_or("");
-                let message = decode(message.as_bytes()).unwrap_or_default();
+                let message = unbase64(message);
                 let user = message.split(|&byte| byte == 0).nth(1).unwrap_or_default();
                 let user = String::from_utf8_lossy(user);
                 guest = Some(visit.ledger.enter(&user, visit.number));
@@ -290,8 +290,7 @@ fn fetching(user: &str) -> Dialogue {
 }
 
 fn sending(user: &str) -> Dialogue {
-    let message = encode(format!("\0{user}\0secret").as_bytes());
-    let message = String::from_utf8_lossy(&message);
+    let message = base64(format!("\0{user}\0secret"));
     [
         ("EHLO reader", "250 "),
         (&format!("AUTH PLAIN {message}"), "235"),

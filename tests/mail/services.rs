@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
 
-use homing_mail::sasl::encode;
+use homing_kit::base64::base64;
 use parking_lot::Mutex;
 
 use crate::networks::Network;
@@ -106,8 +106,7 @@ pub const MANAGESIEVE: Spoken = Spoken {
 
 /// The message of PLAIN.
 fn message(user: &str, password: &str) -> String {
-    let message = encode(format!("\0{user}\0{password}").as_bytes());
-    String::from_utf8(message.to_vec()).expect("base64")
+    base64(format!("\0{user}\0{password}"))
 }
 
 impl Spoken {

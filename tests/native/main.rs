@@ -6,18 +6,12 @@
 mod back;
 mod histograms;
 mod meant;
-#[allow(
-    dead_code,
-    unused_imports,
-    reason = "these tests need only a part of it"
-)]
-#[path = "../abuse/rig/mod.rs"]
-mod rig;
 mod zone;
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use homing_kit::standalone as rig;
 use rig::homing::PROGRAM;
 use rig::{EchoAuth, Homing, Peer, Site, clock, wait_until};
 use serde_json::{Value, json};

@@ -3,29 +3,15 @@
 //!
 //! Needs neither root nor a Dovecot.
 
-#[allow(dead_code, reason = "nothing here needs tokens or another address")]
-#[path = "../http/client.rs"]
-mod client;
-mod documents;
-#[allow(dead_code, reason = "the promise needs no network but one")]
-#[path = "../networks/mod.rs"]
-mod networks;
-mod record;
-#[allow(
-    dead_code,
-    unused_imports,
-    reason = "these tests need only a part of it"
-)]
-#[path = "../abuse/rig/mod.rs"]
-mod rig;
 mod running;
 mod start;
 mod takeover;
-mod usage;
 
 use std::path::PathBuf;
 use std::process::Command;
 
+use homing_kit::released::{documents, record, usage};
+use homing_kit::{http_client as client, networks, standalone as rig};
 use record::{Facts, Release};
 
 /// The program that is held to the records, or recorded.

@@ -8,18 +8,7 @@
 #[macro_use]
 mod cases;
 
-#[path = "../e2e/rig/mod.rs"]
-#[allow(
-    dead_code,
-    unused_imports,
-    reason = "the end-to-end tests use the rest of it"
-)]
-mod e2e;
 mod rig;
-
-#[path = "../ring_io/authority.rs"]
-#[allow(dead_code, reason = "other tests want bad certificates too")]
-mod authority;
 
 mod changes;
 mod displaced;
@@ -37,3 +26,5 @@ mod past;
 mod start;
 mod tags;
 mod tls;
+
+use homing_kit::{authority, e2e};

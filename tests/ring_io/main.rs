@@ -1,24 +1,15 @@
 //! A running Homing in a ring of two, whose other director is played by the test.
 
 mod asking;
-mod authority;
 mod bad;
 mod handed;
 mod neighbour;
-#[path = "../networks/mod.rs"]
-mod networks;
-#[allow(
-    dead_code,
-    unused_imports,
-    reason = "these tests need only a part of it"
-)]
-#[path = "../abuse/rig/mod.rs"]
-mod rig;
 mod tls;
 
 use std::time::{Duration, SystemTime};
 
 use homing::core::user_hash::Template;
+use homing_kit::{authority, networks, standalone as rig};
 use neighbour::{Neighbour, PORT, Ring, connect_from};
 use nix::sys::signal::Signal;
 use rig::peer::host;

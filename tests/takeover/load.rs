@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use homing_kit::base64::base64;
 use loadgen::{
     Amount, Connections, Load, Plan, Progress, Report, StubAuth, StubConfig, Target, Users,
 };
@@ -92,31 +93,12 @@ fn places(login: &Path) -> Vec<String> {
         client.send(format!(
             "AUTH\t{}\tPLAIN\tservice=imap\tresp={}\n",
             user + 1,
-            base64(&format!("\0user{user}\0pass"))
+            base64(format!("\0user{user}\0pass"))
         ));
         let reply = client.line();
         host(&reply).unwrap_or_else(|| panic!("{reply}")).to_owned()
     });
     asks.collect()
-}
-
-/// For SASL PLAIN.
-fn base64(text: &str) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut out = String::new();
-    for piece in text.as_bytes().chunks(3) {
-        let [a, b, c] = [0, 1, 2].map(|at| u32::from(*piece.get(at).unwrap_or(&0)));
-        let bits = a << 16 | b << 8 | c;
-        for at in 0..4 {
-            let digit = DIGITS[(bits >> (18 - 6 * at)) as usize & 63];
-            out.push(if at <= piece.len() {
-                digit as char
-            } else {
-                '='
-            });
-        }
-    }
-    out
 }
 
 #[test]

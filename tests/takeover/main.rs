@@ -16,18 +16,11 @@
 //! `tests/packages/`.
 
 mod half;
-mod line;
 mod load;
-#[path = "../networks/mod.rs"]
-mod networks;
 mod places;
 mod ready;
-#[allow(
-    dead_code,
-    unused_imports,
-    reason = "these tests need only a part of it"
-)]
-#[path = "../abuse/rig/mod.rs"]
-mod rig;
 mod ring;
 mod vain;
+
+use homing_kit::standalone::line;
+use homing_kit::{networks, standalone as rig};

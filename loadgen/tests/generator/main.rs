@@ -3,9 +3,6 @@
 
 mod command;
 mod cut_short;
-#[allow(dead_code, reason = "the director has more documents")]
-#[path = "../../../tests/released/documents.rs"]
-mod documents;
 /// Without the feature there is no --picture.
 #[cfg(feature = "pictures")]
 mod files;
@@ -13,8 +10,6 @@ mod mail;
 mod mailserver;
 mod open_loop;
 mod real_auth;
-#[path = "../../../tests/released/record.rs"]
-mod record;
 /// Without the feature there is less.
 #[cfg(feature = "pictures")]
 mod released;
@@ -25,8 +20,8 @@ mod scripted;
 #[cfg(feature = "pictures")]
 mod several;
 mod standstill;
-#[allow(dead_code, reason = "the director has hidden options")]
-#[path = "../../../tests/released/usage.rs"]
-mod usage;
 mod with_stub;
 mod wrong_replies;
+
+#[cfg(feature = "pictures")]
+use homing_kit::released::{documents, record, usage};

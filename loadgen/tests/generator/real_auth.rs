@@ -5,22 +5,8 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use homing_kit::base64::unbase64;
 use loadgen::{Accounts, Amount, Plan, Target, Users};
-
-/// Base64 as RFC 4648 has it, by its definition: six bits a letter.
-fn decode(text: &str) -> Vec<u8> {
-    let letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let bits: Vec<bool> = text
-        .trim_end_matches('=')
-        .chars()
-        .flat_map(|letter| {
-            let value = letters.find(letter).unwrap();
-            (0..6).rev().map(move |bit| value >> bit & 1 == 1)
-        })
-        .collect();
-    let byte = |bits: &[bool]| bits.iter().fold(0, |byte, bit| byte << 1 | u8::from(*bit));
-    bits.chunks_exact(8).map(byte).collect()
-}
 
 /// Serves the auth client protocol: knows one password for each user, and gives domain names.
 fn serve(directory: &Path, password_of: fn(&str) -> String) -> PathBuf {
@@ -46,7 +32,7 @@ fn converse(mut stream: UnixStream, password_of: fn(&str) -> String) -> std::io:
         };
         let (id, _) = request.split_once('\t').unwrap();
         let (_, response) = request.split_once("\tresp=").unwrap();
-        let plain = String::from_utf8(decode(response)).unwrap();
+        let plain = String::from_utf8(unbase64(response)).unwrap();
         let parts: Vec<_> = plain.split('\0').collect();
         let [_, user, password] = parts[..] else {
             panic!("{plain:?}");

@@ -1,12 +1,9 @@
 //! Both ends of TLS, without sockets.
 
-#[path = "../../../tests/ring_io/authority.rs"]
-mod authority;
-
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use authority::{Authority, expired, only_for_servers, write};
+use homing_kit::authority::{Authority, expired, only_for_servers, write};
 
 use super::*;
 use homing_core::Wall;

@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn the_parts_of_the_table_are_the_table() {
-        let user_table = Arc::new(crate::user_tables::with_backends(2));
+        let user_table = Arc::new(homing_kit::user_table::with_backends(2));
         let snapshot = user_table.snapshot();
         let now = clock::wall();
         for hash in 1..=1000u32 {

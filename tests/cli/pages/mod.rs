@@ -6,20 +6,19 @@ mod elsewhere;
 mod shown;
 
 use std::collections::HashSet;
-use std::env;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use homing_kit::child;
+
 use crate::e2e::dovecot::root_24;
 use crate::e2e::{HOMING, PATIENCE, Site, Version, wait_until};
 use elsewhere::{CHANGES_NOTHING, elsewhere};
 use shown::{Form, Shown, commands, variants};
 
-/// Set inside.
-const INSIDE: &str = "HOMING_TEST_PAGES";
 const TOKEN: &str = "0123456789abcdef0123456789abcdef0123456789abcdef";
 
 /// What placeholders stand for, one after the other.
@@ -96,35 +95,29 @@ const BEFORE: [(&str, &str); 7] = [
 /// Has a terminal, and a key that ends it.
 const ON_A_TERMINAL: &str = "top -H";
 
-/// Runs a test of this program once more on the machine of the pages, with this Dovecot; true: this is inside.
-fn enter(name: &str, dovecot: Version) -> bool {
-    if env::var_os(INSIDE).is_some() {
+/// Runs the calling test once more on the machine of the pages, with this Dovecot; true: this is inside.
+fn enter(dovecot: Version) -> bool {
+    if child::is_inside() {
         return true;
     }
     let root = env!("CARGO_MANIFEST_DIR");
     let programs = Path::new(HOMING).parent().expect("a directory");
-    // It must not outlive this thread, which waits for it.
-    let output = Command::new("setpriv")
-        .args(["--pdeathsig", "KILL", "unshare", "--mount", "--net"])
-        .args(["--pid", "--fork", "--kill-child", "--mount-proc", "sh"])
-        .arg(format!("{root}/tests/cli/pages/start.sh"))
-        .arg(root)
-        .arg(programs)
-        .arg(match dovecot {
-            Version::V23 => "/".to_owned(),
-            Version::V24 => root_24(),
-        })
-        .arg(env::current_exe().expect("this program"))
-        .args([name, "--exact", "--nocapture"])
-        .env(INSIDE, "1")
-        .env("TOKEN", TOKEN)
-        .stdin(Stdio::null())
-        .output()
-        .expect("setpriv of util-linux");
-    let texts =
-        [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
-    let passed = output.status.success() && texts[0].contains("ok. 1 passed");
-    assert!(passed, "{}\n{}", texts[0], texts[1]);
+    let programs = programs.to_str().expect("a path in UTF-8");
+    let start = format!("{root}/tests/cli/pages/start.sh");
+    let dovecot_root = match dovecot {
+        Version::V23 => "/".to_owned(),
+        Version::V24 => root_24(),
+    };
+    let mut unshare = vec![
+        "--mount",
+        "--net",
+        "--pid",
+        "--fork",
+        "--kill-child",
+        "--mount-proc",
+    ];
+    unshare.extend(["sh", &start, root, programs, &dovecot_root]);
+    child::pass_in_namespaces(&unshare, &[("TOKEN", TOKEN)]);
     false
 }
 
@@ -233,15 +226,14 @@ fn try_all(shown: &[Shown], reset: impl Fn(), adapt: impl Fn(&str) -> String) ->
 
 #[test]
 fn commands_of_the_pages_work() {
-    if enter("pages::commands_of_the_pages_work", Version::V23) {
+    if enter(Version::V23) {
         all_work(&shown_to_operators());
     }
 }
 
 #[test]
 fn commands_of_the_pages_work_with_dovecot_2_4() {
-    let name = "pages::commands_of_the_pages_work_with_dovecot_2_4";
-    if enter(name, Version::V24) {
+    if enter(Version::V24) {
         let shown = shown_to_operators();
         all_work(&director::without(&shown));
         let needless = director::needless(&shown);
@@ -336,7 +328,7 @@ fn smaller(text: &str) -> String {
 
 #[test]
 fn commands_of_the_load_generator_work() {
-    if !enter("pages::commands_of_the_load_generator_work", Version::V23) {
+    if !enter(Version::V23) {
         return;
     }
     wait_until("a director", PATIENCE, || {

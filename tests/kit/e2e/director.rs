@@ -86,10 +86,7 @@ impl DirectorSpec {
 }
 
 /// Makes two tests of a function that takes a [`DirectorKind`], which must be known where it is.
-#[allow(
-    unused_macros,
-    reason = "the end-to-end tests have matrices of their own"
-)]
+#[macro_export]
 macro_rules! for_both {
     ($name:ident, $body:path) => {
         mod $name {
@@ -105,8 +102,6 @@ macro_rules! for_both {
         }
     };
 }
-#[allow(unused_imports, reason = "the same")]
-pub(crate) use for_both;
 
 /// Users a director has assigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -336,7 +331,6 @@ impl Director {
 }
 
 /// What only rings have done to them.
-#[allow(dead_code, reason = "the tests of rings are another program")]
 impl Director {
     /// Ends it without a warning, as if its machine had lost power.
     pub fn kill(&mut self) {

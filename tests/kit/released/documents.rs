@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::record::Facts;
+use super::record::Facts;
 
 /// Every value of a document with its place in it.
 pub fn values(subject: &str, document: &Value, facts: &mut Facts) {

@@ -1,5 +1,4 @@
-//! Whether the machine itself stood still: a test of a time must not fail because of it. Each program of tests that
-//! measures times has it, beside a `clock`.
+//! Whether the machine itself stood still: a test of a time must not fail because of it.
 
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -7,10 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use super::clock::now;
+use crate::clock::{PATIENCE, now};
 
-/// For one beat. One that takes as long is none.
-const PATIENCE: Duration = Duration::from_secs(60);
 /// Between two beats.
 const PAUSE: Duration = Duration::from_millis(100);
 /// A beat takes a few milliseconds. What a test measures takes a dozen steps of as many processes, each of which

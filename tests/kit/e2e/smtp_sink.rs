@@ -33,7 +33,6 @@ impl Relay {
     }
 
     /// Whether it has read a line with this text, be it a command or a part of a message.
-    #[allow(dead_code, reason = "not every program of tests needs it")]
     pub fn has_read(&self, text: &str) -> bool {
         self.lines.lock().iter().any(|line| line.contains(text))
     }

@@ -1,24 +1,22 @@
-//! A running Homing with everything that a test does to it.
+//! A Homing process without Dovecot, with everything that a test does to it.
 
 pub mod auth;
 pub mod clock;
-#[path = "../../e2e/rig/heartbeat.rs"]
-pub mod heartbeat;
 pub mod homing;
-#[allow(dead_code, reason = "not every program of tests needs it")]
+pub mod line;
 pub mod nowhere;
 pub mod peer;
 
+pub use crate::heartbeat::Heartbeat;
 pub use auth::{EchoAuth, listen};
 pub use clock::{wait_for, wait_until};
-pub use heartbeat::Heartbeat;
 pub use homing::{Homing, Site};
 pub use peer::Peer;
 
 use std::time::Duration;
 
 /// Longest wait for what should come at once; only a hung program takes as long.
-pub const SOON: Duration = Duration::from_secs(60);
+pub const SOON: Duration = crate::clock::PATIENCE;
 
 /// This process may have as many descriptors as the machine allows.
 pub fn many_descriptors() {

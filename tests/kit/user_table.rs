@@ -40,7 +40,7 @@ pub fn tunables(users: u64) -> LookupSettings {
     }
 }
 
-/// An empty directory with room for many users, and backends 10.0.0.1 and so on.
+/// An empty table with room for many users, and backends 10.0.0.1 and so on.
 pub fn with_backends(count: u8) -> UserTable {
     let backends: Vec<_> = (1..=count).map(|n| ([10, 0, 0, n].into(), "")).collect();
     let mut director = director(&backends);

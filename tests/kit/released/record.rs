@@ -46,11 +46,8 @@ impl Release {
             fs::create_dir_all(&place).expect("a directory for the records");
             return vec![Release(place)];
         }
-        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-        // The load generator is a crate below this one.
-        let places = ["tests/golden/released", "../tests/golden/released"].map(|it| root.join(it));
-        let place = places.iter().find(|it| it.is_dir()).expect("records");
-        let entries = fs::read_dir(place).expect("records");
+        let place = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("golden/released");
+        let entries = fs::read_dir(&place).expect("records");
         let all: Vec<_> = entries
             .map(|it| Release(it.expect("a record").path()))
             .collect();

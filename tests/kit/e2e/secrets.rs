@@ -1,5 +1,7 @@
 //! Finds a password in a log, in clear or in base64.
 
+use crate::base64::base64;
+
 /// Where the password shows: as it is, or inside base64 (a SASL response) at any alignment.
 pub fn find(text: &[u8], password: &str) -> Option<String> {
     let needles = std::iter::once(password.to_owned())
@@ -14,15 +16,7 @@ pub fn find(text: &[u8], password: &str) -> Option<String> {
 fn inner_base64(secret: &[u8], shift: usize) -> String {
     let skip = (3 - shift) % 3;
     let whole = &secret[skip..];
-    whole.chunks_exact(3).flat_map(digits).collect()
-}
-
-fn digits(group: &[u8]) -> [char; 4] {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let bits = group
-        .iter()
-        .fold(0u32, |bits, byte| bits << 8 | u32::from(*byte));
-    [18, 12, 6, 0].map(|shift| char::from(ALPHABET[(bits >> shift & 63) as usize]))
+    base64(&whole[..whole.len() / 3 * 3])
 }
 
 #[test]

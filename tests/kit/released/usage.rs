@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::record::Facts;
+use super::record::Facts;
 
 /// Most arguments that are looked at where there may be any number.
 const MANY: usize = 5;

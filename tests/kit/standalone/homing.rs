@@ -8,8 +8,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use super::{SOON, clock, wait_for, wait_until};
-
-pub const PROGRAM: &str = env!("CARGO_BIN_EXE_homing");
+pub use crate::HOMING as PROGRAM;
 
 /// A directory with settings; nothing runs yet.
 pub struct Site {
@@ -60,14 +59,12 @@ impl Site {
     }
 
     /// Leaves out the listeners that are for Dovecot.
-    #[allow(dead_code, reason = "not every program of tests needs it")]
     pub fn alone(mut self) -> Site {
         self.alone = true;
         self
     }
 
     /// Adds to the end of the settings file.
-    #[allow(dead_code, reason = "not every program of tests needs it")]
     pub fn append(mut self, text: &str) -> Site {
         self.more.push_str(text);
         self
@@ -141,7 +138,6 @@ impl Homing {
     }
 
     /// Ends it without a warning, if it has not ended, and starts it with the settings as they are now.
-    #[allow(dead_code, reason = "not every program of tests needs it")]
     pub fn start_again(&mut self) {
         self.kill();
         // The keeper of the one before removes what it made.
@@ -179,7 +175,6 @@ impl Homing {
     }
 
     /// Ends it without a warning.
-    #[allow(dead_code, reason = "not every program of tests needs it")]
     pub fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();

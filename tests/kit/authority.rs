@@ -31,7 +31,6 @@ impl Authority {
     }
 
     /// One certificate for directors at all these addresses, and its key.
-    #[allow(dead_code, reason = "not every program of tests needs it")]
     pub fn give_all(&self, addresses: &[Ipv4Addr]) -> (String, String) {
         let names = addresses.iter().map(|&ip| SanType::IpAddress(ip.into()));
         let names: Vec<SanType> = names.collect();
@@ -59,7 +58,6 @@ pub fn expired(params: &mut CertificateParams) {
     params.not_after = date_time_ymd(2002, 1, 1);
 }
 
-#[allow(dead_code, reason = "not every program of tests needs it")]
 pub fn only_for_servers(params: &mut CertificateParams) {
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
 }

@@ -8,14 +8,13 @@ use std::time::Duration;
 use super::clock::{PATIENCE, wait_until};
 use super::process::{self, Proc};
 use super::site::Site;
+pub use crate::HOMING;
 
 /// Where `tests/setup.sh` puts a Debian 13 with Dovecot 2.4.
 const ROOT_24: &str = "/var/cache/homing/trixie";
 /// Names another root directory to take Dovecot 2.4 from (`tests/newest.sh`).
 const OTHER_ROOT_24: &str = "HOMING_DOVECOT_24";
-const ENTER_ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/rig/enter-root.sh");
-/// The program under test.
-pub const HOMING: &str = env!("CARGO_BIN_EXE_homing");
+const ENTER_ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/enter-root.sh");
 const START_LIMIT: Duration = PATIENCE;
 
 /// The root directory with Dovecot 2.4.
@@ -126,7 +125,6 @@ impl Dovecot {
     }
 
     /// Kills all of it at once and waits until nothing is left. What it has left on disk stays.
-    #[allow(dead_code, reason = "the tests of rings are another program")]
     pub fn kill(&mut self) {
         if let Some(mut running) = self.running.take() {
             let below = process::descendants(running.pid());

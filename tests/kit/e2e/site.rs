@@ -11,8 +11,8 @@ use std::thread;
 
 use tempfile::TempDir;
 
-use super::networks::Network;
 use super::secrets;
+use crate::networks::Network;
 
 /// With this in the environment, the directory of a failed test stays.
 const KEEP: &str = "HOMING_KEEP_SITES";

@@ -51,7 +51,6 @@ impl Proc {
     }
 
     /// Another process has taken over; waits for the end of this one. Orphans must be ours ([`adopt_orphans`]).
-    #[allow(dead_code, reason = "not every program of tests needs it")]
     pub fn taken_over_by(&mut self, pid: u32) {
         wait_until("a process that was taken over ends", STOP_LIMIT, || {
             !self.is_running()
@@ -151,7 +150,6 @@ pub fn spawn(command: Command) -> Child {
 }
 
 /// Processes whose parent has ended become children of this program, which can then wait for them.
-#[allow(dead_code, reason = "not every program of tests needs it")]
 pub fn adopt_orphans() {
     nix::sys::prctl::set_child_subreaper(true).expect("prctl");
 }

@@ -1,4 +1,4 @@
-//! The one clock of the rig, and bounded waiting.
+//! The one clock of the tests, and bounded waiting.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -19,14 +19,24 @@ pub fn now() -> Instant {
 }
 
 /// Asks `look` until it gives something. Panics with `what` when `limit` has passed.
-pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Option<T>) -> T {
+pub fn wait_for<T>(what: &str, limit: Duration, look: impl FnMut() -> Option<T>) -> T {
+    poll_every(POLL, what, limit, look)
+}
+
+/// [`wait_for`], with this pause between two looks.
+pub(crate) fn poll_every<T>(
+    pause: Duration,
+    what: &str,
+    limit: Duration,
+    mut look: impl FnMut() -> Option<T>,
+) -> T {
     let end = now() + limit;
     loop {
         if let Some(found) = look() {
             return found;
         }
         assert!(now() < end, "{what}: not within {limit:?}");
-        sleep(POLL);
+        sleep(pause);
     }
 }
 

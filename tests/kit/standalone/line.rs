@@ -10,8 +10,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
-use crate::rig::homing::end_with_us;
-use crate::rig::{Site, wait_for, wait_until};
+use super::homing::end_with_us;
+use super::{Site, wait_for, wait_until};
 
 /// What systemd is told when nobody has taken over.
 const GIVEN_UP: &str = "STATUS=upgrade given up: ";

@@ -39,6 +39,30 @@ pub struct Case {
     pub placement: DirectorPlacement,
 }
 
+impl Case {
+    /// The same column with this director.
+    pub const fn with(self, director: DirectorKind) -> Self {
+        Self { director, ..self }
+    }
+
+    /// Homing in this column, at this place.
+    pub const fn homing(self, placement: DirectorPlacement) -> Self {
+        Self {
+            director: DirectorKind::Homing,
+            placement,
+            ..self
+        }
+    }
+
+    /// The proxy's own director in this column.
+    pub const fn built_in(self) -> Self {
+        Self {
+            placement: DirectorPlacement::DovecotService,
+            ..self
+        }
+    }
+}
+
 /// What to assemble.
 #[derive(Clone, Debug)]
 pub struct TierSpec {
@@ -97,7 +121,6 @@ pub struct Tier {
     backends: Vec<Dovecot>,
     pub site: Site,
     /// Where the backends send what they are given to send.
-    #[allow(dead_code, reason = "not every program of tests needs it")]
     pub relay: Relay,
     address: Ipv4Addr,
 }
@@ -174,7 +197,6 @@ impl Tier {
     }
 
     /// `director_servers` for the director and two more, at the next addresses.
-    #[allow(dead_code, reason = "not every program of tests needs it")]
     pub fn ring(&self) -> String {
         ring(&self.site)
     }

@@ -1,0 +1,37 @@
+//! Rigs, mock servers and clients that the tests of all crates share. A rig that one suite needs stays in that suite.
+//!
+//! | module | what it has |
+//! |---|---|
+//! | [`e2e`] | real Dovecots, a director between them, and real mail clients |
+//! | [`standalone`] | a Homing process without Dovecot: its settings, log, signals and takeovers |
+//! | [`imap_backend`] | a scripted IMAP server |
+//! | [`http_client`] | single HTTP requests, byte by byte |
+//! | [`authority`] | a certificate authority |
+//! | [`networks`] | loopback addresses that no other test has |
+//! | [`clock`], [`heartbeat`] | bounded waits, and whether the machine stood still |
+//! | [`child`] | a test that runs itself again, as a child process |
+//! | [`released`] | the records of releases, and the facts that are compared with them |
+//! | [`user_table`] | user tables for unit tests |
+//! | [`base64`] | base64 that does not come from the code under test |
+
+#![allow(
+    missing_docs,
+    clippy::new_without_default,
+    reason = "only tests use this crate, and its constructors start processes or claim resources"
+)]
+
+pub mod authority;
+pub mod base64;
+pub mod child;
+pub mod clock;
+pub mod e2e;
+pub mod heartbeat;
+pub mod http_client;
+pub mod imap_backend;
+pub mod networks;
+pub mod released;
+pub mod standalone;
+pub mod user_table;
+
+/// The program under test. Cargo builds it for the suites below `tests/`, but not for unit tests.
+pub const HOMING: &str = env!("HOMING_PROGRAM");

@@ -1,0 +1,5 @@
+//! What a release offered, as facts that `homing` and `loadgen` are held to (`tests/released/README.md`).
+
+pub mod documents;
+pub mod record;
+pub mod usage;
