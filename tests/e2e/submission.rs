@@ -115,7 +115,9 @@ fn programs_send_mail_through_postfix() {
     send_all(&site, &relay, (proxy, 2587).into(), "postfix without trust");
     let line = ": client=localhost[127.0.0.1], sasl_";
     let count = SENDERS.len() * MECHANISMS.len();
-    assert_eq!(postfix.log().matches(line).count(), count);
+    wait_until("Postfix has logged all", PATIENCE, || {
+        postfix.log().matches(line).count() == count
+    });
 }
 
 /// More clients have sessions than one of them could have alone.

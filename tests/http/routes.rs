@@ -64,7 +64,7 @@ fn without_the_right_token_nothing_is_told_or_done() {
     assert_eq!(open, files);
     assert!(closed > 25, "{closed}");
     assert_eq!(stage.get("/api/v1/dump"), before, "something was changed");
-    assert!(stage.log().contains("with a wrong token"));
+    stage.director.wait_log("with a wrong token");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! An IMAP server that lets everybody in whose password is `secret`, and remembers what it read.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::ops::DerefMut;
@@ -48,6 +49,8 @@ impl<C: DerefMut<Target = ConnectionCommon<S>>, S: SideData> Stream for StreamOw
 /// Its threads end with their connections, and with the test program.
 pub struct Backend {
     said: Arc<Mutex<Vec<String>>>,
+    /// For each text that was counted: how many lines were searched, and how many had it.
+    counted: Mutex<BTreeMap<String, (usize, usize)>>,
     door: Arc<Mutex<()>>,
     flooded: Arc<AtomicU64>,
 }
@@ -91,6 +94,7 @@ impl Backend {
         });
         Backend {
             said,
+            counted: Mutex::default(),
             door,
             flooded,
         }
@@ -112,6 +116,7 @@ impl Backend {
         });
         Backend {
             said: Arc::default(),
+            counted: Mutex::default(),
             door: Arc::default(),
             flooded: Arc::default(),
         }
@@ -132,10 +137,14 @@ impl Backend {
         self.count_read(text) > 0
     }
 
-    /// How many lines with this text it has read.
+    /// How many lines with this text it has read. Tests poll this while the connections wait for the same lock, so each
+    /// line is searched only once.
     pub fn count_read(&self, text: &str) -> usize {
-        let said = self.said.lock();
-        said.iter().filter(|line| line.contains(text)).count()
+        let (mut counted, said) = (self.counted.lock(), self.said.lock());
+        let (searched, found) = counted.entry(text.to_owned()).or_default();
+        let new = &said[std::mem::replace(searched, said.len())..];
+        *found += new.iter().filter(|line| line.contains(text)).count();
+        *found
     }
 }
 
@@ -153,11 +162,8 @@ impl Talk {
         socket.set_nodelay(true)?;
         let plain: Box<dyn Stream> = Box::new(socket.try_clone()?);
         let mut stream = BufReader::new(plain);
-        write!(
-            stream.get_mut(),
-            "* OK [CAPABILITY {}] ready\r\n",
-            self.offer
-        )?;
+        let greeting = format!("* OK [CAPABILITY {}] ready\r\n", self.offer);
+        stream.get_mut().write_all(greeting.as_bytes())?;
         loop {
             let mut line = String::new();
             if stream.read_line(&mut line)? == 0 {

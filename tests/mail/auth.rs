@@ -23,8 +23,11 @@ pub const GREETING: &[u8] = b"VERSION\t1\t2\nMECH\tPLAIN\tplaintext\nMECH\tXOAUT
 /// a test can end it. Only `gold` has a tag, and only `hasty` does not wait.
 /// The backend hangs up after the first login of `once`.
 fn start(path: &Path) -> Receiver<UnixStream> {
-    let listener = UnixListener::bind(path).unwrap();
-    std::fs::set_permissions(path, PermissionsExt::from_mode(0o777)).unwrap();
+    // A proxy that runs already must not find the socket before it has its mode.
+    let new = path.with_extension("new");
+    let listener = UnixListener::bind(&new).unwrap();
+    std::fs::set_permissions(&new, PermissionsExt::from_mode(0o777)).unwrap();
+    std::fs::rename(&new, path).unwrap();
     let (asked, connections) = channel();
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {

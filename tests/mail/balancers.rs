@@ -10,7 +10,7 @@ use crate::backend::{Backend, OFFER};
 use crate::crowded::connect_from;
 use crate::reader::Reader;
 use crate::rig::clock::now;
-use crate::rig::{SOON, Site};
+use crate::rig::{SOON, Site, wait_until};
 use crate::stage::{Ground, Stage};
 
 /// The address of the load balancer in the stage's network.
@@ -23,13 +23,17 @@ const VERSION_2: &[u8] =
 const WITH_TLS: &[u8] =
     b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x14\xc0\0\x02\x09\xc0\0\x02\x01\x12\x67\0\x8f\x20\0\x05\x01\0\0\0\0";
 
-/// A stage whose load balancers are in this network; it is 127.0.0.0/8 for an HAProxy of this machine.
+/// A stage whose load balancers are in this network. They may be as slow as the machine is.
 fn stage(networks: &str, more: &str) -> Stage {
+    stage_with_timeout(networks, more, "1 min")
+}
+
+fn stage_with_timeout(networks: &str, more: &str, timeout: &str) -> Stage {
     let more = format!("haproxy = true\n{more}");
     let networks = format!("{networks:?}");
     Stage::start(|site: Site| {
         site.set("haproxy_trusted_networks", &networks)
-            .set("haproxy_timeout", "\"1 s\"")
+            .set("haproxy_timeout", &format!("{timeout:?}"))
             .append(&more)
     })
 }
@@ -85,7 +89,9 @@ fn a_header_names_the_client_and_says_whether_it_has_tls() {
         "user=<bob>, method=PLAIN, rip={CLIENT}, lip=192.0.2.1, TLS"
     ));
     let ann = format!("secs): user=<ann>, method=PLAIN, rip={CLIENT}, lip=192.0.2.1, TLS");
-    assert_eq!(stage.homing.log().matches(&ann).count(), 3);
+    wait_until("three logins of ann", || {
+        stage.homing.log().matches(&ann).count() == 3
+    });
 
     // One port serves those who come by themselves too; for them a header is no command.
     let (mut direct, greeting) = Reader::connect(stage.imap);
@@ -114,7 +120,7 @@ fn a_listener_without_haproxy_takes_a_header_for_a_bad_command() {
 #[test]
 fn a_load_balancer_without_headers_is_closed_and_named_once() {
     let (from, network) = balancer();
-    let stage = stage(&network, "");
+    let stage = stage_with_timeout(&network, "", "1 s");
     for bytes in [&b""[..], b"", b"a LOGIN ann secret\r\n"] {
         let mut socket = connect_from(from, stage.imap);
         socket.write_all(bytes).unwrap();
@@ -124,6 +130,7 @@ fn a_load_balancer_without_headers_is_closed_and_named_once() {
         assert!(!matches!(read, Ok(1..)), "it was greeted");
     }
     let named = format!("a connection from {from} was closed: no PROXY header came");
+    stage.homing.wait_said(&named);
     assert_eq!(stage.homing.log().matches(&named).count(), 1);
     assert_eq!(stage.homing.log().matches("was closed").count(), 1);
 }
@@ -211,8 +218,9 @@ fn haproxy(stage: &Stage) -> (Haproxy, [SocketAddr; 4]) {
         let ssl = if at == 2 { ssl.as_str() } else { "" };
         let port = if at == 3 { TLS_PORT } else { stage.imap.port() };
         let (send, to) = (sends[at], SocketAddr::from((stage.imap.ip(), port)));
+        // The interval is also the timeout of a check. A busy machine must not take the server down.
         text += &format!(
-            "listen way{at}\n bind {way}{ssl}\n server homing {to} {send} check inter 100ms check-send-proxy\n"
+            "listen way{at}\n bind {way}{ssl}\n server homing {to} {send} check inter 100ms fall 1000 check-send-proxy\n"
         );
     }
     let file = site.path("haproxy.cfg");

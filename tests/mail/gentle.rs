@@ -22,12 +22,12 @@ fn homes(stage: &Stage, name: &str) -> Vec<String> {
 
 /// Gives an order, with which somebody's command is under way; it is finished while the order waits.
 fn gently(stage: &Stage, words: &[&str], busy: &mut Reader, meanwhile: impl FnOnce()) -> String {
+    let read = || stage.homing.log().matches("HOMING-GENTLY").count();
+    let before = read();
     busy.send_raw(b"b NO");
     thread::scope(|scope| {
         let waiting = scope.spawn(|| order(&stage.homing.site, words));
-        wait_until("the director has read the order", || {
-            stage.homing.log().contains("HOMING-GENTLY")
-        });
+        wait_until("the director has read the order", || read() > before);
         meanwhile();
         assert!(!waiting.is_finished(), "{words:?}: a command is under way");
         assert_eq!(busy.say("OP"), "b OK done NOOP");

@@ -33,7 +33,7 @@ fn a_user_has_a_limit_of_sessions_from_each_address() {
         "{answer}"
     );
     let metric = "homing_mail_refusals_total{protocol=\"imap\",reason=\"limit\"}";
-    assert_eq!(stage.metrics(metric), [format!("{metric} 1.0")]);
+    stage.wait_metrics(metric, &[format!("{metric} 1.0")]);
     for _ in 0..3 {
         readers.push(log_in(3, "ann").0);
     }

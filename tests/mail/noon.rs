@@ -177,9 +177,10 @@ fn serve_pop3(visit: &mut Visit<'_>) -> io::Result<()> {
                 write!(out, "+OK\r\n")?;
             }
             "RETR" => {
-                write!(out, "+OK\r\n")?;
+                // A lone +OK would look like a whole answer, if a busy machine makes this pause long.
+                write!(out, "+OK\r\nSubject: noon\r\n")?;
                 thread::sleep(Duration::from_millis(100));
-                write!(out, "Subject: noon\r\n.\r\n")?;
+                write!(out, ".\r\n")?;
             }
             _ => {
                 // Checks of health do not wait for the answer.
@@ -407,9 +408,11 @@ impl Worker {
 fn talk(session: &mut Session, dialogue: &Dialogue) -> bool {
     let mut last = clock::now();
     for (command, end) in dialogue {
-        let pause = std::mem::replace(&mut last, clock::now()).elapsed();
+        let previous = std::mem::replace(&mut last, clock::now());
         // An error is seen when the answer does not come.
         let _ = write!(session.get_mut(), "{command}\r\n");
+        // Measured behind the write: the thread may have waited just before it.
+        let pause = previous.elapsed();
         let mut line = read(session);
         while line.as_ref().is_some_and(|line| !line.starts_with(end)) {
             line = read(session);

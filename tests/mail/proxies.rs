@@ -6,7 +6,7 @@ use std::thread;
 use crate::crowded::connect_from;
 use crate::networks::Network;
 use crate::reader::Reader;
-use crate::rig::{Homing, Site};
+use crate::rig::{Homing, Site, wait_until};
 use crate::services::{ALL, Spoken};
 use crate::stage::{Stage, lone, lone_site, order};
 
@@ -102,8 +102,10 @@ fn a_login_that_goes_in_a_circle_ends() {
         let answer = reader.say(&spoken.login("ann", "secret"));
         let is_known = answer.starts_with(spoken.ok) || answer == spoken.refused;
         assert!(!is_known, "a temporary failure: {answer}");
-        let log = proxies.each_ref().map(Homing::log).concat();
-        assert!(log.contains("proxies appear to be looping?"), "{log}");
+        wait_until("a proxy logs the loop", || {
+            let log = proxies.each_ref().map(Homing::log).concat();
+            log.contains("proxies appear to be looping?")
+        });
     };
     // At the same time: each takes as long as a reader waits for a backend.
     thread::scope(|scope| {

@@ -43,25 +43,25 @@ fn logins_are_counted_by_what_became_of_them() {
             .metrics("homing_mail_sessions")
             .contains(&sessions.to_owned())
     );
-    let logins = stage.metrics("homing_mail_logins_total{protocol=\"imap\"");
+    let logins = "homing_mail_logins_total{protocol=\"imap\"";
     let count = |result: &str, count: u8| {
         format!("homing_mail_logins_total{{protocol=\"imap\",result=\"{result}\"}} {count}.0")
     };
-    assert_eq!(
+    stage.wait_metrics(
         logins,
-        [count("failed", 0), count("ok", 1), count("refused", 1)]
+        &[count("failed", 0), count("ok", 1), count("refused", 1)],
     );
-    let refusals = stage.metrics("homing_mail_refusals_total{protocol=\"imap\"");
+    let refusals = "homing_mail_refusals_total{protocol=\"imap\"";
     let count = |reason: &str, count: u8| {
         format!("homing_mail_refusals_total{{protocol=\"imap\",reason=\"{reason}\"}} {count}.0")
     };
-    assert_eq!(
+    stage.wait_metrics(
         refusals,
-        [
+        &[
             count("credentials", 1),
             count("limit", 0),
-            count("other", 0)
-        ]
+            count("other", 0),
+        ],
     );
 }
 
@@ -230,7 +230,7 @@ fn a_reader_that_closes_during_the_handshake_is_counted_and_named() {
     );
     let labels = "protocol=\"imap\",version=\"TLS 1.3\",reason=\"closed\"";
     let metric = "homing_mail_tls_failures_total";
-    assert_eq!(stage.metrics(metric), [format!("{metric}{{{labels}}} 1.0")]);
+    stage.wait_metrics(metric, &[format!("{metric}{{{labels}}} 1.0")]);
 }
 
 /// Whether the kernel looks after a connection that is open: its timer, in `/proc/net/tcp`, is that of keepalive.

@@ -13,7 +13,7 @@ use crate::backend::{Backend, OFFER};
 use crate::networks::Network;
 use crate::reader::Reader;
 use crate::rig::homing::{PROGRAM, run};
-use crate::rig::{Homing, Site, wait_until};
+use crate::rig::{Homing, SOON, Site, clock, wait_until};
 
 const BACKEND_PORT: u16 = 10143;
 const RING_PORT: u16 = 19_190;
@@ -210,5 +210,15 @@ impl Stage {
         let text = self.http("/metrics");
         let lines = text.lines().filter(|line| line.starts_with(name));
         lines.map(str::to_owned).collect()
+    }
+
+    /// Waits until [`Stage::metrics`] are these. A counter may change a moment after the client has its answer.
+    #[track_caller]
+    pub fn wait_metrics(&self, name: &str, expected: &[String]) {
+        let end = clock::now() + SOON;
+        while self.metrics(name) != expected && clock::now() < end {
+            std::thread::sleep(std::time::Duration::from_millis(20));
+        }
+        assert_eq!(self.metrics(name), expected);
     }
 }

@@ -58,7 +58,8 @@ fn new_clients_wait_in_their_order_and_no_login_at_a_backend_is_evicted() {
     let held = backend.hold_logins();
     let send = |number| {
         let mut socket = connect_from(address(number), stage.imap);
-        write!(socket, "a LOGIN user{number} secret\r\n").unwrap();
+        let login = format!("a LOGIN user{number} secret\r\n");
+        socket.write_all(login.as_bytes()).unwrap();
         socket
     };
     let mut sockets = Vec::new();

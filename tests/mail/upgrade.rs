@@ -100,8 +100,9 @@ fn who_moves_after_an_upgrade_loses_the_session_of_the_old_process() {
     let [mut ann, mut ben, mut cleo] = ["ann", "ben", "cleo"].map(|name| busy(ground.imap, name));
     let old = line.succeed();
     assert!(seen(ground.imap) != certificate);
-    let log = line.log();
-    assert!(log.contains("new.example/fullchain.pem with "), "{log}");
+    wait_until("the log names the file", || {
+        line.log().contains("new.example/fullchain.pem with ")
+    });
     let sessions = || -> Vec<Value> {
         let (status, said) = order(&line.site, &["sessions", "--json"]);
         assert_eq!(status, 0, "{said}");
@@ -161,7 +162,9 @@ fn a_gentle_order_is_carried_out_before_an_upgrade() {
     wait_until("the order is given", || line.log().contains("admin client"));
     let old = line.succeed();
     assert_eq!(ann.line(), "");
-    assert!(line.log().contains("Kicked by admin"), "{}", line.log());
+    wait_until("the log has the kick", || {
+        line.log().contains("Kicked by admin")
+    });
     kick.wait().expect("its end");
     line.wait_end(old);
 }

@@ -61,11 +61,12 @@ fn a_target_process_that_dies_does_not_take_the_result_with_it() {
     let relay = Relay::start(directory.path());
     let plan = loadgen::Plan {
         pids: vec![relay.id()],
-        amount: loadgen::Amount::Time(std::time::Duration::from_millis(500)),
+        amount: loadgen::Amount::Time(std::time::Duration::from_secs(2)),
         ..crate::with_stub::plan(directory.path())
     };
     let report = loadgen::run(&plan, |progress| {
-        if progress.phase == loadgen::Phase::Measure && progress.done > 0.3 {
+        if progress.phase == loadgen::Phase::Measure && progress.done > 0.1 && progress.replies > 0
+        {
             relay.signal("KILL");
         }
     });
