@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use homing_mail::sasl::{decode, encode};
+use homing_kit::base64::{base64, unbase64};
 use parking_lot::Mutex;
 
 use crate::backend::OFFER;
@@ -177,9 +177,10 @@ fn serve_pop3(visit: &mut Visit<'_>) -> io::Result<()> {
                 write!(out, "+OK\r\n")?;
             }
             "RETR" => {
-                write!(out, "+OK\r\n")?;
+                // A lone +OK would look like a whole answer, if a busy machine makes this pause long.
+                write!(out, "+OK\r\nSubject: noon\r\n")?;
                 thread::sleep(Duration::from_millis(100));
-                write!(out, "Subject: noon\r\n.\r\n")?;
+                write!(out, ".\r\n")?;
             }
             _ => {
                 // Checks of health do not wait for the answer.
@@ -204,7 +205,7 @@ fn serve_submission(visit: &mut Visit<'_>) -> io::Result<()> {
             "EHLO" => write!(out, "250-backend\r\n250 AUTH PLAIN\r\n")?,
             "AUTH" => {
                 let message = command.rsplit(' ').next().unwrap_or("");
-                let message = decode(message.as_bytes()).unwrap_or_default();
+                let message = unbase64(message);
                 let user = message.split(|&byte| byte == 0).nth(1).unwrap_or_default();
                 let user = String::from_utf8_lossy(user);
                 guest = Some(visit.ledger.enter(&user, visit.number));
@@ -290,8 +291,7 @@ fn fetching(user: &str) -> Dialogue {
 }
 
 fn sending(user: &str) -> Dialogue {
-    let message = encode(format!("\0{user}\0secret").as_bytes());
-    let message = String::from_utf8_lossy(&message);
+    let message = base64(format!("\0{user}\0secret"));
     [
         ("EHLO reader", "250 "),
         (&format!("AUTH PLAIN {message}"), "235"),
@@ -408,9 +408,11 @@ impl Worker {
 fn talk(session: &mut Session, dialogue: &Dialogue) -> bool {
     let mut last = clock::now();
     for (command, end) in dialogue {
-        let pause = std::mem::replace(&mut last, clock::now()).elapsed();
+        let previous = std::mem::replace(&mut last, clock::now());
         // An error is seen when the answer does not come.
         let _ = write!(session.get_mut(), "{command}\r\n");
+        // Measured behind the write: the thread may have waited just before it.
+        let pause = previous.elapsed();
         let mut line = read(session);
         while line.as_ref().is_some_and(|line| !line.starts_with(end)) {
             line = read(session);
