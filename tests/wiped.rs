@@ -7,7 +7,6 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::io::{Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -17,13 +16,13 @@ use homing::core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing::core::user_hash::Template;
 use homing::net::Tls;
 use homing::net::driver::{self, Event};
-use homing::net::io::UnixAddress;
 use homing::net::wake::Wake;
 use homing::net::wiping_allocator::{Wiping, wipe_freed_memory};
 use homing::relay::login_process::{Greeting, Role};
 use homing::relay::waits::Waits;
 use homing::relay::{Relay, Setup};
-use homing::user_table::{LookupSettings, UserTable};
+use homing::settings::SharedConfig;
+use homing::user_table::UserTable;
 use homing::wire::auth::parse_reply;
 use homing::wire::line::Splitter;
 use homing_mail::Secret;
@@ -369,17 +368,14 @@ impl Relayed {
             handshaked: joined,
             ..RingState::alone()
         };
-        let nowhere = || UnixAddress::new(Path::new("/nonexistent")).expect("short");
-        let tunables = LookupSettings {
-            users: 1000,
-            new_per_second: 0,
-            auth_login: nowhere(),
-            auth_userdb: nowhere(),
-            lookup_timeout: u64::MAX,
-            batch_delay: 0,
-        };
+        let shared_config = SharedConfig::new(homing::settings::Config {
+            user_table_limit: 1000,
+            auth_login_path: "/nonexistent".into(),
+            auth_userdb_path: "/nonexistent".into(),
+            ..Default::default()
+        });
         let snapshot = Arc::new(director.snapshot(standing));
-        let user_table = Arc::new(UserTable::new(snapshot, tunables, 1).expect("descriptors"));
+        let user_table = Arc::new(UserTable::new(snapshot, shared_config, 1).expect("descriptors"));
         let wake = Wake::new().expect("descriptors");
         let setup = Setup {
             io: driver::by_io_uring(wake.as_fd()).expect("a driver"),

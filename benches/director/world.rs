@@ -1,15 +1,14 @@
 //! A director that is alone, as the running program builds it.
 
 use std::net::IpAddr;
-use std::path::Path;
 use std::sync::Arc;
 
 use homing::core::snapshot::RingState;
 use homing::core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing::core::user_hash::Template;
 use homing::core::{TagId, UserHash, UserKey};
-use homing::net::io::UnixAddress;
-use homing::user_table::{LookupSettings, UserTable};
+use homing::settings::SharedConfig;
+use homing::user_table::UserTable;
 
 /// The default template.
 pub fn template() -> Template {
@@ -38,17 +37,14 @@ pub fn director(backends: u16) -> SnapshotBuilder {
 
 /// The shared table of [`director`], empty and without limits that would matter.
 pub fn user_table(backends: u16) -> UserTable {
-    let nowhere = || UnixAddress::new(Path::new("/nonexistent")).expect("short enough");
-    let tunables = LookupSettings {
-        users: u64::MAX,
-        new_per_second: 0,
-        auth_login: nowhere(),
-        auth_userdb: nowhere(),
-        lookup_timeout: 25_000_000_000,
-        batch_delay: 0,
-    };
+    let shared_config = SharedConfig::new(homing::settings::Config {
+        user_table_limit: u64::MAX,
+        auth_login_path: "/nonexistent".into(),
+        auth_userdb_path: "/nonexistent".into(),
+        ..Default::default()
+    });
     let snapshot = director(backends).snapshot(RingState::alone());
-    UserTable::new(Arc::new(snapshot), tunables, 0x9e37_79b1).expect("a descriptor")
+    UserTable::new(Arc::new(snapshot), shared_config, 0x9e37_79b1).expect("a descriptor")
 }
 
 /// The `n`th user. Multiplication by an odd number: all different and spread like hashes.

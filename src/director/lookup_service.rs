@@ -19,8 +19,8 @@ use homing_net::io::UnixAddress;
 use homing_net::threads;
 use homing_relay::login_process::{Greeting, Role};
 use homing_relay::{Relay, Setup};
-use homing_settings::{Config, ListenerKind};
-use homing_user_table::{LookupSettings, UserTable};
+use homing_settings::{Config, ListenerKind, SharedConfig, key};
+use homing_user_table::UserTable;
 
 /// Why the cores could not be started; the environment is at fault.
 #[derive(Debug, thiserror::Error)]
@@ -50,12 +50,14 @@ impl LookupService {
     /// Starts one thread for each CPU, or `settings.cores` of them; none unless `has_listeners` for Dovecot's processes.
     /// Nothing is listened on yet. `seed` should be random.
     pub fn start(
-        settings: &Config,
+        config: &SharedConfig,
         snapshot: Arc<Snapshot>,
         has_listeners: bool,
         seed: u64,
     ) -> Result<LookupService, StartError> {
-        let user_table = UserTable::new(snapshot, tunables(settings)?, seed as u32)?;
+        let settings = config.current();
+        check_auth_paths(&settings)?;
+        let user_table = UserTable::new(snapshot, config.clone(), seed as u32)?;
         let user_table = Arc::new(user_table);
         let count = settings.cores.unwrap_or(threads::allowed().len());
         let cores = Cores::new(count.max(1), settings.client_limit as usize)?;
@@ -142,19 +144,13 @@ impl Service for LookupService {
     }
 }
 
-/// The settings that a reload changes at once.
+/// Checks that auth's sockets can be dialled. Dovecot's master may name a longer `base_dir` than the file does.
 ///
 /// # Errors
 /// A path that is too long.
-pub fn tunables(settings: &Config) -> Result<LookupSettings, StartError> {
-    let address =
+pub fn check_auth_paths(config: &Config) -> Result<(), StartError> {
+    let check =
         |path: &Path, setting| UnixAddress::new(path).ok_or(StartError::PathTooLong { setting });
-    Ok(LookupSettings {
-        users: settings.user_table_limit,
-        new_per_second: settings.new_user_rate,
-        auth_login: address(&settings.auth_login_path, "auth_login_path")?,
-        auth_userdb: address(&settings.auth_userdb_path, "auth_userdb_path")?,
-        lookup_timeout: homing_net::clock::nanos(settings.lookup_timeout),
-        batch_delay: u64::from(settings.lookup_batch_delay) * 1000,
-    })
+    check(&config.auth_login_path, key::auth_login_path.name)?;
+    check(&config.auth_userdb_path, key::auth_userdb_path.name).map(drop)
 }

@@ -10,6 +10,7 @@ use ipnet::IpNet;
 
 use homing_core::Mono;
 use homing_net::clock;
+use homing_settings::SharedConfig;
 use homing_wire::admin::{BanCommand, BanRow, Reply};
 
 /// See the module.
@@ -18,14 +19,26 @@ pub struct Banned {
     bans: ArcSwap<Bans>,
     /// How many bans were ordered.
     ordered: AtomicU64,
-    /// Load balancers, and networks where many people share an address.
-    trusted: ArcSwap<Vec<IpNet>>,
+    config: SharedConfig,
 }
 
 impl Banned {
-    /// From now on these are never turned away.
-    pub(super) fn trust(&self, networks: Vec<IpNet>) {
-        self.trusted.store(networks.into());
+    pub(super) fn new(config: SharedConfig) -> Banned {
+        Banned {
+            config,
+            ..Banned::default()
+        }
+    }
+
+    /// Whether a network that is never banned passes `test`. A ban there would hit all clients behind one address.
+    fn is_trusted(&self, test: impl Fn(&IpNet) -> bool) -> bool {
+        let config = self.config.load();
+        let lists = [
+            &config.mail_unlimited_networks,
+            &config.haproxy_trusted_networks,
+            &config.login_trusted_networks,
+        ];
+        lists.into_iter().flatten().any(test)
     }
 
     /// Carries out an order of this operator.
@@ -42,7 +55,7 @@ impl Banned {
     }
 
     fn add(&self, network: IpNet, seconds: u32, why: &str, by: &str) -> Reply {
-        if self.trusted.load().iter().any(|it| overlap(*it, network)) {
+        if self.is_trusted(|it| overlap(*it, network)) {
             return Reply::Trusted;
         }
         let now = now();
@@ -83,11 +96,7 @@ impl Banned {
     pub(super) fn has(&self, client: IpAddr, now: Mono) -> bool {
         let bans = self.bans.load();
         bans.has(client, Duration::from_nanos(now.0))
-            && !self
-                .trusted
-                .load()
-                .iter()
-                .any(|it| it.contains(&client.to_canonical()))
+            && !self.is_trusted(|it| it.contains(&client.to_canonical()))
     }
 
     /// HOMING-BAN-LIST.

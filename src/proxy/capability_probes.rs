@@ -18,7 +18,7 @@ use rustls::ClientConnection;
 use socket2::Socket;
 
 use super::backend_link::BackendLink;
-use super::config::{Common, Config};
+use super::config::{Common, ServiceBuilder};
 use super::listeners::Listeners;
 use super::offers::Offers;
 use super::pool::ListenerSpec;
@@ -325,7 +325,7 @@ impl Worker {
             }
             let common = common(&known);
             let names: Vec<&str> = common.mechanisms.iter().map(|it| it.name()).collect();
-            let change = |config: &mut Config| config.offer(spec.group(), common.clone());
+            let change = |config: &mut ServiceBuilder| config.offer(spec.group(), common.clone());
             if self.listeners.change(change) {
                 tracing::info!(
                     "{}: mechanisms in addition to PLAIN and LOGIN that all {} backends in service offer: {}",

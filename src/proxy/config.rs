@@ -1,4 +1,4 @@
-//! What the threads of the mail proxy need of the settings.
+//! From the configuration and the files that it names to the [`Service`] of each listener.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -12,12 +12,11 @@ use homing_mail::features::Features;
 use homing_mail::name::{Aliases, Rules};
 use homing_mail::sasl::Mechanism;
 use homing_mail::session::Policy;
-use ipnet::IpNet;
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 
 use super::backend_link::BackendLink;
-use super::origin::Rights;
+use super::origin::is_in;
 use super::own_certificate::own_certificate;
 use super::password_check::PasswordCheck;
 use super::penalties::SharedPenalties;
@@ -25,11 +24,10 @@ use super::pool::{Group, ListenerSpec, Pool};
 use super::secured::{self, Secured};
 use super::tls::{self, Certificates};
 use crate::session_limit::{SessionLimit, mail_sessions};
-use homing_net::clock;
 use homing_net::io::UnixAddress;
 use homing_net::key_exchange::ServerConfigs;
 use homing_settings::mail::serves_mail;
-use homing_settings::{Certificate, Haproxy, ListenAddress, text_file};
+use homing_settings::{Config, Haproxy, ListenAddress, Listener, SharedConfig, text_file};
 
 /// From the connect to the login, as in Dovecot.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(180);
@@ -40,12 +38,12 @@ const RECONNECTS: u8 = 3;
 /// Longest file of aliases: some millions of them.
 const MAX_ALIASES: u64 = 256 << 20;
 
-/// See the module.
-pub struct Config {
+/// Makes the [`Service`] of each listener, again whenever a reload or a backend changes what is served.
+pub struct ServiceBuilder {
+    /// The version that `link`, `password_check` and `names` were read for.
+    config: Arc<Config>,
     server: ServerConfigs,
     pub(super) certificates: Arc<Certificates>,
-    /// Where they are; empty: Homing has signed one itself.
-    pub(super) files: Vec<Certificate>,
     /// To backends.
     pub(super) link: Arc<BackendLink>,
     pub(super) password_check: PasswordCheck,
@@ -54,11 +52,8 @@ pub struct Config {
     pub(super) names: Rules,
     pub(super) secured: Arc<Secured>,
     pub(super) penalties: Arc<SharedPenalties>,
-    pub(super) shutdown_timeout: Duration,
     /// Most connections of readers at a time.
     pub(super) limit: SessionLimit,
-    /// Where backends listen, in the order of [`Protocol::ALL`].
-    ports: [u16; Protocol::ALL.len()],
     time_zone: TimeZone,
     /// Our name in SMTP.
     host: String,
@@ -66,67 +61,22 @@ pub struct Config {
     pools: BTreeMap<SocketAddr, Arc<Pool>>,
     /// What all backends in service offer.
     offers: BTreeMap<Group, Common>,
-    /// Which listeners have load balancers in front.
-    haproxy: Vec<(SocketAddr, Haproxy)>,
-    /// Where the port does not say whether TLS begins with the first byte.
-    ssl: BTreeMap<SocketAddr, bool>,
-    pub(super) most_sessions: usize,
-    /// A reader that no backend can log in now is closed without an answer.
-    pub(super) closes_on_failure: bool,
-    pub(super) balancers: Arc<Balancers>,
-    pub(super) rights: Arc<Rights>,
+    faulty_balancers: Arc<FaultyBalancers>,
 }
 
-/// Load balancers whose faults are named in the log, once each.
-const NAMED: usize = 64;
+/// The load balancers that the log has named since the last reload.
+#[derive(Debug, Default)]
+pub(super) struct FaultyBalancers(Mutex<BTreeSet<IpAddr>>);
 
-/// Load balancers, as far as they name their clients.
-#[derive(Debug)]
-pub struct Balancers {
-    /// Where they are.
-    pub networks: Vec<IpNet>,
-    /// How long they may take for it, nanoseconds.
-    pub timeout: u64,
-    /// Those that the log has named.
-    named: Mutex<BTreeSet<IpAddr>>,
-}
+impl FaultyBalancers {
+    /// More of them would flood the log.
+    const MAX: usize = 64;
 
-impl Balancers {
-    fn of(settings: &homing_settings::Config) -> Balancers {
-        Balancers {
-            networks: settings.haproxy_trusted_networks.clone(),
-            timeout: clock::nanos(settings.haproxy_timeout),
-            named: Mutex::default(),
-        }
-    }
-
-    /// Whether the log has not named this one yet. It does not do its part.
+    /// Returns whether the log should name this one.
     pub fn is_news(&self, balancer: IpAddr) -> bool {
-        let mut named = self.named.lock();
-        named.len() < NAMED && named.insert(balancer)
+        let mut named = self.0.lock();
+        named.len() < Self::MAX && named.insert(balancer)
     }
-}
-
-/// The listeners that take PROXY headers.
-fn haproxy(settings: &homing_settings::Config) -> Vec<(SocketAddr, Haproxy)> {
-    let listeners = settings.listeners.iter();
-    let listeners = listeners.filter(|it| it.haproxy != Haproxy::No);
-    listeners
-        .filter_map(|it| match it.place {
-            ListenAddress::Tcp(address) => Some((address, it.haproxy)),
-            _ => None,
-        })
-        .collect()
-}
-
-/// The listeners whose settings say how TLS begins.
-fn ssl(settings: &homing_settings::Config) -> BTreeMap<SocketAddr, bool> {
-    let listeners = settings.listeners.iter();
-    let chosen = listeners.filter_map(|it| match it.place {
-        ListenAddress::Tcp(address) => Some((address, it.ssl?)),
-        _ => None,
-    });
-    chosen.collect()
 }
 
 /// What all backends in service offer, of what readers are told.
@@ -139,6 +89,8 @@ pub(super) struct Common {
 
 /// What a listener serves.
 pub(super) struct Service {
+    /// The configuration that was in force when the connection came.
+    pub config: Arc<Config>,
     pub policy: Arc<Policy>,
     /// Where all readers have connected to; `None`: the listener has several addresses.
     pub local: Option<SocketAddr>,
@@ -153,21 +105,16 @@ pub(super) struct Service {
     pub link: Arc<BackendLink>,
     /// Who checks passwords.
     pub password_check: PasswordCheck,
-    /// Most sessions of a user from one address; 0: any number.
-    pub most_sessions: usize,
     /// The system's, read at the start: a mail thread reads no file.
     pub time_zone: TimeZone,
     pub haproxy: Haproxy,
-    pub balancers: Arc<Balancers>,
-    pub rights: Arc<Rights>,
+    pub faulty_balancers: Arc<FaultyBalancers>,
 }
 
 impl Service {
     /// Whether a connection from this address begins with a PROXY header.
     pub fn is_balancer(&self, ip: IpAddr) -> bool {
-        let ip = ip.to_canonical();
-        let mut networks = self.balancers.networks.iter();
-        self.haproxy != Haproxy::No && networks.any(|it| it.contains(&ip))
+        self.haproxy != Haproxy::No && is_in(&self.config.haproxy_trusted_networks, ip)
     }
 
     /// Which auth service makes the timestamps of greetings. `None`: readers cannot use APOP.
@@ -181,78 +128,48 @@ impl Service {
     }
 }
 
-/// What a reload changes.
-#[derive(Clone, Debug)]
-pub struct LiveMailSettings {
-    /// Which names are one mailbox.
-    pub names: Rules,
-    /// Backends that may do without TLS though they have had it.
-    pub plain: Vec<IpAddr>,
-    /// Networks whose readers never wait longer than others.
-    pub unlimited: Vec<IpNet>,
-    /// How backends are reached.
-    pub link: Arc<BackendLink>,
-    /// Who checks passwords.
-    pub password_check: PasswordCheck,
-    /// How long sessions may go on when the process is to end.
-    pub shutdown_timeout: Duration,
-    /// Load balancers.
-    pub balancers: Arc<Balancers>,
-    /// Which networks may do more than others.
-    pub rights: Arc<Rights>,
-    /// Most sessions of a user from one address; 0: any number.
-    pub most_sessions: usize,
-    /// A reader that no backend can log in now is closed without an answer.
-    pub closes_on_failure: bool,
+/// What the proxy has read from the files that a configuration names: authorities, aliases and auth headers.
+pub struct ProxyFiles {
+    link: Arc<BackendLink>,
+    password_check: PasswordCheck,
+    pub(super) names: Rules,
 }
 
-impl LiveMailSettings {
-    /// From the settings.
+impl ProxyFiles {
+    /// Reads them all, so that a reload can be refused before anything changes.
     ///
     /// # Errors
-    /// As [`names`], or as [`link`]; or who checks passwords cannot be asked.
-    pub fn of(settings: &homing_settings::Config) -> Result<LiveMailSettings, String> {
-        let link = link(settings)?;
-        Ok(LiveMailSettings {
-            names: names(settings)?,
-            plain: settings.mail_backends_without_tls.clone(),
-            unlimited: settings.mail_unlimited_networks.clone(),
-            password_check: PasswordCheck::of(settings, &link)?,
+    /// A file cannot be used: which one, and why.
+    pub fn read(config: &Config) -> Result<ProxyFiles, String> {
+        let link = link(config)?;
+        Ok(ProxyFiles {
+            names: names(config)?,
+            password_check: PasswordCheck::of(config, &link)?,
             link: Arc::new(link),
-            shutdown_timeout: settings.shutdown_timeout,
-            balancers: Arc::new(Balancers::of(settings)),
-            rights: Arc::new(Rights::of(settings)),
-            most_sessions: settings.mail_max_userip_connections,
-            closes_on_failure: settings.mail_close_on_failure,
         })
     }
-}
-
-/// Networks that are never banned: a ban would be one of all clients behind an address.
-pub(super) fn trusted(unlimited: &[IpNet], balancers: &Balancers, rights: &Rights) -> Vec<IpNet> {
-    [unlimited, &balancers.networks, &rights.naming].concat()
 }
 
 /// How backends are reached.
 ///
 /// # Errors
 /// A file with authorities cannot be used: which, and why.
-pub fn link(settings: &homing_settings::Config) -> Result<BackendLink, String> {
+pub fn link(settings: &Config) -> Result<BackendLink, String> {
     match serves_mail(settings) {
         true => BackendLink::of(settings),
-        false => BackendLink::of(&homing_settings::Config::default()),
+        false => BackendLink::of(&Config::default()),
     }
 }
 
 /// Where the list of backends that have had TLS is kept for the next start. `None`: nowhere, or nobody needs it.
-pub fn tls_list(settings: &homing_settings::Config) -> Option<PathBuf> {
+pub fn tls_list(settings: &Config) -> Option<PathBuf> {
     let directories = std::env::var_os("STATE_DIRECTORY");
     let place = || secured::place(settings.state_path.as_deref(), directories.as_deref());
     serves_mail(settings).then(place).flatten()
 }
 
 /// Where the certificate is kept that Homing signs itself. `None`: nowhere, or the settings have others.
-pub fn own_certificate_file(settings: &homing_settings::Config) -> Option<PathBuf> {
+pub fn own_certificate_file(settings: &Config) -> Option<PathBuf> {
     let is_needed = settings.ssl_server_cert_file.is_empty();
     tls_list(settings)
         .filter(|_| is_needed)
@@ -263,7 +180,7 @@ pub fn own_certificate_file(settings: &homing_settings::Config) -> Option<PathBu
 ///
 /// # Errors
 /// One cannot be used: which, and why.
-pub fn check_auth(settings: &homing_settings::Config) -> Result<(), String> {
+pub fn check_auth(settings: &Config) -> Result<(), String> {
     match serves_mail(settings) {
         true => PasswordCheck::of(settings, &link(settings)?).map(drop),
         false => Ok(()),
@@ -274,7 +191,7 @@ pub fn check_auth(settings: &homing_settings::Config) -> Result<(), String> {
 ///
 /// # Errors
 /// The file of aliases cannot be used: which line is wrong, and what would be right.
-pub fn names(settings: &homing_settings::Config) -> Result<Rules, String> {
+pub fn names(settings: &Config) -> Result<Rules, String> {
     let separator = settings.auth_master_user_separator;
     let rules = Rules {
         default_domain: settings.auth_default_domain.clone(),
@@ -301,7 +218,7 @@ pub fn names(settings: &homing_settings::Config) -> Result<Rules, String> {
     })
 }
 
-fn pools(settings: &homing_settings::Config) -> BTreeMap<SocketAddr, Arc<Pool>> {
+fn pools(settings: &Config) -> BTreeMap<SocketAddr, Arc<Pool>> {
     let listeners = settings.listeners.iter();
     let pools = listeners.filter_map(|listener| match listener.place {
         ListenAddress::Tcp(address) => Some((address, Arc::new(Pool::of(&listener.backends)?))),
@@ -322,17 +239,17 @@ fn warn_unverified(is_kept: bool) {
     }
 }
 
-impl Config {
+impl ServiceBuilder {
     /// That of these settings; `None`: they have no listener for mail readers.
     ///
     /// # Errors
     /// A file cannot be used: which one, and why.
-    pub fn of(settings: &homing_settings::Config) -> Result<Option<Config>, String> {
+    pub fn of(shared: &SharedConfig) -> Result<Option<ServiceBuilder>, String> {
+        let settings = &shared.current();
         if !serves_mail(settings) {
             return Ok(None);
         }
-        let files = settings.server_certificates();
-        if files.is_empty() {
+        if settings.ssl_server_cert_file.is_empty() {
             tracing::warn!(
                 "mail readers see a certificate that Homing has signed itself: set ssl_server_cert_file and \
                  ssl_server_key_file"
@@ -347,60 +264,57 @@ impl Config {
         let certificates = Arc::new(Certificates::new(certificates));
         let list = tls_list(settings).filter(|it| it.parent().is_some_and(Path::is_dir));
         let is_kept = list.is_some();
-        let secured = Secured::open(list);
-        secured.exempt(settings.mail_backends_without_tls.clone());
+        let secured = Secured::open(list, shared.clone());
         let link = link(settings)?;
-        secured.need_all(link.verifies());
         if !link.verifies() {
             warn_unverified(is_kept);
         }
         let limit = mail_sessions(settings);
-        Ok(Some(Config {
+        Ok(Some(ServiceBuilder {
+            config: Arc::clone(settings),
             server: tls::server(Arc::clone(&certificates))?,
             certificates,
-            files,
             password_check: PasswordCheck::of(settings, &link)?,
             passed: Vec::new(),
             link: Arc::new(link),
             names: names(settings)?,
             secured: Arc::new(secured),
-            penalties: Arc::new(SharedPenalties::new(
-                settings.mail_unlimited_networks.clone(),
-                limit.most,
-            )),
-            shutdown_timeout: settings.shutdown_timeout,
+            penalties: Arc::new(SharedPenalties::new(shared.clone(), limit.most)),
             limit,
             host: match settings.hostname.as_str() {
                 "" => name.into_owned(),
                 host => host.to_owned(),
             },
             time_zone: TimeZone::system(),
-            ports: Protocol::ALL.map(|it| settings.backend_port(it)),
             pools: pools(settings),
             offers: BTreeMap::new(),
-            haproxy: haproxy(settings),
-            ssl: ssl(settings),
-            most_sessions: settings.mail_max_userip_connections,
-            closes_on_failure: settings.mail_close_on_failure,
-            balancers: Arc::new(Balancers::of(settings)),
-            rights: Arc::new(Rights::of(settings)),
+            faulty_balancers: Arc::default(),
         }))
     }
 
-    /// Networks that are never banned.
-    pub(super) fn trusted(&self) -> Vec<IpNet> {
-        trusted(&self.penalties.unlimited(), &self.balancers, &self.rights)
+    /// Follows a reload.
+    pub(super) fn reloaded(&mut self, config: Arc<Config>, files: ProxyFiles) {
+        self.config = config;
+        self.link = files.link;
+        self.password_check = files.password_check;
+        self.names = files.names;
+        self.faulty_balancers = Arc::default();
     }
 
     /// Where backends listen.
     pub(super) fn port(&self, protocol: Protocol) -> u16 {
-        self.ports[protocol as usize]
+        self.config.backend_port(protocol)
+    }
+
+    fn listener(&self, address: SocketAddr) -> Option<&Listener> {
+        let mut listeners = self.config.listeners.iter();
+        listeners.find(|it| it.place == ListenAddress::Tcp(address))
     }
 
     /// Whether load balancers name their clients at the listener with this address.
     pub(super) fn haproxy(&self, listener: Option<SocketAddr>) -> Haproxy {
-        let found = self.haproxy.iter().find(|it| Some(it.0) == listener);
-        found.map_or(Haproxy::No, |it| it.1)
+        let listener = listener.and_then(|address| self.listener(address));
+        listener.map_or(Haproxy::No, |it| it.haproxy)
     }
 
     /// Whether TLS begins with the first byte at the listener with this address.
@@ -412,7 +326,7 @@ impl Config {
         let Some(address) = listener else {
             return false;
         };
-        let chosen = self.ssl.get(&address).copied();
+        let chosen = self.listener(address).and_then(|it| it.ssl);
         chosen.unwrap_or(protocol.tls_port() == Some(address.port()))
     }
 
@@ -470,7 +384,7 @@ impl Config {
                 login_timeout: LOGIN_TIMEOUT,
                 backend_timeout: BACKEND_TIMEOUT,
                 reconnects: RECONNECTS,
-                closes_on_failure: self.closes_on_failure,
+                closes_on_failure: self.config.mail_close_on_failure,
             }),
             local: spec.local,
             implicit_tls: spec.implicit_tls,
@@ -478,11 +392,10 @@ impl Config {
             backend_port: self.port(protocol),
             server: self.server.clone(),
             link: Arc::clone(&self.link),
-            most_sessions: self.most_sessions,
+            config: Arc::clone(&self.config),
             time_zone: self.time_zone.clone(),
             haproxy: spec.haproxy,
-            balancers: Arc::clone(&self.balancers),
-            rights: Arc::clone(&self.rights),
+            faulty_balancers: Arc::clone(&self.faulty_balancers),
             password_check: self.password_check.clone(),
         }
     }

@@ -13,7 +13,7 @@ use socket2::SockRef;
 
 use super::accept_pause::{AcceptPause, shut};
 use super::backend_link::BackendLink;
-use super::config::{Config, Service};
+use super::config::{Service, ServiceBuilder};
 use super::password_check::PasswordCheck;
 use super::pool::{Group, ListenerSpec};
 use super::shutdown::Retirement;
@@ -71,7 +71,7 @@ pub(super) struct Listeners {
 }
 
 struct State {
-    config: Config,
+    services: ServiceBuilder,
     listeners: BTreeMap<usize, Listener>,
     /// From 1 on: 0 is a thread's own mailbox.
     next: usize,
@@ -88,9 +88,9 @@ struct Listener {
 }
 
 impl Listeners {
-    pub fn new(config: Config, mailboxes: Vec<Arc<Mailbox<Message>>>) -> Listeners {
+    pub fn new(services: ServiceBuilder, mailboxes: Vec<Arc<Mailbox<Message>>>) -> Listeners {
         let state = State {
-            config,
+            services,
             listeners: BTreeMap::new(),
             next: 1,
             closed: None,
@@ -122,9 +122,9 @@ impl Listeners {
         let spec = ListenerSpec {
             protocol,
             local: address.filter(|it| !it.ip().is_unspecified()),
-            implicit_tls: state.config.has_implicit_tls(protocol, address),
-            pool: state.config.pool(address),
-            haproxy: state.config.haproxy(address),
+            implicit_tls: state.services.has_implicit_tls(protocol, address),
+            pool: state.services.pool(address),
+            haproxy: state.services.haproxy(address),
         };
         let mut listener = Listener {
             spec,
@@ -146,7 +146,7 @@ impl Listeners {
         }
         // The process before this one, or an operator, may have had it shut.
         SockRef::from(&listener.fd).listen(BACKLOG)?;
-        let service = Arc::new(state.config.service(&listener.spec));
+        let service = Arc::new(state.services.service(&listener.spec));
         for mailbox in &self.mailboxes {
             let fd = listener.fd.try_clone()?;
             mailbox.send(Message::Listen(state.next, fd, Arc::clone(&service)));
@@ -261,23 +261,23 @@ impl Listeners {
 
     /// Where backends listen.
     pub fn port(&self, protocol: Protocol) -> u16 {
-        self.state.lock().config.port(protocol)
+        self.state.lock().services.port(protocol)
     }
 
     /// How backends are reached.
     pub fn link(&self) -> Arc<BackendLink> {
-        Arc::clone(&self.state.lock().config.link)
+        Arc::clone(&self.state.lock().services.link)
     }
 
     /// Who checks passwords.
     pub fn password_check(&self) -> PasswordCheck {
-        self.state.lock().config.password_check.clone()
+        self.state.lock().services.password_check.clone()
     }
 
     /// Changes what is served to those who come from now on, if `change` returns that there is something new.
-    pub fn change(&self, change: impl FnOnce(&mut Config) -> bool) -> bool {
+    pub fn change(&self, change: impl FnOnce(&mut ServiceBuilder) -> bool) -> bool {
         let mut state = self.state.lock();
-        if !change(&mut state.config) {
+        if !change(&mut state.services) {
             return false;
         }
         for listener in state.listeners.values() {
@@ -285,7 +285,7 @@ impl Listeners {
             let Some(number) = listener.number else {
                 continue;
             };
-            let service = Arc::new(state.config.service(&listener.spec));
+            let service = Arc::new(state.services.service(&listener.spec));
             for mailbox in &self.mailboxes {
                 mailbox.send(Message::Serve(number, Arc::clone(&service)));
             }

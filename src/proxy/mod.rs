@@ -5,7 +5,7 @@
 //! |---|---|
 //! | [`maintenance`] | an operator takes the proxy out of its tier |
 //! | [`banned`] | whom operators have had turned away |
-//! | [`config`] | what the threads need of the settings |
+//! | [`config`] | from the configuration to what each listener serves |
 //! | `proxy_headers` | load balancers, until they have named their client |
 //! | `password_check`, `checks` | who checks passwords if not the backend, and how they are asked |
 //! | `connection`, `context` | one reader, its backend, and the relay between them; what they need of their thread |
@@ -90,7 +90,7 @@ use crate::certificate_files::Content;
 use crate::session_limit::SessionLimit;
 use balance::Balance;
 use capability_probes::CapabilityProbes;
-use config::{Config, LiveMailSettings, Service};
+use config::{ProxyFiles, Service, ServiceBuilder};
 use counts::ThreadLoad;
 use handover::InheritedSessions;
 use homing_core::Mono;
@@ -99,7 +99,7 @@ use homing_net::mailbox::Mailbox;
 use homing_net::process_channel::Channel;
 use homing_net::tcp;
 use homing_net::threads::{self, Cpus};
-use homing_settings::Certificate;
+use homing_settings::{Certificate, Config, SharedConfig};
 use homing_user_table::UserTable;
 use listeners::{Listeners, Message, Order};
 use penalties::SharedPenalties;
@@ -146,7 +146,7 @@ pub struct MailThreads {
     registry: Arc<Registry>,
     secured: Arc<Secured>,
     penalties: Arc<SharedPenalties>,
-    shutdown_timeout: Mutex<Duration>,
+    config: SharedConfig,
     /// Orders for sessions of the process before this one.
     orders: Arc<SegQueue<Order>>,
     /// Those who look after them, and what ends that.
@@ -163,18 +163,18 @@ impl MailThreads {
     /// # Errors
     /// Out of descriptors or threads.
     pub fn start(
-        config: Option<Config>,
+        services: Option<ServiceBuilder>,
         user_table: &Arc<UserTable>,
         registry: &Arc<Registry>,
         cores: usize,
         spawn: SpawnMail,
     ) -> io::Result<MailThreads> {
-        let secured = config.as_ref().map(|config| Arc::clone(&config.secured));
+        let secured = services.as_ref().map(|it| Arc::clone(&it.secured));
         let secured = secured.unwrap_or_default();
-        let penalties = config.as_ref().map(|config| Arc::clone(&config.penalties));
+        let penalties = services.as_ref().map(|it| Arc::clone(&it.penalties));
         let penalties = penalties.unwrap_or_default();
-        let count = config.as_ref().map_or(0, |_| cores);
-        let limit = config.as_ref().map(|config| config.limit);
+        let count = services.as_ref().map_or(0, |_| cores);
+        let limit = services.as_ref().map(|it| it.limit);
         limit.iter().for_each(SessionLimit::announce);
         let balance = Arc::new(Balance::new(count, limit.unwrap_or_default())?);
         let (turns, unreachable) = (Arc::default(), Arc::clone(&registry.unreachable));
@@ -193,15 +193,16 @@ impl MailThreads {
         let mailboxes: Vec<_> = (0..count).map(|it| balance.mailbox(it).clone()).collect();
         let orders = Arc::new(SegQueue::new());
         registry.attach(tells(&mailboxes, &orders));
-        let shutdown_timeout = config.as_ref().map(|config| config.shutdown_timeout);
-        if let Some(config) = &config {
-            registry.tune(config.names.clone());
-            registry.banned.trust(config.trusted());
+        if let Some(services) = &services {
+            registry.set_name_rules(services.names.clone());
         }
-        let certificates = config
-            .as_ref()
-            .map(|config| (Arc::clone(&config.certificates), config.files.clone()));
-        let listeners = config.map(|config| Arc::new(Listeners::new(config, mailboxes)));
+        let certificates = services.as_ref().map(|it| {
+            (
+                Arc::clone(&it.certificates),
+                user_table.config().load().server_certificates(),
+            )
+        });
+        let listeners = services.map(|it| Arc::new(Listeners::new(it, mailboxes)));
         if let Some(listeners) = &listeners {
             registry.presence.attach(listeners);
         }
@@ -222,7 +223,7 @@ impl MailThreads {
             registry: Arc::clone(registry),
             secured,
             penalties,
-            shutdown_timeout: Mutex::new(shutdown_timeout.unwrap_or_default()),
+            config: user_table.config().clone(),
             orders,
             inherited: Mutex::default(),
             is_succeeded: Arc::default(),
@@ -290,37 +291,12 @@ impl MailThreads {
         }
     }
 
-    /// The settings were read again.
-    pub fn tune(&self, tuned: LiveMailSettings) {
-        let LiveMailSettings {
-            names,
-            plain,
-            unlimited,
-            link,
-            password_check,
-            shutdown_timeout,
-            balancers,
-            rights,
-            most_sessions,
-            closes_on_failure,
-        } = tuned;
-        *self.shutdown_timeout.lock() = shutdown_timeout;
-        self.registry
-            .banned
-            .trust(config::trusted(&unlimited, &balancers, &rights));
-        self.penalties.spare(unlimited);
-        self.secured.exempt(plain);
-        self.secured.need_all(link.verifies());
-        self.registry.tune(names.clone());
+    /// Serves new connections by `config`, which a reload has put in force, and by the files that it names.
+    pub fn reloaded(&self, config: Arc<Config>, files: ProxyFiles) {
+        self.registry.set_name_rules(files.names.clone());
         if let Some(listeners) = &self.listeners {
-            listeners.change(|config| {
-                config.names = names;
-                config.link = link;
-                config.balancers = balancers;
-                config.rights = rights;
-                config.most_sessions = most_sessions;
-                config.closes_on_failure = closes_on_failure;
-                config.password_check = password_check;
+            listeners.change(|services| {
+                services.reloaded(config, files);
                 true
             });
         }
@@ -377,9 +353,12 @@ impl MailThreads {
         self.registry.is_empty()
     }
 
-    /// `shutdown_timeout`.
+    /// `shutdown_timeout`; zero without mail listeners.
     pub fn shutdown_timeout(&self) -> Duration {
-        *self.shutdown_timeout.lock()
+        match self.listeners {
+            Some(_) => self.config.load().shutdown_timeout,
+            None => Duration::ZERO,
+        }
     }
 
     /// Another process has taken over: tells it of the sessions that are still here, until they have ended.
@@ -471,11 +450,11 @@ mod tests {
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
         let kind = ListenerKind::Mail(Protocol::Imap);
-        let settings = homing_settings::Config {
+        let settings = Config {
             listeners: vec![Listener::new(kind, ListenAddress::Tcp(address), 0)],
             ..Default::default()
         };
-        let config = Config::of(&settings).unwrap();
+        let config = ServiceBuilder::of(&SharedConfig::new(settings)).unwrap();
         let user_table = Arc::new(fixture::with_backends(0));
         let spawn: SpawnMail = |_, work| threads::spawn("mail", Cpus::All, work);
         let mail = MailThreads::start(config, &user_table, &Arc::default(), 2, spawn).unwrap();

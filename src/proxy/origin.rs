@@ -45,46 +45,29 @@ impl Peer {
     }
 }
 
-/// Networks whose connections may do more than others.
-#[derive(Clone, Debug, Default)]
-pub struct Rights {
-    /// Mail proxies there may name their clients.
-    pub naming: Vec<IpNet>,
-    /// Passwords may come from there without TLS.
-    plain: Vec<IpNet>,
+/// Whether a mail proxy at this address may name its clients.
+pub(super) fn may_name(config: &Config, client: IpAddr) -> bool {
+    is_in(&config.login_trusted_networks, client)
 }
 
-impl Rights {
-    pub fn of(settings: &Config) -> Rights {
-        Rights {
-            naming: settings.login_trusted_networks.clone(),
-            plain: settings.login_plain_networks.clone(),
-        }
-    }
-
-    /// Whether a mail proxy at this address may name its clients.
-    pub fn may_name(&self, client: IpAddr) -> bool {
-        has(&self.naming, client)
-    }
-
-    /// How a connection is protected. `implicit_tls`: TLS begins with its first byte.
-    pub(super) fn protection(&self, peer: &Peer, implicit_tls: bool) -> Protection {
-        let client = peer.client.ip();
-        Protection {
-            tls: implicit_tls || peer.tls,
-            private: implicit_tls || peer.is_private || has(&self.plain, client),
-            is_trusted: self.may_name(client),
-        }
+/// How a connection is protected. `implicit_tls`: TLS begins with its first byte.
+pub(super) fn protection(config: &Config, peer: &Peer, implicit_tls: bool) -> Protection {
+    let client = peer.client.ip();
+    Protection {
+        tls: implicit_tls || peer.tls,
+        private: implicit_tls || peer.is_private || is_in(&config.login_plain_networks, client),
+        is_trusted: may_name(config, client),
     }
 }
 
-fn has(networks: &[IpNet], client: IpAddr) -> bool {
+/// An IPv4 address counts also in its IPv6 form.
+pub(super) fn is_in(networks: &[IpNet], client: IpAddr) -> bool {
     let client = client.to_canonical();
     networks.iter().any(|it| it.contains(&client))
 }
 
 /// In the form that logs and backends get.
-pub(super) fn origin(peer: Peer, rights: &Rights) -> Origin {
+pub(super) fn origin(peer: Peer, config: &Config) -> Origin {
     Origin {
         client: peer.client,
         local: peer.local,
@@ -93,7 +76,7 @@ pub(super) fn origin(peer: Peer, rights: &Rights) -> Origin {
         ttl: TTL,
         tls: peer.tls,
         // As Dovecot's login processes count it.
-        is_private: peer.is_private || rights.may_name(peer.client.ip()),
+        is_private: peer.is_private || may_name(config, peer.client.ip()),
         suite: None,
         name: peer.name,
         hello: Hello::default(),

@@ -87,7 +87,7 @@ impl Arrivals {
         place.insert(Arrival {
             fd,
             sock,
-            until: now.after(service.balancers.timeout),
+            until: now.after(homing_net::clock::nanos(service.config.haproxy_timeout)),
             service,
             addresses,
             is_partial,
@@ -156,7 +156,7 @@ impl Arrivals {
 /// Says once what is wrong with a load balancer. `None`: nothing is.
 fn complain(service: &Service, balancer: IpAddr, why: Option<&'static str>) {
     if let Some(why) = why
-        && service.balancers.is_news(balancer)
+        && service.faulty_balancers.is_news(balancer)
     {
         tracing::warn!(
             "a connection from {} was closed: {why}. It is in haproxy_trusted_networks, and the listener has \

@@ -16,6 +16,7 @@ use crossbeam::channel::bounded;
 use homing_core::Mono;
 use homing_mail::dialogue::backend::StartTls;
 use homing_net::threads::{self, Cpus};
+use homing_settings::SharedConfig;
 use parking_lot::Mutex;
 
 use super::kept_file;
@@ -33,10 +34,7 @@ const NAME: &str = "state.tls";
 #[derive(Debug, Default)]
 pub(super) struct Secured {
     seen: ArcSwap<BTreeSet<SocketAddr>>,
-    /// Backends that may do without TLS, whatever was seen.
-    exempt: ArcSwap<Vec<IpAddr>>,
-    /// All others need it, whatever was seen: their certificates are verified.
-    all: AtomicBool,
+    config: SharedConfig,
     /// Where they are kept for the next start.
     file: Option<PathBuf>,
     /// The file lacks one of them.
@@ -59,7 +57,7 @@ pub(super) fn place(state: Option<&Path>, directories: Option<&OsStr>) -> Option
 
 impl Secured {
     /// Begins with those that the process before this one has seen, and keeps them there.
-    pub fn open(file: Option<PathBuf>) -> Secured {
+    pub fn open(file: Option<PathBuf>, config: SharedConfig) -> Secured {
         let seen = file.as_deref().map(read).transpose();
         let seen = seen.unwrap_or_else(|error| {
             tracing::warn!("which backends have had TLS is not known: {error}");
@@ -67,28 +65,19 @@ impl Secured {
         });
         Secured {
             seen: ArcSwap::from_pointee(seen.unwrap_or_default()),
-            exempt: ArcSwap::default(),
-            all: AtomicBool::new(false),
+            config,
             file,
             is_unsaved: AtomicBool::new(false),
             retry: Mutex::default(),
         }
     }
 
-    /// Who may do without.
-    pub fn exempt(&self, backends: Vec<IpAddr>) {
-        self.exempt.store(backends.into());
-    }
-
-    /// Whether those need TLS too that have never had it.
-    pub fn need_all(&self, all: bool) {
-        self.all.store(all, Ordering::Relaxed);
-    }
-
-    /// Whether a backend must have TLS.
+    /// Whether a backend must have TLS. Where certificates are verified, all must that are not exempt.
     pub fn starttls(&self, backend: SocketAddr) -> StartTls {
-        let is_exempt = || self.exempt.load().contains(&backend.ip());
-        let is_needed = self.all.load(Ordering::Relaxed) || self.has_had_tls(backend.ip());
+        let config = self.config.load();
+        let is_exempt = || config.mail_backends_without_tls.contains(&backend.ip());
+        let verifies = config.ssl_client_ca_file.is_some() || config.ssl_client_ca_dir.is_some();
+        let is_needed = verifies || self.has_had_tls(backend.ip());
         match is_needed && !is_exempt() {
             true => StartTls::Required,
             false => StartTls::IfOffered,
@@ -160,7 +149,13 @@ fn write(file: &Path, seen: &BTreeSet<SocketAddr>) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use homing_settings::Config;
+
     use super::*;
+
+    fn open(file: Option<PathBuf>) -> Secured {
+        Secured::open(file, SharedConfig::default())
+    }
 
     fn note(secured: &Secured, backend: SocketAddr, now: Mono) {
         secured.note(backend);
@@ -171,7 +166,7 @@ mod tests {
     fn the_list_of_a_release_is_read() {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/state/state.tls");
         let backend = "127.0.0.11:10143".parse().unwrap();
-        let secured = Secured::open(Some(file));
+        let secured = open(Some(file));
         assert_eq!(secured.starttls(backend), StartTls::Required);
     }
 
@@ -182,7 +177,7 @@ mod tests {
         let backends: Vec<SocketAddr> = ["10.0.0.1:143", "[2001:db8::1]:110"]
             .map(|it| it.parse().unwrap())
             .into();
-        let first = Secured::open(state.clone());
+        let first = open(state.clone());
         assert_eq!(first.starttls(backends[0]), StartTls::IfOffered);
         backends.iter().for_each(|&it| note(&first, it, Mono(1)));
         for (other, meant) in [
@@ -193,11 +188,15 @@ mod tests {
         ] {
             assert_eq!(first.starttls(other.parse().unwrap()), meant, "{other}");
         }
-        let second = Secured::open(place(None, Some(dir.path().as_os_str())));
+        let second = open(place(None, Some(dir.path().as_os_str())));
         for backend in &backends {
             assert_eq!(second.starttls(*backend), StartTls::Required);
         }
-        second.exempt(vec![backends[0].ip()]);
+        let exempting = Config {
+            mail_backends_without_tls: vec![backends[0].ip()],
+            ..Config::default()
+        };
+        second.config.store(exempting.clone());
         assert_eq!(second.starttls(backends[0]), StartTls::IfOffered);
         assert_eq!(second.starttls(backends[1]), StartTls::Required);
         // The process that makes way has met one more.
@@ -211,13 +210,13 @@ mod tests {
         note(&second, both, Mono(1));
         assert_eq!(second.starttls(both), StartTls::Required);
         assert_eq!(second.starttls(new), StartTls::IfOffered);
-        second.need_all(true);
+        second.config.store(Config {
+            ssl_client_ca_dir: Some("/etc/ssl/certs".into()),
+            ..exempting
+        });
         assert_eq!(second.starttls(new), StartTls::Required);
         assert_eq!(second.starttls(backends[0]), StartTls::IfOffered);
-        assert_eq!(
-            Secured::open(None).starttls(backends[0]),
-            StartTls::IfOffered
-        );
+        assert_eq!(open(None).starttls(backends[0]), StartTls::IfOffered);
     }
 
     /// As a disk that was full for a while.
@@ -227,15 +226,12 @@ mod tests {
         let state = dir.path().join("missing/state");
         let file = place(Some(&state), None);
         let backend = "10.0.0.1:143".parse().unwrap();
-        let first = Secured::open(file.clone());
+        let first = open(file.clone());
         note(&first, backend, Mono(0));
         std::fs::create_dir(dir.path().join("missing")).unwrap();
         note(&first, backend, Mono(PAUSE - 1));
-        assert_eq!(
-            Secured::open(file.clone()).starttls(backend),
-            StartTls::IfOffered
-        );
+        assert_eq!(open(file.clone()).starttls(backend), StartTls::IfOffered);
         note(&first, backend, Mono(PAUSE));
-        assert_eq!(Secured::open(file).starttls(backend), StartTls::Required);
+        assert_eq!(open(file).starttls(backend), StartTls::Required);
     }
 }

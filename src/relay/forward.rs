@@ -1,6 +1,7 @@
 //! Moves bytes between one client and auth, as they come.
 
 use std::mem::{replace, take};
+use std::path::Path;
 
 use homing_mail::Secret;
 
@@ -12,7 +13,9 @@ use homing_core::Mono;
 use homing_core::lookup::Socket;
 use homing_net::clock;
 use homing_net::driver::{Driver, Sock};
+use homing_net::io::UnixAddress;
 use homing_net::io::{Read, read};
+use homing_settings::{Config, key};
 use homing_wire::auth::MAX_LINE;
 use homing_wire::wiping::{append, make_room};
 
@@ -28,6 +31,14 @@ const NOTIFY_MAX_LINE: usize = 1024;
 /// When more than this waits to be sent in one direction, nothing more is read from the other
 /// side. Four of the largest lines; a healthy peer never lets that much wait.
 const BACKLOG_HIGH: usize = 4 * MAX_LINE;
+
+/// The setting that names auth's socket for a connection of this type, and its value.
+pub(super) fn auth_socket(config: &Config, socket: Socket) -> (&'static str, &Path) {
+    match socket {
+        Socket::Userdb => (key::auth_userdb_path.name, &config.auth_userdb_path),
+        Socket::Login | Socket::Authreply => (key::auth_login_path.name, &config.auth_login_path),
+    }
+}
 
 /// Says what a server of this role says first.
 pub fn greet(conn: &Conn, io: &mut dyn Driver) {
@@ -99,7 +110,10 @@ fn dial(
         Upstream::Dialling { since, said, .. } => (since, said),
         _ => (cx.now, Secret::default()),
     };
-    let dialled = cx.tunables.load().auth(socket).connect();
+    let address = UnixAddress::new(auth_socket(cx.config.load(), socket).1);
+    let dialled = address.map_or(Err(std::io::ErrorKind::InvalidInput.into()), |it| {
+        it.connect()
+    });
     let error = match dialled.and_then(|fd| io.adopt(fd, id.owner(true))) {
         Ok(auth) => {
             io.send(auth, said);

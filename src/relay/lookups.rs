@@ -354,7 +354,7 @@ impl Context {
         let deadline = Mono(
             self.now
                 .0
-                .saturating_add(self.tunables.load().lookup_timeout),
+                .saturating_add(homing_net::clock::nanos(self.config.load().lookup_timeout)),
         );
         let parked = Parked {
             reason,

@@ -42,7 +42,8 @@ use homing_core::{Mono, UserKey, Wall};
 use homing_net::clock;
 use homing_net::driver::{self, Driver, Event};
 use homing_net::io::has_hung_up;
-use homing_user_table::{SnapshotCache, TunablesCache, UserTable};
+use homing_settings::ConfigCache;
+use homing_user_table::{SnapshotCache, UserTable};
 use login_process::{Conn, Next, Role, Upstream};
 use lookup_batch::LookupBatch;
 use lookups::{Domains, Waiting};
@@ -106,7 +107,7 @@ struct Context {
     waits: Arc<Waits>,
     /// What was last said there.
     said_waits: bool,
-    tunables: TunablesCache,
+    config: ConfigCache,
     cache: SnapshotCache,
     snapshot: Arc<Snapshot>,
     parking: Parking<Waiting>,
@@ -130,7 +131,7 @@ impl Relay {
         let snapshot = setup.user_table.snapshot();
         let random = setup.seed | 1;
         let cx = Context {
-            tunables: setup.user_table.tunables(),
+            config: setup.user_table.config().cache(),
             user_table: setup.user_table,
             waits: setup.waits,
             said_waits: false,
@@ -196,7 +197,7 @@ impl Relay {
     pub fn wait(&mut self, longest: Duration) -> io::Result<()> {
         let delay = match self.is_busy() {
             // A lookup passes three or four waits on its way to auth and back.
-            true => self.cx.tunables.load().batch_delay / 4,
+            true => u64::from(self.cx.config.load().lookup_batch_delay) * 1000 / 4,
             false => 0,
         };
         self.io.gather(Duration::from_nanos(delay));

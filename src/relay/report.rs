@@ -2,7 +2,6 @@
 //! of auth is ever logged: it holds the password.
 
 use std::io;
-use std::path::Path;
 
 use super::Context;
 use super::lookups::{LogAbout, Waiting};
@@ -180,11 +179,7 @@ impl Context {
         let Some(more) = self.limits.dial.allow(self.now) else {
             return;
         };
-        let setting = match socket {
-            Socket::Userdb => "auth_userdb_path",
-            Socket::Login | Socket::Authreply => "auth_login_path",
-        };
-        let path: &Path = self.tunables.load().auth(socket).path();
+        let (setting, path) = super::forward::auth_socket(self.config.load(), socket);
         tracing::error!(
             "connect({}) failed: {error}; is Dovecot's auth running, and is {setting} right?{}",
             path.display(),

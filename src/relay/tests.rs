@@ -5,11 +5,10 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 
 use super::*;
-use crate::fixture::{tunables, with_backends};
+use crate::fixture::with_backends;
 use homing_core::lookup::Socket;
-use homing_net::io::UnixAddress;
 use homing_net::wake::Wake;
-use homing_user_table::LookupSettings;
+use homing_settings::Config;
 
 type New = fn(BorrowedFd<'_>) -> io::Result<driver::Any>;
 const DRIVERS: [New; 2] = [driver::by_epoll, driver::by_io_uring];
@@ -66,10 +65,10 @@ impl Rig {
         let path = files.path().join("auth");
         let listener = UnixListener::bind(&path).unwrap();
         let user_table = with_backends(backends);
-        user_table.tune(LookupSettings {
-            auth_login: UnixAddress::new(&path).unwrap(),
-            lookup_timeout: 60 * Mono::SECOND,
-            ..tunables(1000)
+        user_table.config().store(Config {
+            auth_login_path: path.clone(),
+            lookup_timeout: Duration::from_secs(60),
+            ..Config::default()
         });
         let user_table = Arc::new(user_table);
         let (mut relay, wake) = relay(&user_table, driver);
@@ -166,9 +165,9 @@ fn a_client_waits_for_an_auth_that_is_not_there_yet() {
         let path = files.path().join("auth");
         drop(UnixListener::bind(&path).unwrap());
         let shared = with_backends(1);
-        shared.tune(LookupSettings {
-            auth_login: UnixAddress::new(&path).unwrap(),
-            ..tunables(1000)
+        shared.config().store(Config {
+            auth_login_path: path.clone(),
+            ..Config::default()
         });
         let (mut relay, _wake) = relay(&Arc::new(shared), driver);
         let mut clients = [(); 2].map(|()| {

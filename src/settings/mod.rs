@@ -6,6 +6,7 @@
 //! | `config` | the declaration of every setting |
 //! | [`table`], `value` | what a declaration expands to, and the types that it can have; [`reference()`] prints all |
 //! | `keys` | those of the `[[listener]]` and `[[health_check]]` tables |
+//! | `shared` | the configuration in force, which all threads read |
 //! | [`kinds`] | times, sizes, numbers: text to value |
 //! | [`load`] | a TOML file to [`Config`], or everything that is wrong with it |
 //! | `document`, `resolve` | its two steps: TOML to single values; these to [`Config`] |
@@ -56,6 +57,7 @@ mod problem;
 mod ranges;
 mod resolve;
 mod servers;
+mod shared;
 mod syntax;
 pub mod table;
 pub mod text_file;
@@ -72,6 +74,7 @@ pub use load::{Loaded, certificates, load, load_with, parse, read};
 pub use own_backends::OwnBackend;
 pub use problem::{Problem, describe_problems};
 pub use resolve::Sockets;
+pub use shared::{ConfigCache, SharedConfig};
 pub use table::reference;
 pub use written::place_text;
 

@@ -1,14 +1,13 @@
 //! User tables for the tests of all layers that have one.
 
 use std::net::IpAddr;
-use std::path::Path;
 use std::sync::Arc;
 
 use homing_core::snapshot::RingState;
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::user_hash::Template;
-use homing_net::io::UnixAddress;
-use homing_user_table::{LookupSettings, UserTable};
+use homing_settings::SharedConfig;
+use homing_user_table::UserTable;
 
 /// The source of snapshots with these backends and their tags.
 pub fn director(backends: &[(IpAddr, &'static str)]) -> SnapshotBuilder {
@@ -28,16 +27,13 @@ pub fn director(backends: &[(IpAddr, &'static str)]) -> SnapshotBuilder {
 }
 
 /// Room for `users`, and no auth.
-pub fn tunables(users: u64) -> LookupSettings {
-    let nowhere = || UnixAddress::new(Path::new("/nonexistent")).unwrap();
-    LookupSettings {
-        users,
-        new_per_second: 0,
-        auth_login: nowhere(),
-        auth_userdb: nowhere(),
-        lookup_timeout: 1,
-        batch_delay: 0,
-    }
+pub fn room_for(users: u64) -> SharedConfig {
+    SharedConfig::new(homing_settings::Config {
+        user_table_limit: users,
+        auth_login_path: "/nonexistent".into(),
+        auth_userdb_path: "/nonexistent".into(),
+        ..Default::default()
+    })
 }
 
 /// An empty directory with room for many users, and backends 10.0.0.1 and so on.
@@ -45,5 +41,5 @@ pub fn with_backends(count: u8) -> UserTable {
     let backends: Vec<_> = (1..=count).map(|n| ([10, 0, 0, n].into(), "")).collect();
     let mut director = director(&backends);
     let snapshot = Arc::new(director.snapshot(RingState::alone()));
-    UserTable::new(snapshot, tunables(1_000_000), 1).unwrap()
+    UserTable::new(snapshot, room_for(1_000_000), 1).unwrap()
 }

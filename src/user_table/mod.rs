@@ -18,14 +18,13 @@ use parking_lot::Mutex;
 
 use homing_core::admission::{Rate, has_room};
 use homing_core::failures::Failures;
-use homing_core::lookup::Socket;
 use homing_core::snapshot::Snapshot;
 use homing_core::state::SavedUser;
 use homing_core::users::{
     Entry, Login, Note, Outcome, Refreshed, RemoteUpdate, SHARDS, Shard, StaleSide, shard_of,
 };
 use homing_core::{BackendSlot, Mono, Refusal, TagId, UserHash, UserKey, Via, Wall};
-use homing_net::io::UnixAddress;
+use homing_settings::SharedConfig;
 use notes::Notes;
 use permit::Permit;
 use prefetch::prefetch;
@@ -40,7 +39,7 @@ pub struct UserTable {
     users: CachePadded<AtomicU64>,
     /// Schedule of [`Rate`] for new users.
     schedule: CachePadded<AtomicU64>,
-    tunables: Arc<ArcSwap<LookupSettings>>,
+    config: SharedConfig,
     next_sweep: AtomicUsize,
     notes: Arc<Notes>,
     /// Logins that have failed: a core waits for another one here only where both have such a login.
@@ -48,36 +47,6 @@ pub struct UserTable {
     /// Until when the mail proxy may relay.
     pub permit: CachePadded<Permit>,
 }
-
-/// Settings of the serving cores that a reload changes at once.
-#[derive(Clone)]
-pub struct LookupSettings {
-    /// `user_table_limit`.
-    pub users: u64,
-    /// `new_user_rate`, per second; 0: no limit.
-    pub new_per_second: u32,
-    /// `auth_login_path`.
-    pub auth_login: UnixAddress,
-    /// `auth_userdb_path`.
-    pub auth_userdb: UnixAddress,
-    /// `lookup_timeout`, in nanoseconds.
-    pub lookup_timeout: u64,
-    /// `lookup_batch_delay`, in nanoseconds.
-    pub batch_delay: u64,
-}
-
-impl LookupSettings {
-    /// Auth's socket for connections of this type.
-    pub fn auth(&self, socket: Socket) -> &UnixAddress {
-        match socket {
-            Socket::Userdb => &self.auth_userdb,
-            Socket::Login | Socket::Authreply => &self.auth_login,
-        }
-    }
-}
-
-/// A core's own view of the tunables.
-pub type TunablesCache = arc_swap::Cache<Arc<ArcSwap<LookupSettings>>, Arc<LookupSettings>>;
 
 /// A core's own view of the snapshot; a load costs about a nanosecond while nothing has changed.
 pub type SnapshotCache = arc_swap::Cache<Arc<ArcSwap<Snapshot>>, Arc<Snapshot>>;
@@ -93,11 +62,7 @@ impl UserTable {
     ///
     /// # Errors
     /// Out of descriptors.
-    pub fn new(
-        snapshot: Arc<Snapshot>,
-        tunables: LookupSettings,
-        seed: u32,
-    ) -> io::Result<UserTable> {
+    pub fn new(snapshot: Arc<Snapshot>, config: SharedConfig, seed: u32) -> io::Result<UserTable> {
         let shard = || CachePadded::new(Mutex::new(Shard::new(seed)));
         Ok(UserTable {
             shards: (0..SHARDS).map(|_| shard()).collect(),
@@ -105,7 +70,7 @@ impl UserTable {
             snapshot: Arc::new(ArcSwap::new(snapshot)),
             users: CachePadded::new(AtomicU64::new(0)),
             schedule: CachePadded::new(AtomicU64::new(0)),
-            tunables: Arc::new(ArcSwap::from_pointee(tunables)),
+            config,
             next_sweep: AtomicUsize::new(0),
             notes: Arc::new(Notes::new()?),
             failures: Mutex::default(),
@@ -139,14 +104,9 @@ impl UserTable {
         }
     }
 
-    /// A core's view of the tunables.
-    pub fn tunables(&self) -> TunablesCache {
-        arc_swap::Cache::new(Arc::clone(&self.tunables))
-    }
-
-    /// Replaces the tunables, after a reload.
-    pub fn tune(&self, tunables: LookupSettings) {
-        self.tunables.store(Arc::new(tunables));
+    /// The configuration in force.
+    pub fn config(&self) -> &SharedConfig {
+        &self.config
     }
 
     /// Users held; expired ones that were not swept yet included.
@@ -210,8 +170,8 @@ impl UserTable {
 
     fn admit(&self, now: Mono) -> Result<(), Refusal> {
         let (users, new_per_second) = {
-            let tunables = self.tunables.load();
-            (tunables.users, tunables.new_per_second)
+            let config = self.config.load();
+            (config.user_table_limit, config.new_user_rate)
         };
         has_room(self.users(), users)?;
         let rate = Rate::new(new_per_second);
@@ -389,7 +349,7 @@ impl UserTable {
     /// # Errors
     /// `user_table_limit` users are known already.
     pub fn room(&self) -> Result<(), Refusal> {
-        has_room(self.users(), self.tunables.load().users)
+        has_room(self.users(), self.config.load().user_table_limit)
     }
 
     /// Forgets expired users in the next `shards` shards of a rolling sweep; returns how many. Leaves notes

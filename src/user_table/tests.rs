@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use homing_core::snapshot::RingState;
 
-use super::fixture::{director, tunables};
+use super::fixture::{director, room_for};
 use super::*;
 
 const NOW: u64 = 1_800_000_000;
@@ -21,7 +21,7 @@ fn user_table() -> (UserTable, [Arc<Snapshot>; 2]) {
         };
         Arc::new(director.snapshot(standing))
     });
-    let user_table = UserTable::new(Arc::clone(&snapshots[0]), tunables(2), 1).unwrap();
+    let user_table = UserTable::new(Arc::clone(&snapshots[0]), room_for(2), 1).unwrap();
     (user_table, snapshots)
 }
 
@@ -129,7 +129,7 @@ fn no_note_of_an_older_snapshot_comes_after_the_next_is_published() {
         };
         Arc::new(director.snapshot(standing))
     };
-    let user_table = UserTable::new(next(0), tunables(u64::MAX), 1).unwrap();
+    let user_table = UserTable::new(next(0), room_for(u64::MAX), 1).unwrap();
     let (end, made, allowed) = (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
     let goes_on = || {
         while made.load(Ordering::Relaxed) >= allowed.load(Ordering::Relaxed) {

@@ -114,8 +114,12 @@ fn run(args: &DemoArgs, place: &Scratch) -> Result<bool, Refused> {
     signals::block().map_err(environment("signals cannot be blocked"))?;
     let (settings, imap) = settings(&place.dir)?;
     preflight::check(&settings)?;
-    let (lookups, driver, _) =
-        start_tier(&settings, true, ring::SavedRing::default(), &Arc::default())?;
+    let (lookups, driver, _) = start_tier(
+        &homing_settings::SharedConfig::new(settings.clone()),
+        true,
+        ring::SavedRing::default(),
+        &Arc::default(),
+    )?;
     let login = listen(&lookups, &settings.listeners[0])?;
     println!(
         "Homing with {} serving cores and {} backends; a stub auth server answers for any \
@@ -127,7 +131,7 @@ fn run(args: &DemoArgs, place: &Scratch) -> Result<bool, Refused> {
         settings.auth_login_path.with_file_name("login").display(),
     );
     let by_socket = drive(args, &settings, &lookups)?;
-    let by_imap = drive_imap(args, &settings, &lookups, &imap)?;
+    let by_imap = drive_imap(args, &lookups, &imap)?;
     let held = by_socket && by_imap;
     println!(
         "{}",
@@ -269,16 +273,12 @@ fn drive(args: &DemoArgs, settings: &Config, lookups: &LookupService) -> Result<
 }
 
 /// The same users as mail readers: Homing itself logs them in at their backends.
-fn drive_imap(
-    args: &DemoArgs,
-    settings: &Config,
-    lookups: &LookupService,
-    imap: &Bound,
-) -> Result<bool, Refused> {
+fn drive_imap(args: &DemoArgs, lookups: &LookupService, imap: &Bound) -> Result<bool, Refused> {
     let sessions = (args.logins / IMAP_SHARE).clamp(1, MAX_IMAP);
     let address = address_of(imap)?;
     println!("\n{sessions} IMAP sessions through Homing itself, at {address}");
-    let config = proxy::config::Config::of(settings).map_err(Refused::environment)?;
+    let config = proxy::config::ServiceBuilder::of(lookups.user_table().config())
+        .map_err(Refused::environment)?;
     let cores = lookups.cores().count();
     let threads = MailThreads::start(
         config,
@@ -367,10 +367,12 @@ fn serve(
         warnings: Vec::new(),
     };
     let http = homing_daemon::start::http::config(settings)?;
+    let mail = proxy::config::ServiceBuilder::of(lookups.user_table().config())
+        .map_err(Refused::environment)?;
     let control = Control {
         lookups,
         driver,
-        sessions: homing_director::sessions::Config::of(settings, Arc::default()),
+        own: Arc::default(),
         learnt: Vec::new(),
         saved: None,
         marks: Vec::new(),
@@ -383,10 +385,10 @@ fn serve(
         before: None,
         succession: None,
         http: Arc::new(ArcSwap::from_pointee(http)),
-        health: homing_director::messages::health::Config::of(settings, None),
-        mail: proxy::config::Config::of(settings).map_err(Refused::environment)?,
+        health_port: None,
+        certificates: None,
+        mail,
         names: ring::names(settings),
-        resolve_interval: settings.resolve_interval,
         source,
         keeper: None,
         kept: Vec::new(),

@@ -185,7 +185,7 @@ impl Health {
 
     /// Settings after a reload. Checks that are as they were go on; all others begin again. The driver ignores results
     /// of probes that a changed check has begun.
-    pub fn tune(&mut self, policy: Policy) {
+    pub fn set_policy(&mut self, policy: Policy) {
         if self.policy.checks != policy.checks {
             self.watches.clear();
             self.common_failures = common_failures::CommonFailures::default();

@@ -200,7 +200,7 @@ impl Sessions {
     }
 
     /// Another `kick_timeout`, for what is sent from now on.
-    pub fn tune(&mut self, reply_limit: u64) {
+    pub fn set_reply_limit(&mut self, reply_limit: u64) {
         self.common.reply_limit = reply_limit;
     }
 

@@ -211,11 +211,11 @@ fn another_time_for_answers_counts_for_what_is_sent_afterwards() {
     for service in [Service::Ipc, Service::Anvil] {
         let mut rig = Rig::of(service);
         let before = rig.machine.next_deadline();
-        rig.machine.tune(2 * Mono::SECOND);
+        rig.machine.set_reply_limit(2 * Mono::SECOND);
         rig.feed(Input::Tick);
         assert_eq!(rig.machine.next_deadline(), before);
         let mut rig = Rig::new();
-        rig.machine.tune(2 * Mono::SECOND);
+        rig.machine.set_reply_limit(2 * Mono::SECOND);
         rig.order(1, moved(7));
         rig.feed(Input::Connected(service));
         if service == Service::Anvil {

@@ -52,12 +52,12 @@ use homing_core::ip_text::ip_text;
 use homing_core::ring::Input;
 use homing_core::snapshot::Snapshot;
 use homing_director::cores::Message;
+use homing_director::director_tls::Certificates;
 use homing_director::executor;
 use homing_director::health::{self, HealthThread};
 use homing_director::host_names::{self, HostNamesThread};
 use homing_director::lookup_service::{LookupService, StartError};
-use homing_director::messages::health::{Config, HealthHandle};
-use homing_director::messages::ring::LiveRingSettings;
+use homing_director::messages::health::HealthHandle;
 use homing_director::ring_io::ring_thread::RingThread;
 use homing_director::ring_io::{self, Driver};
 use homing_director::sessions;
@@ -68,10 +68,12 @@ use homing_operator::admin_io::Configured;
 use homing_operator::admin_io::admin_thread::AdminThread;
 use homing_operator::http_io;
 use homing_operator::http_io::HttpThread;
-use homing_proxy::{self as proxy, MailThreads};
+use homing_proxy::MailThreads;
+use homing_proxy::config::ServiceBuilder;
+use homing_proxy::registry::Registry;
 use homing_relay::takeover::Carried;
 use homing_settings::network::SystemNetwork;
-use homing_settings::{Listener, Loaded, Problem};
+use homing_settings::{Config, Listener, Loaded, Problem};
 use homing_wire::health::MarkLine;
 use listening::{Accepted, Which};
 use periodic::{report_status, sweep, watch_over};
@@ -79,6 +81,7 @@ use shared_handles::SharedHandles;
 use upgrade::Successor;
 
 pub use listening::Handed;
+pub use reload::Reloaded;
 pub use upgrade::Succession;
 
 /// How often Dovecot's master is told about the number of connections, at most.
@@ -98,8 +101,8 @@ pub struct Control {
     pub master: Option<StatusReporter>,
     /// The machine of the ring.
     pub driver: Driver,
-    /// How sessions are ended.
-    pub sessions: sessions::Config,
+    /// The sessions of Homing's own proxy.
+    pub own: Arc<Registry>,
     /// Sessions that are there already.
     pub learnt: Vec<sessions::DovecotSession>,
     /// Users that were saved.
@@ -118,14 +121,14 @@ pub struct Control {
     pub succession: Option<Succession>,
     /// What the HTTP interface needs of the settings; a reload puts another one in its place.
     pub http: Arc<ArcSwap<http_io::Config>>,
-    /// How backends are checked.
-    pub health: Config,
+    /// The port at which directors exchange their votes on backends.
+    pub health_port: Option<u16>,
+    /// For connections between directors; `None`: they are plain.
+    pub certificates: Option<Arc<Certificates>>,
     /// How mail readers are served; `None`: there are no listeners for them.
-    pub mail: Option<proxy::config::Config>,
+    pub mail: Option<ServiceBuilder>,
     /// Host names of backends.
     pub names: HostNames,
-    /// `resolve_interval`.
-    pub resolve_interval: Duration,
     /// What happens on SIGHUP.
     pub reload: Reload,
 }
@@ -137,14 +140,14 @@ pub type Read = Result<Loaded, Vec<Problem>>;
 pub type ReadAgain = Arc<dyn Fn() -> Read + Send + Sync>;
 
 /// See [`Reload::apply`].
-pub type Apply = Box<dyn FnMut(Read, &LookupService) -> Option<LiveRingSettings>>;
+pub type Apply = Box<dyn FnMut(Read, &Config) -> Option<Reloaded>>;
 
 /// How the settings are read again.
 pub struct Reload {
     /// Reads the file. Names of servers are looked up, which may take seconds: called on a thread of
     /// its own.
     pub read: ReadAgain,
-    /// Takes over what can change. Returns what the ring needs, if the settings are right.
+    /// Compares it with the configuration in force, and reads the files that it names. `None`: the reload is refused.
     pub apply: Apply,
 }
 
@@ -158,8 +161,8 @@ struct Shared {
     health: HealthThread,
     mail: MailThreads,
     handle: Arc<HealthHandle>,
-    /// As they are after the last reload.
-    sessions: Arc<ArcSwap<sessions::Config>>,
+    /// The sessions of Homing's own proxy.
+    own: Arc<Registry>,
     /// Never borrowed across an await.
     keeper: RefCell<Option<Keeper>>,
     kept: Vec<Listener>,
@@ -186,14 +189,13 @@ pub fn run(mut control: Control, made: Vec<KeeperEvent>) -> Result<(), StartErro
     if let Some(before) = &control.before {
         control.driver.inherit_lease(before.lease());
     }
-    let handles = SharedHandles::new(&control.sessions)?;
+    let handles = SharedHandles::new(&control.own)?;
     // Taken before the ring thread can change it.
     let lookups = &control.lookups;
     let initial = lookups.user_table().snapshot();
     let context = context(&control.driver, &initial);
     let ring = start_ring(
         control.driver,
-        control.sessions,
         (control.learnt, control.saved),
         lookups,
         &handles,
@@ -207,12 +209,19 @@ pub fn run(mut control: Control, made: Vec<KeeperEvent>) -> Result<(), StartErro
     )?;
     let names = HostNamesThread::start(host_names::Setup {
         names: control.names,
-        interval: control.resolve_interval,
         network: Arc::new(SystemNetwork),
         user_table: Arc::clone(lookups.user_table()),
         ring: ring.mailbox(),
     });
-    let health = start_health((control.health, control.marks), &handles, lookups, &ring)?;
+    let health = HealthThread::start(health::Setup {
+        port: control.health_port,
+        certificates: control.certificates,
+        marks: control.marks,
+        user_table: Arc::clone(lookups.user_table()),
+        ring: ring.mailbox(),
+        handle: Arc::clone(&handles.health),
+        ring_history: Arc::clone(&handles.ring_history),
+    })?;
     let keep = StateThread::start(control.state, lookups.user_table(), &handles.health);
     let http = prepare_http(control.http, lookups, &admin, &handles, &ring);
     let tasks = Tasks::new(threads::cpu_of_ring())?;
@@ -226,7 +235,7 @@ pub fn run(mut control: Control, made: Vec<KeeperEvent>) -> Result<(), StartErro
         keep,
         health,
         handle: handles.health,
-        sessions: handles.sessions,
+        own: handles.own,
         keeper: RefCell::new(control.keeper),
         kept: control.kept,
         stop: Cell::new(false),
@@ -254,12 +263,12 @@ pub fn run(mut control: Control, made: Vec<KeeperEvent>) -> Result<(), StartErro
 }
 
 fn start_mail(
-    config: Option<proxy::config::Config>,
+    config: Option<ServiceBuilder>,
     lookups: &LookupService,
     handles: &SharedHandles,
 ) -> Result<MailThreads, StartError> {
     let cores = lookups.cores().count();
-    let registry = &handles.sessions.load().own;
+    let registry = &handles.own;
     let table = lookups.user_table();
     Ok(MailThreads::start(
         config,
@@ -288,14 +297,13 @@ fn context(driver: &Driver, initial: &Snapshot) -> Context {
 
 fn start_ring(
     driver: Driver,
-    sessions: sessions::Config,
     (learnt, saved): (Vec<sessions::DovecotSession>, Option<SavedUsers>),
     lookups: &LookupService,
     handles: &SharedHandles,
 ) -> Result<RingThread, StartError> {
     let setup = ring_io::ring_thread::Setup {
         driver,
-        sessions,
+        own: Arc::clone(&handles.own),
         learnt,
         saved,
         notes: Arc::clone(lookups.user_table().notes()),
@@ -314,17 +322,14 @@ fn prepare_admin(
     ring: &RingThread,
     handles: &SharedHandles,
 ) -> std::io::Result<AdminThread> {
-    let (sessions, user_table) = (
-        Arc::clone(&handles.sessions),
-        Arc::clone(lookups.user_table()),
-    );
+    let (own, user_table) = (Arc::clone(&handles.own), Arc::clone(lookups.user_table()));
     AdminThread::new(admin_io::Setup {
-        mail: Arc::clone(&sessions.load().own),
+        mail: Arc::clone(&own),
         user_table: Arc::clone(lookups.user_table()),
         initial,
         configured,
         cores: Arc::clone(lookups.cores()),
-        count: admin_io::counter(sessions, user_table, Arc::clone(&handles.ring_history)),
+        count: admin_io::counter(own, user_table, Arc::clone(&handles.ring_history)),
         context,
         ring: ring.mailbox(),
         replies: Arc::clone(&handles.replies),
@@ -341,7 +346,7 @@ fn prepare_http(
     ring: &RingThread,
 ) -> HttpThread {
     HttpThread::new(http_io::Setup {
-        mail: Arc::clone(&handles.sessions.load().own),
+        mail: Arc::clone(&handles.own),
         config,
         user_table: Arc::clone(lookups.user_table()),
         cores: Arc::clone(lookups.cores()),
@@ -349,22 +354,6 @@ fn prepare_http(
         ring: ring.mailbox(),
         ring_history: Arc::clone(&handles.ring_history),
         health: Arc::clone(&handles.health),
-    })
-}
-
-fn start_health(
-    (config, marks): (Config, Vec<MarkLine>),
-    handles: &SharedHandles,
-    lookups: &LookupService,
-    ring: &RingThread,
-) -> std::io::Result<HealthThread> {
-    HealthThread::start(health::Setup {
-        config,
-        marks,
-        user_table: Arc::clone(lookups.user_table()),
-        ring: ring.mailbox(),
-        handle: Arc::clone(&handles.health),
-        ring_history: Arc::clone(&handles.ring_history),
     })
 }
 

@@ -6,6 +6,22 @@ use super::elsewhere::elsewhere;
 use super::{Reload, Shared};
 use crate::signals::{ControlSource, Notice};
 use crate::systemd;
+use homing_director::director_tls::Certificates;
+use homing_director::messages::{health, ring};
+use homing_proxy::config::ProxyFiles;
+use homing_settings::Config;
+
+/// A configuration that a reload has accepted, with what was read from the files that it names.
+pub struct Reloaded {
+    /// Settings that need a restart still have their old values here.
+    pub config: Arc<Config>,
+    /// For connections between directors; `None`: they are plain.
+    pub certificates: Option<Arc<Certificates>>,
+    /// For the mail proxy.
+    pub proxy_files: ProxyFiles,
+    /// How many differences the log has named.
+    pub changes: usize,
+}
 
 impl Shared {
     /// Reads what this process is told, for later. True: one of `ends` is among it.
@@ -32,25 +48,42 @@ impl Shared {
             Ok(read) => read,
             Err(why) => return tracing::error!("the settings are not read: {why}"),
         };
-        let tuning = (reload.apply)(read, &self.lookups);
+        let config = self.lookups.user_table().config();
+        let reloaded = (reload.apply)(read, &config.current());
+        let is_done = reloaded.map(|it| self.publish(it));
         self.reloads.set(self.reloads.get() + 1);
         let count = self.reloads.get();
         // `systemctl reload` waits for it (dist/homing.service). Nothing can be done when nobody listens.
-        let _ = match &tuning {
-            Some(_) => systemd::notify(&format!("STATUS=reload {count}: done")),
+        let _ = match is_done {
+            Some(()) => systemd::notify(&format!("STATUS=reload {count}: done")),
             None => systemd::notify(&format!(
                 "STATUS=reload {count}: refused, nothing was changed; the log says why"
             )),
         };
-        if let Some(tuning) = tuning {
-            self.names.tune(tuning.resolve_interval);
-            if let Some(keep) = &self.keep {
-                keep.tune(tuning.state_interval);
-            }
-            self.health.tune(tuning.health.clone());
-            self.mail.tune(tuning.mail.clone());
-            self.sessions.store(Arc::new(tuning.sessions.clone()));
-            self.ring.tune(tuning);
+    }
+
+    /// Puts a configuration in force. Threads read it when they need it. Only those are told that have a timer to plan
+    /// or that keep something made from it.
+    fn publish(&self, reloaded: Reloaded) {
+        let Reloaded {
+            config,
+            certificates,
+            proxy_files,
+            changes,
+        } = reloaded;
+        self.lookups.user_table().config().store(config.clone());
+        self.names.reloaded();
+        if let Some(keep) = &self.keep {
+            keep.reloaded();
         }
+        self.handle.send(health::Message::Reloaded(
+            config.clone(),
+            certificates.clone(),
+        ));
+        self.ring
+            .mailbox()
+            .send(ring::Message::Reloaded(config.clone(), certificates));
+        self.mail.reloaded(config, proxy_files);
+        tracing::info!("reload: done, {changes} differences");
     }
 }

@@ -2,28 +2,26 @@
 
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
-
 use homing_director::messages::health::HealthHandle;
 use homing_director::messages::ring::Replies;
 use homing_director::ring_history::RingHistory;
-use homing_director::sessions;
+use homing_proxy::registry::Registry;
 
 /// See the module.
 pub(super) struct SharedHandles {
     pub(super) replies: Arc<Replies>,
     pub(super) ring_history: Arc<RingHistory>,
     pub(super) health: Arc<HealthHandle>,
-    pub(super) sessions: Arc<ArcSwap<sessions::Config>>,
+    pub(super) own: Arc<Registry>,
 }
 
 impl SharedHandles {
-    pub(super) fn new(sessions: &sessions::Config) -> std::io::Result<SharedHandles> {
+    pub(super) fn new(own: &Arc<Registry>) -> std::io::Result<SharedHandles> {
         Ok(SharedHandles {
             replies: Arc::new(Replies::new()?),
             ring_history: Arc::new(RingHistory::default()),
             health: Arc::new(HealthHandle::new()?),
-            sessions: Arc::new(ArcSwap::from_pointee(sessions.clone())),
+            own: Arc::clone(own),
         })
     }
 }

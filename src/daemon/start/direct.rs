@@ -10,7 +10,7 @@ use super::log::Level;
 use super::refused::Refused;
 use super::state::SavedState;
 use super::{RunOptions, admin, http, ring};
-use crate::control::{self, Control, Handed, Read, ReadAgain, Reload, Succession};
+use crate::control::{self, Control, Handed, Read, ReadAgain, Reload, Reloaded, Succession};
 use crate::dovecot_master::StatusReporter;
 use crate::keeper::{Keeper, KeeperEvent};
 use crate::preflight;
@@ -18,23 +18,20 @@ use crate::signals::{self, ControlSource};
 use crate::takeover::take::InheritedState;
 use homing_director::director_tls::Certificates;
 use homing_director::listener::Gate;
-use homing_director::lookup_service::{LookupService, tunables};
-use homing_director::messages::health;
-use homing_director::messages::ring::LiveRingSettings;
+use homing_director::lookup_service::{LookupService, check_auth_paths};
 use homing_director::privileges;
 use homing_director::privileges::PrivilegeError;
 use homing_director::ring_io::Driver;
 use homing_director::sessions;
 use homing_net::random;
 use homing_operator::http_io;
-use homing_proxy as proxy;
-use homing_proxy::config::LiveMailSettings;
+use homing_proxy::config::{ProxyFiles, ServiceBuilder};
 use homing_proxy::registry::Registry;
 use homing_relay::takeover::Carried;
 use homing_settings::network::SystemNetwork;
 use homing_settings::table;
 use homing_settings::{
-    self as settings, Clients, Config, ListenAddress, ListenerKind, Problem, Sockets,
+    self as settings, Clients, Config, ListenAddress, ListenerKind, Problem, SharedConfig, Sockets,
 };
 
 /// The command line wins.
@@ -105,11 +102,12 @@ pub(super) fn direct(
 ) -> Result<(), Refused> {
     // The change of user has reset this to what `fs.suid_dumpable` says.
     privileges::forbid_dumps();
-    let own = Arc::<Registry>::default();
-    let sessions = sessions::Config::of(&settings, Arc::clone(&own));
+    let shared = SharedConfig::new(settings);
+    let settings = shared.current();
+    let own = Arc::new(Registry::new(shared.clone()));
     // Nobody is served yet who could be placed elsewhere. The director before this one knew them all.
     let learnt = match &origin.before {
-        None => sessions::learn(&sessions),
+        None => sessions::learn(&settings),
         Some(_) => Vec::new(),
     };
     let before = ring::SavedRing {
@@ -121,16 +119,23 @@ pub(super) fn direct(
     let kinds = origin.kept.iter().map(|it| it.kind);
     let mut kinds = kinds.chain(handed.iter().map(|it| it.kind));
     let serves_dovecot = kinds.any(|it| it.clients() == Clients::Dovecot);
-    let (lookups, driver, mut health) = start_tier(&settings, serves_dovecot, before, &own)?;
+    let (lookups, driver, certificates) = start_tier(&shared, serves_dovecot, before, &own)?;
     let http = Arc::new(ArcSwap::from_pointee(http::config(&settings)?));
-    if origin.master.is_some() {
-        // The settings have no listeners there.
-        health.port = health_port(&handed);
-    }
+    let health_port = match origin.master {
+        // The file has no listeners there.
+        Some(_) => handed
+            .iter()
+            .rev()
+            .find_map(|it| health_port(it.kind, &it.place)),
+        None => settings
+            .listeners
+            .iter()
+            .find_map(|it| health_port(it.kind, &it.place)),
+    };
     let control = Control {
         lookups,
         driver,
-        sessions,
+        own,
         learnt,
         saved: kept.saved,
         marks: kept.marks,
@@ -140,17 +145,17 @@ pub(super) fn direct(
         before: origin.before,
         succession: origin.succession,
         http: Arc::clone(&http),
-        health,
-        mail: proxy::config::Config::of(&settings).map_err(Refused::config)?,
+        health_port,
+        certificates,
+        mail: ServiceBuilder::of(&shared).map_err(Refused::config)?,
         names: ring::names(&settings),
-        resolve_interval: settings.resolve_interval,
         source: origin.source,
         keeper: origin.keeper,
         kept: origin.kept,
         master: origin.master,
         reload: Reload {
             read: origin.read,
-            apply: Box::new(apply(settings, origin.level, (http, own), adjust)),
+            apply: Box::new(apply(origin.level, http, adjust)),
         },
     };
     control::run(control, origin.made).map_err(|error| Refused::environment(error.to_string()))
@@ -170,12 +175,11 @@ fn handed((kind, fd, place): OpenListener, settings: &Config) -> Handed {
 }
 
 /// Where other directors listen for votes, too.
-fn health_port(handed: &[Handed]) -> Option<u16> {
-    let mut ports = handed.iter().filter_map(|it| match it.place {
-        ListenAddress::Tcp(address) if it.kind == ListenerKind::Health => Some(address.port()),
+fn health_port(kind: ListenerKind, place: &ListenAddress) -> Option<u16> {
+    match place {
+        ListenAddress::Tcp(address) if kind == ListenerKind::Health => Some(address.port()),
         _ => None,
-    });
-    ports.next_back()
+    }
 }
 
 /// What there is to say where nobody else is to run.
@@ -211,11 +215,12 @@ fn ring_certificates(
 /// `saved`: backends to begin with instead of those of the settings, and removed ones. `own`: the sessions of Homing's own
 /// proxy. `serves_dovecot`: a listener needs threads for lookups.
 pub fn start_tier(
-    settings: &Config,
+    config: &SharedConfig,
     serves_dovecot: bool,
     before: ring::SavedRing<'_>,
     own: &Arc<Registry>,
-) -> Result<(LookupService, Driver, health::Config), Refused> {
+) -> Result<(LookupService, Driver, Option<Arc<Certificates>>), Refused> {
+    let settings = &config.current();
     let ring = ring::build(settings, before)?;
     // Read as whom a reload will read them.
     let (certificates, warnings) = ring_certificates(settings)?;
@@ -224,20 +229,19 @@ pub fn start_tier(
         .for_each(|warning| tracing::warn!("{warning}"));
     preflight::choose_driver(settings.io_driver).map_err(Refused::environment)?;
     let lookups = LookupService::start(
-        settings,
+        config,
         Arc::clone(ring.snapshot()),
         serves_dovecot,
         random::seed(),
     )
     .map_err(|error| Refused::environment(error.to_string()))?;
-    let health = health::Config::of(settings, certificates.clone());
     let driver = Driver::new(
         ring,
         Arc::clone(lookups.user_table()),
-        certificates,
+        certificates.clone(),
         Arc::clone(own),
     );
-    Ok((lookups, driver, health))
+    Ok((lookups, driver, certificates))
 }
 
 /// The first half of what SIGHUP does.
@@ -249,12 +253,11 @@ pub(super) fn read_again(args: &RunOptions, sockets: Sockets) -> ReadAgain {
 /// The other half: takes over what can change, and says what needs a restart. `adjust` makes of a
 /// file's settings what they are in this process, as was done at the start.
 fn apply(
-    mut current: Config,
     level: Level,
-    (http, own): (Arc<ArcSwap<http_io::Config>>, Arc<Registry>),
+    http: Arc<ArcSwap<http_io::Config>>,
     adjust: impl Fn(&mut Config),
-) -> impl FnMut(Read, &LookupService) -> Option<LiveRingSettings> {
-    move |read, lookups| {
+) -> impl FnMut(Read, &Config) -> Option<Reloaded> {
+    move |read, current| {
         let mut new = match read {
             Ok(loaded) => {
                 warn(&loaded.warnings);
@@ -268,11 +271,13 @@ fn apply(
             }
         };
         adjust(&mut new);
-        let changes = settings::diff(&current, &new);
-        let new = new.in_place_of(&current);
+        let changes = settings::diff(current, &new);
+        let new = new.in_place_of(current);
         let certificates = certificates_again(&new)?;
         let served = http_again(&new)?;
-        let mail = mail_again(&new)?;
+        let proxy_files = ProxyFiles::read(&new)
+            .inspect_err(|error| tracing::error!("{error}; nothing was changed"))
+            .ok()?;
         for change in &changes {
             match change.reload {
                 table::Reload::Live => tracing::info!("reload: {change}"),
@@ -281,26 +286,17 @@ fn apply(
                 }
             }
         }
-        match tunables(&new) {
-            Ok(tunables) => lookups.user_table().tune(tunables),
-            Err(error) => {
-                tracing::error!("reload: {error}; nothing was changed");
-                return None;
-            }
+        if let Err(error) = check_auth_paths(&new) {
+            tracing::error!("reload: {error}; nothing was changed");
+            return None;
         }
         level.set(&new.log_level);
-        // The next reload names fixed settings again.
-        current = new;
         http.store(Arc::new(served));
-        tracing::info!("reload: done, {} differences", changes.len());
-        Some(LiveRingSettings {
-            limits: ring::limits(&current),
-            health: health::Config::of(&current, certificates.clone()),
+        Some(Reloaded {
+            config: Arc::new(new),
             certificates,
-            mail,
-            sessions: sessions::Config::of(&current, Arc::clone(&own)),
-            resolve_interval: current.resolve_interval,
-            state_interval: current.state_interval,
+            proxy_files,
+            changes: changes.len(),
         })
     }
 }
@@ -329,12 +325,5 @@ fn http_again(new: &Config) -> Option<http_io::Config> {
             tracing::error!("{error}");
             tracing::error!("reload: the files of http_* cannot be used, nothing was changed");
         })
-        .ok()
-}
-
-/// For mail readers, at a reload; `None`: a file cannot be used, which was logged.
-fn mail_again(new: &Config) -> Option<LiveMailSettings> {
-    LiveMailSettings::of(new)
-        .inspect_err(|error| tracing::error!("{error}; nothing was changed"))
         .ok()
 }

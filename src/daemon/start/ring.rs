@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use super::refused::Refused;
 use homing_core::host_names::HostNames;
-use homing_core::ring::{Limits, Now, Ring, Tls};
+use homing_core::ring::{Now, Ring};
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::state::SavedBackend;
 use homing_core::user_hash::Template;
 use homing_core::{Mono, Wall};
 use homing_director::director_tls::{Certificates, Unusable};
+use homing_director::ring_io::limits;
 use homing_net::clock;
 use homing_net::random;
 use homing_wire::ring::{DirectorId, Drain};
@@ -108,32 +109,6 @@ pub fn names(settings: &homing_settings::Config) -> HostNames {
         Some((name, server.tag.as_str(), server.ip))
     }));
     names.expire_after(u64::from(settings.director_user_expire) * Mono::SECOND)
-}
-
-/// What the machine needs of the settings as well; a reload changes it at once.
-pub fn limits(settings: &homing_settings::Config) -> Limits {
-    let number = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
-    Limits {
-        ping_idle: clock::nanos(settings.director_ping_idle_timeout),
-        ping_max: clock::nanos(settings.director_ping_max_timeout),
-        kick_delay: clock::nanos(settings.director_user_kick_delay),
-        move_limit: clock::nanos(settings.move_timeout),
-        max_parallel_moves: number(settings.director_max_parallel_moves),
-        max_parallel_kicks: number(settings.director_max_parallel_kicks),
-        output_buffer: usize::try_from(settings.director_output_buffer_size).unwrap_or(usize::MAX),
-        flush_script: settings.director_flush_socket.is_some()
-            || settings.director_flush_command.is_some(),
-        tls: tls(settings),
-        jitter: random::seed(),
-    }
-}
-
-fn tls(settings: &homing_settings::Config) -> Tls {
-    match (&settings.ring_tls(), settings.director_ring_tls_required) {
-        (None, _) => Tls::Off,
-        (Some(_), false) => Tls::Offered,
-        (Some(_), true) => Tls::Required,
-    }
 }
 
 /// The certificates of these settings, if there are any, and what an operator should know of them.

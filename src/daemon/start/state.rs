@@ -83,7 +83,6 @@ fn kept(settings: &Config, mut saved: Option<Saved>) -> SavedState {
     let settled = Arc::new(AtomicBool::new(saved.is_none()));
     let setup = settings.state_path.as_ref().map(|path| Setup {
         path: path.clone(),
-        interval: settings.state_interval,
         head: Head {
             created: clock::wall(),
             expire_secs: settings.director_user_expire,

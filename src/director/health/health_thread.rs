@@ -14,13 +14,14 @@ use super::Worker;
 use super::links::Links;
 use super::probe::{Probing, plainly};
 use super::target::Target;
+use crate::director_tls::Certificates;
 use crate::listener::{BoundListener, Service};
-use crate::messages::health::{Config, FIRST_TICKET, HealthHandle, Message};
+use crate::messages::health::{FIRST_TICKET, HealthHandle, Message};
 use crate::messages::ring;
 use crate::ring_history::RingHistory;
 use homing_core::Mono;
 use homing_core::availability::SILENT;
-use homing_core::health::{Backend, Health, Probe, Step, View};
+use homing_core::health::{Backend, Health, Plan, Policy, Probe, Rhythm, Step, View};
 use homing_core::ip_text::ip_text;
 use homing_core::log_limit::{LogLimit, left_out};
 use homing_core::ring::{Level, Order, Request, Ticket};
@@ -31,6 +32,7 @@ use homing_net::mailbox::Mailbox;
 use homing_net::random;
 use homing_net::threads::{self, Cpus};
 use homing_net::wiping_allocator::wipe_freed_memory;
+use homing_settings::{Config, HealthCheck};
 use homing_user_table::UserTable;
 use homing_wire::health::MarkLine;
 
@@ -48,8 +50,10 @@ const IDLE: Duration = Duration::from_secs(60);
 
 /// What the thread needs.
 pub struct Setup {
-    /// What the settings say.
-    pub config: Config,
+    /// Where other directors listen: the port of our own listener. `None`: votes are not exchanged.
+    pub port: Option<u16>,
+    /// For connections between directors; `None`: they are plain.
+    pub certificates: Option<Arc<Certificates>>,
     /// What the state on disk says of who has set which backend's state.
     pub marks: Vec<MarkLine>,
     /// The snapshot and the user table.
@@ -83,11 +87,6 @@ impl HealthThread {
         })
     }
 
-    /// After a reload. The port is that of the start: listeners are not changed by a reload.
-    pub fn tune(&self, config: Config) {
-        self.handle.send(Message::Tune(Box::new(config)));
-    }
-
     /// The process ends: everything is closed, and the thread ends. Waits for that.
     pub fn leave(&self) {
         self.handle.send(Message::Leave);
@@ -108,13 +107,41 @@ impl Service for HealthThread {
     }
 }
 
+/// The configuration in the units of [`Health`], which cannot read [`Config`] itself.
+fn policy(config: &Config) -> Policy {
+    let nanos = clock::nanos;
+    let plan = |check: &HealthCheck| Plan {
+        name: check.name.clone(),
+        rhythm: Rhythm {
+            interval: nanos(check.interval),
+            timeout: nanos(check.timeout),
+            rise: check.rise,
+            fall: check.fall,
+            fall_share: check.fall_share,
+        },
+        tag: check.tag.clone().map(String::into_bytes),
+        backends: check.backends.clone(),
+    };
+    Policy {
+        checks: config.health_checks.iter().map(plan).collect(),
+        quorum: config.health_quorum,
+        floor: config.health_floor,
+        slow_start: nanos(config.health_slow_start),
+        relapse_wait: nanos(config.health_relapse_wait),
+        act: config.health_act,
+    }
+}
+
 impl Worker {
     fn new(setup: Setup) -> io::Result<Worker> {
         let io = driver::new(setup.handle.mailbox.as_fd())?;
         let now = clock::mono();
+        let config = setup.user_table.config().current();
         let mut worker = Worker {
-            health: Health::new(setup.config.policy.clone()).recalling(setup.marks),
-            config: setup.config,
+            health: Health::new(policy(&config)).recalling(setup.marks),
+            config,
+            port: setup.port,
+            certificates: setup.certificates,
             targets: Vec::new(),
             user_table: setup.user_table,
             ring: setup.ring,
@@ -149,8 +176,8 @@ impl Worker {
 
     fn load_targets(&mut self) {
         let load = |check| Target::load(check).map(Arc::new);
-        self.targets = self.config.checks.iter().map(load).collect();
-        for (check, target) in self.config.checks.iter().zip(&self.targets) {
+        self.targets = self.config.health_checks.iter().map(load).collect();
+        for (check, target) in self.config.health_checks.iter().zip(&self.targets) {
             if let Err(why) = target {
                 tracing::error!("health check {}: {why}: it is not made", check.name);
             }
@@ -195,7 +222,7 @@ impl Worker {
 
     /// There is nothing to check, nobody to tell, and no backend that health has taken down before.
     fn is_idle(&self) -> bool {
-        self.config.checks.is_empty() && self.config.port.is_none() && !self.health.has_taken_down()
+        self.config.health_checks.is_empty() && self.port.is_none() && !self.health.has_taken_down()
     }
 
     fn happened(&mut self, owner: u32, event: &Event) {
@@ -223,7 +250,7 @@ impl Worker {
             match message {
                 Message::Listen(number, fd) => self.io.listen(number, fd),
                 Message::Unlisten(number) => self.io.unlisten(number),
-                Message::Tune(config) => self.tune(*config),
+                Message::Reloaded(config, certificates) => self.reloaded(config, certificates),
                 Message::Hold(ip) => self.health.hold(ip),
                 Message::Removed(ip) => self.health.removed(ip, self.now),
                 Message::Weighed(ip, vhosts) => self.health.weighed(ip, vhosts),
@@ -238,8 +265,8 @@ impl Worker {
         }
     }
 
-    fn tune(&mut self, config: Config) {
-        if config.checks != self.config.checks {
+    fn reloaded(&mut self, config: Arc<Config>, certificates: Option<Arc<Certificates>>) {
+        if config.health_checks != self.config.health_checks {
             // Their numbers may mean others.
             for (_, probing) in std::mem::take(&mut self.probing) {
                 self.io.close(probing.end.sock);
@@ -247,9 +274,8 @@ impl Worker {
                 self.health.not_probed(probing.probe, why);
             }
         }
-        let port = self.config.port;
-        self.health.tune(config.policy.clone());
-        self.config = Config { port, ..config };
+        self.health.set_policy(policy(&config));
+        (self.config, self.certificates) = (config, certificates);
         // Files may be others under the same names.
         self.load_targets();
         if self.is_idle() {

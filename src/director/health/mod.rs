@@ -25,7 +25,8 @@ use std::sync::Arc;
 
 use crossbeam::channel::Receiver;
 
-use super::messages::health::{Config, HealthHandle};
+use super::director_tls::Certificates;
+use super::messages::health::HealthHandle;
 use super::messages::ring::Message;
 use super::ring_history::RingHistory;
 use homing_core::Mono;
@@ -34,6 +35,7 @@ use homing_core::log_limit::LogLimit;
 use homing_core::ring::{RingView, Ticket};
 use homing_net::driver;
 use homing_net::mailbox::Mailbox;
+use homing_settings::Config;
 use homing_user_table::UserTable;
 use links::Links;
 use probe::Probing;
@@ -43,7 +45,12 @@ pub use health_thread::{HealthThread, Setup};
 
 /// What the thread works on.
 struct Worker {
-    pub config: Config,
+    /// The version that `targets` and `health` were made from.
+    config: Arc<Config>,
+    /// Where other directors listen: the port of our own listener. `None`: votes are not exchanged.
+    pub port: Option<u16>,
+    /// For connections between directors; `None`: they are plain.
+    pub certificates: Option<Arc<Certificates>>,
     /// By the numbers of the policy's checks; errors: why one cannot be made.
     targets: Vec<Result<Arc<Target>, String>>,
     user_table: Arc<UserTable>,

@@ -42,8 +42,6 @@ const FIRST_TICKET: u64 = 1 << 63;
 pub struct Setup {
     /// The names of the settings.
     pub names: HostNames,
-    /// `resolve_interval`; 0: never.
-    pub interval: Duration,
     /// Who looks them up.
     pub network: Arc<dyn Network + Send + Sync>,
     /// The snapshot and the user table.
@@ -55,7 +53,7 @@ pub struct Setup {
 /// The thread, as seen by control. It ends when this is dropped.
 pub struct HostNamesThread {
     /// `None`: there are no names.
-    sender: Option<Sender<Duration>>,
+    sender: Option<Sender<()>>,
 }
 
 impl HostNamesThread {
@@ -64,8 +62,8 @@ impl HostNamesThread {
         if setup.names.iter().len() == 0 {
             return HostNamesThread { sender: None };
         }
-        let (sender, intervals) = unbounded();
-        let work = move || Worker::new(setup).work(&intervals);
+        let (sender, reloads) = unbounded();
+        let work = move || Worker::new(setup).work(&reloads);
         match threads::spawn("names", Cpus::All, work) {
             Ok(_) => HostNamesThread {
                 sender: Some(sender),
@@ -77,11 +75,11 @@ impl HostNamesThread {
         }
     }
 
-    /// `resolve_interval` after a reload.
-    pub fn tune(&self, interval: Duration) {
+    /// Wakes the thread, which plans its next round by the new `resolve_interval`.
+    pub fn reloaded(&self) {
         if let Some(sender) = &self.sender {
             // It ends only when we do.
-            let _ = sender.send(interval);
+            let _ = sender.send(());
         }
     }
 }
@@ -118,7 +116,7 @@ impl Worker {
         worker
     }
 
-    fn work(mut self, intervals: &Receiver<Duration>) {
+    fn work(mut self, reloads: &Receiver<()>) {
         loop {
             let now = clock::mono();
             self.begin_round(now);
@@ -137,11 +135,8 @@ impl Worker {
                         self.setup.names.resolved(at, result, clock::mono());
                     }
                 }
-                recv(intervals) -> interval => match interval {
-                    Ok(interval) => {
-                        self.setup.interval = interval;
-                        self.plan(clock::mono());
-                    }
+                recv(reloads) -> reload => match reload {
+                    Ok(()) => self.plan(clock::mono()),
                     Err(_) => return,
                 },
                 default(wait) => {}
@@ -150,7 +145,7 @@ impl Worker {
     }
 
     fn plan(&mut self, now: Mono) {
-        let interval = clock::nanos(self.setup.interval);
+        let interval = clock::nanos(self.setup.user_table.config().load().resolve_interval);
         self.next_round = (interval > 0).then(|| now.after(interval));
     }
 

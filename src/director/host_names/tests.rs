@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
@@ -10,8 +9,7 @@ use homing_core::ring::Order;
 use homing_core::snapshot::RingState;
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::user_hash::Template;
-use homing_net::io::UnixAddress;
-use homing_user_table::LookupSettings;
+use homing_settings::SharedConfig;
 
 const HOSTS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const OFTEN: Duration = Duration::from_millis(10);
@@ -50,13 +48,21 @@ fn new_address(host: &str) -> IpAddr {
 
 struct Stage {
     thread: HostNamesThread,
+    config: SharedConfig,
     network: Arc<Slow>,
     ring: Arc<Mailbox<Message>>,
     /// Dropped, all lookups end.
     gate: Option<Sender<()>>,
 }
 
-fn user_table() -> UserTable {
+fn every(resolve_interval: Duration) -> homing_settings::Config {
+    homing_settings::Config {
+        resolve_interval,
+        ..Default::default()
+    }
+}
+
+fn user_table(shared_config: SharedConfig) -> UserTable {
     let config = Config {
         expire_secs: 900,
         username_hash: Arc::new(Template::parse("%Lu", &|_| None).unwrap()),
@@ -70,16 +76,12 @@ fn user_table() -> UserTable {
         vhosts: 70,
     };
     let mut director = SnapshotBuilder::new(config, [seed].into_iter()).unwrap();
-    let nowhere = || UnixAddress::new(Path::new("/nonexistent")).unwrap();
-    let tunables = LookupSettings {
-        users: 1000,
-        new_per_second: 0,
-        auth_login: nowhere(),
-        auth_userdb: nowhere(),
-        lookup_timeout: 1,
-        batch_delay: 0,
-    };
-    UserTable::new(Arc::new(director.snapshot(RingState::alone())), tunables, 1).unwrap()
+    UserTable::new(
+        Arc::new(director.snapshot(RingState::alone())),
+        shared_config,
+        1,
+    )
+    .unwrap()
 }
 
 impl Stage {
@@ -93,15 +95,16 @@ impl Stage {
             most: AtomicUsize::new(0),
         });
         let ring = Arc::new(Mailbox::new().unwrap());
+        let config = SharedConfig::new(every(interval));
         let thread = HostNamesThread::start(Setup {
             names: HostNames::new(HOSTS.map(|host| (host, "", ip(1)))),
-            interval,
             network: Arc::clone(&network) as Arc<dyn Network + Send + Sync>,
-            user_table: Arc::new(user_table()),
+            user_table: Arc::new(user_table(config.clone())),
             ring: Arc::clone(&ring),
         });
         Stage {
             thread,
+            config,
             network,
             ring,
             gate: Some(gate),
@@ -165,9 +168,11 @@ fn a_reload_changes_how_often() {
     stage.gate = None;
     sleep(200);
     assert_eq!(stage.begun(), 0);
-    stage.thread.tune(OFTEN);
+    stage.config.store(every(OFTEN));
+    stage.thread.reloaded();
     wait_until("lookups go on", || stage.begun() > 3 * HOSTS.len());
-    stage.thread.tune(Duration::ZERO);
+    stage.config.store(every(Duration::ZERO));
+    stage.thread.reloaded();
     // It may be waiting for the ring to say where we stand.
     wait_until("lookups end", || {
         let before = stage.begun();
@@ -180,9 +185,8 @@ fn a_reload_changes_how_often() {
 fn without_names_there_is_no_thread() {
     let thread = HostNamesThread::start(Setup {
         names: HostNames::default(),
-        interval: OFTEN,
         network: Arc::new(homing_settings::network::SystemNetwork),
-        user_table: Arc::new(user_table()),
+        user_table: Arc::new(user_table(SharedConfig::new(every(OFTEN)))),
         ring: Arc::new(Mailbox::new().unwrap()),
     });
     assert!(thread.sender.is_none());

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use crate::director_tls::Certificates;
-use homing_core::health::{Plan, Policy, Row};
+use homing_core::health::Row;
 use homing_core::ring::Ticket;
 use homing_net::mailbox::Mailbox;
-use homing_settings::{HealthCheck, ListenAddress, ListenerKind};
+use homing_settings::Config;
 use homing_wire::health::MarkLine;
 use homing_wire::ring::DirectorId;
 
@@ -18,70 +18,14 @@ use homing_wire::ring::DirectorId;
 /// The list of backends shows the result of a request. Its answer only says that it is over.
 pub const FIRST_TICKET: u64 = Ticket::FIRST_OF_HEALTH.0;
 
-/// What the thread needs of the settings; a reload changes it at once.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// What is decided.
-    pub policy: Policy,
-    /// How checks are made; one for each of the policy.
-    pub checks: Vec<HealthCheck>,
-    /// Where other directors listen: the port of our own listener. `None`: nobody is told anything.
-    pub port: Option<u16>,
-    /// For connections between directors; `None`: they are plain.
-    pub certificates: Option<Arc<Certificates>>,
-}
-
-impl Config {
-    /// That of these settings.
-    pub fn of(
-        settings: &homing_settings::Config,
-        certificates: Option<Arc<Certificates>>,
-    ) -> Config {
-        let nanos = homing_net::clock::nanos;
-        let plan = |check: &HealthCheck| Plan {
-            name: check.name.clone(),
-            rhythm: homing_core::health::Rhythm {
-                interval: nanos(check.interval),
-                timeout: nanos(check.timeout),
-                rise: check.rise,
-                fall: check.fall,
-                fall_share: check.fall_share,
-            },
-            tag: check.tag.clone().map(String::into_bytes),
-            backends: check.backends.clone(),
-        };
-        let policy = Policy {
-            checks: settings.health_checks.iter().map(plan).collect(),
-            quorum: settings.health_quorum,
-            floor: settings.health_floor,
-            slow_start: nanos(settings.health_slow_start),
-            relapse_wait: nanos(settings.health_relapse_wait),
-            act: settings.health_act,
-        };
-        let mut listeners = settings.listeners.iter();
-        let port = listeners.find_map(|listener| match listener.place {
-            ListenAddress::Tcp(address) if listener.kind == ListenerKind::Health => {
-                Some(address.port())
-            }
-            _ => None,
-        });
-        Config {
-            policy,
-            checks: settings.health_checks.clone(),
-            port,
-            certificates,
-        }
-    }
-}
-
 /// A message to the thread.
 pub enum Message {
     /// Accept other directors from this listener, to be called by this number.
     Listen(usize, OwnedFd),
     /// No longer accept from a listener.
     Unlisten(usize),
-    /// After a reload.
-    Tune(Box<Config>),
+    /// A reload has put this configuration in force, and has read its certificates for other directors.
+    Reloaded(Arc<Config>, Option<Arc<Certificates>>),
     /// An operator has taken a backend up or down.
     Hold(IpAddr),
     /// An operator has removed a backend.

@@ -2,19 +2,15 @@
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crossbeam::channel::Sender;
 
-use super::health;
 use crate::director_tls::Certificates;
 use crate::sessions;
-use homing_core::ring::{
-    Answer, Draining, Input, Limits, Report, Request, RingView, Ticket, Whereabouts,
-};
+use homing_core::ring::{Answer, Draining, Input, Report, Request, RingView, Ticket, Whereabouts};
 use homing_core::{UserHash, Wall};
 use homing_net::mailbox::Mailbox;
-use homing_proxy::config::LiveMailSettings;
+use homing_settings::Config;
 
 /// What the ring tells those who asked, by their tickets.
 pub type Replies = Mailbox<(Ticket, Reply)>;
@@ -58,8 +54,8 @@ pub enum Message {
     Why(Ticket, UserHash, Vec<u8>),
     /// An order of the ring's is over.
     Over(sessions::Answer),
-    /// After a reload.
-    Tune(Box<LiveRingSettings>),
+    /// A reload has put this configuration in force, and has read its certificates for new connections.
+    Reloaded(Arc<Config>, Option<Arc<Certificates>>),
     /// Send a line for the log.
     Summary(Sender<String>),
     /// Send our place among the directors by address, from 0.
@@ -68,23 +64,4 @@ pub enum Message {
     RingView(Sender<RingView>),
     /// The process ends: say goodbye.
     Leave,
-}
-
-/// What a reload changes for the ring.
-#[derive(Clone, Debug)]
-pub struct LiveRingSettings {
-    /// For the machine.
-    pub limits: Limits,
-    /// For connections made from now on; those that are there stay as they are.
-    pub certificates: Option<Arc<Certificates>>,
-    /// How sessions are ended.
-    pub sessions: sessions::Config,
-    /// `resolve_interval`; not for the ring.
-    pub resolve_interval: Duration,
-    /// `state_interval`; not for the ring.
-    pub state_interval: Duration,
-    /// How backends are checked; not for the ring.
-    pub health: health::Config,
-    /// How mail readers are served; not for the ring.
-    pub mail: LiveMailSettings,
 }

@@ -5,20 +5,47 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::director_tls::Certificates;
-use crate::messages::ring::LiveRingSettings;
 use crate::sessions::{DovecotSession, User};
 use crate::state::SavedUsers;
 use homing_core::ring::{
-    ConnId, Draining, Input, Now, Output, Permission, Recall, Report, Ring, RingState, RingView,
-    Table, Whereabouts,
+    ConnId, Draining, Input, Limits, Now, Output, Permission, Recall, Report, Ring, RingState,
+    RingView, Table, Tls, Whereabouts,
 };
 use homing_core::snapshot::Snapshot;
 use homing_core::user_hash::cut_master_user;
 use homing_core::users::Shard;
 use homing_core::{Mono, Refusal, UserHash, UserKey};
+use homing_net::{clock, random};
 use homing_proxy::registry::Registry;
+use homing_settings::Config;
 use homing_user_table::UserTable;
 use homing_wire::ring::DirectorId;
+
+/// The configuration in the units of the ring's state machine, which cannot read [`Config`] itself.
+pub fn limits(config: &Config) -> Limits {
+    let number = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
+    Limits {
+        ping_idle: clock::nanos(config.director_ping_idle_timeout),
+        ping_max: clock::nanos(config.director_ping_max_timeout),
+        kick_delay: clock::nanos(config.director_user_kick_delay),
+        move_limit: clock::nanos(config.move_timeout),
+        max_parallel_moves: number(config.director_max_parallel_moves),
+        max_parallel_kicks: number(config.director_max_parallel_kicks),
+        output_buffer: usize::try_from(config.director_output_buffer_size).unwrap_or(usize::MAX),
+        flush_script: config.director_flush_socket.is_some()
+            || config.director_flush_command.is_some(),
+        tls: tls(config),
+        jitter: random::seed(),
+    }
+}
+
+fn tls(config: &Config) -> Tls {
+    match (config.ring_tls(), config.director_ring_tls_required) {
+        (None, _) => Tls::Off,
+        (Some(_), false) => Tls::Offered,
+        (Some(_), true) => Tls::Required,
+    }
+}
 
 /// What [`super::RingIo`] needs of the machine, so that sockets can be tested with another one.
 pub trait Machine {
@@ -60,8 +87,8 @@ pub trait Machine {
     /// Every note that was there after the last snapshot was published has been told.
     fn caught_up(&mut self, now: Now);
 
-    /// After a reload.
-    fn tune(&mut self, tuning: LiveRingSettings);
+    /// Follows a reload. Open connections keep their certificates.
+    fn reloaded(&mut self, config: &Config, certificates: Option<Arc<Certificates>>);
 
     /// One line for the log.
     fn summary(&self) -> String;
@@ -285,9 +312,9 @@ impl Machine for Driver {
         true
     }
 
-    fn tune(&mut self, tuning: LiveRingSettings) {
-        self.ring.set_limits(tuning.limits);
-        self.certificates = tuning.certificates;
+    fn reloaded(&mut self, config: &Config, certificates: Option<Arc<Certificates>>) {
+        self.ring.set_limits(limits(config));
+        self.certificates = certificates;
     }
 
     fn summary(&self) -> String {

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use crate::sessions::{Answer, Config, Sessions, Ticket};
+use crate::sessions::{Answer, Sessions, Ticket};
 use homing_core::UserKey;
 use homing_core::ring::{Flush, FlushResult, Input, Kick};
 
@@ -87,13 +87,6 @@ impl Orders {
             }
             // Nobody waits for it.
             Answer::NotEnded(..) => None,
-        }
-    }
-
-    /// After a reload.
-    pub fn tune(&self, config: &Config) {
-        if let Some(sessions) = &self.sessions {
-            sessions.tune(config.clone());
         }
     }
 }

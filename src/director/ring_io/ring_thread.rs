@@ -21,7 +21,7 @@ use crate::executor;
 use crate::listener::{BoundListener, Service};
 use crate::lookup_service::StartError;
 use crate::messages::health::{self, HealthHandle};
-use crate::messages::ring::{LiveRingSettings, Message, Replies, Reply};
+use crate::messages::ring::{Message, Replies, Reply};
 use crate::ring_history::RingHistory;
 use crate::sessions::{self, DovecotSession, Sessions};
 use crate::state::SavedUsers;
@@ -32,6 +32,7 @@ use homing_net::clock;
 use homing_net::driver::{self, Event, take_turns};
 use homing_net::mailbox::Mailbox;
 use homing_net::threads::cpu_of_ring;
+use homing_proxy::registry::Registry;
 use homing_user_table::notes::Notes;
 
 /// Longest wait without events.
@@ -46,8 +47,8 @@ const SUMMARY_LIMIT: Duration = Duration::from_secs(1);
 pub struct Setup {
     /// The machine.
     pub driver: Driver,
-    /// How sessions are ended.
-    pub sessions: sessions::Config,
+    /// The sessions of Homing's own proxy.
+    pub own: Arc<Registry>,
     /// Sessions that are there already.
     pub learnt: Vec<DovecotSession>,
     /// Users that were saved.
@@ -107,7 +108,8 @@ impl RingThread {
         ring.ring_history = setup.ring_history;
         // A director without others places them here and now, before anybody asks.
         ring.learn();
-        ring.orders = Orders::carried_out_by(Sessions::start(setup.sessions, answers, homes)?);
+        let sessions = Sessions::start(user_table.config().clone(), setup.own, answers, homes)?;
+        ring.orders = Orders::carried_out_by(sessions);
         let cpu = cpu_of_ring();
         let thread = executor::spawn(&format!("ring-{cpu}"), cpu, move || serve(ring))?;
         Ok(RingThread {
@@ -129,11 +131,6 @@ impl RingThread {
     /// Where anybody may leave messages for it.
     pub fn mailbox(&self) -> Arc<Mailbox<Message>> {
         Arc::clone(&self.mailbox)
-    }
-
-    /// After a reload.
-    pub fn tune(&self, tuning: LiveRingSettings) {
-        self.mailbox.send(Message::Tune(Box::new(tuning)));
     }
 
     /// One line for the log; `None`: the thread does not answer.
@@ -219,10 +216,8 @@ impl<M: Machine> RingIo<M> {
                         self.handle(input);
                     }
                 }
-                Message::Tune(tuning) => {
-                    let tuning = *tuning;
-                    self.orders.tune(&tuning.sessions);
-                    self.machine.tune(tuning);
+                Message::Reloaded(config, certificates) => {
+                    self.machine.reloaded(&config, certificates)
                 }
                 Message::Summary(sender) => {
                     // A full or closed channel means that nobody waits for the answer any more.

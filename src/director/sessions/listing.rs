@@ -9,11 +9,12 @@ use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use super::Config;
+use super::kick_service;
 use super::permissions::names;
 use super::sessions_thread::{dial, fault};
 use homing_core::Mono;
 use homing_net::clock;
+use homing_settings::Config;
 use homing_wire::line::{Splitter, number};
 use homing_wire::{anvil, ipc};
 
@@ -108,7 +109,7 @@ pub enum Unlisted {
 pub fn list(config: &Config, limit: u64, each: SessionVisitor<'_>) -> Result<(), Unlisted> {
     let until = clock::mono().after(limit);
     let (mut faults, mut is_denied) = (Vec::new(), false);
-    for name in names(config.service) {
+    for name in names(kick_service(config)) {
         let path = config.base_dir.join(name);
         let stream = match dial(&path) {
             Ok(fd) => UnixStream::from(fd),

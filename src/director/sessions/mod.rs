@@ -11,19 +11,17 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use homing_core::ring::{Flush, FlushResult, Kick};
 use homing_core::sessions::Names;
 use homing_core::user_hash::Template;
 use homing_core::{UserHash, UserKey};
-use homing_net::clock;
 use homing_net::mailbox::Mailbox;
 use homing_net::threads::{self, Cpus};
 use homing_proxy::registry::Registry;
-use homing_settings::mail::{serves_mail, serves_only_mail};
-use homing_settings::{FlushUri, KickService};
+use homing_settings::mail::serves_only_mail;
+use homing_settings::{Config, FlushUri, KickService, SharedConfig};
 
 mod flush;
 mod listing;
@@ -37,56 +35,25 @@ mod tests;
 pub use listing::{DovecotSession, Listed, Unlisted, User, learn, list};
 pub use permissions::open_doors;
 
-/// How sessions are ended and scripts are run.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// Dovecot's run directory.
-    pub base_dir: PathBuf,
-    /// Who is asked.
-    pub service: KickService,
-    /// What is run when a user has been moved.
-    pub script: Option<FlushUri>,
-    /// `kick_timeout`, nanoseconds.
-    pub reply_limit: u64,
-    /// `move_timeout`, nanoseconds.
-    pub move_limit: u64,
-    /// How names of master users are read, where there are any.
-    pub names: Option<Names>,
-    /// Sessions of Homing's own proxy.
-    pub own: Arc<Registry>,
-    /// Whether there may be any.
-    pub serves_mail: bool,
-}
-
-impl Config {
-    /// From the settings. `own`: the sessions of Homing's own proxy.
-    pub fn of(settings: &homing_settings::Config, own: Arc<Registry>) -> Config {
-        let serves_mail = serves_mail(settings);
-        // Readers who all come to Homing itself have no sessions at anybody else's processes.
-        let service = match settings.kick_service {
-            KickService::Auto if serves_only_mail(settings) => KickService::None,
-            service => service,
-        };
-        let command = settings.director_flush_command.as_ref();
-        // A percent sign in a program's name is one.
-        let command = command.map(|path| path.display().to_string().replace('%', "%%"));
-        Config {
-            base_dir: settings.base_dir.clone(),
-            service,
-            script: settings
-                .director_flush_socket
-                .clone()
-                .or(command.map(FlushUri::Exec)),
-            reply_limit: clock::nanos(settings.kick_timeout),
-            move_limit: clock::nanos(settings.move_timeout),
-            names: master_users(settings),
-            own,
-            serves_mail,
-        }
+/// The service of Dovecot's that ends sessions. Clients that all come to Homing itself have none there.
+fn kick_service(config: &Config) -> KickService {
+    match config.kick_service {
+        KickService::Auto if serves_only_mail(config) => KickService::None,
+        service => service,
     }
 }
 
-fn master_users(settings: &homing_settings::Config) -> Option<Names> {
+/// What is run when a user has been moved.
+fn flush_script(config: &Config) -> Option<FlushUri> {
+    let command = config.director_flush_command.as_ref();
+    // A percent sign in a program's name is no variable.
+    let command = command.map(|path| path.display().to_string().replace('%', "%%"));
+    let socket = config.director_flush_socket.clone();
+    socket.or(command.map(FlushUri::Exec))
+}
+
+/// How the names of master users are read, if there are any.
+fn master_users(settings: &Config) -> Option<Names> {
     let environment = |name: &str| {
         use std::os::unix::ffi::OsStringExt;
         std::env::var_os(name).map(OsStringExt::into_vec)
@@ -126,7 +93,6 @@ enum Message {
     AbortKick(Ticket),
     Flush(Ticket, Flush),
     AbortFlush(Ticket),
-    Tune(Config),
     Stop,
 }
 
@@ -137,13 +103,19 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Starts it.
+    /// Starts it. `own`: the sessions of Homing's own proxy.
     ///
     /// # Errors
     /// Out of descriptors or threads.
-    pub fn start(config: Config, answers: Answers, homes: Homes) -> io::Result<Sessions> {
+    pub fn start(
+        config: SharedConfig,
+        own: Arc<Registry>,
+        answers: Answers,
+        homes: Homes,
+    ) -> io::Result<Sessions> {
         let mailbox = Arc::new(Mailbox::new()?);
-        let thread = sessions_thread::Thread::new(config, answers, homes, Arc::clone(&mailbox))?;
+        let thread =
+            sessions_thread::Thread::new(config, own, answers, homes, Arc::clone(&mailbox))?;
         threads::spawn("sessions", Cpus::All, move || thread.run())?;
         Ok(Sessions { mailbox })
     }
@@ -166,11 +138,6 @@ impl Sessions {
     /// Ends a flush script. An answer may come all the same.
     pub fn abort_flush(&self, ticket: Ticket) {
         self.mailbox.send(Message::AbortFlush(ticket));
-    }
-
-    /// After a reload; what is under way is not changed by it.
-    pub fn tune(&self, config: Config) {
-        self.mailbox.send(Message::Tune(config));
     }
 }
 

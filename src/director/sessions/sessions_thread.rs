@@ -12,7 +12,7 @@ use homing_mail::Secret;
 
 use super::flush::Flushes;
 use super::permissions::{closed, names, remedy};
-use super::{Answer, Answers, Config, Homes, Message, Ticket};
+use super::{Answer, Answers, Homes, Message, Ticket, flush_script, kick_service, master_users};
 use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::{Kick, Level};
@@ -23,8 +23,8 @@ use homing_net::clock;
 use homing_net::driver::{self, Event, Sock};
 use homing_net::io::UnixAddress;
 use homing_net::mailbox::Mailbox;
-use homing_proxy::registry::LiveSession;
-use homing_settings::KickService;
+use homing_proxy::registry::{LiveSession, Registry};
+use homing_settings::{KickService, SharedConfig};
 
 /// The owner of the service's connection. The numbers of processes that are told begin with 1.
 const SERVICE: u32 = 0;
@@ -45,7 +45,9 @@ struct Unfinished {
 }
 
 pub(super) struct Thread {
-    config: Config,
+    config: SharedConfig,
+    /// The sessions of Homing's own proxy.
+    own: Arc<Registry>,
     answers: Answers,
     homes: Homes,
     mailbox: Arc<Mailbox<Message>>,
@@ -71,16 +73,20 @@ pub(super) struct Thread {
 
 impl Thread {
     pub fn new(
-        config: Config,
+        config: SharedConfig,
+        own: Arc<Registry>,
         answers: Answers,
         homes: Homes,
         mailbox: Arc<Mailbox<Message>>,
     ) -> io::Result<Thread> {
         let io = driver::new(mailbox.as_fd())?;
+        let current = config.current();
         Ok(Thread {
             flushes: Flushes::new(Arc::clone(&answers)),
-            machine: Sessions::new(config.reply_limit).with_names(config.names.clone()),
+            machine: Sessions::new(clock::nanos(current.kick_timeout))
+                .with_names(master_users(&current)),
             config,
+            own,
             answers,
             homes,
             mailbox,
@@ -100,7 +106,10 @@ impl Thread {
 
     pub fn run(mut self) {
         self.say_if_nobody_is_there();
-        for what in closed(&self.config.base_dir, self.config.service) {
+        for what in closed(
+            &self.config.load().base_dir,
+            kick_service(&self.config.load()),
+        ) {
             tracing::warn!("sessions of users that are moved or kicked cannot be ended: {what}");
         }
         while !self.stopped {
@@ -108,6 +117,8 @@ impl Thread {
                 tracing::error!("cannot wait for kicks: {error}");
                 clock::sleep_until(clock::mono().after(FAILED_PAUSE));
             }
+            let reply_limit = clock::nanos(self.config.load().kick_timeout);
+            self.machine.set_reply_limit(reply_limit);
             while let Some(event) = self.io.next() {
                 self.happened(&event);
             }
@@ -119,14 +130,14 @@ impl Thread {
 
     /// Once, at the start. A director may be started before its Dovecot, so it is no error.
     fn say_if_nobody_is_there(&self) {
-        let found = |name: &&&str| self.config.base_dir.join(name).exists();
-        let names = names(self.config.service);
+        let found = |name: &&&str| self.config.load().base_dir.join(name).exists();
+        let names = names(kick_service(&self.config.load()));
         if !names.is_empty() && names.iter().find(found).is_none() {
             tracing::warn!(
                 "sessions of users that are moved or kicked cannot be ended: there is no {} in {} \
                  yet; if there is never to be one, set kick_service to none",
                 names.join(" or "),
-                self.config.base_dir.display()
+                self.config.load().base_dir.display()
             );
         }
     }
@@ -167,29 +178,27 @@ impl Thread {
                     for it in self.unfinished.extract_if(.., is_it) {
                         // The user is let in elsewhere now.
                         let left = it.left.iter().filter_map(Weak::upgrade);
-                        self.config.own.end(&left.collect::<Vec<_>>());
+                        self.own.end(&left.collect::<Vec<_>>());
                     }
                     self.kicks.remove(&KickId(ticket.0));
                     self.feed(Input::Abort(KickId(ticket.0)));
                 }
                 Message::Flush(ticket, flush) => {
-                    let (script, limit) = (self.config.script.as_ref(), self.config.move_limit);
-                    self.flushes.begin(ticket, flush, script, limit);
+                    let config = self.config.load();
+                    let (script, limit) =
+                        (flush_script(&config), clock::nanos(config.move_timeout));
+                    self.flushes.begin(ticket, flush, script.as_ref(), limit);
                 }
                 Message::AbortFlush(ticket) => self.flushes.abort(ticket),
-                Message::Tune(config) => {
-                    self.machine.tune(config.reply_limit);
-                    self.config = config;
-                }
                 Message::Stop => self.stopped = true,
             }
         }
     }
 
     fn kick(&mut self, ticket: Ticket, kick: Kick) {
-        let left = self.config.own.kick(&kick);
+        let left = self.own.kick(&kick);
         if !left.is_empty() {
-            let until = clock::mono().after(self.config.move_limit);
+            let until = clock::mono().after(clock::nanos(self.config.load().move_timeout));
             let until = (!matches!(kick, Kick::Moved(_))).then_some(until);
             return self.unfinished.push(Unfinished {
                 ticket,
@@ -216,7 +225,7 @@ impl Thread {
 
     /// Ends sessions that Dovecot's login processes relay.
     fn kick_others(&mut self, ticket: Ticket, kick: Kick) {
-        if self.config.service == KickService::None {
+        if kick_service(&self.config.load()) == KickService::None {
             return (self.answers)(Answer::Kick(ticket, kick));
         }
         let id = KickId(ticket.0);
@@ -292,12 +301,12 @@ impl Thread {
     fn connect(&mut self) -> Result<Service, String> {
         let mut faults = Vec::new();
         self.is_nobody_there = true;
-        for name in names(self.config.service) {
+        for name in names(kick_service(&self.config.load())) {
             let service = match *name {
                 "ipc" => Service::Ipc,
                 _ => Service::Anvil,
             };
-            let path = self.config.base_dir.join(name);
+            let path = self.config.load().base_dir.join(name);
             match dial(&path) {
                 Ok(fd) => {
                     let sock = self.adopt(fd, SERVICE).map_err(|error| error.to_string())?;
@@ -335,6 +344,7 @@ impl Thread {
         let directory = format!("srv.{}", target.service);
         let path = self
             .config
+            .load()
             .base_dir
             .join(directory)
             .join(target.pid.to_string());

@@ -28,17 +28,18 @@ impl Rig {
         let (sender, answers) = unbounded();
         let config = Config {
             base_dir: dir.path().to_owned(),
-            service: KickService::Auto,
-            script: script(dir.path()),
-            reply_limit: 10_000_000_000,
-            move_limit: 30_000_000_000,
-            names: None,
-            own: Arc::default(),
-            serves_mail: false,
+            director_flush_socket: script(dir.path()),
+            ..Config::default()
         };
         let answer = Arc::new(move |answer| sender.send(answer).unwrap_or(()));
         Rig {
-            sessions: Sessions::start(config, answer, Arc::new(|_| None)).unwrap(),
+            sessions: Sessions::start(
+                SharedConfig::new(config),
+                Arc::default(),
+                answer,
+                Arc::new(|_| None),
+            )
+            .unwrap(),
             dir,
             answers,
         }

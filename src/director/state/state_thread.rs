@@ -21,13 +21,11 @@ use homing_user_table::UserTable;
 /// How long the end waits for the last file.
 const END_LIMIT: Duration = Duration::from_secs(10);
 
-/// Where and how often.
+/// Where the state is written.
 #[derive(Debug)]
 pub struct Setup {
     /// `state_path`.
     pub path: PathBuf,
-    /// `state_interval`; zero: only at the end.
-    pub interval: Duration,
     /// The settings in force; the time in it does not count.
     pub head: Head,
     /// See [`super::SavedUsers::settled`].
@@ -35,7 +33,7 @@ pub struct Setup {
 }
 
 enum Message {
-    Tune(Duration),
+    Reloaded,
     PauseRequest(PauseRequest),
     Leave(Sender<()>),
 }
@@ -78,10 +76,10 @@ impl StateThread {
         Some(StateThread { mailbox, counts })
     }
 
-    /// After a reload.
-    pub fn tune(&self, interval: Duration) {
+    /// Wakes the thread, which plans its next write by the new `state_interval`.
+    pub fn reloaded(&self) {
         // A thread that is not there needs not know.
-        let _ = self.mailbox.send(Message::Tune(interval));
+        let _ = self.mailbox.send(Message::Reloaded);
     }
 
     /// Writes nothing while the guard is there, since another process may be about to. `None`: it is writing, and
@@ -138,10 +136,7 @@ impl Writer {
                 None => messages.recv().map_err(|_| RecvTimeoutError::Disconnected),
             };
             match message {
-                Ok(Message::Tune(interval)) => {
-                    self.setup.interval = interval;
-                    due = self.next();
-                }
+                Ok(Message::Reloaded) => due = self.next(),
                 Ok(Message::PauseRequest(rest)) => {
                     rest.take();
                     due = self.next();
@@ -162,7 +157,7 @@ impl Writer {
     }
 
     fn next(&self) -> Option<Mono> {
-        let nanos = clock::nanos(self.setup.interval);
+        let nanos = clock::nanos(self.user_table.config().load().state_interval);
         (nanos > 0).then(|| clock::mono().after(nanos))
     }
 

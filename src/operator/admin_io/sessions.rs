@@ -3,8 +3,6 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
-
 use super::AdminIo;
 use super::client::Conn;
 use super::jobs::Count;
@@ -15,7 +13,8 @@ use homing_core::{Mono, UserHash};
 use homing_director::ring_history::RingHistory;
 use homing_director::sessions::{self, Listed, Unlisted};
 use homing_net::clock;
-use homing_proxy::registry;
+use homing_proxy::registry::{self, Registry};
+use homing_settings::mail::serves_mail;
 use homing_user_table::UserTable;
 use homing_wire::admin::{Astray, Reply};
 
@@ -36,9 +35,9 @@ impl AdminIo {
     }
 }
 
-/// Counts what Dovecot lists by these settings, which a reload may change.
+/// Counts the sessions that Dovecot lists, and those of Homing's own `proxy`.
 pub fn counter(
-    config: Arc<ArcSwap<sessions::Config>>,
+    proxy: Arc<Registry>,
     user_table: Arc<UserTable>,
     ring_history: Arc<RingHistory>,
 ) -> Count {
@@ -66,16 +65,16 @@ pub fn counter(
                 session_count.add(&session);
             }
         };
-        let config = config.load_full();
+        let config = user_table.config().current();
         let listed = sessions::list(&config, LIST_LIMIT, &mut each);
-        count_own(&config, whose, &mut session_count, |hash, backend| {
+        count_own(&proxy, whose, &mut session_count, |hash, backend| {
             user_table.is_elsewhere(hash, backend, wall, &snapshot)
         });
         (session_count.failures, session_count.why) = ring_history.unended();
         let unknown = |why| format!("sessions are not known: {why}");
         match listed {
             Ok(()) => Ok(session_count),
-            Err(Unlisted::Off) if config.serves_mail => Ok(session_count),
+            Err(Unlisted::Off) if serves_mail(&config) => Ok(session_count),
             Err(Unlisted::Off) => Err(Uncounted::Off),
             Err(Unlisted::Denied(why)) => Err(Uncounted::Denied(unknown(why))),
             Err(Unlisted::Nobody(why) | Unlisted::Cut(why)) => {
@@ -87,16 +86,16 @@ pub fn counter(
 
 /// Sessions of Homing's own proxy.
 fn count_own(
-    config: &sessions::Config,
+    proxy: &Registry,
     whose: &Whose,
     session_count: &mut SessionCount,
     is_elsewhere: impl Fn(UserHash, IpAddr) -> bool,
 ) {
     let mut own = match whose {
-        Whose::User(hash, _) => config.own.of_hash(*hash),
+        Whose::User(hash, _) => proxy.of_hash(*hash),
         // However it was typed.
-        Whose::Name(name) => config.own.of_name(name),
-        Whose::Backend(backend) => config.own.find_for(None, *backend),
+        Whose::Name(name) => proxy.of_name(name),
+        Whose::Backend(backend) => proxy.find_for(None, *backend),
     };
     // A move ends only sessions whose users have a place by them; a kick by name ends all.
     own.retain(|live| live.about.tag.is_some() || matches!(whose, Whose::Name(_)));

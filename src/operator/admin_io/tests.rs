@@ -4,7 +4,6 @@ use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -22,9 +21,8 @@ use homing_core::users::{RemoteUpdate, shard_of};
 use homing_core::{BackendSlot, TagId, UserKey};
 use homing_director::listener::{BoundListener, Service};
 use homing_director::messages::ring;
-use homing_net::io::UnixAddress;
 use homing_settings::ListenerKind;
-use homing_user_table::LookupSettings;
+use homing_settings::SharedConfig;
 use homing_wire::admin::GREETING;
 
 const LIMIT: Duration = Duration::from_secs(20);
@@ -66,16 +64,13 @@ impl Stage {
         });
         let mut director = SnapshotBuilder::new(config, seeds.into_iter()).unwrap();
         let initial = Arc::new(director.snapshot(RingState::alone()));
-        let nowhere = || UnixAddress::new(Path::new("/nonexistent")).unwrap();
-        let tunables = LookupSettings {
-            users: 1_000_000,
-            new_per_second: 0,
-            auth_login: nowhere(),
-            auth_userdb: nowhere(),
-            lookup_timeout: 1,
-            batch_delay: 0,
-        };
-        let user_table = Arc::new(UserTable::new(Arc::clone(&initial), tunables, 1).unwrap());
+        let shared_config = SharedConfig::new(homing_settings::Config {
+            user_table_limit: 1_000_000,
+            auth_login_path: "/nonexistent".into(),
+            auth_userdb_path: "/nonexistent".into(),
+            ..Default::default()
+        });
+        let user_table = Arc::new(UserTable::new(Arc::clone(&initial), shared_config, 1).unwrap());
         let asked = Arc::new(Mailbox::new().unwrap());
         let replies = Arc::new(Replies::new().unwrap());
         let (settings, read) = mpsc::channel();

@@ -88,7 +88,7 @@ impl Conn {
         };
         login.step_aside();
         let now = since(context.now);
-        let most = self.service.most_sessions;
+        let most = self.service.config.mail_max_userip_connections;
         let client = login.session.origin().client.ip();
         let hash = context.placement.key(login.session.mailbox()).hash;
         let placement = &context.placement;

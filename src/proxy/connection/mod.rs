@@ -146,8 +146,8 @@ impl Conn {
         context: &mut SessionContext<'_>,
     ) -> io::Result<Conn> {
         let implicit = service.implicit_tls;
-        let protection = service.rights.protection(&peer, implicit);
-        let origin = origin(peer, &service.rights);
+        let protection = crate::origin::protection(&service.config, &peer, implicit);
+        let origin = origin(peer, &service.config);
         let policy = Arc::clone(&service.policy);
         let timestamp = context.checks.timestamp(&service);
         let login = Login {

@@ -8,7 +8,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use crossbeam::utils::CachePadded;
 use homing_core::UserHash;
 use homing_mail::penalty::{
@@ -16,7 +15,7 @@ use homing_mail::penalty::{
 };
 use homing_mail::sasl::{Credentials, Proof};
 use homing_mail::unnamed_proxy::ProxyDetector;
-use ipnet::IpNet;
+use homing_settings::SharedConfig;
 use parking_lot::{Mutex, MutexGuard};
 
 pub(super) use queue::Waker;
@@ -70,20 +69,19 @@ pub(super) struct SharedPenalties {
     shards: Box<[CachePadded<Mutex<Shard>>]>,
     /// SipHash with a random key of this process.
     key: RandomState,
-    /// Many people share an address there.
-    unlimited: ArcSwap<Vec<IpNet>>,
+    config: SharedConfig,
     hidden: Mutex<ProxyDetector>,
 }
 
 impl Default for SharedPenalties {
     fn default() -> SharedPenalties {
-        SharedPenalties::new(Vec::new(), 0)
+        SharedPenalties::new(SharedConfig::default(), 0)
     }
 }
 
 impl SharedPenalties {
-    /// The `unlimited` networks are exempt. It remembers the logins of as many users as the proxy may have `sessions`.
-    pub fn new(unlimited: Vec<IpNet>, sessions: usize) -> SharedPenalties {
+    /// `mail_unlimited_networks` are exempt. It remembers the logins of as many users as the proxy may have `sessions`.
+    pub fn new(config: SharedConfig, sessions: usize) -> SharedPenalties {
         let shard = |_| {
             CachePadded::new(Mutex::new(Shard {
                 penalties: Penalties::new(MAX_FAILURES / SHARDS, sessions.max(MIN_KNOWN) / SHARDS),
@@ -94,25 +92,14 @@ impl SharedPenalties {
         SharedPenalties {
             shards: (0..SHARDS).map(shard).collect(),
             key: RandomState::new(),
-            unlimited: ArcSwap::from_pointee(unlimited),
+            config,
             hidden: Mutex::default(),
         }
     }
 
-    /// From now on these networks are exempt.
-    pub fn spare(&self, unlimited: Vec<IpNet>) {
-        self.unlimited.store(unlimited.into());
-    }
-
-    /// Networks where many people share an address.
-    pub fn unlimited(&self) -> Arc<Vec<IpNet>> {
-        self.unlimited.load_full()
-    }
-
     /// Whether limits for single addresses do not hold there.
     pub fn is_unlimited(&self, client: IpAddr) -> bool {
-        let client = client.to_canonical();
-        self.unlimited.load().iter().any(|it| it.contains(&client))
+        crate::origin::is_in(&self.config.load().mail_unlimited_networks, client)
     }
 
     /// Forgets old failures and logins.

@@ -121,7 +121,10 @@ fn unlimited_networks_are_exempt_at_once() {
     let shared = penalised();
     let mut held = turn(&shared, "::ffff:192.0.2.7", "ann", "second");
     assert_eq!(ask(&mut held, 0), HELD);
-    shared.spare(vec!["192.0.2.0/24".parse().unwrap()]);
+    shared.config.store(homing_settings::Config {
+        mail_unlimited_networks: vec!["192.0.2.0/24".parse().unwrap()],
+        ..Default::default()
+    });
     assert_eq!(ask(&mut held, 0), TurnAnswer::Granted);
     assert_eq!(held.refused(Duration::ZERO), Penalties::least());
     assert!(is_idle(&shared));

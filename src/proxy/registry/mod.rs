@@ -286,6 +286,14 @@ impl Drop for SessionGuard {
 }
 
 impl Registry {
+    /// An empty one, whose bans spare the networks that `config` trusts.
+    pub fn new(config: homing_settings::SharedConfig) -> Registry {
+        Registry {
+            banned: Banned::new(config),
+            ..Registry::default()
+        }
+    }
+
     /// How threads are told, in their order. Only the first call counts.
     pub fn attach(&self, threads: Vec<EndSession>) {
         // There is one mail proxy in a process.
@@ -293,7 +301,7 @@ impl Registry {
     }
 
     /// Which names are one mailbox.
-    pub fn tune(&self, names: Rules) {
+    pub fn set_name_rules(&self, names: Rules) {
         if **self.names.load() != names {
             self.names.store(Arc::new(names));
             self.renames.fetch_add(1, Ordering::Release);

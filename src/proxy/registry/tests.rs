@@ -18,7 +18,7 @@ fn about(user: &str, hash: u32, backend: u8) -> SessionInfo {
 #[test]
 fn sessions_are_found_while_they_live() {
     let registry = Arc::new(Registry::default());
-    registry.tune(Rules {
+    registry.set_name_rules(Rules {
         default_domain: "example.org".into(),
         ..Rules::default()
     });

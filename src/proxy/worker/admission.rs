@@ -143,7 +143,8 @@ impl Worker {
         if placement.sessions.banned().has(ip, arrived) {
             return;
         }
-        let is_unlimited = placement.penalties.is_unlimited(ip) || service.rights.may_name(ip);
+        let is_unlimited =
+            placement.penalties.is_unlimited(ip) || crate::origin::may_name(&service.config, ip);
         let is_narrow = self.thread.budget.starts_narrow();
         if is_narrow {
             tcp::narrow(fd.as_fd());

@@ -346,7 +346,7 @@ fn a_slow_start_ends_with_the_operators_weight_when_acting_is_switched_off() {
         assert_eq!(world.weight(1), 20);
         let before = world.orders();
         for node in &mut world.nodes {
-            node.health.tune(only_tells.clone());
+            node.health.set_policy(only_tells.clone());
         }
         world.run(SOON);
         assert_eq!((world.weight(1), world.down(0)), (100, vec![]));
@@ -363,13 +363,13 @@ fn acting_is_switched_off_before_a_backend_that_is_good_again_is_up() {
         world.run_ticks(1);
     }
     assert_eq!(world.down(0), [1], "the weight is small before it is up");
-    world.nodes[0].health.tune(Policy {
+    world.nodes[0].health.set_policy(Policy {
         act: false,
         ..slow(400)
     });
     world.run(SOON);
     assert_eq!((world.weight(1), world.down(0)), (100, vec![1]));
-    world.nodes[0].health.tune(slow(0));
+    world.nodes[0].health.set_policy(slow(0));
     world.run(SOON);
     assert_eq!((world.weight(1), world.down(0)), (100, vec![]));
 }
@@ -383,7 +383,7 @@ fn a_weight_that_an_operator_has_given_meanwhile_is_not_given_back() {
         world.nodes[0].health.hold(ip(1));
         world.run(SOON);
         assert_eq!(world.weight(1), vhosts, "held");
-        world.nodes[0].health.tune(Policy {
+        world.nodes[0].health.set_policy(Policy {
             act: false,
             ..slow(400)
         });
@@ -428,11 +428,11 @@ fn a_reload_with_other_checks_begins_anew_and_with_the_same_goes_on() {
     world.fail(1);
     world.run(SOON);
     let state = |world: &World| world.nodes[0].health.verdict(ip(1)).0;
-    world.nodes[0].health.tune(slow(10));
+    world.nodes[0].health.set_policy(slow(10));
     assert_eq!(state(&world), Verdict::Failed);
     let mut other = policy();
     other.checks[0].rhythm.fall = 4;
-    world.nodes[0].health.tune(other);
+    world.nodes[0].health.set_policy(other);
     assert_eq!(state(&world), Verdict::Unknown);
     world.run(60);
     assert_eq!(world.down(0), [1], "nobody is brought back by it");

@@ -29,7 +29,7 @@ fn the_lowest_director_that_checks_and_acts_decides() {
                 // Its version cannot say that it does not act.
                 continue;
             }
-            world.nodes[0].health.tune(idle.clone());
+            world.nodes[0].health.set_policy(idle.clone());
             world.run(5);
             world.fail(2);
             world.run(SOON);
@@ -51,7 +51,7 @@ fn the_reason_is_the_true_one() {
         assert_eq!(world.decision(at, 2), "should be down: health_act is off");
     }
     // One of them acts, and hears nobody.
-    world.nodes[2].health.tune(policy());
+    world.nodes[2].health.set_policy(policy());
     world.kill(0);
     world.kill(1);
     world.run(SOON);
@@ -72,7 +72,7 @@ fn what_health_took_down_it_names_until_it_brings_it_back() {
         world.run(2);
         world.fail(1);
         world.run(SOON);
-        world.nodes[0].health.tune(other);
+        world.nodes[0].health.set_policy(other);
         world.mend(1);
         world.run(SOON);
         assert_eq!(world.down(0), [1]);
@@ -87,7 +87,7 @@ fn what_health_took_down_it_names_until_it_brings_it_back() {
             .iter()
             .filter(|(level, text)| *level == Level::Warning && text.contains(reason));
         assert_eq!(told.count(), 1, "{said:?}");
-        world.nodes[0].health.tune(policy());
+        world.nodes[0].health.set_policy(policy());
         world.run(SOON);
         assert_eq!(world.down(0), [0u8; 0]);
         assert!(!world.nodes[0].health.has_taken_down());

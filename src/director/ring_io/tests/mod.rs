@@ -9,7 +9,6 @@ use nix::poll::{PollFlags, PollTimeout};
 use super::*;
 use crate::cores::Message as News;
 use crate::director_tls::Certificates;
-use crate::messages::ring::LiveRingSettings;
 use homing_core::ring::{Answer, Flush, FlushResult, Kick, Order, Report, Request, Ticket};
 use homing_core::users::SHARDS;
 use homing_core::{TagId, UserHash};
@@ -162,7 +161,11 @@ impl Machine for Script {
 
     fn caught_up(&mut self, _: Now) {}
 
-    fn tune(&mut self, _: LiveRingSettings) {
+    fn reloaded(
+        &mut self,
+        _: &homing_settings::Config,
+        _: Option<Arc<crate::director_tls::Certificates>>,
+    ) {
         self.recorded.push(Recorded::Other);
     }
 
