@@ -1,17 +1,14 @@
 //! What a backend offers, before anybody logs in there.
 
-use crate::Protocol;
+use crate::backend_dialogue::{
+    Awaited, BackendDialogue, Capabilities, DialogueError, Inquiry, Progress, Purpose, Response,
+    Step,
+};
+use crate::dialogue::backend::StartTls;
 use crate::features::Features;
-use crate::input::Input;
-use crate::managesieve::{Status, capability, status};
 use crate::sasl::Mechanism;
-use crate::submission::Reply;
-use crate::text::shown;
-
-/// Most bytes that a backend may say of itself.
-const MAX_TALK: usize = 64 * 1024;
-/// Only Dovecot 2.4 lists them in this order; before it ID is answered in the same way to all.
-const ORDER_OF_24: &[u8] = b" ENABLE IDLE SASL-IR";
+use crate::text::{split_word, strip_prefix_ignore_case};
+use crate::{Protocol, Secret};
 
 /// Whether a backend takes a reader's address from this proxy. Else all readers share the proxy's address there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -51,44 +48,22 @@ pub struct Offered {
     pub is_dovecot: bool,
 }
 
-/// What to do.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Step {
-    /// Begin TLS once all output is sent; then [`CapabilityProbe::secured`].
-    StartTls,
-    /// Close once all output is sent.
-    Done(Offered),
-    /// Close: it does not speak as it should.
-    Failed(String),
+/// A command whose response shows whether a backend trusts this proxy.
+#[derive(Debug)]
+pub(crate) struct TrustQuery {
+    /// It is sent only to a backend that offers this.
+    pub capability: &'static str,
+    pub command: &'static str,
+    /// Judges one line of the response, and notes what it shows.
+    pub parse: fn(&[u8], &Capabilities, &mut Offered) -> Response,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    Greeting,
-    /// POP3: the first line of the answer to CAPA.
-    Answer,
-    List,
-    StartTls,
-    /// IMAP: the answer to ID.
-    Id,
-    Over,
-}
-
-/// The dialogue.
+/// Asks a backend what it offers, after STARTTLS if it has that.
 #[derive(Debug)]
 pub struct CapabilityProbe {
     protocol: Protocol,
-    stage: Stage,
-    input: Input,
-    read: usize,
-    out: Vec<u8>,
-    found: Offered,
-    has_id: bool,
-    /// It would say in its answer to ID that it trusts us.
-    would_say: bool,
-    is_secure: bool,
-    /// It can bind logins to TLS. Then it takes readers that know how, but see no such offer, for attacked ones.
-    is_binding: bool,
+    backend: BackendDialogue,
+    offered: Offered,
 }
 
 impl CapabilityProbe {
@@ -96,265 +71,100 @@ impl CapabilityProbe {
     pub fn new(protocol: Protocol) -> CapabilityProbe {
         CapabilityProbe {
             protocol,
-            stage: Stage::Greeting,
-            input: Input::default(),
-            read: 0,
-            out: Vec::new(),
-            found: Offered::default(),
-            has_id: false,
-            would_say: false,
-            is_secure: false,
-            is_binding: false,
+            backend: BackendDialogue::new(
+                protocol.syntax(),
+                Purpose::CapabilityProbe,
+                StartTls::IfOffered,
+            ),
+            offered: Offered::default(),
         }
     }
 
-    /// Takes what the backend has sent. `None`: more must come.
-    pub fn receive(&mut self, bytes: &[u8]) -> Option<Step> {
-        self.read += bytes.len();
-        self.input.push(bytes);
-        while self.stage != Stage::Over {
-            if self.read > MAX_TALK {
-                return self.fail("it never stops talking".into());
-            }
-            let line = self.input.take_line()?;
-            let step = match self.protocol {
-                Protocol::Imap => self.imap(&line),
-                Protocol::Pop3 => self.pop3(&line),
-                Protocol::ManageSieve => self.managesieve(&line),
-                Protocol::Submission => self.submission(&line),
-            };
-            if step.is_some() {
-                return step;
-            }
+    /// Evaluates the final list. Returns whether that was all; if not, the protocol's [`TrustQuery`] is sent.
+    fn listed(&mut self) -> bool {
+        let (list, syntax) = (&self.backend.capabilities, self.backend.syntax);
+        self.offered.starttls = self.backend.is_secured();
+        self.offered.mechanisms = mechanisms(list, syntax.mechanism_prefix);
+        for (name, value) in list.entries().map(split_word) {
+            self.offered
+                .features
+                .note(self.protocol, name, value.unwrap_or_default());
         }
-        None
-    }
-
-    /// TLS has begun after [`Step::StartTls`].
-    pub fn secured(&mut self) {
-        // What came before it counts for nothing.
-        self.input.take_all();
-        self.found.mechanisms.clear();
-        self.found.features = Features::default();
-        self.is_binding = false;
-        self.is_secure = true;
-        self.ask();
-    }
-
-    /// Bytes for the backend; the driver empties it.
-    pub fn out(&mut self) -> &mut Vec<u8> {
-        &mut self.out
-    }
-
-    /// A probe sends fixed commands only.
-    fn say(&mut self, line: &'static str) {
-        self.out.extend_from_slice(line.as_bytes());
-        self.out.extend_from_slice(b"\r\n");
-    }
-
-    fn fail(&mut self, why: String) -> Option<Step> {
-        self.stage = Stage::Over;
-        Some(Step::Failed(why))
-    }
-
-    fn ask(&mut self) {
-        match self.protocol {
-            Protocol::Imap => {
-                self.say("C CAPABILITY");
-                self.stage = Stage::List;
+        let Some(query) = &syntax.trust_query else {
+            self.offered.is_dovecot = list.greets_as_dovecot;
+            if list.greets_with_xclient || list.has("XCLIENT") {
+                self.offered.trust = Trust::Yes;
+            } else if list.greets_as_dovecot {
+                self.offered.trust = Trust::No;
             }
-            Protocol::Pop3 => {
-                self.say("CAPA");
-                self.stage = Stage::Answer;
-            }
-            // It speaks first.
-            Protocol::ManageSieve => self.stage = Stage::List,
-            Protocol::Submission => {
-                self.say("EHLO homing.invalid");
-                self.stage = Stage::List;
-            }
-        }
-    }
-
-    /// The list is whole.
-    fn listed(&mut self) -> Option<Step> {
-        if self.found.starttls && !self.is_secure {
-            self.say(match self.protocol {
-                Protocol::Imap => "S STARTTLS",
-                Protocol::Pop3 => "STLS",
-                Protocol::ManageSieve | Protocol::Submission => "STARTTLS",
-            });
-            self.stage = Stage::StartTls;
-            return None;
-        }
-        if self.has_id {
-            self.say("I ID (\"name\" \"Homing\")");
-            self.stage = Stage::Id;
-            return None;
-        }
-        self.finish()
-    }
-
-    fn finish(&mut self) -> Option<Step> {
-        self.say(match self.protocol {
-            Protocol::Imap => "Q LOGOUT",
-            Protocol::Pop3 | Protocol::Submission => "QUIT",
-            Protocol::ManageSieve => "LOGOUT",
-        });
-        self.stage = Stage::Over;
-        if self.is_binding {
-            self.found.mechanisms.retain(|it| !it.is_proof());
-        }
-        Some(Step::Done(std::mem::take(&mut self.found)))
-    }
-
-    fn add(&mut self, mechanism: &[u8]) {
-        self.is_binding |= mechanism.to_ascii_uppercase().ends_with(b"-PLUS");
-        let known = Mechanism::of(mechanism);
-        if let Some(known) = known.filter(|known| !self.found.mechanisms.contains(known)) {
-            self.found.mechanisms.push(known);
-        }
-    }
-
-    fn imap(&mut self, line: &[u8]) -> Option<Step> {
-        let words: Vec<&[u8]> = line.split(|&byte| byte == b' ').collect();
-        match (self.stage, words.as_slice()) {
-            (Stage::Greeting, [b"*", b"OK", ..]) => self.ask(),
-            (Stage::List, [b"*", name, list @ ..]) if name.eq_ignore_ascii_case(b"CAPABILITY") => {
-                self.would_say = memchr::memmem::find(line, ORDER_OF_24).is_some();
-                for word in list {
-                    let word = word.to_ascii_uppercase();
-                    self.found.starttls |= word == b"STARTTLS";
-                    self.has_id |= word == b"ID";
-                    if let Some(mechanism) = word.strip_prefix(b"AUTH=") {
-                        self.add(mechanism);
-                    }
-                }
-            }
-            (Stage::List, [b"C", ..]) => return self.listed(),
-            (Stage::StartTls, [b"S", b"OK", ..]) => return Some(Step::StartTls),
-            (Stage::Id, [b"I", b"OK", words @ ..]) => {
-                self.found.trust = match words {
-                    [b"Trusted", ..] => Trust::Yes,
-                    _ if self.would_say && self.found.is_dovecot => Trust::No,
-                    _ => Trust::Unknown,
-                };
-                return self.finish();
-            }
-            (Stage::Id, [b"I", ..]) => return self.finish(),
-            (Stage::Id, [b"*", b"ID", ..]) => self.found.is_dovecot = is_dovecot(line),
-            (Stage::List | Stage::StartTls | Stage::Id, [b"*", ..]) => {}
-            _ => return self.fail(shown(line)),
-        }
-        None
-    }
-
-    fn pop3(&mut self, line: &[u8]) -> Option<Step> {
-        let is_ok = line.starts_with(b"+OK");
-        match self.stage {
-            Stage::Greeting if is_ok => {
-                self.found.is_dovecot = is_dovecot(line);
-                self.found.trust = match line.starts_with(b"+OK [XCLIENT]") {
-                    true => Trust::Yes,
-                    false if self.found.is_dovecot => Trust::No,
-                    false => Trust::Unknown,
-                };
-                self.ask();
-            }
-            Stage::Answer if is_ok => self.stage = Stage::List,
-            // It knows no list, and so no mechanisms.
-            Stage::Answer => return self.listed(),
-            Stage::List if line == b"." => return self.listed(),
-            Stage::List => {
-                let line = line.to_ascii_uppercase();
-                self.found.starttls |= line.trim_ascii_end() == b"STLS";
-                if let Some(list) = line.strip_prefix(b"SASL ") {
-                    list.split(|&byte| byte == b' ')
-                        .for_each(|mechanism| self.add(mechanism));
-                }
-            }
-            Stage::StartTls if is_ok => return Some(Step::StartTls),
-            _ => return self.fail(shown(line)),
-        }
-        None
-    }
-}
-
-impl CapabilityProbe {
-    fn managesieve(&mut self, line: &[u8]) -> Option<Step> {
-        match (self.stage, status(line)) {
-            (Stage::Greeting | Stage::List, None) => {
-                let Some((name, value)) = capability(line) else {
-                    return self.fail(shown(line));
-                };
-                self.found.is_dovecot |= is_dovecot(&value);
-                self.found.features.note(self.protocol, &name, &value);
-                match name.as_slice() {
-                    b"SASL" => value
-                        .split(|&byte| byte == b' ')
-                        .for_each(|mechanism| self.add(mechanism)),
-                    b"STARTTLS" => self.found.starttls = true,
-                    b"XCLIENT" => self.found.trust = Trust::Yes,
-                    _ => {}
-                }
-            }
-            (Stage::Greeting | Stage::List, Some((Status::Ok, words))) => {
-                self.found.is_dovecot |= is_dovecot(words);
-                if self.found.trust == Trust::Unknown && self.found.is_dovecot {
-                    self.found.trust = Trust::No;
-                }
-                return self.listed();
-            }
-            (Stage::StartTls, Some((Status::Ok, _))) => return Some(Step::StartTls),
-            _ => return self.fail(shown(line)),
-        }
-        None
-    }
-}
-
-impl CapabilityProbe {
-    fn submission(&mut self, line: &[u8]) -> Option<Step> {
-        let Some(reply) = Reply::of(line) else {
-            return self.fail(shown(line));
+            return true;
         };
-        if self.stage == Stage::Greeting {
-            self.found.is_dovecot |= is_dovecot(line);
+        let asks = list.has(query.capability);
+        if asks {
+            self.backend.say(&[query.command.as_bytes()]);
         }
-        match (self.stage, reply.code) {
-            (Stage::List, b"250") => {
-                self.extension(reply.text);
-                return reply.is_last.then(|| self.listed()).flatten();
-            }
-            _ if !reply.is_last => {}
-            (Stage::Greeting, b"220") => {
-                if self.found.is_dovecot {
-                    self.found.trust = Trust::No;
-                }
-                self.ask();
-            }
-            (Stage::StartTls, b"220") => return Some(Step::StartTls),
-            _ => return self.fail(shown(line)),
-        }
-        None
+        !asks
     }
 
-    fn extension(&mut self, text: &[u8]) {
-        let end = memchr::memchr(b' ', text).unwrap_or(text.len());
-        let (name, words) = (text[..end].to_ascii_uppercase(), text[end..].trim_ascii());
-        self.found.features.note(self.protocol, &name, words);
-        match name.as_slice() {
-            b"AUTH" => words
-                .split(|&byte| byte == b' ')
-                .for_each(|mechanism| self.add(mechanism)),
-            b"STARTTLS" => self.found.starttls = true,
-            b"XCLIENT" => self.found.trust = Trust::Yes,
-            _ => {}
+    /// Takes a line of the response to the [`TrustQuery`]. Returns whether it is the last.
+    fn trust_line(&mut self, line: Secret) -> Result<bool, DialogueError> {
+        let query = self.backend.syntax.trust_query.as_ref();
+        let parse =
+            |it: &TrustQuery| (it.parse)(&line, &self.backend.capabilities, &mut self.offered);
+        match query.map_or(Response::Unexpected, parse) {
+            Response::Ok => Ok(true),
+            Response::Pending => Ok(false),
+            response => Err(DialogueError::Response {
+                awaited: Awaited::Capabilities,
+                response,
+                line,
+            }),
         }
     }
 }
 
-fn is_dovecot(line: &[u8]) -> bool {
-    memchr::memmem::find(line, b"Dovecot").is_some()
+impl Inquiry for CapabilityProbe {
+    type Answer = Offered;
+
+    fn receive(&mut self, bytes: &[u8]) -> Result<Progress<Offered>, DialogueError> {
+        self.backend.input.push(bytes);
+        while let Some(step) = self.backend.next_step()? {
+            let is_done = match step {
+                Step::Listed => false,
+                Step::StartTls => return Ok(Progress::StartTls),
+                Step::Ready => self.listed(),
+                Step::Line(line) => self.trust_line(line)?,
+            };
+            if is_done {
+                self.backend.log_out();
+                return Ok(Progress::Done(std::mem::take(&mut self.offered)));
+            }
+        }
+        Ok(Progress::Pending)
+    }
+
+    fn secured(&mut self) {
+        self.backend.secured();
+    }
+
+    fn take_output(&mut self) -> Secret {
+        std::mem::take(&mut self.backend.output)
+    }
+}
+
+/// The mechanisms of a list that clients can use through the proxy.
+fn mechanisms(list: &Capabilities, prefix: &str) -> Vec<Mechanism> {
+    let values = list
+        .entries()
+        .filter_map(|entry| strip_prefix_ignore_case(entry, prefix.as_bytes()));
+    let (mut known, mut has_binding) = (Vec::new(), false);
+    for name in values.flat_map(|value| value.split(|&byte| byte == b' ')) {
+        has_binding |= name.to_ascii_uppercase().ends_with(b"-PLUS");
+        known.extend(Mechanism::of(name).filter(|it| !known.contains(it)));
+    }
+    // A backend that can bind logins to TLS takes a client that could too, but saw no such offer, for an attacked one.
+    known.retain(|it| !(has_binding && it.is_proof()));
+    known
 }
 
 #[cfg(test)]
@@ -362,7 +172,7 @@ mod tests {
     use super::*;
 
     fn said(probe: &mut CapabilityProbe) -> String {
-        String::from_utf8(std::mem::take(probe.out())).unwrap()
+        String::from_utf8(probe.take_output().to_vec()).unwrap()
     }
 
     #[test]
@@ -370,13 +180,13 @@ mod tests {
         let mut probe = CapabilityProbe::new(Protocol::Imap);
         assert_eq!(
             probe.receive(b"* OK [CAPABILITY IMAP4rev1] ready\r\n"),
-            None
+            Ok(Progress::Pending)
         );
         assert_eq!(said(&mut probe), "C CAPABILITY\r\n");
         let list = b"* CAPABILITY IMAP4rev1 STARTTLS LOGINDISABLED AUTH=PLAIN\r\nC OK\r\n";
-        assert_eq!(probe.receive(list), None);
+        assert_eq!(probe.receive(list), Ok(Progress::Pending));
         assert_eq!(said(&mut probe), "S STARTTLS\r\n");
-        assert_eq!(probe.receive(b"S OK begin\r\n"), Some(Step::StartTls));
+        assert_eq!(probe.receive(b"S OK begin\r\n"), Ok(Progress::StartTls));
         probe.secured();
         assert_eq!(said(&mut probe), "C CAPABILITY\r\n");
         let list = b"* CAPABILITY IMAP4rev1 AUTH=xoauth2 AUTH=SCRAM-SHA-1\r\nC OK\r\n";
@@ -385,9 +195,8 @@ mod tests {
             starttls: true,
             ..Offered::default()
         };
-        assert_eq!(probe.receive(list), Some(Step::Done(offered)));
+        assert_eq!(probe.receive(list), Ok(Progress::Done(offered)));
         assert_eq!(said(&mut probe), "Q LOGOUT\r\n");
-        assert_eq!(probe.receive(b"* BYE\r\n"), None);
     }
 
     #[test]
@@ -396,7 +205,7 @@ mod tests {
             let mut probe = CapabilityProbe::new(Protocol::Pop3);
             let list = format!("+OK ready\r\n+OK\r\nSASL {list}\r\n.\r\n");
             match probe.receive(list.as_bytes()) {
-                Some(Step::Done(offered)) => offered.mechanisms,
+                Ok(Progress::Done(offered)) => offered.mechanisms,
                 other => panic!("{other:?}"),
             }
         };
@@ -409,30 +218,30 @@ mod tests {
     #[test]
     fn pop3_has_a_list_or_none() {
         let mut probe = CapabilityProbe::new(Protocol::Pop3);
-        assert_eq!(probe.receive(b"+OK ready\r\n"), None);
+        assert_eq!(probe.receive(b"+OK ready\r\n"), Ok(Progress::Pending));
         assert_eq!(said(&mut probe), "CAPA\r\n");
         let list = b"+OK\r\nUIDL\r\nSASL PLAIN OAUTHBEARER\r\n.\r\n";
         let offered = Offered {
             mechanisms: vec![Mechanism::Plain, Mechanism::OauthBearer],
             ..Offered::default()
         };
-        assert_eq!(probe.receive(list), Some(Step::Done(offered)));
+        assert_eq!(probe.receive(list), Ok(Progress::Done(offered)));
         let mut old = CapabilityProbe::new(Protocol::Pop3);
-        old.receive(b"+OK ready\r\n");
-        let nothing = Step::Done(Offered::default());
-        assert_eq!(old.receive(b"-ERR what\r\n"), Some(nothing));
+        old.receive(b"+OK ready\r\n").unwrap();
+        let nothing = Progress::Done(Offered::default());
+        assert_eq!(old.receive(b"-ERR what\r\n"), Ok(nothing));
     }
 
     #[test]
     fn managesieve_greets_with_its_list_and_again_under_tls() {
         let mut probe = CapabilityProbe::new(Protocol::ManageSieve);
         let list = "\"SIEVE\" \"fileinto regex\"\r\n\"SASL\" \"\"\r\n\"STARTTLS\"\r\nOK\r\n";
-        assert_eq!(probe.receive(list.as_bytes()), None);
+        assert_eq!(probe.receive(list.as_bytes()), Ok(Progress::Pending));
         assert_eq!(said(&mut probe), "STARTTLS\r\n");
-        assert_eq!(probe.receive(b"OK\r\n"), Some(Step::StartTls));
+        assert_eq!(probe.receive(b"OK\r\n"), Ok(Progress::StartTls));
         probe.secured();
         let list = b"\"SIEVE\" \"fileinto\"\r\n\"SASL\" \"PLAIN\"\r\n\"XCLIENT\"\r\nOK\r\n";
-        let Some(Step::Done(offered)) = probe.receive(list) else {
+        let Ok(Progress::Done(offered)) = probe.receive(list) else {
             panic!("it has said all");
         };
         assert_eq!(said(&mut probe), "LOGOUT\r\n");
@@ -444,16 +253,19 @@ mod tests {
     #[test]
     fn submission_answers_ehlo_before_and_under_tls() {
         let mut probe = CapabilityProbe::new(Protocol::Submission);
-        assert_eq!(probe.receive(b"220 me Dovecot ready.\r\n"), None);
+        assert_eq!(
+            probe.receive(b"220 me Dovecot ready.\r\n"),
+            Ok(Progress::Pending)
+        );
         assert_eq!(said(&mut probe), "EHLO homing.invalid\r\n");
         let list = b"250-me\r\n250-SIZE 5\r\n250 STARTTLS\r\n";
-        assert_eq!(probe.receive(list), None);
+        assert_eq!(probe.receive(list), Ok(Progress::Pending));
         assert_eq!(said(&mut probe), "STARTTLS\r\n");
-        assert_eq!(probe.receive(b"220 go\r\n"), Some(Step::StartTls));
+        assert_eq!(probe.receive(b"220 go\r\n"), Ok(Progress::StartTls));
         probe.secured();
         assert_eq!(said(&mut probe), "EHLO homing.invalid\r\n");
         let list = b"250-me\r\n250-DSN\r\n250 AUTH PLAIN XOAUTH2\r\n";
-        let Some(Step::Done(offered)) = probe.receive(list) else {
+        let Ok(Progress::Done(offered)) = probe.receive(list) else {
             panic!("it has said all");
         };
         assert_eq!(said(&mut probe), "QUIT\r\n");
@@ -466,10 +278,10 @@ mod tests {
     fn by_id(list: &str, answers: &str) -> (Trust, bool) {
         let mut probe = CapabilityProbe::new(Protocol::Imap);
         let list = format!("* OK ready\r\n* CAPABILITY IMAP4rev1 {list}\r\nC OK\r\n");
-        probe.receive(list.as_bytes());
+        probe.receive(list.as_bytes()).unwrap();
         assert!(said(&mut probe).ends_with("I ID (\"name\" \"Homing\")\r\n"));
         match probe.receive(answers.as_bytes()) {
-            Some(Step::Done(offered)) => (offered.trust, offered.is_dovecot),
+            Ok(Progress::Done(offered)) => (offered.trust, offered.is_dovecot),
             other => panic!("{other:?}"),
         }
     }
@@ -492,7 +304,7 @@ mod tests {
         ] {
             let mut probe = CapabilityProbe::new(Protocol::Pop3);
             let step = probe.receive(format!("{greeting}\r\n-ERR no list\r\n").as_bytes());
-            let Some(Step::Done(offered)) = step else {
+            let Ok(Progress::Done(offered)) = step else {
                 panic!("{step:?}");
             };
             assert_eq!(offered.trust, trust, "{greeting}");
@@ -504,10 +316,13 @@ mod tests {
         for (protocol, text) in [
             (Protocol::Imap, &b"220 smtp\r\n"[..]),
             (Protocol::Pop3, b"* OK imap\r\n"),
-            (Protocol::Imap, &[b'x'; MAX_TALK + 1]),
+            (
+                Protocol::Imap,
+                &[b'x'; crate::backend_dialogue::MAX_LINE + 1],
+            ),
         ] {
             let step = CapabilityProbe::new(protocol).receive(text);
-            assert!(matches!(step, Some(Step::Failed(_))), "{step:?}");
+            assert!(step.is_err(), "{step:?}");
         }
     }
 }

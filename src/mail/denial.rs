@@ -39,16 +39,7 @@ pub(crate) fn referred(protocol: Protocol, user: &[u8], place: &[u8], reason: &[
         true => b"Try this server instead.",
         false => reason,
     };
-    let at = [user, b"@", place].concat();
-    match protocol {
-        Protocol::Imap => {
-            let url = [b"REFERRAL imap://", user, b";AUTH=PLAIN@", place, b"/"];
-            other(&url.concat(), reason)
-        }
-        Protocol::Pop3 => other(&[b"REFERRAL/", &at[..]].concat(), b"Referral"),
-        Protocol::ManageSieve => other(&[b"REFERRAL sieve://", &at[..]].concat(), reason),
-        Protocol::Submission => other(b"550 5.2.900", &[&at[..], b" Referral"].concat()),
-    }
+    (protocol.descriptor().referral)(user, place, reason)
 }
 
 /// For one who wants the login bound to TLS.
@@ -63,18 +54,13 @@ pub(crate) fn master_login(protocol: Protocol) -> Refusal {
     coded(protocol, b"AUTHORIZATIONFAILED", text)
 }
 
-/// The code is IMAP's: others have one for all, or none. A reason may begin with its own.
-fn coded(protocol: Protocol, code: &[u8], text: &[u8]) -> Refusal {
-    match protocol {
-        Protocol::Submission => other(b"535 5.7.8", text),
-        Protocol::ManageSieve => other(b"", text),
-        _ if text.starts_with(b"[") => other(b"", text),
-        Protocol::Imap => other(code, text),
-        Protocol::Pop3 => other(b"AUTH", text),
-    }
+/// The code is IMAP's: others have one for all, or none.
+fn coded(protocol: Protocol, code: &'static [u8], text: &[u8]) -> Refusal {
+    other((protocol.descriptor().refusal_code)(code, text), text)
 }
 
-fn other(code: &[u8], text: &[u8]) -> Refusal {
+/// A refusal with this response code and text, each on one line.
+pub(crate) fn other(code: &[u8], text: &[u8]) -> Refusal {
     Refusal::Other {
         code: clean(code),
         text: clean(text),
@@ -86,10 +72,6 @@ pub(crate) fn full(protocol: Protocol, most: usize) -> (Refusal, String) {
     let text = format!(
         "Maximum number of connections from user+IP exceeded (mail_max_userip_connections={most})"
     );
-    let code: &[u8] = match protocol {
-        Protocol::Imap | Protocol::Pop3 => b"LIMIT",
-        Protocol::ManageSieve => b"TRYLATER",
-        Protocol::Submission => b"454 4.7.0",
-    };
+    let code = protocol.descriptor().limit_code;
     (other(code, text.as_bytes()), format!("[LIMIT] {text}"))
 }

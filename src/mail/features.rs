@@ -5,14 +5,9 @@ use std::collections::BTreeMap;
 
 use crate::Protocol;
 
-/// What Pigeonhole has if nothing is set.
-const SIEVE: &str = "fileinto reject envelope encoded-character vacation subaddress comparator-i;ascii-numeric relational \
-regex imap4flags copy include body variables enotify environment mailbox date index ihave duplicate mime foreverypart \
-extracttext";
-
-/// What a ManageSieve server calls itself. Clients know some bugs by it.
-const IMPLEMENTATION: &str = "IMPLEMENTATION";
-const HOMING: &str = "Homing";
+/// What a server calls itself. Clients know some bugs by it.
+pub(crate) const IMPLEMENTATION: &str = "IMPLEMENTATION";
+pub(crate) const HOMING: &str = "Homing";
 /// How long messages may be.
 const SIZE: &str = "SIZE";
 
@@ -24,42 +19,15 @@ impl Features {
     /// What readers are told before a backend has answered.
     pub fn usual(protocol: Protocol) -> Features {
         let mut usual = Features::default();
-        match protocol {
-            Protocol::Imap | Protocol::Pop3 => {}
-            Protocol::ManageSieve => {
-                usual.note(protocol, IMPLEMENTATION.as_bytes(), HOMING.as_bytes());
-                usual.note(protocol, b"SIEVE", SIEVE.as_bytes());
-            }
-            Protocol::Submission => {
-                usual.note(protocol, b"ENHANCEDSTATUSCODES", b"");
-                usual.note(protocol, b"PIPELINING", b"");
-            }
+        for (name, value) in protocol.descriptor().usual_features {
+            usual.note(protocol, name.as_bytes(), value.as_bytes());
         }
         usual
     }
 
-    /// Names that readers of a protocol are told.
-    fn advertised(protocol: Protocol) -> &'static [&'static str] {
-        match protocol {
-            Protocol::Imap | Protocol::Pop3 => &[],
-            Protocol::ManageSieve => &[IMPLEMENTATION, "SIEVE", "NOTIFY"],
-            Protocol::Submission => &[
-                "8BITMIME",
-                "BINARYMIME",
-                "BURL",
-                "CHUNKING",
-                "DSN",
-                "ENHANCEDSTATUSCODES",
-                "PIPELINING",
-                SIZE,
-                "SMTPUTF8",
-            ],
-        }
-    }
-
     /// A backend offers this. What readers are not told is left out.
     pub fn note(&mut self, protocol: Protocol, name: &[u8], value: &[u8]) {
-        let advertised = Features::advertised(protocol).iter();
+        let advertised = protocol.descriptor().advertised.iter();
         let Some(name) = advertised
             .copied()
             .find(|it| it.as_bytes().eq_ignore_ascii_case(name))

@@ -70,12 +70,23 @@ impl Input {
 
     /// Takes the first `count` bytes out.
     pub fn take(&mut self, count: usize) -> Secret {
-        let bytes = &mut self.buffer[self.start..][..count];
-        let taken = Secret::new(bytes.to_vec());
-        wipe(bytes);
+        let taken = Secret::new(self.bytes()[..count].to_vec());
+        self.discard(count);
+        taken
+    }
+
+    /// Wipes and drops the first `count` bytes.
+    pub fn discard(&mut self, count: usize) {
+        wipe(&mut self.buffer[self.start..][..count]);
         self.start += count;
         self.searched = 0;
-        taken
+    }
+
+    /// The first line without its end, and its length with it.
+    pub fn peek_line(&mut self) -> Option<(&[u8], usize)> {
+        let end = self.line_end(0)?;
+        let line = &self.bytes()[..end - 1];
+        Some((line.strip_suffix(b"\r").unwrap_or(line), end))
     }
 
     /// Takes the first line out, without its line end: CR LF, or LF alone.

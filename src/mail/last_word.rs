@@ -13,6 +13,16 @@ pub enum LastWord {
     Open,
 }
 
+impl LastWord {
+    pub(crate) fn answer_if(is_answer: bool) -> LastWord {
+        if is_answer {
+            LastWord::Answer
+        } else {
+            LastWord::Open
+        }
+    }
+}
+
 impl Protocol {
     /// The same for the end of what a backend has said. `is_begin`: it begins with a new line. Only whole lines are judged
     /// by their words.
@@ -20,10 +30,11 @@ impl Protocol {
         let Some(mut rest) = said.strip_suffix(b"\r\n") else {
             return LastWord::Open;
         };
+        let meaning = self.descriptor().last_word;
         // News may stand behind an answer, as those of the mailbox behind `+ idling`.
         let mut after_part = LastWord::Answer;
         while let Some(at) = memchr::memrchr(b'\n', rest) {
-            match self.meaning(&rest[at + 1..]) {
+            match meaning(&rest[at + 1..]) {
                 LastWord::News => {
                     (rest, after_part) = (rest[..at].trim_ascii_end(), LastWord::News)
                 }
@@ -31,41 +42,10 @@ impl Protocol {
             }
         }
         match is_begin {
-            true => self.meaning(rest),
+            true => meaning(rest),
             false => after_part,
         }
     }
-
-    /// What a whole line means, without its end.
-    fn meaning(self, line: &[u8]) -> LastWord {
-        let first = line.split(|byte| *byte == b' ').next().unwrap_or_default();
-        let is_answer = match self {
-            Protocol::Imap if first == b"*" => return LastWord::News,
-            Protocol::Imap => first == b"+" || is_tagged(line),
-            Protocol::Pop3 => line == b"." || first == b"+OK" || first == b"-ERR" || first == b"+",
-            Protocol::ManageSieve => is_one_of(first, &["OK", "NO", "BYE"]),
-            Protocol::Submission => first.len() == 3 && first.iter().all(u8::is_ascii_digit),
-        };
-        match is_answer {
-            true => LastWord::Answer,
-            false => LastWord::Open,
-        }
-    }
-}
-
-fn is_tagged(line: &[u8]) -> bool {
-    let mut words = line.split(|byte| *byte == b' ');
-    let tag = words.next().unwrap_or_default();
-    !tag.is_empty()
-        && words
-            .next()
-            .is_some_and(|word| is_one_of(word, &["OK", "NO", "BAD"]))
-}
-
-fn is_one_of(word: &[u8], words: &[&str]) -> bool {
-    words
-        .iter()
-        .any(|it| it.as_bytes().eq_ignore_ascii_case(word))
 }
 
 #[cfg(test)]

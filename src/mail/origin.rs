@@ -64,7 +64,7 @@ impl Origin {
         }
     }
 
-    /// XCLIENT of POP3 and ManageSieve, as far as it is about the connection.
+    /// XCLIENT outside SMTP, as far as it is about the connection.
     pub(crate) fn xclient(&self) -> String {
         format!(
             "XCLIENT ADDR={} PORT={} SESSION={} TTL={} CLIENT-TRANSPORT={}",

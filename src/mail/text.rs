@@ -51,6 +51,24 @@ pub(crate) fn split_word(text: &[u8]) -> (&[u8], Option<&[u8]>) {
     }
 }
 
+/// What follows `prefix`, if `text` begins with it in any letter case.
+pub(crate) fn strip_prefix_ignore_case<'a>(text: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
+    let (start, rest) = text.split_at_checked(prefix.len())?;
+    start.eq_ignore_ascii_case(prefix).then_some(rest)
+}
+
+/// Whether `word` is one of `words`, in any letter case.
+pub(crate) fn is_one_of(word: &[u8], words: &[&str]) -> bool {
+    words
+        .iter()
+        .any(|it| it.as_bytes().eq_ignore_ascii_case(word))
+}
+
+/// Whether a server calls itself Dovecot in this line.
+pub(crate) fn names_dovecot(line: &[u8]) -> bool {
+    line.windows(7).any(|word| word == b"Dovecot")
+}
+
 /// `[CODE] text` in its parts. The code is empty where there is none.
 pub(crate) fn code_and_text(words: &[u8]) -> (&[u8], &[u8]) {
     let Some(inner) = words.strip_prefix(b"[") else {

@@ -33,7 +33,7 @@ pub mod wake;
 pub mod wiping_allocator;
 
 pub use stream::Stream;
-pub use tls::{Tls, TlsFault};
+pub use tls::{Tls, TlsError, TlsErrorKind};
 
 use std::io::Error;
 use std::net::{IpAddr, SocketAddr};

@@ -7,9 +7,9 @@ use homing_wire::wiping::Secret;
 use socket2::SockRef;
 
 use super::driver::{Driver, Sock};
-use super::{Tls, TlsFault};
+use super::{Tls, TlsError};
 
-/// See the module.
+/// A socket, with the TLS state if it has any. Its owner reads and writes plain text.
 pub struct Stream {
     /// Its socket.
     pub sock: Sock,
@@ -70,7 +70,7 @@ impl Stream {
     ///
     /// # Errors
     /// Why TLS has failed.
-    pub fn open(&mut self, io: &mut dyn Driver) -> Result<Secret, TlsFault> {
+    pub fn open(&mut self, io: &mut dyn Driver) -> Result<Secret, TlsError> {
         let mut plain = Secret::default();
         let opened = match &mut self.tls {
             None => {
@@ -87,7 +87,7 @@ impl Stream {
     ///
     /// # Errors
     /// Why TLS has failed.
-    pub fn open_kept(&mut self, bytes: &[u8], io: &mut dyn Driver) -> Result<Secret, TlsFault> {
+    pub fn open_kept(&mut self, bytes: &[u8], io: &mut dyn Driver) -> Result<Secret, TlsError> {
         let mut plain = Secret::default();
         let opened = self.tls.as_mut().map(|tls| tls.open(bytes, &mut plain));
         self.flush(io);
@@ -104,7 +104,7 @@ impl Stream {
         other: &mut Stream,
         io: &mut dyn Driver,
         inspect: impl FnOnce(&mut [u8]) -> bool,
-    ) -> Result<(), TlsFault> {
+    ) -> Result<(), TlsError> {
         if self.tls.is_some() {
             let mut plain = self.open(io)?;
             if plain.is_empty() || inspect(&mut plain) {

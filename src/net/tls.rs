@@ -1,28 +1,87 @@
 //! TLS on one connection: bytes in, bytes out, no socket.
 
 use std::io::{Read as _, Write as _};
+use std::net::IpAddr;
+use std::sync::Arc;
 
 use homing_wire::tls::Suite;
-use rustls::{CipherSuite, Connection, Error, ProtocolVersion};
+use rustls::pki_types::ServerName;
+use rustls::{
+    AlertDescription, CipherSuite, ClientConfig, ClientConnection, Connection, Error,
+    InvalidMessage, ProtocolVersion,
+};
 
 use homing_wire::wiping::make_room;
 
-/// Why TLS has failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("TLS has failed: {why}")]
-pub struct TlsFault {
-    why: String,
-    /// The certificate of the other side is not right.
-    pub is_distrust: bool,
+/// Why TLS has failed. The message is for the log. Decisions and metrics use [`TlsError::kind`].
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum TlsError {
+    /// The expected server name is neither a host name nor an address.
+    #[error("'{0}' is no name that a certificate can have")]
+    InvalidName(Box<str>),
+    /// The library cannot make a connection from its configuration.
+    #[error("{0}")]
+    Setup(Box<Error>),
+    /// The handshake or a record has failed.
+    #[error("TLS has failed: {0}")]
+    Protocol(Box<Error>),
 }
 
-impl From<TlsFault> for String {
-    fn from(fault: TlsFault) -> String {
-        fault.to_string()
+/// The class of a [`TlsError`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TlsErrorKind {
+    /// Both sides have no version, cipher suite or group in common.
+    Incompatible,
+    /// The peer's certificate does not pass verification.
+    UntrustedPeer,
+    /// The peer has rejected our certificate with an alert.
+    CertificateRejected,
+    /// The peer's bytes are no TLS messages.
+    NotTls,
+    /// Anything else.
+    Other,
+}
+
+impl TlsError {
+    /// Classifies the error by its type, never by its message.
+    pub fn kind(&self) -> TlsErrorKind {
+        use AlertDescription as Alert;
+        let TlsError::Protocol(error) = self else {
+            return TlsErrorKind::Other;
+        };
+        match **error {
+            Error::PeerIncompatible(_)
+            | Error::AlertReceived(Alert::ProtocolVersion)
+            | Error::InvalidMessage(InvalidMessage::UnknownProtocolVersion) => {
+                TlsErrorKind::Incompatible
+            }
+            Error::InvalidCertificate(_) => TlsErrorKind::UntrustedPeer,
+            Error::AlertReceived(
+                Alert::BadCertificate
+                | Alert::BadCertificateHashValue
+                | Alert::BadCertificateStatusResponse
+                | Alert::CertificateExpired
+                | Alert::CertificateRequired
+                | Alert::CertificateRevoked
+                | Alert::CertificateUnknown
+                | Alert::CertificateUnobtainable
+                | Alert::NoCertificate
+                | Alert::UnknownCA
+                | Alert::UnsupportedCertificate,
+            ) => TlsErrorKind::CertificateRejected,
+            Error::InvalidMessage(_) => TlsErrorKind::NotTls,
+            _ => TlsErrorKind::Other,
+        }
     }
 }
 
-/// See the module.
+impl From<TlsError> for String {
+    fn from(error: TlsError) -> String {
+        error.to_string()
+    }
+}
+
+/// The TLS state of one connection, as its client or its server.
 #[derive(Debug)]
 pub struct Tls(Box<Connection>);
 
@@ -33,6 +92,26 @@ impl Tls {
         // What waits is bounded by its sender.
         connection.set_buffer_limit(None);
         Tls(connection)
+    }
+
+    /// A client. The server's certificate must have `name`, or the address `ip` if there is no name.
+    ///
+    /// # Errors
+    /// No certificate can have that name.
+    pub fn client(
+        config: Arc<ClientConfig>,
+        ip: IpAddr,
+        name: Option<&str>,
+    ) -> Result<Tls, TlsError> {
+        let name = match name {
+            Some(name) => ServerName::try_from(name.to_owned())
+                .map_err(|_| TlsError::InvalidName(name.into()))?,
+            None => ServerName::IpAddress(ip.into()),
+        };
+        let connection = ClientConnection::new(config, name);
+        connection
+            .map(Tls::new)
+            .map_err(|error| TlsError::Setup(error.into()))
     }
 
     /// The server that a client has asked for.
@@ -70,11 +149,9 @@ impl Tls {
     ///
     /// # Errors
     /// Why TLS has failed. What [`Tls::take`] gives then tells the other side.
-    pub fn open(&mut self, bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), TlsFault> {
-        self.read(bytes, plain).map_err(|error| TlsFault {
-            why: error.to_string(),
-            is_distrust: matches!(error, Error::InvalidCertificate(_)),
-        })
+    pub fn open(&mut self, bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), TlsError> {
+        self.read(bytes, plain)
+            .map_err(|error| TlsError::Protocol(error.into()))
     }
 
     /// As [`Tls::open`], for a caller with words of its own.

@@ -9,12 +9,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use homing_mail::{Secret, proxy_protocol};
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use rustls::{ClientConfig, RootCertStore};
 use socket2::{SockRef, TcpKeepalive};
 
 use crate::certificate_files::{Mark, mark};
+use crate::upstream::{ProxyHeader, UpstreamTls};
 use homing_net::trust::{certificates, trusting, verifying};
 use homing_settings::Config;
 use homing_settings::mail::Authorities;
@@ -33,7 +32,7 @@ const PROBES: u32 = 4;
 /// The same seven minutes while data waits for that end, when the kernel sends no keepalive.
 pub(super) const SEND_LIMIT: Duration = Duration::from_mins(7);
 
-/// See the module.
+/// What all connections to backends have in common: source addresses, the PROXY header and authorities.
 #[derive(Debug)]
 pub struct BackendLink {
     authorities: Authorities,
@@ -100,11 +99,13 @@ impl BackendLink {
         })
     }
 
-    /// What backends expect before anything else; `None`: nothing. `client`: who connects, and to which address. Without one
-    /// it is this proxy itself.
-    pub(super) fn header(&self, client: Option<(SocketAddr, SocketAddr)>) -> Option<Secret> {
-        let header = || Secret::new(proxy_protocol::write(client));
-        self.is_named.then(header)
+    /// `header` if backends expect one.
+    pub(super) fn header(&self, header: ProxyHeader) -> ProxyHeader {
+        if self.is_named {
+            header
+        } else {
+            ProxyHeader::None
+        }
     }
 
     /// A socket that can be connected to a backend.
@@ -148,36 +149,28 @@ impl BackendLink {
         common.or(host)
     }
 
-    /// TLS with a backend. `host`: the name that it must have; `None`: its address.
-    ///
-    /// # Errors
-    /// Its name is none that a certificate can have.
-    pub(super) fn tls(&self, ip: IpAddr, host: Option<&str>) -> Result<ClientConnection, String> {
-        connection(Arc::clone(&self.client), ip, host)
+    /// TLS with a backend whose certificate must have `name`, or else its address.
+    pub(super) fn tls(&self, ip: IpAddr, name: Option<Box<str>>) -> UpstreamTls {
+        UpstreamTls {
+            config: self.client(),
+            ip,
+            name,
+        }
     }
 
     /// The same by any certificate.
-    ///
-    /// # Errors
-    /// As [`BackendLink::tls`].
-    pub(super) fn tls_by_any(ip: IpAddr, host: Option<&str>) -> Result<ClientConnection, String> {
-        static ANY: LazyLock<Result<Arc<ClientConfig>, String>> =
-            LazyLock::new(|| trusting().map(Arc::new));
-        connection(ANY.clone()?, ip, host)
+    pub(super) fn tls_by_any(ip: IpAddr, name: Option<Box<str>>) -> UpstreamTls {
+        static ANY: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
+            trusting()
+                .expect("the provider has the default versions of TLS")
+                .into()
+        });
+        UpstreamTls {
+            config: Arc::clone(&ANY),
+            ip,
+            name,
+        }
     }
-}
-
-fn connection(
-    client: Arc<ClientConfig>,
-    ip: IpAddr,
-    host: Option<&str>,
-) -> Result<ClientConnection, String> {
-    let name = match host {
-        Some(name) => ServerName::try_from(name.to_owned())
-            .map_err(|_| format!("'{name}' is no name that a certificate can have"))?,
-        None => ServerName::IpAddress(ip.into()),
-    };
-    ClientConnection::new(client, name).map_err(|error| error.to_string())
 }
 
 /// TLS with a server whose certificate comes from one of the system's authorities.

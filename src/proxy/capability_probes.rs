@@ -1,23 +1,20 @@
-//! A thread that asks backends what they offer: readers are offered a mechanism that Homing cannot translate only if all
+//! A thread that asks backends what they offer: clients are offered a mechanism that Homing cannot translate only if all
 //! backends in service have it.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Read, Write};
+use std::io;
 use std::mem::replace;
-use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
 use homing_mail::Protocol;
-use homing_mail::capability_probe::{CapabilityProbe, Offered, Step, Trust};
+use homing_mail::capability_probe::{CapabilityProbe, Offered, Trust};
 use homing_mail::features::Features;
 use homing_mail::sasl::Mechanism;
-use rustls::ClientConnection;
-use socket2::Socket;
 
-use super::backend_link::BackendLink;
 use super::config::{Common, Config};
 use super::listeners::Listeners;
 use super::offers::Offers;
@@ -25,22 +22,21 @@ use super::pool::ListenerSpec;
 use super::registry::Registry;
 use super::secured::Secured;
 use super::unreachable::Unreachable;
+use super::upstream::{InquiryResult, InquiryRoute, ProxyHeader, UpstreamError, inquire_all};
 use crate::certificate_files::Mark;
 use homing_core::Mono;
 use homing_core::snapshot::BackendView;
-use homing_net::clock;
 use homing_net::threads::{self, Cpus};
+use homing_net::{TlsError, TlsErrorKind, clock};
 use homing_user_table::{SnapshotCache, UserTable};
 
-/// What the library calls a certificate that is not right.
-const DISTRUST: &str = "invalid peer certificate";
 /// How often the list of backends is looked at.
 const LOOK: Duration = Duration::from_secs(2);
 /// A backend that has answered is asked again after this time, one that has not after [`AGAIN`].
 const RECHECK: u64 = 600 * Mono::SECOND;
 const AGAIN: u64 = 30 * Mono::SECOND;
 /// How long a backend may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Backends asked at a time.
 const AT_ONCE: usize = 8;
 
@@ -184,7 +180,7 @@ impl Worker {
         }
     }
 
-    /// All backends that readers may get.
+    /// All backends that clients may get.
     fn targets(&mut self) -> Vec<Target> {
         let specs = self.listeners.specs();
         let each = |spec: &ListenerSpec| self.backends(spec);
@@ -212,26 +208,62 @@ impl Worker {
             .collect()
     }
 
-    fn ask(&mut self, some: &[Target]) {
+    /// Asks these services at the same time.
+    fn probe(&mut self, targets: &[Target]) -> Vec<InquiryResult<Offered>> {
         let link = self.listeners.link();
+        let probe = |&(protocol, address): &Target| {
+            let route = InquiryRoute {
+                address,
+                header: link.header(ProxyHeader::Local),
+                tls: Some(link.tls(address.ip(), self.host_name(address.ip()))),
+                has_implicit_tls: false,
+            };
+            (CapabilityProbe::new(protocol), route)
+        };
+        inquire_all(
+            targets.iter().map(probe),
+            |to| link.socket(to),
+            PROBE_TIMEOUT,
+        )
+        .unwrap_or_else(|error| {
+            let failure = |_| Err(UpstreamError::Connect(error.kind().into()));
+            targets.iter().map(failure).collect()
+        })
+    }
+
+    /// Finds out whether backends trust this proxy where their answers do not show it.
+    fn settle_trust(&mut self, targets: &[Target], answers: &mut [InquiryResult<Offered>]) {
+        let has_header = self.listeners.link().header(ProxyHeader::Local) != ProxyHeader::None;
         let pop3 = self.listeners.port(Protocol::Pop3);
-        let names: Vec<_> = some.iter().map(|(_, to)| self.host_name(to.ip())).collect();
-        let answers: Vec<_> = std::thread::scope(|scope| {
-            let link = &link;
-            let ask = |(&(protocol, to), name): (&Target, &Option<Box<str>>)| {
-                let name = name.clone();
-                let ask = move || ask_all(protocol, to, pop3, name.as_deref(), link);
-                threads::spawn_scoped(scope, "mail-probe", Cpus::All, ask)
+        let (mut others, mut open) = (Vec::new(), Vec::new());
+        for (&(protocol, to), answer) in targets.iter().zip(answers) {
+            let Ok((offered, _)) = answer else {
+                continue;
             };
-            let threads: Vec<_> = some.iter().zip(&names).map(ask).collect();
-            let join = |thread: io::Result<std::thread::ScopedJoinHandle<'_, _>>| match thread {
-                Ok(thread) => thread
-                    .join()
-                    .unwrap_or_else(|_| Err("its thread has ended".to_owned())),
-                Err(error) => Err(format!("there is no thread to be had: {error}")),
-            };
-            threads.into_iter().map(join).collect()
-        });
+            if has_header {
+                // Each login says who comes, before the backend decides whom it trusts.
+                offered.trust = Trust::Yes;
+            } else if protocol == Protocol::Imap
+                && offered.trust == Trust::Unknown
+                && offered.is_dovecot
+            {
+                // Before 2.4 Dovecot shows it only in its POP3 greeting.
+                others.push((Protocol::Pop3, SocketAddr::new(to.ip(), pop3)));
+                open.push(offered);
+            }
+        }
+        for (offered, other) in open.into_iter().zip(self.probe(&others)) {
+            match other {
+                Ok((other, _)) if other.trust == Trust::Yes => offered.trust = Trust::Yes,
+                Ok(_) => offered.trust = Trust::No,
+                Err(_) => {}
+            }
+        }
+    }
+
+    fn ask(&mut self, some: &[Target]) {
+        let mut answers = self.probe(some);
+        self.settle_trust(some, &mut answers);
         let now = clock::mono();
         for ((protocol, to), answer) in some.iter().zip(answers) {
             let next = now.after(if answer.is_ok() { RECHECK } else { AGAIN });
@@ -242,7 +274,14 @@ impl Worker {
                 next,
             });
             known.next = next;
-            let why = answer.as_ref().err().filter(|it| it.contains(DISTRUST));
+            let why = match &answer {
+                Err(UpstreamError::Tls(error @ TlsError::Protocol(why)))
+                    if error.kind() == TlsErrorKind::UntrustedPeer =>
+                {
+                    Some(why)
+                }
+                _ => None,
+            };
             let was_distrusted = replace(&mut known.is_distrusted, why.is_some());
             if let Some(why) = why.filter(|_| !was_distrusted) {
                 let name = protocol.name();
@@ -265,7 +304,7 @@ impl Worker {
         }
     }
 
-    /// Names backends to which all readers seem to be one.
+    /// Names backends to which all clients seem to be one.
     fn tell_trust(&self) {
         let mut trust: BTreeMap<IpAddr, Trust> = BTreeMap::new();
         for ((ip, _), known) in &self.known {
@@ -342,7 +381,7 @@ impl Worker {
     }
 }
 
-/// What all of them offer, and readers are told. Backends that have never answered have no say: nobody is logged in there.
+/// What all of them offer, and clients are told. Backends that have never answered have no say: nobody is logged in there.
 fn common(offers: &[&Offered]) -> Common {
     let by_all = |mechanism: &Mechanism| offers.iter().all(|it| it.mechanisms.contains(mechanism));
     let features: Vec<&Features> = offers.iter().map(|it| &it.features).collect();
@@ -354,90 +393,6 @@ fn common(offers: &[&Offered]) -> Common {
             .collect(),
         features: Features::common(&features),
     }
-}
-
-/// What a backend offers, and our address as it sees it.
-type Answer = Result<(Offered, Option<IpAddr>), String>;
-
-/// Asks one backend. Its POP3 greeting shows whether it trusts this proxy where IMAP does not: before Dovecot 2.4.
-fn ask_all(
-    protocol: Protocol,
-    to: SocketAddr,
-    pop3: u16,
-    host: Option<&str>,
-    link: &BackendLink,
-) -> Answer {
-    let (mut offered, own) = ask(protocol, to, host, link)?;
-    if link.header(None).is_some() {
-        // Each login says who comes, before the backend decides whom it trusts.
-        offered.trust = Trust::Yes;
-    }
-    let is_open = offered.trust == Trust::Unknown && offered.is_dovecot;
-    if protocol == Protocol::Imap
-        && is_open
-        && let Ok((other, _)) = ask(Protocol::Pop3, SocketAddr::new(to.ip(), pop3), host, link)
-    {
-        offered.trust = match other.trust {
-            Trust::Yes => Trust::Yes,
-            Trust::No | Trust::Unknown => Trust::No,
-        };
-    }
-    Ok((offered, own))
-}
-
-/// Asks one service.
-fn ask(protocol: Protocol, to: SocketAddr, host: Option<&str>, link: &BackendLink) -> Answer {
-    let said = |error: io::Error| error.to_string();
-    let end = clock::mono().after(clock::nanos(PATIENCE));
-    let socket = Socket::from(link.socket(to).map_err(said)?);
-    socket.set_nonblocking(false).map_err(said)?;
-    socket.connect_timeout(&to.into(), PATIENCE).map_err(said)?;
-    let mut socket = TcpStream::from(socket);
-    socket.set_read_timeout(Some(PATIENCE)).map_err(said)?;
-    socket.set_write_timeout(Some(PATIENCE)).map_err(said)?;
-    if let Some(header) = link.header(None) {
-        socket.write_all(&header).map_err(said)?;
-    }
-    let mut tls: Option<ClientConnection> = None;
-    let mut probe = CapabilityProbe::new(protocol);
-    let mut buffer = [0; 4096];
-    while clock::mono() < end {
-        let out = std::mem::take(probe.out());
-        let count = match &mut tls {
-            None => socket
-                .write_all(&out)
-                .and_then(|()| socket.read(&mut buffer)),
-            Some(tls) => {
-                let mut stream = rustls::Stream::new(tls, &mut socket);
-                stream
-                    .write_all(&out)
-                    .and_then(|()| stream.read(&mut buffer))
-            }
-        };
-        let count = count.map_err(said)?;
-        if count == 0 {
-            return Err("it has closed the connection".to_owned());
-        }
-        match probe.receive(&buffer[..count]) {
-            None => {}
-            Some(Step::StartTls) => {
-                tls = Some(link.tls(to.ip(), host)?);
-                probe.secured();
-            }
-            Some(Step::Done(offered)) => {
-                // It has answered; whether it hears the goodbye makes no difference.
-                let goodbye = std::mem::take(probe.out());
-                let _ = match &mut tls {
-                    None => socket.write_all(&goodbye),
-                    Some(tls) => rustls::Stream::new(tls, &mut socket).write_all(&goodbye),
-                };
-                let own = socket.local_addr().ok();
-                return Ok((offered, own.map(|own| own.ip())));
-            }
-            Some(Step::Failed(why)) => return Err(why),
-        }
-    }
-    Err("it is too slow".to_owned())
 }
 
 #[cfg(test)]

@@ -17,8 +17,6 @@ use homing_wire::admin::TrustRow;
 pub const RESULTS: [&str; 3] = ["ok", "refused", "failed"];
 /// Why a handshake failed: `reason` in metrics.
 pub const REASONS: [&str; 5] = ["version", "certificate", "no_tls", "other", "closed"];
-/// Why a handshake failed that the reader has ended without an alert.
-pub const CLOSED: &str = "the reader has closed the connection during the TLS handshake";
 /// Why a login failed at a backend: `reason` in metrics.
 pub const FAILURES: [&str; 4] = ["certificate", "no_tls", "connection", "other"];
 
@@ -126,9 +124,14 @@ impl Counts {
             .or_default() += 1;
     }
 
-    /// TLS with a reader has failed.
-    pub fn handshake(&self, protocol: Protocol, version: Option<&'static str>, why: &str) {
-        let key = (protocol.name(), version.unwrap_or("none"), reason(why));
+    /// TLS with a reader has failed, for one of [`REASONS`].
+    pub fn handshake(
+        &self,
+        protocol: Protocol,
+        version: Option<&'static str>,
+        reason: &'static str,
+    ) {
+        let key = (protocol.name(), version.unwrap_or("none"), reason);
         *self.counters().handshakes.entry(key).or_default() += 1;
     }
 
@@ -235,52 +238,5 @@ fn failure(trouble: Trouble) -> &'static str {
         Trouble::NoTls => FAILURES[1],
         Trouble::Connection => FAILURES[2],
         Trouble::Placement | Trouble::Other => FAILURES[3],
-    }
-}
-
-/// One of [`REASONS`], from the words of the library.
-fn reason(why: &str) -> &'static str {
-    let any = |words: &[&str]| words.iter().any(|word| why.contains(word));
-    if any(&["incompatible", "ProtocolVersion"]) {
-        REASONS[0]
-    } else if any(&["Certificate", "UnknownCA", "CertExpired"]) {
-        REASONS[1]
-    } else if any(&["corrupt message"]) {
-        REASONS[2]
-    } else if why == CLOSED {
-        REASONS[4]
-    } else {
-        REASONS[3]
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use rustls::{AlertDescription, Error, InvalidMessage, PeerIncompatible, PeerMisbehaved};
-
-    use super::*;
-
-    #[test]
-    fn the_words_of_the_library_have_a_reason() {
-        let alert = |alert| Error::AlertReceived(alert);
-        for (error, expected) in [
-            (
-                Error::PeerIncompatible(PeerIncompatible::Tls12NotOffered),
-                "version",
-            ),
-            (alert(AlertDescription::ProtocolVersion), "version"),
-            (alert(AlertDescription::UnknownCA), "certificate"),
-            (alert(AlertDescription::CertificateUnknown), "certificate"),
-            (alert(AlertDescription::BadCertificate), "certificate"),
-            (InvalidMessage::InvalidContentType.into(), "no_tls"),
-            (alert(AlertDescription::InternalError), "other"),
-            (
-                Error::PeerMisbehaved(PeerMisbehaved::TooMuchEarlyDataReceived),
-                "other",
-            ),
-        ] {
-            assert_eq!(reason(&error.to_string()), expected, "{error}");
-        }
-        assert_eq!(reason(CLOSED), "closed");
     }
 }

@@ -30,6 +30,7 @@
 //! | `secured` | which backends have had TLS |
 //! | `accept_pause` | listening sockets that accept nobody for a while |
 //! | [`tls`], [`certificate_files`] | certificates, and the files that they are in |
+//! | [`upstream`] | one connection to a backend, for logins, health checks and probes |
 //! | `backend_link` | how backends are reached, and which certificates they must have |
 //! | `token` | what each socket belongs to |
 //! | `worker` | one thread's loop |
@@ -70,6 +71,7 @@ mod shutdown;
 pub mod tls;
 mod token;
 mod unreachable;
+pub mod upstream;
 mod worker;
 
 use std::collections::BTreeMap;

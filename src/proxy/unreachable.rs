@@ -10,18 +10,18 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use homing_core::Mono;
+use homing_mail::health_check::{HealthDialogue, Protocol};
 use homing_net::clock;
-use homing_net::threads::{self, Cpus};
 use parking_lot::Mutex;
-use socket2::Socket;
 
 use super::backend_link::BackendLink;
+use super::upstream::{InquiryRoute, ProxyHeader, UpstreamError, inquire_all};
 
 /// The time for a probe's connection: the first packet, and two retransmissions.
 const PROBE_LIMIT: Duration = Duration::from_millis(3500);
 /// A backend that nobody has needed for this long is forgotten. It may have been removed.
 const FORGET: u64 = 120 * Mono::SECOND;
-/// Backends that are probed, each by a thread. Logins at further ones wait for their own timeout.
+/// Backends that are probed, each with a descriptor. Logins at further ones wait for their own timeout.
 const MAX_SUSPECTS: usize = 64;
 
 /// Shared by all mail threads, the probe thread and `homing status`.
@@ -62,6 +62,41 @@ fn complaint(backend: SocketAddr, kind: ErrorKind) -> String {
     )
 }
 
+/// Those whose packets get no answer, each with its error.
+fn silent_backends(
+    suspects: &BTreeSet<SocketAddr>,
+    link: &BackendLink,
+) -> BTreeMap<SocketAddr, ErrorKind> {
+    if suspects.is_empty() {
+        return BTreeMap::new();
+    }
+    let connect = |&address| {
+        let route = InquiryRoute {
+            address,
+            header: ProxyHeader::None,
+            tls: None,
+            has_implicit_tls: false,
+        };
+        (HealthDialogue::new(Protocol::Tcp, false, None), route)
+    };
+    let results = inquire_all(
+        suspects.iter().map(connect),
+        |to| link.socket(to),
+        PROBE_LIMIT,
+    );
+    let silence = |(&to, result)| match result {
+        Err(UpstreamError::TimedOut) => Some((to, ErrorKind::TimedOut)),
+        Err(UpstreamError::Connect(error)) if is_silence(&error) => Some((to, error.kind())),
+        _ => None,
+    };
+    // A lack of descriptors says nothing against a backend.
+    suspects
+        .iter()
+        .zip(results.unwrap_or_default())
+        .filter_map(silence)
+        .collect()
+}
+
 impl Unreachable {
     /// The backends at which logins of at least one protocol fail at once.
     pub fn backends(&self) -> BTreeSet<IpAddr> {
@@ -93,20 +128,7 @@ impl Unreachable {
             suspects.retain(|_, needed| now.since(*needed) < FORGET);
             suspects.keys().copied().collect()
         };
-        let failure = |to: SocketAddr| {
-            let connect = |fd| Socket::from(fd).connect_timeout(&to.into(), PROBE_LIMIT);
-            let error = link.socket(to).and_then(connect).err()?;
-            is_silence(&error).then_some((to, error.kind()))
-        };
-        let failures: BTreeMap<SocketAddr, ErrorKind> = std::thread::scope(|scope| {
-            let start =
-                |&to| threads::spawn_scoped(scope, "mail-probe", Cpus::All, move || failure(to));
-            let probes: Vec<_> = suspects.iter().flat_map(start).collect();
-            probes
-                .into_iter()
-                .filter_map(|it| it.join().ok()?)
-                .collect()
-        });
+        let failures = silent_backends(&suspects, link);
         let silent: BTreeSet<SocketAddr> = failures.keys().copied().collect();
         let is_cleared = |it: &SocketAddr| suspects.contains(it) && !silent.contains(it);
         self.suspects.lock().retain(|it, _| !is_cleared(it));

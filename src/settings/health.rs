@@ -195,7 +195,7 @@ fn assemble(raw: Raw) -> Result<HealthCheck, Fault> {
         );
     };
     let tls = raw.tls.unwrap_or(CheckTls::No);
-    let Some(port) = raw.port.or(usual_port(protocol, tls)) else {
+    let Some(port) = raw.port.or(protocol.usual_port(tls == CheckTls::Yes)) else {
         return fault("port", "A check of type tcp needs a port", "1 to 65535");
     };
     let tls_verify = raw.tls_verify.unwrap_or(true);
@@ -215,7 +215,7 @@ fn assemble(raw: Raw) -> Result<HealthCheck, Fault> {
     Ok(HealthCheck {
         name: raw
             .name
-            .unwrap_or_else(|| format!("{}-{port}", protocol_name(protocol))),
+            .unwrap_or_else(|| format!("{}-{port}", protocol.name())),
         protocol,
         port,
         tls,
@@ -288,44 +288,9 @@ fn check_login(raw: &Raw, protocol: Protocol) -> Result<(), Fault> {
     Ok(())
 }
 
-fn usual_port(protocol: Protocol, tls: CheckTls) -> Option<u16> {
-    Some(match (protocol, tls) {
-        (Protocol::Tcp, _) => return None,
-        (Protocol::Imap, CheckTls::Yes) => 993,
-        (Protocol::Imap, _) => 143,
-        (Protocol::Pop3, CheckTls::Yes) => 995,
-        (Protocol::Pop3, _) => 110,
-        (Protocol::Lmtp, _) => 24,
-        (Protocol::ManageSieve, _) => 4190,
-        (Protocol::Submission, CheckTls::Yes) => 465,
-        (Protocol::Submission, _) => 587,
-    })
-}
-
-/// The name of a protocol in a settings file.
-pub fn protocol_name(protocol: Protocol) -> &'static str {
-    match protocol {
-        Protocol::Tcp => "tcp",
-        Protocol::Imap => "imap",
-        Protocol::Pop3 => "pop3",
-        Protocol::Lmtp => "lmtp",
-        Protocol::ManageSieve => "managesieve",
-        Protocol::Submission => "submission",
-    }
-}
-
 fn protocol(text: &str) -> Result<Protocol, String> {
-    let all = [
-        Protocol::Tcp,
-        Protocol::Imap,
-        Protocol::Pop3,
-        Protocol::Lmtp,
-        Protocol::ManageSieve,
-        Protocol::Submission,
-    ];
-    let found = all
-        .into_iter()
-        .find(|it| protocol_name(*it).eq_ignore_ascii_case(text));
+    let mut all = Protocol::ALL.iter().copied();
+    let found = all.find(|it| it.name().eq_ignore_ascii_case(text));
     found.ok_or_else(|| format!("Unknown protocol '{text}'"))
 }
 

@@ -31,6 +31,7 @@ use homing_net::mailbox::Mailbox;
 use homing_net::random;
 use homing_net::threads::{self, Cpus};
 use homing_net::wiping_allocator::wipe_freed_memory;
+use homing_proxy::upstream::UpstreamError;
 use homing_user_table::UserTable;
 use homing_wire::health::MarkLine;
 
@@ -179,7 +180,7 @@ impl Worker {
                 | Event::Readable(owner)
                 | Event::Sent(owner)
                 | Event::WriteClosed(owner)
-                | Event::Ended(owner, _) => self.happened(owner, &event),
+                | Event::Ended(owner, _) => self.happened(owner, event),
                 Event::Unlistened(_) => {}
             }
         }
@@ -198,13 +199,13 @@ impl Worker {
         self.config.checks.is_empty() && self.config.port.is_none() && !self.health.has_taken_down()
     }
 
-    fn happened(&mut self, owner: u32, event: &Event) {
+    fn happened(&mut self, owner: u32, event: Event) {
         if self.probing.contains_key(&owner) {
             self.probe_goes_on(owner, event);
         } else if self.links.incoming.contains_key(&owner) {
-            self.incoming_goes_on(owner, event);
+            self.incoming_goes_on(owner, &event);
         } else {
-            self.outgoing_goes_on(owner, event);
+            self.outgoing_goes_on(owner, &event);
         }
     }
 
@@ -212,7 +213,7 @@ impl Worker {
         if self.is_idle() {
             return IDLE;
         }
-        let late = self.probing.values().map(|it| it.deadline).min();
+        let late = self.probing.values().map(|it| it.running.deadline).min();
         let next = late.map_or(self.next_tick, |late| late.min(self.next_tick));
         Duration::from_nanos(next.since(clock::mono()))
     }
@@ -242,7 +243,7 @@ impl Worker {
         if config.checks != self.config.checks {
             // Their numbers may mean others.
             for (_, probing) in std::mem::take(&mut self.probing) {
-                self.io.close(probing.end.sock);
+                self.io.close(probing.running.upstream.sock);
                 let why = "the checks have changed".to_owned();
                 self.health.not_probed(probing.probe, why);
             }
@@ -384,7 +385,13 @@ impl Worker {
             .as_ref()
             .and_then(|it| it.names.get(&probe.ip).cloned());
         let owner = self.next_owner();
-        match Probing::begin(probe, target, name, (&mut *self.io, owner), self.now) {
+        match Probing::begin(
+            probe,
+            &target,
+            name.as_deref(),
+            (&mut *self.io, owner),
+            self.now,
+        ) {
             Ok(probing) => drop(self.probing.insert(owner, probing)),
             // Of ours, not of the backend.
             Err(error) if is_our_own(&error) => self.not_begun(probe, &error),
@@ -398,34 +405,38 @@ impl Worker {
         self.health.not_probed(probe, why);
     }
 
-    fn probe_goes_on(&mut self, owner: u32, event: &Event) {
+    fn probe_goes_on(&mut self, owner: u32, event: Event) {
         let Some(probing) = self.probing.get_mut(&owner) else {
             return;
         };
-        let Some(result) = probing.happened(event, &mut *self.io) else {
+        let Some(result) = probing.running.handle(event, &mut *self.io) else {
             return;
         };
-        let (probe, connected) = (probing.probe, probing.connected);
+        let probe = probing.probe;
+        let result = result.map_err(|error| (probing.explain(&error), error));
         self.end_probe(owner);
-        match event {
-            Event::Ended(_, Some(error)) if !connected && is_our_own(error) => {
-                self.not_begun(probe, error);
+        match result {
+            Err((_, UpstreamError::Connect(error))) if is_our_own(&error) => {
+                self.not_begun(probe, &error)
             }
-            _ => self.ended(probe, result),
+            result => self.ended(probe, result.map_err(|(why, _)| why)),
         }
     }
 
     fn end_probe(&mut self, owner: u32) {
         if let Some(probing) = self.probing.remove(&owner) {
-            self.io.close(probing.end.sock);
+            self.io.close(probing.running.upstream.sock);
         }
     }
 
     fn end_late_probes(&mut self) {
         let now = self.now;
-        let late = self.probing.iter().filter(|(_, it)| it.deadline <= now);
+        let late = self
+            .probing
+            .iter()
+            .filter(|(_, it)| it.running.deadline <= now);
         let late: Vec<_> = late
-            .map(|(owner, it)| (*owner, it.probe, it.is_late()))
+            .map(|(owner, it)| (*owner, it.probe, it.explain(&UpstreamError::TimedOut)))
             .collect();
         for (owner, probe, why) in late {
             self.end_probe(owner);

@@ -2,18 +2,18 @@
 
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
 use homing_mail::Secret;
-use homing_mail::health_check::Dialogue;
+use homing_mail::health_check::HealthDialogue;
 use homing_mail::sasl::{Credentials, Proof};
 use rustls::client::Resumption;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use rustls::{ClientConfig, RootCertStore};
 
 use homing_net::trust::{certificates, trusting, verifying};
+use homing_proxy::upstream::{InquiryRoute, ProxyHeader, UpstreamTls};
 use homing_settings::{CheckTls, HealthCheck};
 use homing_wire::text;
 
@@ -26,7 +26,7 @@ pub struct Target {
     /// As the settings have it.
     pub check: HealthCheck,
     client: Option<Arc<ClientConfig>>,
-    login: Option<Arc<Credentials>>,
+    login: Option<Credentials>,
 }
 
 impl Target {
@@ -40,12 +40,12 @@ impl Target {
             CheckTls::Yes | CheckTls::StartTls => Some(client(check)?),
         };
         let login = match (&check.user, &check.password_file) {
-            (Some(user), Some(file)) => Some(Arc::new(Credentials {
+            (Some(user), Some(file)) => Some(Credentials {
                 user: user.clone().into_bytes(),
                 mailbox: Vec::new(),
                 proof: Proof::Password(password(file)?),
                 mechanism: check.mechanism,
-            })),
+            }),
             _ => None,
         };
         Ok(Target {
@@ -56,23 +56,27 @@ impl Target {
     }
 
     /// A conversation with a backend.
-    pub fn dialogue(&self) -> Dialogue {
+    pub fn dialogue(&self) -> HealthDialogue {
         let starttls = self.check.tls == CheckTls::StartTls;
-        Dialogue::new(self.check.protocol, starttls, self.login.clone())
+        HealthDialogue::new(self.check.protocol, starttls, self.login.as_ref())
     }
 
-    /// TLS with a backend. `name`: its host name, if it has one.
-    ///
-    /// # Errors
-    /// The name that its certificate must have is none.
-    pub fn connection(&self, ip: IpAddr, name: Option<&str>) -> Result<ClientConnection, String> {
-        let client = self.client.clone().ok_or("the check is one without TLS")?;
-        let name = match self.check.tls_name.as_deref().or(name) {
-            Some(name) => ServerName::try_from(name.to_owned())
-                .map_err(|_| format!("'{name}' is no name that a certificate can have"))?,
-            None => ServerName::IpAddress(ip.into()),
-        };
-        ClientConnection::new(client, name).map_err(|error| error.to_string())
+    /// How the check reaches a backend. `name`: its host name, if it has one.
+    pub fn route(&self, address: SocketAddr, name: Option<&str>) -> InquiryRoute {
+        let name = self.check.tls_name.as_deref().or(name).map(Box::from);
+        let ip = address.ip();
+        InquiryRoute {
+            address,
+            header: match self.check.haproxy {
+                Some(true) => ProxyHeader::Local,
+                _ => ProxyHeader::None,
+            },
+            tls: self
+                .client
+                .clone()
+                .map(|config| UpstreamTls { config, ip, name }),
+            has_implicit_tls: self.check.tls == CheckTls::Yes,
+        }
     }
 }
 

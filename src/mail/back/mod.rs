@@ -3,40 +3,21 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::backend_dialogue::{
+    Awaited, BackendDialogue, DialogueError, MAX_LINE, Purpose, Response, Step,
+};
 use super::check::Grant;
 use super::dialogue::backend::{BackendQuirks, Dialogue, Outcome, StartTls, Talk};
-use super::imap::back::Imap;
-use super::input::Input;
-use super::managesieve::back::ManageSieve;
 use super::origin::Origin;
-use super::pop3::back::Pop3;
 use super::sasl::{Credentials, encode};
-use super::submission::back::Submission;
+use super::text::shown;
 use super::{Protocol, Secret};
-
-/// Longest line of a backend. Some have long lists of capabilities.
-const MAX_LINE: usize = 8192;
-/// Most bytes that a backend may say before it answers the login. What is passed on to the reader is a part of them.
-const MAX_BEFORE: usize = 64 * 1024;
-
-/// The one place that knows which dialogue belongs to which protocol.
-fn dialogue(protocol: Protocol) -> Box<dyn Dialogue> {
-    match protocol {
-        Protocol::Imap => Box::new(Imap::default()),
-        Protocol::Pop3 => Box::new(Pop3::default()),
-        Protocol::ManageSieve => Box::new(ManageSieve::default()),
-        Protocol::Submission => Box::new(Submission::default()),
-    }
-}
 
 /// The dialogue with one backend.
 #[derive(Debug)]
 pub struct Back {
     talk: Talk,
     dialogue: Box<dyn Dialogue>,
-    input: Input,
-    /// How much it has said.
-    read: usize,
     is_over: bool,
 }
 
@@ -48,20 +29,17 @@ impl Back {
         origin: Arc<Origin>,
         starttls: StartTls,
     ) -> Back {
+        let purpose = Purpose::Login(Arc::clone(&origin));
         Back {
             talk: Talk {
                 credentials,
                 origin,
-                starttls,
+                backend: BackendDialogue::new(protocol.syntax(), purpose, starttls),
                 forward: Vec::new(),
                 quirks: BackendQuirks::default(),
                 owed: VecDeque::new(),
-                out: Secret::default(),
-                unsafe_line: None,
             },
-            dialogue: dialogue(protocol),
-            input: Input::default(),
-            read: 0,
+            dialogue: (protocol.descriptor().login)(),
             is_over: false,
         }
     }
@@ -85,60 +63,78 @@ impl Back {
 
     /// Takes what the backend has sent.
     pub fn receive(&mut self, bytes: &[u8]) {
-        self.input.push(bytes);
+        self.talk.backend.input.push(bytes);
     }
 
     /// Answers what can be answered. `None`: more must come.
     pub fn next_outcome(&mut self) -> Option<Outcome> {
         while !self.is_over {
-            if let Some(failure) = self.failure() {
-                self.is_over = true;
-                return Some(failure);
-            }
-            let before = self.input.len();
-            let line = self.input.take_line()?;
-            // With its end, or empty lines would not count.
-            self.read += before - self.input.len();
-            let outcome = if self.read > MAX_BEFORE {
-                Some(Outcome::failed(format!(
-                    "more than {MAX_BEFORE} bytes before the answer to the login"
-                )))
-            } else {
-                self.dialogue.line(&mut self.talk, &line)
+            let talk = &mut self.talk;
+            let outcome = match talk.backend.next_step().transpose()? {
+                Ok(Step::Listed) => {
+                    self.dialogue.before_starttls(talk);
+                    None
+                }
+                Ok(Step::StartTls) => return Some(Outcome::StartTls),
+                Ok(Step::Ready) => self.dialogue.begin(talk),
+                Ok(Step::Line(line)) => self
+                    .dialogue
+                    .line(talk, &line)
+                    .map(|outcome| self.redact(outcome, &line)),
+                Err(error) => Some(self.failure(&error)),
             };
-            match outcome {
-                None => {}
-                // What came in clear text behind the answer would be taken for a part of what TLS protects.
-                Some(Outcome::StartTls) if self.input.len() > 0 => {
-                    self.is_over = true;
-                    return Some(Outcome::failed("more than the answer to STARTTLS"));
-                }
-                Some(outcome @ (Outcome::StartTls | Outcome::Challenge(_))) => {
-                    return Some(outcome);
-                }
-                Some(Outcome::Accepted(welcome, _)) => {
-                    self.is_over = true;
-                    return Some(Outcome::Accepted(welcome, self.input.take_all()));
-                }
-                Some(outcome) => {
-                    self.is_over = true;
-                    return Some(match self.talk.credentials.are_in(&line) {
-                        true => outcome.without_words(),
-                        false => outcome,
-                    });
-                }
+            let Some(mut outcome) = outcome else {
+                continue;
+            };
+            self.is_over = !matches!(outcome, Outcome::Challenge(_));
+            if let Outcome::Accepted(_, rest) = &mut outcome {
+                *rest = self.talk.backend.input.take_all();
             }
+            return Some(outcome);
         }
         None
     }
 
-    /// Why the dialogue cannot go on, whatever the next line says.
-    fn failure(&mut self) -> Option<Outcome> {
-        if let Some(error) = self.talk.unsafe_line {
-            return Some(Outcome::broken(error.to_string()));
+    /// Keeps the backend's words from the log if they repeat the password.
+    fn redact(&self, outcome: Outcome, line: &[u8]) -> Outcome {
+        let is_logged = matches!(outcome, Outcome::Refused(..) | Outcome::Failed { .. });
+        match is_logged && self.talk.credentials.are_in(line) {
+            true => outcome.without_words(),
+            false => outcome,
         }
-        let is_too_long = self.input.exceeds(0, MAX_LINE);
-        is_too_long.then(|| Outcome::failed(format!("a line of more than {MAX_LINE} bytes")))
+    }
+
+    fn failure(&self, error: &DialogueError) -> Outcome {
+        match error {
+            DialogueError::Response {
+                awaited,
+                response,
+                line,
+            } => {
+                let invalid_greeting = || format!("invalid greeting: {error}");
+                let outcome = match (awaited, response) {
+                    (Awaited::Greeting, Response::Preauthenticated) => {
+                        Outcome::broken(invalid_greeting())
+                    }
+                    (Awaited::Greeting, Response::Refused) => Outcome::failed(invalid_greeting()),
+                    (Awaited::StartTls, Response::Refused) => {
+                        let name = self.talk.backend.starttls_name();
+                        let tag = self.talk.backend.syntax.starttls.trim_end_matches(name);
+                        let words = shown(line.strip_prefix(tag.as_bytes()).unwrap_or(line));
+                        Outcome::without_tls(format!("{name} failed: {words}"), true)
+                    }
+                    _ => Outcome::unexpected(line),
+                };
+                self.redact(outcome, line)
+            }
+            DialogueError::NoTls => Outcome::without_tls(error.to_string(), false),
+            DialogueError::ClearText => Outcome::failed("more than the answer to STARTTLS"),
+            DialogueError::LineTooLong => Outcome::failed(error.to_string()),
+            DialogueError::Flood => {
+                Outcome::failed(format!("{error} before the answer to the login"))
+            }
+            DialogueError::UnsafeLine(_) => Outcome::broken(error.to_string()),
+        }
     }
 
     /// What the reader says to [`Outcome::Challenge`].
@@ -148,17 +144,21 @@ impl Back {
 
     /// Whether it goes on talking while the reader has the word.
     pub fn is_flooding(&self) -> bool {
-        self.input.len() > MAX_LINE
+        self.talk.backend.input.len() > MAX_LINE
     }
 
     /// TLS has begun after [`Outcome::StartTls`].
     pub fn secured(&mut self) {
-        self.dialogue.secured(&mut self.talk);
+        self.talk.backend.secured();
+        // No line waits, so there is no other step.
+        if let Ok(Some(Step::Ready)) = self.talk.backend.next_step() {
+            self.dialogue.log_in(&mut self.talk);
+        }
     }
 
     /// What to send to the backend; the driver empties it, and wipes it.
     pub fn out(&mut self) -> &mut Secret {
-        &mut self.talk.out
+        &mut self.talk.backend.output
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::Refusal;
+use crate::backend_dialogue::MAX_DIALOGUE;
 use crate::outbound::Word;
 use crate::sasl::{self, Mechanism};
 
@@ -259,7 +260,7 @@ fn a_backend_that_never_stops_is_left() {
 fn empty_lines_without_end_are_a_flood_too() {
     for protocol in Protocol::ALL {
         let mut back = back(protocol, "ok", StartTls::Never);
-        let end = (0..=MAX_BEFORE / 2).find_map(|_| {
+        let end = (0..=MAX_DIALOGUE / 2).find_map(|_| {
             back.receive(b"\r\n");
             back.next_outcome()
         });

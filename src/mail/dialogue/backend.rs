@@ -5,17 +5,13 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use super::Welcome;
+use crate::backend_dialogue::BackendDialogue;
 use crate::forwarded::joined;
 use crate::log::Trouble;
 use crate::origin::Origin;
-use crate::outbound::{LineEnd, UnsafeLine, write_line};
 use crate::sasl::{Credentials, Mechanism, Proof, encode};
-use crate::text::{clean, without_password};
+use crate::text::{clean, shown, without_password};
 use crate::{Refusal, Secret};
-
-/// Why a backend gets no password.
-pub(crate) const NO_TLS: &str = "it offers no TLS and gets no password: it has had TLS before, or ssl_client_ca_file is set. If that is \
-meant, add it to mail_backends_without_tls";
 
 /// Whether TLS begins after the greeting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,6 +101,11 @@ impl Outcome {
         }
     }
 
+    /// The backend has sent a line that cannot stand there.
+    pub(crate) fn unexpected(line: &[u8]) -> Outcome {
+        Outcome::failed(format!("unexpected: {}", shown(line)))
+    }
+
     pub(crate) fn broken(why: impl Into<String>) -> Outcome {
         Outcome::Failed {
             trouble: Trouble::Other,
@@ -119,19 +120,16 @@ impl Outcome {
 pub(crate) struct Talk {
     pub credentials: Arc<Credentials>,
     pub origin: Arc<Origin>,
-    pub starttls: StartTls,
+    pub backend: BackendDialogue,
     /// What a service has said for backends that trust the proxy: names and values.
     pub forward: Vec<(Vec<u8>, Vec<u8>)>,
     pub quirks: BackendQuirks,
     /// Messages for which the backend will ask, in base64.
     pub owed: VecDeque<Secret>,
-    pub out: Secret,
-    /// Set by the first line that was refused. Nothing is written after it.
-    pub unsafe_line: Option<UnsafeLine>,
 }
 
 impl Talk {
-    /// The command by which POP3 and ManageSieve say where the login comes from.
+    /// The XCLIENT command outside SMTP, which says where the login comes from.
     pub fn xclient(&self) -> String {
         let forwarded = self.forwarded();
         let more = if forwarded.is_empty() {
@@ -175,18 +173,26 @@ impl Talk {
 
     /// Writes a line. One with CR, LF or NUL in it fails the login.
     pub fn say(&mut self, parts: &[&[u8]]) {
-        if self.unsafe_line.is_none() {
-            self.unsafe_line = write_line(&mut self.out, parts, LineEnd::CrLf).err();
-        }
+        self.backend.say(parts);
     }
 }
 
-/// What each protocol says in its own words.
+/// The login in the words of one protocol. [`BackendDialogue`] does what comes before it.
 pub(crate) trait Dialogue: Debug + Send {
+    /// The capabilities are known, and STARTTLS has not been sent.
+    fn before_starttls(&mut self, _: &mut Talk) {}
+
+    /// The backend has listed its capabilities, and waits for the login.
+    fn begin(&mut self, talk: &mut Talk) -> Option<Outcome> {
+        self.log_in(talk);
+        None
+    }
+
+    /// Sends the first command of the login. It stands in for `begin` where no new list follows STARTTLS.
+    fn log_in(&mut self, talk: &mut Talk);
+
     /// Takes one line of the backend.
     fn line(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Outcome>;
-    /// TLS has begun after [`Outcome::StartTls`].
-    fn secured(&mut self, talk: &mut Talk);
 
     /// Sends a message of the login, in base64.
     fn answer(&mut self, talk: &mut Talk, message: &[u8]) {

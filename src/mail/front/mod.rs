@@ -5,24 +5,10 @@ use std::sync::Arc;
 use super::dialogue::reader::{Dialogue, End, Offer, Protection, Talk, Wish};
 use super::dialogue::{BackendExtensions, Welcome};
 use super::forwarded::Forwarded;
-use super::imap::front::Imap;
-use super::managesieve::front::ManageSieve;
 use super::origin::Hello;
-use super::pop3::front::Pop3;
 use super::sasl::{Exchange, Mechanism};
 use super::scanner::Scanner;
-use super::submission::front::Submission;
 use super::{Protocol, Refusal, Secret};
-
-/// The one place that knows which dialogue belongs to which protocol.
-fn greet(protocol: Protocol, talk: &mut Talk) -> Box<dyn Dialogue> {
-    match protocol {
-        Protocol::Imap => Box::new(Imap::greet(talk)),
-        Protocol::Pop3 => Box::new(Pop3::greet(talk)),
-        Protocol::ManageSieve => Box::new(ManageSieve::greet(talk)),
-        Protocol::Submission => Box::new(Submission::greet(talk)),
-    }
-}
 
 /// The dialogue with one mail reader.
 #[derive(Debug)]
@@ -43,7 +29,7 @@ impl Front {
         timestamp: Option<String>,
     ) -> Front {
         let mut talk = Talk::new(protocol, offer, protection, timestamp);
-        let dialogue = greet(protocol, &mut talk);
+        let dialogue = (protocol.descriptor().greet)(&mut talk);
         Front {
             talk,
             dialogue,

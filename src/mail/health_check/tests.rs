@@ -1,46 +1,63 @@
-use super::*;
+use super::{HealthDialogue as Dialogue, *};
+use crate::sasl::Mechanism;
 use proptest::prelude::*;
 
-fn login(mechanism: Mechanism) -> Option<Arc<Credentials>> {
-    Credentials::of_password(mechanism, b"", b"probe", b"se\"cr\\et").map(Arc::new)
+fn login(mechanism: Mechanism) -> Option<Credentials> {
+    Credentials::of_password(mechanism, b"", b"probe", b"se\"cr\\et")
 }
 
-fn text(acts: &[Act]) -> String {
-    acts.iter()
-        .map(|act| match act {
-            Act::Send(bytes) => String::from_utf8_lossy(bytes).replace("\r\n", "|"),
-            Act::StartTls => "<tls>".to_owned(),
-            Act::Done(bye) => format!("<done {}>", String::from_utf8_lossy(bye).trim_end()),
-        })
-        .collect()
+/// What a driver does after these bytes, or why the check has failed.
+fn answer(dialogue: &mut Dialogue, bytes: &[u8]) -> Result<String, String> {
+    let progress = dialogue
+        .receive(bytes)
+        .map_err(|it| dialogue.explain(&it))?;
+    let sent = String::from_utf8_lossy(&dialogue.take_output()).replace("\r\n", "|");
+    Ok(match progress {
+        Progress::Pending => sent,
+        Progress::StartTls => {
+            dialogue.secured();
+            format!("{sent}<tls>{}", answer(dialogue, b"")?)
+        }
+        Progress::Done(()) => format!("<done {}>", sent.trim_end_matches('|')),
+    })
 }
 
 /// Lines of the server, each with what must follow from it.
 fn talk(mut dialogue: Dialogue, script: &[(&str, &str)]) {
-    assert_eq!(dialogue.connected(), None);
+    assert_eq!(answer(&mut dialogue, b"").unwrap(), "");
     for (said, expected) in script {
-        let mut acts = dialogue.receive(format!("{said}\r\n").as_bytes()).unwrap();
-        if acts.last() == Some(&Act::StartTls) {
-            acts.extend(dialogue.secured());
-        }
-        assert_eq!(text(&acts), *expected, "after {said}");
+        let done = answer(&mut dialogue, format!("{said}\r\n").as_bytes());
+        assert_eq!(done.unwrap(), *expected, "after {said}");
     }
 }
 
 fn fails(mut dialogue: Dialogue, said: &[&str]) -> String {
-    dialogue.connected();
-    for line in said {
-        if let Err(why) = dialogue.receive(format!("{line}\r\n").as_bytes()) {
-            return why;
-        }
-    }
-    panic!("{said:?} is no failure");
+    let failure = |line| answer(&mut dialogue, format!("{line}\r\n").as_bytes()).err();
+    said.iter().find_map(failure).expect("a failure")
 }
 
 #[test]
 fn a_connection_is_enough_for_tcp() {
     let mut dialogue = Dialogue::new(Protocol::Tcp, false, None);
-    assert_eq!(dialogue.connected(), Some(Act::Done(b"")));
+    assert_eq!(answer(&mut dialogue, b"").unwrap(), "<done >");
+}
+
+#[test]
+fn a_check_goes_on_after_preauth_and_stops_at_an_answer_out_of_turn() {
+    talk(
+        Dialogue::new(Protocol::Imap, false, None),
+        &[("* PREAUTH ready", "h NOOP|")],
+    );
+    for (protocol, said) in [
+        (Protocol::Imap, ["* OK", "h OK"]),
+        (Protocol::Pop3, ["+OK", "+OK"]),
+    ] {
+        let dialogue = Dialogue::new(protocol, false, login(Mechanism::Plain).as_ref());
+        assert_eq!(
+            fails(dialogue, &said),
+            format!("it answers out of turn: {}", said[1])
+        );
+    }
 }
 
 #[test]
@@ -50,7 +67,7 @@ fn a_banner_is_a_greeting_and_an_answer() {
         &[
             ("* OK [CAPABILITY IMAP4rev1] ready", "h NOOP|"),
             ("* whatever", ""),
-            ("h OK NOOP completed.", "<done h LOGOUT>"),
+            ("h OK NOOP completed.", "<done Q LOGOUT>"),
         ],
     );
     talk(
@@ -91,14 +108,14 @@ fn a_banner_is_a_greeting_and_an_answer() {
 #[test]
 fn starttls_comes_before_everything_else() {
     talk(
-        Dialogue::new(Protocol::Imap, true, login(Mechanism::Login)),
+        Dialogue::new(Protocol::Imap, true, login(Mechanism::Login).as_ref()),
         &[
-            ("* OK ready", "h STARTTLS|"),
-            ("h OK Begin", "<tls>h LOGIN \"probe\" \"se\\\"cr\\\\et\"|"),
+            ("* OK ready", "S STARTTLS|"),
+            ("S OK Begin", "<tls>h LOGIN \"probe\" \"se\\\"cr\\\\et\"|"),
             ("* CAPABILITY IMAP4rev1", ""),
             ("h OK Logged in", "h EXAMINE INBOX|"),
             ("* 3 EXISTS", ""),
-            ("h OK [READ-ONLY] done", "<done h LOGOUT>"),
+            ("h OK [READ-ONLY] done", "<done Q LOGOUT>"),
         ],
     );
     talk(
@@ -136,16 +153,16 @@ fn logins_by_plain_and_by_commands() {
     // printf '\0probe\0se"cr\et' | base64
     let plain = "AHByb2JlAHNlImNyXGV0|";
     talk(
-        Dialogue::new(Protocol::Imap, false, login(Mechanism::Plain)),
+        Dialogue::new(Protocol::Imap, false, login(Mechanism::Plain).as_ref()),
         &[
             ("* OK ready", "h AUTHENTICATE PLAIN|"),
             ("+ ", plain),
             ("h OK Logged in", "h EXAMINE INBOX|"),
-            ("h OK done", "<done h LOGOUT>"),
+            ("h OK done", "<done Q LOGOUT>"),
         ],
     );
     talk(
-        Dialogue::new(Protocol::Pop3, false, login(Mechanism::Plain)),
+        Dialogue::new(Protocol::Pop3, false, login(Mechanism::Plain).as_ref()),
         &[
             ("+OK ready", "AUTH PLAIN|"),
             ("+ ", plain),
@@ -153,7 +170,7 @@ fn logins_by_plain_and_by_commands() {
         ],
     );
     talk(
-        Dialogue::new(Protocol::Pop3, false, login(Mechanism::Login)),
+        Dialogue::new(Protocol::Pop3, false, login(Mechanism::Login).as_ref()),
         &[
             ("+OK ready", "USER probe|"),
             ("+OK", "PASS se\"cr\\et|"),
@@ -164,7 +181,7 @@ fn logins_by_plain_and_by_commands() {
 
 #[test]
 fn what_is_wrong_is_told_in_the_servers_words() {
-    let imap = |login| Dialogue::new(Protocol::Imap, false, login);
+    let imap = |login: Option<Credentials>| Dialogue::new(Protocol::Imap, false, login.as_ref());
     assert_eq!(
         fails(imap(None), &["* BYE Too many connections"]),
         "it greets with * BYE Too many connections"
@@ -216,8 +233,8 @@ fn what_is_wrong_is_told_in_the_servers_words() {
 #[test]
 fn plain_words_behind_the_answer_to_starttls_are_refused() {
     let mut dialogue = Dialogue::new(Protocol::Imap, true, None);
-    dialogue.receive(b"* OK\r\n").unwrap();
-    let why = dialogue.receive(b"h OK go\r\n* OK injected\r\n");
+    answer(&mut dialogue, b"* OK\r\n").unwrap();
+    let why = answer(&mut dialogue, b"S OK go\r\n* OK injected\r\n");
     assert!(why.unwrap_err().contains("in plain"));
 }
 
@@ -225,17 +242,17 @@ fn plain_words_behind_the_answer_to_starttls_are_refused() {
 fn what_is_missing_is_named() {
     let mut dialogue = Dialogue::new(Protocol::Imap, false, None);
     assert_eq!(dialogue.waits_for(), "no greeting");
-    dialogue.receive(b"* OK\r\n").unwrap();
+    answer(&mut dialogue, b"* OK\r\n").unwrap();
     assert_eq!(dialogue.waits_for(), "a greeting, and no answer to NOOP");
 }
 
 #[test]
 fn a_backend_that_talks_for_ever_is_cut() {
     let mut dialogue = Dialogue::new(Protocol::Imap, false, None);
-    let why = (0..100).find_map(|_| dialogue.receive(&[b'x'; 1000]).err());
+    let why = (0..100).find_map(|_| answer(&mut dialogue, &[b'x'; 1000]).err());
     assert_eq!(why.as_deref(), Some("a line of more than 8192 bytes"));
     let mut dialogue = Dialogue::new(Protocol::Lmtp, false, None);
-    let why = (0..10_000).find_map(|_| dialogue.receive(b"220-again\r\n").err());
+    let why = (0..10_000).find_map(|_| answer(&mut dialogue, b"220-again\r\n").err());
     assert!(why.unwrap().contains("65536"));
 }
 
@@ -249,22 +266,24 @@ proptest! {
         with_login: bool,
         pieces in prop::collection::vec(
             prop_oneof![
-                "(\\* OK|h OK|\\+OK|\\+ |220 |250 |250-|h NO|-ERR|OK|NO|\"SASL\")[ a-z]{0,5}\r\n".prop_map(String::into_bytes),
+                "(\\* OK|h OK|S OK|\\+OK|\\+ |220 |250 |250-|h NO|-ERR|OK|NO|\"SASL\")[ a-z]{0,5}\r\n".prop_map(String::into_bytes),
                 prop::collection::vec(any::<u8>(), 0..30),
             ],
             0..30,
         ),
     ) {
         let login = with_login.then(|| login(Mechanism::Plain)).flatten();
-        let mut dialogue = Dialogue::new(protocol, starttls, login);
-        let mut done = dialogue.connected().is_some();
+        let mut dialogue = Dialogue::new(protocol, starttls, login.as_ref());
+        let mut sent = String::new();
         for piece in pieces {
-            let Ok(acts) = dialogue.receive(&piece) else { break };
-            prop_assert!(!done || acts.is_empty(), "nothing comes behind the end");
-            done |= acts.iter().any(|act| matches!(act, Act::Done(_)));
-            if acts.contains(&Act::StartTls) {
-                dialogue.secured();
+            let Ok(more) = answer(&mut dialogue, &piece) else { break };
+            sent += &more;
+            if more.contains("<done") {
+                break;
             }
         }
+        let before_tls = sent.split("<tls>").next().unwrap();
+        prop_assert!(!starttls || !before_tls.contains("AUTH"), "{}", sent);
+        prop_assert!(sent.matches('|').count() < 8, "{}", sent);
     }
 }

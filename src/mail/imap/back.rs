@@ -3,38 +3,22 @@
 use std::fmt::Write as _;
 
 use super::command::quoted;
+use super::strip_word;
 use crate::Refusal;
+use crate::backend_dialogue::Capabilities;
 use crate::dialogue::Welcome;
-use crate::dialogue::backend::{Dialogue, NO_TLS, Outcome, StartTls, Talk};
+use crate::dialogue::backend::{Dialogue, Outcome, Talk};
 use crate::sasl::Proof;
-use crate::text::{Ip, clean, code_and_text, shown, split_word};
+use crate::text::{Ip, clean, code_and_text, split_word};
 
 /// Bytes that ID usually takes at most.
 const USUAL_ID: usize = 320;
 
-/// What is waited for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Stage {
-    #[default]
-    Greeting,
-    /// The answer to CAPABILITY.
-    List,
-    /// That to ID, from a backend that reads one command at a time.
-    Identity,
-    /// The answer to STARTTLS.
-    StartTls,
-    /// TLS.
-    Tls,
-    /// The answer to the login.
-    Login,
-}
-
-/// The dialogue.
+/// The login.
 #[derive(Debug, Default)]
 pub struct Imap {
-    stage: Stage,
-    /// What the backend offers, as far as it has said.
-    list: Vec<u8>,
+    /// The login command is sent. Before that, only the answer to ID can be due.
+    is_logging_in: bool,
     /// It has sent the list since the login command, so that is the list for this user.
     is_list_final: bool,
     /// Lines for the reader that came before the answer to its login.
@@ -42,83 +26,17 @@ pub struct Imap {
 }
 
 impl Dialogue for Imap {
-    fn line(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Outcome> {
-        if self.stage == Stage::Greeting {
-            return self.greeting(talk, line);
-        }
-        if line.starts_with(b"+") && self.stage == Stage::Login {
-            return self.challenge(talk, &line[1..]);
-        }
-        let (tag, rest) = split_word(line);
-        let rest = rest.unwrap_or_default();
-        match (tag, self.stage) {
-            (b"*", _) => {
-                self.untagged(line, rest);
-                None
-            }
-            // Whether it has understood ID makes no difference.
-            (b"I", Stage::Identity) => self.identified(talk),
-            (b"I", _) => None,
-            (b"C", Stage::List) => self.offered(talk),
-            (b"S", Stage::StartTls) if is_ok(rest) => {
-                self.stage = Stage::Tls;
-                Some(Outcome::StartTls)
-            }
-            (b"S", Stage::StartTls) => {
-                let why = format!("STARTTLS failed: {}", shown(rest));
-                Some(Outcome::without_tls(why, true))
-            }
-            (b"L", Stage::Login) => Some(self.answer(rest)),
-            _ => Some(Outcome::failed(format!("unexpected: {}", shown(line)))),
-        }
-    }
-
-    fn secured(&mut self, talk: &mut Talk) {
-        self.log_in(talk);
-    }
-}
-
-impl Imap {
-    fn greeting(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Outcome> {
-        let Some(words) = strip_word(line, b"* OK") else {
-            let why = format!("invalid greeting: {}", shown(line));
-            return Some(match strip_word(line, b"* PREAUTH") {
-                Some(_) => Outcome::broken(why),
-                None => Outcome::failed(why),
-            });
-        };
-        if let Some(list) = strip_word(code_and_text(words).0, b"CAPABILITY") {
-            self.list = list.to_vec();
-            return self.offered(talk);
-        }
-        talk.say(&[b"C CAPABILITY"]);
-        self.stage = Stage::List;
-        None
-    }
-
-    /// The backend has said what it offers.
-    fn offered(&mut self, talk: &mut Talk) -> Option<Outcome> {
-        if self.offers(b"ID") && !talk.quirks.is_stranger {
+    fn before_starttls(&mut self, talk: &mut Talk) {
+        if talk.backend.capabilities.has("ID") && !talk.quirks.is_stranger {
             identify(talk);
             if talk.quirks.is_stepwise {
-                self.stage = Stage::Identity;
-                return None;
+                talk.backend.pause();
             }
         }
-        self.identified(talk)
     }
 
-    /// The backend knows who comes, if it wants to.
-    fn identified(&mut self, talk: &mut Talk) -> Option<Outcome> {
-        if self.offers(b"STARTTLS") && talk.starttls != StartTls::Never {
-            talk.say(&[b"S STARTTLS"]);
-            self.stage = Stage::StartTls;
-            return None;
-        }
-        if talk.starttls == StartTls::Required {
-            return Some(Outcome::without_tls(NO_TLS, false));
-        }
-        if self.offers(b"LOGINDISABLED") {
+    fn begin(&mut self, talk: &mut Talk) -> Option<Outcome> {
+        if talk.backend.capabilities.has("LOGINDISABLED") {
             let why = "LOGINDISABLED advertised, but SSL/TLS not enabled";
             return Some(Outcome::without_tls(why, false));
         }
@@ -126,8 +44,25 @@ impl Imap {
         None
     }
 
+    fn line(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Outcome> {
+        if line.starts_with(b"+") && self.is_logging_in {
+            return self.challenge(talk, &line[1..]);
+        }
+        let (tag, rest) = split_word(line);
+        let (rest, list) = (rest.unwrap_or_default(), &mut talk.backend.capabilities);
+        match (tag, self.is_logging_in) {
+            (b"*", _) => self.untagged(line, rest, list),
+            // Whether it has understood ID makes no difference.
+            (b"I", false) => talk.backend.resume(),
+            (b"I", true) => {}
+            (b"L", true) => return Some(self.completed(rest, list)),
+            _ => return Some(Outcome::unexpected(line)),
+        }
+        None
+    }
+
     fn log_in(&mut self, talk: &mut Talk) {
-        self.stage = Stage::Login;
+        self.is_logging_in = true;
         let credentials = talk.credentials.clone();
         if let Proof::Password(password) = &credentials.proof
             && credentials.mailbox.is_empty()
@@ -141,19 +76,21 @@ impl Imap {
         }
         let mechanism = credentials.backend_mechanism().name().as_bytes();
         let message = credentials.initial_response();
-        if self.offers(b"SASL-IR") {
+        if talk.backend.capabilities.has("SASL-IR") {
             talk.say(&[b"L AUTHENTICATE ", mechanism, b" ", &message]);
         } else {
             talk.say(&[b"L AUTHENTICATE ", mechanism]);
             talk.owed.push_back(message);
         }
     }
+}
 
-    fn untagged(&mut self, line: &[u8], rest: &[u8]) {
+impl Imap {
+    fn untagged(&mut self, line: &[u8], rest: &[u8], capabilities: &mut Capabilities) {
         if let Some(list) = strip_word(rest, b"CAPABILITY") {
-            self.list = list.to_vec();
-            self.is_list_final = self.stage == Stage::Login;
-        } else if self.stage == Stage::Login
+            capabilities.replace(list);
+            self.is_list_final = self.is_logging_in;
+        } else if self.is_logging_in
             && [&b"OK"[..], b"NO", b"BAD"]
                 .iter()
                 .any(|word| strip_word(rest, word).is_some())
@@ -165,7 +102,7 @@ impl Imap {
     }
 
     /// The answer to the login, behind its tag.
-    fn answer(&mut self, rest: &[u8]) -> Outcome {
+    fn completed(&mut self, rest: &[u8], capabilities: &mut Capabilities) -> Outcome {
         let Some(words) = strip_word(rest, b"OK") else {
             return refused(rest);
         };
@@ -176,11 +113,12 @@ impl Imap {
         };
         let in_code = strip_word(code, b"CAPABILITY");
         if let Some(list) = in_code {
-            (self.list, self.is_list_final) = (list.to_vec(), true);
+            capabilities.replace(list);
+            self.is_list_final = true;
         }
-        let lacks_unauthenticate = self.is_list_final && !self.offers(b"UNAUTHENTICATE");
+        let lacks_unauthenticate = self.is_list_final && !capabilities.has("UNAUTHENTICATE");
         welcome.extensions.lacks_unauthenticate = lacks_unauthenticate;
-        let list = self.after_login(lacks_unauthenticate);
+        let list = self.after_login(capabilities, lacks_unauthenticate);
         if in_code.is_some() || code.is_empty() {
             welcome.capabilities = list;
             welcome.text = text.to_vec();
@@ -200,7 +138,7 @@ impl Imap {
     }
 
     /// The known list without what ends with the login, and without what the scanner of the session refuses.
-    fn after_login(&self, may_compress: bool) -> Vec<u8> {
+    fn after_login(&self, capabilities: &Capabilities, may_compress: bool) -> Vec<u8> {
         let is_usable = |word: &&[u8]| {
             let name = word.split(|&byte| byte == b'=').next().unwrap_or_default();
             let is = |it: &str| name.eq_ignore_ascii_case(it.as_bytes());
@@ -208,14 +146,8 @@ impl Imap {
             let is_refused = is("UNAUTHENTICATE") || is("COMPRESS") && !may_compress;
             !is_over && !is_refused
         };
-        let words = self.list.split(|&byte| byte == b' ').filter(is_usable);
+        let words = capabilities.entries().filter(is_usable);
         words.collect::<Vec<_>>().join(&b' ')
-    }
-
-    fn offers(&self, name: &[u8]) -> bool {
-        self.list
-            .split(|&byte| byte == b' ')
-            .any(|word| word.eq_ignore_ascii_case(name))
     }
 }
 
@@ -273,20 +205,4 @@ fn identify(talk: &mut Talk) {
     }
     line.push(b')');
     talk.say(&[&line]);
-}
-
-fn is_ok(rest: &[u8]) -> bool {
-    strip_word(rest, b"OK").is_some()
-}
-
-/// What follows `word` and a blank, if `text` begins with it, in any letter case.
-fn strip_word<'a>(text: &'a [u8], word: &[u8]) -> Option<&'a [u8]> {
-    if text.len() < word.len() || !text[..word.len()].eq_ignore_ascii_case(word) {
-        return None;
-    }
-    match &text[word.len()..] {
-        [] => Some(b""),
-        [b' ', rest @ ..] => Some(rest),
-        _ => None,
-    }
 }

@@ -1,9 +1,9 @@
 //! The login at a ManageSieve backend.
 
-use super::{Status, capability, status};
+use super::{Status, status};
 use crate::Refusal;
 use crate::dialogue::Welcome;
-use crate::dialogue::backend::{Dialogue, NO_TLS, Outcome, StartTls, Talk};
+use crate::dialogue::backend::{Dialogue, Outcome, Talk};
 use crate::imap::command::{quoted, text};
 use crate::text::shown;
 
@@ -13,14 +13,8 @@ const MAX_QUOTED: usize = 1024;
 /// What is waited for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
-    /// The list of what the backend offers, and its end.
-    #[default]
-    List,
-    /// The answer to STARTTLS.
-    StartTls,
-    /// TLS.
-    Tls,
     /// The answer to XCLIENT.
+    #[default]
     Origin,
     /// That of AUTHENTICATE.
     Login,
@@ -30,34 +24,11 @@ enum Stage {
 #[derive(Debug, Default)]
 pub struct ManageSieve {
     stage: Stage,
-    is_secure: bool,
-    has_starttls: bool,
-    /// The backend takes the client's address from us.
-    trusts: bool,
-    /// It has said that nobody can log in now.
-    is_closed: bool,
 }
 
 impl Dialogue for ManageSieve {
     fn line(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Outcome> {
         match (self.stage, status(line)) {
-            (Stage::List, None) => {
-                self.note(line);
-                None
-            }
-            (Stage::List, Some((Status::Ok, _))) => self.offered(talk),
-            (Stage::List, Some(_)) => {
-                let why = format!("invalid greeting: {}", shown(line));
-                Some(Outcome::failed(why))
-            }
-            (Stage::StartTls, Some((Status::Ok, _))) => {
-                self.stage = Stage::Tls;
-                Some(Outcome::StartTls)
-            }
-            (Stage::StartTls, Some(_)) => {
-                let why = format!("STARTTLS failed: {}", shown(line));
-                Some(Outcome::without_tls(why, true))
-            }
             (Stage::Origin, Some((Status::Ok, _))) => {
                 self.log_in(talk);
                 None
@@ -79,52 +50,28 @@ impl Dialogue for ManageSieve {
                 self.challenge(talk, &text)
             }
             (Stage::Login, None) => None,
-            _ => Some(Outcome::failed(format!("unexpected: {}", shown(line)))),
+            _ => Some(Outcome::unexpected(line)),
         }
-    }
-
-    /// The backend says again what it offers.
-    fn secured(&mut self, _: &mut Talk) {
-        *self = ManageSieve {
-            is_secure: true,
-            ..ManageSieve::default()
-        };
     }
 
     fn answer(&mut self, talk: &mut Talk, message: &[u8]) {
         say_with_string(talk, b"", message);
     }
-}
 
-impl ManageSieve {
-    fn note(&mut self, line: &[u8]) {
-        match capability(line) {
-            Some((name, _)) if name == b"STARTTLS" => self.has_starttls = true,
-            Some((name, _)) if name == b"XCLIENT" => self.trusts = true,
-            Some((name, value)) if name == b"SASL" => self.is_closed = value.is_empty(),
-            _ => {}
-        }
-    }
-
-    fn offered(&mut self, talk: &mut Talk) -> Option<Outcome> {
-        if !self.is_secure && talk.starttls != StartTls::Never {
-            if self.has_starttls {
-                talk.say(&[b"STARTTLS"]);
-                self.stage = Stage::StartTls;
-                return None;
-            }
-            if talk.starttls == StartTls::Required {
-                return Some(Outcome::without_tls(NO_TLS, false));
-            }
-        }
-        if self.is_closed {
+    fn begin(&mut self, talk: &mut Talk) -> Option<Outcome> {
+        if talk
+            .backend
+            .capabilities
+            .value("SASL")
+            .is_some_and(<[u8]>::is_empty)
+        {
             let why = "it offers no way to log in";
-            return Some(match self.is_secure {
+            return Some(match talk.backend.is_secured() {
                 true => Outcome::broken(why),
                 false => Outcome::without_tls(format!("{why} without TLS"), false),
             });
         }
-        if self.trusts && !talk.quirks.is_stranger {
+        if talk.backend.capabilities.has("XCLIENT") && !talk.quirks.is_stranger {
             let line = talk.xclient();
             talk.say(&[line.as_bytes()]);
             self.stage = Stage::Origin;

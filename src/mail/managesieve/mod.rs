@@ -3,10 +3,75 @@
 pub mod back;
 pub mod front;
 
+use std::time::Duration;
+
+use crate::backend_dialogue::{
+    Awaited, BackendSyntax, Capabilities, CapabilitySource, CheckCommand, Response,
+};
+use crate::denial::other;
+use crate::features::{HOMING, IMPLEMENTATION};
 use crate::imap::command::text;
+use crate::protocol::Descriptor;
+use crate::scanner::{Framing, UNAUTHENTICATE};
+use crate::text::{is_one_of, split_word};
+use crate::{LastWord, Protocol};
+
+/// What Pigeonhole has if nothing is set.
+const SIEVE: &str = "fileinto reject envelope encoded-character vacation subaddress comparator-i;ascii-numeric relational \
+regex imap4flags copy include body variables enotify environment mailbox date index ihave duplicate mime foreverypart \
+extracttext";
+
+pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
+    service: "sieve",
+    process: "managesieve-login",
+    greet: |talk| Box::new(front::ManageSieve::greet(talk)),
+    login: || Box::new(back::ManageSieve::default()),
+    advertised: &[IMPLEMENTATION, "SIEVE", "NOTIFY"],
+    usual_features: &[(IMPLEMENTATION, HOMING), ("SIEVE", SIEVE)],
+    full: "BYE (TRYLATER) \"Too many connections. Try again later.\"\r\n",
+    refusal_code: |_, _| b"",
+    limit_code: b"TRYLATER",
+    referral: |user, place, reason| {
+        other(&[b"REFERRAL sieve://", user, b"@", place].concat(), reason)
+    },
+    // RFC 5804 has UNAUTHENTICATE, and servers need not list it before the login.
+    framing: |_| Framing::commands(Protocol::ManageSieve, true),
+    forbidden: &[UNAUTHENTICATE, "XCLIENT", "STARTTLS"],
+    last_word: |line| LastWord::answer_if(is_one_of(split_word(line).0, &["OK", "NO", "BYE"])),
+    pause: Duration::from_millis(200),
+};
+
+pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
+    name: "managesieve",
+    port: 4190,
+    tls_port: None,
+    capabilities: CapabilitySource::Greeting,
+    mechanism_prefix: "SASL ",
+    starttls: "STARTTLS",
+    logout: "LOGOUT",
+    parse,
+    check: CheckCommand::noop,
+    trust_query: None,
+};
+
+fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Response {
+    match (awaited, status(line)) {
+        // Some know no NOOP before the login. That they answer is enough.
+        (_, Some((Status::Ok, _))) | (Awaited::Noop, Some((Status::No, _))) => Response::Ok,
+        (_, Some(_)) => Response::Refused,
+        (Awaited::StartTls, None) => Response::Unexpected,
+        (_, None) if !line.starts_with(b"\"") => Response::Unknown,
+        (_, None) => {
+            if let Some((name, value)) = capability(line) {
+                capabilities.add(&[&name, b" ", &value]);
+            }
+            Response::Pending
+        }
+    }
+}
 
 /// `"NAME" "value"`, or `"NAME"` alone: the name in upper case, and the value. `None`: the line is none of a list.
-pub fn capability(line: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+fn capability(line: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
     let (name, rest) = text(line).ok().filter(|_| line.starts_with(b"\""))?;
     let value = rest.strip_prefix(b" ").and_then(|it| text(it).ok());
     let value = value.map_or(Vec::new(), |(value, _)| value.to_vec());

@@ -2,7 +2,7 @@
 
 use crate::Refusal;
 use crate::dialogue::Welcome;
-use crate::dialogue::backend::{Dialogue, NO_TLS, Outcome, StartTls, Talk};
+use crate::dialogue::backend::{Dialogue, Outcome, Talk};
 use crate::sasl::{Mechanism, Proof};
 use crate::text::{code_and_text, shown};
 
@@ -12,17 +12,8 @@ const MAX_COMMAND: usize = 255;
 /// What is waited for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
-    #[default]
-    Greeting,
-    /// The first line of CAPA's answer.
-    Capabilities,
-    /// Its list, up to the dot.
-    List,
-    /// The answer to STLS.
-    StartTls,
-    /// TLS.
-    Tls,
     /// The answer to XCLIENT.
+    #[default]
     Origin,
     /// That of USER.
     User,
@@ -34,46 +25,12 @@ enum Stage {
 #[derive(Debug, Default)]
 pub struct Pop3 {
     stage: Stage,
-    /// The backend takes the client's address from us.
-    trusts: bool,
-    has_stls: bool,
 }
 
 impl Dialogue for Pop3 {
     fn line(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Outcome> {
         let ok = line.strip_prefix(b"+OK").map(<[u8]>::trim_ascii_start);
         match (self.stage, ok) {
-            (Stage::Greeting, Some(words)) => {
-                self.trusts = code_and_text(words).0 == b"XCLIENT" && !talk.quirks.is_stranger;
-                if talk.starttls == StartTls::Never {
-                    self.log_in(talk);
-                } else {
-                    talk.say(&[b"CAPA"]);
-                    self.stage = Stage::Capabilities;
-                }
-                None
-            }
-            (Stage::Greeting, None) => {
-                let why = format!("invalid greeting: {}", shown(line));
-                Some(Outcome::failed(why))
-            }
-            (Stage::Capabilities, Some(_)) => {
-                self.stage = Stage::List;
-                None
-            }
-            (Stage::List, _) if line != b"." => {
-                self.has_stls |= line.trim_ascii_end().eq_ignore_ascii_case(b"STLS");
-                None
-            }
-            (Stage::List, _) | (Stage::Capabilities, None) => self.offered(talk),
-            (Stage::StartTls, Some(_)) => {
-                self.stage = Stage::Tls;
-                Some(Outcome::StartTls)
-            }
-            (Stage::StartTls, None) => {
-                let why = format!("STLS failed: {}", shown(line));
-                Some(Outcome::without_tls(why, true))
-            }
             (Stage::Origin, Some(_)) => {
                 self.stage = next_stage(talk);
                 if talk.quirks.is_stepwise {
@@ -101,12 +58,21 @@ impl Dialogue for Pop3 {
             )),
             (Stage::Login, None) if line.starts_with(b"+") => self.challenge(talk, &line[1..]),
             (Stage::User | Stage::Login, None) => Some(refused(line)),
-            (Stage::Tls, _) => Some(Outcome::failed(format!("unexpected: {}", shown(line)))),
         }
     }
 
-    fn secured(&mut self, talk: &mut Talk) {
-        self.log_in(talk);
+    /// Sends the client's address and the name in one go, if the backend can take that. The password waits for the answer.
+    fn log_in(&mut self, talk: &mut Talk) {
+        self.stage = next_stage(talk);
+        let trusts = talk.backend.capabilities.greets_with_xclient && !talk.quirks.is_stranger;
+        if trusts {
+            let line = talk.xclient();
+            talk.say(&[line.as_bytes()]);
+            self.stage = Stage::Origin;
+        }
+        if !trusts || !talk.quirks.is_stepwise {
+            self.name(talk);
+        }
     }
 
     /// The same for all mechanisms.
@@ -116,32 +82,6 @@ impl Dialogue for Pop3 {
 }
 
 impl Pop3 {
-    fn offered(&mut self, talk: &mut Talk) -> Option<Outcome> {
-        if self.has_stls {
-            talk.say(&[b"STLS"]);
-            self.stage = Stage::StartTls;
-            return None;
-        }
-        if talk.starttls == StartTls::Required {
-            return Some(Outcome::without_tls(NO_TLS, false));
-        }
-        self.log_in(talk);
-        None
-    }
-
-    /// Sends the client's address and the name in one go, if the backend can take that. The password waits for the answer.
-    fn log_in(&mut self, talk: &mut Talk) {
-        self.stage = next_stage(talk);
-        if self.trusts {
-            let line = talk.xclient();
-            talk.say(&[line.as_bytes()]);
-            self.stage = Stage::Origin;
-        }
-        if !self.trusts || !talk.quirks.is_stepwise {
-            self.name(talk);
-        }
-    }
-
     fn name(&mut self, talk: &mut Talk) {
         if is_simple(talk) {
             let credentials = talk.credentials.clone();

@@ -1,4 +1,92 @@
-//! POP3, as far as a login needs it.
+//! POP3, as far as a login needs it (RFC 1939, RFC 2449).
 
 pub mod back;
 pub mod front;
+
+use std::time::Duration;
+
+use crate::backend_dialogue::{
+    Awaited, BackendSyntax, Capabilities, CapabilitySource, CheckCommand, Response,
+};
+use crate::denial::other;
+use crate::protocol::Descriptor;
+use crate::sasl::{Credentials, Mechanism};
+use crate::scanner::Framing;
+use crate::text::{code_and_text, split_word, strip_prefix_ignore_case};
+use crate::{LastWord, Protocol};
+
+pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
+    service: "pop3",
+    process: "pop3-login",
+    greet: |talk| Box::new(front::Pop3::greet(talk)),
+    login: || Box::new(back::Pop3::default()),
+    advertised: &[],
+    usual_features: &[],
+    full: "-ERR [SYS/TEMP] Too many connections. Try again later.\r\n",
+    // A text may begin with a code of its own.
+    refusal_code: |_, text| if text.starts_with(b"[") { b"" } else { b"AUTH" },
+    limit_code: b"LIMIT",
+    referral: |user, place, _| other(&[b"REFERRAL/", user, b"@", place].concat(), b"Referral"),
+    framing: |_| Framing::commands(Protocol::Pop3, false),
+    forbidden: &["XCLIENT", "XOIP", "STLS"],
+    last_word: |line| {
+        LastWord::answer_if(line == b"." || matches!(split_word(line).0, b"+OK" | b"-ERR" | b"+"))
+    },
+    // Without QUIT a client's deletions do not count.
+    pause: Duration::from_secs(5),
+};
+
+pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
+    name: "pop3",
+    port: 110,
+    tls_port: Some(995),
+    capabilities: CapabilitySource::OptionalCommand("CAPA"),
+    mechanism_prefix: "SASL ",
+    starttls: "STLS",
+    logout: "QUIT",
+    parse,
+    check,
+    trust_query: None,
+};
+
+fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Response {
+    match (awaited, strip_prefix_ignore_case(line, b"+OK")) {
+        (Awaited::Greeting, Some(words)) => {
+            capabilities.greets_with_xclient =
+                code_and_text(words.trim_ascii_start()).0 == b"XCLIENT";
+            Response::Ok
+        }
+        (Awaited::Capabilities, _) if capabilities.is_listed && line != b"." => {
+            capabilities.add(&[line.trim_ascii_end()]);
+            Response::Pending
+        }
+        (Awaited::Capabilities, Some(_)) => {
+            capabilities.is_listed = true;
+            Response::Pending
+        }
+        // The list has ended, or the backend knows no CAPA.
+        (Awaited::Capabilities, None) => Response::Ok,
+        (Awaited::Challenge, Some(_)) => Response::Premature,
+        (Awaited::Challenge, None) => Response::complete(line.starts_with(b"+")),
+        // Some know no NOOP before the login. That they answer is enough.
+        (Awaited::Noop, None) => {
+            Response::complete(strip_prefix_ignore_case(line, b"-ERR").is_some())
+        }
+        (_, ok) => Response::complete(ok.is_some()),
+    }
+}
+
+/// The login itself opens INBOX.
+fn check(login: Option<&Credentials>) -> Vec<CheckCommand> {
+    match login {
+        None => CheckCommand::noop(None),
+        Some(login) if login.mechanism == Mechanism::Login => vec![
+            CheckCommand::new(&[b"USER ", &login.user], Awaited::Login),
+            CheckCommand::new(&[b"PASS ", login.password()], Awaited::Login),
+        ],
+        Some(login) => vec![
+            CheckCommand::new(&[b"AUTH PLAIN"], Awaited::Challenge),
+            CheckCommand::new(&[&login.initial_response()], Awaited::Login),
+        ],
+    }
+}

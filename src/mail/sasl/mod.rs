@@ -157,6 +157,14 @@ impl std::fmt::Debug for Credentials {
 }
 
 impl Credentials {
+    /// The password; empty where the proof is of another kind.
+    pub(crate) fn password(&self) -> &[u8] {
+        match &self.proof {
+            Proof::Password(password) => password,
+            _ => b"",
+        }
+    }
+
     /// Of a name and a password. `None`: one of them has characters that no protocol can carry, or there is no name.
     ///
     /// Phones add blanks to names, and some backends drop them. So they are dropped here, for placement and backend alike.

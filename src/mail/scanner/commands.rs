@@ -9,17 +9,8 @@ use super::line::{LineScanner, Mark};
 use crate::Protocol;
 use crate::imap::command::announced_literal;
 
-const UNAUTHENTICATE: &str = "UNAUTHENTICATE";
+pub(crate) const UNAUTHENTICATE: &str = "UNAUTHENTICATE";
 const COMPRESS: &str = "COMPRESS";
-
-/// What a session cannot survive. A backend that starts TLS would hide all later commands.
-fn forbidden(protocol: Protocol) -> &'static [&'static str] {
-    match protocol {
-        Protocol::Imap => &[UNAUTHENTICATE],
-        Protocol::ManageSieve => &[UNAUTHENTICATE, "XCLIENT", "STARTTLS"],
-        Protocol::Pop3 | Protocol::Submission => &["XCLIENT", "XOIP", "STLS"],
-    }
-}
 
 /// How well the scanner knows where commands begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +24,7 @@ enum Certainty {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct CommandScanner {
+pub(crate) struct CommandScanner {
     protocol: Protocol,
     certainty: Certainty,
     /// Bytes of a literal that are still to come.
@@ -124,7 +115,11 @@ fn check_name(protocol: Protocol, name: &[u8], next: u8) -> Result<(), Violation
     if protocol == Protocol::Imap && next > b' ' {
         return Ok(());
     }
-    let found = forbidden(protocol).iter().find(|it| it.as_bytes() == name);
+    let found = protocol
+        .descriptor()
+        .forbidden
+        .iter()
+        .find(|it| it.as_bytes() == name);
     found.map_or(Ok(()), |name| Err(Violation::Command(name)))
 }
 

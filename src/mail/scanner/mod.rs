@@ -14,6 +14,7 @@
 //! | `smtp` | submission: commands, replies, DATA and BDAT |
 
 use self::commands::CommandScanner;
+pub(crate) use self::commands::UNAUTHENTICATE;
 use self::smtp::SmtpScanner;
 use crate::Protocol;
 use crate::dialogue::BackendExtensions;
@@ -40,25 +41,27 @@ pub enum Violation {
 #[derive(Clone, Debug)]
 pub struct Scanner(Framing);
 
+/// How the commands of a protocol are told apart.
 #[derive(Clone, Debug)]
-enum Framing {
+pub(crate) enum Framing {
     Commands(CommandScanner),
     Smtp(SmtpScanner),
+}
+
+impl Framing {
+    pub fn commands(protocol: Protocol, may_unauthenticate: bool) -> Framing {
+        Framing::Commands(CommandScanner::new(protocol, may_unauthenticate))
+    }
+
+    pub fn smtp(has_chunking: bool) -> Framing {
+        Framing::Smtp(SmtpScanner::new(has_chunking))
+    }
 }
 
 impl Scanner {
     /// For a session whose login has just succeeded.
     pub fn new(protocol: Protocol, backend: BackendExtensions) -> Scanner {
-        let commands = |may_unauthenticate| {
-            Framing::Commands(CommandScanner::new(protocol, may_unauthenticate))
-        };
-        Scanner(match protocol {
-            Protocol::Imap => commands(!backend.lacks_unauthenticate),
-            // RFC 5804 has the command, and servers need not list it before the login.
-            Protocol::ManageSieve => commands(true),
-            Protocol::Pop3 => commands(false),
-            Protocol::Submission => Framing::Smtp(SmtpScanner::new(backend.has_chunking)),
-        })
+        Scanner((protocol.descriptor().framing)(backend))
     }
 
     /// Checks the next bytes of the client. To refuse COMPRESS it changes one byte, so that the backend answers BAD in its

@@ -45,7 +45,7 @@ enum Position {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct SmtpScanner {
+pub(crate) struct SmtpScanner {
     phase: Phase,
     /// The backend offers CHUNKING, and no HELO has switched its extensions off.
     has_chunking: bool,

@@ -7,9 +7,9 @@ use std::net::IpAddr;
 
 use super::Reply;
 use crate::Refusal;
-use crate::dialogue::backend::{Dialogue, NO_TLS, Outcome, StartTls, Talk};
+use crate::dialogue::backend::{Dialogue, Outcome, Talk};
 use crate::dialogue::{BackendExtensions, Welcome};
-use crate::text::shown;
+use crate::text::{is_one_of, shown};
 
 /// Longest command with its line end (RFC 5321, section 4.5.3.1.4).
 const MAX_COMMAND: usize = 512;
@@ -17,36 +17,17 @@ const MAX_COMMAND: usize = 512;
 /// What is waited for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
-    #[default]
-    Greeting,
-    /// The answer to EHLO.
-    Hello,
-    /// That of STARTTLS.
-    StartTls,
-    /// TLS.
-    Tls,
-    /// Those of this many XCLIENT.
+    /// The answers to this many XCLIENT.
     Origin(usize),
     /// That of AUTH.
+    #[default]
     Login,
-}
-
-/// What the backend has answered to the last EHLO.
-#[derive(Debug, Default)]
-struct Offered {
-    starttls: bool,
-    auth: bool,
-    chunking: bool,
-    /// What it takes from us of the client.
-    xclient: Vec<String>,
 }
 
 /// The dialogue.
 #[derive(Debug, Default)]
 pub struct Submission {
     stage: Stage,
-    offered: Offered,
-    is_secure: bool,
     /// It knows the client. Many offer XCLIENT again after that.
     is_told: bool,
     /// The backend has been given the user's name by it.
@@ -60,21 +41,17 @@ pub struct Submission {
 impl Dialogue for Submission {
     fn line(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Outcome> {
         let Some(reply) = Reply::of(line) else {
-            return Some(Outcome::failed(format!("unexpected: {}", shown(line))));
+            return Some(Outcome::unexpected(line));
         };
         match (self.stage, reply.code) {
-            (Stage::Hello, b"250") => {
-                self.note(reply.text);
-                reply.is_last.then(|| self.offered(talk)).flatten()
-            }
             (Stage::Login, b"235") if !reply.is_last => {
                 self.before.extend_from_slice(line);
                 self.before.extend_from_slice(b"\r\n");
                 None
             }
             _ if !reply.is_last => None,
-            (Stage::Greeting, b"220") | (Stage::Origin(1), [b'2', ..]) => {
-                self.introduce(talk);
+            (Stage::Origin(1), [b'2', ..]) => {
+                talk.backend.ask_for_capabilities();
                 None
             }
             (Stage::Origin(count), [b'2', ..]) => {
@@ -87,61 +64,17 @@ impl Dialogue for Submission {
             (Stage::Origin(_), _) => {
                 Some(Outcome::broken(format!("XCLIENT failed: {}", shown(line))))
             }
-            (Stage::StartTls, b"220") => {
-                self.stage = Stage::Tls;
-                Some(Outcome::StartTls)
-            }
-            (Stage::StartTls, _) => {
-                let why = format!("STARTTLS failed: {}", shown(line));
-                Some(Outcome::without_tls(why, true))
-            }
-            (Stage::Login, b"235") => Some(self.accepted(reply.text)),
+            (Stage::Login, b"235") => Some(self.accepted(talk, reply.text)),
             (Stage::Login, b"334") => self.challenge(talk, reply.text),
             (Stage::Login, _) => Some(refused(reply)),
-            _ => Some(Outcome::failed(format!("unexpected: {}", shown(line)))),
         }
     }
 
-    fn secured(&mut self, talk: &mut Talk) {
-        self.is_secure = true;
-        self.introduce(talk);
-    }
-}
-
-impl Submission {
-    fn introduce(&mut self, talk: &mut Talk) {
-        let origin = talk.origin.clone();
-        talk.say(&[b"EHLO ", origin.hello.own.as_bytes()]);
-        self.offered = Offered::default();
-        self.stage = Stage::Hello;
-    }
-
-    fn note(&mut self, text: &[u8]) {
-        let text = String::from_utf8_lossy(text).to_ascii_uppercase();
-        let mut words = text.split_ascii_whitespace();
-        match words.next() {
-            Some("STARTTLS") => self.offered.starttls = true,
-            Some("AUTH") => self.offered.auth = true,
-            Some("CHUNKING") => self.offered.chunking = true,
-            Some("XCLIENT") => self.offered.xclient = words.map(str::to_owned).collect(),
-            _ => {}
-        }
-    }
-
-    fn offered(&mut self, talk: &mut Talk) -> Option<Outcome> {
-        if !self.is_secure && talk.starttls != StartTls::Never {
-            if self.offered.starttls {
-                talk.say(&[b"STARTTLS"]);
-                self.stage = Stage::StartTls;
-                return None;
-            }
-            if talk.starttls == StartTls::Required {
-                return Some(Outcome::without_tls(NO_TLS, false));
-            }
-        }
+    fn begin(&mut self, talk: &mut Talk) -> Option<Outcome> {
+        let has_auth = talk.backend.capabilities.has("AUTH");
         let needs_no_login =
-            talk.quirks.needs_no_login || talk.quirks.may_need_no_login && !self.offered.auth;
-        let about = fields(talk, &self.offered.xclient, needs_no_login);
+            talk.quirks.needs_no_login || talk.quirks.may_need_no_login && !has_auth;
+        let about = fields(talk, needs_no_login);
         if !std::mem::replace(&mut self.is_told, true) && !about.is_empty() {
             self.is_named = about.iter().any(|field| field.starts_with("LOGIN="));
             let commands = xclient(&about);
@@ -165,30 +98,17 @@ impl Submission {
         }
         // XCLIENT has logged the user in. AUTH may be offered now, since that can depend on the client's address.
         if self.is_named {
-            return Some(self.accepted(b"2.7.0 Logged in."));
+            return Some(self.accepted(talk, b"2.7.0 Logged in."));
         }
-        if !self.offered.auth {
+        if !has_auth {
             let why = "it offers no AUTH";
-            return Some(match self.is_secure {
+            return Some(match talk.backend.is_secured() {
                 true => Outcome::broken(why),
                 false => Outcome::without_tls(format!("{why} without TLS"), false),
             });
         }
         self.log_in(talk);
         None
-    }
-
-    fn accepted(&mut self, text: &[u8]) -> Outcome {
-        let welcome = Welcome {
-            before: std::mem::take(&mut self.before),
-            text: text.to_vec(),
-            extensions: BackendExtensions {
-                has_chunking: self.offered.chunking,
-                ..BackendExtensions::default()
-            },
-            ..Welcome::default()
-        };
-        Outcome::Accepted(welcome, Default::default())
     }
 
     fn log_in(&mut self, talk: &mut Talk) {
@@ -200,8 +120,23 @@ impl Submission {
     }
 }
 
+impl Submission {
+    fn accepted(&mut self, talk: &Talk, text: &[u8]) -> Outcome {
+        let welcome = Welcome {
+            before: std::mem::take(&mut self.before),
+            text: text.to_vec(),
+            extensions: BackendExtensions {
+                has_chunking: talk.backend.capabilities.has("CHUNKING"),
+                ..BackendExtensions::default()
+            },
+            ..Welcome::default()
+        };
+        Outcome::Accepted(welcome, Default::default())
+    }
+}
+
 /// What the backend takes of what there is to tell, in Dovecot's order.
-fn fields(talk: &Talk, wanted: &[String], needs_no_login: bool) -> Vec<String> {
+fn fields(talk: &Talk, needs_no_login: bool) -> Vec<String> {
     if talk.quirks.is_stranger {
         return Vec::new();
     }
@@ -231,8 +166,16 @@ fn fields(talk: &Talk, wanted: &[String], needs_no_login: bool) -> Vec<String> {
         ("CLIENT-TRANSPORT", origin.transport().to_owned()),
         ("FORWARD", talk.forwarded()),
     ];
+    let wanted = talk
+        .backend
+        .capabilities
+        .value("XCLIENT")
+        .unwrap_or_default();
     let is_wanted = |(name, value): &(&str, String)| {
-        !value.is_empty() && wanted.iter().any(|wanted| wanted == name)
+        !value.is_empty()
+            && wanted
+                .split(u8::is_ascii_whitespace)
+                .any(|it| is_one_of(it, &[name]))
     };
     let known = all.into_iter().filter(is_wanted);
     known
@@ -284,7 +227,7 @@ fn refused(reply: Reply<'_>) -> Outcome {
             code: [reply.code, enhanced].join(&b' ').trim_ascii_end().to_vec(),
             text: text.to_vec(),
         },
-        _ => return Outcome::failed(format!("unexpected: {}", shown(reply.code))),
+        _ => return Outcome::unexpected(reply.code),
     };
     Outcome::Refused(refusal, reply.text.to_vec())
 }

@@ -3,6 +3,77 @@
 pub mod back;
 pub mod front;
 
+use std::time::Duration;
+
+use crate::LastWord;
+use crate::backend_dialogue::{
+    Awaited, BackendSyntax, Capabilities, CapabilitySource, CheckCommand, Response,
+};
+use crate::denial::other;
+use crate::protocol::Descriptor;
+use crate::scanner::Framing;
+
+pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
+    service: "submission",
+    process: "submission-login",
+    greet: |talk| Box::new(front::Submission::greet(talk)),
+    login: || Box::new(back::Submission::default()),
+    advertised: &[
+        "8BITMIME",
+        "BINARYMIME",
+        "BURL",
+        "CHUNKING",
+        "DSN",
+        "ENHANCEDSTATUSCODES",
+        "PIPELINING",
+        "SIZE",
+        "SMTPUTF8",
+    ],
+    usual_features: &[("ENHANCEDSTATUSCODES", ""), ("PIPELINING", "")],
+    full: "421 4.3.2 Too many connections. Try again later.\r\n",
+    refusal_code: |_, _| b"535 5.7.8",
+    limit_code: b"454 4.7.0",
+    referral: |user, place, _| other(b"550 5.2.900", &[user, b"@", place, b" Referral"].concat()),
+    framing: |backend| Framing::smtp(backend.has_chunking),
+    forbidden: &[],
+    last_word: |line| LastWord::answer_if(Reply::of(line).is_some_and(|reply| reply.is_last)),
+    // The message comes after an answer.
+    pause: Duration::from_secs(5),
+};
+
+pub(crate) static SYNTAX: BackendSyntax = SMTP;
+
+/// LMTP shares most of it.
+pub(crate) const SMTP: BackendSyntax = BackendSyntax {
+    name: "submission",
+    port: 587,
+    tls_port: Some(465),
+    capabilities: CapabilitySource::Hello("EHLO"),
+    mechanism_prefix: "AUTH ",
+    starttls: "STARTTLS",
+    logout: "QUIT",
+    parse,
+    check: CheckCommand::noop,
+    trust_query: None,
+};
+
+fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Response {
+    let Some(reply) = Reply::of(line) else {
+        return Response::Unexpected;
+    };
+    if awaited == Awaited::Capabilities && reply.code == b"250" {
+        capabilities.add(&[reply.text.trim_ascii()]);
+    }
+    match (awaited, reply.code) {
+        _ if !reply.is_last => Response::Pending,
+        (Awaited::Greeting | Awaited::StartTls, b"220")
+        | (Awaited::Capabilities, b"250")
+        | (Awaited::Noop, [b'2', ..]) => Response::Ok,
+        (Awaited::StartTls, _) => Response::Refused,
+        _ => Response::Unexpected,
+    }
+}
+
 /// One line of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reply<'a> {

@@ -16,9 +16,10 @@ use crate::backend_link::BackendLink;
 use crate::login_turns::Progress;
 use crate::placement::{Claimed, UserBackend};
 use crate::token::Token;
+use crate::upstream::{ProxyHeader, Upstream};
 use homing_core::UserKey;
+use homing_net::TlsErrorKind;
 use homing_net::tcp::{self, has_closed};
-use homing_net::{Stream, Tls};
 use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse};
 
 impl Conn {
@@ -152,6 +153,7 @@ impl Conn {
     pub(super) fn dial(&mut self, place: Destination, context: &mut SessionContext<'_>) {
         let until = context.now.after(CONNECT_TIMEOUT);
         let is_narrow = self.starts_narrow();
+        let token = Token::Backend(self.key());
         let Stage::Login(login) = &mut self.stage else {
             return;
         };
@@ -174,15 +176,10 @@ impl Conn {
             if context.placement.permit().is_lease() {
                 tcp::set_send_limit(fd.as_fd(), FENCED_SEND_LIMIT);
             }
-            context.io.dial(
-                fd,
-                place.address,
-                until,
-                Token::Backend(self.key as usize).into(),
-            )
+            Upstream::dial(fd, place.address, until, token.into(), context.io)
         });
         match dialled {
-            Ok(sock) => self.backend = Some(Stream::new(sock)),
+            Ok(upstream) => self.backend = Some(upstream),
             Err(error) => {
                 let why = format!("connection failed: {error}");
                 self.backend_lost(why, Trouble::Connection, context);
@@ -194,10 +191,8 @@ impl Conn {
     pub fn connected(&mut self, context: &mut SessionContext<'_>) {
         if let (Stage::Login(login), Some(backend)) = (&mut self.stage, &mut self.backend) {
             let origin = login.session.origin();
-            let client = (origin.client, origin.local);
-            if let Some(header) = self.service.link.header(Some(client)) {
-                backend.send(header, context.io);
-            }
+            let header = ProxyHeader::Client(origin.client, origin.local);
+            backend.connected(self.service.link.header(header), context.io);
             let route = login.session.route();
             match route.is_some_and(|route| route.tls == RouteTls::Implicit) {
                 // The session goes on when it has begun.
@@ -223,15 +218,12 @@ impl Conn {
             .or_else(|| pool?.host_name(ip))
             .or_else(|| link.name(context.placement.host_name(ip)));
         let tls = match route.is_some_and(|route| route.any_cert) {
-            true => BackendLink::tls_by_any(ip, host.as_deref()),
-            false => link.tls(ip, host.as_deref()),
+            true => BackendLink::tls_by_any(ip, host),
+            false => link.tls(ip, host),
         };
-        match tls {
-            Ok(connection) => {
-                backend.begin_tls(Tls::new(connection), context.io);
-                login.handshakes[Side::Backend as usize] = Some(Handshake::default());
-            }
-            Err(why) => self.backend_lost(why, Trouble::Other, context),
+        match backend.start_tls(tls, context.io) {
+            Ok(()) => login.handshakes[Side::Backend as usize] = Some(Handshake::default()),
+            Err(why) => self.backend_lost(why.into(), Trouble::Other, context),
         }
     }
 
@@ -240,21 +232,19 @@ impl Conn {
         let (Stage::Login(login), Some(backend)) = (&mut self.stage, &mut self.backend) else {
             return;
         };
-        let opened = match kept {
-            Some(bytes) => backend.open_kept(bytes, context.io),
-            None => backend.open(context.io),
-        };
+        let input = backend.receive(kept, context.io);
         let handshake = &mut login.handshakes[Side::Backend as usize];
-        if handshake.take_if(|_| backend.is_ready()).is_some() {
+        if input.is_secured {
+            *handshake = None;
             if let Some(address) = login.session.backend() {
                 context.placement.secured.note(address);
             }
             login.session.backend_secured();
         }
-        match opened {
+        match input.plain {
             Ok(plain) if plain.is_empty() => {}
             Ok(plain) => login.session.from_backend(&plain, since(context.now)),
-            Err(fault) if fault.is_distrust => {
+            Err(fault) if fault.kind() == TlsErrorKind::UntrustedPeer => {
                 *handshake = None;
                 login
                     .session

@@ -78,7 +78,7 @@ impl Conn {
         };
         let ends = [
             Some(&self.client).filter(|_| client),
-            self.backend.as_ref().filter(|_| backend),
+            self.backend.as_deref().filter(|_| backend),
         ];
         for end in ends.into_iter().flatten() {
             match is_short {
@@ -184,7 +184,7 @@ impl Conn {
     }
 
     fn ends(&self) -> impl Iterator<Item = &Stream> {
-        [&self.client].into_iter().chain(&self.backend)
+        [&self.client].into_iter().chain(self.backend.as_deref())
     }
 
     /// Bytes sent both ways, modulo 2^32.

@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_mail::Secret;
-use homing_net::TlsFault;
+use homing_net::TlsError;
 
-use super::handshake::Handshake;
+use super::handshake::{Handshake, HandshakeFailure};
 use super::{Conn, Login, SessionContext, Side, Stage, since};
-use crate::counts::CLOSED;
 use crate::listeners::Message;
 use crate::penalties::TurnAnswer;
 
@@ -16,7 +15,7 @@ impl Conn {
     /// The client has sent something, and this is what TLS has made of it.
     pub(super) fn client_says(
         &mut self,
-        opened: Result<Secret, TlsFault>,
+        opened: Result<Secret, TlsError>,
         context: &mut SessionContext<'_>,
     ) {
         let key = self.key();
@@ -31,7 +30,7 @@ impl Conn {
             }
             Ok(plain) => self.feed_session(&plain, context),
             Err(why) => {
-                self.handshake_failed(&why.to_string(), context);
+                self.handshake_failed(&why.into(), context);
                 self.client_lost(context);
             }
         }
@@ -75,7 +74,7 @@ impl Conn {
         login.session.client_lost(since(context.now));
         // Some clients close without an alert if they dislike the certificate.
         if handshake.is_some() && login.offered.is_some() {
-            self.handshake_failed(CLOSED, context);
+            self.handshake_failed(&HandshakeFailure::Closed, context);
         }
         if handshake.as_ref().is_some_and(Handshake::awaits_hello) {
             self.end_before_tls(context);

@@ -5,15 +5,43 @@ use std::mem::take;
 use homing_mail::Secret;
 use homing_mail::hello::{HelloProgress, HelloScanner, MAX_HELLO_BYTES, groups, newest_version};
 use homing_mail::log::elements;
-use homing_net::Tls;
 use homing_net::tcp::has_closed;
+use homing_net::{Tls, TlsError, TlsErrorKind};
 use homing_wire::wiping::append;
 use rustls::ServerConnection;
 
 use super::{Conn, SessionContext, Side, Stage, since};
 
-/// Why a handshake fails that would take more memory than any client needs.
-const TOO_LONG: &str = "the TLS handshake has a message of more than 16 KB";
+/// Why TLS with a client has not come about. The message is for the log.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HandshakeFailure {
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// It would take more memory than any client needs.
+    #[error("the TLS handshake has a message of more than 16 KB")]
+    TooLong,
+    #[error("commands in clear text behind STARTTLS")]
+    ClearText,
+    /// The client has sent no alert.
+    #[error("the reader has closed the connection during the TLS handshake")]
+    Closed,
+}
+
+impl HandshakeFailure {
+    /// The label `reason` of `homing_mail_tls_failures_total`.
+    fn reason(&self) -> &'static str {
+        match self {
+            HandshakeFailure::Tls(error) => match error.kind() {
+                TlsErrorKind::Incompatible => "version",
+                TlsErrorKind::CertificateRejected => "certificate",
+                TlsErrorKind::NotTls => "no_tls",
+                TlsErrorKind::UntrustedPeer | TlsErrorKind::Other => "other",
+            },
+            HandshakeFailure::TooLong | HandshakeFailure::ClearText => "other",
+            HandshakeFailure::Closed => "closed",
+        }
+    }
+}
 
 /// A handshake that is under way.
 #[derive(Default)]
@@ -60,7 +88,9 @@ impl Conn {
         }
         match progress {
             Some(HelloProgress::Partial) => {}
-            Some(HelloProgress::TooLong) => self.refuse_handshake(TOO_LONG, context),
+            Some(HelloProgress::TooLong) => {
+                self.refuse_handshake(&HandshakeFailure::TooLong, context)
+            }
             Some(HelloProgress::Whole) | None => {
                 handshake.is_queued = true;
                 context.handshakes.push(key, progress.is_some());
@@ -107,7 +137,7 @@ impl Conn {
                 self.client.begin_tls(Tls::new(tls), context.io);
                 self.continue_handshake(hello, context);
             }
-            Err(error) => self.refuse_handshake(&error.to_string(), context),
+            Err(error) => self.refuse_handshake(&TlsError::Setup(error.into()).into(), context),
         }
     }
 
@@ -127,12 +157,12 @@ impl Conn {
             .as_ref()
             .is_some_and(|it| it.later > MAX_HELLO_BYTES)
         {
-            return self.refuse_handshake(TOO_LONG, context);
+            return self.refuse_handshake(&HandshakeFailure::TooLong, context);
         }
         self.client_says(opened, context);
     }
 
-    fn refuse_handshake(&mut self, why: &str, context: &mut SessionContext<'_>) {
+    fn refuse_handshake(&mut self, why: &HandshakeFailure, context: &mut SessionContext<'_>) {
         self.handshake_failed(why, context);
         self.end_before_tls(context);
     }
@@ -147,14 +177,18 @@ impl Conn {
     }
 
     /// Logs and counts that TLS with the client has not come about.
-    pub(super) fn handshake_failed(&mut self, why: &str, context: &SessionContext<'_>) {
+    pub(super) fn handshake_failed(
+        &mut self,
+        why: &HandshakeFailure,
+        context: &SessionContext<'_>,
+    ) {
         let Stage::Login(login) = &mut self.stage else {
             return;
         };
         login.handshakes[Side::Client as usize] = None;
         let protocol = self.service.policy.protocol;
         let counts = context.placement.sessions.counts();
-        counts.handshake(protocol, login.offered, why);
+        counts.handshake(protocol, login.offered, why.reason());
         let name = protocol.process_name();
         let offered = login.offered.unwrap_or("no TLS");
         let who = elements(login.session.credentials(), login.session.origin());
@@ -162,4 +196,29 @@ impl Conn {
             "{name}: Login aborted: {why}, the reader offers {offered} (tls_handshake_not_finished): {who}"
         );
     }
+}
+
+#[test]
+fn each_failure_has_the_reason_that_metrics_document() {
+    use rustls::{
+        AlertDescription as Alert, Error, InvalidMessage, PeerIncompatible, PeerMisbehaved,
+    };
+    for (error, expected) in [
+        (PeerIncompatible::Tls12NotOffered.into(), "version"),
+        (Error::AlertReceived(Alert::ProtocolVersion), "version"),
+        (Error::AlertReceived(Alert::UnknownCA), "certificate"),
+        (
+            Error::AlertReceived(Alert::CertificateUnknown),
+            "certificate",
+        ),
+        (Error::AlertReceived(Alert::BadCertificate), "certificate"),
+        (InvalidMessage::InvalidContentType.into(), "no_tls"),
+        (Error::AlertReceived(Alert::InternalError), "other"),
+        (PeerMisbehaved::TooMuchEarlyDataReceived.into(), "other"),
+        (Error::General("incompatible Certificate".into()), "other"),
+    ] {
+        let failure = HandshakeFailure::from(TlsError::Protocol(Box::new(error)));
+        assert_eq!(failure.reason(), expected, "{failure}");
+    }
+    assert_eq!(HandshakeFailure::Closed.reason(), "closed");
 }

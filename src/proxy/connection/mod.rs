@@ -29,7 +29,7 @@ use self::buffers::Buffers;
 use self::closing::{Closing, untaken};
 use self::delivery::DeliveryWatch;
 use self::ending::{ClientFlow, MOVED_IN_STALL};
-use self::handshake::Handshake;
+use self::handshake::{Handshake, HandshakeFailure};
 use self::relay::Relay;
 use super::Service;
 use super::budget::Budget;
@@ -43,6 +43,7 @@ use super::placement::PlaceCheck;
 use super::registry::SessionGuard;
 use super::report::report;
 use super::token::Token;
+use super::upstream::Upstream;
 use homing_core::{Mono, UserKey};
 use homing_net::driver::Driver;
 use homing_net::{Stream, tcp};
@@ -127,7 +128,7 @@ pub(super) struct Conn {
     has_finished: bool,
     /// Nothing more reaches it either.
     is_gone: bool,
-    backend: Option<Stream>,
+    backend: Option<Upstream>,
     buffers: Buffers,
     delivery: DeliveryWatch,
     stage: Stage,
@@ -304,7 +305,7 @@ impl Conn {
         }
         let from = match side {
             Side::Client => Some(&self.client),
-            Side::Backend => self.backend.as_ref(),
+            Side::Backend => self.backend.as_deref(),
         };
         if from.is_some_and(Stream::has_finished) {
             self.ended(side, None, context);
@@ -450,7 +451,7 @@ impl Conn {
         match action {
             // What came behind STARTTLS in one packet came in clear text: no reader of good will does that.
             Action::ClientTls(behind) if !behind.is_empty() => {
-                self.handshake_failed("commands in clear text behind STARTTLS", context);
+                self.handshake_failed(&HandshakeFailure::ClearText, context);
                 self.stage = Stage::Over;
             }
             Action::ClientTls(_) => {

@@ -7,14 +7,6 @@ use super::listeners::{DisabledService, Found, ListenerPlace, addresses, place};
 use super::{Import, NoteKind};
 use crate::ListenerKind;
 
-/// What Dovecot calls a protocol, and what it is here.
-const PROTOCOLS: [(&str, &str); 4] = [
-    ("imap", "imap"),
-    ("pop3", "pop3"),
-    ("sieve", "managesieve"),
-    ("submission", "submission"),
-];
-
 /// Whether login processes run with a configuration.
 pub(super) fn has_logins(root: &Section) -> bool {
     let is_login = |service: &Section| {
@@ -29,18 +21,9 @@ pub(super) fn import(import: &mut Import<'_>) -> Vec<Found> {
     let served = import.root.find("protocols").map(|set| set.value);
     let served = served.unwrap_or_else(|| "imap pop3".to_owned());
     let mut found = Vec::new();
-    for (theirs, ours) in PROTOCOLS {
-        if !served.split([' ', ',']).any(|it| it == theirs) {
-            continue;
-        }
-        match Protocol::of(ours) {
-            Some(protocol) => found.extend(of_protocol(import, theirs, protocol)),
-            None => {
-                let text = format!(
-                    "protocols: {theirs}: Homing has no such listener, Dovecot goes on serving it"
-                );
-                import.note(NoteKind::Dropped, text);
-            }
+    for protocol in Protocol::ALL {
+        if served.split([' ', ',']).any(|it| it == protocol.service()) {
+            found.extend(of_protocol(import, protocol.service(), protocol));
         }
     }
     found

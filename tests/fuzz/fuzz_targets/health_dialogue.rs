@@ -1,11 +1,9 @@
-//! Any words of a backend to a probe, in any pieces: no panic, nothing after the end, and the password leaves only
-//! where the protocol asks for it.
+//! Any words of a backend to a health check, in any pieces: no panic, few commands, and a failure fits one line.
 
 #![no_main]
 
-use std::sync::Arc;
-
-use homing_mail::health_check::{Act, Dialogue, Protocol};
+use homing_mail::backend_dialogue::{Inquiry, Progress};
+use homing_mail::health_check::{HealthDialogue, Protocol};
 use homing_mail::sasl::{Credentials, Mechanism};
 use libfuzzer_sys::fuzz_target;
 
@@ -30,27 +28,21 @@ fuzz_target!(|data: &[u8]| {
         Mechanism::Login
     };
     let may_login = matches!(protocol, Protocol::Imap | Protocol::Pop3) && choice & 8 != 0;
-    let login = may_login
-        .then(|| Credentials::of_password(mechanism, b"", b"u\"\\", b"p\"\\").map(Arc::new));
-    let mut dialogue = Dialogue::new(protocol, choice & 16 != 0, login.flatten());
-    let mut acts = Vec::from_iter(dialogue.connected());
+    let login = Credentials::of_password(mechanism, b"", b"u\"\\", b"p\"\\").filter(|_| may_login);
+    let mut dialogue = HealthDialogue::new(protocol, choice & 16 != 0, login.as_ref());
     for piece in rest.split(|byte| *byte == 255) {
-        let done = acts.iter().any(|act| matches!(act, Act::Done(_)));
         match dialogue.receive(piece) {
-            Ok(more) => {
-                assert!(!done || more.is_empty());
-                let secure = more.contains(&Act::StartTls);
-                acts.extend(more);
-                if secure {
-                    acts.extend(dialogue.secured());
-                }
-            }
-            Err(why) => {
+            Ok(Progress::Pending) => {}
+            Ok(Progress::StartTls) => dialogue.secured(),
+            Ok(Progress::Done(())) => break,
+            Err(error) => {
+                let why = dialogue.explain(&error);
                 assert!(!why.contains('\n') && why.len() < 1000);
                 break;
             }
         }
     }
-    let sends = |act: &&Act| matches!(act, Act::Send(_));
-    assert!(acts.iter().filter(sends).count() < 8, "a dialogue is short");
+    let output = dialogue.take_output();
+    let lines = output.iter().filter(|byte| **byte == b'\n').count();
+    assert!(lines < 9, "a dialogue is short");
 });

@@ -1,0 +1,67 @@
+//! What a backend has said that it offers.
+
+use crate::text::split_word;
+
+/// Room for the list of a usual backend, so that one allocation is enough.
+const USUAL_LIST: usize = 512;
+
+/// The latest list of a backend, in its order and spelling. Names are compared in any letter case.
+#[derive(Debug, Default)]
+pub(crate) struct Capabilities {
+    /// `NAME` or `NAME value`, each behind an LF.
+    entries: Vec<u8>,
+    /// The backend has begun a list, which may be empty.
+    pub is_listed: bool,
+    /// Its greeting names Dovecot.
+    pub greets_as_dovecot: bool,
+    /// Its greeting offers XCLIENT outside the list.
+    pub greets_with_xclient: bool,
+}
+
+impl Capabilities {
+    /// Forgets the list. What is known of the greeting stays.
+    pub fn clear(&mut self) {
+        self.entries.clear();
+        self.is_listed = false;
+    }
+
+    /// Adds one capability: its name, and its value behind a blank. No part has an LF.
+    pub fn add(&mut self, parts: &[&[u8]]) {
+        if self.entries.is_empty() {
+            self.entries.reserve(USUAL_LIST);
+        }
+        self.entries.push(b'\n');
+        parts
+            .iter()
+            .for_each(|part| self.entries.extend_from_slice(part));
+        self.is_listed = true;
+    }
+
+    /// Replaces the list by names that stand between blanks.
+    pub fn replace(&mut self, names: &[u8]) {
+        self.clear();
+        names
+            .split(|&byte| byte == b' ')
+            .for_each(|name| self.add(&[name]));
+    }
+
+    /// Each capability with its value.
+    pub fn entries(&self) -> impl Iterator<Item = &[u8]> {
+        self.entries.split(|&byte| byte == b'\n').skip(1)
+    }
+
+    /// What stands behind a name. `None`: the backend does not offer it.
+    pub fn value(&self, name: &str) -> Option<&[u8]> {
+        self.entries().find_map(|entry| {
+            let (start, rest) = entry.split_at_checked(name.len())?;
+            let (more, value) = start
+                .eq_ignore_ascii_case(name.as_bytes())
+                .then(|| split_word(rest))?;
+            more.is_empty().then(|| value.unwrap_or_default())
+        })
+    }
+
+    pub fn has(&self, name: &str) -> bool {
+        self.value(name).is_some()
+    }
+}

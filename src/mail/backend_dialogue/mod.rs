@@ -1,0 +1,343 @@
+//! The one dialogue that greets a backend, reads its capabilities and negotiates STARTTLS.
+//!
+//! A login, a capability probe and a health check each own one, and go on when it is ready. It also bounds what a
+//! backend may say, and writes every line that goes there.
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `syntax` | what a protocol tells the dialogue |
+//! | `capabilities` | the backend's list |
+
+mod capabilities;
+mod syntax;
+
+use std::sync::Arc;
+
+pub(crate) use capabilities::Capabilities;
+pub use syntax::{Awaited, Response};
+pub(crate) use syntax::{BackendSyntax, CapabilitySource, CheckCommand};
+
+use crate::Secret;
+use crate::dialogue::backend::StartTls;
+use crate::input::Input;
+use crate::origin::Origin;
+use crate::outbound::{LineEnd, UnsafeLine, write_line};
+use crate::text::{names_dovecot, shown};
+
+/// Longest line of a backend. Some have long lists of capabilities.
+pub(crate) const MAX_LINE: usize = 8192;
+/// Most bytes of a backend in one dialogue. What a login passes on to its client is a part of them.
+pub(crate) const MAX_DIALOGUE: usize = 64 * 1024;
+
+/// Why a dialogue with a backend cannot go on.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DialogueError {
+    /// The backend has sent something else than the awaited response.
+    #[error("{}", shown(line))]
+    Response {
+        /// What was due.
+        awaited: Awaited,
+        /// What the line means.
+        response: Response,
+        /// The line, without its end.
+        line: Secret,
+    },
+    /// TLS is required, and the backend does not offer it.
+    #[error(
+        "it offers no TLS and gets no password: it has had TLS before, or ssl_client_ca_file is set. If that is meant, \
+         add it to mail_backends_without_tls"
+    )]
+    NoTls,
+    /// Bytes in clear text follow the answer to STARTTLS. They would be taken for a part of what TLS protects.
+    #[error("it goes on in plain after its answer to STARTTLS")]
+    ClearText,
+    /// A line exceeds the limit.
+    #[error("a line of more than {MAX_LINE} bytes")]
+    LineTooLong,
+    /// All lines together exceed the limit.
+    #[error("more than {MAX_DIALOGUE} bytes")]
+    Flood,
+    /// A command was not sent.
+    #[error(transparent)]
+    UnsafeLine(#[from] UnsafeLine),
+}
+
+/// A dialogue that asks a backend something and then logs out: a health check or a capability probe.
+pub trait Inquiry {
+    /// What it finds out.
+    type Answer;
+
+    /// Takes what the backend has sent. It is also called without bytes, whenever the connection becomes usable.
+    ///
+    /// # Errors
+    /// The backend does not speak as it should. The inquiry is over.
+    fn receive(&mut self, bytes: &[u8]) -> Result<Progress<Self::Answer>, DialogueError>;
+
+    /// The TLS handshake is done.
+    fn secured(&mut self);
+
+    /// Bytes for the backend. They may hold a password.
+    fn take_output(&mut self) -> Secret;
+}
+
+/// What the driver of an [`Inquiry`] does, after it has sent the output.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Progress<T> {
+    /// Wait for more bytes.
+    Pending,
+    /// Begin TLS.
+    StartTls,
+    /// Close the connection.
+    Done(T),
+}
+
+/// Who talks to the backend. That decides which capabilities are asked for, and which responses are tolerated.
+#[derive(Debug)]
+pub(crate) enum Purpose {
+    /// Asks only for what it needs, since a client waits.
+    Login(Arc<Origin>),
+    /// Always asks, and again after STARTTLS.
+    CapabilityProbe,
+    /// Asks only where the protocol demands it. It sends STARTTLS without an offer.
+    HealthCheck,
+}
+
+/// What the owner of a [`BackendDialogue`] has to act on.
+#[derive(Debug)]
+pub(crate) enum Step {
+    /// The greeting and the capabilities are read. Commands that must precede STARTTLS can be sent now.
+    Listed,
+    /// Send the output, begin TLS, and call [`BackendDialogue::secured`].
+    StartTls,
+    /// The backend waits for the owner's next command.
+    Ready,
+    /// A line that the dialogue does not wait for, without its end.
+    Line(Secret),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Awaiting(Awaited),
+    /// STARTTLS is decided next.
+    Listed,
+    Handshake,
+    /// Lines go to the owner.
+    Open,
+}
+
+/// Our side of a connection to a backend: bytes in, [`Step`]s and bytes out.
+#[derive(Debug)]
+pub(crate) struct BackendDialogue {
+    pub syntax: &'static BackendSyntax,
+    pub capabilities: Capabilities,
+    /// Bytes for the backend. The driver empties and wipes it.
+    pub output: Secret,
+    /// What the backend has sent beyond the last step.
+    pub input: Input,
+    purpose: Purpose,
+    starttls: StartTls,
+    phase: Phase,
+    /// STARTTLS has succeeded.
+    is_secured: bool,
+    /// Bytes of all lines so far.
+    consumed: usize,
+    /// Set by the first line that was refused. Nothing is written after it.
+    unsafe_line: Option<UnsafeLine>,
+}
+
+impl BackendDialogue {
+    /// Waits for the greeting.
+    pub fn new(
+        syntax: &'static BackendSyntax,
+        purpose: Purpose,
+        starttls: StartTls,
+    ) -> BackendDialogue {
+        BackendDialogue {
+            syntax,
+            capabilities: Capabilities::default(),
+            output: Secret::default(),
+            input: Input::default(),
+            purpose,
+            starttls,
+            phase: Phase::Awaiting(Awaited::Greeting),
+            is_secured: false,
+            consumed: 0,
+            unsafe_line: None,
+        }
+    }
+
+    /// Reads [`BackendDialogue::input`] up to the next step. `None`: more must come.
+    ///
+    /// # Errors
+    /// The connection is of no use.
+    pub fn next_step(&mut self) -> Result<Option<Step>, DialogueError> {
+        loop {
+            self.unsafe_line.map_or(Ok(()), Err)?;
+            if self.phase == Phase::Listed && !self.ask_for_tls()? {
+                return Ok(Some(self.enter(Phase::Open, Step::Ready)));
+            }
+            if self.input.exceeds(0, MAX_LINE) {
+                return Err(DialogueError::LineTooLong);
+            }
+            let Some((line, length)) = self.input.peek_line() else {
+                return Ok(None);
+            };
+            // With its end, or empty lines would not count.
+            self.consumed += length;
+            if self.consumed > MAX_DIALOGUE {
+                return Err(DialogueError::Flood);
+            }
+            let awaited = match self.phase {
+                Phase::Awaiting(awaited) => awaited,
+                Phase::Open => return Ok(self.input.take_line().map(Step::Line)),
+                Phase::Listed | Phase::Handshake => return Err(DialogueError::ClearText),
+            };
+            self.capabilities.greets_as_dovecot |=
+                awaited == Awaited::Greeting && names_dovecot(line);
+            let response = (self.syntax.parse)(awaited, line, &mut self.capabilities);
+            let is_complete = match (response, &self.purpose) {
+                (Response::Ok, _) | (Response::Preauthenticated, Purpose::HealthCheck) => true,
+                (Response::Pending, _)
+                | (Response::Unknown, Purpose::Login(_))
+                | (Response::Bye, Purpose::Login(_) | Purpose::CapabilityProbe) => false,
+                _ => {
+                    let line = Secret::new(line.to_vec());
+                    return Err(DialogueError::Response {
+                        awaited,
+                        response,
+                        line,
+                    });
+                }
+            };
+            self.input.discard(length);
+            if is_complete && let Some(step) = self.answered(awaited)? {
+                return Ok(Some(step));
+            }
+        }
+    }
+
+    /// The TLS handshake is done. Nothing follows from it unless it was begun by [`Step::StartTls`].
+    pub fn secured(&mut self) {
+        if self.phase != Phase::Handshake {
+            return;
+        }
+        self.is_secured = true;
+        if matches!(self.syntax.capabilities, CapabilitySource::Greeting) || self.needs_list() {
+            self.ask_for_capabilities();
+        } else {
+            self.phase = Phase::Listed;
+        }
+    }
+
+    /// Whether STARTTLS has succeeded.
+    pub fn is_secured(&self) -> bool {
+        self.is_secured
+    }
+
+    /// The response that is due. `None`: TLS is, or the owner reads the lines.
+    pub fn awaited(&self) -> Option<Awaited> {
+        match self.phase {
+            Phase::Awaiting(awaited) => Some(awaited),
+            _ => None,
+        }
+    }
+
+    /// After [`Step::Listed`]: gives all lines to the owner, and puts off STARTTLS until [`BackendDialogue::resume`].
+    pub fn pause(&mut self) {
+        self.phase = Phase::Open;
+    }
+
+    pub fn resume(&mut self) {
+        self.phase = Phase::Listed;
+    }
+
+    /// Forgets the list and reads a new one. [`Step::Listed`] follows.
+    pub fn ask_for_capabilities(&mut self) {
+        self.capabilities.clear();
+        self.phase = Phase::Awaiting(Awaited::Capabilities);
+        match self.syntax.capabilities {
+            CapabilitySource::Greeting => self.phase = Phase::Awaiting(Awaited::Greeting),
+            CapabilitySource::Command(command) | CapabilitySource::OptionalCommand(command) => {
+                self.say(&[command.as_bytes()]);
+            }
+            CapabilitySource::Hello(command) => {
+                let origin = match &self.purpose {
+                    Purpose::Login(origin) => Some(Arc::clone(origin)),
+                    _ => None,
+                };
+                let name = origin.as_ref().map_or("homing.invalid", |it| &it.hello.own);
+                self.say(&[command.as_bytes(), b" ", name.as_bytes()]);
+            }
+        }
+    }
+
+    /// Sends a command of a health check. [`Step::Ready`] follows its positive response.
+    pub fn command(&mut self, command: &CheckCommand) {
+        self.say(&[&command.line]);
+        self.phase = Phase::Awaiting(command.awaits);
+    }
+
+    /// Writes a line. One with CR, LF or NUL in it fails the next step.
+    pub fn say(&mut self, parts: &[&[u8]]) {
+        if self.unsafe_line.is_none() {
+            self.unsafe_line = write_line(&mut self.output, parts, LineEnd::CrLf).err();
+        }
+    }
+
+    /// Says goodbye. Nobody waits for the answer.
+    pub fn log_out(&mut self) {
+        self.say(&[self.syntax.logout.as_bytes()]);
+    }
+
+    /// The name of the command that begins TLS, which is also that of its capability.
+    pub fn starttls_name(&self) -> &'static str {
+        let command = self.syntax.starttls;
+        command.split_once(' ').map_or(command, |(_, name)| name)
+    }
+
+    fn answered(&mut self, awaited: Awaited) -> Result<Option<Step>, DialogueError> {
+        Ok(Some(match awaited {
+            Awaited::Greeting if self.needs_list() => {
+                self.ask_for_capabilities();
+                return Ok(None);
+            }
+            Awaited::Greeting | Awaited::Capabilities => self.enter(Phase::Listed, Step::Listed),
+            Awaited::StartTls if self.input.len() > 0 => return Err(DialogueError::ClearText),
+            Awaited::StartTls => self.enter(Phase::Handshake, Step::StartTls),
+            _ => self.enter(Phase::Open, Step::Ready),
+        }))
+    }
+
+    fn enter(&mut self, phase: Phase, step: Step) -> Step {
+        self.phase = phase;
+        step
+    }
+
+    /// Whether a command must ask for the capabilities, after the greeting or after STARTTLS.
+    fn needs_list(&self) -> bool {
+        match (self.syntax.capabilities, &self.purpose) {
+            (CapabilitySource::Greeting, _) => false,
+            (CapabilitySource::Hello(_), _) | (_, Purpose::CapabilityProbe) => true,
+            (_, Purpose::HealthCheck) => false,
+            _ if self.is_secured || self.capabilities.is_listed => false,
+            (CapabilitySource::Command(_), _) => true,
+            (CapabilitySource::OptionalCommand(_), _) => self.starttls != StartTls::Never,
+        }
+    }
+
+    /// Sends STARTTLS if it is due, and returns whether it was.
+    fn ask_for_tls(&mut self) -> Result<bool, DialogueError> {
+        if self.is_secured || self.starttls == StartTls::Never {
+            return Ok(false);
+        }
+        let asks = matches!(self.purpose, Purpose::HealthCheck)
+            || self.capabilities.has(self.starttls_name());
+        if asks {
+            self.say(&[self.syntax.starttls.as_bytes()]);
+            self.phase = Phase::Awaiting(Awaited::StartTls);
+        } else if self.starttls == StartTls::Required {
+            return Err(DialogueError::NoTls);
+        }
+        Ok(asks)
+    }
+}

@@ -1,0 +1,113 @@
+//! What a protocol tells [`BackendDialogue`](super::BackendDialogue) about its commands and responses.
+
+use super::Capabilities;
+use crate::Secret;
+use crate::capability_probe::TrustQuery;
+use crate::sasl::Credentials;
+
+/// How one protocol is spoken to a backend. Commands have their tag, and no line end.
+#[derive(Debug)]
+pub(crate) struct BackendSyntax {
+    /// As in settings, logs and metrics.
+    pub name: &'static str,
+    /// The usual port without TLS from the first byte.
+    pub port: u16,
+    /// The usual port with it.
+    pub tls_port: Option<u16>,
+    pub capabilities: CapabilitySource,
+    /// What stands before SASL mechanisms in a capability.
+    pub mechanism_prefix: &'static str,
+    pub starttls: &'static str,
+    pub logout: &'static str,
+    /// Judges one line, and notes the capabilities in it.
+    pub parse: fn(Awaited, &[u8], &mut Capabilities) -> Response,
+    /// The commands of a health check, with a login if there are credentials.
+    pub check: fn(Option<&Credentials>) -> Vec<CheckCommand>,
+    /// `None`: a backend that trusts the proxy offers XCLIENT.
+    pub trust_query: Option<TrustQuery>,
+}
+
+/// How a backend comes to list its capabilities.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CapabilitySource {
+    /// They are its greeting, which it repeats after STARTTLS.
+    Greeting,
+    /// They answer this command. Every client must send it, with its name, and again after STARTTLS.
+    Hello(&'static str),
+    /// They answer this command. A login needs them.
+    Command(&'static str),
+    /// They answer this command. A login needs them only to find STARTTLS.
+    OptionalCommand(&'static str),
+}
+
+/// The response that a dialogue waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Awaited {
+    /// The greeting.
+    Greeting,
+    /// The list of capabilities.
+    Capabilities,
+    /// The answer to STARTTLS.
+    StartTls,
+    /// The answer to NOOP.
+    Noop,
+    /// The request for credentials.
+    Challenge,
+    /// The answer to a login command.
+    Login,
+    /// The answer to the command that opens INBOX.
+    Inbox,
+}
+
+/// What one line of a backend means for the awaited response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Response {
+    /// The response goes on.
+    Pending,
+    /// It is complete and positive.
+    Ok,
+    /// It is complete and negative.
+    Refused,
+    /// The line cannot stand here.
+    Unexpected,
+    /// A positive answer where a challenge was due.
+    Premature,
+    /// A line of a list that is not understood. A login skips it.
+    Unknown,
+    /// The backend announces that it will close. Only a health check does not wait for that.
+    Bye,
+    /// The greeting says that a user is logged in already. Only a health check goes on.
+    Preauthenticated,
+}
+
+impl Response {
+    /// The end of a response.
+    pub(crate) fn complete(is_positive: bool) -> Response {
+        if is_positive {
+            Response::Ok
+        } else {
+            Response::Refused
+        }
+    }
+}
+
+/// One command of a health check. It may hold a password.
+#[derive(Debug)]
+pub(crate) struct CheckCommand {
+    pub line: Secret,
+    pub awaits: Awaited,
+}
+
+impl CheckCommand {
+    pub fn new(parts: &[&[u8]], awaits: Awaited) -> CheckCommand {
+        CheckCommand {
+            line: Secret::new(parts.concat()),
+            awaits,
+        }
+    }
+
+    /// The check of a protocol without tags, if it has no login.
+    pub fn noop(_: Option<&Credentials>) -> Vec<CheckCommand> {
+        vec![CheckCommand::new(&[b"NOOP"], Awaited::Noop)]
+    }
+}

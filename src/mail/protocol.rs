@@ -1,0 +1,170 @@
+//! The list of protocols. Each has a folder, which supplies all that is special to it.
+
+use std::time::Duration;
+
+use crate::backend_dialogue::BackendSyntax;
+use crate::dialogue::{BackendExtensions, backend, reader};
+use crate::scanner::Framing;
+use crate::{LastWord, Refusal};
+
+/// Makes both enums from one list. A served protocol's folder has a `DESCRIPTOR`, and every folder has a `SYNTAX`.
+macro_rules! protocols {
+    (served { $($served:ident: $folder:ident,)* } checked_only { $($checked:ident: $checked_folder:ident,)* }) => {
+        /// A protocol in which the proxy serves clients.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+        pub enum Protocol {
+            $(#[doc = concat!("`", stringify!($folder), "`")] $served,)*
+        }
+
+        impl Protocol {
+            /// Every protocol; each stands at its own number.
+            pub const ALL: [Protocol; [$(Protocol::$served),*].len()] = [$(Protocol::$served),*];
+
+            pub(crate) fn descriptor(self) -> &'static Descriptor {
+                match self {
+                    $(Protocol::$served => &crate::$folder::DESCRIPTOR,)*
+                }
+            }
+
+            pub(crate) fn syntax(self) -> &'static BackendSyntax {
+                match self {
+                    $(Protocol::$served => &crate::$folder::SYNTAX,)*
+                }
+            }
+        }
+
+        /// What a health check speaks.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum CheckProtocol {
+            /// Nothing: a connection is enough.
+            Tcp,
+            $(#[doc = concat!("`", stringify!($folder), "`")] $served,)*
+            $(#[doc = concat!("`", stringify!($checked_folder), "`")] $checked,)*
+        }
+
+        impl CheckProtocol {
+            /// Every protocol of health checks.
+            pub const ALL: &[CheckProtocol] = &[CheckProtocol::Tcp, $(CheckProtocol::$served,)* $(CheckProtocol::$checked,)*];
+
+            pub(crate) fn syntax(self) -> Option<&'static BackendSyntax> {
+                match self {
+                    CheckProtocol::Tcp => None,
+                    $(CheckProtocol::$served => Some(&crate::$folder::SYNTAX),)*
+                    $(CheckProtocol::$checked => Some(&crate::$checked_folder::SYNTAX),)*
+                }
+            }
+        }
+    };
+}
+
+protocols! {
+    served {
+        Imap: imap,
+        Pop3: pop3,
+        ManageSieve: managesieve,
+        Submission: submission,
+    }
+    checked_only {
+        Lmtp: lmtp,
+    }
+}
+
+/// What the proxy needs to serve the clients of one protocol.
+pub(crate) struct Descriptor {
+    /// As Dovecot's auth calls the protocol.
+    pub service: &'static str,
+    /// As Dovecot calls its login processes.
+    pub process: &'static str,
+    /// Greets a client, and returns the dialogue up to its login.
+    pub greet: fn(&mut reader::Talk) -> Box<dyn reader::Dialogue>,
+    /// The login at a backend.
+    pub login: fn() -> Box<dyn backend::Dialogue>,
+    /// The backends' capabilities that clients are told before their login.
+    pub advertised: &'static [&'static str],
+    /// Names and values that clients are told until a backend has answered.
+    pub usual_features: &'static [(&'static str, &'static str)],
+    /// The whole response to a client for which there is no room.
+    pub full: &'static str,
+    /// The response code of a refusal, from IMAP's code and the text.
+    pub refusal_code: fn(&'static [u8], &[u8]) -> &'static [u8],
+    /// The response code for a user with too many sessions.
+    pub limit_code: &'static [u8],
+    /// Sends a user to another server: from the user, `HOST` or `HOST:PORT`, and the reason.
+    pub referral: fn(&[u8], &[u8], &[u8]) -> Refusal,
+    /// How the commands of a session are followed.
+    pub framing: fn(BackendExtensions) -> Framing,
+    /// Commands that end a session, for [`Framing::Commands`]. A backend that starts TLS would hide all later commands.
+    pub forbidden: &'static [&'static str],
+    /// What a whole line of a backend means for the command that is under way.
+    pub last_word: fn(&[u8]) -> LastWord,
+    /// See [`Protocol::pause`].
+    pub pause: Duration,
+}
+
+/// Silence in a session that is to end gently.
+const GENTLE_PAUSE: Duration = Duration::from_secs(2);
+
+impl Protocol {
+    /// As in settings, logs and metrics.
+    pub fn name(self) -> &'static str {
+        self.syntax().name
+    }
+
+    /// As Dovecot's auth calls it.
+    pub fn service(self) -> &'static str {
+        self.descriptor().service
+    }
+
+    /// The protocol of this name.
+    pub fn of(name: &str) -> Option<Protocol> {
+        Protocol::ALL.into_iter().find(|it| it.name() == name)
+    }
+
+    /// As Dovecot calls its login processes.
+    pub fn process_name(self) -> &'static str {
+        self.descriptor().process
+    }
+
+    /// For a client that finds no room: it tries again later, and keeps its password.
+    pub fn full(self) -> &'static str {
+        self.descriptor().full
+    }
+
+    /// The port without TLS from the first byte.
+    pub fn port(self) -> u16 {
+        self.syntax().port
+    }
+
+    /// The port where TLS begins with the first byte; `None`: there is none.
+    pub fn tls_port(self) -> Option<u16> {
+        self.syntax().tls_port
+    }
+
+    /// After a silence of this length nothing is under way in a session: its backend has said the last word.
+    pub fn pause(self) -> Duration {
+        self.descriptor().pause
+    }
+
+    /// The same where there is time: a backend with slow disks may stop for longer between two lines of an answer.
+    pub fn gentle_pause(self) -> Duration {
+        self.pause().max(GENTLE_PAUSE)
+    }
+}
+
+impl CheckProtocol {
+    /// As in settings.
+    pub fn name(self) -> &'static str {
+        self.syntax().map_or("tcp", |syntax| syntax.name)
+    }
+
+    /// The port of a check that names none. `None`: it must name one.
+    pub fn usual_port(self, has_implicit_tls: bool) -> Option<u16> {
+        let syntax = self.syntax()?;
+        Some(
+            syntax
+                .tls_port
+                .filter(|_| has_implicit_tls)
+                .unwrap_or(syntax.port),
+        )
+    }
+}
