@@ -1,12 +1,15 @@
-//! What a client of the admin socket says, and what it is answered (docs/protocol/admin.md).
+//! The operator's requests and their replies, for the command line, HTTP and the admin socket (docs/protocol/admin.md).
 //!
-//! Pure, as `core` is: bytes of a client go in, [`Work`] comes out; what came of it goes in, and bytes
-//! for the client come out. The driver has the sockets, the ring thread and the user table.
+//! Pure, as `core` is. A command becomes [`Work`], and the daemon answers it with a [`Response`]. Only the admin socket
+//! turns these values into lines. The daemon has the sockets, the ring thread and the user table.
 //!
 //! | module | what it is about |
 //! |---|---|
 //! | [`session`] | one client: its lines in order, one command at a time |
-//! | [`work`] | from a command to what to do, and from what came of it to a reply |
+//! | [`requests`] | the typed requests, each with its reply and its route |
+//! | [`released`] | the admin lines that some of these requests had before |
+//! | [`work`] | from a command to what to do |
+//! | [`response`] | what a director answers, as a value and as lines |
 //! | [`rows`] | the rows of lists |
 //! | [`session_count`] | sessions that an order is about to end |
 //! | [`last_order`] | who changed a backend last |
@@ -18,8 +21,7 @@
 //! | [`documents`] | what is told about backends, users and directors in JSON |
 //! | [`http`] | routes, tokens, metrics and the page |
 //!
-//! A command that Dovecot does not know is added to [`homing_wire::admin::Command`], gets its [`Work`],
-//! and is answered like the others: by a reply, by an answer of the ring, or by rows.
+//! A new request goes into [`requests`]. It needs no admin line of its own.
 
 #![forbid(unsafe_code)]
 
@@ -30,12 +32,16 @@ pub mod in_service;
 pub mod last_order;
 pub mod operator;
 pub mod plan;
+pub mod released;
+pub mod requests;
+pub mod response;
 pub mod rows;
 pub mod session;
 pub mod session_count;
 pub mod shares;
 pub mod work;
 
+pub use response::Response;
 pub use rows::UserList;
 pub use session::{Fault, Session};
 pub use session_count::{SessionCount, Uncounted, Whose};

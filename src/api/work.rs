@@ -1,4 +1,4 @@
-//! From a command to what to do, and from what came of it to a reply.
+//! From a command to what to do.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -7,11 +7,11 @@ use std::sync::Arc;
 use homing_mail::name::{Rules, hashed};
 
 use super::Whose;
+use super::requests::{ApiError, ApiRequest};
 use homing_core::UserHash;
-use homing_core::backends::BackendError;
-use homing_core::ring::{Answer, Gently, Order, OrderError, Request, RequestError};
+use homing_core::ring::{Gently, Order, Request};
 use homing_core::user_hash::Template;
-use homing_wire::admin::{self, BanCommand, Command, Presence, Reply, User, Weight};
+use homing_wire::admin::{self, Command, User, Weight};
 use homing_wire::ring::DirectorId;
 
 /// What the commands of a connection are understood by.
@@ -28,7 +28,7 @@ pub struct Context {
 /// What a command asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Work {
-    /// To be asked of the ring; [`super::Session::answer`] is next.
+    /// To be asked of the ring.
     Ask(Request),
     /// HOST-LIST.
     Hosts,
@@ -59,12 +59,12 @@ pub enum Work {
     MailSessions(Option<Vec<u8>>, Option<IpAddr>),
     /// HOMING-MAIL-TRUST.
     MailTrust,
-    /// HOMING-BAN and HOMING-BAN-END, with a reply of one line; HOMING-BAN-LIST, with rows.
-    Bans(BanCommand<'static>),
-    /// HOMING-LEAVE and HOMING-JOIN, with a reply of one line.
-    Presence(Presence),
-    /// HOMING-HEALTH-HOLD if true, else HOMING-HEALTH-RELEASE; a reply of one line is next.
-    Leave(IpAddr, bool),
+    /// A typed request, for its handler.
+    Request(ApiRequest),
+    /// A HOMING-REQUEST that is unknown or malformed. The client gets the error, and stays connected.
+    Reject(ApiError),
+    /// HOMING-HEALTH-HOLD if true, else HOMING-HEALTH-RELEASE.
+    Hold(IpAddr, bool),
     /// HOMING-HISTOGRAMS, of one serving core or of all.
     Histograms(Option<usize>),
     /// HOMING-SESSIONS.
@@ -99,10 +99,11 @@ impl Work {
             Command::MailSessions { user, host } => return Some(mail_sessions(user, host)),
             Command::Confirmations => return Some(Work::Ask(Request::Confirmations)),
             Command::MailTrust => return Some(Work::MailTrust),
-            Command::Bans(command) => return Some(Work::Bans(command.into_owned())),
-            Command::Presence(order) => return Some(Work::Presence(order)),
-            Command::HealthHold(ip) => return Some(Work::Leave(ip, true)),
-            Command::HealthRelease(ip) => return Some(Work::Leave(ip, false)),
+            Command::Bans(command) => return Some(Work::Request(command.into())),
+            Command::Presence(presence) => return Some(Work::Request(presence.into())),
+            Command::Request(json) => return Some(request(&json)),
+            Command::HealthHold(ip) => return Some(Work::Hold(ip, true)),
+            Command::HealthRelease(ip) => return Some(Work::Hold(ip, false)),
             Command::Histograms(core) => return Some(histograms(core)),
             Command::Sessions(whose) => return Some(sessions(whose, context)),
             Command::SessionsLeft => return Some(Work::SessionsLeft),
@@ -141,11 +142,17 @@ impl Work {
                 value,
                 nowait,
             } => {
-                let order = Order::KickAlt(field.into_owned(), value.into_owned());
-                return Some(kick(order, nowait));
+                return Some(kick(Order::KickAlt(field.into(), value.into()), nowait));
             }
         };
         Some(Work::Ask(Request::Order(order)))
+    }
+}
+
+fn request(json: &[u8]) -> Work {
+    match serde_json::from_slice(json) {
+        Ok(request) => Work::Request(request),
+        Err(error) => Work::Reject(ApiError::Invalid(error.to_string())),
     }
 }
 
@@ -195,6 +202,7 @@ fn failures(whose: Option<User<'_>>, context: &Context) -> Work {
 }
 
 fn mail_sessions(user: Option<Cow<'_, [u8]>>, host: Option<IpAddr>) -> Work {
+    let user = user.filter(|name| !name.is_empty());
     Work::MailSessions(user.map(Cow::into_owned), host)
 }
 
@@ -211,37 +219,4 @@ fn kick(order: Order, nowait: bool) -> Work {
         false => Request::Order(order),
         true => Request::KickNoWait(order),
     })
-}
-
-/// Appends the reply to an answer of the ring. Where Dovecot has no reply, the text is ours, and doveadm shows it as it
-/// is.
-pub(super) fn write_answer(answer: &Answer, out: &mut Vec<u8>) {
-    let error = match answer {
-        Answer::Done => return Reply::Ok.write(out),
-        Answer::Unconfirmed(directors) => return admin::write_unconfirmed(directors, out),
-        Answer::Failed(error) => error,
-    };
-    let reply = match error {
-        RequestError::TimedOut => Reply::SyncTimedOut,
-        RequestError::Busy => Reply::TryAgain,
-        RequestError::Order(error) => match error {
-            OrderError::Backend(BackendError::Unknown(_))
-            | OrderError::UnknownDirector
-            | OrderError::NotDraining(_) => Reply::NotFound,
-            OrderError::TooManyVhosts(_)
-            | OrderError::Backend(
-                BackendError::TooManyVhosts { .. } | BackendError::TooManyPoints { .. },
-            ) => Reply::TooManyVhosts,
-            OrderError::Updating(_) => Reply::BeingUpdated,
-            OrderError::OtherTag(_) => Reply::TagCannotChange,
-            OrderError::Moving | OrderError::TooManyDrains => Reply::TryAgain,
-            other => {
-                // A client's words are in some of them.
-                let line = other.to_string().replace(['\r', '\n'], " ");
-                out.extend_from_slice(line.as_bytes());
-                return out.push(b'\n');
-            }
-        },
-    };
-    reply.write(out);
 }

@@ -10,7 +10,7 @@ use ipnet::IpNet;
 
 use homing_core::Mono;
 use homing_net::clock;
-use homing_wire::admin::{BanCommand, BanRow, Reply};
+use homing_wire::admin::{BanRow, Reply};
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -28,20 +28,8 @@ impl Banned {
         self.trusted.store(networks.into());
     }
 
-    /// Carries out an order of this operator.
-    pub fn change(&self, command: &BanCommand<'_>, by: &str) -> Reply {
-        match command {
-            BanCommand::Add {
-                network,
-                seconds,
-                why,
-            } => self.add(*network, *seconds, &String::from_utf8_lossy(why), by),
-            BanCommand::End(network) => self.end(*network),
-            BanCommand::List => Reply::Ok,
-        }
-    }
-
-    fn add(&self, network: IpNet, seconds: u32, why: &str, by: &str) -> Reply {
+    /// Bans a network on behalf of the operator `by`. [`Reply::Trusted`]: it overlaps one that is never banned.
+    pub fn add(&self, network: IpNet, seconds: u32, why: &str, by: &str) -> Reply {
         if self.trusted.load().iter().any(|it| overlap(*it, network)) {
             return Reply::Trusted;
         }
@@ -61,7 +49,8 @@ impl Banned {
         Reply::Ok
     }
 
-    fn end(&self, network: IpNet) -> Reply {
+    /// Ends a ban. [`Reply::NotFound`]: there is none of exactly this network.
+    pub fn end(&self, network: IpNet) -> Reply {
         let mut was_there = false;
         self.bans.rcu(|bans| {
             let mut bans = Bans::clone(bans);
@@ -90,19 +79,17 @@ impl Banned {
                 .any(|it| it.contains(&client.to_canonical()))
     }
 
-    /// HOMING-BAN-LIST.
-    pub fn write(&self, out: &mut Vec<u8>) {
+    /// The bans that have not ended, in the order of their networks.
+    pub fn rows(&self) -> Vec<BanRow> {
         let now = now();
-        for (network, ban) in self.bans.load().iter(now) {
-            BanRow {
-                network,
-                since: ban.since,
-                left: (ban.until - now).as_secs() + 1,
-                why: ban.why.clone(),
-                by: ban.by.clone(),
-            }
-            .write(out);
-        }
+        let row = |(network, ban): (IpNet, &Ban)| BanRow {
+            network,
+            since: ban.since,
+            left: (ban.until - now).as_secs() + 1,
+            why: ban.why.clone(),
+            by: ban.by.clone(),
+        };
+        self.bans.load().iter(now).map(row).collect()
     }
 }
 

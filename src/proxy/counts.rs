@@ -143,17 +143,15 @@ impl Counts {
         *self.trust.lock() = trust;
     }
 
-    /// Appends a row for each backend that has answered.
-    pub fn write_trust(&self, out: &mut Vec<u8>) {
+    /// A row for each backend that has answered.
+    pub fn trust_rows(&self) -> Vec<TrustRow> {
         let own = self.own.lock().clone();
-        for (backend, trust) in self.trust() {
-            let row = TrustRow {
-                backend,
-                trust: trust.name().to_owned(),
-                own: own.get(&backend).copied(),
-            };
-            row.write(out);
-        }
+        let row = |(backend, trust): (IpAddr, Trust)| TrustRow {
+            backend,
+            trust: trust.name().to_owned(),
+            own: own.get(&backend).copied(),
+        };
+        self.trust().into_iter().map(row).collect()
     }
 
     /// How long logins at each backend take: from the password to its OK.

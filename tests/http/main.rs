@@ -4,6 +4,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | `routes` | takes its routes from `/api/openapi.json`. Each is asked without a token, with a wrong one, with one that may only read, and with five megabytes of body. Every answer must fit its schema |
+//! | `requests` | bans, `leave` and `join`, beside the same requests on the admin socket |
 //! | `slow` | clients that send a byte now and then, on every route, or read nothing |
 //! | `live` | moves those metrics in a ring that stay at zero while all is well |
 //! | `metrics` | gives metrics, the dashboard's queries and alert rules to promtool. `alerts.yml` has a tier that is well, and for each alert the trouble that sets it off |
@@ -37,6 +38,7 @@ mod logins;
 mod metrics;
 mod orders;
 mod page;
+mod requests;
 mod routes;
 mod schema;
 mod slow;

@@ -10,6 +10,7 @@ pub fn filled(path: &str) -> String {
     path.replace("{address}", "127.61.0.11")
         .replace("{user}", "user1")
         .replace("{hash}", "7")
+        .replace("{network}", "192.0.2.0%2F24")
 }
 
 pub fn described(stage: &Stage) -> Described {
@@ -122,7 +123,7 @@ fn every_route_refuses_a_huge_body_and_an_unknown_parameter() {
 
 #[test]
 fn every_answer_is_as_it_is_described() {
-    let stage = Stage::start();
+    let stage = Stage::with_mail(1143);
     stage.log_in(50);
     let described = described(&stage);
     stage
@@ -145,6 +146,7 @@ fn every_answer_is_as_it_is_described() {
             (_, "/api/v1/backends/{address}") if method != "DELETE" => r#"{"vhosts": 50}"#,
             (_, "/api/v1/backends/{address}/drain") => r#"{"rate": 2}"#,
             (_, "/api/v1/users/{user}/move") => r#"{"backend": "127.61.0.12"}"#,
+            (_, "/api/v1/bans/{network}") => r#"{"seconds": 600}"#,
             (_, "/api/v1/restore") => r#"{"format": 1, "backends": []}"#,
             _ => "",
         };

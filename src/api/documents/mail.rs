@@ -1,10 +1,10 @@
 //! Sessions of Homing's own mail proxy, as they are told.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::{BanRow, MailSessionRow};
+use homing_wire::admin::{BanRow, MailSessionRow, Network};
 
 /// A session of a mail reader at Homing itself.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -54,10 +54,11 @@ impl MailSession {
 }
 
 /// Clients that Homing's own proxy turns away.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Ban {
     /// Their network.
-    pub network: String,
+    #[schemars(with = "String")]
+    pub network: Network,
     /// Since when, seconds since 1970.
     pub since: u64,
     /// For how many seconds more.
@@ -72,11 +73,21 @@ impl Ban {
     /// From a row of HOMING-BAN-LIST.
     pub fn of(row: BanRow) -> Ban {
         Ban {
-            network: row.network.to_string(),
+            network: Network(row.network),
             since: row.since,
             seconds_left: row.left,
             why: row.why,
             by: row.by,
+        }
+    }
+
+    pub(crate) fn into_row(self) -> BanRow {
+        BanRow {
+            network: self.network.0,
+            since: self.since,
+            left: self.seconds_left,
+            why: self.why,
+            by: self.by,
         }
     }
 }

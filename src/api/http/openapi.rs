@@ -6,12 +6,12 @@ use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use super::problem::{MEDIA_TYPE, Problem};
-use super::routes::{Answers, ROUTES, Route};
+use super::routes::{self, Answers, Endpoint, Route};
 use super::tokens::Role;
 
 const DESCRIPTION: &str = "What the command line of Homing does, but for files and host names. Addresses \
     are those of backends or directors, times are seconds since 1970. A path component is one user \
-    name or address, percent-encoded. Over TCP each request needs a bearer token; over a unix socket the \
+    name, address or network, percent-encoded. Over TCP each request needs a bearer token; over a unix socket the \
     permissions of its path decide, and a token only narrows what may be done.";
 
 /// The whole document.
@@ -24,7 +24,7 @@ pub fn document() -> Value {
     let mut bodies = settings.for_deserialize().into_generator();
     let problem = answers.subschema_for::<Problem>();
     let mut paths: Map<String, Value> = Map::new();
-    for route in ROUTES {
+    for route in routes::all() {
         let operation = operation(route, &mut answers, &mut bodies, &json!(problem));
         let path = paths.entry(route.path).or_insert_with(|| json!({}));
         path[route.method.name()] = operation;
@@ -77,7 +77,7 @@ fn operation(
         "content": { media_type: { "schema": schema } },
     });
     let mut operation = json!({
-        "operationId": format!("{:?}", route.endpoint),
+        "operationId": operation_id(route.endpoint),
         "summary": route.about,
         "parameters": parameters,
         "responses": {
@@ -89,7 +89,7 @@ fn operation(
         },
     });
     if let Some(make) = route.body {
-        let schema = json!(make(bodies));
+        let schema = without_path_fields(json!(make(bodies)), route);
         operation["requestBody"] = json!({
             "content": { "application/json": { "schema": schema } },
         });
@@ -105,6 +105,25 @@ fn operation(
     operation
 }
 
+fn operation_id(endpoint: Endpoint) -> String {
+    match endpoint {
+        Endpoint::Request(name) => name.to_owned(),
+        other => format!("{other:?}"),
+    }
+}
+
+fn without_path_fields(mut schema: Value, route: &Route) -> Value {
+    for name in route.parameters() {
+        if let Some(Value::Object(fields)) = schema.get_mut("properties") {
+            fields.remove(name);
+        }
+        if let Some(Value::Array(required)) = schema.get_mut("required") {
+            required.retain(|it| it != name);
+        }
+    }
+    schema
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -117,7 +136,11 @@ mod tests {
             .values()
             .map(|path| path.as_object().expect("operations").len())
             .sum();
-        assert_eq!(operations, ROUTES.len(), "two routes are one operation");
+        assert_eq!(
+            operations,
+            routes::all().count(),
+            "two routes are one operation"
+        );
         let text = document.to_string();
         let mut references = 0;
         for reference in text.split("\"$ref\":\"#").skip(1) {
@@ -125,14 +148,24 @@ mod tests {
             assert!(document.pointer(pointer).is_some(), "{pointer}");
             references += 1;
         }
-        assert!(references > ROUTES.len(), "{references}");
+        assert!(references > routes::all().count(), "{references}");
         assert!(!text.contains("$defs"), "a schema outside of components");
     }
 
     #[test]
+    fn the_body_of_a_typed_request_lacks_the_fields_of_its_path() {
+        let operation = &document()["paths"]["/api/v1/bans/{network}"]["put"];
+        let body = &operation["requestBody"]["content"]["application/json"]["schema"];
+        let fields = body["properties"].as_object().expect("fields");
+        assert_eq!(fields.keys().collect::<Vec<_>>(), ["seconds", "why"]);
+        assert_eq!(body["required"], json!(["seconds"]));
+        assert_eq!(operation["operationId"], "AddBan");
+    }
+
+    #[test]
     fn what_changes_something_needs_an_admin() {
-        for route in ROUTES {
-            let changes = route.method != super::super::routes::Method::Get;
+        for route in routes::all() {
+            let changes = route.method != routes::Method::Get;
             assert_eq!(changes, route.needs == Some(Role::Admin), "{}", route.path);
             assert!(changes || route.body.is_none(), "{}", route.path);
         }

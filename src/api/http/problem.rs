@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::requests::ApiError;
 use homing_wire::admin::Reply;
 
 /// Media type of a [`Problem`].
@@ -95,6 +96,17 @@ impl Problem {
             Reply::BeingUpdated | Reply::Trusted => {
                 Problem::new(409, Fault::State, format!("{what}: {text}"))
             }
+        }
+    }
+}
+
+impl From<ApiError> for Problem {
+    fn from(error: ApiError) -> Problem {
+        match error {
+            ApiError::Invalid(detail) => Problem::bad(detail),
+            ApiError::NotFound(detail) => Problem::not_found(detail),
+            ApiError::Refused(detail) => Problem::new(409, Fault::Client, detail),
+            ApiError::TryAgain(detail) => Problem::new(503, Fault::Director, detail),
         }
     }
 }

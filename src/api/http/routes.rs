@@ -10,6 +10,7 @@ use crate::dump::Dump;
 use crate::operator::{
     backends::Done, flush::Flushed, restore::Restored, ring::ChangedDirector, users,
 };
+use crate::requests::{REQUEST_ROUTES, TypedRequest};
 
 /// A method of HTTP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +86,8 @@ pub enum Endpoint {
     Settings,
     Events,
     Live,
+    /// The typed request of this name.
+    Request(&'static str),
 }
 
 /// Makes a schema of a type.
@@ -159,7 +162,31 @@ const fn open(
 }
 
 impl Route {
-    const fn with_query(mut self, query: &'static [(&'static str, &'static str)]) -> Route {
+    /// The route of a typed request. The path, the query and the body together give its fields.
+    pub(crate) const fn of_request<R: TypedRequest>(
+        name: &'static str,
+        method: Method,
+        path: &'static str,
+        about: &'static str,
+    ) -> Route {
+        let route = route(
+            method,
+            path,
+            Endpoint::Request(name),
+            about,
+            Json(schema::<R::Reply>),
+        );
+        match method {
+            Get | Delete => route,
+            // Inline, so that the description can leave out the fields that the path gives.
+            Put | Patch | Post => route.with_body(R::json_schema),
+        }
+    }
+
+    pub(crate) const fn with_query(
+        mut self,
+        query: &'static [(&'static str, &'static str)],
+    ) -> Route {
         self.query = query;
         self
     }
@@ -176,8 +203,8 @@ impl Route {
     }
 }
 
-const LIMIT: (&str, &str) = ("limit", "Most items, 1 to 1000; without: 100.");
-const CURSOR: (&str, &str) = ("cursor", "`next` of the part before.");
+pub(crate) const LIMIT: (&str, &str) = ("limit", "Most items, 1 to 1000; without: 100.");
+pub(crate) const CURSOR: (&str, &str) = ("cursor", "`next` of the part before.");
 const TAG: (&str, &str) = ("tag", "Only under this director tag; without: under all.");
 const COUNT: (&str, &str) = (
     "count",
@@ -190,7 +217,12 @@ use Method::{Delete, Get, Patch, Post, Put};
 const DONE: Answers = Json(schema::<Done>);
 
 /// Every route.
-pub static ROUTES: &[Route] = &[
+pub fn all() -> impl Iterator<Item = &'static Route> {
+    ROUTES.iter().chain(REQUEST_ROUTES)
+}
+
+/// The routes that have an endpoint function of their own.
+static ROUTES: &[Route] = &[
     open("/", Endpoint::Page, "The page for people.", "text/html"),
     open("/page.css", Endpoint::PageStyle, "How the page looks.", "text/css"),
     open("/page.js", Endpoint::PageScript, "What the page does.", "text/javascript"),

@@ -9,7 +9,7 @@ use super::conversation::{Answer, Conversation};
 use super::sessions::Ended;
 use crate::in_service::{left_without, tags_in_service};
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::{Command, Reply, read};
+use homing_wire::admin::{Command, DrainRow, Reply};
 
 /// What came of an order about a backend.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -58,7 +58,7 @@ pub async fn change<C: Conversation>(
 pub async fn up<C: Conversation>(director: &mut C, ip: IpAddr) -> Result<Done, C::Fault> {
     // Not the director's own doing: poolmon, which knows of no drains, says the same when a backend answers again.
     let drains = match director.is_homing().await? {
-        true => director.rows(&Command::DrainList, read::drain).await?,
+        true => director.rows::<DrainRow>(&Command::DrainList).await?,
         false => Vec::new(),
     };
     if drains.iter().any(|drain| drain.ip == ip) {

@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use homing_wire::admin::read::{self, Host, Unexpected};
-use homing_wire::admin::{Command, Reply};
-
-/// Most rows of a list: more users than fit into the memory of a director.
-const MAX_ROWS: usize = 100_000_000;
+use crate::response::{Response, Row};
+use homing_wire::admin::read::Host;
+use homing_wire::admin::{Command, Fact, Reply, User};
 
 /// What a director says to an order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -27,20 +25,21 @@ impl Answer {
     /// It is done.
     pub const OK: Answer = Answer::Known(Reply::Ok);
 
-    /// From a line.
-    pub fn of(line: &[u8]) -> Answer {
-        match read::reply(line) {
-            Some(reply) => Answer::Known(reply),
-            None => Answer::Other(String::from_utf8_lossy(line).into_owned()),
-        }
-    }
-
     /// The director's words.
     pub fn text(&self) -> &str {
         match self {
             Answer::Known(reply) => reply.text(),
             Answer::Other(text) => text,
             Answer::UnderWay => "under way",
+        }
+    }
+}
+
+impl From<Response> for Answer {
+    fn from(response: Response) -> Answer {
+        match response {
+            Response::Status(reply) => Answer::Known(reply),
+            other => Answer::Other(other.first_line()),
         }
     }
 }
@@ -66,11 +65,11 @@ pub trait Conversation: Send {
         command: &Command<'_>,
     ) -> impl Future<Output = Result<(), Self::Fault>> + Send;
 
-    /// The next line of what comes back for a command that was said.
+    /// The response to the command that was sent last.
     fn reply(
         &mut self,
         command: &Command<'_>,
-    ) -> impl Future<Output = Result<Vec<u8>, Self::Fault>> + Send;
+    ) -> impl Future<Output = Result<Response, Self::Fault>> + Send;
 
     /// An order that may take long. `gentle`: it ends each session when nothing is under way in it, and all after this
     /// many seconds.
@@ -92,11 +91,11 @@ pub trait Conversation: Send {
     /// Something that people may want to know; the order goes on.
     fn remark(&mut self, _text: &str) {}
 
-    /// One command, and the first line of what comes back.
+    /// Sends a command and waits for its response.
     fn ask(
         &mut self,
         command: &Command<'_>,
-    ) -> impl Future<Output = Result<Vec<u8>, Self::Fault>> + Send {
+    ) -> impl Future<Output = Result<Response, Self::Fault>> + Send {
         async {
             self.say(command).await?;
             self.reply(command).await
@@ -104,28 +103,30 @@ pub trait Conversation: Send {
     }
 
     /// One command that has a list of rows.
-    fn rows<T: Send>(
+    fn rows<T: Row>(
         &mut self,
         command: &Command<'_>,
-        read: fn(&[u8]) -> Result<T, Unexpected>,
     ) -> impl Future<Output = Result<Vec<T>, Self::Fault>> + Send {
-        async move {
-            let mut line = self.ask(command).await?;
-            let mut rows = Vec::new();
-            while !line.is_empty() {
-                if rows.len() == MAX_ROWS {
-                    let what = format!("more than {MAX_ROWS} rows of {}", command.word());
-                    return Err(self.unexpected(&what));
-                }
-                rows.push(read(&line).map_err(|error| self.unexpected(&error))?);
-                line = self.reply(command).await?;
+        async { T::list_of(self.ask(command).await?).map_err(|error| self.unexpected(&error)) }
+    }
+
+    /// What Homing adds to the lookup of a user; Dovecot adds nothing. Those of user hash 0 name the commands that
+    /// the director knows (docs/protocol/admin.md, questions to homing only).
+    fn facts(
+        &mut self,
+        user: User<'_>,
+    ) -> impl Future<Output = Result<Vec<Fact>, Self::Fault>> + Send {
+        async {
+            let (tag, why) = (b"".into(), true);
+            match self.ask(&Command::UserLookup { user, tag, why }).await? {
+                Response::Lookup(_, facts) => Ok(facts),
+                _ => Ok(Vec::new()),
             }
-            Ok(rows)
         }
     }
 
     /// The backends.
     fn hosts(&mut self) -> impl Future<Output = Result<Vec<Host>, Self::Fault>> + Send {
-        self.rows(&Command::HostList, read::host)
+        self.rows(&Command::HostList)
     }
 }

@@ -6,7 +6,7 @@ use super::conversation::Conversation;
 use crate::documents;
 use crate::plan::{self, Change, Plan, Refused};
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::read::{self, Host};
+use homing_wire::admin::read::Host;
 use homing_wire::admin::{Command, UserRow};
 
 /// The backends and users of a director.
@@ -29,7 +29,7 @@ pub enum Unplanned {
 pub async fn lists<C: Conversation>(director: &mut C) -> Result<Lists, C::Fault> {
     Ok(Lists {
         hosts: director.hosts().await?,
-        users: director.rows(&Command::UserList(None), read::user).await?,
+        users: director.rows::<UserRow>(&Command::UserList(None)).await?,
     })
 }
 

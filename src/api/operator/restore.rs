@@ -6,8 +6,8 @@ use serde::Serialize;
 use super::conversation::{Answer, Conversation};
 use crate::dump::{Dump, Step, independent, with_operators_weights};
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::read::{self, Host};
-use homing_wire::admin::{Command, Reply};
+use homing_wire::admin::read::Host;
+use homing_wire::admin::{Command, HealthRow, Reply};
 
 /// One difference between a dump and a director.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -36,7 +36,7 @@ async fn hosts<C: Conversation>(director: &mut C) -> Result<Vec<Host>, C::Fault>
     if !director.is_homing().await? {
         return Ok(hosts);
     }
-    let health = director.rows(&Command::HealthList, read::health).await?;
+    let health = director.rows::<HealthRow>(&Command::HealthList).await?;
     Ok(with_operators_weights(hosts, &health))
 }
 
@@ -44,7 +44,7 @@ async fn hosts<C: Conversation>(director: &mut C) -> Result<Vec<Host>, C::Fault>
 pub async fn dump<C: Conversation>(director: &mut C) -> Result<Result<Dump, String>, C::Fault> {
     let hosts = hosts(director).await?;
     let question = Command::HostListRemoved;
-    let removed = director.rows(&question, read::removed_host).await?;
+    let removed = director.rows(&question).await?;
     Ok(Dump::of(&hosts, &removed))
 }
 
@@ -92,7 +92,7 @@ pub async fn restore<C: Conversation, F: Future<Output = Result<C, C::Fault>>>(
         }
         for ((step, order), director) in next.iter().zip(&orders).zip(&mut directors) {
             let reply = match order {
-                Some(order) => Some(Answer::of(&director.reply(order).await?)),
+                Some(order) => Some(director.reply(order).await?.into()),
                 None => None,
             };
             let reply = match (step, reply) {

@@ -8,7 +8,8 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::conversation::{Answer, Conversation};
-use homing_wire::admin::{Astray, CONFIRMS, Command, Reply, User, Whose, read};
+use crate::Response;
+use homing_wire::admin::{Astray, CONFIRMS, Command, Reply, User, Whose};
 
 /// Between two counts, at first; each takes Dovecot a list of all sessions, so it doubles up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -106,18 +107,15 @@ pub async fn end_sessions<C: Conversation>(
 pub async fn unconfirmed<C: Conversation>(
     director: &mut C,
 ) -> Result<Option<Vec<String>>, C::Fault> {
-    let nobody = Command::UserLookup {
-        user: User::Hash(0),
-        tag: b"".into(),
-        why: true,
-    };
-    let facts = read::facts(&director.ask(&nobody).await?);
+    let facts = director.facts(User::Hash(0)).await?;
     if !facts.iter().any(|fact| fact.0 == CONFIRMS) {
         return Ok(None);
     }
-    Ok(read::unconfirmed(
-        &director.ask(&Command::Confirmations).await?,
-    ))
+    Ok(match director.ask(&Command::Confirmations).await? {
+        Response::Unconfirmed(directors) => Some(directors),
+        Response::Status(Reply::Ok) => Some(Vec::new()),
+        _ => None,
+    })
 }
 
 /// Waits until all sessions that were counted have ended, or no more do. Returns how many are left.
@@ -147,7 +145,10 @@ async fn astray<C: Conversation>(director: &mut C) -> Result<Option<Astray>, C::
     let mut found = None;
     for pause in [Duration::ZERO, SECOND_LOOK] {
         director.pause(pause).await;
-        found = read::astray(&patiently(director, &Command::SessionsAstray, MOST).await?);
+        found = match patiently(director, &Command::SessionsAstray, MOST).await? {
+            Response::Astray(astray) => Some(astray),
+            _ => None,
+        };
         let count = found.as_ref().and_then(|astray| astray.count);
         if count.is_none_or(|count| count == 0) {
             break;
@@ -173,16 +174,16 @@ async fn patiently<C: Conversation>(
     director: &mut C,
     question: &Command<'_>,
     most: u32,
-) -> Result<Vec<u8>, C::Fault> {
-    let mut line = director.ask(question).await?;
+) -> Result<Response, C::Fault> {
+    let mut response = director.ask(question).await?;
     for _ in 1..most {
-        if read::reply(&line) != Some(Reply::TryAgain) {
+        if response != Response::Status(Reply::TryAgain) {
             break;
         }
         director.pause(LONGEST_PAUSE).await;
-        line = director.ask(question).await?;
+        response = director.ask(question).await?;
     }
-    Ok(line)
+    Ok(response)
 }
 
 /// How many sessions somebody has, or has left; a Homing remembers them. It is asked `most` times while others count
@@ -192,14 +193,13 @@ pub async fn count<C: Conversation>(
     question: &Command<'_>,
     most: u32,
 ) -> Result<Option<u64>, C::Fault> {
-    let line = patiently(director, question, most).await?;
-    let number = read::count(&line);
-    match Answer::of(&line) {
-        Answer::Known(Reply::TryAgain) => {
+    match patiently(director, question, most).await? {
+        Response::Count(count) => return Ok(Some(count)),
+        Response::Status(Reply::TryAgain) => {
             director.remark("sessions are not counted: others are, all the time");
         }
-        Answer::Other(text) if number.is_none() => director.remark(&text),
+        Response::Text(text) => director.remark(&text),
         _ => {}
     }
-    Ok(number)
+    Ok(None)
 }

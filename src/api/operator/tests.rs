@@ -12,6 +12,7 @@ use super::conversation::{Answer, Conversation};
 use super::drain::{self, Pace};
 use super::{backends, restore, ring};
 use crate::dump::Dump;
+use crate::response::{ReadError, Response};
 use homing_wire::admin::Command;
 
 const BACKEND: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
@@ -52,14 +53,17 @@ impl<S: Fn(&[String]) -> Option<&'static str> + Send> Conversation for Scripted<
         Ok(())
     }
 
-    async fn reply(&mut self, command: &Command<'_>) -> Result<Vec<u8>, String> {
-        let line = self.lines.pop_front();
-        line.map(|line| line.as_bytes().to_vec())
-            .ok_or_else(|| format!("hung up on {}", command.word()))
+    async fn reply(&mut self, command: &Command<'_>) -> Result<Response, String> {
+        let hung_up = || format!("hung up on {}", command.word());
+        let next_line = || self.lines.pop_front().map(Vec::from).ok_or_else(hung_up);
+        Response::read(command, next_line).map_err(|error| match error {
+            ReadError::Connection(text) => text,
+            other => panic!("{other:?}"),
+        })
     }
 
     async fn long_order(&mut self, order: Command<'_>, _: Option<u32>) -> Result<Answer, String> {
-        Ok(Answer::of(&self.ask(&order).await?))
+        Ok(self.ask(&order).await?.into())
     }
 
     async fn is_homing(&mut self) -> Result<bool, String> {
@@ -95,7 +99,7 @@ fn a_backend_comes_up_unless_its_drain_goes_on() {
             _ => Some("OK"),
         });
         let done = now(backends::up(&mut director, BACKEND)).expect("a reply");
-        assert_eq!(done.ended.reply, Answer::of(reply.as_bytes()));
+        assert_eq!(done.ended.reply.text(), reply);
         let mut orders = director.said.iter().filter(|it| !it.ends_with("-LIST"));
         assert_eq!(orders.next_back().map(String::as_str), Some(last));
     }

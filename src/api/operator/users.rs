@@ -8,10 +8,11 @@ use serde::Serialize;
 
 use super::conversation::{Answer, Conversation};
 use super::sessions::{Ended, count, end_sessions, unconfirmed};
+use crate::Response;
 use crate::documents::tags;
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::read::{self, Host};
-use homing_wire::admin::{Command, Fact, LookupRow, Reply, User, Whose};
+use homing_wire::admin::read::Host;
+use homing_wire::admin::{Command, Fact, LookupRow, MailSessionRow, Reply, User, Whose};
 
 /// The tags that are asked about: one, or all that backends have.
 pub fn wanted_tags(tag: Option<&str>, hosts: &[Host]) -> Vec<Vec<u8>> {
@@ -35,13 +36,14 @@ pub async fn places<C: Conversation>(
             tag: Cow::Borrowed(&tag),
             why,
         };
-        let line = director.ask(&question).await?;
-        if read::reply(&line) == Some(Reply::TryAgain) {
-            let what = "the director cannot hash the name (its director_username_hash)";
-            return Err(director.unexpected(&what));
+        match director.ask(&question).await? {
+            Response::Lookup(row, facts) => found.push((tag, row, facts)),
+            Response::Status(Reply::TryAgain) => {
+                let what = "the director cannot hash the name (its director_username_hash)";
+                return Err(director.unexpected(&what));
+            }
+            other => return Err(director.unexpected(&other.unexpected("answer to USER-LOOKUP"))),
         }
-        let row = read::lookup(&line).map_err(|error| director.unexpected(&error))?;
-        found.push((tag, row, read::facts(&line)));
     }
     Ok(found)
 }
@@ -108,7 +110,7 @@ async fn fixed<C: Conversation>(director: &mut C, user: &str, host: IpAddr) -> V
     };
     // Only a Homing has any, and the move is done, whatever comes of this question.
     let rows = match director.is_homing().await {
-        Ok(true) => director.rows(&question, read::mail_session).await,
+        Ok(true) => director.rows::<MailSessionRow>(&question).await,
         _ => return Vec::new(),
     };
     let rows = rows.unwrap_or_default().into_iter();

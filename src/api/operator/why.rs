@@ -46,6 +46,6 @@ pub async fn failures<C: Conversation>(
     hash: Option<u32>,
 ) -> Result<Vec<FailedLogin>, C::Fault> {
     let question = Command::Failures(hash.map(User::Hash));
-    let rows = director.rows(&question, FailureRow::read).await?;
+    let rows = director.rows::<FailureRow>(&question).await?;
     Ok(rows.into_iter().map(FailedLogin::of).collect())
 }

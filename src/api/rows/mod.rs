@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::sync::Arc;
 
 use hdrhistogram::Histogram;
@@ -18,13 +19,14 @@ use homing_core::times::Took;
 use homing_core::users::Entry;
 use homing_core::{BackendSlot, DelayReason, UserHash, UserKey};
 use homing_wire::admin::histograms::{Counts, HistogramRow};
+use homing_wire::admin::read::Host;
 use homing_wire::admin::{
-    CONFIRMS, DrainRow, FAILED, Fact, FailureRow, HealthRow, HostRow, LoginsRow, LookupRow,
-    UserRow, write_removed_host,
+    CONFIRMS, DrainRow, FAILED, Fact, FailureRow, HealthRow, LoginsRow, LookupRow, REQUESTS,
+    UserRow,
 };
 
 /// HOST-LIST. `users`: how many are on each slot.
-pub fn write_hosts(snapshot: &Snapshot, users: &[u64], out: &mut Vec<u8>) {
+pub fn hosts(snapshot: &Snapshot, users: &[u64]) -> Vec<Host> {
     let mut names: Vec<&[u8]> = vec![b""; snapshot.tag_count()];
     for (name, tag) in snapshot.tags.iter() {
         if let Some(place) = names.get_mut(usize::from(tag.0)) {
@@ -38,43 +40,43 @@ pub fn write_hosts(snapshot: &Snapshot, users: &[u64], out: &mut Vec<u8>) {
         .filter_map(|(slot, backend)| Some((slot, backend.as_ref()?)))
         .collect();
     backends.sort_by(|(_, one), (_, other)| ip_order(one.ip, other.ip));
-    for (slot, backend) in backends {
+    let row = |(slot, backend): (usize, &BackendView)| {
         let shown = backend.shown;
-        let row = HostRow {
+        Host {
             ip: backend.ip,
             vhosts: shown.vhosts,
             users: users.get(slot).copied().unwrap_or(0),
-            tag: names.get(usize::from(shown.tag.0)).unwrap_or(&&b""[..]),
+            tag: names
+                .get(usize::from(shown.tag.0))
+                .map_or_else(Vec::new, |it| it.to_vec()),
             down: shown.down,
             last_updown_change: shown.last_updown_change.0,
-        };
-        row.write(out);
-    }
+        }
+    };
+    backends.into_iter().map(row).collect()
 }
 
 /// HOST-LIST-REMOVED: those of the settings, in their order, that are no backends now.
-pub fn write_removed_hosts(configured: &[IpAddr], snapshot: &Snapshot, out: &mut Vec<u8>) {
+pub fn removed_hosts(configured: &[IpAddr], snapshot: &Snapshot) -> Vec<IpAddr> {
     let known = |ip: &IpAddr| snapshot.backends.iter().flatten().any(|it| it.ip == *ip);
-    for &ip in configured.iter().filter(|ip| !known(ip)) {
-        write_removed_host(ip, out);
-    }
+    configured.iter().copied().filter(|ip| !known(ip)).collect()
 }
 
 /// HOMING-LOGINS.
-pub fn write_logins(availability: &Availability, out: &mut Vec<u8>) {
+pub fn logins(availability: &Availability) -> Vec<LoginsRow> {
     let row = |everybody: CanLogIn, text: String, look: &str| LoginsRow {
         everybody: everybody.word().to_owned(),
         text,
         look: look.to_owned(),
     };
-    row(availability.everybody, availability.to_string(), "").write(out);
-    for it in &availability.objections {
-        row(it.everybody, it.text.clone(), it.look).write(out);
-    }
+    let answer = row(availability.everybody, availability.to_string(), "");
+    let objections = availability.objections.iter();
+    let objections = objections.map(|it| row(it.everybody, it.text.clone(), it.look));
+    std::iter::once(answer).chain(objections).collect()
 }
 
 /// HOMING-HISTOGRAMS. `total`: how many serving cores there are.
-pub fn write_histograms(total: u64, counted: &Counted, out: &mut Vec<u8>) {
+pub fn histograms(total: u64, counted: &Counted) -> Vec<HistogramRow> {
     let cores = HistogramRow::Cores {
         total,
         counted: counted.by_core.len() as u64,
@@ -88,8 +90,10 @@ pub fn write_histograms(total: u64, counted: &Counted, out: &mut Vec<u8>) {
         let histogram = &sum.delay[reason.index()];
         counts("delay", reason.to_string(), histogram)
     });
-    let rows = std::iter::once(cores).chain(sockets).chain(delays);
-    rows.for_each(|row| row.write(out));
+    std::iter::once(cores)
+        .chain(sockets)
+        .chain(delays)
+        .collect()
 }
 
 fn counts(kind: &str, name: String, histogram: &Histogram<u64>) -> HistogramRow {
@@ -103,8 +107,8 @@ fn counts(kind: &str, name: String, histogram: &Histogram<u64>) -> HistogramRow 
 }
 
 /// HOMING-FAILURES.
-pub fn write_failures(all: &[Kept], out: &mut Vec<u8>) {
-    for kept in all {
+pub fn failures(all: &[Kept]) -> Vec<FailureRow> {
+    let row = |kept: &Kept| {
         let failure = &kept.failure;
         FailureRow {
             user: failure.user.clone(),
@@ -121,19 +125,18 @@ pub fn write_failures(all: &[Kept], out: &mut Vec<u8>) {
             backend: failure.backend,
             via: failure.via.word().to_owned(),
         }
-        .write(out);
-    }
+    };
+    all.iter().map(row).collect()
 }
 
 /// HOMING-HEALTH. `logins`: how long those at each backend take. `orders`: what operators have changed.
-pub fn write_health(
+pub fn health(
     rows: &[homing_core::health::Row],
     logins: &BTreeMap<IpAddr, Took>,
     orders: &LastOrders,
-    out: &mut Vec<u8>,
-) {
+) -> Vec<HealthRow> {
     let times = |took: &Took| [took.last, took.p99];
-    for row in rows {
+    let row = |row: &homing_core::health::Row| {
         let order = orders.of(row.ip);
         HealthRow {
             ip: row.ip,
@@ -156,8 +159,8 @@ pub fn write_health(
             ordered_by: order.map(|it| it.by.clone()).unwrap_or_default(),
             ordered_at: order.map_or(0, |it| it.at.0),
         }
-        .write(out);
-    }
+    };
+    rows.iter().map(row).collect()
 }
 
 /// A word of docs/protocol/admin.md, drains.
@@ -215,41 +218,38 @@ pub fn facts(hash: UserHash, known: Option<&Whereabouts>, failed: u64) -> Vec<Fa
     facts.push((FAILED, failed.to_string()));
     if hash.0 == 0 {
         facts.push((CONFIRMS, "yes".to_owned()));
+        facts.push((REQUESTS, "yes".to_owned()));
     }
     let owned = |(name, value): (&str, String)| (name.to_owned(), value);
     facts.into_iter().map(owned).collect()
 }
 
 /// HOMING-DRAIN-LIST.
-pub fn write_drains(drains: &[Draining], out: &mut Vec<u8>) {
-    for drain in drains {
-        let row = DrainRow {
-            ip: drain.ip,
-            rate: drain.rate.get(),
-            state: word(drain.state).to_owned(),
-            moved: drain.moved,
-            vhosts: drain.vhosts,
-            begun: drain.begun.0,
-            // One without others has no port.
-            director: Some(drain.director)
-                .filter(|it| it.port != 0)
-                .map(|it| SocketAddr::new(it.ip, it.port)),
-            until: drain.until.map(|until| until.0),
-        };
-        row.write(out);
-    }
+pub fn drains(drains: &[Draining]) -> Vec<DrainRow> {
+    let row = |drain: &Draining| DrainRow {
+        ip: drain.ip,
+        rate: drain.rate.get(),
+        state: word(drain.state).to_owned(),
+        moved: drain.moved,
+        vhosts: drain.vhosts,
+        begun: drain.begun.0,
+        // One without others has no port.
+        director: Some(drain.director)
+            .filter(|it| it.port != 0)
+            .map(|it| SocketAddr::new(it.ip, it.port)),
+        until: drain.until.map(|until| until.0),
+    };
+    drains.iter().map(row).collect()
 }
 
 /// USER-LOOKUP. `initial`: the snapshot of the settings as they were at the start. `peek` looks into the
 /// user table.
-pub fn write_lookup(
+pub fn lookup(
     (hash, tag): (UserHash, &[u8]),
     snapshot: &Snapshot,
     initial: &Snapshot,
     peek: impl FnOnce(UserKey) -> Option<Entry>,
-    facts: &[Fact],
-    out: &mut Vec<u8>,
-) {
+) -> LookupRow {
     let chosen = |snapshot: &Snapshot| {
         let tag = snapshot.tag(tag)?;
         let slot = snapshot.choose(UserKey { tag, hash })?;
@@ -262,12 +262,11 @@ pub fn write_lookup(
         let backend = snapshot.backend(entry.backend())?;
         Some((backend.ip, expires(&entry, snapshot)))
     });
-    let row = LookupRow {
+    LookupRow {
         current,
         hashed: chosen(snapshot),
         initial: chosen(initial),
-    };
-    row.write_with(facts, out);
+    }
 }
 
 fn expires(entry: &Entry, snapshot: &Snapshot) -> u64 {
@@ -354,20 +353,21 @@ impl UserList {
         self.users.is_empty()
     }
 
+    /// The rows of these positions. Users of a backend that is gone have none.
+    pub fn rows(&self, range: Range<usize>) -> impl Iterator<Item = UserRow> {
+        self.users[range].iter().filter_map(|entry| {
+            Some(UserRow {
+                hash: entry.key().hash.0,
+                expires: expires(entry, &self.snapshot),
+                ip: self.snapshot.backend(entry.backend())?.ip,
+            })
+        })
+    }
+
     /// Appends the next rows, at most `most`. False: there are no more.
     pub fn write(&mut self, most: usize, out: &mut Vec<u8>) -> bool {
         let end = self.users.len().min(self.written + most);
-        for entry in &self.users[self.written..end] {
-            let Some(backend) = self.snapshot.backend(entry.backend()) else {
-                continue;
-            };
-            let row = UserRow {
-                hash: entry.key().hash.0,
-                expires: expires(entry, &self.snapshot),
-                ip: backend.ip,
-            };
-            row.write(out);
-        }
+        self.rows(self.written..end).for_each(|row| row.write(out));
         self.written = end;
         end < self.users.len()
     }

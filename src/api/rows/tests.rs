@@ -51,7 +51,11 @@ fn hosts_are_listed_in_the_order_of_addresses_with_their_users() {
     backends.set_vhosts(ip(3), 7).unwrap();
     let snapshot = snapshot(&mut director);
     // Slots are in the order of the settings: 3, 1, 2.
-    let list = text(|out| write_hosts(&snapshot, &[5, 6], out));
+    let list = text(|out| {
+        hosts(&snapshot, &[5, 6])
+            .iter()
+            .for_each(|row| row.write(out))
+    });
     assert_eq!(
         list,
         format!(
@@ -65,8 +69,8 @@ fn only_what_is_gone_is_listed_as_removed() {
     let mut director = director(["", "", ""]);
     director.change_backends().remove(ip(1)).unwrap();
     let snapshot = snapshot(&mut director);
-    let list = text(|out| write_removed_hosts(&[ip(3), ip(9), ip(1), ip(2)], &snapshot, out));
-    assert_eq!(list, "10.0.0.9\n10.0.0.1\n");
+    let list = removed_hosts(&[ip(3), ip(9), ip(1), ip(2)], &snapshot);
+    assert_eq!(list, [ip(9), ip(1)]);
 }
 
 #[test]
@@ -88,7 +92,7 @@ fn a_lookup_tells_what_is_what_would_be_and_what_was_to_be() {
     let look = |tag: &str, known: Option<Entry>| {
         text(|out| {
             let peek = |key: UserKey| known.filter(|entry| entry.key() == key);
-            write_lookup((hash, tag.as_bytes()), &now, &initial, peek, &[], out);
+            lookup((hash, tag.as_bytes()), &now, &initial, peek).write(out);
         })
     };
     let known = entry(0, hash.0, 2, NOW);

@@ -6,12 +6,9 @@
 
 use memchr::memchr;
 
-use super::work::write_answer;
-use super::{Context, Work};
-use homing_core::ring::Answer;
+use super::{Context, Response, Work, released};
 use homing_wire::admin::{
-    AdminError, Astray, GREETING, MAX_LINE, Reply, handshake, parse, write_astray, write_count,
-    write_end_of_list,
+    AdminError, Command, GREETING, MAX_LINE, handshake, parse, write_end_of_list,
 };
 use homing_wire::line::{TooLong, strip_cr};
 
@@ -43,6 +40,8 @@ pub struct Session {
     greeted: bool,
     /// The line that was last worked on.
     line: Vec<u8>,
+    /// That line was a HOMING-REQUEST, so its reply is JSON.
+    is_generic: bool,
     /// Something is under way.
     busy: bool,
     ended: bool,
@@ -60,6 +59,7 @@ impl Session {
             at: 0,
             greeted: false,
             line: Vec::new(),
+            is_generic: false,
             busy: false,
             ended: false,
             fault: None,
@@ -133,42 +133,30 @@ impl Session {
             }
             self.line.clear();
             self.line.extend_from_slice(line);
-            let work = Work::of(parse(line)?, &self.context).ok_or(Fault::NoUser)?;
+            let command = parse(line)?;
+            self.is_generic = matches!(command, Command::Request(_));
+            let work = Work::of(command, &self.context).ok_or(Fault::NoUser)?;
+            // Filters of the log know these requests by their released words.
+            if let (true, Work::Request(request)) = (self.is_generic, &work)
+                && let Some(command) = request.released_command()
+            {
+                self.line.clear();
+                command.write(&mut self.line);
+                self.line.pop();
+            }
             self.busy = true;
             return Ok(Some(work));
         }
     }
 
-    /// The answer to [`Work::Ask`].
-    pub fn answer(&mut self, answer: &Answer) {
-        write_answer(answer, &mut self.out);
-        self.busy = false;
-    }
-
-    /// A reply of one line to any other work; nothing more comes.
-    pub fn reply(&mut self, reply: Reply) {
-        reply.write(&mut self.out);
-        self.busy = false;
-    }
-
-    /// The number that was asked for, or why it is not known; empty: it never is.
-    pub fn count(&mut self, counted: Result<u64, String>) {
-        match counted {
-            Ok(count) => write_count(count, &mut self.out),
-            Err(why) if why.is_empty() => Reply::NotFound.write(&mut self.out),
-            Err(why) => {
-                // Words of others are in it.
-                let line = why.replace(['\r', '\n'], " ");
-                self.out.extend_from_slice(line.as_bytes());
-                self.out.push(b'\n');
+    /// Answers the command that is under way, in the form that its line asks for.
+    pub fn respond(&mut self, response: &Response) {
+        match response {
+            Response::Api(result) if !self.is_generic => {
+                released::response(result).write(&mut self.out)
             }
+            response => response.write(&mut self.out),
         }
-        self.busy = false;
-    }
-
-    /// The sessions that should have ended.
-    pub fn astray(&mut self, astray: &Astray) {
-        write_astray(astray, &mut self.out);
         self.busy = false;
     }
 
@@ -178,16 +166,9 @@ impl Session {
         self.busy = false;
     }
 
-    /// The one row of a lookup was put into [`Session::out`].
-    pub fn end_row(&mut self) {
-        self.busy = false;
-    }
-
     /// The command that [`Session::next_work`] gave last, in the client's words, for the log.
     pub fn command(&self) -> String {
-        let words = self.line.split(|byte| *byte == b'\t');
-        let words: Vec<_> = words.map(|it| it.escape_ascii().to_string()).collect();
-        words.join(" ")
+        log_words(&self.line)
     }
 
     /// Whether something is under way.
@@ -205,6 +186,13 @@ impl Session {
     pub fn fault(&self) -> Option<&Fault> {
         self.fault.as_ref()
     }
+}
+
+/// An admin line, without its end, as the log shows it.
+pub fn log_words(line: &[u8]) -> String {
+    let words = line.split(|byte| *byte == b'\t');
+    let words: Vec<_> = words.map(|it| it.escape_ascii().to_string()).collect();
+    words.join(" ")
 }
 
 #[cfg(test)]

@@ -5,10 +5,12 @@ use std::num::NonZeroU32;
 use proptest::prelude::*;
 
 use super::*;
+use crate::requests::{ApiError, Leave};
 use homing_core::UserHash;
 use homing_core::backends::BackendError;
-use homing_core::ring::{Order, OrderError, Request, RequestError};
+use homing_core::ring::{Answer, Order, OrderError, Request, RequestError};
 use homing_core::user_hash::Template;
+use homing_wire::admin::Reply;
 use homing_wire::ring::DirectorId;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -207,9 +209,43 @@ fn every_answer_of_the_ring_has_its_line() {
         let mut session = session();
         session.receive(b"HOST-UP\t10.0.0.1\n");
         assert!(session.next_work().is_some());
-        session.answer(&answer);
+        session.respond(&Response::from(&answer));
         assert_eq!(said(&mut session), format!("{line}\n").as_bytes());
         assert!(!session.is_busy());
+    }
+}
+
+#[test]
+fn a_typed_request_is_answered_in_the_form_of_its_line() {
+    let refusal = Response::Api(Err(ApiError::NotFound("no listener".to_owned())));
+    let json = r#"{"Err":{"detail":"no listener","kind":"not_found"}}"#;
+    for (line, reply) in [
+        ("HOMING-LEAVE\t5", "NOTFOUND"),
+        ("HOMING-REQUEST\t{\"Leave\":{\"gentle\":5}}", json),
+    ] {
+        let mut session = session();
+        session.receive(format!("{line}\n").as_bytes());
+        let request = Leave { gentle: Some(5) }.into();
+        assert_eq!(session.next_work(), Some(Work::Request(request)));
+        assert_eq!(session.command(), "HOMING-LEAVE 5");
+        session.respond(&refusal);
+        assert_eq!(said(&mut session), format!("{reply}\n").as_bytes());
+    }
+}
+
+#[test]
+fn an_unknown_or_malformed_request_is_rejected_with_a_reason() {
+    for (json, reason) in [
+        (r#"{"Dance":{}}"#, "unknown variant `Dance`"),
+        (r#"{"Join":{"now":true}}"#, "unknown field `now`"),
+        (r#"{"EndBan":{"network":"x"}}"#, "a network is needed"),
+        ("{", "EOF"),
+    ] {
+        let work = work(&format!("HOMING-REQUEST\t{json}"));
+        let Some(Work::Reject(ApiError::Invalid(detail))) = work else {
+            panic!("{json}: {work:?}");
+        };
+        assert!(detail.contains(reason), "{detail}");
     }
 }
 
@@ -221,9 +257,9 @@ fn commands_that_come_together_are_done_one_by_one() {
     assert_eq!(session.next_work(), order(Order::Down(a)));
     assert_eq!(session.next_work(), None, "the first is under way");
     session.receive(b"IST\n");
-    session.answer(&Answer::Done);
+    session.respond(&Response::from(&Answer::Done));
     assert_eq!(session.next_work(), order(Order::ForgetUsers(a)));
-    session.answer(&Answer::Done);
+    session.respond(&Response::from(&Answer::Done));
     assert_eq!(session.command(), "HOST-FLUSH 10.0.0.1");
     assert_eq!(session.next_work(), Some(Work::Hosts));
     session.out().extend_from_slice(b"row\n");
@@ -241,9 +277,9 @@ fn a_client_that_hangs_up_has_all_but_its_unfinished_line_done() {
     assert_eq!(session.room(), 0);
     assert!(session.next_work().is_some());
     assert!(!session.is_over(), "the first is under way");
-    session.answer(&Answer::Done);
+    session.respond(&Response::from(&Answer::Done));
     assert!(session.next_work().is_some());
-    session.answer(&Answer::Done);
+    session.respond(&Response::from(&Answer::Done));
     assert_eq!(session.next_work(), None, "HOST-FLUSH of all was not said");
     assert!(session.is_over() && session.fault().is_none());
 }
@@ -334,8 +370,8 @@ proptest! {
                 session.receive(piece);
                 while let Some(work) = session.next_work() {
                     match &work {
-                        Work::Ask(_) => session.answer(&Answer::Done),
-                        Work::Lookup { .. } => session.reply(Reply::TryAgain),
+                        Work::Ask(_) => session.respond(&Response::from(&Answer::Done)),
+                        Work::Lookup { .. } => session.respond(&Response::Status(Reply::TryAgain)),
                         _ => session.end_list(),
                     }
                     done.push(work);

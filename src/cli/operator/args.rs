@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::{ArgAction, Args, Subcommand, ValueEnum};
 
 use super::failure::Failure;
+use super::requests::RequestCommand;
 use super::source::{Common, HashArgs};
 use super::values;
 
@@ -50,12 +51,8 @@ pub(crate) enum OperatorCommand {
     Health(HealthArgs),
     /// Show the sessions of mail readers that are connected to Homing itself.
     Sessions(SessionsArgs),
-    /// Turn clients of Homing's own proxy away for a while; or show who is turned away.
-    Ban(BanArgs),
-    /// Take Homing's own proxy out of its tier: it accepts no mail readers until `homing join`. Lookups and the ring go on.
-    Leave(LeaveArgs),
-    /// Have Homing's own proxy accept mail readers again.
-    Join(JoinArgs),
+    #[command(flatten)]
+    Request(RequestCommand),
     /// Print all backends in a form that `restore` reads.
     Dump(DumpArgs),
     /// Bring back the backends that `dump` printed.
@@ -300,41 +297,6 @@ impl SessionsArgs {
             sockets => sockets.iter().map(Some).map(common).collect(),
         }
     }
-}
-
-#[derive(Args, Debug)]
-#[command(group = clap::ArgGroup::new("order").args(["time", "end"]))]
-pub(crate) struct BanArgs {
-    #[command(flatten)]
-    pub(super) common: Common,
-    /// For how long, as "1 hour"; a number alone is seconds, and -1 is for good.
-    #[arg(long = "for", value_name = "TIME", value_parser = values::ban_seconds, allow_negative_numbers = true,
-        requires = "network")]
-    pub(super) time: Option<u32>,
-    /// Why, for people who look at the list later.
-    #[arg(long, value_name = "TEXT", default_value = "", requires = "time")]
-    pub(super) why: String,
-    /// End the ban of NETWORK.
-    #[arg(long, conflicts_with = "time", requires = "network")]
-    pub(super) end: bool,
-    /// Address or network, as 192.0.2.0/24. Without it the bans are shown.
-    #[arg(value_parser = values::network, requires = "order")]
-    pub(super) network: Option<ipnet::IpNet>,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct LeaveArgs {
-    #[command(flatten)]
-    pub(super) common: Common,
-    /// End the sessions too: each when nothing is under way in it, and all by then, as "10 min"; a number alone is seconds.
-    #[arg(long, value_name = "TIME", value_parser = values::seconds)]
-    pub(super) gentle: Option<u32>,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct JoinArgs {
-    #[command(flatten)]
-    pub(super) common: Common,
 }
 
 #[derive(Args, Debug)]

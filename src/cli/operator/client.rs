@@ -1,7 +1,6 @@
 //! One connection to a director. A request is sent only when the reply to the one before has come:
 //! Dovecot throws away lines that wait behind a command (docs/protocol/admin.md, waiting).
 
-use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -15,9 +14,12 @@ use super::failure::Failure;
 use super::output;
 use super::place::Place;
 use homing_api::operator::{Answer, Conversation};
+use homing_api::released;
+use homing_api::requests::{ApiError, TypedRequest};
+use homing_api::response::{ReadError, Response, Row};
 use homing_net::clock;
-use homing_wire::admin::read::{self, Host, Unexpected};
-use homing_wire::admin::{Command, FAILED, Fact, GREETING, MAX_LINE, User, handshake};
+use homing_wire::admin::read::Host;
+use homing_wire::admin::{Command, FAILED, GREETING, MAX_LINE, REQUESTS, User, handshake};
 
 /// A director greets at once; one that is just being started by Dovecot's master, soon.
 const GREETING_LIMIT: Duration = Duration::from_secs(5);
@@ -25,6 +27,8 @@ const GREETING_LIMIT: Duration = Duration::from_secs(5);
 const REPLY_LIMIT: Duration = Duration::from_secs(70);
 /// Longest line of a director; its longest rows have a tag or the words of an error.
 const MAX_ROW: u64 = 8192;
+/// Longest reply to a typed request: room for 10,000 bans, each with the longest reason.
+const MAX_JSON: u64 = 128 << 20;
 
 enum Stream {
     Unix(UnixStream),
@@ -72,7 +76,7 @@ impl Client {
         };
         client.limit(Some(GREETING_LIMIT))?;
         client.send(GREETING)?;
-        let Some(line) = client.line()? else {
+        let Some(line) = client.line(MAX_ROW)? else {
             let what = "disconnected before it had greeted: see its log";
             return Err(Failure::temporary(format!("{} {what}", client.place)));
         };
@@ -94,11 +98,6 @@ impl Client {
 
     /// One command that has a reply of one line.
     pub(super) fn request(&mut self, command: &Command<'_>) -> Result<Answer, Failure> {
-        Ok(Answer::of(&self.ask(command)?))
-    }
-
-    /// One command, and the first line of what comes back.
-    pub(super) fn ask(&mut self, command: &Command<'_>) -> Result<Vec<u8>, Failure> {
         // A flush ends when every user of its backends has been looked at, and at most this many move at
         // a time: hours in a large installation. And a gentle order waits for people.
         let endless = matches!(
@@ -108,31 +107,55 @@ impl Client {
         if endless {
             self.limit(None)?;
         }
-        let line = now(Conversation::ask(self, command))?;
+        let response = now(self.ask(command))?;
         if endless {
             self.limit(Some(REPLY_LIMIT))?;
         }
-        Ok(line)
+        Ok(response.into())
+    }
+
+    /// Sends a typed request. A daemon that lacks the generic line gets the released one. The inner error is the
+    /// handler's.
+    pub(super) fn call<R: TypedRequest>(
+        &mut self,
+        request: R,
+    ) -> Result<Result<R::Reply, ApiError>, Failure> {
+        let request = request.into();
+        let generic = request.generic_command();
+        let mut line = Vec::new();
+        generic.write(&mut line);
+        let knows_generic = self.knows(REQUESTS)?;
+        let command = match request.released_command() {
+            // JSON is longer, so a request may fit only in its released line.
+            Some(released) if !knows_generic || line.len() > MAX_LINE => released,
+            _ if knows_generic => generic,
+            _ => {
+                let what = "only a Homing of this version or later knows this command";
+                return Err(Failure::temporary(format!("{}: {what}", self.place)));
+            }
+        };
+        match released::result(now(self.ask(&command))?) {
+            Ok(reply) => serde_json::from_value(reply)
+                .map(Ok)
+                .map_err(|error| self.unexpected(&error)),
+            Err(error) => Ok(Err(error)),
+        }
     }
 
     /// One command that has a list of rows.
-    pub(super) fn rows<T: Send>(
-        &mut self,
-        command: &Command<'_>,
-        read: fn(&[u8]) -> Result<T, Unexpected>,
-    ) -> Result<Vec<T>, Failure> {
-        now(Conversation::rows(self, command, read))
+    pub(super) fn rows<T: Row>(&mut self, command: &Command<'_>) -> Result<Vec<T>, Failure> {
+        now(Conversation::rows(self, command))
     }
 
     /// The backends.
     pub(super) fn hosts(&mut self) -> Result<Vec<Host>, Failure> {
-        self.rows(&Command::HostList, read::host)
+        self.rows(&Command::HostList)
     }
 
     /// Whether it is a Homing. Any director is asked in words that it understands
     /// (docs/protocol/admin.md, questions to homing only).
     pub(super) fn is_homing(&mut self) -> Result<bool, Failure> {
-        Ok(!self.facts_of_nobody()?.is_empty())
+        Ok(!now(self.facts(User::Hash(0)))?.is_empty())
     }
 
     /// Refuses another director. `does`: what only a Homing does. `instead`: the end of the sentence, which says what would be right.
@@ -148,16 +171,14 @@ impl Client {
 
     /// Whether it can be asked about logins: a Homing of before would hang up.
     pub(super) fn knows_logins(&mut self) -> Result<bool, Failure> {
-        Ok(self.facts_of_nobody()?.iter().any(|fact| fact.0 == FAILED))
+        self.knows(FAILED)
     }
 
-    fn facts_of_nobody(&mut self) -> Result<Vec<Fact>, Failure> {
-        let nobody = Command::UserLookup {
-            user: User::Hash(0),
-            tag: Cow::Borrowed(b""),
-            why: true,
-        };
-        Ok(read::facts(&self.ask(&nobody)?))
+    /// Whether the director announces this fact, and with it some commands.
+    fn knows(&mut self, fact: &str) -> Result<bool, Failure> {
+        Ok(now(self.facts(User::Hash(0)))?
+            .iter()
+            .any(|it| it.0 == fact))
     }
 
     fn send(&mut self, bytes: &[u8]) -> Result<(), Failure> {
@@ -166,11 +187,9 @@ impl Client {
     }
 
     /// The next line without its end; `None`: the director has closed the connection.
-    fn line(&mut self) -> Result<Option<Vec<u8>>, Failure> {
+    fn line(&mut self, most: u64) -> Result<Option<Vec<u8>>, Failure> {
         let mut line = Vec::new();
-        let read = (&mut self.stream)
-            .take(MAX_ROW)
-            .read_until(b'\n', &mut line);
+        let read = (&mut self.stream).take(most).read_until(b'\n', &mut line);
         match read {
             Ok(_) if line.last() == Some(&b'\n') => {
                 line.pop();
@@ -179,8 +198,8 @@ impl Client {
                 }
                 Ok(Some(line))
             }
-            Ok(read) if read as u64 == MAX_ROW => Err(Failure::protocol(format!(
-                "{}: a line of more than {MAX_ROW} bytes",
+            Ok(read) if read as u64 == most => Err(Failure::protocol(format!(
+                "{}: a line of more than {most} bytes",
                 self.place
             ))),
             // A line without its end is no line.
@@ -226,13 +245,23 @@ impl Conversation for Client {
         self.send(&line)
     }
 
-    async fn reply(&mut self, command: &Command<'_>) -> Result<Vec<u8>, Failure> {
-        self.line()?.ok_or_else(|| {
-            Failure::temporary(format!(
-                "{} hung up on {}: the director has ended, or does not take the arguments; its log says why",
-                self.place,
-                command.word()
-            ))
+    async fn reply(&mut self, command: &Command<'_>) -> Result<Response, Failure> {
+        let most = match command {
+            Command::Request(_) => MAX_JSON,
+            _ => MAX_ROW,
+        };
+        let next_line = || {
+            self.line(most)?.ok_or_else(|| {
+                Failure::temporary(format!(
+                    "{} hung up on {}: the director has ended, or does not take the arguments; its log says why",
+                    self.place,
+                    command.word()
+                ))
+            })
+        };
+        Response::read(command, next_line).map_err(|error| match error {
+            ReadError::Connection(failure) => failure,
+            other => self.unexpected(&other),
         })
     }
 

@@ -20,7 +20,7 @@ use homing_api::operator::drain::{self, Pace, users_of};
 use homing_api::operator::sessions::{astray_at, unconfirmed};
 use homing_core::ip_text::ip_text;
 use homing_net::clock;
-use homing_wire::admin::read::{self, Host};
+use homing_wire::admin::read::Host;
 use homing_wire::admin::{Command, DrainRow};
 
 /// How often a drain is looked at: often enough for a bar, and nothing to a director.
@@ -83,7 +83,7 @@ pub(super) fn run(args: &DrainArgs) -> Done {
 }
 
 fn look(client: &mut Client) -> Result<(Vec<DrainRow>, Vec<Host>), Failure> {
-    let drains = client.rows(&Command::DrainList, read::drain)?;
+    let drains = client.rows::<DrainRow>(&Command::DrainList)?;
     Ok((drains, client.hosts()?))
 }
 

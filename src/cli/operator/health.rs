@@ -12,7 +12,7 @@ use super::source::Common;
 use super::{Done, connect};
 use homing_api::documents::Health;
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::{Command, HealthRow, read};
+use homing_wire::admin::{Command, HealthRow};
 
 /// Shows health, or says who decides about a backend.
 pub(super) fn run(args: &HealthArgs) -> Done {
@@ -31,7 +31,7 @@ pub(super) fn run(args: &HealthArgs) -> Done {
     let mut client = connect(common)?;
     client.must_be_homing("checks backends", "")?;
     let Some((host, done, order)) = order else {
-        let rows = client.rows(&Command::HealthList, read::health)?;
+        let rows = client.rows::<HealthRow>(&Command::HealthList)?;
         return show(common, &rows).map(|()| Outcome::default());
     };
     Changes::new(client, done).make_all(&addresses(host)?, order, Code::NotFound, common)

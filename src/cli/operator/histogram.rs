@@ -13,7 +13,7 @@ use super::output::{self, Table};
 use super::{Done, connect};
 use homing_core::stats;
 use homing_wire::admin::Command;
-use homing_wire::admin::histograms::{HistogramRow, histogram};
+use homing_wire::admin::histograms::HistogramRow;
 use homing_wire::hgrm;
 
 /// Lookups of one kind that did not have to wait: the kind that `--hgrm` shows if none is named.
@@ -80,7 +80,7 @@ fn ask(client: &mut Client, args: &HistogramArgs) -> Result<Vec<Counted>, Failur
 
 /// How many cores serve, and what was counted by one or all of them.
 fn of_core(client: &mut Client, core: Option<u32>) -> Result<(u32, Vec<Counted>), Failure> {
-    let rows = client.rows(&Command::Histograms(core), histogram)?;
+    let rows = client.rows::<HistogramRow>(&Command::Histograms(core))?;
     let (mut cores, mut found) = ((0, 0), Vec::<Counted>::new());
     for row in rows {
         let row = match row {

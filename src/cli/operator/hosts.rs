@@ -18,7 +18,7 @@ use homing_api::operator::flush::{self, Flush, Flushed};
 use homing_api::operator::{Answer, backends};
 use homing_api::shares::{Shares, balance};
 use homing_core::ip_text::{ip_order, ip_text};
-use homing_wire::admin::read::{self, Host};
+use homing_wire::admin::read::Host;
 use homing_wire::admin::{Command, HealthRow, Reply, Weight};
 
 /// Who has taken backends out of service, where directors check their health.
@@ -26,7 +26,7 @@ fn takers(client: &mut Client, hosts: &[Host]) -> Result<BTreeMap<IpAddr, &'stat
     if !hosts.iter().any(|host| host.down) || !client.is_homing()? {
         return Ok(BTreeMap::new());
     }
-    let rows = client.rows(&Command::HealthList, read::health)?;
+    let rows = client.rows::<HealthRow>(&Command::HealthList)?;
     let who = |row: HealthRow| match row.by.as_str() {
         "health" => Some((row.ip, "health")),
         "hand" => Some((row.ip, "operator")),

@@ -34,7 +34,7 @@ pub(super) fn warn_of_unreachable(client: &mut Client) {
 
 fn ask(client: &mut Client) -> Result<Vec<LoginsRow>, Failure> {
     match client.knows_logins()? {
-        true => client.rows(&Command::Logins, LoginsRow::read),
+        true => client.rows::<LoginsRow>(&Command::Logins),
         false => Ok(Vec::new()),
     }
 }

@@ -6,7 +6,7 @@ use super::output::{self, Table};
 use super::source::Common;
 use super::{Done, connect, sessions};
 use homing_api::documents::MailSession;
-use homing_wire::admin::{Command, read};
+use homing_wire::admin::{Command, MailSessionRow};
 
 /// Lists them, of one proxy after the other. One that does not answer hides no other.
 pub(super) fn run(args: &SessionsArgs) -> Done {
@@ -41,7 +41,7 @@ fn list(
         user: args.user.as_deref().map(|user| user.as_bytes().into()),
         host: args.backend,
     };
-    let rows = client.rows(&command, read::mail_session)?;
+    let rows = client.rows::<MailSessionRow>(&command)?;
     if !has_several
         && !args.json
         && let Some(count) = sessions::directors(&mut client)

@@ -12,17 +12,16 @@
 //! | `drain` | a backend is emptied gradually |
 //! | `health` | what checks of backends say |
 //! | `logins` | whether everybody can log in |
-//! | `mail`, `ban` | sessions of mail readers; who is turned away |
+//! | `mail` | sessions of mail clients |
 //! | `histogram` | how long lookups took |
 //! | `trust` | what `homing check` asks a proxy that runs |
 //! | `user_names` | which user names there are |
-//! | `leave` | the commands `leave` and `join` |
+//! | `requests` | commands that are one typed request: `ban`, `leave`, `join` |
 //! | `restore` | the commands `dump` and `restore` |
 //! | `plan_command` | what a change would move |
 //! | `why` | why a user is where it is |
 
 mod args;
-mod ban;
 mod certificates;
 mod client;
 mod drain;
@@ -30,12 +29,12 @@ mod failure;
 mod health;
 mod histogram;
 mod hosts;
-mod leave;
 mod logins;
 mod mail;
 mod output;
 mod place;
 mod plan_command;
+mod requests;
 mod restore;
 mod ring;
 mod sessions;
@@ -57,7 +56,7 @@ use client::Client;
 use failure::{Failure, Outcome};
 use source::{Common, Source};
 
-use homing_wire::admin::{Command, Presence};
+use homing_wire::admin::Command;
 
 /// Runs one command; its exit status.
 pub(super) fn run(command: &OperatorCommand) -> ExitCode {
@@ -79,9 +78,7 @@ pub(super) fn run(command: &OperatorCommand) -> ExitCode {
         OperatorCommand::Drain(args) => drain::run(args),
         OperatorCommand::Health(args) => health::run(args),
         OperatorCommand::Sessions(args) => mail::run(args),
-        OperatorCommand::Ban(args) => ban::run(args),
-        OperatorCommand::Leave(args) => leave::run(&args.common, Presence::Leave(args.gentle)),
-        OperatorCommand::Join(args) => leave::run(&args.common, Presence::Join),
+        OperatorCommand::Request(command) => requests::run(command),
         OperatorCommand::Dump(args) => restore::dump(args),
         OperatorCommand::Restore(args) => restore::restore(args),
         OperatorCommand::Ring(args) => ring::run(args),
@@ -100,18 +97,6 @@ pub(super) fn run(command: &OperatorCommand) -> ExitCode {
 
 /// A command's end: it may have failed in part, and said so.
 type Done = Result<Outcome, Failure>;
-
-/// The director that the operator means, if it has a mail proxy that takes orders. `does`: what others do not do.
-fn connect_to_proxy(common: &Common, does: &str) -> Result<Client, Failure> {
-    let mut client = connect(common)?;
-    match client.knows_logins()? {
-        true => Ok(client),
-        false => Err(Failure::temporary(format!(
-            "{}: only a Homing of this version or later {does}",
-            client.place()
-        ))),
-    }
-}
 
 /// The director that the operator means.
 fn connect(common: &Common) -> Result<Client, Failure> {

@@ -9,7 +9,7 @@ use super::{Done, connect};
 use homing_api::documents::Director;
 use homing_api::operator::{Answer, ring};
 use homing_core::ip_text::{ip_text, parse_lenient};
-use homing_wire::admin::read::{self, Peer};
+use homing_wire::admin::read::Peer;
 use homing_wire::admin::{Command, Reply};
 
 /// One of the three.
@@ -23,7 +23,7 @@ pub(super) fn run(args: &RingArgs) -> Done {
 }
 
 fn status(args: &RingStatusArgs) -> Done {
-    let peers = connect(&args.common)?.rows(&Command::DirectorListTls, read::peer)?;
+    let peers = connect(&args.common)?.rows::<Peer>(&Command::DirectorListTls)?;
     let rows: Vec<_> = peers.iter().map(Director::of).collect();
     output::list(args.common.json, &rows, || {
         table(&peers).wide(args.common.wide)

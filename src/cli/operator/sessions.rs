@@ -5,7 +5,8 @@ use std::collections::HashSet;
 use super::client::Client;
 use super::failure::{Code, Failure};
 use homing_api::operator::Ended;
-use homing_wire::admin::{Astray, Command, read};
+use homing_wire::admin::read::Peer;
+use homing_wire::admin::{Astray, Command};
 
 /// Sessions that go on although they should have ended, if there are any. That is no success, whatever else the order
 /// has done.
@@ -59,7 +60,7 @@ pub(super) fn name_counted(client: &mut Client, ended: &Ended) {
 
 /// How many directors the ring has; `None`: this one is alone. The order is done, whatever comes of this question.
 pub(super) fn directors(client: &mut Client) -> Option<usize> {
-    let peers = client.rows(&Command::DirectorList, read::peer).ok()?;
+    let peers = client.rows::<Peer>(&Command::DirectorList).ok()?;
     let members = peers.iter().filter(|peer| peer.kind != "removed");
     let all: HashSet<_> = members.filter_map(|peer| peer.director).collect();
     Some(all.len()).filter(|count| *count > 1)

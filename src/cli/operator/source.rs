@@ -8,15 +8,16 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use homing_mail::name::{Rules, hashed};
 
-use super::client::Client;
+use super::client::{Client, now};
 use super::failure::{Code, Failure};
 use super::place::Place;
+use homing_api::operator::Conversation;
 use homing_core::user_hash::Template;
 use homing_proxy as proxy;
 use homing_settings::mail::{serves_mail, serves_only_mail};
 use homing_settings::network::SystemNetwork;
 use homing_settings::{self as settings, Config, ListenerKind, Sockets};
-use homing_wire::admin::{Command, User, read};
+use homing_wire::admin::User;
 
 /// Dovecot's own place for it.
 const DEFAULT_SOCKET: &str = "/run/dovecot/director-admin";
@@ -138,12 +139,7 @@ impl<'a> Source<'a> {
     ) -> Result<u32, Failure> {
         // It would take digits for a hash.
         if args.username_hash.is_none() && name.parse::<u32>().is_err() {
-            let question = Command::UserLookup {
-                user: User::Name(name.as_bytes().into()),
-                tag: b"".into(),
-                why: true,
-            };
-            let facts = read::facts(&client.ask(&question)?);
+            let facts = now(client.facts(User::Name(name.as_bytes().into())))?;
             let mut facts = facts.iter().filter(|fact| fact.0 == "hash");
             if let Some(hash) = facts.next().and_then(|fact| fact.1.parse().ok()) {
                 return Ok(hash);

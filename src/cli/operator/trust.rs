@@ -37,7 +37,7 @@ pub(crate) fn remarks(settings: &Config) -> Vec<String> {
 fn ask(place: Place) -> Result<Vec<TrustRow>, Failure> {
     let mut client = Client::connect(place)?;
     client.must_be_homing("has backends that trust it", "")?;
-    client.rows(&Command::MailTrust, TrustRow::read)
+    client.rows::<TrustRow>(&Command::MailTrust)
 }
 
 fn of(rows: &[TrustRow]) -> Vec<String> {

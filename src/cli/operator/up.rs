@@ -10,7 +10,7 @@ use super::place::addresses;
 use super::{Done, connect};
 use homing_api::operator::backends;
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::{Command, read};
+use homing_wire::admin::{Command, HealthRow};
 
 /// Puts backends into service, and says what still keeps users away or health out.
 pub(super) fn up(args: &UpArgs) -> Done {
@@ -53,7 +53,7 @@ fn remarks(client: &mut Client, done: &[IpAddr], released: bool) -> Result<Vec<S
     if released {
         return Ok(lines);
     }
-    let checks = client.rows(&Command::HealthList, read::health)?;
+    let checks = client.rows::<HealthRow>(&Command::HealthList)?;
     for &ip in done {
         if checks.iter().any(|row| row.ip == ip) {
             let ip = ip_text(ip);

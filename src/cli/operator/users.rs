@@ -17,8 +17,7 @@ use homing_api::operator::Answer;
 use homing_api::operator::users::{self, Moved};
 use homing_core::ip_text::ip_text;
 use homing_mail::name::hashed;
-use homing_wire::admin::read;
-use homing_wire::admin::{Command, Reply, User};
+use homing_wire::admin::{Command, Reply, User, UserRow};
 
 /// Whom somebody means with a word that may be a name or a user hash: the name, unless only the hash is known.
 fn meant<'u>(
@@ -156,7 +155,7 @@ fn list(
         Some([ip]) => Some(*ip),
         _ => None,
     };
-    let mut users = client.rows(&Command::UserList(filter), read::user)?;
+    let mut users = client.rows::<UserRow>(&Command::UserList(filter))?;
     if let Some(wanted) = &wanted {
         users.retain(|user| wanted.contains(&user.ip));
     }

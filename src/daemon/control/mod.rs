@@ -345,7 +345,7 @@ fn prepare_http(
         config,
         user_table: Arc::clone(lookups.user_table()),
         cores: Arc::clone(lookups.cores()),
-        admin: admin.mailbox(),
+        admin: admin.handle(),
         ring: ring.mailbox(),
         ring_history: Arc::clone(&handles.ring_history),
         health: Arc::clone(&handles.health),

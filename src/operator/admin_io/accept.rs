@@ -8,9 +8,9 @@ use nix::sys::socket::{getsockopt, sockopt};
 use socket2::SockRef;
 
 use super::client::Conn;
-use super::{AdminIo, IDLE_LIMIT};
+use super::{AdminIo, IDLE_LIMIT, LocalCall};
 use crate::peer;
-use homing_api::{Context, Session};
+use homing_api::{Context, Session, Work};
 use homing_core::Mono;
 use homing_core::log_limit::left_out;
 use homing_core::say;
@@ -98,16 +98,27 @@ impl AdminIo {
         }
     }
 
-    /// Serves a connection of another part of this process. They are few, by its own limits, and are
-    /// served however many others there are.
-    pub(super) fn join(&mut self, fd: OwnedFd, peer: String) {
-        self.serve(fd, None, peer);
+    /// Begins a command of HTTP. Its own limits keep these few, so they are served however many connections there are.
+    pub(super) fn call(&mut self, work: Work, call: LocalCall) {
+        let id = self.next_id();
+        self.calls.insert(id, call);
+        self.begin(id, work);
+    }
+
+    /// An id that no caller has. 0 is the watch for replies.
+    fn next_id(&mut self) -> u32 {
+        loop {
+            self.last_conn = self.last_conn.wrapping_add(1).max(1);
+            if !self.conns.contains_key(&self.last_conn)
+                && !self.calls.contains_key(&self.last_conn)
+            {
+                return self.last_conn;
+            }
+        }
     }
 
     fn serve(&mut self, fd: OwnedFd, ip: Option<IpAddr>, peer: String) {
-        // The last one with this number has ended long ago. 0 is the watch for replies.
-        self.last_conn = self.last_conn.wrapping_add(1).max(1);
-        let id = self.last_conn;
+        let id = self.next_id();
         let session = Session::new(Context {
             names: self.setup.mail.names(),
             ..self.setup.context.clone()

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use super::{AdminIo, Setup};
-use homing_api::{SessionCount, Uncounted, UserList, Whose, rows};
+use tokio::sync::oneshot;
+
+use super::{AdminIo, SessionWatch, Setup};
+use homing_api::{Context, Response, SessionCount, Uncounted, UserList, Whose, Work, rows};
 use homing_core::availability::Availability;
 use homing_core::ring::Ticket;
 use homing_core::stats::Counted;
@@ -18,6 +20,7 @@ use homing_director::pause::{PauseRequest, Paused, pause};
 use homing_net::driver::{Event, come_to_rest, take_turns};
 use homing_net::mailbox::Mailbox;
 use homing_net::threads::{self, Cpus};
+use homing_proxy::registry::Registry;
 
 /// A message to the thread.
 pub enum Message {
@@ -25,8 +28,8 @@ pub enum Message {
     Listen(usize, OwnedFd, Gate),
     /// No longer accept from a listener.
     Unlisten(usize),
-    /// Serve this connection of another part of the process; the text says on whose behalf.
-    Join(OwnedFd, String),
+    /// Carry out a command of HTTP.
+    Call(Work, LocalCall),
     /// A list of users, which was expected to have this many.
     Users(Ticket, UserList, usize),
     /// Whose sessions were asked for, and those that are there; or why that is not known.
@@ -45,9 +48,44 @@ pub enum Message {
     Leave,
 }
 
+/// The caller of a command that comes from inside the process.
+pub struct LocalCall {
+    /// Who has sent it, for the log.
+    pub operator: String,
+    /// The command, for the log.
+    pub words: String,
+    /// The caller's earlier count of sessions. It comes back with the response.
+    pub watch: SessionWatch,
+    /// Dropped without a response if the process ends, or has no thread for the work.
+    pub respond_to: oneshot::Sender<(Response, SessionWatch)>,
+}
+
+/// How other threads send commands to the admin thread.
+#[derive(Clone)]
+pub struct AdminHandle {
+    mailbox: Arc<Mailbox<Message>>,
+    context: Context,
+    mail: Arc<Registry>,
+}
+
+impl AdminHandle {
+    /// How commands are understood now. A reload may change the rules for names.
+    pub fn context(&self) -> Context {
+        Context {
+            names: self.mail.names(),
+            ..self.context.clone()
+        }
+    }
+
+    /// The work is done even if the caller stops waiting.
+    pub fn call(&self, work: Work, call: LocalCall) {
+        self.mailbox.send(Message::Call(work, call));
+    }
+}
+
 /// The thread, as seen by control. It ends when it is told to.
 pub struct AdminThread {
-    mailbox: Arc<Mailbox<Message>>,
+    handle: AdminHandle,
     /// What the thread needs, until it is started.
     setup: RefCell<Option<Setup>>,
     thread: RefCell<Option<JoinHandle<()>>>,
@@ -60,7 +98,11 @@ impl AdminThread {
     /// Out of descriptors.
     pub fn new(setup: Setup) -> io::Result<AdminThread> {
         Ok(AdminThread {
-            mailbox: Arc::new(Mailbox::new()?),
+            handle: AdminHandle {
+                mailbox: Arc::new(Mailbox::new()?),
+                context: setup.context.clone(),
+                mail: Arc::clone(&setup.mail),
+            },
             setup: RefCell::new(Some(setup)),
             thread: RefCell::default(),
         })
@@ -75,7 +117,7 @@ impl AdminThread {
             let failed = || io::Error::other("its thread could not start; restart Homing");
             return self.thread.borrow().as_ref().map(drop).ok_or_else(failed);
         };
-        let mut admin = AdminIo::new(setup, Arc::clone(&self.mailbox))?;
+        let mut admin = AdminIo::new(setup, Arc::clone(&self.handle.mailbox))?;
         let thread = threads::spawn("admin", Cpus::All, move || {
             let turn = || admin.turn().map(|()| !admin.left);
             take_turns("serve the admin listeners", turn);
@@ -88,20 +130,20 @@ impl AdminThread {
     pub fn rest(&self, limit: Duration) -> Option<Paused> {
         let (message, asked) = pause();
         match *self.thread.borrow() {
-            Some(_) => self.mailbox.send(Message::PauseRequest(message)),
+            Some(_) => self.handle.mailbox.send(Message::PauseRequest(message)),
             None => drop(message),
         }
         asked.wait(limit)
     }
 
-    /// Where anybody may leave messages for it.
-    pub fn mailbox(&self) -> Arc<Mailbox<Message>> {
-        Arc::clone(&self.mailbox)
+    /// For threads that send commands.
+    pub fn handle(&self) -> AdminHandle {
+        self.handle.clone()
     }
 
     /// The process ends: everything is closed, and the thread ends. Waits for that.
     pub fn leave(&self) {
-        self.mailbox.send(Message::Leave);
+        self.handle.mailbox.send(Message::Leave);
         if let Some(Err(_)) = self.thread.borrow_mut().take().map(JoinHandle::join) {
             tracing::error!("the thread of the admin listeners ended with an error");
         }
@@ -112,12 +154,12 @@ impl Service for AdminThread {
     fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
         let BoundListener { fd, gate, .. } = listener;
         self.start()?;
-        self.mailbox.send(Message::Listen(number, fd, gate));
+        self.handle.mailbox.send(Message::Listen(number, fd, gate));
         Ok(())
     }
 
     fn unlisten(&self, number: usize) {
-        self.mailbox.send(Message::Unlisten(number));
+        self.handle.mailbox.send(Message::Unlisten(number));
     }
 }
 
@@ -143,7 +185,7 @@ impl AdminIo {
             match message {
                 Message::Listen(number, fd, gate) => self.listen(number, fd, gate),
                 Message::Unlisten(number) => self.unlisten(number),
-                Message::Join(fd, peer) => self.join(fd, peer),
+                Message::Call(work, call) => self.call(work, call),
                 Message::Users(ticket, list, about) => {
                     self.jobs.list_is_made(about, list.len());
                     self.users(ticket, list);
@@ -154,10 +196,11 @@ impl AdminIo {
                 }
                 Message::Counted(ticket, counted) => {
                     self.jobs.cores_have_answered();
-                    self.histograms(ticket, &counted);
+                    let rows = rows::histograms(self.setup.cores.count() as u64, &counted);
+                    self.complete(ticket, Response::Histograms(rows));
                 }
                 Message::Availability(ticket, availability) => {
-                    self.list_for(ticket, |out| rows::write_logins(&availability, out));
+                    self.complete(ticket, Response::Logins(rows::logins(&availability)));
                 }
                 Message::Failed(ticket) => self.failed(ticket),
                 Message::Configured(configured) => {
@@ -172,6 +215,7 @@ impl AdminIo {
                 }
                 Message::Leave => {
                     self.left = true;
+                    self.calls.clear();
                     let listeners: Vec<usize> = self.listeners.keys().copied().collect();
                     listeners.into_iter().for_each(|it| self.io.unlisten(it));
                     let conns: Vec<u32> = self.conns.keys().copied().collect();

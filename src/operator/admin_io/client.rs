@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use homing_mail::Secret;
 
-use homing_api::{Session, SessionCount, UserList, Whose};
+use super::SessionWatch;
+use homing_api::{Session, UserList};
 use homing_core::Mono;
 use homing_net::driver::{Driver, Sock};
 
@@ -22,12 +23,7 @@ pub(super) struct Conn {
     ended: bool,
     /// A list that is being written.
     pub(super) list: Option<UserList>,
-    /// Sessions that HOMING-SESSIONS has remembered.
-    pub(super) watched_sessions: Option<(Whose, SessionCount)>,
-    /// Of those that are left only the ones that should have ended are asked for.
-    pub(super) wants_astray: bool,
-    /// Why nobody could list them, nor end any.
-    pub(super) denied: Option<String>,
+    pub(super) watch: SessionWatch,
     /// When something was last read or written.
     pub(super) active: Mono,
 }
@@ -48,9 +44,7 @@ impl Conn {
             early: Vec::new(),
             ended: false,
             list: None,
-            watched_sessions: None,
-            wants_astray: false,
-            denied: None,
+            watch: SessionWatch::default(),
             active: now,
         }
     }

@@ -1,11 +1,11 @@
-//! The sockets of the admin listeners.
+//! The admin thread: it carries out the commands of operators, from the admin listeners and from HTTP.
 //!
 //! | module | what it does |
 //! |---|---|
 //! | `accept` | who may connect, and how many |
 //! | `client` | one connection: bytes in and out |
 //! | `jobs` | what takes long: lists of users, names that must be looked up |
-//! | `histograms` | how long lookups took |
+//! | `handlers` | the handler of each typed request |
 //! | `sessions` | how many sessions somebody has |
 //! | [`admin_thread`] | the thread, and what others tell it |
 //!
@@ -16,7 +16,7 @@
 mod accept;
 pub mod admin_thread;
 mod client;
-mod histograms;
+mod handlers;
 mod jobs;
 mod sessions;
 
@@ -27,19 +27,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use jobs::{Configured, Count};
-pub use sessions::counter;
+pub use sessions::{SessionWatch, counter};
 
-use admin_thread::Message;
+use admin_thread::{LocalCall, Message};
 use client::Conn;
+use handlers::Handlers;
 use homing_director::listener::Gate;
 use homing_mail::name::hashed;
 use jobs::Jobs;
 
 use super::login_status::LoginStatus;
-use homing_api::{Context, UserList, Work, rows};
+use homing_api::requests::ApiRequest;
+use homing_api::{Context, Response, UserList, Work, rows};
 use homing_core::failures::Kept;
 use homing_core::log_limit::{LogLimit, left_out};
-use homing_core::ring::{Answer, Ticket, Whereabouts};
+use homing_core::ring::{Ticket, Whereabouts};
 use homing_core::snapshot::Snapshot;
 use homing_core::{Mono, UserHash, Via};
 use homing_director::cores::Cores;
@@ -52,7 +54,7 @@ use homing_net::driver::{self, Event, Sock};
 use homing_net::mailbox::Mailbox;
 use homing_proxy::registry::Registry;
 use homing_user_table::UserTable;
-use homing_wire::admin::{BanCommand, Fact, Presence, Reply};
+use homing_wire::admin::{Fact, Reply};
 
 /// Commands of one connection that are begun in a turn, before others have theirs.
 const COMMANDS_PER_TURN: usize = 64;
@@ -108,6 +110,8 @@ pub struct AdminIo {
     /// Each with its listener.
     early: Early<usize>,
     conns: BTreeMap<u32, Conn>,
+    /// Commands of HTTP that are under way. Their ids and those of connections are one series.
+    calls: BTreeMap<u32, LocalCall>,
     last_conn: u32,
     /// Connections by what they wait for.
     tickets: BTreeMap<Ticket, u32>,
@@ -153,6 +157,7 @@ impl AdminIo {
             listeners: BTreeMap::new(),
             early: Early::default(),
             conns: BTreeMap::new(),
+            calls: BTreeMap::new(),
             last_conn: 0,
             tickets: BTreeMap::new(),
             last_ticket: 0,
@@ -287,26 +292,28 @@ impl AdminIo {
             Work::Drains => self.ask_ring(id, ring::Message::Drains),
             Work::Logins => self.look_out(id),
             Work::Failures(whose) => {
-                let failures = self.failures_of(whose);
-                self.list(id, |out| rows::write_failures(&failures, out));
+                let failures = rows::failures(&self.failures_of(whose));
+                self.respond(id, Response::Failures(failures));
             }
             Work::Health => {
                 let rows = self.setup.health.rows();
                 let logins = self.setup.mail.counts.times();
                 let orders = self.setup.ring_history.orders();
-                self.list(id, |out| rows::write_health(&rows, &logins, &orders, out));
+                self.respond(id, Response::Health(rows::health(&rows, &logins, &orders)));
             }
             Work::MailSessions(user, host) => self.list_sessions(id, user.as_deref(), host),
-            Work::MailTrust => self.list_trust(id),
-            Work::Leave(ip, hold) => self.leave_to_health(id, ip, hold),
-            Work::Bans(command) => self.ban(id, &command),
-            Work::Presence(order) => self.leave_or_join(id, order),
+            Work::MailTrust => {
+                self.respond(id, Response::Trust(self.setup.mail.counts.trust_rows()))
+            }
+            Work::Hold(ip, hold) => self.hold(id, ip, hold),
+            Work::Request(request) => self.handle(id, request),
+            Work::Reject(error) => self.respond(id, Response::Api(Err(error))),
             Work::Hosts => self.list_hosts(id),
             Work::Lookup {
                 hash,
                 tag,
                 why: false,
-            } => self.look_up(id, hash, &tag, &[]),
+            } => self.look_up(id, hash, &tag, Vec::new()),
             Work::Lookup { hash, tag, .. } => {
                 let ticket = self.ticket(id);
                 let message = ring::Message::Why(ticket, hash, tag);
@@ -321,10 +328,8 @@ impl AdminIo {
                 self.jobs.ask_cores(ticket, core);
             }
             Work::Sessions(whose) => {
-                if let Some(conn) = self.conns.get_mut(&id) {
-                    conn.watched_sessions = None;
-                    conn.wants_astray = false;
-                    conn.denied = None;
+                if let Some(watch) = self.session_watch(id) {
+                    *watch = SessionWatch::default();
                 }
                 self.count(id, whose);
             }
@@ -341,11 +346,11 @@ impl AdminIo {
         let user_table = &self.setup.user_table;
         let snapshot = user_table.snapshot();
         let users = user_table.users_per_backend(clock::wall(), &snapshot);
-        self.list(id, |out| rows::write_hosts(&snapshot, &users, out));
+        self.respond(id, Response::Hosts(rows::hosts(&snapshot, &users)));
     }
 
     /// A backend is left to health, or is not any more.
-    fn leave_to_health(&mut self, id: u32, ip: std::net::IpAddr, hold: bool) {
+    fn hold(&mut self, id: u32, ip: std::net::IpAddr, hold: bool) {
         self.log_request(id);
         let snapshot = self.setup.user_table.snapshot();
         let is_known = snapshot.backends.iter().flatten().any(|it| it.ip == ip);
@@ -355,32 +360,46 @@ impl AdminIo {
                 false => health::Message::Release(ip),
             });
         }
-        if let Some(conn) = self.conns.get_mut(&id) {
-            conn.session.reply(match is_known {
-                true => Reply::Ok,
-                false => Reply::NotFound,
-            });
+        let reply = if is_known { Reply::Ok } else { Reply::NotFound };
+        self.respond(id, Response::Status(reply));
+    }
+
+    fn handle(&mut self, id: u32, request: ApiRequest) {
+        if request.is_change() {
+            self.log_request(id);
+        }
+        if let Some((operator, _)) = self.caller(id) {
+            let setup = &self.setup;
+            let result = request.dispatch(&Handlers { setup, operator });
+            self.respond(id, Response::Api(result));
         }
     }
 
-    /// Clients of the mail proxy are turned away, or are not any more.
-    fn ban(&mut self, id: u32, command: &BanCommand<'_>) {
-        let mail = Arc::clone(&self.setup.mail);
-        if *command == BanCommand::List {
-            return self.list(id, |out| mail.banned.write(out));
-        }
-        self.log_request(id);
-        if let Some(conn) = self.conns.get_mut(&id) {
-            conn.session.reply(mail.banned.change(command, &conn.peer));
+    /// Who has sent the command that is under way, and its words for the log. `None`: the caller is gone.
+    fn caller(&self, id: u32) -> Option<(&str, String)> {
+        match self.conns.get(&id) {
+            Some(conn) => Some((&conn.peer, conn.session.command())),
+            None => self
+                .calls
+                .get(&id)
+                .map(|call| (&*call.operator, call.words.clone())),
         }
     }
 
-    /// The mail proxy accepts nobody, or does again.
-    fn leave_or_join(&mut self, id: u32, order: Presence) {
-        self.log_request(id);
-        let reply = self.setup.mail.presence.change(order);
+    fn session_watch(&mut self, id: u32) -> Option<&mut SessionWatch> {
+        match self.conns.get_mut(&id) {
+            Some(conn) => Some(&mut conn.watch),
+            None => self.calls.get_mut(&id).map(|call| &mut call.watch),
+        }
+    }
+
+    /// Ends the command that is under way. A connection gets lines, and HTTP gets the value.
+    fn respond(&mut self, id: u32, response: Response) {
         if let Some(conn) = self.conns.get_mut(&id) {
-            conn.session.reply(reply);
+            conn.session.respond(&response);
+        } else if let Some(call) = self.calls.remove(&id) {
+            // The HTTP client may have stopped waiting.
+            let _ = call.respond_to.send((response, call.watch));
         }
     }
 
@@ -394,31 +413,19 @@ impl AdminIo {
     /// An operator will want to know who did it: each order is told, however many there are, since the one
     /// that is left out may be the one that is looked for.
     fn log_request(&self, id: u32) {
-        if let Some(conn) = self.conns.get(&id) {
-            let text = format!("{}: {}", conn.peer, conn.session.command());
+        if let Some((operator, words)) = self.caller(id) {
+            let text = format!("{operator}: {words}");
             tracing::info!("admin client {text}");
             self.setup.ring.send(ring::Message::Ordered(text));
         }
     }
 
-    fn look_up(&mut self, id: u32, hash: UserHash, tag: &[u8], facts: &[Fact]) {
+    fn look_up(&mut self, id: u32, hash: UserHash, tag: &[u8], facts: Vec<Fact>) {
         let user_table = &self.setup.user_table;
         let snapshot = user_table.snapshot();
         let peek = |key| user_table.peek(key, clock::wall(), &snapshot);
-        if let Some(conn) = self.conns.get_mut(&id) {
-            let out = conn.session.out();
-            let initial = &self.setup.initial;
-            rows::write_lookup((hash, tag), &snapshot, initial, peek, facts, out);
-            conn.session.end_row();
-        }
-    }
-
-    /// A list that is short enough to be written at once.
-    fn list(&mut self, id: u32, write: impl FnOnce(&mut Vec<u8>)) {
-        if let Some(conn) = self.conns.get_mut(&id) {
-            write(conn.session.out());
-            conn.session.end_list();
-        }
+        let row = rows::lookup((hash, tag), &snapshot, &self.setup.initial, peek);
+        self.respond(id, Response::Lookup(row, facts));
     }
 
     /// The next rows of a list of users.
@@ -441,29 +448,27 @@ impl AdminIo {
     /// The connection that a ticket belongs to, if it is still there.
     fn redeem(&mut self, ticket: Ticket) -> Option<u32> {
         let id = self.tickets.remove(&ticket)?;
-        self.conns.contains_key(&id).then_some(id)
+        (self.conns.contains_key(&id) || self.calls.contains_key(&id)).then_some(id)
     }
 
     fn read_replies(&mut self) {
         for (ticket, reply) in self.setup.replies.take() {
-            match reply {
-                ring::Reply::Answer(answer) => self.answered(ticket, &answer),
+            let response = match reply {
+                ring::Reply::Answer(answer) => Response::from(&answer),
                 ring::Reply::Report(report) => {
-                    self.list_for(ticket, |out| report.iter().for_each(|row| row.write(out)));
+                    Response::Directors(report.iter().map(|row| row.peer()).collect())
                 }
                 ring::Reply::ReportTls(report, ends) => {
                     let ends = ends.map(|ends| ends.0);
-                    let write =
-                        |out: &mut _| report.iter().for_each(|row| row.write_with_tls(ends, out));
-                    self.list_for(ticket, write);
+                    Response::Directors(report.iter().map(|row| row.peer_with_tls(ends)).collect())
                 }
+                ring::Reply::Drains(drains) => Response::Drains(rows::drains(&drains)),
                 ring::Reply::Why(hash, tag, known) => {
                     self.explain(ticket, hash, &tag, known.as_ref());
+                    continue;
                 }
-                ring::Reply::Drains(drains) => {
-                    self.list_for(ticket, |out| rows::write_drains(&drains, out));
-                }
-            }
+            };
+            self.complete(ticket, response);
         }
     }
 
@@ -471,7 +476,7 @@ impl AdminIo {
         if let Some(id) = self.redeem(ticket) {
             let failed = self.failures_of(Some(hash)).iter().map(|it| it.count).sum();
             let facts = rows::facts(hash, known, failed);
-            self.look_up(id, hash, tag, &facts);
+            self.look_up(id, hash, tag, facts);
             self.work(id);
         }
     }
@@ -497,39 +502,21 @@ impl AdminIo {
         all
     }
 
-    fn answered(&mut self, ticket: Ticket, answer: &Answer) {
-        if let Some(id) = self.redeem(ticket)
-            && let Some(conn) = self.conns.get_mut(&id)
-        {
-            conn.session.answer(answer);
+    /// Answers the command that waits with this ticket, and goes on with its connection.
+    fn complete(&mut self, ticket: Ticket, response: Response) {
+        if let Some(id) = self.redeem(ticket) {
+            self.respond(id, response);
             self.work(id);
         }
     }
 
-    /// The list that a ticket waits for.
-    fn list_for(&mut self, ticket: Ticket, write: impl FnOnce(&mut Vec<u8>)) {
-        let Some(id) = self.redeem(ticket) else {
-            return;
-        };
-        self.list(id, write);
-        self.work(id);
-    }
-
+    /// `configured` is `None` if the configuration is wrong now, which was logged. The backends of the start count then.
     fn removed_hosts(&mut self, ticket: Ticket, configured: Option<&[std::net::IpAddr]>) {
-        let Some(id) = self.redeem(ticket) else {
-            return;
-        };
+        let initial = self.setup.initial.backends.iter().flatten();
+        let initial: Vec<_> = initial.map(|it| it.ip).collect();
         let snapshot = self.setup.user_table.snapshot();
-        let initial = Arc::clone(&self.setup.initial);
-        self.list(id, |out| match configured {
-            Some(list) => rows::write_removed_hosts(list, &snapshot, out),
-            // The settings are wrong now, which was logged: those of the start.
-            None => {
-                let list: Vec<_> = initial.backends.iter().flatten().map(|it| it.ip).collect();
-                rows::write_removed_hosts(&list, &snapshot, out);
-            }
-        });
-        self.work(id);
+        let removed = rows::removed_hosts(configured.unwrap_or(&initial), &snapshot);
+        self.complete(ticket, Response::RemovedHosts(removed));
     }
 
     /// What was asked for cannot be had: closed, as for anything that has no reply.
@@ -545,11 +532,14 @@ impl AdminIo {
         };
         if let Some(conn) = self.conns.get_mut(&id) {
             conn.list = Some(list);
+            return self.work(id);
         }
-        self.work(id);
+        self.respond(id, Response::Users(list.rows(0..list.len()).collect()));
+        self.jobs.list_is_over(list.len());
     }
 
     fn close(&mut self, id: u32) {
+        self.calls.remove(&id);
         let Some(conn) = self.conns.remove(&id) else {
             return;
         };

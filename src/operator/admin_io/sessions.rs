@@ -6,9 +6,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use super::AdminIo;
-use super::client::Conn;
 use super::jobs::Count;
-use homing_api::{SessionCount, Uncounted, Whose, session_count};
+use homing_api::{Response, SessionCount, Uncounted, Whose, session_count};
 use homing_core::ring::Ticket;
 use homing_core::user_hash::cut_master_user;
 use homing_core::{Mono, UserHash};
@@ -26,13 +25,7 @@ impl AdminIo {
     /// Sessions of Homing's own proxy.
     pub(super) fn list_sessions(&mut self, id: u32, user: Option<&[u8]>, host: Option<IpAddr>) {
         let sessions = self.setup.mail.find_for(user, host);
-        self.list(id, |out| registry::write(&sessions, out));
-    }
-
-    /// Whether backends take readers' addresses from it.
-    pub(super) fn list_trust(&mut self, id: u32) {
-        let mail = Arc::clone(&self.setup.mail);
-        self.list(id, |out| mail.counts.write_trust(out));
+        self.respond(id, Response::MailSessions(registry::rows(&sessions)));
     }
 }
 
@@ -124,28 +117,23 @@ impl AdminIo {
         let ticket = self.ticket(id);
         if !self.jobs.count_sessions(ticket, whose) {
             self.redeem(ticket);
-            if let Some(conn) = self.conns.get_mut(&id) {
-                conn.session.reply(Reply::TryAgain);
-            }
+            self.respond(id, Response::Status(Reply::TryAgain));
         }
     }
 
     /// Of those that were remembered; `astray`: only of those that should have ended.
     pub(super) fn count_left(&mut self, id: u32, astray: bool) {
-        let Some(conn) = self.conns.get_mut(&id) else {
+        let Some(watch) = self.session_watch(id) else {
             return;
         };
-        conn.wants_astray = astray;
-        match (&conn.watched_sessions, &conn.denied) {
-            (Some((whose, _)), _) => {
-                let whose = whose.clone();
-                self.count(id, whose);
-            }
+        watch.wants_astray = astray;
+        let whose = watch.sessions.as_ref().map(|(whose, _)| whose.clone());
+        match (whose, watch.denied.clone()) {
+            (Some(whose), _) => self.count(id, whose),
             (None, Some(why)) if astray => {
-                let why = why.clone();
-                conn.session.astray(&Astray { count: None, why });
+                self.respond(id, Response::Astray(Astray { count: None, why }))
             }
-            (None, _) => conn.session.reply(Reply::NotFound),
+            (None, _) => self.respond(id, Response::Status(Reply::NotFound)),
         }
     }
 
@@ -159,31 +147,39 @@ impl AdminIo {
         let Some(id) = self.redeem(ticket) else {
             return;
         };
-        if let Some(conn) = self.conns.get_mut(&id) {
-            conn.counted(whose, counted);
+        if let Some(watch) = self.session_watch(id) {
+            let response = watch.counted(whose, counted);
+            self.respond(id, response);
         }
         self.work(id);
     }
 }
 
-impl Conn {
-    fn counted(&mut self, whose: Whose, counted: Result<SessionCount, Uncounted>) {
+/// What one caller has counted with HOMING-SESSIONS. Its later counts are compared with that.
+#[derive(Debug, Default)]
+pub struct SessionWatch {
+    sessions: Option<(Whose, SessionCount)>,
+    /// The count under way is only of sessions that should have ended.
+    wants_astray: bool,
+    /// Why nobody could list the sessions, nor end any.
+    denied: Option<String>,
+}
+
+impl SessionWatch {
+    fn counted(&mut self, whose: Whose, counted: Result<SessionCount, Uncounted>) -> Response {
         let now = match counted {
             Ok(now) => now,
-            Err(Uncounted::Off) => return self.session.count(Err(String::new())),
-            Err(Uncounted::Unknown(why)) => return self.session.count(Err(why)),
+            Err(Uncounted::Off) => return Response::Status(Reply::NotFound),
+            Err(Uncounted::Unknown(why)) => return Response::Text(why),
             Err(Uncounted::Denied(why)) => {
                 self.denied = Some(why.clone());
-                return self.session.count(Err(why));
+                return Response::Text(why);
             }
         };
-        match &self.watched_sessions {
-            Some((_, before)) if self.wants_astray => self.session.astray(&before.astray(&now)),
-            Some((_, before)) => self.session.count(Ok(before.left(&now))),
-            None => {
-                self.session.count(Ok(now.len()));
-                self.watched_sessions = Some((whose, now));
-            }
+        match &self.sessions {
+            Some((_, before)) if self.wants_astray => Response::Astray(before.astray(&now)),
+            Some((_, before)) => Response::Count(before.left(&now)),
+            None => Response::Count(self.sessions.insert((whose, now)).1.len()),
         }
     }
 }

@@ -14,7 +14,7 @@ use super::accept::{CONNS_MAX, CONNS_OF_PEER};
 use super::admin_thread::AdminThread;
 use super::*;
 use homing_api::Uncounted;
-use homing_core::ring::{Order, Request};
+use homing_core::ring::{Answer, Order, Request};
 use homing_core::snapshot::RingState;
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::user_hash::Template;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 
 use super::call::{Answer, Call, json, json_with};
-use super::director::{Session, judge};
+use super::director::{AdminCalls, judge};
 use homing_api::documents::{Backend, BackendHealth, Drain};
 use homing_api::dump::{Dump, Step};
 use homing_api::http::addresses::address;
@@ -26,8 +26,8 @@ use homing_core::ring::MAX_RATE;
 use homing_core::snapshot::Snapshot;
 use homing_core::times::Took;
 use homing_net::clock;
-use homing_wire::admin::read::{self, Host};
-use homing_wire::admin::{Command, HealthRow, MAX_VHOSTS, Reply, Weight};
+use homing_wire::admin::read::Host;
+use homing_wire::admin::{Command, DrainRow, HealthRow, MAX_VHOSTS, Reply, Weight};
 
 pub(super) async fn list(call: Call) -> Answer {
     let limit = call.limit()?;
@@ -59,13 +59,13 @@ struct Details<'a> {
 impl<'a> Details<'a> {
     async fn gather(
         call: &Call,
-        director: &mut Session,
+        director: &mut AdminCalls,
         all: &'a [Host],
     ) -> Result<Details<'a>, Problem> {
         Ok(Details {
             shares: Shares::of(all),
             snapshot: call.app.user_table.snapshot(),
-            health: director.rows(&Command::HealthList, read::health).await?,
+            health: director.rows::<HealthRow>(&Command::HealthList).await?,
             logins: call.app.mail.counts.times(),
         })
     }
@@ -193,7 +193,7 @@ pub(super) async fn flush(call: Call, all: bool) -> Answer {
 
 async fn some_drains(call: &Call, wanted: Wanted) -> Result<doc::Drains, Problem> {
     let mut director = call.director().await?;
-    let rows = director.rows(&Command::DrainList, read::drain).await?;
+    let rows = director.rows::<DrainRow>(&Command::DrainList).await?;
     let (rows, next) = wanted.part(rows, |row| Some(row.ip));
     let hosts = director.hosts().await?;
     Ok(doc::Drains {

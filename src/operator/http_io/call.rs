@@ -9,13 +9,16 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
 
 use super::App;
-use super::director::Session;
+use super::director::AdminCalls;
 use homing_api::http::addresses::{address, named};
 use homing_api::http::paging::{Wanted, cursor};
 use homing_api::http::problem::{MEDIA_TYPE, Problem};
+use homing_api::http::routes::Route;
 use homing_api::http::tokens::Role;
+use homing_api::requests::ApiRequest;
 
 /// Items of a list when nothing is said.
 const LIMIT_DEFAULT: usize = 100;
@@ -137,9 +140,24 @@ impl Call {
         serde_json::from_slice(bytes).map_err(|error| Problem::bad(format!("the body: {error}")))
     }
 
+    /// The typed request of this name. The body, the path and the query give its fields.
+    pub(super) fn typed_request(&self, name: &str, route: &Route) -> Result<ApiRequest, Problem> {
+        let mut fields: Map<String, Value> = self.document()?;
+        for (field, text) in self.path.iter().chain(&self.query) {
+            if fields.insert(field.clone(), text.as_str().into()).is_some() {
+                return Err(Problem::bad(format!("'{field}' is there twice")));
+            }
+        }
+        if route.query.iter().any(|(field, _)| *field == "limit") {
+            fields.insert("limit".to_owned(), self.limit()?.into());
+        }
+        serde_json::from_value(serde_json::json!({ name: fields }))
+            .map_err(|error| Problem::bad(error.to_string()))
+    }
+
     /// Speaks with the director on behalf of the caller.
-    pub(super) async fn director(&self) -> Result<Session, Problem> {
-        self.app.line.open(&self.caller.text).await
+    pub(super) async fn director(&self) -> Result<AdminCalls, Problem> {
+        self.app.admin.open(&self.caller.text).await
     }
 }
 

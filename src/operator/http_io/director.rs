@@ -1,23 +1,21 @@
-//! The conversation with the director, in the words of the admin protocol (docs/protocol/admin.md), by a
-//! connection inside the process.
+//! How HTTP reaches the admin thread: commands and responses travel as values.
 
 use std::fmt::Display;
-use std::io;
-use std::os::unix::net::UnixStream as StdStream;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::UnixStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
-use crate::admin_io::admin_thread::Message;
+use crate::admin_io::SessionWatch;
+use crate::admin_io::admin_thread::{AdminHandle, LocalCall};
 use homing_api::http::problem::{Fault, Problem};
 use homing_api::operator::{Answer, Conversation};
-use homing_net::mailbox::Mailbox;
-use homing_wire::admin::{Command, GREETING, MAX_LINE, Reply};
+use homing_api::requests::ApiRequest;
+use homing_api::session::log_words;
+use homing_api::{Response, Work, released};
+use homing_wire::admin::{Command, MAX_LINE, Reply};
 
 /// Conversations at a time; more wait.
 const SESSIONS_MAX: usize = 32;
@@ -27,64 +25,49 @@ const PLACE_LIMIT: Duration = Duration::from_secs(5);
 const REPLY_LIMIT: Duration = Duration::from_secs(70);
 /// How long a flush or a gentle order may take until the answer is that it is under way.
 const LONG_LIMIT: Duration = Duration::from_secs(10);
-/// Longest row.
-const MAX_ROW: u64 = 8192;
+/// A NUL as admin lines escape it. Directors cut a name there, so it would mean another user.
+const ESCAPED_NUL: &[u8] = b"\x010";
 
-/// How the director is reached.
-pub(super) struct Line {
-    admin: Arc<Mailbox<Message>>,
+/// The admin thread, and the limit on conversations with it.
+pub(super) struct AdminLink {
+    admin: AdminHandle,
     places: Arc<Semaphore>,
 }
 
-/// One conversation.
-pub(super) struct Session {
-    stream: BufReader<UnixStream>,
+/// The commands of one HTTP request, one at a time.
+pub(super) struct AdminCalls {
+    admin: AdminHandle,
+    /// Who has sent the request, for the log.
+    operator: String,
+    watch: SessionWatch,
+    pending: Option<oneshot::Receiver<(Response, SessionWatch)>>,
     _place: OwnedSemaphorePermit,
 }
 
-fn broken(error: &io::Error) -> Problem {
-    Problem::director(format!("the director cannot be asked: {error}"))
-}
-
-impl Line {
-    pub(super) fn new(admin: Arc<Mailbox<Message>>) -> Line {
-        Line {
-            admin,
-            places: Arc::new(Semaphore::new(SESSIONS_MAX)),
-        }
+impl AdminLink {
+    pub(super) fn new(admin: AdminHandle) -> AdminLink {
+        let places = Arc::new(Semaphore::new(SESSIONS_MAX));
+        AdminLink { admin, places }
     }
 
-    /// Begins a conversation on behalf of somebody.
-    pub(super) async fn open(&self, whom: &str) -> Result<Session, Problem> {
+    /// Begins a conversation on behalf of an operator.
+    pub(super) async fn open(&self, operator: &str) -> Result<AdminCalls, Problem> {
         let place = timeout(PLACE_LIMIT, Arc::clone(&self.places).acquire_owned()).await;
         let Ok(Ok(place)) = place else {
             let what = format!("{SESSIONS_MAX} orders are under way already; try again in a while");
             return Err(Problem::new(503, Fault::State, what));
         };
-        let stream = self.connect(whom).map_err(|error| broken(&error))?;
-        let mut session = Session {
-            stream: BufReader::new(stream),
+        Ok(AdminCalls {
+            admin: self.admin.clone(),
+            operator: operator.to_owned(),
+            watch: SessionWatch::default(),
+            pending: None,
             _place: place,
-        };
-        session.send(GREETING).await?;
-        let greeting = session.line_within(REPLY_LIMIT).await?;
-        greeting
-            .ok_or_else(|| Problem::new(504, Fault::Director, "the director does not answer"))?;
-        Ok(session)
-    }
-
-    fn connect(&self, whom: &str) -> io::Result<UnixStream> {
-        let (ours, theirs) = StdStream::pair()?;
-        ours.set_nonblocking(true)?;
-        theirs.set_nonblocking(true)?;
-        let stream = UnixStream::from_std(ours)?;
-        self.admin
-            .send(Message::Join(theirs.into(), whom.to_owned()));
-        Ok(stream)
+        })
     }
 }
 
-impl Conversation for Session {
+impl Conversation for AdminCalls {
     type Fault = Problem;
     /// Clients hang up after some seconds, and an order that was not given by then never is.
     const COUNTS_BEFORE: u32 = 1;
@@ -92,20 +75,15 @@ impl Conversation for Session {
     const RESTORES_BY: usize = SESSIONS_MAX / 4;
 
     async fn say(&mut self, command: &Command<'_>) -> Result<(), Problem> {
-        let mut line = Vec::new();
-        command.write(&mut line);
-        if line.len() > MAX_LINE {
-            let what = format!(
-                "a name is too long: the order would have {} bytes",
-                line.len()
-            );
-            return Err(Problem::new(422, Fault::Client, what));
-        }
-        self.send(&line).await
+        let work = Work::of(command.clone(), &self.admin.context());
+        self.send(
+            work.ok_or_else(|| Problem::bad("user hash 0 belongs to nobody"))?,
+            command,
+        )
     }
 
-    async fn reply(&mut self, command: &Command<'_>) -> Result<Vec<u8>, Problem> {
-        self.line_within(REPLY_LIMIT).await?.ok_or_else(|| {
+    async fn reply(&mut self, command: &Command<'_>) -> Result<Response, Problem> {
+        self.response_within(REPLY_LIMIT).await?.ok_or_else(|| {
             let what = format!("{} was not answered in time", command.word());
             Problem::new(504, Fault::Director, what)
         })
@@ -122,11 +100,11 @@ impl Conversation for Session {
         );
         let order = order.gently(gentle);
         if !is_flush && gentle.is_none() {
-            return Ok(Answer::of(&self.ask(&order).await?));
+            return Ok(self.ask(&order).await?.into());
         }
         self.say(&order).await?;
-        let line = self.line_within(LONG_LIMIT).await?;
-        Ok(line.map_or(Answer::UnderWay, |line| Answer::of(&line)))
+        let response = self.response_within(LONG_LIMIT).await?;
+        Ok(response.map_or(Answer::UnderWay, Answer::from))
     }
 
     async fn is_homing(&mut self) -> Result<bool, Problem> {
@@ -142,28 +120,57 @@ impl Conversation for Session {
     }
 }
 
-impl Session {
-    async fn send(&mut self, bytes: &[u8]) -> Result<(), Problem> {
-        let sent = self.stream.get_mut().write_all(bytes).await;
-        sent.map_err(|error| broken(&error))
+impl AdminCalls {
+    /// Has the handler of a typed request carry it out.
+    pub(super) async fn request(
+        &mut self,
+        request: ApiRequest,
+    ) -> Result<serde_json::Value, Problem> {
+        let command = request
+            .released_command()
+            .unwrap_or_else(|| request.generic_command());
+        self.send(Work::Request(request.clone()), &command)?;
+        Ok(released::result(self.reply(&command).await?)?)
     }
 
-    /// The next line without its end; `None`: it has not come by then.
-    async fn line_within(&mut self, limit: Duration) -> Result<Option<Vec<u8>>, Problem> {
+    /// `command` is what the log shows. Its line has the limits of the admin socket, since the ring passes it on.
+    fn send(&mut self, work: Work, command: &Command<'_>) -> Result<(), Problem> {
         let mut line = Vec::new();
-        let mut stream = (&mut self.stream).take(MAX_ROW);
-        let Ok(read) = timeout(limit, stream.read_until(b'\n', &mut line)).await else {
+        command.write(&mut line);
+        if line.len() > MAX_LINE {
+            let what = format!(
+                "a name is too long: the order would have {} bytes",
+                line.len()
+            );
+            return Err(Problem::new(422, Fault::Client, what));
+        }
+        if line.windows(2).any(|pair| pair == ESCAPED_NUL) {
+            return Err(Problem::bad("a name or a text has a NUL byte"));
+        }
+        line.pop();
+        let (respond_to, pending) = oneshot::channel();
+        let call = LocalCall {
+            operator: self.operator.clone(),
+            words: log_words(&line),
+            watch: std::mem::take(&mut self.watch),
+            respond_to,
+        };
+        self.admin.call(work, call);
+        self.pending = Some(pending);
+        Ok(())
+    }
+
+    /// `None`: the response has not come in time, and the command goes on.
+    async fn response_within(&mut self, limit: Duration) -> Result<Option<Response>, Problem> {
+        let pending = self.pending.take();
+        let pending = pending.ok_or_else(|| Problem::director("no command is under way"))?;
+        let Ok(received) = timeout(limit, pending).await else {
             return Ok(None);
         };
-        read.map_err(|error| broken(&error))?;
-        match line.pop() {
-            Some(b'\n') => Ok(Some(line)),
-            _ => Err(Problem::new(
-                503,
-                Fault::Director,
-                "the director hung up: it ends, or does not take the order; its log says why",
-            )),
-        }
+        let ended = "the director hung up: it ends, or does not take the order; its log says why";
+        let (response, watch) = received.map_err(|_| Problem::new(503, Fault::Director, ended))?;
+        self.watch = watch;
+        Ok(Some(response))
     }
 }
 

@@ -25,7 +25,8 @@ use homing_net::clock;
 use homing_net::driver;
 use homing_proxy::counts::{FAILURES, REFUSALS, RESULTS, TURNED_AWAY, ThreadLoad};
 use homing_proxy::registry::Registry;
-use homing_wire::admin::{Command, read};
+use homing_wire::admin::read::Peer;
+use homing_wire::admin::{Command, DrainRow, HealthRow};
 
 /// Bounds of latencies, in seconds.
 const LATENCIES: [f64; 13] = [
@@ -63,9 +64,9 @@ pub(super) async fn facts(call: &Call) -> Result<Facts, Problem> {
     let counted = counted(app).await?;
     let mut director = call.director().await?;
     let hosts = director.hosts().await?;
-    let peers = director.rows(&Command::DirectorListTls, read::peer).await?;
-    let drains = director.rows(&Command::DrainList, read::drain).await?;
-    let health = director.rows(&Command::HealthList, read::health).await?;
+    let peers = director.rows::<Peer>(&Command::DirectorListTls).await?;
+    let drains = director.rows::<DrainRow>(&Command::DrainList).await?;
+    let health = director.rows::<HealthRow>(&Command::HealthList).await?;
     let user_table = Arc::clone(&app.user_table);
     let table = tokio::task::spawn_blocking(move || (user_table.memory(), threads())).await;
     let (table_bytes, threads) = table.map_err(|error| Problem::director(error.to_string()))?;

@@ -8,12 +8,12 @@ use homing_api::documents::Health;
 use homing_api::http::documents::HealthRows;
 use homing_api::http::paging::Wanted;
 use homing_api::operator::Conversation;
-use homing_wire::admin::{Command, HealthRow, read};
+use homing_wire::admin::{Command, HealthRow};
 
 pub(super) async fn list(call: Call) -> Answer {
     let wanted = call.wanted()?;
     let mut director = call.director().await?;
-    let rows = director.rows(&Command::HealthList, read::health).await?;
+    let rows = director.rows::<HealthRow>(&Command::HealthList).await?;
     json(&part(rows, wanted))
 }
 
@@ -30,7 +30,7 @@ pub(super) async fn show(call: Call) -> Answer {
     let mut director = call.director().await?;
     let hosts = director.hosts().await?;
     find(&hosts, ip)?;
-    let mut rows = director.rows(&Command::HealthList, read::health).await?;
+    let mut rows = director.rows::<HealthRow>(&Command::HealthList).await?;
     rows.retain(|row| row.ip == ip);
     json(&part(rows, Wanted::ALL))
 }

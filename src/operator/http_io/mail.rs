@@ -5,7 +5,7 @@ use homing_api::documents::MailSession;
 use homing_api::http::documents::MailSessions;
 use homing_api::http::problem::Problem;
 use homing_api::operator::Conversation;
-use homing_wire::admin::{Command, MailSessionRow, read};
+use homing_wire::admin::{Command, MailSessionRow};
 
 /// Behind the session of this name, which began then.
 type Cursor = (u64, String);
@@ -32,7 +32,7 @@ pub(super) async fn sessions(call: Call) -> Answer {
         host: backend.map(|it| call.known_backend(it)).transpose()?,
     };
     let mut director = call.director().await?;
-    let rows = director.rows(&command, read::mail_session).await?;
+    let rows = director.rows::<MailSessionRow>(&command).await?;
     json(&part(rows, after, limit))
 }
 

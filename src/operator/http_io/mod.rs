@@ -7,14 +7,14 @@
 //! | [`config`] | tokens and certificates of the settings |
 //! | `router` | from a request to its answer: rate, token, body |
 //! | `call` | what an endpoint is given, and what it gives back |
-//! | `director` | the conversation with the director, in the words of the admin protocol |
+//! | `director` | commands for the admin thread, and their responses |
 //! | `backends`, `health`, `users`, `mail`, `ring`, `overview` | the endpoints |
 //! | `user_names` | names of users, which auth lists |
 //! | `facts` | what metrics are made of |
 //! | `sampler` | what the page draws |
 //!
-//! Orders and most questions go to the thread of the admin listeners by a connection inside the process, as those of any
-//! other client do. So they wait for the ring in the same way, and the log says who gave them.
+//! Commands and most questions go to the admin thread as values. It carries them out as it does those of the admin
+//! socket: they wait for the ring in the same way, and the log names the operator.
 
 mod accept;
 mod backends;
@@ -48,9 +48,9 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 pub use config::Config;
 
-use super::admin_io::admin_thread as admin;
+use super::admin_io::admin_thread::AdminHandle;
 use super::login_status::LoginStatus;
-use director::Line;
+use director::AdminLink;
 use homing_api::http::history::History;
 use homing_api::http::rate::Rates;
 use homing_core::Wall;
@@ -78,7 +78,7 @@ pub struct Setup {
     /// The serving cores.
     pub cores: Arc<Cores>,
     /// The thread of the admin listeners.
-    pub admin: Arc<Mailbox<admin::Message>>,
+    pub admin: AdminHandle,
     /// What the ring did.
     pub ring_history: Arc<RingHistory>,
     /// Who has set which backend's state.
@@ -98,7 +98,7 @@ struct App {
     health: Arc<HealthHandle>,
     mail: Arc<Registry>,
     login_status: Arc<LoginStatus>,
-    line: Line,
+    admin: AdminLink,
     started: Wall,
     history: Mutex<History>,
     rates: Mutex<Rates>,
@@ -153,7 +153,7 @@ impl HttpThread {
             health: setup.health,
             mail: setup.mail,
             login_status: Arc::new(login_status),
-            line: Line::new(setup.admin),
+            admin: AdminLink::new(setup.admin),
             started: clock::wall(),
             history: Mutex::default(),
             rates: Mutex::default(),

@@ -17,11 +17,11 @@ use axum::routing::{MethodFilter, on};
 use tokio::time::timeout;
 
 use super::accept::Peer;
-use super::call::{Answer, Call, Caller, problem, text};
+use super::call::{Answer, Call, Caller, json, problem, text};
 use super::{App, backends, health, mail, overview, ring, users};
 use homing_api::http::page;
 use homing_api::http::problem::{Fault, Problem};
-use homing_api::http::routes::{Endpoint, Method, ROUTES, Route};
+use homing_api::http::routes::{self, Endpoint, Method, Route};
 use homing_api::http::tokens::{Role, bearer};
 use homing_net::clock;
 use homing_wire::admin::Command;
@@ -38,7 +38,7 @@ const QUERY_MAX: usize = 4096;
 /// All routes of the table.
 pub(super) fn router(app: Arc<App>) -> Router {
     let mut router = Router::new();
-    for route in ROUTES {
+    for route in routes::all() {
         let answer = move |State(app): State<Arc<App>>,
                            parts: Result<RawPathParams, RawPathParamsRejection>,
                            request: Request| async move {
@@ -98,7 +98,7 @@ async fn answer(
         accept: accept.to_owned(),
         body: body(route, request.into_body()).await?,
     };
-    dispatch(route.endpoint, call).await
+    dispatch(route, call).await
 }
 
 /// A page of another site must not have a browser order anything here, which only a listener that
@@ -263,9 +263,13 @@ fn finish(app: &App, route: &Route, answer: Answer) -> Response {
     }
 }
 
-async fn dispatch(endpoint: Endpoint, call: Call) -> Answer {
+async fn dispatch(route: &Route, call: Call) -> Answer {
     let file = |media_type, file: &'static str| Ok(text(StatusCode::OK, media_type, file));
-    match endpoint {
+    match route.endpoint {
+        Endpoint::Request(name) => {
+            let request = call.typed_request(name, route)?;
+            json(&call.director().await?.request(request).await?)
+        }
         Endpoint::Page => file("text/html; charset=utf-8", page::HTML),
         Endpoint::PageStyle => file("text/css; charset=utf-8", page::CSS),
         Endpoint::PageScript => file("text/javascript; charset=utf-8", page::JS),

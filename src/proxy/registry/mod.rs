@@ -565,8 +565,9 @@ fn shown(user: &[u8]) -> String {
     name
 }
 
-/// Appends a row for each.
-pub fn write(sessions: &[Arc<LiveSession>], out: &mut Vec<u8>) {
+/// A row for each.
+pub fn rows(sessions: &[Arc<LiveSession>]) -> Vec<MailSessionRow> {
+    let mut rows = Vec::with_capacity(sessions.len());
     let now = clock::mono();
     for session in sessions {
         let about = &session.about;
@@ -584,8 +585,9 @@ pub fn write(sessions: &[Arc<LiveSession>], out: &mut Vec<u8>) {
             session: about.id.to_string(),
             is_fixed: about.tag.is_none() && !about.is_relayed,
         };
-        row.write(out);
+        rows.push(row);
     }
+    rows
 }
 
 #[cfg(test)]

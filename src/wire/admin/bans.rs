@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 
 use ipnet::IpNet;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::read::{self, Unexpected, text};
 use super::request::{argument, number};
@@ -52,23 +54,6 @@ impl BanCommand<'_> {
             BanCommand::List => {}
         }
     }
-
-    /// The same without a borrowed text.
-    pub fn into_owned(self) -> BanCommand<'static> {
-        match self {
-            BanCommand::Add {
-                network,
-                seconds,
-                why,
-            } => BanCommand::Add {
-                network,
-                seconds,
-                why: Cow::Owned(why.into_owned()),
-            },
-            BanCommand::End(network) => BanCommand::End(network),
-            BanCommand::List => BanCommand::List,
-        }
-    }
 }
 
 /// A row of HOMING-BAN-LIST.
@@ -114,6 +99,24 @@ impl BanRow {
             })
         };
         read().ok_or_else(|| Unexpected::new("row of HOMING-BAN-LIST", line))
+    }
+}
+
+/// A network in JSON: a string that [`network`] reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Network(pub IpNet);
+
+impl Serialize for Network {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Network {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Network, D::Error> {
+        let needed = || D::Error::custom("an address or a network is needed, as 192.0.2.0/24");
+        let text = String::deserialize(deserializer)?;
+        network(&text).map(Network).ok_or_else(needed)
     }
 }
 

@@ -18,12 +18,12 @@ pub mod read;
 mod request;
 mod write;
 
-pub use bans::{BanCommand, BanRow, network};
+pub use bans::{BanCommand, BanRow, Network, network};
 pub use error::AdminError;
 pub use logins::{FailureRow, LoginsRow, TrustRow};
 pub use parse::{handshake, parse};
 pub use write::{
-    Astray, ConnKind, ConnStatus, DirectorRow, DrainRow, Fact, HealthRow, HostRow, LookupRow,
+    Astray, ConnKind, ConnStatus, DirectorRow, DrainRow, Fact, HealthRow, LookupRow,
     MailSessionRow, RingStatus, Traffic, UserRow, write_astray, write_count, write_end_of_list,
     write_removed_host, write_unconfirmed,
 };
@@ -45,7 +45,7 @@ pub const MAX_VHOSTS: u32 = 1000;
 /// One command. Fields without their escapes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command<'a> {
-    /// The backends: [`HostRow`]s.
+    /// The backends: [`read::Host`]s, in the order of addresses.
     HostList,
     /// Backends of the settings that are not in the list.
     HostListRemoved,
@@ -129,6 +129,8 @@ pub enum Command<'a> {
     Bans(BanCommand<'a>),
     /// Homing only: whether its own proxy accepts connections.
     Presence(Presence),
+    /// Homing only: a typed request as JSON. The reply is one line of JSON. New requests need no other variant.
+    Request(Cow<'a, [u8]>),
     /// Homing only: whether everybody can log in: [`LoginsRow`]s.
     Logins,
     /// Homing only: the last logins that have failed, of this user or of all: [`FailureRow`]s.
@@ -181,6 +183,9 @@ pub const FAILED: &str = "failed logins";
 
 /// A fact of user hash 0. A director that tells it knows [`Command::Confirmations`].
 pub const CONFIRMS: &str = "confirms";
+
+/// A fact of user hash 0. A director that tells it knows [`Command::Request`].
+pub const REQUESTS: &str = "requests";
 
 /// The last argument of a USER-LOOKUP that asks for more than Dovecot tells.
 const WHY: &[u8] = b"why";
@@ -264,6 +269,7 @@ impl Command<'_> {
             | Command::Confirmations
             | Command::Bans(_)
             | Command::Presence(_)
+            | Command::Request(_)
             | Command::Logins
             | Command::Failures(_)
             | Command::HealthList

@@ -140,6 +140,7 @@ fn parse_own<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>, Adm
             Command::Presence(Presence::Leave(within))
         }
         b"HOMING-JOIN" => Command::Presence(Presence::Join),
+        b"HOMING-REQUEST" => Command::Request(args("HOMING-REQUEST").needed("request")?),
         b"HOMING-LOGINS" => Command::Logins,
         b"HOMING-FAILURES" => {
             let whose = args("HOMING-FAILURES").next();

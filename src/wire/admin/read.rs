@@ -22,7 +22,8 @@ pub struct Unexpected {
 }
 
 impl Unexpected {
-    pub(super) fn new(what: &'static str, line: &[u8]) -> Unexpected {
+    /// Shortens and escapes the line, so that it is safe to print.
+    pub fn new(what: &'static str, line: &[u8]) -> Unexpected {
         let line = shown(line);
         Unexpected { what, line }
     }
@@ -38,12 +39,13 @@ pub fn reply(line: &[u8]) -> Option<Reply> {
         Reply::TooManyVhosts,
         Reply::TagCannotChange,
         Reply::BeingUpdated,
+        Reply::Trusted,
     ]
     .into_iter()
     .find(|reply| reply.text().as_bytes() == line)
 }
 
-/// A backend, as [`super::HostRow`] was written.
+/// A backend: a row of HOST-LIST.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
     /// Its address.
@@ -375,7 +377,7 @@ pub(super) fn optional_ip(field: &[u8]) -> Option<Option<IpAddr>> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ConnKind, ConnStatus, DirectorRow, HostRow, RingStatus, Traffic};
+    use super::super::{ConnKind, ConnStatus, DirectorRow, RingStatus, Traffic};
     use super::*;
     use proptest::prelude::*;
 
@@ -470,7 +472,7 @@ mod tests {
                 super::peer(&written(|out| row.write(out))),
                 Ok(peer.clone())
             );
-            let with_tls = written(|out| row.write_with_tls(Some(1_800_000_000), out));
+            let with_tls = written(|out| row.peer_with_tls(Some(1_800_000_000)).write(out));
             let expected = Peer {
                 tls: (peer.kind == "left").then_some(true),
                 certificate_ends: (peer.kind == "self").then_some(1_800_000_000),
@@ -478,7 +480,7 @@ mod tests {
             };
             assert_eq!(super::peer(&with_tls), Ok(expected));
         }
-        let line = written(|out| ourselves.write_with_tls(None, out));
+        let line = written(|out| ourselves.peer_with_tls(None).write(out));
         assert_eq!(super::peer(&line).map(|it| it.certificate_ends), Ok(None));
     }
 
@@ -521,7 +523,7 @@ mod tests {
         fn backends_come_back(
             ip: IpAddr, vhosts: u32, users: u64, tag: Vec<u8>, down: bool, last_updown_change: u64,
         ) {
-            let row = HostRow { ip, vhosts, users, tag: &tag, down, last_updown_change };
+            let row = Host { ip, vhosts, users, tag: tag.clone(), down, last_updown_change };
             let read = host(&written(|out| row.write(out)));
             let tag = tag.clone();
             prop_assert_eq!(read, Ok(Host { ip, vhosts, users, tag, down, last_updown_change }));

@@ -292,11 +292,11 @@ fn replies() {
 
 #[test]
 fn the_recorded_list_of_backends() {
-    let row = |host, vhosts, users, tag: &'static str, down, last_updown_change| HostRow {
+    let row = |host, vhosts, users, tag: &'static str, down, last_updown_change| read::Host {
         ip: ip(host),
         vhosts,
         users,
-        tag: tag.as_bytes(),
+        tag: tag.into(),
         down,
         last_updown_change,
     };

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
+use super::read::{Host, Peer};
 use crate::ip_text::ip_text;
 use crate::line::{escape_into, push_number};
 use crate::ring::DirectorId;
@@ -17,29 +18,12 @@ pub fn write_removed_host(ip: IpAddr, out: &mut Vec<u8>) {
     add(out, format_args!("{}\n", ip_text(ip)));
 }
 
-/// A row of HOST-LIST, which is in the order of addresses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HostRow<'a> {
-    /// The backend.
-    pub ip: IpAddr,
-    /// Its weight.
-    pub vhosts: u32,
-    /// Users on it now.
-    pub users: u64,
-    /// Its tag, empty for none.
-    pub tag: &'a [u8],
-    /// It gets no new users.
-    pub down: bool,
-    /// When that last changed, seconds since 1970; 0: never.
-    pub last_updown_change: u64,
-}
-
-impl HostRow<'_> {
+impl Host {
     /// Appends the row.
     pub fn write(&self, out: &mut Vec<u8>) {
         let ip = ip_text(self.ip);
         add(out, format_args!("{ip}\t{}\t{}\t", self.vhosts, self.users));
-        escape_into(self.tag, out);
+        escape_into(&self.tag, out);
         let state = if self.down { 'D' } else { 'U' };
         add(
             out,
@@ -142,23 +126,6 @@ pub struct Traffic {
     pub tls: bool,
 }
 
-impl fmt::Display for Traffic {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{}\t{}\t{}\t{}\t{}\t{}\t{}\t{}",
-            self.status,
-            self.ping_ms,
-            self.bytes_in,
-            self.bytes_out,
-            self.buffered,
-            self.peak,
-            self.last_read,
-            self.last_write
-        )
-    }
-}
-
 /// A row of DIRECTOR-LIST. Strangers come first, the others in the order of directors; a director has
 /// a row for each of its connections, or one.
 ///
@@ -201,63 +168,97 @@ pub enum DirectorRow {
 }
 
 impl DirectorRow {
-    /// Appends the row.
-    pub fn write(&self, out: &mut Vec<u8>) {
-        let name = |director: &DirectorId| format!("{}\t{}", ip_text(director.ip), director.port);
-        match self {
+    /// The row as a client of plain DIRECTOR-LIST reads it.
+    pub fn peer(&self) -> Peer {
+        let known = |director, kind: &str, last_failed, peer| Peer {
+            director: Some(director),
+            kind: kind.to_owned(),
+            last_failed: Some(last_failed),
+            ..peer
+        };
+        match *self {
             DirectorRow::Connection {
                 director,
                 kind,
                 last_failed,
                 traffic,
-            } => {
-                let name = name(director);
-                add(
-                    out,
-                    format_args!("{name}\t{kind}\t{last_failed}\t{traffic}"),
-                );
-            }
+            } => known(director, &kind.to_string(), last_failed, traffic.peer()),
             DirectorRow::Ourselves {
                 director,
                 last_failed,
                 ring,
                 sync_ms,
-            } => {
-                let name = name(director);
-                add(
-                    out,
-                    format_args!("{name}\tself\t{last_failed}\t{ring}\t{sync_ms}"),
-                );
-            }
+            } => Peer {
+                status: ring.to_string(),
+                ping_ms: Some(sync_ms),
+                ..known(director, "self", last_failed, Peer::default())
+            },
             DirectorRow::Unconnected {
                 director,
                 removed,
                 last_failed,
             } => {
-                let name = name(director);
-                let removed = if *removed { "removed" } else { "" };
-                add(out, format_args!("{name}\t{removed}\t{last_failed}\t"));
+                let kind = if removed { "removed" } else { "" };
+                known(director, kind, last_failed, Peer::default())
             }
-            DirectorRow::Stranger(traffic) => add(out, format_args!("{traffic}")),
+            DirectorRow::Stranger(traffic) => traffic.peer(),
         }
-        out.push(b'\n');
     }
 
-    /// Appends the row with one more field for [`super::Command::DirectorListTls`]: whether a connection is encrypted;
-    /// for this director, when its certificate ends, seconds since 1970.
-    pub fn write_with_tls(&self, certificate_ends: Option<u64>, out: &mut Vec<u8>) {
-        self.write(out);
-        out.pop();
+    /// The row for [`super::Command::DirectorListTls`]. It also says whether a connection is encrypted, and when this
+    /// director's certificate ends, in seconds since 1970.
+    pub fn peer_with_tls(&self, certificate_ends: Option<u64>) -> Peer {
+        let mut peer = self.peer();
         match self {
-            DirectorRow::Connection { traffic, .. } => {
-                out.extend_from_slice(if traffic.tls { b"\ttls" } else { b"\tplain" });
-            }
-            DirectorRow::Ourselves { .. } => {
-                if let Some(ends) = certificate_ends {
-                    add(out, format_args!("\t{ends}"));
-                }
-            }
+            DirectorRow::Connection { traffic, .. } => peer.tls = Some(traffic.tls),
+            DirectorRow::Ourselves { .. } => peer.certificate_ends = certificate_ends,
             DirectorRow::Unconnected { .. } | DirectorRow::Stranger(_) => {}
+        }
+        peer
+    }
+
+    /// Appends the row of plain DIRECTOR-LIST.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        self.peer().write(out);
+    }
+}
+
+impl Traffic {
+    fn peer(&self) -> Peer {
+        Peer {
+            status: self.status.to_string(),
+            ping_ms: Some(self.ping_ms),
+            bytes_in: Some(self.bytes_in),
+            bytes_out: Some(self.bytes_out),
+            buffered: Some(self.buffered),
+            peak: Some(self.peak),
+            last_read: Some(self.last_read),
+            last_write: Some(self.last_write),
+            ..Peer::default()
+        }
+    }
+}
+
+impl Peer {
+    /// Appends the row. Fields that are `None` are left out.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        if let Some(DirectorId { ip, port }) = self.director {
+            let (ip, kind, failed) = (ip_text(ip), &self.kind, self.last_failed.unwrap_or(0));
+            add(out, format_args!("{ip}\t{port}\t{kind}\t{failed}\t"));
+        }
+        out.extend_from_slice(self.status.as_bytes());
+        let traffic = [self.ping_ms, self.bytes_in, self.bytes_out, self.buffered];
+        let rest = [
+            self.peak,
+            self.last_read,
+            self.last_write,
+            self.certificate_ends,
+        ];
+        for number in traffic.into_iter().chain(rest).flatten() {
+            add(out, format_args!("\t{number}"));
+        }
+        if let Some(tls) = self.tls {
+            out.extend_from_slice(if tls { b"\ttls" } else { b"\tplain" });
         }
         out.push(b'\n');
     }
@@ -309,11 +310,10 @@ pub fn write_count(count: u64, out: &mut Vec<u8>) {
 }
 
 /// Appends the reply to [`super::Command::Confirmations`]: the directors that have not confirmed.
-pub fn write_unconfirmed(directors: &[DirectorId], out: &mut Vec<u8>) {
+pub fn write_unconfirmed(directors: &[String], out: &mut Vec<u8>) {
     out.extend_from_slice(b"OK");
     for director in directors {
-        let address = std::net::SocketAddr::new(director.ip, director.port);
-        out.extend_from_slice(format!("\t{address}").as_bytes());
+        add(out, format_args!("\t{director}"));
     }
     out.push(b'\n');
 }

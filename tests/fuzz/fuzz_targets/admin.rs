@@ -5,8 +5,9 @@
 
 use std::net::IpAddr;
 
+use homing::wire::admin::read::Host;
 use homing::wire::admin::{
-    AdminError, Command, ConnKind, ConnStatus, DirectorRow, GREETING, HostRow, LookupRow, MAX_LINE,
+    AdminError, Command, ConnKind, ConnStatus, DirectorRow, GREETING, LookupRow, MAX_LINE,
     Reply, RingStatus, Traffic, User, UserRow, handshake, parse, write_end_of_list,
     write_removed_host,
 };
@@ -131,11 +132,11 @@ fn rows(data: &[u8]) {
     }
     one_line(1, write_end_of_list);
     one_line(1, |out| write_removed_host(ip, out));
-    let host = HostRow {
+    let host = Host {
         ip,
         vhosts: small,
         users: number,
-        tag: data,
+        tag: data.to_vec(),
         down: bytes[20] & 2 == 2,
         last_updown_change: number,
     };

@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
-use homing::api::{Context, Session, Work};
+use homing::api::{Context, Response, Session, Work};
 use homing::core::backends::BackendError;
 use homing::core::ring::{Answer, OrderError, RequestError};
 use homing::core::user_hash::Template;
@@ -62,8 +62,8 @@ fn run(session: &mut Session, head: u8) -> usize {
         assert!(session.is_busy() && session.next_work().is_none());
         assert!(session.command().is_ascii());
         match work {
-            Work::Ask(_) => session.answer(&answer(head.wrapping_add(works as u8))),
-            Work::Lookup { .. } => session.reply(Reply::TryAgain),
+            Work::Ask(_) => session.respond(&Response::from(&answer(head.wrapping_add(works as u8)))),
+            Work::Lookup { .. } => session.respond(&Response::Status(Reply::TryAgain)),
             _ => session.end_list(),
         }
     }

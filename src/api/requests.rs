@@ -1,0 +1,170 @@
+//! The typed requests of operators, each with its reply and its HTTP route.
+//!
+//! A request is declared here and nowhere else. The table makes its route, its OpenAPI operation and its form on the
+//! admin socket (`HOMING-REQUEST`). The daemon does not compile until it implements [`Handle`] for the request.
+
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::documents::Ban;
+use crate::http::routes::{CURSOR, LIMIT, Method, Route};
+use homing_wire::admin::Network;
+
+/// A request, and the type of its reply.
+pub trait TypedRequest: JsonSchema + Into<ApiRequest> {
+    /// What the handler returns on success.
+    type Reply: Serialize + DeserializeOwned + JsonSchema;
+}
+
+/// The one handler of a request. All interfaces reach it.
+pub trait Handle<R: TypedRequest> {
+    /// Carries out the request.
+    ///
+    /// # Errors
+    /// The request was refused, or has failed.
+    fn handle(&self, request: R) -> Result<R::Reply, ApiError>;
+}
+
+/// A reply as JSON, or the reason why there is none.
+pub type ApiResult = Result<Value, ApiError>;
+
+macro_rules! requests {
+    ($($name:ident -> $reply:ty: $method:ident $path:literal $(? $query:expr)?, $about:literal;)*) => {
+        /// Any request. In JSON it is an object with one member, which has the name of the request.
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum ApiRequest {
+            $(#[doc = $about] $name($name),)*
+        }
+
+        $(impl TypedRequest for $name {
+            type Reply = $reply;
+        }
+
+        impl From<$name> for ApiRequest {
+            fn from(request: $name) -> ApiRequest {
+                ApiRequest::$name(request)
+            }
+        })*
+
+        impl ApiRequest {
+            /// Whether it changes anything. Such requests are logged, and need the role `admin` over HTTP.
+            pub fn is_change(&self) -> bool {
+                match self {
+                    $(ApiRequest::$name(_) => Method::$method != Method::Get,)*
+                }
+            }
+
+            /// Calls the handler of the request.
+            ///
+            /// # Errors
+            /// Those of the handler.
+            pub fn dispatch<H: $(Handle<$name> +)*>(self, handlers: &H) -> ApiResult {
+                match self {
+                    $(ApiRequest::$name(request) => Ok(serde_json::json!(handlers.handle(request)?)),)*
+                }
+            }
+        }
+
+        pub(crate) static REQUEST_ROUTES: &[Route] = &[$(
+            Route::of_request::<$name>(stringify!($name), Method::$method, $path, $about)$(.with_query(&$query))?,
+        )*];
+    };
+}
+
+requests! {
+    ListBans -> Bans: Get "/api/v1/bans" ? [LIMIT, CURSOR],
+        "The networks whose clients this proxy turns away.";
+    AddBan -> Completed: Put "/api/v1/bans/{network}",
+        "Turns the clients of an address or a network away at this proxy, or changes the time of a ban.";
+    EndBan -> Completed: Delete "/api/v1/bans/{network}",
+        "Ends a ban.";
+    Leave -> Completed: Post "/api/v1/leave",
+        "Closes the mail listeners of this proxy. Lookups and the ring go on.";
+    Join -> Completed: Post "/api/v1/join",
+        "Opens the mail listeners of this proxy again.";
+}
+
+/// Lists the bans of the mail proxy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListBans {
+    /// Only networks that sort behind this one.
+    #[schemars(with = "Option<String>")]
+    pub cursor: Option<Network>,
+    /// Most items; without it, all.
+    pub limit: Option<usize>,
+}
+
+/// A part of the list of bans.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Bans {
+    /// In the order of networks.
+    pub items: Vec<Ban>,
+    /// Where the next part begins, as `cursor`; null: this is the last one.
+    #[schemars(with = "Option<String>")]
+    pub next: Option<Network>,
+}
+
+/// Bans a network. Its clients that have not logged in yet are closed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AddBan {
+    /// An address, or a network with the length of its prefix.
+    #[schemars(with = "String")]
+    pub network: Network,
+    /// How long the ban lasts.
+    pub seconds: u32,
+    /// The reason, for people who read the list later.
+    #[serde(default)]
+    pub why: String,
+}
+
+/// Ends the ban of a network.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct EndBan {
+    /// Exactly the network that was banned.
+    #[schemars(with = "String")]
+    pub network: Network,
+}
+
+/// Takes the mail proxy out of its tier.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Leave {
+    /// Ends each session when it is quiet, and all after this many seconds. Without it, sessions go on.
+    pub gentle: Option<u32>,
+}
+
+/// Puts the mail proxy back into its tier.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Join {}
+
+/// The reply to a change that has nothing more to report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "state", rename_all = "lowercase")]
+pub enum Completed {
+    /// The change is made.
+    Done,
+}
+
+/// Why a request has no reply. Each interface turns it into its own status or exit code.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(tag = "kind", content = "detail", rename_all = "snake_case")]
+pub enum ApiError {
+    /// The request is unknown or malformed.
+    #[error("{0}")]
+    Invalid(String),
+    /// Its subject does not exist.
+    #[error("{0}")]
+    NotFound(String),
+    /// The configuration forbids it.
+    #[error("{0}")]
+    Refused(String),
+    /// It has failed, and another attempt may succeed.
+    #[error("{0}")]
+    TryAgain(String),
+}

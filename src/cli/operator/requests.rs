@@ -1,0 +1,147 @@
+//! Commands that send one typed request: their arguments, and what they print.
+
+use clap::{Args, Subcommand};
+
+use super::client::Client;
+use super::failure::{Failure, Outcome};
+use super::output::{self, Table};
+use super::source::Common;
+use super::{Done, connect, values};
+use homing_api::requests::{AddBan, ApiError, EndBan, Join, Leave, ListBans, TypedRequest};
+use homing_wire::admin::Network;
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum RequestCommand {
+    /// Turn clients of Homing's own proxy away for a while; or show who is turned away.
+    Ban(BanArgs),
+    /// Take Homing's own proxy out of its tier: it accepts no mail readers until `homing join`. Lookups and the ring go on.
+    Leave(LeaveArgs),
+    /// Have Homing's own proxy accept mail readers again.
+    Join(JoinArgs),
+}
+
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("order").args(["time", "end"]))]
+pub(crate) struct BanArgs {
+    #[command(flatten)]
+    common: Common,
+    /// For how long, as "1 hour"; a number alone is seconds, and -1 is for good.
+    #[arg(long = "for", value_name = "TIME", value_parser = values::ban_seconds, allow_negative_numbers = true,
+        requires = "network")]
+    time: Option<u32>,
+    /// Why, for people who look at the list later.
+    #[arg(long, value_name = "TEXT", default_value = "", requires = "time")]
+    why: String,
+    /// End the ban of NETWORK.
+    #[arg(long, conflicts_with = "time", requires = "network")]
+    end: bool,
+    /// Address or network, as 192.0.2.0/24. Without it the bans are shown.
+    #[arg(value_parser = values::network, requires = "order")]
+    network: Option<ipnet::IpNet>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct LeaveArgs {
+    #[command(flatten)]
+    common: Common,
+    /// End the sessions too: each when nothing is under way in it, and all by then, as "10 min"; a number alone is seconds.
+    #[arg(long, value_name = "TIME", value_parser = values::seconds)]
+    gentle: Option<u32>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct JoinArgs {
+    #[command(flatten)]
+    common: Common,
+}
+
+pub(super) fn run(command: &RequestCommand) -> Done {
+    match command {
+        RequestCommand::Ban(args) => ban(args),
+        RequestCommand::Leave(args) => change_listeners(
+            &args.common,
+            Leave {
+                gentle: args.gentle,
+            },
+        ),
+        RequestCommand::Join(args) => change_listeners(&args.common, Join {}),
+    }?;
+    Ok(Outcome::default())
+}
+
+impl From<ApiError> for Failure {
+    fn from(error: ApiError) -> Failure {
+        match error {
+            ApiError::NotFound(text) => Failure::not_found(text),
+            other => Failure::temporary(other.to_string()),
+        }
+    }
+}
+
+/// The director that the operator means, if it has a mail proxy that takes orders. `does`: what others do not do.
+fn connect_to_proxy(common: &Common, does: &str) -> Result<Client, Failure> {
+    let mut client = connect(common)?;
+    match client.knows_logins()? {
+        true => Ok(client),
+        false => Err(Failure::temporary(format!(
+            "{}: only a Homing of this version or later {does}",
+            client.place()
+        ))),
+    }
+}
+
+/// The messages are made here, since a released daemon sends none.
+fn change_listeners(common: &Common, request: impl TypedRequest) -> Result<(), Failure> {
+    let mut client = connect_to_proxy(common, "has a proxy that can leave")?;
+    let place = client.place().to_string();
+    client
+        .call(request)?
+        .map(drop)
+        .map_err(|error| match error {
+            ApiError::NotFound(_) => Failure::not_found(format!(
+                "{place}: this Homing has no listener for mail readers"
+            )),
+            ApiError::TryAgain(_) => Failure::temporary(format!(
+                "{place}: not all listeners could be changed; its log says why. Try it again"
+            )),
+            other => other.into(),
+        })
+}
+
+/// Bans a network, ends a ban, or lists the bans.
+fn ban(args: &BanArgs) -> Result<(), Failure> {
+    let mut client = connect_to_proxy(&args.common, "turns clients away")?;
+    let Some(network) = args.network.map(Network) else {
+        return list_bans(&args.common, &mut client);
+    };
+    let why = args.why.clone();
+    let result = match args.time {
+        Some(seconds) => client.call(AddBan {
+            network,
+            seconds,
+            why,
+        })?,
+        None => client.call(EndBan { network })?,
+    };
+    result.map(drop).map_err(|error| match error {
+        ApiError::NotFound(_) => Failure::not_found(format!("{} is not banned", network.0)),
+        other => other.into(),
+    })
+}
+
+fn list_bans(common: &Common, client: &mut Client) -> Result<(), Failure> {
+    let bans = client.call(ListBans::default())??.items;
+    output::list(common.json, &bans, || {
+        let mut table = Table::new(&["network", "since", "left#", "why", "by"]);
+        for ban in &bans {
+            table.row([
+                ban.network.0.to_string(),
+                output::time(ban.since),
+                format!("{} s", ban.seconds_left),
+                ban.why.clone(),
+                ban.by.clone(),
+            ]);
+        }
+        table.wide(common.wide)
+    })
+}
