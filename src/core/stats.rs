@@ -3,9 +3,17 @@
 
 use hdrhistogram::Histogram;
 
+use crate::failures::Reason;
 use crate::lookup::Socket;
 use crate::{DelayReason, Refusal};
+use homing_wire::metrics::{Exposition, Kind};
 
+/// Bounds of the buckets of latencies, in seconds.
+const LATENCY_BOUNDS: [f64; 13] = [
+    0.000_02, 0.000_05, 0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.2, 1.0, 5.0,
+];
+/// Bounds of the buckets of delays, in seconds: up to what login processes wait for.
+const DELAY_BOUNDS: [f64; 10] = [0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
 /// Longest latency recorded, in nanoseconds; longer ones count as this. A minute is more than any
 /// lookup's deadline.
 const LONGEST_NANOS: u64 = 60_000_000_000;
@@ -63,6 +71,28 @@ impl Counted {
         by_core.iter().for_each(|(_, stats)| sum.merge(stats));
         Counted { by_core, sum }
     }
+
+    /// Writes the metrics of each core, and those of all lookups.
+    pub fn write_metrics(&self, out: &mut Exposition) {
+        let each = |value: fn(&Stats) -> u64| {
+            self.by_core
+                .iter()
+                .map(move |(core, stats)| (core, value(stats)))
+        };
+        let help = "Open connections of a serving core.";
+        out.family("homing_core_connections", Kind::Gauge, help);
+        out.samples("core", each(|it| it.connections));
+        let help = "Connections that a core has accepted.";
+        out.family("homing_core_connections_accepted", Kind::Counter, help);
+        out.samples("core", each(|it| it.accepted));
+        let help = "Connections that a core has given to another one.";
+        out.family("homing_core_connections_handed_over", Kind::Counter, help);
+        out.samples("core", each(|it| it.handed_over));
+        let help = "Lookups that a core has answered with a backend.";
+        out.family("homing_core_lookups", Kind::Counter, help);
+        out.samples("core", each(|it| it.answered.iter().sum()));
+        self.sum.write_metrics(out);
+    }
 }
 
 /// An empty histogram of nanoseconds, with the bounds and the precision of those in [`Stats`].
@@ -103,6 +133,46 @@ impl Stats {
     /// A lookup waited `nanos` for `reason`.
     pub fn waited(&mut self, reason: DelayReason, nanos: u64) {
         self.delay[reason.index()].saturating_record(nanos);
+    }
+
+    fn write_metrics(&self, out: &mut Exposition) {
+        let sockets = Socket::ALL.map(Socket::name);
+        let delays = DelayReason::ALL.map(|it| Reason::TimedOut(it).word());
+        let refusals = Refusal::ALL.map(|it| Reason::Refused(it).word());
+        let help = "Lookups that got a backend.";
+        out.family("homing_lookups_answered", Kind::Counter, help);
+        out.samples("socket", sockets.iter().zip(self.answered));
+        let help = "Lookups that failed temporarily at their deadline, by what they waited for.";
+        out.family("homing_lookups_timed_out", Kind::Counter, help);
+        out.samples("reason", delays.iter().zip(self.timed_out));
+        let help = "Lookups of new users that failed temporarily at once.";
+        out.family("homing_lookups_refused", Kind::Counter, help);
+        out.samples("reason", refusals.iter().zip(self.refused));
+        let help = "Lookups that failed because of the passdb's answer.";
+        out.counter("homing_lookups_misconfigured", help, self.misconfigured);
+        let help = "Users that a lookup has placed.";
+        out.counter("homing_users_created", help, self.created);
+        let help = "Keep-alive lines of login processes.";
+        out.counter("homing_keep_alives", help, self.keep_alives);
+        let help = "Keep-alive lines that were too long.";
+        out.counter("homing_keep_alives_skipped", help, self.keep_alives_skipped);
+        let help = "Connections to Dovecot's auth that could not be made.";
+        out.counter("homing_auth_dial_failures", help, self.dial_failures);
+        let help = "Connections to Dovecot's auth that auth has ended.";
+        out.counter("homing_auth_connections_lost", help, self.auth_lost);
+        let help = "Lookups that wait now.";
+        out.gauge("homing_lookups_waiting", help, self.parked);
+        let help =
+            "From reading auth's reply to having written the answer, of lookups that did not wait.";
+        out.family("homing_lookup_latency_seconds", Kind::Histogram, help);
+        for (socket, nanos) in sockets.iter().zip(&self.latency) {
+            out.durations(&[("socket", socket)], nanos, &LATENCY_BOUNDS);
+        }
+        let help = "How long the other lookups waited, by what they waited for.";
+        out.family("homing_lookup_delay_seconds", Kind::Histogram, help);
+        for (reason, nanos) in delays.iter().zip(&self.delay) {
+            out.durations(&[("reason", reason)], nanos, &DELAY_BOUNDS);
+        }
     }
 
     /// Adds another core's.
@@ -180,5 +250,23 @@ impl Stats {
 fn add(mine: &mut [u64], theirs: &[u64]) {
     for (mine, theirs) in mine.iter_mut().zip(theirs) {
         *mine += theirs;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_reason_has_a_sample_from_the_start() {
+        let mut out = Exposition::new(homing_wire::metrics::Format::Prometheus);
+        Counted::default().write_metrics(&mut out);
+        let text = out.finish();
+        for reason in DelayReason::ALL.map(|it| Reason::TimedOut(it).word()) {
+            let line = format!("homing_lookups_timed_out_total{{reason=\"{reason}\"}} 0.0");
+            assert!(text.contains(&line), "{text}");
+        }
+        assert!(text.contains("homing_lookups_answered_total{socket=\"login\"} 0.0\n"));
+        assert!(text.contains("homing_lookup_latency_seconds_count{socket=\"userdb\"} 0.0\n"));
     }
 }

@@ -8,6 +8,7 @@
 //! | [`random`], [`wiping_allocator`], `say` | single calls of the system, and the log |
 //! | [`io`], [`tcp`] | single calls on descriptors; the kernel's side of a TCP connection |
 //! | [`driver`] | tells a state machine what happens to its sockets, by io_uring or epoll |
+//! | [`metrics`] | counters that any file can declare |
 //! | [`acceptor`] | how many connections there may be |
 //! | `stream` | one connection of a driver |
 //! | `tls` | what TLS makes of bytes |
@@ -21,6 +22,7 @@ pub mod driver;
 pub mod io;
 pub mod key_exchange;
 pub mod mailbox;
+pub mod metrics;
 pub mod process_channel;
 pub mod random;
 pub mod spread;

@@ -10,8 +10,11 @@ use homing_mail::capability_probe::Trust;
 use homing_mail::log::{Cause, Event, Trouble};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::registry::Registry;
+use homing_core::ip_text::ip_text;
 use homing_core::times::{Times, Took};
 use homing_wire::admin::TrustRow;
+use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 
 /// How a login ended: `result` in metrics.
 pub const RESULTS: [&str; 3] = ["ok", "refused", "failed"];
@@ -166,34 +169,9 @@ impl Counts {
         self.times.lock().retain(|ip, _| is_there(*ip));
     }
 
-    /// Tries at backends that have failed until now.
-    pub fn failures(&self) -> Failures {
-        self.sum(|it| &it.failures)
-    }
-
-    /// Logins that were refused until now.
-    pub fn refusals(&self) -> Refusals {
-        self.sum(|it| &it.refusals)
-    }
-
-    /// Until now.
-    pub fn all(&self) -> (Logins, Handshakes) {
-        (self.sum(|it| &it.logins), self.sum(|it| &it.handshakes))
-    }
-
     /// A client was refused or closed for lack of room.
     pub fn turn_away(&self, reason: TurnedAway) {
         self.counters().turned_away[reason as usize] += 1;
-    }
-
-    /// How many until now, in the order of [`TURNED_AWAY`].
-    pub fn turned_away(&self) -> [u64; TURNED_AWAY.len()] {
-        std::array::from_fn(|at| {
-            self.stripes
-                .iter()
-                .map(|it| it.lock().turned_away[at])
-                .sum()
-        })
     }
 
     /// A thread says how busy it is.
@@ -223,6 +201,124 @@ impl Counts {
             }
         }
         sum
+    }
+}
+
+impl Registry {
+    /// Writes the metrics of the mail proxy. The cost does not depend on the number of sessions.
+    pub fn write_metrics(&self, out: &mut Exposition) {
+        if let Some(accepts) = self.presence.is_open() {
+            let help = "1 if mail readers are accepted, 0 after `homing leave`.";
+            out.gauge("homing_mail_accepts", help, accepts);
+        }
+        let end = self.certificate_end().map(|end| end.0);
+        let help = "When the first certificate for mail readers ends, seconds since 1970.";
+        out.gauge("homing_mail_certificate_expiry_seconds", help, end);
+        let sessions = self.by_protocol().map(|(it, count)| (it.name(), count));
+        let help = "Mail readers that are logged in through this proxy.";
+        out.family("homing_mail_sessions", Kind::Gauge, help);
+        out.samples("protocol", sessions);
+        self.counts.write_logins(out);
+        self.counts.write_load(out);
+        self.counts.write_backends(out);
+    }
+}
+
+impl Counts {
+    fn write_logins(&self, out: &mut Exposition) {
+        let mut by_protocol =
+            |name, help, (label, values): (_, &[&'static str]), mut counts: Logins| {
+                // A counter that begins with its first event hides that one.
+                for protocol in Protocol::ALL {
+                    for value in values {
+                        counts.entry((protocol.name(), value)).or_default();
+                    }
+                }
+                out.family(name, Kind::Counter, help);
+                for ((protocol, value), count) in counts {
+                    out.sample(&[("protocol", protocol), (label, value)], count);
+                }
+            };
+        let help =
+            "Logins of mail readers: ok, refused by the backend, or failed since the backend did.";
+        let logins = self.sum(|it| &it.logins);
+        by_protocol("homing_mail_logins", help, ("result", &RESULTS), logins);
+        let help = "Logins of mail readers that were refused: for their credentials, a limit, or another reason.";
+        let refusals = self.sum(|it| &it.refusals);
+        by_protocol(
+            "homing_mail_refusals",
+            help,
+            ("reason", &REFUSALS),
+            refusals,
+        );
+        let help = "Tries to log a mail reader in that have failed since the backend did.";
+        let failures = self.sum(|it| &it.failures);
+        by_protocol(
+            "homing_mail_backend_failures",
+            help,
+            ("reason", &FAILURES),
+            failures,
+        );
+        let help =
+            "Mail readers with whom TLS has failed, by the newest version that they offered.";
+        out.family("homing_mail_tls_failures", Kind::Counter, help);
+        for ((protocol, version, reason), count) in self.sum(|it| &it.handshakes) {
+            out.sample(
+                &[
+                    ("protocol", protocol),
+                    ("version", version),
+                    ("reason", reason),
+                ],
+                count,
+            );
+        }
+    }
+
+    /// How near the proxy is to its limits.
+    fn write_load(&self, out: &mut Exposition) {
+        let loads = self.loads();
+        let sum = |of: fn(&ThreadLoad) -> usize| loads.values().map(of).sum::<usize>();
+        let help = "Client connections of a core, with or without a login.";
+        out.family("homing_mail_connections", Kind::Gauge, help);
+        out.samples(
+            "core",
+            loads.iter().map(|(core, it)| (core, it.connections)),
+        );
+        let help = "Clients that wait for their greeting.";
+        out.gauge("homing_mail_clients_waiting", help, sum(|it| it.waiting));
+        let help = "Memory for the buffers of logins and busy sessions, with the kernel's part.";
+        out.gauge("homing_mail_buffer_bytes", help, sum(|it| it.buffers));
+        let help = "The budget for those buffers.";
+        out.gauge(
+            "homing_mail_buffer_limit_bytes",
+            help,
+            sum(|it| it.buffer_limit),
+        );
+        let help = "Clients that were refused or closed before their login for lack of room.";
+        out.family("homing_mail_turned_away", Kind::Counter, help);
+        for (at, reason) in TURNED_AWAY.into_iter().enumerate() {
+            let counts = self.stripes.iter().map(|it| it.lock().turned_away[at]);
+            out.sample(&[("reason", reason)], counts.sum::<u64>());
+        }
+    }
+
+    fn write_backends(&self, out: &mut Exposition) {
+        let help = "1 for each backend, with whether it takes readers' addresses from this proxy.";
+        out.family("homing_mail_backend_trust", Kind::Gauge, help);
+        for (ip, trust) in self.trust() {
+            out.sample(&[("backend", &ip_text(ip)), ("trust", trust.name())], true);
+        }
+        let help =
+            "From the password to the backend's OK: the last login there, and 99 of a hundred.";
+        out.family("homing_mail_backend_login_seconds", Kind::Gauge, help);
+        for (ip, took) in self.times().into_iter().take(BACKENDS_MAX) {
+            for (of, micros) in [("last", took.last), ("p99", took.p99)] {
+                out.sample(
+                    &[("backend", &ip_text(ip)), ("of", of)],
+                    micros as f64 / 1e6,
+                );
+            }
+        }
     }
 }
 

@@ -17,6 +17,7 @@
 //! | [`time`], [`tls`] | values that the pure crates share with those that have clocks and sockets |
 //! | [`text`] | text files as editors save them |
 //! | [`wiping`] | buffers of lines that carry passwords |
+//! | [`metrics`] | the text formats of Prometheus |
 //! | [`hgrm`], [`ranks`] | HdrHistogram's distributions; percentiles |
 
 #![forbid(unsafe_code)]
@@ -32,6 +33,7 @@ pub mod ip_text;
 pub mod ipc;
 pub mod line;
 pub mod log;
+pub mod metrics;
 pub mod ranks;
 pub mod ring;
 pub mod script;

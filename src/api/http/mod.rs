@@ -11,8 +11,7 @@
 //! | [`paging`] | lists that come in parts |
 //! | [`documents`] | the documents that only this interface has |
 //! | [`logins`] | the documents about logins |
-//! | [`exposition`] | the two text formats of metrics |
-//! | [`metrics`] | which metrics there are |
+//! | [`metrics`] | the metrics that are computed from documents |
 //! | [`events`] | the last things that happened, a bounded number |
 //! | [`backend_events`] | changes of backends as events |
 //! | [`ring_record`] | what the ring did, in numbers and events |
@@ -26,7 +25,6 @@ pub mod addresses;
 pub mod backend_events;
 pub mod documents;
 pub mod events;
-pub mod exposition;
 pub mod history;
 pub mod logins;
 pub mod metrics;

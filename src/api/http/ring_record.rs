@@ -7,6 +7,7 @@ use crate::last_order::LastOrders;
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::{Change, Event, Kick, Level};
 use homing_core::{Mono, Wall};
+use homing_wire::metrics::{Exposition, Kind};
 
 /// Numbers since the start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,7 +30,31 @@ pub struct Counts {
     pub events: BTreeMap<&'static str, u64>,
 }
 
-/// See the module.
+impl Counts {
+    /// Writes each number as a counter.
+    pub fn write_metrics(&self, out: &mut Exposition) {
+        let help = "Times that the directors began to disagree.";
+        out.counter("homing_ring_desyncs", help, self.desyncs);
+        let help = "Users that two directors had placed differently.";
+        out.counter("homing_double_placements", help, self.double_placements);
+        let help = "Users moved whose sessions were ended here.";
+        out.counter("homing_moves", help, self.moves);
+        let help = "Moves that took too long and were given up.";
+        out.counter("homing_move_timeouts", help, self.move_timeouts);
+        let help = "Flush scripts run.";
+        out.counter("homing_flush_scripts", help, self.flush_scripts);
+        let help = "Times that sessions of a user who was moved or kicked could not be ended.";
+        out.counter("homing_sessions_not_ended", help, self.not_ended);
+        let help = "Kicks that were not part of a move, by whose sessions.";
+        out.family("homing_kicks", Kind::Counter, help);
+        out.samples("of", self.kicks.clone());
+        let help = "What happened in the ring, by cause.";
+        out.family("homing_ring_events", Kind::Counter, help);
+        out.samples("cause", self.events.clone());
+    }
+}
+
+/// The counts, the last events and the last commands of operators.
 #[derive(Debug, Default)]
 pub struct RingRecord {
     counts: Counts,

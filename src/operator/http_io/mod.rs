@@ -10,7 +10,7 @@
 //! | `director` | commands for the admin thread, and their responses |
 //! | `backends`, `health`, `users`, `mail`, `ring`, `overview` | the endpoints |
 //! | `user_names` | names of users, which auth lists |
-//! | `facts` | what metrics are made of |
+//! | `scrape`, `process` | a scrape of all metrics; those that the kernel gives |
 //! | `sampler` | what the page draws |
 //!
 //! Commands and most questions go to the admin thread as values. It carries them out as it does those of the admin
@@ -21,13 +21,14 @@ mod backends;
 mod call;
 pub mod config;
 mod director;
-mod facts;
 mod health;
 mod mail;
 mod overview;
+mod process;
 mod ring;
 mod router;
 mod sampler;
+mod scrape;
 mod user_names;
 mod users;
 mod write_timeout;
@@ -106,17 +107,18 @@ struct App {
     refused: Mutex<LogLimit>,
     /// Who may have auth list its users.
     naming: Arc<Semaphore>,
-    tallies: Tallies,
+    /// Responses by the first digit of their status.
+    answers: [AtomicU64; 6],
+    descriptors: process::DescriptorCount,
     /// What each serving core has told last.
     counted: Mutex<BTreeMap<usize, Stats>>,
 }
 
-/// What is counted of the interface itself.
-#[derive(Default)]
-struct Tallies {
-    answers: [AtomicU64; 6],
-    unauthorized: AtomicU64,
-    over_rate: AtomicU64,
+impl App {
+    /// Mail sessions, and connections of login processes.
+    fn connections(&self) -> usize {
+        self.mail.len() + self.cores.connections()
+    }
 }
 
 enum Message {
@@ -160,7 +162,8 @@ impl HttpThread {
             conns: accept::Conns::new(),
             refused: Mutex::default(),
             naming: Arc::new(Semaphore::new(1)),
-            tallies: Tallies::default(),
+            answers: Default::default(),
+            descriptors: process::DescriptorCount::default(),
             counted: Mutex::default(),
         });
         let work = move |runtime: Runtime| {
@@ -220,6 +223,8 @@ impl Service for HttpThread {
 async fn serve(app: Arc<App>, mut messages: UnboundedReceiver<Message>) {
     let router = router::router(Arc::clone(&app));
     let mut listeners = HashMap::new();
+    app.descriptors.refresh(app.connections());
+    tokio::spawn(sampler::count_descriptors(Arc::clone(&app)));
     let mut sampler = None;
     while let Some(message) = messages.recv().await {
         match message {

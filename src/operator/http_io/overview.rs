@@ -3,11 +3,11 @@
 use axum::http::StatusCode;
 
 use super::call::{Answer, Call, json, text};
-use super::facts;
+use super::scrape;
 use homing_api::http::documents as doc;
-use homing_api::http::exposition::Format;
 use homing_api::http::problem::Problem;
-use homing_api::http::{history, metrics, openapi};
+use homing_api::http::{history, openapi};
+use homing_wire::metrics::Format;
 
 pub(super) fn openapi() -> Answer {
     json(&openapi::document())
@@ -15,13 +15,12 @@ pub(super) fn openapi() -> Answer {
 
 pub(super) async fn metrics(call: Call) -> Answer {
     let format = Format::of(&call.accept);
-    let facts = facts::facts(&call).await?;
-    let body = metrics::text(&facts, format);
+    let body = scrape::scrape(&call, format).await?;
     Ok(text(StatusCode::OK, format.media_type(), body))
 }
 
 pub(super) async fn status(call: Call) -> Answer {
-    let logins = facts::logins(&call.app).await?;
+    let logins = scrape::logins(&call.app).await?;
     let snapshot = call.app.user_table.snapshot();
     let backends = || snapshot.backends.iter().flatten();
     let serves_mail = call.app.config.load().serves_mail;
@@ -47,7 +46,7 @@ pub(super) async fn status(call: Call) -> Answer {
 }
 
 pub(super) async fn histograms(call: Call) -> Answer {
-    let counted = facts::counted(&call.app).await?;
+    let counted = scrape::counted(&call.app).await?;
     let counts = call.flag("counts")?;
     let sum = match call.number::<usize>("core")? {
         None => counted.sum,

@@ -24,7 +24,9 @@ use homing_api::http::problem::{Fault, Problem};
 use homing_api::http::routes::{self, Endpoint, Method, Route};
 use homing_api::http::tokens::{Role, bearer};
 use homing_net::clock;
+use homing_net::metrics::Counter;
 use homing_wire::admin::Command;
+use homing_wire::metrics::{Exposition, Kind};
 
 /// Longest document. An order has some hundred bytes.
 const BODY_MAX: usize = 64 * 1024;
@@ -35,8 +37,19 @@ const BODY_LIMIT: Duration = Duration::from_secs(10);
 /// Longest query of an address line.
 const QUERY_MAX: usize = 4096;
 
+static UNAUTHORIZED: Counter = Counter::new(
+    "homing_http_unauthorized",
+    "Requests with a wrong token, or without one.",
+);
+static OVER_RATE: Counter = Counter::new(
+    "homing_http_over_rate",
+    "Requests beyond what one peer may make.",
+);
+
 /// All routes of the table.
 pub(super) fn router(app: Arc<App>) -> Router {
+    UNAUTHORIZED.publish();
+    OVER_RATE.publish();
     let mut router = Router::new();
     for route in routes::all() {
         let answer = move |State(app): State<Arc<App>>,
@@ -218,12 +231,12 @@ impl App {
     }
 
     fn over_rate(&self, what: &str) -> Problem {
-        self.tallies.over_rate.fetch_add(1, Ordering::Relaxed);
+        OVER_RATE.add(1);
         Problem::new(429, Fault::Client, what)
     }
 
     fn unauthorized(&self, what: &str) -> Problem {
-        self.tallies.unauthorized.fetch_add(1, Ordering::Relaxed);
+        UNAUTHORIZED.add(1);
         Problem::new(401, Fault::Client, what)
     }
 
@@ -238,9 +251,22 @@ impl App {
         response
     }
 
+    pub(super) fn write_metrics(&self, out: &mut Exposition) {
+        let help = "Answers of this interface, by the first digit of their status.";
+        out.family("homing_http_answers", Kind::Counter, help);
+        for (digit, count) in self.answers.iter().enumerate().skip(2) {
+            out.sample(
+                &[("status", &format!("{digit}xx"))],
+                count.load(Ordering::Relaxed),
+            );
+        }
+        let help = "Open connections of this interface.";
+        out.gauge("homing_http_connections", help, self.conns.count());
+    }
+
     fn count(&self, status: StatusCode) {
         let digit = usize::from(status.as_u16() / 100);
-        if let Some(count) = self.tallies.answers.get(digit) {
+        if let Some(count) = self.answers.get(digit) {
             count.fetch_add(1, Ordering::Relaxed);
         }
     }

@@ -4,12 +4,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::{App, facts};
+use super::{App, scrape};
 use homing_api::http::backend_events::changes;
 use homing_api::http::history::{STEP, Totals};
 use homing_net::clock;
+
+/// Keeps the number of descriptors fresh on kernels that do not count them. It has a task of its own, since a listing
+/// may take seconds.
+pub(super) async fn count_descriptors(app: Arc<App>) {
+    loop {
+        sleep(Duration::from_secs(STEP)).await;
+        let app = Arc::clone(&app);
+        // It fails only when the runtime ends.
+        let _ =
+            tokio::task::spawn_blocking(move || app.descriptors.refresh(app.connections())).await;
+    }
+}
 
 /// Looks, for ever.
 pub(super) async fn run(app: Arc<App>) {
@@ -18,7 +30,7 @@ pub(super) async fn run(app: Arc<App>) {
     let mut before = app.user_table.snapshot();
     loop {
         tick.tick().await;
-        if let Ok(counted) = facts::counted(&app).await {
+        if let Ok(counted) = scrape::counted(&app).await {
             let totals = Totals::of(&counted.sum);
             app.history.lock().add(clock::wall(), totals);
         }

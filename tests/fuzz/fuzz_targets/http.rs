@@ -12,7 +12,7 @@ use homing::core::Mono;
 use homing::api::http::documents::{
     DrainOrder, FlushOrder, KickOrder, MoveOrder, NewBackend, NewWeight,
 };
-use homing::api::http::exposition::{Exposition, Format, Kind};
+use homing::wire::metrics::{Exposition, Format, Kind};
 use homing::api::http::rate::Rates;
 use homing::api::http::tokens::{Tokens, bearer};
 use homing::wire::admin::read::Host;

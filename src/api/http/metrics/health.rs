@@ -1,12 +1,20 @@
 //! Health of backends: checks by backend and name, decisions by backend.
 
-use super::{BACKENDS_MAX, CHECKS_MAX};
 use crate::documents::Health;
-use crate::http::exposition::{Exposition, Kind};
 use Kind::Gauge;
+use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
+
+/// Checks that have metrics of their own: two or three for each backend.
+const CHECKS_MAX: usize = 3 * BACKENDS_MAX;
+
+/// `rows`: each check of each backend, backend after backend.
+pub fn write_metrics(rows: &[Health], out: &mut Exposition) {
+    checks(rows, out);
+    decisions(rows, out);
+}
 
 /// What this director's own checks say.
-pub(super) fn checks(rows: &[Health], out: &mut Exposition) {
+fn checks(rows: &[Health], out: &mut Exposition) {
     let help = "1: the backend passes a check of this director, 0: it fails it. While too little is known, none.";
     out.family("homing_backend_check_up", Gauge, help);
     let known = rows.iter().filter(|row| row.state != "unknown");
@@ -16,7 +24,7 @@ pub(super) fn checks(rows: &[Health], out: &mut Exposition) {
             ("tag", &row.tag),
             ("check", &row.check),
         ];
-        out.sample(&labels, flag(row.state == "up"));
+        out.sample(&labels, row.state == "up");
     }
     let help = "How long a check takes: the last one, and 99 of a hundred.";
     out.family("homing_backend_check_seconds", Gauge, help);
@@ -38,75 +46,51 @@ pub(super) fn checks(rows: &[Health], out: &mut Exposition) {
     let unknown = rows
         .iter()
         .filter(|row| row.state == "unknown" && !row.check.is_empty());
-    let unknown = unknown.count();
-    out.single(
-        "homing_backend_checks_unknown",
-        Gauge,
-        "Checks of backends that say nothing yet, or that cannot be made.",
-        unknown as f64,
-    );
+    let help = "Checks of backends that say nothing yet, or that cannot be made.";
+    out.gauge("homing_backend_checks_unknown", help, unknown.count());
 }
 
 /// What the directors say and have decided. Nothing about backends without a check.
-pub(super) fn decisions(rows: &[Health], out: &mut Exposition) {
+fn decisions(rows: &[Health], out: &mut Exposition) {
     // A row for each check says the same of the backend.
     let mut backends: Vec<&Health> = rows.iter().collect();
     backends.dedup_by(|row, before| row.address == before.address);
     backends.truncate(BACKENDS_MAX);
-    type Value = fn(&Health) -> f64;
-    let families: [(&'static str, &'static str, Value); 6] = [
-        (
-            "homing_backend_votes_failed",
-            "Directors that say that the backend has failed.",
-            |it| f64::from(it.votes_failed),
-        ),
-        (
-            "homing_backend_votes_good",
-            "Directors that say that the backend is good.",
-            |it| f64::from(it.votes_good),
-        ),
-        (
-            "homing_backend_down_by_health",
-            "1: health has taken the backend down, or is about to.",
-            |it| flag(matches!(it.decision.as_str(), "falling" | "down")),
-        ),
-        (
-            "homing_backend_kept",
-            "1: the backend should be down, but stays in service: the floor, no quorum, a director without a vote.",
-            |it| flag(matches!(it.decision.as_str(), "kept" | "floor")),
-        ),
-        (
-            "homing_backend_held",
-            "1: an operator has set the backend's state, and health leaves it alone.",
-            |it| flag(it.set_by == "hand"),
-        ),
-        (
-            "homing_backend_operator_vhosts",
-            "The weight that an operator has given the backend; less is in force during a slow start.",
-            |it| f64::from(it.weight),
-        ),
-    ];
-    for (name, help, value) in families {
+    let mut each = |name, help, value: fn(&Health) -> u32| {
         out.family(name, Gauge, help);
         for row in &backends {
-            let labels = [("backend", row.address.as_str()), ("tag", &row.tag)];
-            out.sample(&labels, value(row));
+            out.sample(&[("backend", &row.address), ("tag", &row.tag)], value(row));
         }
-    }
+    };
+    let help = "Directors that say that the backend has failed.";
+    each("homing_backend_votes_failed", help, |it| it.votes_failed);
+    let help = "Directors that say that the backend is good.";
+    each("homing_backend_votes_good", help, |it| it.votes_good);
+    let help = "1: health has taken the backend down, or is about to.";
+    each("homing_backend_down_by_health", help, |it| {
+        matches!(it.decision.as_str(), "falling" | "down").into()
+    });
+    let help = "1: the backend should be down, but stays in service: the floor, no quorum, a director without a vote.";
+    each("homing_backend_kept", help, |it| {
+        matches!(it.decision.as_str(), "kept" | "floor").into()
+    });
+    let help = "1: an operator has set the backend's state, and health leaves it alone.";
+    each("homing_backend_held", help, |it| {
+        (it.set_by == "hand").into()
+    });
+    let help =
+        "The weight that an operator has given the backend; less is in force during a slow start.";
+    each("homing_backend_operator_vhosts", help, |it| it.weight);
     if let Some(row) = rows.first() {
         let help = "Directors that must agree before a backend is taken down or up.";
-        out.single("homing_health_quorum", Gauge, help, f64::from(row.quorum));
+        out.gauge("homing_health_quorum", help, row.quorum);
     }
-}
-
-fn flag(flag: bool) -> f64 {
-    f64::from(u8::from(flag))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::exposition::Format;
+    use homing_wire::metrics::Format;
 
     fn row(number: usize, check: &str, state: &str, decision: &str) -> Health {
         Health {
@@ -136,8 +120,7 @@ mod tests {
 
     fn text(rows: &[Health]) -> String {
         let mut out = Exposition::new(Format::Prometheus);
-        checks(rows, &mut out);
-        decisions(rows, &mut out);
+        write_metrics(rows, &mut out);
         out.finish()
     }
 

@@ -2,8 +2,46 @@
 //!
 //! They differ in the names of counters, in units and in the end mark. The crate for it, prometheus-client, writes
 //! only the former, and keeps metrics where ours are values that are asked for.
+//!
+//! The module that keeps a number declares its metric, in a method `write_metrics`. Every label must have a bounded
+//! number of values.
 
-use std::fmt::Write;
+use std::fmt::{Display, Write};
+
+use hdrhistogram::Histogram;
+
+/// Backends that have metrics of their own; a tier has some hundred. Further backends are only counted.
+pub const BACKENDS_MAX: usize = 1000;
+
+/// What a sample can hold. A flag is 0 or 1, and `None` gives no sample.
+pub trait SampleValue {
+    /// The value as Prometheus stores it.
+    fn to_sample(self) -> Option<f64>;
+}
+
+macro_rules! sample_values {
+    ($($number:ty),*) => {$(
+        impl SampleValue for $number {
+            fn to_sample(self) -> Option<f64> {
+                Some(self as f64)
+            }
+        }
+    )*};
+}
+
+sample_values!(f64, u64, u32, usize);
+
+impl SampleValue for bool {
+    fn to_sample(self) -> Option<f64> {
+        Some(u8::from(self).into())
+    }
+}
+
+impl<T: SampleValue> SampleValue for Option<T> {
+    fn to_sample(self) -> Option<f64> {
+        self?.to_sample()
+    }
+}
 
 /// Which of the two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,22 +133,57 @@ impl Exposition {
     }
 
     /// A counter's or gauge's value.
-    pub fn sample(&mut self, labels: Labels<'_>, value: f64) {
+    pub fn sample(&mut self, labels: Labels<'_>, value: impl SampleValue) {
         let ending = match self.kind {
             Kind::Counter => "_total",
             Kind::Gauge | Kind::Histogram => "",
         };
-        self.line(ending, labels, None, value);
+        if let Some(value) = value.to_sample() {
+            self.line(ending, labels, None, value);
+        }
     }
 
-    /// A family of one sample without labels.
-    pub fn single(&mut self, name: &'static str, kind: Kind, help: &'static str, value: f64) {
-        self.family(name, kind, help);
+    /// A counter without labels.
+    pub fn counter(&mut self, name: &'static str, help: &'static str, value: impl SampleValue) {
+        self.family(name, Kind::Counter, help);
         self.sample(&[], value);
     }
 
-    /// A histogram's values. `below`: how many are at most each bound, in ascending order.
-    pub fn histogram(&mut self, labels: Labels<'_>, below: &[(f64, u64)], count: u64, sum: f64) {
+    /// A gauge without labels.
+    pub fn gauge(&mut self, name: &'static str, help: &'static str, value: impl SampleValue) {
+        self.family(name, Kind::Gauge, help);
+        self.sample(&[], value);
+    }
+
+    /// The samples of a family with one label.
+    pub fn samples(
+        &mut self,
+        label: &'static str,
+        samples: impl IntoIterator<Item = (impl Display, impl SampleValue)>,
+    ) {
+        for (text, value) in samples {
+            self.sample(&[(label, &text.to_string())], value);
+        }
+    }
+
+    /// A histogram of nanoseconds, in the coarser steps of `bounds`, which are seconds.
+    pub fn durations(&mut self, labels: Labels<'_>, nanos: &Histogram<u64>, bounds: &[f64]) {
+        let mut below: Vec<(f64, u64)> = bounds.iter().map(|&bound| (bound, 0)).collect();
+        let mut sum = 0.0;
+        for step in nanos.iter_recorded() {
+            let (longest, count) = (step.value_iterated_to(), step.count_since_last_iteration());
+            sum += nanos.median_equivalent(longest) as f64 / 1e9 * count as f64;
+            for (bound, below) in &mut below {
+                if longest as f64 / 1e9 <= *bound {
+                    *below += count;
+                }
+            }
+        }
+        self.histogram(labels, &below, nanos.len(), sum);
+    }
+
+    /// `below`: how many values are at most each bound, in ascending order.
+    fn histogram(&mut self, labels: Labels<'_>, below: &[(f64, u64)], count: u64, sum: f64) {
         for &(bound, below) in below {
             let bound = number(bound);
             self.line("_bucket", labels, Some(("le", &bound)), below as f64);
@@ -175,7 +248,7 @@ mod tests {
         text.sample(&[("tag", "x\"\\\n"), ("socket", "login")], 3.0);
         text.family("a_latency_seconds", Kind::Histogram, "Latency.");
         text.histogram(&[("core", "0")], &[(0.001, 1), (1.0, 2)], 4, 2.5);
-        text.single("a_synced", Kind::Gauge, "Synced.", 1.0);
+        text.gauge("a_synced", "Synced.", true);
         text.finish()
     }
 
@@ -197,6 +270,21 @@ mod tests {
             .replace("# UNIT a_latency_seconds seconds\n", "")
             .replace("# EOF\n", "");
         assert_eq!(written(Format::Prometheus), old);
+    }
+
+    #[test]
+    fn a_histogram_keeps_its_shape() {
+        let mut nanos = Histogram::new_with_bounds(1, 1 << 40, 2).expect("bounds");
+        nanos.saturating_record_n(30_000, 10);
+        nanos.saturating_record_n(3_000_000, 5);
+        let mut text = Exposition::new(Format::Prometheus);
+        text.durations(&[], &nanos, &[0.000_02, 0.000_05, 0.002, 0.005]);
+        let text = text.finish();
+        let value = |line: &str| line.rsplit(' ').next()?.parse().ok();
+        let values: Vec<f64> = text.lines().filter_map(value).collect();
+        assert_eq!(values[..5], [0.0, 10.0, 10.0, 15.0, 15.0]);
+        assert!((values[5] - 0.0153).abs() < 0.0003, "{text}");
+        assert_eq!(values[6..], [15.0]);
     }
 
     #[test]

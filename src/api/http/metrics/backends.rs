@@ -1,0 +1,62 @@
+//! The state, weight and users of each backend.
+
+use homing_core::ip_text::ip_text;
+use homing_wire::admin::DrainRow;
+use homing_wire::admin::read::Host;
+use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
+
+/// Writes the number of backends, and the gauges of the first [`BACKENDS_MAX`].
+pub fn write_metrics(hosts: &[Host], drains: &[DrainRow], out: &mut Exposition) {
+    out.gauge("homing_backends", "Backends in the list.", hosts.len());
+    let mut each = |name, help, value: &dyn Fn(&Host) -> u64| {
+        out.family(name, Kind::Gauge, help);
+        for host in hosts.iter().take(BACKENDS_MAX) {
+            let (backend, tag) = (ip_text(host.ip), String::from_utf8_lossy(&host.tag));
+            out.sample(&[("backend", &backend), ("tag", &tag)], value(host));
+        }
+    };
+    let help =
+        "1: the backend is up, 0: down. With a weight of 0 it gets no new users although it is up.";
+    each("homing_backend_up", help, &|it| u64::from(!it.down));
+    let help = "1: the backend gets new users: it is up and has a weight.";
+    each("homing_backend_in_service", help, &|it| {
+        u64::from(!it.down && it.vhosts > 0)
+    });
+    let help = "The backend's weight.";
+    each("homing_backend_vhosts", help, &|it| it.vhosts.into());
+    let help = "Users on the backend.";
+    each("homing_backend_users", help, &|it| it.users);
+    let help = "1: its users are leaving it gradually.";
+    let is_drained = |host: &Host| drains.iter().any(|drain| drain.ip == host.ip).into();
+    each("homing_backend_draining", help, &is_drained);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use homing_wire::admin::read;
+    use homing_wire::metrics::Format;
+
+    #[test]
+    fn however_many_backends_there_are_the_text_is_bounded() {
+        let host = |number: usize| {
+            let row = format!("10.0.{}.{}\t100\t7\ta\"b\tD\t0", number / 256, number % 256);
+            read::host(row.as_bytes()).expect("a row")
+        };
+        let hosts: Vec<_> = (0..BACKENDS_MAX + 5).map(host).collect();
+        let drain = read::drain(b"10.0.0.1\t20\tdraining\t1\t100\t5").expect("a row");
+        let mut out = Exposition::new(Format::OpenMetrics);
+        write_metrics(&hosts, &[drain], &mut out);
+        let text = out.finish();
+        let of = |name: &str| text.lines().filter(|it| it.starts_with(name)).count();
+        assert_eq!(of("homing_backend_users{"), BACKENDS_MAX);
+        assert!(text.contains("homing_backends 1005.0\n"));
+        assert!(text.contains("homing_backend_up{backend=\"10.0.0.1\",tag=\"a\\\"b\"} 0.0\n"));
+        assert!(
+            text.contains("homing_backend_draining{backend=\"10.0.0.1\",tag=\"a\\\"b\"} 1.0\n")
+        );
+        assert!(
+            text.contains("homing_backend_draining{backend=\"10.0.0.2\",tag=\"a\\\"b\"} 0.0\n")
+        );
+    }
+}
