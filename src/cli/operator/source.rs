@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn the_settings_name_the_socket() {
-        let settings = Config {
+        let mut settings = Config {
             base_dir: PathBuf::from("/srv/mail"),
             ..Default::default()
         };
