@@ -7,27 +7,28 @@
 //! | [`config`] | tokens and certificates of the settings |
 //! | `router` | from a request to its answer: rate, token, body |
 //! | `call` | what an endpoint is given, and what it gives back |
-//! | `director` | the conversation with the director, in the words of the admin protocol |
+//! | `director` | commands for the admin thread, and their responses |
 //! | `backends`, `health`, `users`, `mail`, `ring`, `overview` | the endpoints |
 //! | `user_names` | names of users, which auth lists |
-//! | `facts` | what metrics are made of |
+//! | `scrape`, `process` | a scrape of all metrics; those that the kernel gives |
 //! | `sampler` | what the page draws |
 //!
-//! Orders and most questions go to the thread of the admin listeners by a connection inside the process, as those of any
-//! other client do. So they wait for the ring in the same way, and the log says who gave them.
+//! Commands and most questions go to the admin thread as values. It carries them out as it does those of the admin
+//! socket: they wait for the ring in the same way, and the log names the operator.
 
 mod accept;
 mod backends;
 mod call;
 pub mod config;
 mod director;
-mod facts;
 mod health;
 mod mail;
 mod overview;
+mod process;
 mod ring;
 mod router;
 mod sampler;
+mod scrape;
 mod user_names;
 mod users;
 mod write_timeout;
@@ -48,9 +49,9 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 pub use config::Config;
 
-use super::admin_io::admin_thread as admin;
+use super::admin_io::admin_thread::AdminHandle;
 use super::login_status::LoginStatus;
-use director::Line;
+use director::AdminLink;
 use homing_api::http::history::History;
 use homing_api::http::rate::Rates;
 use homing_core::Wall;
@@ -78,7 +79,7 @@ pub struct Setup {
     /// The serving cores.
     pub cores: Arc<Cores>,
     /// The thread of the admin listeners.
-    pub admin: Arc<Mailbox<admin::Message>>,
+    pub admin: AdminHandle,
     /// What the ring did.
     pub ring_history: Arc<RingHistory>,
     /// Who has set which backend's state.
@@ -98,7 +99,7 @@ struct App {
     health: Arc<HealthHandle>,
     mail: Arc<Registry>,
     login_status: Arc<LoginStatus>,
-    line: Line,
+    admin: AdminLink,
     started: Wall,
     history: Mutex<History>,
     rates: Mutex<Rates>,
@@ -106,17 +107,18 @@ struct App {
     refused: Mutex<LogLimit>,
     /// Who may have auth list its users.
     naming: Arc<Semaphore>,
-    tallies: Tallies,
+    /// Responses by the first digit of their status.
+    answers: [AtomicU64; 6],
+    descriptors: process::DescriptorCount,
     /// What each serving core has told last.
     counted: Mutex<BTreeMap<usize, Stats>>,
 }
 
-/// What is counted of the interface itself.
-#[derive(Default)]
-struct Tallies {
-    answers: [AtomicU64; 6],
-    unauthorized: AtomicU64,
-    over_rate: AtomicU64,
+impl App {
+    /// Mail sessions, and connections of login processes.
+    fn connections(&self) -> usize {
+        self.mail.len() + self.cores.connections()
+    }
 }
 
 enum Message {
@@ -153,14 +155,15 @@ impl HttpThread {
             health: setup.health,
             mail: setup.mail,
             login_status: Arc::new(login_status),
-            line: Line::new(setup.admin),
+            admin: AdminLink::new(setup.admin),
             started: clock::wall(),
             history: Mutex::default(),
             rates: Mutex::default(),
             conns: accept::Conns::new(),
             refused: Mutex::default(),
             naming: Arc::new(Semaphore::new(1)),
-            tallies: Tallies::default(),
+            answers: Default::default(),
+            descriptors: process::DescriptorCount::default(),
             counted: Mutex::default(),
         });
         let work = move |runtime: Runtime| {
@@ -220,6 +223,8 @@ impl Service for HttpThread {
 async fn serve(app: Arc<App>, mut messages: UnboundedReceiver<Message>) {
     let router = router::router(Arc::clone(&app));
     let mut listeners = HashMap::new();
+    app.descriptors.refresh(app.connections());
+    tokio::spawn(sampler::count_descriptors(Arc::clone(&app)));
     let mut sampler = None;
     while let Some(message) = messages.recv().await {
         match message {
