@@ -11,19 +11,6 @@ const USER: UserKey = UserKey {
     hash: UserHash(0x1234_5678),
 };
 
-/// Room for `users`, and no auth. The kit's function gives the type of another build of this crate.
-fn tunables(users: u64) -> LookupSettings {
-    let nowhere = || UnixAddress::new("/nonexistent".as_ref()).unwrap();
-    LookupSettings {
-        users,
-        new_per_second: 0,
-        auth_login: nowhere(),
-        auth_userdb: nowhere(),
-        lookup_timeout: 1,
-        batch_delay: 0,
-    }
-}
-
 /// A directory for two users, with a snapshot with and without a director to tell.
 fn user_table() -> (UserTable, [Arc<Snapshot>; 2]) {
     let mut director = director(&[([10, 0, 0, 1].into(), ""), ([10, 0, 0, 2].into(), "t")]);

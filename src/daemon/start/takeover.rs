@@ -111,12 +111,9 @@ mod tests {
     #[test]
     fn listeners_must_be_the_same_but_for_their_order_among_those_of_others() {
         use ListenerKind::{Admin, Login, Userdb};
-        let of = |listeners: &[Listener]| {
-            let settings = Config {
-                listeners: listeners.to_vec(),
-                ..Default::default()
-            };
-            settings
+        let of = |listeners: &[Listener]| Config {
+            listeners: listeners.to_vec(),
+            ..Default::default()
         };
         let (login, userdb) = (at(Login, "/a", 0o666), at(Userdb, "/b", 0o600));
         let admin = at(Admin, "/c", 0o600);
