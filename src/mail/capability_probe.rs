@@ -64,6 +64,8 @@ pub struct CapabilityProbe {
     protocol: Protocol,
     backend: BackendDialogue,
     offered: Offered,
+    /// One of its lists has the capability of the [`TrustQuery`].
+    takes_query: bool,
 }
 
 impl CapabilityProbe {
@@ -77,6 +79,7 @@ impl CapabilityProbe {
                 StartTls::IfOffered,
             ),
             offered: Offered::default(),
+            takes_query: false,
         }
     }
 
@@ -92,18 +95,17 @@ impl CapabilityProbe {
         }
         let Some(query) = &syntax.trust_query else {
             self.offered.is_dovecot = list.greets_as_dovecot;
-            if list.greets_with_xclient || list.has("XCLIENT") {
+            if list.has_offered_xclient {
                 self.offered.trust = Trust::Yes;
             } else if list.greets_as_dovecot {
                 self.offered.trust = Trust::No;
             }
             return true;
         };
-        let asks = list.has(query.capability);
-        if asks {
+        if self.takes_query {
             self.backend.say(&[query.command.as_bytes()]);
         }
-        !asks
+        !self.takes_query
     }
 
     /// Takes a line of the response to the [`TrustQuery`]. Returns whether it is the last.
@@ -130,7 +132,12 @@ impl Inquiry for CapabilityProbe {
         self.backend.input.push(bytes);
         while let Some(step) = self.backend.next_step()? {
             let is_done = match step {
-                Step::Listed => false,
+                Step::Listed => {
+                    let query = self.backend.syntax.trust_query.as_ref();
+                    self.takes_query |=
+                        query.is_some_and(|it| self.backend.capabilities.has(it.capability));
+                    false
+                }
                 Step::StartTls => return Ok(Progress::StartTls),
                 Step::Ready => self.listed(),
                 Step::Line(line) => self.trust_line(line)?,
@@ -311,6 +318,51 @@ mod tests {
         }
     }
 
+    /// What a probe finds in these responses. TLS begins whenever it asks for it.
+    fn found(protocol: Protocol, responses: &[&str]) -> Offered {
+        let mut probe = CapabilityProbe::new(protocol);
+        for response in responses {
+            match probe.receive(response.as_bytes()).unwrap() {
+                Progress::Pending => {}
+                Progress::StartTls => probe.secured(),
+                Progress::Done(offered) => return offered,
+            }
+        }
+        panic!("it waits after {responses:?}");
+    }
+
+    #[test]
+    fn clear_text_behind_the_answer_to_starttls_is_dropped() {
+        let injected = "+OK go\r\n+OK\r\nSASL XOAUTH2\r\n.\r\n";
+        let responses = [
+            "+OK\r\n+OK\r\nSTLS\r\n.\r\n",
+            injected,
+            "+OK\r\nSASL PLAIN\r\n.\r\n",
+        ];
+        let offered = found(Protocol::Pop3, &responses);
+        assert!(offered.starttls);
+        assert_eq!(offered.mechanisms, [Mechanism::Plain]);
+    }
+
+    #[test]
+    fn a_list_may_be_longer_than_a_line_of_a_login() {
+        let list = format!("\"SIEVE\" \"{}\"\r\nOK\r\n", "fileinto ".repeat(2000));
+        let offered = found(Protocol::ManageSieve, &[&list[..10_000], &list[10_000..]]);
+        assert!(offered.features.get("SIEVE").is_some());
+    }
+
+    #[test]
+    fn xclient_counts_before_tls_too_and_in_pop3_only_in_the_greeting() {
+        let smtp = [
+            "220 me\r\n250-XCLIENT ADDR\r\n250 STARTTLS\r\n",
+            "220 go\r\n",
+            "250 me\r\n",
+        ];
+        assert_eq!(found(Protocol::Submission, &smtp).trust, Trust::Yes);
+        let pop3 = ["+OK Dovecot ready.\r\n+OK\r\nXCLIENT\r\n.\r\n"];
+        assert_eq!(found(Protocol::Pop3, &pop3).trust, Trust::No);
+    }
+
     #[test]
     fn what_is_no_mail_server_fails() {
         for (protocol, text) in [
@@ -318,7 +370,7 @@ mod tests {
             (Protocol::Pop3, b"* OK imap\r\n"),
             (
                 Protocol::Imap,
-                &[b'x'; crate::backend_dialogue::MAX_LINE + 1],
+                &[b'x'; crate::backend_dialogue::MAX_DIALOGUE + 1],
             ),
         ] {
             let step = CapabilityProbe::new(protocol).receive(text);

@@ -57,6 +57,11 @@ pub(crate) fn strip_prefix_ignore_case<'a>(text: &'a [u8], prefix: &[u8]) -> Opt
     start.eq_ignore_ascii_case(prefix).then_some(rest)
 }
 
+/// Whether `text` begins with `prefix`, in any letter case.
+pub(crate) fn begins(text: &[u8], prefix: &str) -> bool {
+    strip_prefix_ignore_case(text, prefix.as_bytes()).is_some()
+}
+
 /// Whether `word` is one of `words`, in any letter case.
 pub(crate) fn is_one_of(word: &[u8], words: &[&str]) -> bool {
     words

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::backend_dialogue::{
-    Awaited, BackendDialogue, DialogueError, MAX_LINE, Purpose, Response, Step,
+    Awaited, BackendDialogue, DialogueError, MAX_LINE, Purpose, Response, Step, split_tag,
 };
 use super::check::Grant;
 use super::dialogue::backend::{BackendQuirks, Dialogue, Outcome, StartTls, Talk};
@@ -118,8 +118,7 @@ impl Back {
                     }
                     (Awaited::Greeting, Response::Refused) => Outcome::failed(invalid_greeting()),
                     (Awaited::StartTls, Response::Refused) => {
-                        let name = self.talk.backend.starttls_name();
-                        let tag = self.talk.backend.syntax.starttls.trim_end_matches(name);
+                        let (tag, name) = split_tag(self.talk.backend.syntax.starttls);
                         let words = shown(line.strip_prefix(tag.as_bytes()).unwrap_or(line));
                         Outcome::without_tls(format!("{name} failed: {words}"), true)
                     }
@@ -129,7 +128,7 @@ impl Back {
             }
             DialogueError::NoTls => Outcome::without_tls(error.to_string(), false),
             DialogueError::ClearText => Outcome::failed("more than the answer to STARTTLS"),
-            DialogueError::LineTooLong => Outcome::failed(error.to_string()),
+            DialogueError::LineTooLong(_) => Outcome::failed(error.to_string()),
             DialogueError::Flood => {
                 Outcome::failed(format!("{error} before the answer to the login"))
             }

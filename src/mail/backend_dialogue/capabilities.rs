@@ -1,6 +1,6 @@
 //! What a backend has said that it offers.
 
-use crate::text::split_word;
+use crate::text::strip_prefix_ignore_case;
 
 /// Room for the list of a usual backend, so that one allocation is enough.
 const USUAL_LIST: usize = 512;
@@ -14,12 +14,12 @@ pub(crate) struct Capabilities {
     pub is_listed: bool,
     /// Its greeting names Dovecot.
     pub greets_as_dovecot: bool,
-    /// Its greeting offers XCLIENT outside the list.
-    pub greets_with_xclient: bool,
+    /// It has offered XCLIENT, in its greeting or in any list.
+    pub has_offered_xclient: bool,
 }
 
 impl Capabilities {
-    /// Forgets the list. What is known of the greeting stays.
+    /// Forgets the list. What is known of Dovecot and of XCLIENT stays.
     pub fn clear(&mut self) {
         self.entries.clear();
         self.is_listed = false;
@@ -53,11 +53,9 @@ impl Capabilities {
     /// What stands behind a name. `None`: the backend does not offer it.
     pub fn value(&self, name: &str) -> Option<&[u8]> {
         self.entries().find_map(|entry| {
-            let (start, rest) = entry.split_at_checked(name.len())?;
-            let (more, value) = start
-                .eq_ignore_ascii_case(name.as_bytes())
-                .then(|| split_word(rest))?;
-            more.is_empty().then(|| value.unwrap_or_default())
+            let rest = strip_prefix_ignore_case(entry, name.as_bytes())?;
+            let is_whole_name = rest.first().is_none_or(u8::is_ascii_whitespace);
+            is_whole_name.then(|| rest.get(1..).unwrap_or_default())
         })
     }
 

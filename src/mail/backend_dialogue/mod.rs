@@ -26,7 +26,8 @@ use crate::text::{names_dovecot, shown};
 
 /// Longest line of a backend. Some have long lists of capabilities.
 pub(crate) const MAX_LINE: usize = 8192;
-/// Most bytes of a backend in one dialogue. What a login passes on to its client is a part of them.
+/// Most bytes of a backend in one dialogue, or in one response to a health check. What a login passes on to its client
+/// is a part of them.
 pub(crate) const MAX_DIALOGUE: usize = 64 * 1024;
 
 /// Why a dialogue with a backend cannot go on.
@@ -52,8 +53,8 @@ pub enum DialogueError {
     #[error("it goes on in plain after its answer to STARTTLS")]
     ClearText,
     /// A line exceeds the limit.
-    #[error("a line of more than {MAX_LINE} bytes")]
-    LineTooLong,
+    #[error("a line of more than {0} bytes")]
+    LineTooLong(usize),
     /// All lines together exceed the limit.
     #[error("more than {MAX_DIALOGUE} bytes")]
     Flood,
@@ -176,9 +177,7 @@ impl BackendDialogue {
             if self.phase == Phase::Listed && !self.ask_for_tls()? {
                 return Ok(Some(self.enter(Phase::Open, Step::Ready)));
             }
-            if self.input.exceeds(0, MAX_LINE) {
-                return Err(DialogueError::LineTooLong);
-            }
+            self.check_line_length()?;
             let Some((line, length)) = self.input.peek_line() else {
                 return Ok(None);
             };
@@ -194,12 +193,13 @@ impl BackendDialogue {
             };
             self.capabilities.greets_as_dovecot |=
                 awaited == Awaited::Greeting && names_dovecot(line);
-            let response = (self.syntax.parse)(awaited, line, &mut self.capabilities);
+            let response = match self.purpose {
+                Purpose::HealthCheck => (self.syntax.parse_check)(awaited, line),
+                _ => (self.syntax.parse)(awaited, line, &mut self.capabilities),
+            };
             let is_complete = match (response, &self.purpose) {
-                (Response::Ok, _) | (Response::Preauthenticated, Purpose::HealthCheck) => true,
-                (Response::Pending, _)
-                | (Response::Unknown, Purpose::Login(_))
-                | (Response::Bye, Purpose::Login(_) | Purpose::CapabilityProbe) => false,
+                (Response::Ok, _) => true,
+                (Response::Pending, _) | (Response::Unknown, Purpose::Login(_)) => false,
                 _ => {
                     let line = Secret::new(line.to_vec());
                     return Err(DialogueError::Response {
@@ -286,16 +286,42 @@ impl BackendDialogue {
 
     /// Says goodbye. Nobody waits for the answer.
     pub fn log_out(&mut self) {
-        self.say(&[self.syntax.logout.as_bytes()]);
+        self.say_tagged(self.syntax.logout);
     }
 
-    /// The name of the command that begins TLS, which is also that of its capability.
-    pub fn starttls_name(&self) -> &'static str {
-        let command = self.syntax.starttls;
-        command.split_once(' ').map_or(command, |(_, name)| name)
+    /// Sends a command of the syntax. A health check has one tag for all of its commands.
+    fn say_tagged(&mut self, command: &'static str) {
+        match self.purpose {
+            Purpose::HealthCheck => self.say(&[
+                self.syntax.check_tag.as_bytes(),
+                split_tag(command).1.as_bytes(),
+            ]),
+            _ => self.say(&[command.as_bytes()]),
+        }
+    }
+
+    fn check_line_length(&mut self) -> Result<(), DialogueError> {
+        let limit = match self.purpose {
+            Purpose::Login(_) => MAX_LINE,
+            // A check refuses only to wait for more of a long line.
+            Purpose::HealthCheck if self.input.line_end(0).is_none() => MAX_LINE,
+            _ => MAX_DIALOGUE,
+        };
+        match self.input.exceeds(0, limit) {
+            true => Err(DialogueError::LineTooLong(limit)),
+            false => Ok(()),
+        }
     }
 
     fn answered(&mut self, awaited: Awaited) -> Result<Option<Step>, DialogueError> {
+        match self.purpose {
+            Purpose::HealthCheck => self.consumed = 0,
+            // A probe has no secret to lose, and must learn that the backend has TLS.
+            Purpose::CapabilityProbe if awaited == Awaited::StartTls => {
+                self.input = Input::default()
+            }
+            _ => {}
+        }
         Ok(Some(match awaited {
             Awaited::Greeting if self.needs_list() => {
                 self.ask_for_capabilities();
@@ -331,13 +357,18 @@ impl BackendDialogue {
             return Ok(false);
         }
         let asks = matches!(self.purpose, Purpose::HealthCheck)
-            || self.capabilities.has(self.starttls_name());
+            || self.capabilities.has(split_tag(self.syntax.starttls).1);
         if asks {
-            self.say(&[self.syntax.starttls.as_bytes()]);
+            self.say_tagged(self.syntax.starttls);
             self.phase = Phase::Awaiting(Awaited::StartTls);
         } else if self.starttls == StartTls::Required {
             return Err(DialogueError::NoTls);
         }
         Ok(asks)
     }
+}
+
+/// The tag of a command without arguments, with its blank, and the command's name. Only IMAP has tags.
+pub(crate) fn split_tag(command: &str) -> (&str, &str) {
+    command.split_at(command.find(' ').map_or(0, |blank| blank + 1))
 }

@@ -19,8 +19,12 @@ pub(crate) struct BackendSyntax {
     pub mechanism_prefix: &'static str,
     pub starttls: &'static str,
     pub logout: &'static str,
-    /// Judges one line, and notes the capabilities in it.
+    /// Judges one line for a login or a probe, and notes the capabilities in it.
     pub parse: fn(Awaited, &[u8], &mut Capabilities) -> Response,
+    /// Judges one line for a health check, which tolerates more: any sign of a working server is enough.
+    pub parse_check: fn(Awaited, &[u8]) -> Response,
+    /// What a health check sends before `starttls` and `logout`, instead of their own tags.
+    pub check_tag: &'static str,
     /// The commands of a health check, with a login if there are credentials.
     pub check: fn(Option<&Credentials>) -> Vec<CheckCommand>,
     /// `None`: a backend that trusts the proxy offers XCLIENT.
@@ -74,9 +78,9 @@ pub enum Response {
     Premature,
     /// A line of a list that is not understood. A login skips it.
     Unknown,
-    /// The backend announces that it will close. Only a health check does not wait for that.
+    /// The backend announces that it will close.
     Bye,
-    /// The greeting says that a user is logged in already. Only a health check goes on.
+    /// The greeting says that a user is logged in already.
     Preauthenticated,
 }
 

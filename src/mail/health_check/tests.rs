@@ -67,7 +67,7 @@ fn a_banner_is_a_greeting_and_an_answer() {
         &[
             ("* OK [CAPABILITY IMAP4rev1] ready", "h NOOP|"),
             ("* whatever", ""),
-            ("h OK NOOP completed.", "<done Q LOGOUT>"),
+            ("h OK NOOP completed.", "<done h LOGOUT>"),
         ],
     );
     talk(
@@ -110,12 +110,12 @@ fn starttls_comes_before_everything_else() {
     talk(
         Dialogue::new(Protocol::Imap, true, login(Mechanism::Login).as_ref()),
         &[
-            ("* OK ready", "S STARTTLS|"),
-            ("S OK Begin", "<tls>h LOGIN \"probe\" \"se\\\"cr\\\\et\"|"),
+            ("* OK ready", "h STARTTLS|"),
+            ("h OK Begin", "<tls>h LOGIN \"probe\" \"se\\\"cr\\\\et\"|"),
             ("* CAPABILITY IMAP4rev1", ""),
             ("h OK Logged in", "h EXAMINE INBOX|"),
             ("* 3 EXISTS", ""),
-            ("h OK [READ-ONLY] done", "<done Q LOGOUT>"),
+            ("h OK [READ-ONLY] done", "<done h LOGOUT>"),
         ],
     );
     talk(
@@ -158,7 +158,7 @@ fn logins_by_plain_and_by_commands() {
             ("* OK ready", "h AUTHENTICATE PLAIN|"),
             ("+ ", plain),
             ("h OK Logged in", "h EXAMINE INBOX|"),
-            ("h OK done", "<done Q LOGOUT>"),
+            ("h OK done", "<done h LOGOUT>"),
         ],
     );
     talk(
@@ -234,8 +234,54 @@ fn what_is_wrong_is_told_in_the_servers_words() {
 fn plain_words_behind_the_answer_to_starttls_are_refused() {
     let mut dialogue = Dialogue::new(Protocol::Imap, true, None);
     answer(&mut dialogue, b"* OK\r\n").unwrap();
-    let why = answer(&mut dialogue, b"S OK go\r\n* OK injected\r\n");
+    let why = answer(&mut dialogue, b"h OK go\r\n* OK injected\r\n");
     assert!(why.unwrap_err().contains("in plain"));
+}
+
+#[test]
+fn any_sign_of_a_working_server_is_enough() {
+    talk(
+        Dialogue::new(Protocol::Lmtp, true, None),
+        &[
+            ("250 ready", "LHLO homing.invalid|"),
+            ("200ok", "STARTTLS|"),
+            ("250 go", "<tls>LHLO homing.invalid|"),
+            ("220 me", "NOOP|"),
+            ("221", "<done QUIT>"),
+        ],
+    );
+    talk(
+        Dialogue::new(Protocol::Imap, true, None),
+        &[
+            ("* ok[ALERT] ready", "h STARTTLS|"),
+            ("x y", ""),
+            ("h ok.", "<tls>h NOOP|"),
+        ],
+    );
+    talk(
+        Dialogue::new(Protocol::ManageSieve, true, None),
+        &[("OK", "STARTTLS|"), ("\"SASL\" \"\"", ""), ("OK", "<tls>")],
+    );
+    talk(
+        Dialogue::new(Protocol::Pop3, false, None),
+        &[("+ok", "NOOP|")],
+    );
+}
+
+#[test]
+fn each_response_has_its_own_limit() {
+    let long = "* x\r\n".repeat(10_000) + "h OK";
+    talk(
+        Dialogue::new(Protocol::Imap, false, login(Mechanism::Login).as_ref()),
+        &[
+            (
+                &format!("* OK {}", "x".repeat(9000)),
+                "h LOGIN \"probe\" \"se\\\"cr\\\\et\"|",
+            ),
+            (&long, "h EXAMINE INBOX|"),
+            (&long, "<done h LOGOUT>"),
+        ],
+    );
 }
 
 #[test]
@@ -266,7 +312,7 @@ proptest! {
         with_login: bool,
         pieces in prop::collection::vec(
             prop_oneof![
-                "(\\* OK|h OK|S OK|\\+OK|\\+ |220 |250 |250-|h NO|-ERR|OK|NO|\"SASL\")[ a-z]{0,5}\r\n".prop_map(String::into_bytes),
+                "(\\* OK|h OK|\\+OK|\\+ |220 |250 |250-|h NO|-ERR|OK|NO|\"SASL\")[ a-z]{0,5}\r\n".prop_map(String::into_bytes),
                 prop::collection::vec(any::<u8>(), 0..30),
             ],
             0..30,

@@ -15,7 +15,9 @@ use crate::denial::other;
 use crate::protocol::Descriptor;
 use crate::sasl::{Credentials, Mechanism};
 use crate::scanner::{Framing, UNAUTHENTICATE};
-use crate::text::{code_and_text, is_one_of, names_dovecot, split_word, strip_prefix_ignore_case};
+use crate::text::{
+    begins, code_and_text, is_one_of, names_dovecot, split_word, strip_prefix_ignore_case,
+};
 use crate::{LastWord, Protocol};
 
 pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
@@ -48,6 +50,8 @@ pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     starttls: "S STARTTLS",
     logout: "Q LOGOUT",
     parse,
+    parse_check,
+    check_tag: "h ",
     check,
     trust_query: Some(TrustQuery {
         capability: "ID",
@@ -63,7 +67,6 @@ fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Resp
     let (tag, rest) = split_word(line);
     let rest = rest.unwrap_or_default();
     match (tag, awaited) {
-        (b"*", _) if strip_word(rest, b"BYE").is_some() => Response::Bye,
         (b"*", _) => {
             if let Some(list) = strip_word(rest, b"CAPABILITY") {
                 capabilities.replace(list);
@@ -71,14 +74,25 @@ fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Resp
             Response::Pending
         }
         (b"C", Awaited::Capabilities) => Response::Ok,
-        (b"S", Awaited::StartTls) => Response::complete(is_ok(rest)),
+        (b"S", Awaited::StartTls) => Response::complete(strip_word(rest, b"OK").is_some()),
         // A login sends ID before STARTTLS. Whether the backend has understood it makes no difference.
         (b"I", _) => Response::Pending,
-        (_, Awaited::Capabilities | Awaited::StartTls) => Response::Unexpected,
-        ([b'+', ..], Awaited::Challenge) => Response::Ok,
-        (b"h", Awaited::Challenge) if is_ok(rest) => Response::Premature,
-        (b"h", _) => Response::complete(is_ok(rest)),
-        _ => Response::Pending,
+        _ => Response::Unexpected,
+    }
+}
+
+fn parse_check(awaited: Awaited, line: &[u8]) -> Response {
+    match (
+        awaited,
+        line.strip_prefix(b"h ").map(|rest| begins(rest, "OK")),
+    ) {
+        (Awaited::Greeting, _) => {
+            Response::complete(begins(line, "* OK") || begins(line, "* PREAUTH"))
+        }
+        _ if begins(line, "* BYE") => Response::Bye,
+        (Awaited::Challenge, None) if line.starts_with(b"+") => Response::Ok,
+        (Awaited::Challenge, Some(true)) => Response::Premature,
+        (_, is_ok) => is_ok.map_or(Response::Pending, Response::complete),
     }
 }
 
@@ -140,10 +154,6 @@ fn last_word(line: &[u8]) -> LastWord {
         (b"+", _) => LastWord::Answer,
         (tag, rest) => LastWord::answer_if(!tag.is_empty() && rest.is_some_and(is_status)),
     }
-}
-
-fn is_ok(rest: &[u8]) -> bool {
-    strip_word(rest, b"OK").is_some()
 }
 
 /// What follows `word` and a blank, if `text` begins with it, in any letter case.

@@ -1,12 +1,11 @@
 //! LMTP, as far as a health check needs it (RFC 2033).
 
 use crate::backend_dialogue::{BackendSyntax, CapabilitySource};
-use crate::submission::SMTP;
 
 pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     name: "lmtp",
     port: 24,
     tls_port: None,
     capabilities: CapabilitySource::Hello("LHLO"),
-    ..SMTP
+    ..crate::submission::SYNTAX
 };

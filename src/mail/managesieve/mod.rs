@@ -50,23 +50,31 @@ pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     starttls: "STARTTLS",
     logout: "LOGOUT",
     parse,
+    parse_check,
+    check_tag: "",
     check: CheckCommand::noop,
     trust_query: None,
 };
 
 fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Response {
+    match (status(line), capability(line)) {
+        (Some((status, _)), _) => Response::complete(status == Status::Ok),
+        _ if awaited == Awaited::StartTls => Response::Unexpected,
+        (None, None) => Response::Unknown,
+        (None, Some((name, value))) => {
+            capabilities.has_offered_xclient |= name == b"XCLIENT";
+            capabilities.add(&[&name, b" ", &value]);
+            Response::Pending
+        }
+    }
+}
+
+fn parse_check(awaited: Awaited, line: &[u8]) -> Response {
     match (awaited, status(line)) {
         // Some know no NOOP before the login. That they answer is enough.
         (_, Some((Status::Ok, _))) | (Awaited::Noop, Some((Status::No, _))) => Response::Ok,
-        (_, Some(_)) => Response::Refused,
-        (Awaited::StartTls, None) => Response::Unexpected,
-        (_, None) if !line.starts_with(b"\"") => Response::Unknown,
-        (_, None) => {
-            if let Some((name, value)) = capability(line) {
-                capabilities.add(&[&name, b" ", &value]);
-            }
-            Response::Pending
-        }
+        _ if line.starts_with(b"\"") => Response::Pending,
+        _ => Response::Refused,
     }
 }
 

@@ -64,7 +64,7 @@ impl Dialogue for Pop3 {
     /// Sends the client's address and the name in one go, if the backend can take that. The password waits for the answer.
     fn log_in(&mut self, talk: &mut Talk) {
         self.stage = next_stage(talk);
-        let trusts = talk.backend.capabilities.greets_with_xclient && !talk.quirks.is_stranger;
+        let trusts = talk.backend.capabilities.has_offered_xclient && !talk.quirks.is_stranger;
         if trusts {
             let line = talk.xclient();
             talk.say(&[line.as_bytes()]);

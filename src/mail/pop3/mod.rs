@@ -12,7 +12,7 @@ use crate::denial::other;
 use crate::protocol::Descriptor;
 use crate::sasl::{Credentials, Mechanism};
 use crate::scanner::Framing;
-use crate::text::{code_and_text, split_word, strip_prefix_ignore_case};
+use crate::text::{begins, code_and_text, split_word};
 use crate::{LastWord, Protocol};
 
 pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
@@ -45,14 +45,16 @@ pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     starttls: "STLS",
     logout: "QUIT",
     parse,
+    parse_check,
+    check_tag: "",
     check,
     trust_query: None,
 };
 
 fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Response {
-    match (awaited, strip_prefix_ignore_case(line, b"+OK")) {
+    match (awaited, line.strip_prefix(b"+OK")) {
         (Awaited::Greeting, Some(words)) => {
-            capabilities.greets_with_xclient =
+            capabilities.has_offered_xclient =
                 code_and_text(words.trim_ascii_start()).0 == b"XCLIENT";
             Response::Ok
         }
@@ -66,13 +68,17 @@ fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Resp
         }
         // The list has ended, or the backend knows no CAPA.
         (Awaited::Capabilities, None) => Response::Ok,
-        (Awaited::Challenge, Some(_)) => Response::Premature,
-        (Awaited::Challenge, None) => Response::complete(line.starts_with(b"+")),
-        // Some know no NOOP before the login. That they answer is enough.
-        (Awaited::Noop, None) => {
-            Response::complete(strip_prefix_ignore_case(line, b"-ERR").is_some())
-        }
         (_, ok) => Response::complete(ok.is_some()),
+    }
+}
+
+fn parse_check(awaited: Awaited, line: &[u8]) -> Response {
+    match (awaited, begins(line, "+OK")) {
+        (Awaited::Challenge, true) => Response::Premature,
+        (Awaited::Challenge, false) => Response::complete(line.starts_with(b"+")),
+        // Some know no NOOP before the login. That they answer is enough.
+        (Awaited::Noop, false) => Response::complete(begins(line, "-ERR")),
+        (_, is_ok) => Response::complete(is_ok),
     }
 }
 

@@ -12,6 +12,7 @@ use crate::backend_dialogue::{
 use crate::denial::other;
 use crate::protocol::Descriptor;
 use crate::scanner::Framing;
+use crate::text::{is_one_of, split_word};
 
 pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     service: "submission",
@@ -41,10 +42,7 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     pause: Duration::from_secs(5),
 };
 
-pub(crate) static SYNTAX: BackendSyntax = SMTP;
-
-/// LMTP shares most of it.
-pub(crate) const SMTP: BackendSyntax = BackendSyntax {
+pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     name: "submission",
     port: 587,
     tls_port: Some(465),
@@ -53,6 +51,11 @@ pub(crate) const SMTP: BackendSyntax = BackendSyntax {
     starttls: "STARTTLS",
     logout: "QUIT",
     parse,
+    parse_check: |_, line| match Reply::of(line) {
+        Some(reply) if !reply.is_last => Response::Pending,
+        _ => Response::complete(line.starts_with(b"2")),
+    },
+    check_tag: "",
     check: CheckCommand::noop,
     trust_query: None,
 };
@@ -63,12 +66,13 @@ fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Resp
     };
     if awaited == Awaited::Capabilities && reply.code == b"250" {
         capabilities.add(&[reply.text.trim_ascii()]);
+        capabilities.has_offered_xclient |= is_one_of(split_word(reply.text).0, &["XCLIENT"]);
     }
     match (awaited, reply.code) {
         _ if !reply.is_last => Response::Pending,
-        (Awaited::Greeting | Awaited::StartTls, b"220")
-        | (Awaited::Capabilities, b"250")
-        | (Awaited::Noop, [b'2', ..]) => Response::Ok,
+        (Awaited::Greeting | Awaited::StartTls, b"220") | (Awaited::Capabilities, b"250") => {
+            Response::Ok
+        }
         (Awaited::StartTls, _) => Response::Refused,
         _ => Response::Unexpected,
     }
