@@ -57,49 +57,38 @@ pub fn diff(old: &Config, new: &Config) -> Vec<Change> {
     // Changes of `base_dir` are not told once more with everything that is in it.
     let live = new.clone().in_place_of(old);
     let mut changes = Vec::new();
+    let mut add = |key, reload, lines: Vec<String>| {
+        changes.extend(lines.into_iter().map(|text| Change { key, reload, text }));
+    };
     for spec in TABLE {
-        if spec.reload() == Reload::RingDecides {
-            let lines = mail_servers(&old.director_mail_servers, &new.director_mail_servers);
-            let change = |text| Change {
-                key: spec.name,
-                reload: spec.reload(),
-                text,
-            };
-            changes.extend(lines.into_iter().map(change));
-            continue;
-        }
-        let after = match spec.reload() {
-            Reload::Live => &live,
-            _ => new,
+        let lines = match spec.reload() {
+            Reload::Live => setting(spec, old, &live),
+            Reload::Restart => setting(spec, old, new),
+            Reload::RingDecides => {
+                mail_servers(&old.director_mail_servers, &new.director_mail_servers)
+            }
         };
-        let (before, after) = (spec.show(old), spec.show(after));
-        if before != after {
-            let text = format!("{} -> {}", quoted(&before), quoted(&after));
-            changes.push(Change {
-                key: spec.name,
-                reload: spec.reload(),
-                text,
-            });
-        }
+        add(spec.name, spec.reload(), lines);
     }
-    let change = |text| Change {
-        key: "health_check",
-        reload: Reload::Live,
-        text,
-    };
-    let checks = health_checks(&old.health_checks, &live.health_checks);
-    changes.extend(checks.into_iter().map(change));
-    let change = |text| Change {
-        key: "listener",
-        reload: Reload::Restart,
-        text,
-    };
-    changes.extend(
-        listeners(&old.listeners, &new.listeners)
-            .into_iter()
-            .map(change),
+    let (checks, name) = (&old.health_checks, |it: &HealthCheck| it.name.clone());
+    let lines = tables((checks, &live.health_checks), name, name, "other");
+    add("health_check", Reload::Live, lines);
+    let show = |it: &Listener| format!("{} {}", it.kind.name(), place_text(&it.place));
+    let (listeners, other) = (&old.listeners, "other type or permissions:");
+    let lines = tables(
+        (listeners, &new.listeners),
+        |it| it.place.clone(),
+        show,
+        other,
     );
+    add("listener", Reload::Restart, lines);
     changes
+}
+
+fn setting(spec: &Spec, old: &Config, new: &Config) -> Vec<String> {
+    let (before, after) = (spec.show(old), spec.show(new));
+    let line = (before != after).then(|| format!("{} -> {}", quoted(&before), quoted(&after)));
+    line.into_iter().collect()
 }
 
 fn quoted(text: &str) -> &str {
@@ -147,36 +136,17 @@ fn mail_servers(old: &[MailServer], new: &[MailServer]) -> Vec<String> {
     lines
 }
 
-fn health_checks(old: &[HealthCheck], new: &[HealthCheck]) -> Vec<String> {
-    let find = |name: &str, list: &[HealthCheck]| list.iter().find(|it| it.name == name).cloned();
-    let mut lines = Vec::new();
-    for check in new {
-        let name = &check.name;
-        match find(name, old) {
-            None => lines.push(format!("new {name}")),
-            Some(was) if was != *check => lines.push(format!("other {name}")),
-            Some(_) => {}
-        }
-    }
-    let gone = old.iter().filter(|check| find(&check.name, new).is_none());
-    lines.extend(gone.map(|check| format!("gone {}", check.name)));
-    lines
-}
-
-fn listeners(old: &[Listener], new: &[Listener]) -> Vec<String> {
-    let show = |l: &Listener| format!("{} {}", l.kind.name(), place_text(&l.place));
-    let same_place =
-        |l: &Listener, list: &[Listener]| list.iter().find(|o| o.place == l.place).cloned();
-    let mut lines = Vec::new();
-    for l in new {
-        match same_place(l, old) {
-            None => lines.push(format!("new {}", show(l))),
-            Some(was) if was != *l => lines.push(format!("other type or permissions: {}", show(l))),
-            Some(_) => {}
-        }
-    }
-    for l in old.iter().filter(|l| same_place(l, new).is_none()) {
-        lines.push(format!("gone {}", show(l)));
-    }
-    lines
+/// One line for each table that is new, is gone, or has changed. Tables are told apart by `identity`.
+fn tables<T: PartialEq, I: PartialEq>(
+    (old, new): (&[T], &[T]),
+    identity: fn(&T) -> I,
+    show: fn(&T) -> String,
+    changed: &str,
+) -> Vec<String> {
+    let has = |list: &[T], table: &T| list.iter().any(|it| identity(it) == identity(table));
+    let came = new.iter().filter(|it| !old.contains(it));
+    let came = came.map(|it| (if has(old, it) { changed } else { "new" }, it));
+    let gone = old.iter().filter(|it| !has(new, it)).map(|it| ("gone", it));
+    let line = |(word, table)| format!("{word} {}", show(table));
+    came.chain(gone).map(line).collect()
 }

@@ -10,12 +10,10 @@ use homing_mail::health_check::Protocol;
 use homing_mail::sasl::Mechanism;
 use toml::de::{DeTable, DeValue};
 
-use super::items;
+use super::keys::{self, HEALTH_KEYS, string, string_or_number};
 use super::problem::Problems;
-use super::ranges;
-use super::table::HEALTH_KEYS;
-use super::unknown::unknown_in;
-use super::{CheckTls, Config, HealthCheck, ListenerKind, address, kinds};
+use super::value::InvalidValue;
+use super::{CheckTls, Config, HealthCheck, ListenerKind, address, kinds, ranges};
 
 /// Most checks. A backend has a few services.
 const MAX_CHECKS: usize = 16;
@@ -23,31 +21,8 @@ const MAX_CHECKS: usize = 16;
 const MAX_TEXT: usize = 255;
 /// Greatest rise and fall.
 const MAX_COUNT: u64 = 100;
-const KEY: &str = "health_check";
 
-/// The keys of one table as they were written.
-#[derive(Default)]
-struct Raw {
-    name: Option<String>,
-    protocol: Option<Protocol>,
-    port: Option<u16>,
-    tls: Option<CheckTls>,
-    tls_verify: Option<bool>,
-    tls_ca: Option<PathBuf>,
-    tls_name: Option<String>,
-    user: Option<String>,
-    password_file: Option<PathBuf>,
-    mechanism: Option<Mechanism>,
-    interval: Option<u64>,
-    timeout: Option<u64>,
-    rise: Option<u64>,
-    fall: Option<u64>,
-    fall_share: Option<u64>,
-    tag: Option<String>,
-    backends: Vec<IpAddr>,
-    haproxy: Option<bool>,
-    source: Option<IpAddr>,
-}
+const KEY: &str = "health_check";
 
 /// All tables of the key `health_check`. What is wrong inside one leaves it out.
 pub(crate) fn read(
@@ -55,33 +30,20 @@ pub(crate) fn read(
     at: usize,
     problems: &mut Problems<'_>,
 ) -> Vec<HealthCheck> {
-    let DeValue::Array(tables) = value else {
-        let what = "It is not an array of tables";
-        problems.error(Some(at), KEY, what, "[[health_check]]");
-        return Vec::new();
-    };
     let mut checks: Vec<HealthCheck> = Vec::new();
-    for table in tables.iter() {
-        let at = table.span().start;
-        let DeValue::Table(table) = table.get_ref() else {
-            problems.error(Some(at), KEY, "It is not a table", "[[health_check]]");
-            continue;
-        };
-        let Some(check) = read_table(table, at, problems) else {
-            continue;
-        };
-        if checks.iter().any(|known| known.name == check.name) {
-            let what = format!("Two checks are called '{}'", check.name);
-            problems.error(
-                Some(at),
-                "health_check.name",
-                what,
-                "a name of its own for each",
-            );
-            continue;
-        }
-        checks.push(check);
-    }
+    keys::each_table(
+        KEY,
+        (value, at),
+        problems,
+        |table, at, problems| match read_table(table, at, problems) {
+            Some(check) if checks.iter().any(|known| known.name == check.name) => {
+                let what = format!("Two checks are called '{}'", check.name);
+                let accepted = "a name of its own for each";
+                problems.error(Some(at), "health_check.name", what, accepted);
+            }
+            check => checks.extend(check),
+        },
+    );
     if checks.len() > MAX_CHECKS {
         let accepted = format!("at most {MAX_CHECKS}");
         problems.error(Some(at), KEY, "Too many checks", accepted);
@@ -89,20 +51,38 @@ pub(crate) fn read(
     checks
 }
 
-/// What is checked where mail readers are served and the settings say nothing of checks: the service that they are logged
-/// in to.
+/// The checks of a file that has none: one for each service at which clients log in.
 pub(super) fn usual(config: &Config) -> Vec<HealthCheck> {
-    let check = |spoken: MailProtocol| Raw {
-        protocol: protocol(spoken.name()).ok(),
-        port: Some(config.backend_port(spoken)),
-        ..Raw::default()
-    };
-    served(config)
-        .filter_map(|it| assemble(check(it)).ok())
-        .collect()
+    let check = |it: MailProtocol| Some(new(protocol(it.name()).ok()?, config.backend_port(it)));
+    served(config).filter_map(check).collect()
 }
 
-/// What mail readers speak who are logged in to the backends of the director.
+/// A check with all defaults.
+fn new(protocol: Protocol, port: u16) -> HealthCheck {
+    HealthCheck {
+        name: format!("{}-{port}", protocol.name()),
+        protocol,
+        port,
+        tls: CheckTls::No,
+        tls_verify: true,
+        tls_ca: None,
+        tls_name: None,
+        user: None,
+        password_file: None,
+        mechanism: Mechanism::Plain,
+        interval: Duration::from_secs(10),
+        timeout: Duration::from_secs(5),
+        rise: 2,
+        fall: 3,
+        fall_share: 60,
+        tag: None,
+        backends: BTreeSet::new(),
+        haproxy: None,
+        source: None,
+    }
+}
+
+/// The protocols whose clients log in at the backends of the director.
 fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
     MailProtocol::ALL.into_iter().filter(|it| {
         let mut listeners = config.listeners.iter();
@@ -123,289 +103,168 @@ pub(super) fn follow_logins(s: &mut Config) {
 
 fn read_table(table: &DeTable<'_>, at: usize, problems: &mut Problems<'_>) -> Option<HealthCheck> {
     let before = problems.errors.len();
-    let mut raw = Raw::default();
-    for (key, value) in table {
-        let name: &str = key.get_ref();
-        let Some(known) = HEALTH_KEYS.iter().find(|k| k.name == name) else {
-            let known = HEALTH_KEYS.iter().map(|k| k.name);
-            let (what, hint) = unknown_in(problems, KEY, name, known);
-            let key_name = format!("{KEY}.{name}");
-            problems.error(Some(key.span().start), &key_name, what, hint);
-            continue;
-        };
-        if let Err(what) = read_key(known.name, value.get_ref(), &mut raw) {
-            let key = format!("{KEY}.{name}");
-            problems.error(Some(value.span().start), &key, what, known.accepts);
-        }
-    }
+    let mut check = new(Protocol::Tcp, 0);
+    keys::read_keys((KEY, table), HEALTH_KEYS, problems, |name, value, _| {
+        read_key(name, value, &mut check)
+    });
     if problems.errors.len() > before {
         return None;
     }
-    match assemble(raw) {
-        Ok(check) => {
-            if check.user.is_some() && check.tls == CheckTls::No {
-                let what = "The password goes over the network as it is: set tls";
-                problems.warning(Some(at), "health_check.password_file", what);
-            }
-            Some(check)
-        }
-        Err((key, what, accepted)) => {
-            problems.error(Some(at), &format!("{KEY}.{key}"), what, accepted);
-            None
-        }
+    let is_set = |name: &str| table.keys().any(|key| key.get_ref() == name);
+    if let Err((key, what, accepted)) = complete(&mut check, is_set) {
+        problems.error(Some(at), &format!("{KEY}.{key}"), what, accepted);
+        return None;
     }
+    if check.user.is_some() && check.tls == CheckTls::No {
+        let what = "The password goes over the network as it is: set tls";
+        problems.warning(Some(at), "health_check.password_file", what);
+    }
+    Some(check)
 }
 
-fn read_key(name: &str, value: &DeValue<'_>, raw: &mut Raw) -> Result<(), String> {
+fn read_key(name: &str, value: &DeValue<'_>, check: &mut HealthCheck) -> Result<(), InvalidValue> {
     match name {
-        "name" => raw.name = Some(word(value)?),
-        "protocol" => raw.protocol = Some(protocol(string(value)?)?),
-        "port" => raw.port = Some(kinds::port(&number_text(value)?)?),
-        "tls" => raw.tls = Some(tls(string(value)?)?),
-        "tls_verify" => raw.tls_verify = Some(yes(value)?),
-        "tls_ca" => raw.tls_ca = Some(file(value)?),
-        "tls_name" => raw.tls_name = Some(word(value)?),
-        "user" => raw.user = Some(text(value)?),
-        "password_file" => raw.password_file = Some(file(value)?),
-        "mechanism" => raw.mechanism = Some(mechanism(string(value)?)?),
-        "interval" => raw.interval = Some(seconds(value)?),
-        "timeout" => raw.timeout = Some(seconds(value)?),
-        "rise" => raw.rise = Some(count(value)?),
-        "fall" => raw.fall = Some(count(value)?),
-        "fall_share" => raw.fall_share = Some(count(value)?),
-        "tag" => raw.tag = Some(text_or_empty(value)?),
-        "backends" => raw.backends = addresses(value)?,
-        "haproxy" => raw.haproxy = Some(yes(value)?),
-        "source" => raw.source = Some(one_address(string(value)?)?),
+        "name" => check.name = word(value)?,
+        "protocol" => check.protocol = protocol(string(value)?)?,
+        "port" => check.port = kinds::port(string_or_number(value)?)?,
+        "tls" => check.tls = tls(string(value)?)?,
+        "tls_verify" => check.tls_verify = yes(value)?,
+        "tls_ca" => check.tls_ca = Some(file(value)?),
+        "tls_name" => check.tls_name = Some(word(value)?),
+        "user" => check.user = Some(text(value)?),
+        "password_file" => check.password_file = Some(file(value)?),
+        "mechanism" => check.mechanism = mechanism(string(value)?)?,
+        "interval" => check.interval = time(value)?,
+        "timeout" => check.timeout = time(value)?,
+        "rise" => check.rise = count(value)?,
+        "fall" => check.fall = count(value)?,
+        "fall_share" => check.fall_share = count(value)?,
+        "tag" => check.tag = Some(text_or_empty(value)?),
+        "backends" => check.backends = keys::some(value, one_address)?.into_iter().collect(),
+        "haproxy" => check.haproxy = Some(yes(value)?),
+        "source" => check.source = Some(one_address(string(value)?)?),
         _ => unreachable!("every key of the table is read"),
     }
     Ok(())
 }
 
-type Fault = (&'static str, String, &'static str);
+/// A key that does not fit the others, what is wrong, and what is accepted.
+type Conflict = (&'static str, &'static str, &'static str);
 
-/// Puts a table's keys together.
-fn assemble(raw: Raw) -> Result<HealthCheck, Fault> {
-    let fault = |key, what: &str, accepted| Err((key, what.to_owned(), accepted));
-    let Some(protocol) = raw.protocol else {
-        return fault(
-            "protocol",
-            "It is missing",
-            "tcp, imap, pop3, lmtp, managesieve or submission",
-        );
-    };
-    let tls = raw.tls.unwrap_or(CheckTls::No);
-    let Some(port) = raw.port.or(protocol.usual_port(tls == CheckTls::Yes)) else {
-        return fault("port", "A check of type tcp needs a port", "1 to 65535");
-    };
-    let tls_verify = raw.tls_verify.unwrap_or(true);
-    check_tls(&raw, tls, protocol)?;
-    check_login(&raw, protocol)?;
-    let interval = raw.interval.unwrap_or(10);
-    let timeout = raw.timeout.unwrap_or(interval.min(5));
-    if timeout > interval {
+/// Fills in the defaults that depend on other keys.
+fn complete(check: &mut HealthCheck, is_set: impl Fn(&str) -> bool) -> Result<(), Conflict> {
+    if !is_set("protocol") {
+        return Err(("protocol", "It is missing", HEALTH_KEYS[1].accepts));
+    }
+    if !is_set("port") {
+        let usual = check.protocol.usual_port(check.tls == CheckTls::Yes);
+        check.port = usual.ok_or(("port", "A check of type tcp needs a port", "1 to 65535"))?;
+    }
+    if !is_set("name") {
+        check.name = new(check.protocol, check.port).name;
+    }
+    if !is_set("timeout") {
+        check.timeout = check.timeout.min(check.interval);
+    }
+    let has_tls = check.tls != CheckTls::No;
+    let has_login = matches!(check.protocol, Protocol::Imap | Protocol::Pop3);
+    if check.tls == CheckTls::StartTls && check.protocol == Protocol::Tcp {
+        let what = "There is no STARTTLS without a protocol";
+        Err(("tls", what, "no or yes"))
+    } else if !has_tls && ["tls_verify", "tls_ca", "tls_name"].into_iter().any(is_set) {
+        let what = "It is no, and tls_verify, tls_ca or tls_name is set";
+        Err(("tls", what, "yes or starttls"))
+    } else if has_tls && check.tls_verify && check.tls_ca.is_none() {
+        let what = "It is missing: certificates are verified";
+        let accepted = "a PEM file with authorities; or tls_verify = false";
+        Err(("tls_ca", what, accepted))
+    } else if check.user.is_some() != check.password_file.is_some() {
+        let what = "One of user and password_file is missing";
+        Err(("user", what, "both or none"))
+    } else if check.user.is_some() && !has_login {
+        Err(("user", "Only imap and pop3 have a login", "nothing"))
+    } else if check.timeout > check.interval {
         let what = "It is above interval: a probe must end before the next one begins";
-        return fault("timeout", what, "interval or less");
+        Err(("timeout", what, "interval or less"))
+    } else {
+        Ok(())
     }
-    let small = |count: Option<u64>, default| {
-        count
-            .and_then(|it| u32::try_from(it).ok())
-            .unwrap_or(default)
-    };
-    Ok(HealthCheck {
-        name: raw
-            .name
-            .unwrap_or_else(|| format!("{}-{port}", protocol.name())),
-        protocol,
-        port,
-        tls,
-        tls_verify,
-        tls_ca: raw.tls_ca,
-        tls_name: raw.tls_name,
-        user: raw.user,
-        password_file: raw.password_file,
-        mechanism: raw.mechanism.unwrap_or(Mechanism::Plain),
-        interval: Duration::from_secs(interval),
-        timeout: Duration::from_secs(timeout),
-        rise: small(raw.rise, 2),
-        fall: small(raw.fall, 3),
-        fall_share: small(raw.fall_share, 60),
-        tag: raw.tag,
-        backends: raw.backends.into_iter().collect::<BTreeSet<_>>(),
-        haproxy: raw.haproxy,
-        source: raw.source,
-    })
 }
 
-fn check_tls(raw: &Raw, tls: CheckTls, protocol: Protocol) -> Result<(), Fault> {
-    let fault = |key, what: &str, accepted| Err((key, what.to_owned(), accepted));
-    let tls_verify = raw.tls_verify.unwrap_or(true);
-    match (tls, protocol) {
-        (CheckTls::StartTls, Protocol::Tcp) => {
-            return fault(
-                "tls",
-                "There is no STARTTLS without a protocol",
-                "no or yes",
-            );
-        }
-        (CheckTls::No, _)
-            if raw.tls_verify.is_some() || raw.tls_ca.is_some() || raw.tls_name.is_some() =>
-        {
-            return fault(
-                "tls",
-                "It is no, and tls_verify, tls_ca or tls_name is set",
-                "yes or starttls",
-            );
-        }
-        (CheckTls::Yes | CheckTls::StartTls, _) if tls_verify && raw.tls_ca.is_none() => {
-            let accepted = "a PEM file with authorities; or tls_verify = false";
-            return fault(
-                "tls_ca",
-                "It is missing: certificates are verified",
-                accepted,
-            );
-        }
-        _ => {}
-    }
-    Ok(())
-}
-
-fn check_login(raw: &Raw, protocol: Protocol) -> Result<(), Fault> {
-    let fault = |key, what: &str, accepted| Err((key, what.to_owned(), accepted));
-    match (&raw.user, &raw.password_file, protocol) {
-        (None, None, _) | (Some(_), Some(_), Protocol::Imap | Protocol::Pop3) => {}
-        (Some(_), Some(_), _) => {
-            return fault("user", "Only imap and pop3 have a login", "nothing");
-        }
-        _ => {
-            return fault(
-                "user",
-                "One of user and password_file is missing",
-                "both or none",
-            );
-        }
-    }
-    Ok(())
-}
-
-fn protocol(text: &str) -> Result<Protocol, String> {
+fn protocol(text: &str) -> Result<Protocol, InvalidValue> {
     let mut all = Protocol::ALL.iter().copied();
     let found = all.find(|it| it.name().eq_ignore_ascii_case(text));
-    found.ok_or_else(|| format!("Unknown protocol '{text}'"))
+    Ok(found.ok_or_else(|| format!("Unknown protocol '{text}'"))?)
 }
 
-fn tls(text: &str) -> Result<CheckTls, String> {
+fn tls(text: &str) -> Result<CheckTls, InvalidValue> {
     match text.to_ascii_lowercase().as_str() {
         "no" => Ok(CheckTls::No),
         "yes" => Ok(CheckTls::Yes),
         "starttls" => Ok(CheckTls::StartTls),
-        _ => Err(format!("Unknown kind of TLS '{text}'")),
+        _ => Err(format!("Unknown kind of TLS '{text}'").into()),
     }
 }
 
-fn mechanism(text: &str) -> Result<Mechanism, String> {
-    match text.to_ascii_lowercase().as_str() {
-        "plain" => Ok(Mechanism::Plain),
-        "login" => Ok(Mechanism::Login),
-        _ => Err(format!("Unknown mechanism '{text}'")),
+fn mechanism(text: &str) -> Result<Mechanism, InvalidValue> {
+    let found = Mechanism::of(text.as_bytes()).filter(|it| it.is_translated());
+    Ok(found.ok_or_else(|| format!("Unknown mechanism '{text}'"))?)
+}
+
+fn text_or_empty(value: &DeValue<'_>) -> Result<String, InvalidValue> {
+    match string(value)? {
+        text if text.len() > MAX_TEXT => Err(format!("It is longer than {MAX_TEXT} bytes").into()),
+        text => Ok(kinds::plain(text).map(|()| text.to_owned())?),
     }
 }
 
-fn string<'v>(value: &'v DeValue<'_>) -> Result<&'v str, String> {
-    let text = value.as_str();
-    text.ok_or_else(|| "It is not a string".to_owned())
-}
-
-fn text_or_empty(value: &DeValue<'_>) -> Result<String, String> {
-    let text = string(value)?;
-    if text.len() > MAX_TEXT {
-        return Err(format!("It is longer than {MAX_TEXT} bytes"));
-    }
-    match text.chars().find(|c| c.is_control()) {
-        Some(c) => Err(format!("The control character {c:?} is not accepted")),
-        None => Ok(text.to_owned()),
+fn text(value: &DeValue<'_>) -> Result<String, InvalidValue> {
+    match text_or_empty(value)? {
+        text if text.is_empty() => Err("It is empty".into()),
+        text => Ok(text),
     }
 }
 
-fn text(value: &DeValue<'_>) -> Result<String, String> {
-    let text = text_or_empty(value)?;
-    if text.is_empty() {
-        return Err("It is empty".to_owned());
-    }
-    Ok(text)
-}
-
-fn word(value: &DeValue<'_>) -> Result<String, String> {
+fn word(value: &DeValue<'_>) -> Result<String, InvalidValue> {
     let text = text(value)?;
     if text.contains(char::is_whitespace) {
-        return Err(format!("There is a blank in '{text}'"));
+        return Err(format!("There is a blank in '{text}'").into());
     }
     Ok(text)
 }
 
-fn file(value: &DeValue<'_>) -> Result<PathBuf, String> {
-    let path = PathBuf::from(text_or_empty(value)?);
-    match path.is_absolute() {
-        true => Ok(path),
-        false => Err(format!("The path '{}' is not absolute", path.display())),
+fn file(value: &DeValue<'_>) -> Result<PathBuf, InvalidValue> {
+    match text_or_empty(value)? {
+        path if path.starts_with('/') => Ok(path.into()),
+        path => Err(format!("The path '{path}' is not absolute").into()),
     }
 }
 
-fn yes(value: &DeValue<'_>) -> Result<bool, String> {
+fn yes(value: &DeValue<'_>) -> Result<bool, InvalidValue> {
     let text = match value {
         DeValue::Boolean(yes) => return Ok(*yes),
         other => string(other)?,
     };
-    kinds::yes(text).map_err(|_| format!("'{text}' is neither yes nor no"))
+    kinds::yes(text).map_err(|_| format!("'{text}' is neither yes nor no").into())
 }
 
-fn number_text(value: &DeValue<'_>) -> Result<String, String> {
-    match value {
-        DeValue::Integer(number) if number.radix() == 10 => Ok(number.as_str().to_owned()),
-        other => string(other).map(str::to_owned),
+fn time(value: &DeValue<'_>) -> Result<Duration, InvalidValue> {
+    match kinds::time(string_or_number(value)?)? {
+        0 => Err("It is 0".into()),
+        3601.. => Err("It is above 1 hour".into()),
+        seconds => Ok(Duration::from_secs(seconds.into())),
     }
 }
 
-fn seconds(value: &DeValue<'_>) -> Result<u64, String> {
-    match kinds::time(&number_text(value)?)? {
-        0 => Err("It is 0".to_owned()),
-        seconds if seconds > 3600 => Err("It is above 1 hour".to_owned()),
-        seconds => Ok(seconds.into()),
+fn count(value: &DeValue<'_>) -> Result<u32, InvalidValue> {
+    match kinds::uint(string_or_number(value)?, MAX_COUNT)? {
+        0 => Err("It is 0".into()),
+        count => Ok(count as u32),
     }
 }
 
-fn count(value: &DeValue<'_>) -> Result<u64, String> {
-    match kinds::uint(&number_text(value)?, MAX_COUNT)? {
-        0 => Err("It is 0".to_owned()),
-        count => Ok(count),
-    }
-}
-
-fn one_address(text: &str) -> Result<IpAddr, String> {
+fn one_address(text: &str) -> Result<IpAddr, InvalidValue> {
     let ip = address::parse_address(text).filter(|_| address::is_plain(text));
     let invalid = || ranges::refusal(text).unwrap_or_else(|| format!("Invalid address '{text}'"));
-    ip.ok_or_else(invalid)
-}
-
-fn addresses(value: &DeValue<'_>) -> Result<Vec<IpAddr>, String> {
-    let mut all = Vec::new();
-    match value {
-        DeValue::String(text) => {
-            for item in items::split(text)? {
-                all.push(one_address(item)?);
-            }
-        }
-        other => {
-            let array = other
-                .as_array()
-                .ok_or("It is neither a string nor an array")?;
-            for item in array.iter() {
-                all.push(one_address(string(item.get_ref())?)?);
-            }
-        }
-    }
-    match all.is_empty() {
-        true => Err("It is empty".to_owned()),
-        false => Ok(all),
-    }
+    Ok(ip.ok_or_else(invalid)?)
 }

@@ -2,7 +2,13 @@
 
 use super::listener_kinds;
 
-/// A key of a `[[listener]]` table.
+use toml::de::{DeTable, DeValue};
+
+use super::problem::Problems;
+use super::unknown::unknown_in;
+use super::value::InvalidValue;
+
+/// A key of a `[[listener]]` or `[[health_check]]` table.
 pub struct ListenerKey {
     /// Its name.
     pub name: &'static str,
@@ -192,3 +198,79 @@ pub static HEALTH_KEYS: &[ListenerKey] = &[
         "Where probes come from. Default: the system chooses.",
     ),
 ];
+
+/// Gives `each` every table of the array `name`, with the table's byte offset. Anything else there is an error.
+pub(crate) fn each_table<'p>(
+    name: &str,
+    (array, at): (&DeValue<'_>, usize),
+    problems: &mut Problems<'p>,
+    mut each: impl FnMut(&DeTable<'_>, usize, &mut Problems<'p>),
+) {
+    let right = format!("[[{name}]]");
+    let DeValue::Array(tables) = array else {
+        return problems.error(Some(at), name, "It is not an array of tables", right);
+    };
+    for table in tables.iter() {
+        let at = table.span().start;
+        match table.get_ref() {
+            DeValue::Table(table) => each(table, at, problems),
+            _ => problems.error(Some(at), name, "It is not a table", &right),
+        }
+    }
+}
+
+/// Gives `read` every known key of a table, with its value and byte offset. Returns whether all these values are valid.
+pub(crate) fn read_keys(
+    (name, table): (&str, &DeTable<'_>),
+    keys: &[ListenerKey],
+    problems: &mut Problems<'_>,
+    mut read: impl FnMut(&'static str, &DeValue<'_>, usize) -> Result<(), InvalidValue>,
+) -> bool {
+    let mut are_valid = true;
+    for (key, value) in table {
+        let (full_name, at) = (format!("{name}.{}", key.get_ref()), value.span().start);
+        let Some(known) = keys.iter().find(|it| it.name == *key.get_ref()) else {
+            let (what, hint) = unknown_in(problems, name, key.get_ref(), keys);
+            problems.error(Some(key.span().start), &full_name, what, hint);
+            continue;
+        };
+        if let Err(invalid) = read(known.name, value.get_ref(), at) {
+            problems.error(Some(at), &full_name, invalid.what, known.accepts);
+            are_valid = false;
+        }
+    }
+    are_valid
+}
+
+pub(crate) fn string<'v>(value: &'v DeValue<'_>) -> Result<&'v str, InvalidValue> {
+    Ok(value.as_str().ok_or("It is not a string")?)
+}
+
+/// A string, or the digits of a decimal number.
+pub(crate) fn string_or_number<'v>(value: &'v DeValue<'_>) -> Result<&'v str, InvalidValue> {
+    match value {
+        DeValue::Integer(number) if number.radix() == 10 => Ok(number.as_str()),
+        other => string(other),
+    }
+}
+
+/// The items of an array, or of a string with blanks between them.
+pub(crate) fn list<T>(
+    value: &DeValue<'_>,
+    item: fn(&str) -> Result<T, InvalidValue>,
+) -> Result<Vec<T>, InvalidValue> {
+    match value {
+        DeValue::String(text) => super::items::split(text)?.into_iter().map(item).collect(),
+        DeValue::Array(array) => array.iter().map(|it| item(string(it.get_ref())?)).collect(),
+        _ => Err("It is neither a string nor an array".into()),
+    }
+}
+
+/// As [`list`], where at least one item is required.
+pub(crate) fn some<T>(
+    value: &DeValue<'_>,
+    item: fn(&str) -> Result<T, InvalidValue>,
+) -> Result<Vec<T>, InvalidValue> {
+    let items = Some(list(value, item)?).filter(|items| !items.is_empty());
+    Ok(items.ok_or("It is empty")?)
+}

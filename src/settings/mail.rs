@@ -1,7 +1,6 @@
 //! Settings of the mail proxy.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
 
 use rustls::pki_types::DnsName;
 
@@ -11,7 +10,7 @@ use super::network::Network;
 use super::problem::Problems;
 use super::ranges;
 use super::table::Spec;
-use super::{Clients, Config, ListenAddress, key};
+use super::{Clients, Config, key};
 
 /// Whether there are listeners for mail readers.
 pub fn serves_mail(settings: &Config) -> bool {
@@ -29,24 +28,6 @@ pub fn serves_only_mail(settings: &Config) -> bool {
 /// Whether Dovecot's auth checks the passwords of mail readers at Homing itself.
 pub fn asks_dovecot(settings: &Config) -> bool {
     serves_mail(settings) && settings.mail_auth == MailAuth::Dovecot
-}
-
-/// Which certificates of backends are right. Without file and directory all are.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Authorities {
-    /// PEM file with authorities.
-    pub file: Option<PathBuf>,
-    /// Directory of such files.
-    pub dir: Option<PathBuf>,
-    /// The name that all certificates must have; `None`: the backend's host name, or its address.
-    pub name: Option<String>,
-}
-
-impl Authorities {
-    /// Whether certificates are verified.
-    pub fn are_set(&self) -> bool {
-        self.file.is_some() || self.dir.is_some()
-    }
 }
 
 /// Checks the names and characters that the proxy uses.
@@ -156,21 +137,12 @@ pub(super) fn check_backends(
 ) {
     let listeners = s.listeners.iter();
     for listener in listeners.filter(|it| it.backends.is_empty()) {
-        let (Some(protocol), ListenAddress::Tcp(address)) = (listener.kind.mail(), &listener.place)
-        else {
+        let (Some(protocol), Some(address)) = (listener.kind.mail(), listener.place.tcp()) else {
             continue;
         };
         let port = s.backend_port(protocol);
-        let is_here = |ip: IpAddr| {
-            let is_everywhere = address.ip().is_unspecified() && address.is_ipv4() == ip.is_ipv4();
-            ip == address.ip() || is_everywhere && network.is_local(ip)
-        };
-        let backends = &s.director_mail_servers;
-        if let Some(own) = backends
-            .iter()
-            .find(|it| port == address.port() && is_here(it.ip))
-        {
-            let ip = own.ip;
+        let mut backends = s.director_mail_servers.iter().map(|it| it.ip);
+        if let Some(ip) = backends.find(|&ip| network.reaches((ip, port).into(), address)) {
             let what =
                 format!("Backend {ip} is this proxy itself: it has a listener at port {port}");
             let accepted = format!(

@@ -10,6 +10,7 @@ use super::document::Document;
 use super::listener::MAX_SOCKET_PATH;
 use super::network::Network;
 use super::problem::Problems;
+use super::value::InvalidValue;
 use super::{Config, key};
 
 const KEY: &str = key::mail_auth.name;
@@ -80,82 +81,57 @@ impl MailAuth {
             "dovecot" => return MailAuth::Dovecot,
             _ => {}
         }
-        match server(text) {
-            Ok(Parsed::Unix(server)) => MailAuth::Server(server),
-            Ok(Parsed::Tcp {
-                host,
-                port,
-                path,
-                tls,
-            }) => {
-                let ips = match host.parse() {
-                    Ok(ip) => vec![ip],
-                    Err(_) => network.addresses(&host).unwrap_or_else(|error| {
-                        let what = format!("'{host}' is not found: {error}");
-                        problems.bearable(at, KEY, what, "a name that can be looked up");
-                        Vec::new()
-                    }),
-                };
-                let is_here = |ip: &IpAddr| ip.is_loopback() || network.is_local(*ip);
-                if !tls && config.mail_auth_tls_required && !ips.iter().all(is_here) {
-                    let what = "Passwords would cross the network in clear text";
-                    let accepted = "https://, or mail_auth_tls_required = false";
-                    problems.error(at, KEY, what, accepted);
-                }
-                let addresses = ips
-                    .into_iter()
-                    .map(|ip| SocketAddr::new(ip, port))
-                    .collect();
-                MailAuth::Server(AuthServer {
-                    url: text.to_owned(),
-                    place: AuthServerAddress::Tcp { addresses, tls },
-                    host,
-                    path,
-                })
+        let Ok((mut server, port)) =
+            server(text).map_err(|it| problems.error(at, KEY, it.what, ACCEPTED))
+        else {
+            return MailAuth::Backend;
+        };
+        if let AuthServerAddress::Tcp { addresses, tls } = &mut server.place {
+            let host = &server.host;
+            let ips = match host.parse() {
+                Ok(ip) => vec![ip],
+                Err(_) => network.addresses(host).unwrap_or_else(|error| {
+                    let what = format!("'{host}' is not found: {error}");
+                    problems.bearable(at, KEY, what, "a name that can be looked up");
+                    Vec::new()
+                }),
+            };
+            let is_here = |ip: &IpAddr| ip.is_loopback() || network.is_local(*ip);
+            if !*tls && config.mail_auth_tls_required && !ips.iter().all(is_here) {
+                let what = "Passwords would cross the network in clear text";
+                let accepted = "https://, or mail_auth_tls_required = false";
+                problems.error(at, KEY, what, accepted);
             }
-            Err(what) => {
-                problems.error(at, KEY, what, ACCEPTED);
-                MailAuth::Backend
-            }
+            addresses.extend(ips.into_iter().map(|ip| SocketAddr::new(ip, port)));
         }
+        MailAuth::Server(server)
     }
 }
 
-enum Parsed {
-    Unix(AuthServer),
-    Tcp {
-        host: String,
-        port: u16,
-        path: String,
-        tls: bool,
-    },
-}
-
-/// # Errors
-/// What is wrong with it, in one sentence.
-fn server(text: &str) -> Result<Parsed, String> {
+/// The server of this address, and its TCP port. Its host is not looked up yet.
+fn server(text: &str) -> Result<(AuthServer, u16), InvalidValue> {
+    let server = |place, host: &str, path: &str| AuthServer {
+        url: text.to_owned(),
+        place,
+        host: host.to_owned(),
+        path: path.to_owned(),
+    };
     if let Some(place) = text.strip_prefix("unix:") {
         // As nginx writes it: unix:SOCKET:PATH.
         let (socket, path) = place.split_once(':').unwrap_or((place, "/"));
         if !socket.starts_with('/') {
-            return Err(format!("'{socket}' is no absolute path"));
+            return Err(format!("'{socket}' is no absolute path").into());
         }
         if socket.len() > MAX_SOCKET_PATH {
-            return Err(format!(
-                "The path {socket} has more than {MAX_SOCKET_PATH} bytes"
-            ));
+            return Err(format!("The path {socket} has more than {MAX_SOCKET_PATH} bytes").into());
         }
         if !path.starts_with('/') || path.parse::<Uri>().is_err() {
-            return Err(format!("'{path}' is no path of a server"));
+            return Err(format!("'{path}' is no path of a server").into());
         }
-        return Ok(Parsed::Unix(AuthServer {
-            url: text.to_owned(),
-            place: AuthServerAddress::Unix(socket.into()),
-            host: "localhost".to_owned(),
-            path: path.to_owned(),
-        }));
+        let place = AuthServerAddress::Unix(socket.into());
+        return Ok((server(place, "localhost", path), 0));
     }
-    let unknown = || format!("Unknown value '{text}'");
+    let unknown = || InvalidValue::from(format!("Unknown value '{text}'"));
     let uri: Uri = text.parse().map_err(|_| unknown())?;
     let tls = match uri.scheme_str() {
         Some("https") => true,
@@ -164,7 +140,7 @@ fn server(text: &str) -> Result<Parsed, String> {
     };
     let authority = uri.authority().ok_or_else(unknown)?;
     if authority.as_str().contains('@') {
-        return Err("An auth server's address has no user".to_owned());
+        return Err("An auth server's address has no user".into());
     }
     let host = authority.host().trim_matches(['[', ']']);
     if host.is_empty() {
@@ -172,10 +148,7 @@ fn server(text: &str) -> Result<Parsed, String> {
     }
     let port = authority.port_u16().unwrap_or(if tls { 443 } else { 80 });
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    Ok(Parsed::Tcp {
-        host: host.to_owned(),
-        port,
-        path: path.to_owned(),
-        tls,
-    })
+    let addresses = Vec::new();
+    let place = AuthServerAddress::Tcp { addresses, tls };
+    Ok((server(place, host, path), port))
 }

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `config` | the declaration of every setting |
 //! | [`table`], `value` | what a declaration expands to, and the types that it can have; [`reference()`] prints all |
-//! | `keys` | those of the `[[listener]]` and `[[health_check]]` tables |
+//! | `keys` | those of the `[[listener]]` and `[[health_check]]` tables, and how both are read |
 //! | `shared` | the configuration in force, which all threads read |
 //! | [`kinds`] | times, sizes, numbers: text to value |
 //! | [`load`] | a TOML file to [`Config`], or everything that is wrong with it |
@@ -21,7 +21,6 @@
 //! | `items` | lists that are written as one string |
 //! | `ranges` | ranges of addresses, and what looks like one |
 //! | `servers`, `listener` | the two server lists; the `[[listener]]` tables |
-//! | `load_balancers` | load balancers in front of a listener for mail readers |
 //! | `listener_kind` | all that is known of each kind of listener |
 //! | `fencing` | what `director_fencing` needs of the other settings |
 //! | [`health`] | the `[[health_check]]` tables |
@@ -46,7 +45,6 @@ pub mod kinds;
 mod listener;
 mod listener_kind;
 mod load;
-mod load_balancers;
 pub mod log_level;
 mod lookups;
 pub mod mail;
@@ -175,6 +173,22 @@ impl ListenAddress {
     pub fn is_fifo(&self) -> bool {
         matches!(self, ListenAddress::Fifo(_))
     }
+
+    /// The path of a unix socket or FIFO.
+    pub fn path(&self) -> Option<&Path> {
+        match self {
+            ListenAddress::Unix(path) | ListenAddress::Fifo(path) => Some(path),
+            ListenAddress::Tcp(_) => None,
+        }
+    }
+
+    /// The address of a TCP socket.
+    pub fn tcp(&self) -> Option<SocketAddr> {
+        match self {
+            ListenAddress::Tcp(address) => Some(*address),
+            _ => None,
+        }
+    }
 }
 
 /// One listener of the settings.
@@ -255,21 +269,12 @@ choice! {
     }
 }
 
-/// A certificate and its key. Both may have one `*`, which stands for the same part of a name.
+/// A certificate and its key. For mail clients both may have one `*`, which stands for the same part of a name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Certificate {
     /// PEM file with the certificate, and those between it and the authority.
     pub cert: PathBuf,
     /// PEM file with its private key, without passphrase.
-    pub key: PathBuf,
-}
-
-/// PEM files of the HTTP interface's TLS. Both absolute.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HttpTls {
-    /// Our certificate chain.
-    pub cert: PathBuf,
-    /// Its private key.
     pub key: PathBuf,
 }
 
@@ -331,8 +336,8 @@ impl Config {
     }
 
     /// The files for HTTP over TCP; `None`: it is plain.
-    pub fn http_tls(&self) -> Option<HttpTls> {
-        Some(HttpTls {
+    pub fn http_tls(&self) -> Option<Certificate> {
+        Some(Certificate {
             cert: self.http_tls_cert.clone()?,
             key: self.http_tls_key.clone()?,
         })
@@ -345,13 +350,9 @@ impl Config {
         pairs.map(|(cert, key)| Certificate { cert, key }).collect()
     }
 
-    /// Which certificates of backends are accepted.
-    pub fn authorities(&self) -> mail::Authorities {
-        mail::Authorities {
-            file: self.ssl_client_ca_file.clone(),
-            dir: self.ssl_client_ca_dir.clone(),
-            name: self.mail_backend_tls_name.clone(),
-        }
+    /// Whether certificates of backends are verified.
+    pub fn verifies_backends(&self) -> bool {
+        self.ssl_client_ca_file.is_some() || self.ssl_client_ca_dir.is_some()
     }
 
     /// Takes relative paths of auth's sockets from `base_dir`.

@@ -1,7 +1,7 @@
 //! What settings need to know of this machine and its network. Tests answer without one.
 
 use std::io;
-use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
@@ -17,6 +17,13 @@ pub trait Network: Sync {
 
     /// True when packets to the address end on this machine.
     fn is_local(&self, ip: IpAddr) -> bool;
+
+    /// Whether a connection to `to` comes to a listener of this machine at `listener`.
+    fn reaches(&self, to: SocketAddr, listener: SocketAddr) -> bool {
+        let is_everywhere = listener.ip().is_unspecified() && listener.is_ipv4() == to.is_ipv4();
+        let is_here = || to.ip() == listener.ip() || is_everywhere && self.is_local(to.ip());
+        to.port() == listener.port() && is_here()
+    }
 
     /// The path with the links to its directories resolved, as far as they are there.
     fn real_path(&self, path: &Path) -> PathBuf {

@@ -6,11 +6,12 @@ use std::net::{IpAddr, SocketAddr};
 use toml::de::DeValue;
 
 use super::address::{parse_address, split_host_port};
-use super::items;
+use super::keys;
 use super::network::Network;
 use super::problem::Problems;
 use super::ranges;
-use super::{Config, ListenAddress, Listener, kinds};
+use super::value::InvalidValue;
+use super::{Config, Listener, kinds};
 
 /// A backend of one listener alone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,31 +30,20 @@ pub(crate) struct Written {
 }
 
 /// Reads the value of the key.
-///
-/// # Errors
-/// A sentence.
-pub(super) fn read(value: &DeValue<'_>) -> Result<Vec<Written>, String> {
-    let texts: Vec<&str> = match value {
-        DeValue::String(text) => items::split(text)?,
-        DeValue::Array(array) => {
-            let texts = array.iter().map(|item| item.get_ref().as_str());
-            let texts: Option<Vec<&str>> = texts.collect();
-            texts.ok_or("It has an item that is no string")?
-        }
-        _ => return Err("It is neither a string nor an array".to_owned()),
-    };
-    if texts.is_empty() {
-        return Err("It is empty".to_owned());
+pub(super) fn read(value: &DeValue<'_>) -> Result<Vec<Written>, InvalidValue> {
+    let array = value.as_array();
+    if array.is_some_and(|items| items.iter().any(|it| !it.get_ref().is_str())) {
+        return Err("It has an item that is no string".into());
     }
-    texts.into_iter().map(item).collect()
+    keys::some(value, item)
 }
 
-fn item(text: &str) -> Result<Written, String> {
+fn item(text: &str) -> Result<Written, InvalidValue> {
     let (host, port) = split_host_port(text)
         .filter(|(host, _)| !host.is_empty())
         .ok_or_else(|| format!("Invalid host '{text}'"))?;
     if let Some(what) = ranges::refusal(host) {
-        return Err(what);
+        return Err(what.into());
     }
     Ok(Written {
         host: host.to_owned(),
@@ -123,19 +113,12 @@ fn look_up(
     all
 }
 
-/// Whether mail readers are served there: each login would come back.
+/// Whether clients are served there: each login would come back.
 fn is_here(address: SocketAddr, config: &Config, network: &dyn Network) -> bool {
-    let (ip, port) = (address.ip(), address.port());
-    let is_at = |own: IpAddr| {
-        own == ip || own.is_unspecified() && own.is_ipv4() == ip.is_ipv4() && network.is_local(ip)
-    };
-    config
+    let for_mail = config
         .listeners
         .iter()
-        .any(|listener| match listener.place {
-            ListenAddress::Tcp(own) => {
-                listener.kind.mail().is_some() && own.port() == port && is_at(own.ip())
-            }
-            _ => false,
-        })
+        .filter(|it| it.kind.mail().is_some());
+    let mut own = for_mail.filter_map(|it| it.place.tcp());
+    own.any(|own| network.reaches(address, own))
 }

@@ -1,7 +1,7 @@
 //! Second step of loading: the single values to [`Config`], and everything that only shows when
 //! several settings are looked at together.
 
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use super::address::split_host_port;
@@ -10,7 +10,6 @@ use super::fencing;
 use super::health;
 use super::kinds;
 use super::listener::Listed;
-use super::load_balancers;
 use super::lookups::Asked;
 use super::mail;
 use super::mail_auth::MailAuth;
@@ -18,15 +17,13 @@ use super::network::Network;
 use super::own_backends;
 use super::problem::Problems;
 use super::table::Spec;
-use super::{
-    Config, FlushUri, ListenAddress, Listener, ListenerKind, key, listener, log_level, servers,
-};
+use super::{Config, FlushUri, Haproxy, Listener, ListenerKind, key, listener, log_level, servers};
 use homing_core::user_hash::Template;
 use tracing_subscriber::filter::Targets;
 
 /// Longest lookup timeout in seconds that mail readers wait for: they give up near 60 s, and the login at the backend
 /// comes after the lookup. Login processes wait longer.
-const READER_PATIENCE: u64 = 50;
+const CLIENT_TIMEOUT: u64 = 50;
 
 /// Where the listening sockets come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,29 +46,35 @@ pub(crate) fn resolve(
     problems: &mut Problems<'_>,
 ) -> Config {
     s.anchor_auth_paths();
-    let check = Check { document };
-    check.username_hash(&s, problems);
-    s.auth_master_user_separator = check.separator(problems);
-    check.log_level(&s, problems);
-    check.timeouts(&s, problems);
-    s.director_flush_socket = check.flush(&s, problems);
-    check.ring_tls(&s, problems);
-    check.all_or_none(
-        &[key::http_tls_cert, key::http_tls_key],
-        "both or neither",
-        problems,
-    );
+    let mut check = Check { document, problems };
+    check.username_hash(&s);
+    s.auth_master_user_separator = check.separator();
+    check.log_level(&s);
+    check.timeouts(&s);
+    s.director_flush_socket = check.flush(&s);
+    check.ring_tls(&s);
+    check.all_or_none(&[key::http_tls_cert, key::http_tls_key], "both or neither");
+    check.http_listeners(&s);
+    check.base_dir(&s);
     mail::check_certificates(document, problems);
     mail::check(document, &s, problems);
-    check.http_listeners(&s, problems);
-    check.base_dir(&s, problems);
     let auth = [s.auth_login_path.as_path(), s.auth_userdb_path.as_path()];
     listener::check_together(&document.listeners, &s.base_dir, &auth, network, problems);
-    let (user, group) = (document.place(key::user), document.place(key::group));
-    listener::check_user("user", s.user.as_deref(), user, network, problems);
-    listener::check_group("group", s.group.as_deref(), group, network, problems);
-    if s.group.is_none() {
-        listener::check_account(s.user.as_deref(), user, network, problems);
+    let places = [key::user, key::group].map(|key| document.place(key));
+    listener::check_names(
+        ["user", "group"],
+        [&s.user, &s.group],
+        places,
+        network,
+        problems,
+    );
+    // A user that is only a number has no group of its own.
+    let number = s.user.as_ref().and_then(|user| user.parse().ok());
+    if let Some(number) = number.filter(|&it| s.group.is_none() && !network.has_account(it)) {
+        let what =
+            format!("There is no account with the number {number}, and so no group of its own");
+        let accepted = "such a number together with `group`";
+        problems.error(places[0], "user", what, accepted);
     }
     s.listeners = document
         .listeners
@@ -101,7 +104,7 @@ pub(crate) fn resolve(
     s.mail_auth = MailAuth::of(document, &s, network, problems);
     s.login_source_ips = mail::sources(document, network, problems);
     mail::check_backends(&s, network, at, problems);
-    load_balancers::check(&s, problems);
+    warn_of_unnamed_balancers(&s, problems);
     warn_of_lonely_checks(&s, sockets, problems);
     let is_service = *sockets == Sockets::Unseen;
     fencing::check(
@@ -115,14 +118,10 @@ pub(crate) fn resolve(
 
 /// A listener for mail readers that is everywhere is not on IPv6 where the machine has none.
 fn is_possible(listener: &Listener, network: &dyn Network) -> bool {
-    let everywhere = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
-    let is_there = |address: SocketAddr| {
-        address.ip() != everywhere || network.is_local(IpAddr::V6(Ipv6Addr::LOCALHOST))
-    };
-    match listener.place {
-        ListenAddress::Tcp(address) if listener.kind.mail().is_some() => is_there(address),
-        _ => true,
-    }
+    let is_everywhere = |address: SocketAddr| address.ip() == Ipv6Addr::UNSPECIFIED;
+    let needs_ipv6 =
+        listener.kind.mail().is_some() && listener.place.tcp().is_some_and(is_everywhere);
+    !needs_ipv6 || network.is_local(Ipv6Addr::LOCALHOST.into())
 }
 
 /// Checks, also the usual ones for mail readers, whose results the other directors never learn about.
@@ -137,70 +136,75 @@ fn warn_of_lonely_checks(s: &Config, sockets: &Sockets, problems: &mut Problems<
     }
 }
 
-/// Checks one setting of a document each.
-struct Check<'d> {
-    document: &'d Document,
+fn warn_of_unnamed_balancers(s: &Config, problems: &mut Problems<'_>) {
+    let mut listeners = s.listeners.iter();
+    if s.haproxy_trusted_networks.is_empty() && listeners.any(|it| it.haproxy != Haproxy::No) {
+        let what = "It is not set, so that haproxy = true of a listener has no effect: name the networks of the load \
+                    balancers";
+        problems.warning(None, key::haproxy_trusted_networks.name, what);
+    }
 }
 
-impl Check<'_> {
-    fn error(&self, problems: &mut Problems<'_>, key: &Spec, what: String, accepted: &str) {
-        problems.error(self.document.place(key), key.name, what, accepted);
+/// Checks one setting of a document each.
+struct Check<'c, 'p> {
+    document: &'c Document,
+    problems: &'c mut Problems<'p>,
+}
+
+impl Check<'_, '_> {
+    fn error(&mut self, key: &Spec, what: String, accepted: &str) {
+        self.problems
+            .error(self.document.place(key), key.name, what, accepted);
     }
 
-    fn warning(&self, problems: &mut Problems<'_>, key: &Spec, what: impl Into<String>) {
-        problems.warning(self.document.place(key), key.name, what);
+    fn warning(&mut self, key: &Spec, what: impl Into<String>) {
+        self.problems
+            .warning(self.document.place(key), key.name, what);
     }
 
     fn is_set(&self, key: &Spec) -> bool {
         !self.document.text(key).is_empty()
     }
 
-    fn username_hash(&self, s: &Config, problems: &mut Problems<'_>) {
+    fn username_hash(&mut self, s: &Config) {
         let key = key::director_username_hash;
         let template = s.director_username_hash.as_str();
         if let Err(why) = check_username_hash(template) {
             let what = format!("Failed to expand director_username_hash={template}: {why}");
-            self.error(
-                problems,
-                key,
-                what,
-                "e.g. %Lu, %Ln, %Ld; %% for a percent sign",
-            );
+            self.error(key, what, "e.g. %Lu, %Ln, %Ld; %% for a percent sign");
         } else if !template.replace("%%", "").contains('%') {
             let what = "No variable in it: all users have one hash, and one backend";
-            self.warning(problems, key, what);
+            self.warning(key, what);
         }
     }
 
-    fn separator(&self, problems: &mut Problems<'_>) -> Option<u8> {
+    fn separator(&mut self) -> Option<u8> {
         let key = key::auth_master_user_separator;
         let text = self.document.text(key);
         let first = text.chars().next()?;
         if !first.is_ascii() {
             self.error(
-                problems,
                 key,
                 format!("'{first}' is not ASCII"),
                 "one ASCII character",
             );
         } else if text.len() > 1 {
             let what = format!("Only the first character counts: '{first}'");
-            self.warning(problems, key, what);
+            self.warning(key, what);
         }
         Some(text.as_bytes()[0])
     }
 
-    fn log_level(&self, s: &Config, problems: &mut Problems<'_>) {
+    fn log_level(&mut self, s: &Config) {
         let (filter, unknown) = log_level::filter(&s.log_level);
         for word in unknown {
             let what = format!("Unknown level '{word}': it counts as info");
-            self.warning(problems, key::log_level, what);
+            self.warning(key::log_level, what);
         }
         if filter.parse::<Targets>().is_err() {
             let accepted =
                 "error, warning, info, debug, trace, or a filter like info,homing::wire=debug";
             self.error(
-                problems,
                 key::log_level,
                 format!("Invalid filter '{}'", s.log_level),
                 accepted,
@@ -208,7 +212,7 @@ impl Check<'_> {
         }
     }
 
-    fn timeouts(&self, s: &Config, problems: &mut Problems<'_>) {
+    fn timeouts(&mut self, s: &Config) {
         if s.director_ping_max_timeout < s.director_ping_idle_timeout {
             let key = match self.document.place(key::director_ping_max_timeout) {
                 Some(_) => key::director_ping_max_timeout,
@@ -219,15 +223,15 @@ impl Check<'_> {
                 kinds::show_time(s.director_ping_max_timeout.as_secs()),
                 kinds::show_time(s.director_ping_idle_timeout.as_secs())
             );
-            self.error(problems, key, what, "director_ping_idle_timeout or more");
+            self.error(key, what, "director_ping_idle_timeout or more");
         }
-        if s.lookup_timeout.as_secs() > READER_PATIENCE {
+        if s.lookup_timeout.as_secs() > CLIENT_TIMEOUT {
             let what = "Mail readers give up after about 60 s: they would not see the answer";
-            self.warning(problems, key::lookup_timeout, what);
+            self.warning(key::lookup_timeout, what);
         }
     }
 
-    fn flush(&self, s: &Config, problems: &mut Problems<'_>) -> Option<FlushUri> {
+    fn flush(&mut self, s: &Config) -> Option<FlushUri> {
         let keys = [
             key::director_flush_socket,
             key::director_flush_script,
@@ -237,79 +241,69 @@ impl Check<'_> {
         let first = given.next()?;
         if let Some(second) = given.next() {
             let what = format!("{} is set too", first.name);
-            self.error(problems, second, what, "one of them");
+            self.error(second, what, "one of them");
         }
         if first.name == key::director_flush_command.name {
             return None;
         }
         let is_script = first.name == key::director_flush_script.name;
         flush_uri(self.document.text(first), &s.base_dir, is_script)
-            .map_err(|what| self.error(problems, first, what, &first.accepts()))
+            .map_err(|what| self.error(first, what, &first.accepts()))
             .ok()
     }
 
-    fn ring_tls(&self, s: &Config, problems: &mut Problems<'_>) {
+    fn ring_tls(&mut self, s: &Config) {
         let keys = [
             key::director_ring_tls_cert,
             key::director_ring_tls_key,
             key::director_ring_tls_ca,
         ];
-        self.all_or_none(
-            &keys,
-            "all of director_ring_tls_cert, _key and _ca",
-            problems,
-        );
+        self.all_or_none(&keys, "all of director_ring_tls_cert, _key and _ca");
         let required = key::director_ring_tls_required;
         let is_asked_for = s.director_ring_tls_required && self.document.place(required).is_some();
         if is_asked_for && !keys.iter().any(|key| self.is_set(key)) {
             let what = "There are no certificates: connections of the ring are plain";
-            self.warning(problems, required, what);
+            self.warning(required, what);
         }
     }
 
     /// Reports each missing one of settings that only work together, at the first one that is set.
-    fn all_or_none(&self, keys: &[&Spec], accepted: &str, problems: &mut Problems<'_>) {
+    fn all_or_none(&mut self, keys: &[&Spec], accepted: &str) {
         let Some(given) = keys.iter().find(|key| self.is_set(key)) else {
             return;
         };
         for missing in keys.iter().filter(|key| !self.is_set(key)) {
-            self.error(
-                problems,
-                given,
-                format!("{} is missing", missing.name),
-                accepted,
-            );
+            self.error(given, format!("{} is missing", missing.name), accepted);
         }
     }
 
     /// Over TCP a token is all that tells an administrator from anybody else, so there must be one, and
     /// nobody may read it on its way.
-    fn http_listeners(&self, s: &Config, problems: &mut Problems<'_>) {
+    fn http_listeners(&mut self, s: &Config) {
         let listed = &self.document.listeners;
         for Listed { listener, at, .. } in listed {
-            let ListenAddress::Tcp(address) = listener.place else {
+            let (ListenerKind::Http, Some(address)) = (listener.kind, listener.place.tcp()) else {
                 continue;
             };
-            if listener.kind != ListenerKind::Http {
-                continue;
-            }
             if s.http_tokens.is_none() {
                 let what = "An http listener on an address needs tokens: anyone who may connect could do everything";
                 let accepted = "http_tokens = \"FILE\", or a path instead of an address";
-                problems.error(Some(*at), "listener.address", what, accepted);
+                self.problems
+                    .error(Some(*at), "listener.address", what, accepted);
             }
             if s.http_tls().is_none() && s.http_tls_required && !address.ip().is_loopback() {
                 let what = "Tokens would cross the network in clear text";
                 let accepted = "http_tls_cert and http_tls_key, or http_tls_required = false";
-                problems.error(Some(*at), "listener.address", what, accepted);
+                self.problems
+                    .error(Some(*at), "listener.address", what, accepted);
             }
         }
     }
 
-    fn base_dir(&self, s: &Config, problems: &mut Problems<'_>) {
+    fn base_dir(&mut self, s: &Config) {
         for key in [key::base_dir, key::auth_login_path, key::auth_userdb_path] {
             if !self.is_set(key) {
-                self.error(problems, key, "It is empty".to_owned(), "a path");
+                self.error(key, "It is empty".to_owned(), "a path");
             }
         }
         for (key, path) in [
@@ -320,7 +314,7 @@ impl Check<'_> {
             if length > listener::MAX_SOCKET_PATH {
                 let what = format!("The path {} has {length} bytes", path.display());
                 let accepted = format!("at most {} bytes", listener::MAX_SOCKET_PATH);
-                self.error(problems, key, what, &accepted);
+                self.error(key, what, &accepted);
             }
         }
     }

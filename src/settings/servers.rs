@@ -12,7 +12,7 @@ use super::network::Network;
 use super::problem::{Problem, Problems};
 use super::ranges::{self, ends_of_range};
 use super::written::mail_server;
-use super::{ListenAddress, Listener, ListenerKind, MailServer};
+use super::{Listener, ListenerKind, MailServer};
 
 /// Most backends: they are numbered with 16 bits, and slots of removed ones are kept for a while.
 pub const MAX_BACKENDS: usize = 16_384;
@@ -81,10 +81,8 @@ pub(crate) fn likely_listener(directors: &[Item]) -> SocketAddr {
 
 /// Our ring listeners, in the order in which a director looks at them.
 pub(crate) fn ring_listeners(handed: &[SocketAddr], listeners: &[Listener]) -> Vec<SocketAddr> {
-    let own = listeners.iter().filter_map(|l| match (l.kind, &l.place) {
-        (ListenerKind::Ring, ListenAddress::Tcp(address)) => Some(*address),
-        _ => None,
-    });
+    let rings = listeners.iter().filter(|it| it.kind == ListenerKind::Ring);
+    let own = rings.filter_map(|it| it.place.tcp());
     handed.iter().copied().chain(own).collect()
 }
 
@@ -285,17 +283,7 @@ fn refuse_second_selves(
     problems: &mut Problems<'_>,
 ) {
     for other in entries.iter().filter(|e| e.address != me) {
-        let reaches_us = ring.iter().any(|listener| {
-            listener.port() == other.address.port()
-                && match listener.ip().is_unspecified() {
-                    true => {
-                        listener.is_ipv4() == other.address.is_ipv4()
-                            && network.is_local(other.address.ip())
-                    }
-                    false => listener.ip() == other.address.ip(),
-                }
-        });
-        if reaches_us {
+        if ring.iter().any(|own| network.reaches(other.address, *own)) {
             let what = format!(
                 "{} is this director too, which is listed as {me}",
                 other.address

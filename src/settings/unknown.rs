@@ -1,7 +1,7 @@
 //! What is said of a key that does not exist.
 
 use super::problem::Problems;
-use super::table;
+use super::table::{self, ListenerKey};
 
 /// An unknown key of a table: what is wrong with it, and what would be right. Keys below `[[listener]]` belong to it,
 /// also behind an empty line.
@@ -9,10 +9,10 @@ pub(crate) fn unknown_in(
     problems: &Problems<'_>,
     table: &str,
     name: &str,
-    known: impl Iterator<Item = &'static str>,
+    known: &[ListenerKey],
 ) -> (String, String) {
     if table::find(name).is_none() {
-        let hint = nearest(problems, name, known);
+        let hint = nearest(problems, name, known.iter().map(|it| it.name));
         return (format!("Unknown setting: {name}"), hint);
     }
     let what = format!("{name} stands below [[{table}]] and would be its setting");

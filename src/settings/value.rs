@@ -20,9 +20,9 @@ pub(crate) struct InvalidValue {
     pub accepted: Option<&'static str>,
 }
 
-impl From<String> for InvalidValue {
-    fn from(what: String) -> InvalidValue {
-        let accepted = None;
+impl<T: Into<String>> From<T> for InvalidValue {
+    fn from(what: T) -> InvalidValue {
+        let (what, accepted) = (what.into(), None);
         InvalidValue { what, accepted }
     }
 }
@@ -167,17 +167,16 @@ impl FromText for Duration {
     }
 }
 
-impl FromText for String {
-    fn set(&mut self, spec: &Spec, text: &str) -> Result<(), InvalidValue> {
-        spec.check(text).map(|()| *self = text.into())
-    }
+macro_rules! texts {
+    ($($type:ty),*) => {$(
+        impl FromText for $type {
+            fn set(&mut self, spec: &Spec, text: &str) -> Result<(), InvalidValue> {
+                spec.check(text).map(|()| *self = text.into())
+            }
+        }
+    )*};
 }
-
-impl FromText for PathBuf {
-    fn set(&mut self, spec: &Spec, text: &str) -> Result<(), InvalidValue> {
-        spec.check(text).map(|()| *self = text.into())
-    }
-}
+texts!(String, PathBuf);
 
 /// An empty text and the number 0 mean `None`.
 impl<T: FromText + Default + PartialEq> FromText for Option<T> {
@@ -199,7 +198,7 @@ impl FromText for Vec<PathBuf> {
 impl FromText for Vec<IpNet> {
     fn set(&mut self, _: &Spec, text: &str) -> Result<(), InvalidValue> {
         let accepted = Self::ACCEPTED;
-        self.push(listener::network(text).map_err(|what| InvalidValue { what, accepted })?);
+        self.push(listener::network(text).map_err(|it| InvalidValue { accepted, ..it })?);
         Ok(())
     }
 }

@@ -189,7 +189,7 @@ fn debians_authorities_are_not_demanded_of_backends() {
     let with = |dir: &str| {
         let text = format!("protocols = imap\nssl_client_ca_dir = {dir}\n");
         let imported = import_text(&text).unwrap();
-        load(&imported.toml).settings.authorities().dir
+        load(&imported.toml).settings.ssl_client_ca_dir
     };
     assert_eq!(with("/etc/ssl/certs"), None);
     assert_eq!(with("/etc/ssl/own"), Some("/etc/ssl/own".into()));

@@ -15,7 +15,7 @@ use homing_director::director_tls::Unusable;
 use homing_director::director_tls::certificates::{certificates, certified_key, read};
 use homing_net::key_exchange::ServerConfigs;
 use homing_settings::mail::serves_mail;
-use homing_settings::{HttpTls, table};
+use homing_settings::{Certificate, table};
 
 const TOKENS: &str = "http_tokens";
 const CERT: &str = "http_tls_cert";
@@ -92,7 +92,7 @@ fn tokens_of(file: &Path) -> Result<Tokens, Unusable> {
     }
 }
 
-fn tls_of(files: &HttpTls) -> Result<ServerConfigs, Unusable> {
+fn tls_of(files: &Certificate) -> Result<ServerConfigs, Unusable> {
     let chain = certificates(CERT, &files.cert)?;
     let key = certified_key((CERT, &files.cert), (KEY, &files.key), chain)?;
     let key = Arc::new(SingleCertAndKey::from(key));

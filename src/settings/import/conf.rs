@@ -40,6 +40,11 @@ impl Section {
         self.settings.get(key).map(|s| s.value.as_str())
     }
 
+    /// A setting that has a value.
+    pub(super) fn nonempty(&self, key: &str) -> Option<&Set> {
+        self.settings.get(key).filter(|set| !set.value.is_empty())
+    }
+
     /// A setting in any of the forms that Dovecot 2.4 has: also `ssl_server { cert_file = … }` for
     /// `ssl_server_cert_file`, and a list as `protocols { imap = yes }`.
     pub(super) fn find(&self, key: &str) -> Option<Set> {
@@ -257,8 +262,13 @@ impl Reader {
             let place = format!("{}:{}", file.display(), n + 1);
             match line::parse(&whole).map_err(at)? {
                 Line::Include { pattern, must } => {
-                    self.include(file, pattern, must, depth)
-                        .map_err(|fault| fault.or_at(at))?;
+                    let pattern = file.parent().unwrap_or(Path::new(".")).join(pattern);
+                    let found = files::matching(&pattern.to_string_lossy()).map_err(at)?;
+                    if found.is_empty() && must {
+                        return Err(at(format!("No file matches {}", pattern.display())));
+                    }
+                    let include = |it: &std::path::PathBuf| self.file(it, must, depth + 1);
+                    found.iter().try_for_each(include)?;
                 }
                 Line::Set { key, value } => {
                     let value = self.value(file, key, value);
@@ -330,27 +340,6 @@ impl Reader {
         Some(value.unwrap_or(default).to_owned())
     }
 
-    fn include(
-        &mut self,
-        from: &Path,
-        pattern: &str,
-        must: bool,
-        depth: usize,
-    ) -> Result<(), Fault> {
-        let pattern = from.parent().unwrap_or(Path::new(".")).join(pattern);
-        let found = files::matching(&pattern.to_string_lossy()).map_err(Fault::Here)?;
-        if found.is_empty() && must {
-            return Err(Fault::Here(format!(
-                "No file matches {}",
-                pattern.display()
-            )));
-        }
-        for file in found {
-            self.file(&file, must, depth + 1).map_err(Fault::There)?;
-        }
-        Ok(())
-    }
-
     fn file(&mut self, path: &Path, must: bool, depth: usize) -> Result<(), ImportError> {
         // Dovecot opens a directory, and finds nothing in it.
         if path.is_dir() {
@@ -374,20 +363,5 @@ impl Reader {
         };
         self.bytes += text.len() as u64;
         self.text(path, &text, depth)
-    }
-}
-
-/// A fault of an include: in the line itself, or in the file that it names.
-enum Fault {
-    Here(String),
-    There(ImportError),
-}
-
-impl Fault {
-    fn or_at(self, at: impl Fn(String) -> ImportError) -> ImportError {
-        match self {
-            Fault::Here(what) => at(what),
-            Fault::There(error) => error,
-        }
     }
 }

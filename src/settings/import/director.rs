@@ -1,7 +1,7 @@
 //! The settings of Dovecot's director, and of its service.
 
 use super::conf::Section;
-use super::{Import, ImportError, Note, NoteKind, write};
+use super::{Import, ImportError, NoteKind, write};
 use crate::key;
 use crate::resolve::check_username_hash;
 use crate::table::{self, TABLE};
@@ -30,8 +30,7 @@ pub(super) fn import(
 }
 
 fn username_hash(root: &Section) -> Result<(), ImportError> {
-    let set = root.settings.get("director_username_hash");
-    let Some(set) = set.filter(|set| !set.value.is_empty()) else {
+    let Some(set) = root.nonempty("director_username_hash") else {
         return Ok(());
     };
     check_username_hash(&set.value).map_err(|what| ImportError::UsernameHash {
@@ -79,9 +78,7 @@ fn consistent_hashing(
 
 /// Carries one setting over as it is, if it is valid here.
 fn setting(import: &mut Import<'_>, spec: &'static table::Spec) {
-    let root = import.root;
-    let set = root.settings.get(spec.name);
-    let Some(set) = set.filter(|set| !set.value.is_empty()) else {
+    let Some(set) = import.root.nonempty(spec.name) else {
         return;
     };
     if !import.is_valid(spec, set) {
@@ -113,13 +110,7 @@ fn flush(import: &mut Import<'_>, key: &str, value: String) -> String {
 }
 
 fn separator(import: &mut Import<'_>) {
-    let get = |key: &str| {
-        import
-            .root
-            .settings
-            .get(key)
-            .filter(|s| !s.value.is_empty())
-    };
+    let get = |key: &str| import.root.nonempty(key);
     let (old, new) = (
         get("master_user_separator"),
         get("auth_master_user_separator"),
@@ -203,16 +194,10 @@ fn leftovers(import: &mut Import<'_>) {
             key if key.starts_with("director_") && table::find(key).is_none() => "unknown setting",
             _ => continue,
         };
-        import.notes.push(Note {
-            kind: NoteKind::Dropped,
-            text: format!("{}: {key} = {}: {reason}", set.at, set.value),
-        });
+        let text = format!("{}: {key} = {}: {reason}", set.at, set.value);
+        import.note(NoteKind::Dropped, text);
     }
-    for filter in root
-        .sections
-        .iter()
-        .filter(|s| ["protocol", "local", "remote", "local_name"].contains(&s.kind.as_str()))
-    {
+    for filter in root.sections.iter().filter(|it| it.is_filter()) {
         filtered(import, filter);
     }
     for service in root.of_kind("service").filter(|s| s.name == "director") {
@@ -226,13 +211,9 @@ fn leftovers(import: &mut Import<'_>) {
                 }
                 _ => "it has no counterpart",
             };
-            import.notes.push(Note {
-                kind: NoteKind::Dropped,
-                text: format!(
-                    "{}: service director: {key} = {}: {reason}",
-                    set.at, set.value
-                ),
-            });
+            let (at, value) = (&set.at, &set.value);
+            let text = format!("{at}: service director: {key} = {value}: {reason}");
+            import.note(NoteKind::Dropped, text);
         }
     }
 }

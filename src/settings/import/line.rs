@@ -67,17 +67,9 @@ pub(super) fn parse(line: &str) -> Result<Line<'_>, String> {
     let end = line.find([' ', '\t', '=']).unwrap_or(line.len());
     let (key, rest) = (&line[..end], line[end..].trim_start_matches(WHITE));
     match key {
-        "!include" => {
-            return Ok(Line::Include {
-                pattern: rest,
-                must: true,
-            });
-        }
-        "!include_try" => {
-            return Ok(Line::Include {
-                pattern: rest,
-                must: false,
-            });
+        "!include" | "!include_try" => {
+            let (pattern, must) = (rest, key == "!include");
+            return Ok(Line::Include { pattern, must });
         }
         _ if key.starts_with('!') => return Err(format!("Unknown directive {key}")),
         _ => {}

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::conf::Section;
-use super::{Import, NoteKind};
+use super::{Import, NoteKind, write};
 use crate::address::parse_address;
 use crate::listener::DEFAULT_MODE;
 use crate::{ListenerKind, Transport};
@@ -15,38 +15,13 @@ pub(super) struct Found {
     pub(super) kind: ListenerKind,
     /// What it was in Dovecot, e.g. `unix_listener login/director`.
     pub(super) was: String,
-    pub(super) at: ListenerPlace,
+    /// Its keys but for `type`, as lines of TOML.
+    pub(super) keys: String,
 }
 
 /// The directory in which a foreign program may not listen: Dovecot's master tries every socket there at its start, and
 /// gives up when one answers.
 const LOGIN: &str = "login/";
-
-/// Where it is.
-#[derive(PartialEq, Eq)]
-pub(super) enum ListenerPlace {
-    Path {
-        path: String,
-        fifo: Option<bool>,
-        mode: u32,
-        owner: Option<String>,
-        group: Option<String>,
-    },
-    Tcp {
-        address: String,
-        /// Needs a list of networks.
-        allow: bool,
-    },
-    /// For mail readers.
-    Mail {
-        /// `None`: the usual ports on all addresses.
-        address: Option<String>,
-        /// Behind load balancers.
-        haproxy: bool,
-        /// Unless the port says the same.
-        ssl: Option<bool>,
-    },
-}
 
 /// Whether somebody has turned on a listener of the director. The file that Dovecot ships names them, without a mode or
 /// a port.
@@ -170,20 +145,16 @@ fn on_path(
         _ if section.name.starts_with('/') => section.name.clone(),
         _ => format!("{base_dir}/{}", section.name),
     };
-    let name_of = |key: &str| {
-        section
-            .get(key)
-            .filter(|n| !n.is_empty())
-            .map(str::to_owned)
-    };
-    let at = ListenerPlace::Path {
-        path,
-        fifo: (kind == ListenerKind::Notify && transport == Transport::Unix).then_some(false),
-        mode,
-        owner: name_of("user"),
-        group: name_of("group"),
-    };
-    found.push(Found { kind, was, at });
+    let mut keys = write::path_keys(&path, mode);
+    for (ours, theirs) in [("owner", "user"), ("group", "group")] {
+        if let Some(name) = section.get(theirs).filter(|name| !name.is_empty()) {
+            keys += &write::key(ours, name);
+        }
+    }
+    if kind == ListenerKind::Notify && transport == Transport::Unix {
+        keys += "fifo = false\n";
+    }
+    found.push(Found { kind, was, keys });
 }
 
 /// A path as it is from `base_dir`, if it is there. `/var/run` is `/run`.
@@ -275,10 +246,7 @@ fn on_tcp(
     if port == "0" {
         return; // does not exist
     }
-    match section.settings.get("port") {
-        Some(set) if section.name.is_empty() => off.unnamed(&set.at, &port),
-        _ => off.named(&was, "port"),
-    }
+    off.port(section, &was, &port);
     let kind = ListenerKind::in_service(&section.name, Transport::Tcp, false);
     for key in ["ssl", "haproxy"] {
         if section.get(key) == Some("yes") {
@@ -288,11 +256,7 @@ fn on_tcp(
             );
         }
     }
-    let family = if kind == ListenerKind::Ring {
-        Some(ring_family(import.root))
-    } else {
-        None
-    };
+    let family = (kind == ListenerKind::Ring).then(|| ring_family(import.root));
     for item in addresses(import.root, section) {
         let Some((ip, address)) = place(import, &was, item, &port) else {
             continue;
@@ -303,20 +267,17 @@ fn on_tcp(
             import.note(NoteKind::Dropped, text);
             continue;
         }
-        let allow = kind == ListenerKind::Admin;
-        if allow {
+        let mut keys = write::key("address", &address);
+        if kind == ListenerKind::Admin {
+            keys += "allow = [\"127.0.0.0/8\", \"::1\"]\n";
             let text = format!(
                 "{was}: administrators over TCP need a list of networks; it is this machine only \
                  until you change it"
             );
             import.note(NoteKind::Notice, text);
         }
-        let at = ListenerPlace::Tcp { address, allow };
-        found.push(Found {
-            kind,
-            was: was.clone(),
-            at,
-        });
+        let was = was.clone();
+        found.push(Found { kind, was, keys });
     }
 }
 
@@ -374,10 +335,19 @@ impl DisabledService {
             .push_str(&format!("\n  {was} {{\n    {key} = 0\n  }}"));
     }
 
-    pub(super) fn unnamed(&mut self, at: &str, port: &str) {
+    /// Switches an `inet_listener` off. `was`: how its section begins.
+    pub(super) fn port(&mut self, section: &Section, was: &str, port: &str) {
+        let Some(set) = section
+            .settings
+            .get("port")
+            .filter(|_| section.name.is_empty())
+        else {
+            return self.named(was, "port");
+        };
         self.in_place.push(format!(
-            "{at}: an inet_listener without a name has port = {port}: write port = 0 there, in Dovecot's \
-             configuration. The same in another place is a second listener"
+            "{}: an inet_listener without a name has port = {port}: write port = 0 there, in Dovecot's \
+             configuration. The same in another place is a second listener",
+            set.at
         ));
     }
 

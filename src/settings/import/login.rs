@@ -3,7 +3,7 @@
 use ipnet::IpNet;
 
 use super::conf::{Section, Set};
-use super::listeners::{DisabledService, Found, ListenerPlace};
+use super::listeners::{DisabledService, Found};
 use super::{Import, NoteKind, certificates, director, write};
 use crate::kinds::Kind;
 use crate::listener::DEFAULT_MODE;
@@ -239,12 +239,6 @@ pub(super) fn without_director(import: &mut Import<'_>) -> Found {
     Found {
         kind: ListenerKind::Admin,
         was: format!("unix_listener {socket}: for homing status, sessions and other commands"),
-        at: ListenerPlace::Path {
-            path: format!("{}/{socket}", import.base_dir),
-            fifo: None,
-            mode: DEFAULT_MODE,
-            owner: None,
-            group: None,
-        },
+        keys: write::path_keys(&format!("{}/{socket}", import.base_dir), DEFAULT_MODE),
     }
 }

@@ -3,8 +3,8 @@
 use homing_mail::Protocol;
 
 use super::conf::{Section, Set};
-use super::listeners::{DisabledService, Found, ListenerPlace, addresses, place};
-use super::{Import, NoteKind};
+use super::listeners::{DisabledService, Found, addresses, place};
+use super::{Import, NoteKind, write};
 use crate::ListenerKind;
 
 /// Whether login processes run with a configuration.
@@ -131,21 +131,14 @@ fn listener(
             found.push(Found {
                 kind: ListenerKind::Mail(protocol),
                 was: was.clone(),
-                at: ListenerPlace::Mail {
-                    address: Some(address),
-                    haproxy,
-                    ssl,
-                },
+                keys: write::mail_keys(Some(&address), haproxy, ssl),
             });
         }
     }
     if found.len() == known {
         return; // only names of hosts, which have a note
     }
-    match section.settings.get("port") {
-        Some(set) if section.name.is_empty() => off.unnamed(&set.at, port),
-        _ => off.named(name, "port"),
-    }
+    off.port(section, name, port);
     if haproxy {
         import.note(NoteKind::Notice, HAPROXY);
     }
@@ -164,18 +157,17 @@ fn usual(protocol: Protocol, mut found: Vec<Found>) -> Vec<Found> {
         .flat_map(|port| [format!("*:{port}"), format!("[::]:{port}")])
         .collect();
     for haproxy in [false, true] {
-        let at = |address| ListenerPlace::Mail {
-            address,
-            haproxy,
-            ssl: None,
-        };
-        let usual: Vec<_> = places.iter().cloned().map(|it| at(Some(it))).collect();
-        if usual.iter().all(|at| found.iter().any(|it| it.at == *at)) {
-            found.retain(|it| !usual.contains(&it.at));
+        let keys = |address: Option<&String>| write::mail_keys(address, haproxy, None);
+        let usual: Vec<_> = places.iter().map(Some).map(keys).collect();
+        if usual
+            .iter()
+            .all(|keys| found.iter().any(|it| it.keys == *keys))
+        {
+            found.retain(|it| !usual.contains(&it.keys));
             let one = Found {
                 kind: ListenerKind::Mail(protocol),
                 was: format!("service {}", protocol.process_name()),
-                at: at(None),
+                keys: keys(None),
             };
             found.insert(0, one);
         }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::listeners::{Found, ListenerPlace};
+use super::listeners::Found;
 use super::{Import, NoteKind};
 
 /// Longest comment line.
@@ -52,54 +52,28 @@ pub(super) fn settings_file(import: &Import<'_>, listeners: &[Found]) -> String 
         let _ = writeln!(out, "{key} = {value}");
     }
     for found in listeners {
-        listener(found, &mut out);
+        let (was, kind) = (printable(&found.was), found.kind.name());
+        let _ = writeln!(out, "\n# was {was}\n[[listener]]\ntype = \"{kind}\"");
+        out += &found.keys;
     }
     out
 }
 
-fn listener(found: &Found, out: &mut String) {
-    let _ = writeln!(out, "\n# was {}", printable(&found.was));
-    let _ = writeln!(out, "[[listener]]\ntype = \"{}\"", found.kind.name());
-    match &found.at {
-        ListenerPlace::Path {
-            path,
-            fifo,
-            mode,
-            owner,
-            group,
-        } => {
-            let _ = writeln!(out, "path = {}\nmode = \"{mode:04o}\"", string(path));
-            for (key, name) in [("owner", owner), ("group", group)] {
-                if let Some(name) = name {
-                    let _ = writeln!(out, "{key} = {}", string(name));
-                }
-            }
-            if let Some(fifo) = fifo {
-                let _ = writeln!(out, "fifo = {fifo}");
-            }
-        }
-        ListenerPlace::Tcp { address, allow } => {
-            let _ = writeln!(out, "address = {}", string(address));
-            if *allow {
-                let _ = writeln!(out, "allow = [\"127.0.0.0/8\", \"::1\"]");
-            }
-        }
-        ListenerPlace::Mail {
-            address,
-            haproxy,
-            ssl,
-        } => {
-            if let Some(address) = address {
-                let _ = writeln!(out, "address = {}", string(address));
-            }
-            if *haproxy {
-                let _ = writeln!(out, "haproxy = true\nhaproxy_secured = true");
-            }
-            if let Some(ssl) = ssl {
-                let _ = writeln!(out, "ssl = {ssl}");
-            }
-        }
-    }
+/// One line that sets a key to a string.
+pub(super) fn key(name: &str, value: &str) -> String {
+    format!("{name} = {}\n", string(value))
+}
+
+pub(super) fn path_keys(path: &str, mode: u32) -> String {
+    key("path", path) + &key("mode", &format!("{mode:04o}"))
+}
+
+/// Without an address a listener has the usual ports. `ssl` is only needed where the port says otherwise.
+pub(super) fn mail_keys(address: Option<&String>, haproxy: bool, ssl: Option<bool>) -> String {
+    let address = address.map(|address| key("address", address));
+    let haproxy = haproxy.then(|| "haproxy = true\nhaproxy_secured = true\n".to_owned());
+    let ssl = ssl.map(|ssl| format!("ssl = {ssl}\n"));
+    [address, haproxy, ssl].into_iter().flatten().collect()
 }
 
 /// A text that may stand in a comment, which TOML does not let control characters do.
