@@ -419,7 +419,7 @@ fn beside_2_3_listeners_survive_its_restart_and_come_back_after_a_wipe() {
             ListenAddress::Fifo(director.join("notify")),
         ),
     ];
-    let keeper = Keeper::spawn_program(PROGRAM.as_ref(), &wanted).unwrap();
+    let keeper = Keeper::spawn(PROGRAM.as_ref(), &wanted, &Default::default(), &[]).unwrap();
     let events = keeper.first_round().unwrap();
     assert!(
         events

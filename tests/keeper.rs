@@ -44,7 +44,7 @@ fn listeners(dir: &Path) -> Vec<Listener> {
 }
 
 fn spawn(listeners: &[Listener]) -> Keeper {
-    Keeper::spawn_program(PROGRAM.as_ref(), listeners).unwrap()
+    Keeper::spawn(PROGRAM.as_ref(), listeners, &Default::default(), &[]).unwrap()
 }
 
 fn next(keeper: &Keeper) -> KeeperEvent {
@@ -216,7 +216,7 @@ fn another_director_in_the_way_is_reported_and_taken_over_when_it_leaves() {
 
 #[test]
 fn a_keeper_that_died_is_noticed() {
-    let keeper = Keeper::spawn_program("/bin/true".as_ref(), &[]).unwrap();
+    let keeper = Keeper::spawn("/bin/true".as_ref(), &[], &Default::default(), &[]).unwrap();
     assert!(matches!(keeper.first_round(), Err(KeeperError::Gone)));
     assert!(matches!(keeper.recv(), Err(KeeperError::Gone)));
 }

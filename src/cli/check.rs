@@ -70,7 +70,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         ));
     }
     // Errors of certificates are among the faults below.
-    if let Ok((_, warnings)) = ring::certificates(&settings, settings.director_self) {
+    if let Ok((_, warnings)) = ring::certificates(&settings) {
         warnings.iter().for_each(|warning| warn(warning));
     }
     let found = faults::find(&Subject {

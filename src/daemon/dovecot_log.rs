@@ -13,7 +13,7 @@ use nix::poll::PollFlags;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
-use tracing_subscriber::fmt::{FmtContext, FormattedFields, MakeWriter};
+use tracing_subscriber::fmt::{FmtContext, MakeWriter};
 use tracing_subscriber::registry::LookupSpan;
 
 use homing_net::io::wait;
@@ -49,18 +49,7 @@ where
         event: &Event<'_>,
     ) -> fmt::Result {
         write!(writer, "{}", level_byte(*event.metadata().level()))?;
-        if let Some(scope) = context.event_scope() {
-            for span in scope.from_root() {
-                let extensions = span.extensions();
-                write!(writer, "{}", span.name())?;
-                if let Some(fields) = extensions.get::<FormattedFields<N>>()
-                    && !fields.is_empty()
-                {
-                    write!(writer, "({fields})")?;
-                }
-                writer.write_str(": ")?;
-            }
-        }
+
         context.field_format().format_fields(writer.by_ref(), event)
     }
 }

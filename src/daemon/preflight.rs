@@ -8,12 +8,11 @@ use std::path::Path;
 use nix::errno::Errno;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-use super::sockets::path_of;
 use homing_net::driver::{try_io_uring, use_io_uring};
 use homing_net::io::PATH_LIMIT;
 use homing_proxy::session_limit::{DESCRIPTOR_RESERVE, DESCRIPTORS_PER_CONNECTION};
 use homing_settings::mail::{asks_dovecot, serves_only_mail};
-use homing_settings::{Config, IoDriver, ListenAddress};
+use homing_settings::{Config, IoDriver};
 
 /// Exit status of a process that cannot run, as in sysexits.h.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,85 +30,62 @@ impl Exit {
     }
 }
 
-/// A check that failed.
+/// Why the daemon does not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{sentence}")]
-pub struct Failure {
+pub struct Refused {
     /// How to exit.
     pub exit: Exit,
     /// What is wrong and what to do, on one line.
     pub sentence: String,
 }
 
-impl Failure {
-    fn environment(sentence: impl Into<String>) -> Self {
-        Self {
-            exit: Exit::Environment,
-            sentence: sentence.into(),
-        }
+impl Refused {
+    /// The configuration is at fault.
+    pub fn config(why: impl ToString) -> Refused {
+        let (exit, sentence) = (Exit::Config, why.to_string());
+        Refused { exit, sentence }
     }
-}
 
-/// What the checks found on a machine that will do.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report {
-    /// Things that may be right later, e.g. Dovecot that is not up yet; to be logged.
-    pub warnings: Vec<String>,
+    /// The machine is at fault.
+    pub fn environment(why: impl ToString) -> Refused {
+        let (exit, sentence) = (Exit::Environment, why.to_string());
+        Refused { exit, sentence }
+    }
 }
 
 /// Locked memory in bytes without which glommio makes no executor.
 const MEMLOCK_FLOOR: u64 = 512 * 1024;
 
 /// All checks. Raises the soft limits on the way, so call it before privileges are dropped (a
-/// hard limit stays as it is) and before the executors start.
+/// hard limit stays as it is) and before the executors start. Returns warnings of what may be right later, such as a
+/// Dovecot that is not up yet.
 ///
 /// # Errors
 /// The first check that failed.
-pub fn check(settings: &Config) -> Result<Report, Failure> {
+pub fn check(settings: &Config) -> Result<Vec<String>, Refused> {
     paths(settings)?;
     // How much there is counts where io_uring is asked for.
     let _ = raise(Resource::RLIMIT_MEMLOCK);
     let needs_all = !serves_only_mail(settings);
     descriptors(if needs_all { settings.client_limit } else { 0 })?;
     let needs_login = needs_all || asks_dovecot(settings);
-    let warnings = [
-        (&settings.auth_login_path, needs_login),
-        (&settings.auth_userdb_path, needs_all),
-    ]
-    .into_iter()
-    .filter(|(_, is_needed)| *is_needed)
-    .filter_map(|(path, _)| auth_socket(path))
-    .collect();
-    Ok(Report { warnings })
+    let sockets = [
+        needs_login.then_some(&settings.auth_login_path),
+        needs_all.then_some(&settings.auth_userdb_path),
+    ];
+    let needed = sockets.into_iter().flatten();
+    Ok(needed.filter_map(|path| auth_socket(path)).collect())
 }
 
-/// Socket paths fit into an address.
-///
-/// # Errors
-/// Names the listener.
-pub fn paths(settings: &Config) -> Result<(), Failure> {
-    let listeners = settings
-        .listeners
-        .iter()
-        .filter_map(|listener| match &listener.place {
-            ListenAddress::Unix(_) => path_of(&listener.place),
-            _ => None,
-        });
-    let upstream = [
-        settings.auth_login_path.as_path(),
-        settings.auth_userdb_path.as_path(),
-    ];
-    for path in listeners.chain(upstream) {
-        let length = path.as_os_str().len();
+/// Dovecot's master may name a longer `base_dir` than the file did, whose paths were checked when it was read.
+fn paths(settings: &Config) -> Result<(), Refused> {
+    for path in [&settings.auth_login_path, &settings.auth_userdb_path] {
+        let (length, path) = (path.as_os_str().len(), path.display());
         if length > PATH_LIMIT {
-            let path = path.display();
-            return Err(Failure {
-                exit: Exit::Config,
-                sentence: format!(
-                    "{path} has {length} bytes; a unix socket's path has at most {PATH_LIMIT}: \
-                     choose a shorter one"
-                ),
-            });
+            return Err(Refused::config(format!(
+                "{path} has {length} bytes; a unix socket's path has at most {PATH_LIMIT}: choose a shorter one"
+            )));
         }
     }
     Ok(())
@@ -196,7 +172,7 @@ fn fits(descriptors: u64) -> u32 {
 ///
 /// # Errors
 /// Says how to raise it.
-pub fn descriptors(client_limit: u32) -> Result<(), Failure> {
+pub fn descriptors(client_limit: u32) -> Result<(), Refused> {
     let limit = raise(Resource::RLIMIT_NOFILE)?;
     let needed = DESCRIPTORS_PER_CONNECTION * u64::from(client_limit) + DESCRIPTOR_RESERVE;
     if limit < needed {
@@ -204,7 +180,7 @@ pub fn descriptors(client_limit: u32) -> Result<(), Failure> {
             0 => String::new(),
             fits => format!(", or client_limit = {fits}"),
         };
-        return Err(Failure::environment(format!(
+        return Err(Refused::environment(format!(
             "client_limit = {client_limit} needs {needed} descriptors and {limit} are allowed: set \
              LimitNOFILE={needed} in the systemd unit (of Dovecot, as its service) or --ulimit \
              nofile={needed} in Docker{fewer}"
@@ -217,11 +193,11 @@ pub fn descriptors(client_limit: u32) -> Result<(), Failure> {
 ///
 /// # Errors
 /// Says how to raise it.
-pub fn reachable(client_limit: u32) -> Result<(), Failure> {
+pub fn reachable(client_limit: u32) -> Result<(), Refused> {
     let most = fs::read_to_string("/proc/sys/fs/nr_open").unwrap_or_default();
     let needed = DESCRIPTORS_PER_CONNECTION * u64::from(client_limit) + DESCRIPTOR_RESERVE;
     match most.trim().parse::<u64>() {
-        Ok(most) if most < needed => Err(Failure::environment(format!(
+        Ok(most) if most < needed => Err(Refused::environment(format!(
             "client_limit = {client_limit} needs {needed} descriptors and the kernel lets no process have more \
              than {most}: sysctl fs.nr_open={needed}, or a lower client_limit"
         ))),
@@ -256,8 +232,8 @@ pub fn address_space() -> Option<String> {
 }
 
 /// Sets the soft limit to the hard one and returns what is in force.
-fn raise(resource: Resource) -> Result<u64, Failure> {
-    let fail = |errno: Errno| Failure::environment(format!("cannot read {resource:?}: {errno}"));
+fn raise(resource: Resource) -> Result<u64, Refused> {
+    let fail = |errno: Errno| Refused::environment(format!("cannot read {resource:?}: {errno}"));
     let (soft, hard) = getrlimit(resource).map_err(fail)?;
     if soft < hard && setrlimit(resource, hard, hard).is_ok() {
         return Ok(hard);

@@ -38,6 +38,10 @@ pub enum PrivilegeError {
     CameBack,
 }
 
+fn refused(what: &'static str) -> impl Fn(Errno) -> PrivilegeError {
+    move |errno| PrivilegeError::Refused(what, errno)
+}
+
 /// Who `user` and `group` of the settings are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
@@ -83,7 +87,7 @@ impl Account {
         if !geteuid().is_root() {
             return Ok(act());
         }
-        let refused = |what| move |errno| PrivilegeError::Refused(what, errno);
+
         let before = (getegid(), getgroups().map_err(refused("read the groups"))?);
         self.set_groups().map_err(refused("set the groups"))?;
         setegid(self.gid).map_err(refused("set the group"))?;
@@ -144,16 +148,9 @@ pub fn account(user: &str, group: Option<&str>) -> Result<Account, PrivilegeErro
 /// One sentence with the fix.
 pub fn drop(user: &str, group: Option<&str>) -> Result<(), PrivilegeError> {
     let who = account(user, group)?;
-    let (uid, gid) = (who.uid, who.gid);
-    if !geteuid().is_root() {
-        let same = geteuid() == uid && (group.is_none() || getegid() == gid);
-        return if same {
-            Ok(())
-        } else {
-            Err(PrivilegeError::NotRoot(user.to_owned()))
-        };
-    }
-    become_ids(uid, gid, || who.set_groups())
+    // Without `group`, any group will do for a process that is this user already.
+    let is_in_group = group.is_none() || getegid() == who.gid;
+    become_account(&who, is_in_group, user.to_owned())
 }
 
 /// As [`drop`], by number and with exactly `extra` as supplementary groups: for a parent that has
@@ -163,30 +160,25 @@ pub fn drop(user: &str, group: Option<&str>) -> Result<(), PrivilegeError> {
 /// One sentence with the fix.
 pub fn drop_ids(uid: u32, gid: u32, extra: &[u32]) -> Result<(), PrivilegeError> {
     let who = Account::of_ids(uid, gid, extra);
-    let (uid, gid) = (who.uid, who.gid);
-    if !geteuid().is_root() {
-        return match (geteuid() == uid, getegid() == gid) {
-            (true, true) => Ok(()),
-            _ => Err(PrivilegeError::NotRoot(format!("user {uid}, group {gid}"))),
-        };
-    }
-    become_ids(uid, gid, || who.set_groups())
+    let name = format!("user {uid}, group {gid}");
+    become_account(&who, getegid() == who.gid, name)
 }
 
-fn become_ids(
-    uid: Uid,
-    gid: Gid,
-    set_groups: impl FnOnce() -> Result<(), Errno>,
-) -> Result<(), PrivilegeError> {
+fn become_account(who: &Account, is_in_group: bool, name: String) -> Result<(), PrivilegeError> {
+    let (uid, gid) = (who.uid, who.gid);
+    if !is_root() {
+        let is_it = geteuid() == uid && is_in_group;
+        return is_it.then_some(()).ok_or(PrivilegeError::NotRoot(name));
+    }
     if uid.is_root() {
         return Err(PrivilegeError::Root);
     }
     // Groups first: without root neither of the two could be changed any more.
-    set_groups().map_err(|errno| PrivilegeError::Refused("set the groups", errno))?;
-    setresgid(gid, gid, gid).map_err(|errno| PrivilegeError::Refused("set the group", errno))?;
-    setresuid(uid, uid, uid).map_err(|errno| PrivilegeError::Refused("set the user", errno))?;
-    let users = getresuid().map_err(|errno| PrivilegeError::Refused("read the user", errno))?;
-    let groups = getresgid().map_err(|errno| PrivilegeError::Refused("read the group", errno))?;
+    who.set_groups().map_err(refused("set the groups"))?;
+    setresgid(gid, gid, gid).map_err(refused("set the group"))?;
+    setresuid(uid, uid, uid).map_err(refused("set the user"))?;
+    let users = getresuid().map_err(refused("read the user"))?;
+    let groups = getresgid().map_err(refused("read the group"))?;
     let all_set = [users.real, users.effective, users.saved] == [uid; 3]
         && [groups.real, groups.effective, groups.saved] == [gid; 3];
     // The saved ids are gone and so are the capabilities; the attempt is the proof.

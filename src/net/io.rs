@@ -1,17 +1,20 @@
-//! Direct non-blocking calls on descriptors of the hot path.
+//! Direct calls on descriptors. Those of the hot path do not block.
 
 use std::ffi::OsStr;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::time::Duration;
 
+use homing_wire::time::Mono;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rustix::io::Errno;
 use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketAddrUnix, SocketFlags, SocketType, accept_with,
     connect, recv, send, socket_with,
 };
+use socket2::SockRef;
 
 /// Longest path of a unix socket in bytes, without the closing NUL.
 pub const PATH_LIMIT: usize = 107;
@@ -89,6 +92,28 @@ pub fn write(fd: BorrowedFd<'_>, bytes: &[u8]) -> Option<usize> {
             Err(_) => return None,
         }
     }
+}
+
+/// Gives `each` what comes on a blocking socket, until it returns a value. At the end of the connection it gets no
+/// bytes, and must not ask for more.
+///
+/// # Errors
+/// Those of the socket and of `each`, or the deadline has passed.
+pub fn read_until<T>(
+    socket: impl AsFd,
+    deadline: Mono,
+    mut each: impl FnMut(&[u8]) -> io::Result<Option<T>>,
+) -> io::Result<T> {
+    let mut buffer = vec![0; 64 * 1024];
+    while let left @ 1.. = deadline.since(crate::clock::mono()) {
+        // Less than a microsecond would be no limit.
+        SockRef::from(&socket).set_read_timeout(Some(Duration::from_nanos(left.max(1000))))?;
+        let count = rustix::io::retry_on_intr(|| rustix::io::read(&socket, &mut buffer[..]))?;
+        if let Some(value) = each(&buffer[..count])? {
+            return Ok(value);
+        }
+    }
+    Err(io::ErrorKind::TimedOut.into())
 }
 
 /// New sockets do not block, and programs that are started do not get them.

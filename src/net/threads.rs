@@ -5,7 +5,7 @@
 
 use std::io;
 use std::sync::LazyLock;
-use std::thread::{Builder, JoinHandle, Scope, ScopedJoinHandle};
+use std::thread::{Builder, JoinHandle};
 
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
@@ -64,35 +64,11 @@ pub fn spawn<T: Send + 'static>(
     cpus: Cpus,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
-    let (builder, work) = prepare(name, cpus, work);
-    builder.spawn(work)
-}
-
-/// As [`spawn`], for work that borrows.
-///
-/// # Errors
-/// Out of threads or memory.
-pub fn spawn_scoped<'scope, T: Send + 'scope>(
-    scope: &'scope Scope<'scope, '_>,
-    name: &str,
-    cpus: Cpus,
-    work: impl FnOnce() -> T + Send + 'scope,
-) -> io::Result<ScopedJoinHandle<'scope, T>> {
-    let (builder, work) = prepare(name, cpus, work);
-    builder.spawn_scoped(scope, work)
-}
-
-fn prepare<T, F: FnOnce() -> T>(
-    name: &str,
-    cpus: Cpus,
-    work: F,
-) -> (Builder, impl FnOnce() -> T + use<T, F>) {
     LazyLock::force(&ALLOWED);
-    let placed = move || {
+    Builder::new().name(name.to_owned()).spawn(move || {
         run_on(cpus);
         work()
-    };
-    (Builder::new().name(name.to_owned()), placed)
+    })
 }
 
 #[test]

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use homing_wire::wiping::Secret;
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
 use rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
 };
@@ -18,30 +18,30 @@ use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme
 use crate::key_exchange::all_groups;
 use homing_wire::text;
 
-/// Longest file. A bundle of every public authority has some 200 KB.
-const MAX_FILE: usize = 1 << 20;
+/// Longest file in PEM. A bundle of every public authority has some 200 KB.
+pub const MAX_PEM: usize = 1 << 20;
 
-/// Reads a file in PEM that may hold a secret, whatever editor has saved it; what was read is wiped.
+/// Reads a text of at most `limit` bytes that may be a secret, whatever editor has saved it. What was read is wiped.
 ///
 /// # Errors
 /// Why it cannot be used; without its name.
-pub fn read_pem(file: &Path) -> Result<Secret, String> {
+pub fn read_secret(file: &Path, limit: usize) -> Result<Secret, String> {
     let read = || {
         let file = File::open(file)?;
         let about = file.metadata()?;
         let size = match about.is_file() {
-            true => about.len().min(MAX_FILE as u64) as usize,
+            true => about.len().min(limit as u64) as usize,
             // A FIFO does not say it.
-            false => MAX_FILE,
+            false => limit,
         };
         // With room for all of it at once: a vector that grows leaves copies of a key behind.
         let mut bytes = Secret::new(Vec::with_capacity(size + 1024));
-        file.take(MAX_FILE as u64 + 1).read_to_end(&mut bytes)?;
+        file.take(limit as u64 + 1).read_to_end(&mut bytes)?;
         Ok(bytes)
     };
     let bytes = read().map_err(|error: io::Error| format!("cannot be read: {error}"))?;
-    if bytes.len() > MAX_FILE {
-        return Err(format!("longer than {MAX_FILE} bytes"));
+    if bytes.len() > limit {
+        return Err(format!("longer than {limit} bytes"));
     }
     text::utf8_secret(bytes).map_err(|what| what.to_string())
 }
@@ -49,9 +49,9 @@ pub fn read_pem(file: &Path) -> Result<Secret, String> {
 /// The certificates of a file in PEM.
 ///
 /// # Errors
-/// As [`read_pem`], or there is none.
+/// As [`read_secret`], or there is none.
 pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let bytes = read_pem(file)?;
+    let bytes = read_secret(file, MAX_PEM)?;
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     match all {
         Ok(all) if all.is_empty() => Err("no PEM certificate in it".to_owned()),
@@ -61,10 +61,7 @@ pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String>
 }
 
 /// For TLS with servers whose certificates nobody has been told to check.
-///
-/// # Errors
-/// The library has none of the versions of TLS that it says it has.
-pub fn trusting() -> Result<ClientConfig, String> {
+pub fn trusting() -> ClientConfig {
     let provider = all_groups();
     let verifier = Arc::new(AnyCertificate(provider.signature_verification_algorithms));
     verified_by(verifier, provider)
@@ -74,25 +71,24 @@ pub fn trusting() -> Result<ClientConfig, String> {
 ///
 /// # Errors
 /// There are none.
-pub fn verifying(roots: RootCertStore) -> Result<ClientConfig, String> {
+pub fn verifying(roots: RootCertStore) -> Result<ClientConfig, VerifierBuilderError> {
     let provider = all_groups();
     let verifier =
         WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
-            .build()
-            .map_err(|error| error.to_string())?;
-    verified_by(verifier, provider)
+            .build()?;
+    Ok(verified_by(verifier, provider))
 }
 
 fn verified_by(
     verifier: Arc<dyn ServerCertVerifier>,
     provider: Arc<CryptoProvider>,
-) -> Result<ClientConfig, String> {
-    Ok(ClientConfig::builder_with_provider(provider)
+) -> ClientConfig {
+    ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
+        .expect("the provider has the default versions of TLS")
         .dangerous()
         .with_custom_certificate_verifier(verifier)
-        .with_no_client_auth())
+        .with_no_client_auth()
 }
 
 /// `tls_verify = false`: anyone who answers. That it has the key of its certificate is checked all the same.

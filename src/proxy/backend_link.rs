@@ -13,10 +13,11 @@ use rustls::{ClientConfig, RootCertStore};
 use socket2::{SockRef, TcpKeepalive};
 
 use crate::certificate_files::{Mark, mark};
+use crate::config::SetupError;
 use crate::upstream::{ProxyHeader, UpstreamTls};
 use homing_net::trust::{certificates, trusting, verifying};
 use homing_settings::Config;
-use homing_settings::mail::Authorities;
+use homing_settings::mail::serves_mail;
 
 /// Most files of a directory that are read. Debian's has some three hundred.
 const MAX_FILES: usize = 10_000;
@@ -24,7 +25,7 @@ const MAX_FILES: usize = 10_000;
 /// Where systems have the authorities of public servers.
 const PUBLIC: &str = "/etc/ssl/certs";
 
-/// After so long without a sign of life the kernel asks whether a reader or backend is still there.
+/// After so long without a sign of life the kernel asks whether a client or backend is still there.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 /// It asks again after this time, and this often in all. An end that has vanished is noticed after seven minutes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
@@ -35,12 +36,9 @@ pub(super) const SEND_LIMIT: Duration = Duration::from_mins(7);
 /// What all connections to backends have in common: source addresses, the PROXY header and authorities.
 #[derive(Debug)]
 pub struct BackendLink {
-    authorities: Authorities,
-    /// Backends are told by a PROXY header who connects.
-    is_named: bool,
-    /// Our addresses, in turn; empty: the system chooses.
-    sources: Vec<IpAddr>,
-    /// How often one was chosen.
+    /// The version whose files were read.
+    config: Config,
+    /// How often a source address was chosen.
     chosen: AtomicUsize,
     /// Of the files, before they were read.
     marks: Vec<Mark>,
@@ -48,42 +46,28 @@ pub struct BackendLink {
 }
 
 impl BackendLink {
-    /// Reads the files of the settings.
+    /// Reads the files of authorities, if there are clients to be served.
     ///
     /// # Errors
-    /// One cannot be used: which, and why.
-    pub fn of(settings: &Config) -> Result<BackendLink, String> {
-        let link = BackendLink::by(settings.authorities(), settings.login_source_ips.clone())?;
-        Ok(BackendLink {
-            is_named: settings.mail_backend_haproxy,
-            ..link
-        })
-    }
-
-    fn by(authorities: Authorities, sources: Vec<IpAddr>) -> Result<BackendLink, String> {
-        let marks = marks(&authorities);
-        let client = match authorities.are_set() {
-            true => verifying(roots(&authorities)?)?,
-            false => trusting()?,
+    /// One cannot be used.
+    pub fn of(config: &Config) -> Result<BackendLink, SetupError> {
+        let (file, dir) = (&config.ssl_client_ca_file, &config.ssl_client_ca_dir);
+        let marks = marks(config);
+        let client = match config.verifies_backends() && serves_mail(config) {
+            true => verifying_by(file.as_deref(), dir.as_deref())?,
+            false => trusting().into(),
         };
         Ok(BackendLink {
-            authorities,
-            is_named: false,
-            sources,
+            config: config.clone(),
             chosen: AtomicUsize::new(0),
             marks,
-            client: Arc::new(client),
+            client,
         })
-    }
-
-    /// Whether certificates are verified, so that a backend must have one.
-    pub(super) fn verifies(&self) -> bool {
-        self.authorities.are_set()
     }
 
     /// What has changed in the files since they were read; `None`: nothing.
     pub(super) fn news(&self) -> Option<Vec<Mark>> {
-        let marks = marks(&self.authorities);
+        let marks = marks(&self.config);
         (marks != self.marks).then_some(marks)
     }
 
@@ -91,35 +75,23 @@ impl BackendLink {
     ///
     /// # Errors
     /// As [`BackendLink::of`].
-    pub(super) fn again(&self) -> Result<BackendLink, String> {
-        let link = BackendLink::by(self.authorities.clone(), self.sources.clone())?;
-        Ok(BackendLink {
-            is_named: self.is_named,
-            ..link
-        })
+    pub(super) fn again(&self) -> Result<BackendLink, SetupError> {
+        BackendLink::of(&self.config)
     }
 
     /// `header` if backends expect one.
     pub(super) fn header(&self, header: ProxyHeader) -> ProxyHeader {
-        if self.is_named {
+        if self.config.mail_backend_haproxy {
             header
         } else {
             ProxyHeader::None
         }
     }
 
-    /// A socket that can be connected to a backend.
+    /// A socket that can be connected to a backend, from this address. `None`: from the next of `login_source_ips`.
     ///
     /// # Errors
     /// Out of descriptors, or one of our addresses is not there.
-    pub(super) fn socket(&self, to: SocketAddr) -> io::Result<OwnedFd> {
-        self.socket_from(None, to)
-    }
-
-    /// The same from this address; `None`: from the next one of the settings.
-    ///
-    /// # Errors
-    /// As [`BackendLink::socket`].
     pub(super) fn socket_from(
         &self,
         source: Option<IpAddr>,
@@ -132,7 +104,7 @@ impl BackendLink {
     /// The next of our addresses for a backend.
     fn source(&self, backend: IpAddr) -> Option<IpAddr> {
         let is_usable = |own: &&IpAddr| own.is_ipv4() == backend.is_ipv4();
-        let usable = self.sources.iter().filter(is_usable);
+        let usable = self.config.login_source_ips.iter().filter(is_usable);
         let count = usable.clone().count();
         let turn = self.chosen.fetch_add(1, Ordering::Relaxed);
         usable.copied().nth(turn.checked_rem(count)?)
@@ -145,7 +117,7 @@ impl BackendLink {
 
     /// The name that a backend of the director must have in its certificate. `host`: its own, if it has one.
     pub(super) fn name(&self, host: Option<Box<str>>) -> Option<Box<str>> {
-        let common = self.authorities.name.as_deref().map(Box::from);
+        let common = self.config.mail_backend_tls_name.as_deref().map(Box::from);
         common.or(host)
     }
 
@@ -160,11 +132,7 @@ impl BackendLink {
 
     /// The same by any certificate.
     pub(super) fn tls_by_any(ip: IpAddr, name: Option<Box<str>>) -> UpstreamTls {
-        static ANY: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
-            trusting()
-                .expect("the provider has the default versions of TLS")
-                .into()
-        });
+        static ANY: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| trusting().into());
         UpstreamTls {
             config: Arc::clone(&ANY),
             ip,
@@ -177,15 +145,11 @@ impl BackendLink {
 ///
 /// # Errors
 /// The system has none.
-pub(super) fn public() -> Result<Arc<ClientConfig>, String> {
-    let authorities = Authorities {
-        dir: Some(PUBLIC.into()),
-        ..Authorities::default()
-    };
-    Ok(Arc::new(verifying(roots(&authorities)?)?))
+pub(super) fn public() -> Result<Arc<ClientConfig>, SetupError> {
+    verifying_by(None, Some(PUBLIC.as_ref()))
 }
 
-/// Has the kernel notice an end that is gone. Readers' connections have it from their listener. Those to backends get it
+/// Has the kernel notice an end that is gone. Clients' connections have it from their listener. Those to backends get it
 /// some seconds after the login, which has a time limit of its own.
 pub(super) fn keep_alive(fd: &impl AsFd) {
     let keepalive = TcpKeepalive::new()
@@ -205,10 +169,10 @@ pub(super) fn probe_window(fd: &impl AsFd) {
     let _ = SockRef::from(fd).set_tcp_keepalive(&keepalive);
 }
 
-fn marks(authorities: &Authorities) -> Vec<Mark> {
-    let dir = authorities.dir.as_deref().map(files_in);
+fn marks(config: &Config) -> Vec<Mark> {
+    let dir = config.ssl_client_ca_dir.as_deref().map(files_in);
     let files = dir.and_then(Result::ok).unwrap_or_default();
-    let all = authorities.file.iter().cloned().chain(files);
+    let all = config.ssl_client_ca_file.iter().cloned().chain(files);
     all.map(mark).collect()
 }
 
@@ -222,15 +186,19 @@ fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn roots(authorities: &Authorities) -> Result<RootCertStore, String> {
+fn verifying_by(file: Option<&Path>, dir: Option<&Path>) -> Result<Arc<ClientConfig>, SetupError> {
+    let client = verifying(roots(file, dir)?).map_err(|_| SetupError::NoAuthority)?;
+    Ok(Arc::new(client))
+}
+
+fn roots(file: Option<&Path>, dir: Option<&Path>) -> Result<RootCertStore, SetupError> {
     let mut all = Vec::new();
-    if let Some(file) = &authorities.file {
-        let found = certificates(file)
-            .map_err(|what| format!("ssl_client_ca_file {}: {what}", file.display()))?;
-        all.extend(found);
+    if let Some(file) = file {
+        let fault = |what| SetupError::file("ssl_client_ca_file", file, what);
+        all = certificates(file).map_err(fault)?;
     }
-    if let Some(dir) = &authorities.dir {
-        let fault = |what: &str| format!("ssl_client_ca_dir {}: {what}", dir.display());
+    if let Some(dir) = dir {
+        let fault = |what: &str| SetupError::file("ssl_client_ca_dir", dir, what);
         let files = files_in(dir).map_err(|error| fault(&error.to_string()))?;
         // Others lie there too, as a README or lists of revoked certificates.
         let found: Vec<_> = files
@@ -248,15 +216,14 @@ fn roots(authorities: &Authorities) -> Result<RootCertStore, String> {
     all.dedup();
     let mut roots = RootCertStore::empty();
     // Systems have some that are too old to be understood.
-    match roots.add_parsable_certificates(all) {
-        (0, _) => Err("ssl_client_ca_file: none of the certificates can be used".to_owned()),
-        _ => Ok(roots),
-    }
+    roots.add_parsable_certificates(all);
+    Ok(roots)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use homing_settings::{ListenAddress, Listener, ListenerKind};
 
     fn write(dir: &Path, name: &str) -> PathBuf {
         let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
@@ -269,7 +236,7 @@ mod tests {
     fn connections_have_what_their_listener_has() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         keep_alive(&listener);
-        let _reader = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let accepted = listener.accept().unwrap().0;
         let accepted = SockRef::from(&accepted);
         assert!(accepted.keepalive().unwrap());
@@ -282,17 +249,25 @@ mod tests {
     #[test]
     fn our_addresses_take_turns_and_get_their_port_last() {
         let own = ["127.0.0.2", "::1", "127.0.0.3"].map(|it| it.parse().unwrap());
-        let link = BackendLink::by(Authorities::default(), own.to_vec()).unwrap();
+        let from = |own: &[IpAddr]| {
+            let login_source_ips = own.to_vec();
+            BackendLink::of(&Config {
+                login_source_ips,
+                ..Config::default()
+            })
+            .unwrap()
+        };
+        let link = from(&own);
         let backend = "127.0.0.1:143".parse().unwrap();
         let bound = |_| {
-            let socket = link.socket(backend).unwrap();
+            let socket = link.socket_from(None, backend).unwrap();
             let address = SockRef::from(&socket).local_addr().unwrap();
             address.as_socket().unwrap().to_string()
         };
         let [one, two, three] = [0; 3].map(bound);
         assert_eq!([one.as_str(), &two], ["127.0.0.2:0", "127.0.0.3:0"]);
         assert_eq!(one, three);
-        let link = BackendLink::by(Authorities::default(), vec![own[1]]).unwrap();
+        let link = from(&own[1..2]);
         assert_eq!(link.source(backend.ip()), None, "it has another family");
     }
 
@@ -303,20 +278,23 @@ mod tests {
         fs::copy(&one, dir.path().join("1234abcd.0")).unwrap();
         write(dir.path(), "two");
         fs::write(dir.path().join("README"), "Debian's").unwrap();
-        let mut authorities = Authorities {
-            file: Some(one),
-            dir: Some(dir.path().to_owned()),
-            name: None,
+        assert_eq!(roots(Some(&one), Some(dir.path())).unwrap().len(), 2);
+        let kind = ListenerKind::Mail(homing_mail::Protocol::Imap);
+        let place = ListenAddress::Tcp(([127, 0, 0, 1], 143).into());
+        let mut config = Config {
+            ssl_client_ca_file: Some(one),
+            ssl_client_ca_dir: Some(dir.path().to_owned()),
+            listeners: vec![Listener::new(kind, place, 0)],
+            ..Config::default()
         };
-        assert_eq!(roots(&authorities).unwrap().len(), 2);
-        let link = BackendLink::by(authorities.clone(), Vec::new()).unwrap();
+        let link = BackendLink::of(&config).unwrap();
         assert_eq!(link.news(), None);
         write(dir.path(), "three");
         assert!(link.news().is_some());
         assert_eq!(link.again().unwrap().news(), None);
 
-        authorities.file = Some(dir.path().join("README"));
-        let error = BackendLink::by(authorities, Vec::new()).unwrap_err();
+        config.ssl_client_ca_file = Some(dir.path().join("README"));
+        let error = BackendLink::of(&config).unwrap_err().to_string();
         assert!(
             error.starts_with("ssl_client_ca_file /")
                 && error.ends_with("no PEM certificate in it"),

@@ -68,7 +68,7 @@ impl CapabilityProbes {
                 refused: Vec::new(),
                 registry,
                 unreachable,
-                offers: Offers::new(),
+                offers: Offers::default(),
             }
             .work(&stopped);
         };
@@ -222,7 +222,7 @@ impl Worker {
         };
         inquire_all(
             targets.iter().map(probe),
-            |to| link.socket(to),
+            |to| link.socket_from(None, to),
             PROBE_TIMEOUT,
         )
         .unwrap_or_else(|error| {

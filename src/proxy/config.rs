@@ -38,6 +38,33 @@ const RECONNECTS: u8 = 3;
 /// Longest file of aliases: some millions of them.
 const MAX_ALIASES: u64 = 256 << 20;
 
+/// Why something that the configuration names cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum SetupError {
+    /// The setting, its file, and what is wrong with that.
+    #[error("{0} {1}: {2}")]
+    File(&'static str, PathBuf, String),
+    /// The files have only authorities that are too old to be understood.
+    #[error("ssl_client_ca_file: none of the certificates can be used")]
+    NoAuthority,
+    /// An auth server needs the system's authorities.
+    #[error("mail_auth: {0}")]
+    AuthServer(Box<SetupError>),
+    /// The path does not fit into a socket's address.
+    #[error("{0} is too long")]
+    PathTooLong(PathBuf),
+    /// TLS for clients cannot be set up.
+    #[error("{0}")]
+    ServerTls(String),
+}
+
+impl SetupError {
+    /// The file of the setting `key` is at fault.
+    pub fn file(key: &'static str, path: &Path, what: impl ToString) -> SetupError {
+        SetupError::File(key, path.into(), what.to_string())
+    }
+}
+
 /// Makes the [`Service`] of each listener, again whenever a reload or a backend changes what is served.
 pub struct ServiceBuilder {
     /// The version that `link`, `password_check` and `names` were read for.
@@ -140,24 +167,13 @@ impl ProxyFiles {
     ///
     /// # Errors
     /// A file cannot be used: which one, and why.
-    pub fn read(config: &Config) -> Result<ProxyFiles, String> {
-        let link = link(config)?;
+    pub fn read(config: &Config) -> Result<ProxyFiles, SetupError> {
+        let link = BackendLink::of(config)?;
         Ok(ProxyFiles {
             names: names(config)?,
-            password_check: PasswordCheck::of(config, &link)?,
+            password_check: PasswordCheck::of(config)?,
             link: Arc::new(link),
         })
-    }
-}
-
-/// How backends are reached.
-///
-/// # Errors
-/// A file with authorities cannot be used: which, and why.
-pub fn link(settings: &Config) -> Result<BackendLink, String> {
-    match serves_mail(settings) {
-        true => BackendLink::of(settings),
-        false => BackendLink::of(&Config::default()),
     }
 }
 
@@ -176,13 +192,13 @@ pub fn own_certificate_file(settings: &Config) -> Option<PathBuf> {
         .map(|list| list.with_extension("pem"))
 }
 
-/// Whether who checks passwords can be asked, as far as the files of the settings decide.
+/// Whether backends and the service that checks passwords can be asked, as far as files decide that.
 ///
 /// # Errors
 /// One cannot be used: which, and why.
-pub fn check_auth(settings: &Config) -> Result<(), String> {
+pub fn check_auth(settings: &Config) -> Result<(), SetupError> {
     match serves_mail(settings) {
-        true => PasswordCheck::of(settings, &link(settings)?).map(drop),
+        true => BackendLink::of(settings).and(PasswordCheck::of(settings).map(drop)),
         false => Ok(()),
     }
 }
@@ -191,7 +207,7 @@ pub fn check_auth(settings: &Config) -> Result<(), String> {
 ///
 /// # Errors
 /// The file of aliases cannot be used: which line is wrong, and what would be right.
-pub fn names(settings: &Config) -> Result<Rules, String> {
+pub fn names(settings: &Config) -> Result<Rules, SetupError> {
     let separator = settings.auth_master_user_separator;
     let rules = Rules {
         default_domain: settings.auth_default_domain.clone(),
@@ -208,7 +224,7 @@ pub fn names(settings: &Config) -> Result<Rules, String> {
     else {
         return Ok(rules);
     };
-    let fault = |what: String| format!("username_alias_file {}: {what}", file.display());
+    let fault = |what: String| SetupError::file("username_alias_file", file, what);
     let text = text_file::read(file, MAX_ALIASES);
     let text = text.map_err(|what| fault(format!("it {what}")))?;
     let aliases = Aliases::parse(&text, &rules).map_err(fault)?;
@@ -219,12 +235,8 @@ pub fn names(settings: &Config) -> Result<Rules, String> {
 }
 
 fn pools(settings: &Config) -> BTreeMap<SocketAddr, Arc<Pool>> {
-    let listeners = settings.listeners.iter();
-    let pools = listeners.filter_map(|listener| match listener.place {
-        ListenAddress::Tcp(address) => Some((address, Arc::new(Pool::of(&listener.backends)?))),
-        _ => None,
-    });
-    pools.collect()
+    let pool = |it: &Listener| Some((it.place.tcp()?, Arc::new(Pool::of(&it.backends)?)));
+    settings.listeners.iter().filter_map(pool).collect()
 }
 
 /// `is_kept`: the next process knows which backends have had TLS.
@@ -244,7 +256,7 @@ impl ServiceBuilder {
     ///
     /// # Errors
     /// A file cannot be used: which one, and why.
-    pub fn of(shared: &SharedConfig) -> Result<Option<ServiceBuilder>, String> {
+    pub fn of(shared: &SharedConfig) -> Result<Option<ServiceBuilder>, SetupError> {
         let settings = &shared.current();
         if !serves_mail(settings) {
             return Ok(None);
@@ -260,21 +272,22 @@ impl ServiceBuilder {
         let name = name.to_string_lossy();
         let kept = own_certificate_file(settings);
         let kept = kept.filter(|it| it.parent().is_some_and(Path::is_dir));
-        let certificates = own_certificate(&name, kept.as_deref())?;
+        let certificates =
+            own_certificate(&name, kept.as_deref()).map_err(SetupError::ServerTls)?;
         let certificates = Arc::new(Certificates::new(certificates));
         let list = tls_list(settings).filter(|it| it.parent().is_some_and(Path::is_dir));
         let is_kept = list.is_some();
         let secured = Secured::open(list, shared.clone());
-        let link = link(settings)?;
-        if !link.verifies() {
+        let link = BackendLink::of(settings)?;
+        if !settings.verifies_backends() {
             warn_unverified(is_kept);
         }
         let limit = mail_sessions(settings);
         Ok(Some(ServiceBuilder {
             config: Arc::clone(settings),
-            server: tls::server(Arc::clone(&certificates))?,
+            server: tls::server(Arc::clone(&certificates)).map_err(SetupError::ServerTls)?,
             certificates,
-            password_check: PasswordCheck::of(settings, &link)?,
+            password_check: PasswordCheck::of(settings)?,
             passed: Vec::new(),
             link: Arc::new(link),
             names: names(settings)?,

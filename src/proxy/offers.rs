@@ -1,7 +1,7 @@
-//! What Dovecot's auth offers mail readers, asked now and then by the thread that asks backends too.
+//! What Dovecot's auth offers clients, asked now and then by the thread that asks backends too.
 
-use std::io::{Read, Write};
-use std::mem::take;
+use std::io::{self, Write};
+use std::mem::{replace, take};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
@@ -13,14 +13,15 @@ use super::listeners::Listeners;
 use super::password_check::PasswordCheck;
 use homing_core::Mono;
 use homing_net::clock;
-use homing_net::io::UnixAddress;
+use homing_net::io::{UnixAddress, read_until};
 
 /// Auth is asked again after this time: it costs a moment, and Dovecot may have been reloaded.
 const RECHECK: u64 = 10 * Mono::SECOND;
 /// How long it may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// When auth was asked for its mechanisms.
+#[derive(Default)]
 pub(super) struct Offers {
     /// Whose offers are known.
     asked: Option<UnixAddress>,
@@ -28,14 +29,7 @@ pub(super) struct Offers {
 }
 
 impl Offers {
-    pub fn new() -> Offers {
-        Offers {
-            asked: None,
-            next: Mono(0),
-        }
-    }
-
-    /// Asks auth if it is time for that, and has readers offered what it says.
+    /// Asks auth if it is time for that, and has clients offered what it says.
     pub fn look(&mut self, listeners: &Listeners) {
         let PasswordCheck::Dovecot(address) = listeners.password_check() else {
             self.asked = None;
@@ -51,12 +45,8 @@ impl Offers {
         self.asked = Some(address);
         match answer {
             Ok(passed) => {
-                let change = |known: &mut Vec<Mechanism>| {
-                    let is_news = *known != passed;
-                    known.clone_from(&passed);
-                    is_news
-                };
-                if listeners.change(|config| change(&mut config.passed)) {
+                if listeners.change(|config| replace(&mut config.passed, passed.clone()) != passed)
+                {
                     let names: Vec<&str> = passed.iter().map(|it| it.name()).collect();
                     let names = names.join(" ");
                     tracing::info!("Dovecot's auth offers: {names}");
@@ -68,27 +58,18 @@ impl Offers {
     }
 }
 
-/// # Errors
-/// Why there is no answer.
-fn ask(address: &UnixAddress) -> Result<Vec<Mechanism>, String> {
-    let said = |error: std::io::Error| error.to_string();
-    let end = clock::mono().after(clock::nanos(PATIENCE));
-    let mut socket = UnixStream::from(address.connect().map_err(said)?);
-    socket.set_nonblocking(false).map_err(said)?;
-    socket.set_read_timeout(Some(PATIENCE)).map_err(said)?;
-    socket.set_write_timeout(Some(PATIENCE)).map_err(said)?;
+fn ask(address: &UnixAddress) -> io::Result<Vec<Mechanism>> {
+    let deadline = clock::mono().after(clock::nanos(TIMEOUT));
+    let mut socket = UnixStream::from(address.connect()?);
+    socket.set_nonblocking(false)?;
+    socket.set_write_timeout(Some(TIMEOUT))?;
     let mut client = Client::new(number());
-    socket.write_all(&take(client.out())).map_err(said)?;
-    let mut buffer = [0; 4096];
-    while clock::mono() < end {
-        let count = socket.read(&mut buffer).map_err(said)?;
-        if count == 0 {
-            return Err("it has closed the connection".to_owned());
+    socket.write_all(&take(client.out()))?;
+    read_until(&socket, deadline, |bytes| {
+        if bytes.is_empty() {
+            return Err(io::Error::other("it has closed the connection"));
         }
-        client.receive(&buffer[..count])?;
-        if client.is_ready() {
-            return Ok(client.mechanisms());
-        }
-    }
-    Err("it is too slow".to_owned())
+        client.receive(bytes).map_err(io::Error::other)?;
+        Ok(client.is_ready().then(|| client.mechanisms()))
+    })
 }

@@ -1,23 +1,24 @@
-//! The service that checks the passwords of mail readers, in the form that threads need.
+//! The service that checks the passwords of clients, with what was read from its files.
 
-use std::net::SocketAddr;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
 use homing_mail::{Secret, nginx};
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection};
+use rustls::ClientConfig;
 use zeroize::Zeroizing;
 
 use super::backend_link::{BackendLink, public};
+use super::config::SetupError;
 use homing_net::io::UnixAddress;
-use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
+use homing_net::{Tls, TlsError};
+use homing_settings::mail_auth::{AuthServer, AuthServerAddress, MailAuth};
 use homing_settings::{Config, text_file};
 
 /// Longest file of headers: servers take no more.
 const MAX_HEADERS: u64 = 4096;
 
-/// See the module.
+/// Who is asked whether a password is right.
 #[derive(Clone)]
 pub enum PasswordCheck {
     /// The backend alone.
@@ -25,74 +26,39 @@ pub enum PasswordCheck {
     /// Dovecot's auth.
     Dovecot(UnixAddress),
     /// A server that speaks as those of nginx's mail module.
-    Server(Server),
-}
-
-impl std::fmt::Debug for PasswordCheck {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            PasswordCheck::Backend => f.write_str("Backend"),
-            PasswordCheck::Dovecot(address) => write!(f, "Dovecot({})", address.path().display()),
-            PasswordCheck::Server(server) => write!(f, "Server({})", server.url),
-        }
-    }
+    Server(Arc<Server>),
 }
 
 /// An auth server.
-#[derive(Clone)]
 pub struct Server {
-    /// For the log.
-    pub(super) url: String,
-    pub(super) host: String,
-    pub(super) path: String,
+    pub(super) address: AuthServer,
     /// Further headers for it.
-    pub(super) headers: Arc<Secret>,
-    pub(super) place: ServerAddress,
-    /// For TLS by the system's authorities. `None`: there is no TLS, or the settings name authorities.
+    pub(super) headers: Secret,
+    /// For TLS by the system's authorities. `None`: there is no TLS, or the configuration names authorities.
     client: Option<Arc<ClientConfig>>,
 }
 
-/// Where an auth server is.
-#[derive(Clone)]
-pub(super) enum ServerAddress {
-    Unix(UnixAddress),
-    Tcp {
-        addresses: Vec<SocketAddr>,
-        tls: bool,
-    },
-}
-
 impl PasswordCheck {
-    /// That of these settings. `link`: by which authorities certificates are right, if the settings name any.
-    ///
     /// # Errors
     /// A path is too long, the system has no authorities, or the file of headers cannot be used.
-    pub(super) fn of(settings: &Config, link: &BackendLink) -> Result<PasswordCheck, String> {
-        let address = |path: &Path| {
-            UnixAddress::new(path).ok_or_else(|| format!("{} is too long", path.display()))
-        };
-        Ok(match &settings.mail_auth {
+    pub(super) fn of(config: &Config) -> Result<PasswordCheck, SetupError> {
+        Ok(match &config.mail_auth {
             MailAuth::Backend => PasswordCheck::Backend,
-            MailAuth::Dovecot => PasswordCheck::Dovecot(address(&settings.auth_login_path)?),
+            MailAuth::Dovecot => {
+                let path = &config.auth_login_path;
+                let too_long = || SetupError::PathTooLong(path.clone());
+                PasswordCheck::Dovecot(UnixAddress::new(path).ok_or_else(too_long)?)
+            }
             MailAuth::Server(server) => {
-                let place = match &server.place {
-                    AuthServerAddress::Unix(path) => ServerAddress::Unix(address(path)?),
-                    AuthServerAddress::Tcp { addresses, tls } => ServerAddress::Tcp {
-                        addresses: addresses.clone(),
-                        tls: *tls,
-                    },
-                };
-                let needs_public =
-                    matches!(place, ServerAddress::Tcp { tls: true, .. }) && !link.verifies();
-                let client = needs_public.then(public).transpose();
-                PasswordCheck::Server(Server {
-                    url: server.url.clone(),
-                    host: server.host.clone(),
-                    path: server.path.clone(),
-                    headers: Arc::new(headers(settings.mail_auth_header_file.as_deref())?),
-                    place,
-                    client: client.map_err(|what| format!("mail_auth: {what}"))?,
-                })
+                let has_tls = matches!(server.place, AuthServerAddress::Tcp { tls: true, .. });
+                let client = (has_tls && !config.verifies_backends())
+                    .then(public)
+                    .transpose();
+                PasswordCheck::Server(Arc::new(Server {
+                    address: server.clone(),
+                    headers: headers(config.mail_auth_header_file.as_deref())?,
+                    client: client.map_err(|error| SetupError::AuthServer(error.into()))?,
+                }))
             }
         })
     }
@@ -103,27 +69,22 @@ impl PasswordCheck {
     }
 }
 
-fn headers(file: Option<&Path>) -> Result<Secret, String> {
+fn headers(file: Option<&Path>) -> Result<Secret, SetupError> {
     let Some(file) = file else {
         return Ok(Secret::default());
     };
-    let fault = |what: String| format!("mail_auth_header_file {}: {what}", file.display());
+    let fault = |what: String| SetupError::file("mail_auth_header_file", file, what);
     let text = text_file::read(file, MAX_HEADERS).map_err(|what| fault(format!("it {what}")))?;
     nginx::headers(&Zeroizing::new(text)).map_err(fault)
 }
 
 impl Server {
-    /// TLS with it, by a certificate that is right.
+    /// TLS with it at `ip`, by a verified certificate.
     ///
     /// # Errors
     /// Its name is none that a certificate can have.
-    pub(super) fn tls(&self, link: &BackendLink) -> Result<ClientConnection, String> {
-        let client = match &self.client {
-            Some(client) => Arc::clone(client),
-            None => link.client(),
-        };
-        let name = ServerName::try_from(self.host.clone())
-            .map_err(|_| format!("'{}' is no name that a certificate can have", self.host))?;
-        ClientConnection::new(client, name).map_err(|error| error.to_string())
+    pub(super) fn tls(&self, ip: IpAddr, link: &BackendLink) -> Result<Tls, TlsError> {
+        let config = self.client.clone().unwrap_or_else(|| link.client());
+        Tls::client(config, ip, Some(&self.address.host))
     }
 }

@@ -76,8 +76,7 @@ impl Secured {
     pub fn starttls(&self, backend: SocketAddr) -> StartTls {
         let config = self.config.load();
         let is_exempt = || config.mail_backends_without_tls.contains(&backend.ip());
-        let verifies = config.ssl_client_ca_file.is_some() || config.ssl_client_ca_dir.is_some();
-        let is_needed = verifies || self.has_had_tls(backend.ip());
+        let is_needed = config.verifies_backends() || self.has_had_tls(backend.ip());
         match is_needed && !is_exempt() {
             true => StartTls::Required,
             false => StartTls::IfOffered,

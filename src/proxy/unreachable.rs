@@ -81,7 +81,7 @@ fn silent_backends(
     };
     let results = inquire_all(
         suspects.iter().map(connect),
-        |to| link.socket(to),
+        |to| link.socket_from(None, to),
         PROBE_LIMIT,
     );
     let silence = |(&to, result)| match result {

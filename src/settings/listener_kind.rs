@@ -31,7 +31,7 @@ pub enum Transport {
 }
 
 /// All kinds of listeners but those for mail readers: the kind, its name, who connects, the names for it in Dovecot's
-/// director service, and the field of `shell::control` with the threads that accept from it. `None`: Dovecot's own
+/// director service, and the field of the daemon's control with the threads that accept from it. `None`: Dovecot's own
 /// director has no such listener, and Homing in its place knows it by its own name.
 ///
 /// `$make` is a macro that makes something of the table.

@@ -84,6 +84,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use homing_core::user_hash::{Template, TemplateError};
 use homing_mail::Protocol as MailProtocol;
 use homing_mail::health_check::Protocol;
 use homing_mail::sasl::Mechanism;
@@ -324,6 +325,12 @@ impl Config {
             MailProtocol::ManageSieve => self.managesieve_backend_port,
             MailProtocol::Submission => self.submission_backend_port,
         }
+    }
+
+    /// `director_username_hash`, with the variables of this process's environment.
+    pub fn username_template(&self) -> Result<Template, TemplateError> {
+        let environment = |name: &str| Some(std::env::var_os(name)?.into_encoded_bytes());
+        Template::parse(&self.director_username_hash, &environment)
     }
 
     /// The files for TLS between directors; `None`: ring connections are plain.

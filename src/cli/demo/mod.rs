@@ -20,11 +20,10 @@ use loadgen::{
 use socket2::SockRef;
 
 use homing_daemon::control::{self, Control, Handed, Reload};
-use homing_daemon::preflight::{self, Exit};
+use homing_daemon::preflight::{self, Refused};
 use homing_daemon::signals::{self, ControlSource};
 use homing_daemon::sockets::{Bound, bind};
 use homing_daemon::start::direct::start_tier;
-use homing_daemon::start::refused::Refused;
 use homing_daemon::start::{faults, ring};
 use homing_director::executor::spawn_mail;
 use homing_director::listener::{BoundListener, Gate, Service};
@@ -212,10 +211,7 @@ fn address_of(bound: &Bound) -> Result<SocketAddr, Refused> {
 }
 
 fn make(listener: &Listener) -> Result<Bound, Refused> {
-    bind(listener).map_err(|error| Refused {
-        exit: Exit::Environment,
-        sentence: error.to_string(),
-    })
+    bind(listener).map_err(Refused::environment)
 }
 
 /// For login processes.

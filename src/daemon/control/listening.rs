@@ -4,6 +4,7 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use super::{STATUS_PAUSE, Shared};
 use crate::keeper::{KeeperError, KeeperEvent};
+use crate::start::admin::gate;
 use crate::tasks::{readable, sleep};
 use homing_director::listener::{BoundListener, Gate, Service};
 use homing_relay::takeover::Carried;
@@ -18,8 +19,6 @@ pub struct Handed {
     pub fd: OwnedFd,
     /// Where it is.
     pub place: ListenAddress,
-    /// Who may connect.
-    pub gate: Gate,
 }
 
 /// Which listener it is.
@@ -79,7 +78,11 @@ impl Shared {
                 self.listen(BoundListener {
                     fd,
                     kind: it.kind,
-                    gate: it.gate,
+                    gate: gate(
+                        &self.lookups.user_table().config().load(),
+                        it.kind,
+                        &it.place,
+                    ),
                     is_fifo: it.place.is_fifo(),
                 });
             }

@@ -87,18 +87,32 @@ pub use upgrade::Succession;
 /// How often Dovecot's master is told about the number of connections, at most.
 const STATUS_PAUSE: Duration = Duration::from_secs(1);
 
-/// What the control executor looks after.
-pub struct Control {
-    /// The serving cores.
-    pub lookups: LookupService,
+/// What differs between the ways to start: by itself, in the place of another process, or by Dovecot's master.
+pub struct Origin {
     /// Signals and the end of Dovecot's master.
     pub source: ControlSource,
     /// The process that makes listeners; `None` when they were all handed over.
     pub keeper: Option<Keeper>,
     /// The listeners given to the keeper, in its order.
     pub kept: Vec<Listener>,
+    /// What came of them.
+    pub made: Vec<KeeperEvent>,
+    /// Listeners that were handed over.
+    pub handed: Vec<Handed>,
+    /// Connections that the process before this one has left with systemd.
+    pub left: Vec<Carried>,
+    /// The process that this one takes over from, with everything that it had.
+    pub before: Option<InheritedState>,
+    /// How another process takes over from this one; `None`: none may.
+    pub succession: Option<Succession>,
     /// Dovecot's master, when it started us.
     pub master: Option<StatusReporter>,
+}
+
+/// What the control executor looks after.
+pub struct Control {
+    /// The serving cores.
+    pub lookups: LookupService,
     /// The machine of the ring.
     pub driver: Driver,
     /// The sessions of Homing's own proxy.
@@ -111,14 +125,8 @@ pub struct Control {
     pub marks: Vec<MarkLine>,
     /// Where the state is kept; `None`: nowhere.
     pub state: Option<state::Setup>,
-    /// Listeners that were handed over.
-    pub handed: Vec<Handed>,
-    /// Connections that the process before this one has left with systemd.
-    pub left: Vec<Carried>,
-    /// The process that this one takes over from, with everything that it had.
-    pub before: Option<InheritedState>,
-    /// How another process takes over from this one; `None`: none may.
-    pub succession: Option<Succession>,
+    /// How the process was started.
+    pub origin: Origin,
     /// What the HTTP interface needs of the settings; a reload puts another one in its place.
     pub http: Arc<ArcSwap<http_io::Config>>,
     /// The port at which directors exchange their votes on backends.
@@ -185,8 +193,9 @@ struct Shared {
 ///
 /// # Errors
 /// The executor cannot be made.
-pub fn run(mut control: Control, made: Vec<KeeperEvent>) -> Result<(), StartError> {
-    if let Some(before) = &control.before {
+pub fn run(mut control: Control) -> Result<(), StartError> {
+    let origin = control.origin;
+    if let Some(before) = &origin.before {
         control.driver.inherit_lease(before.lease());
     }
     let handles = SharedHandles::new(&control.own)?;
@@ -236,8 +245,8 @@ pub fn run(mut control: Control, made: Vec<KeeperEvent>) -> Result<(), StartErro
         health,
         handle: handles.health,
         own: handles.own,
-        keeper: RefCell::new(control.keeper),
-        kept: control.kept,
+        keeper: RefCell::new(origin.keeper),
+        kept: origin.kept,
         stop: Cell::new(false),
         reloads: Cell::new(0),
         put_off: RefCell::default(),
@@ -246,19 +255,23 @@ pub fn run(mut control: Control, made: Vec<KeeperEvent>) -> Result<(), StartErro
         held: RefCell::default(),
         places: RefCell::default(),
     };
-    let (relays, leaving) = match control.before {
+    let (relays, leaving) = match origin.before {
         Some(before) => shared.take_over(before)?,
-        None => (control.left, None),
+        None => (origin.left, None),
     };
     shared.look_for_predecessor();
-    shared.begin_listening(shared.first_certificates(made), control.handed, &relays);
+    shared.begin_listening(
+        shared.first_certificates(origin.made),
+        origin.handed,
+        &relays,
+    );
     shared.take_up(relays);
     let inputs = ControlInputs {
-        source: control.source,
+        source: origin.source,
         reload: control.reload,
-        succession: control.succession,
+        succession: origin.succession,
     };
-    tasks.run(look_after(shared, inputs, control.master, leaving));
+    tasks.run(look_after(shared, inputs, origin.master, leaving));
     Ok(())
 }
 
@@ -402,8 +415,6 @@ async fn look_after(
     }
     if !under_master {
         begin(watch_over(Rc::clone(&shared)));
-    }
-    if !under_master {
         begin(ready::tell(Rc::clone(&shared)));
     }
     if takes_over {
@@ -485,9 +496,9 @@ impl Shared {
         mut before: InheritedState,
     ) -> Result<(Vec<Carried>, Option<LeavingProcess>), StartError> {
         before
-            .wait_for_the_word()
+            .wait_for_commit()
             .map_err(|error| StartError::NotWanted(error.to_string()))?;
-        let keeper = before.keeper.take();
+        let keeper = before.listeners.keeper.take();
         *self.keeper.borrow_mut() = keeper.map(Keeper::taken_over);
         let relays = std::mem::take(&mut before.relays);
         Ok((relays, Some(before.leaving())))

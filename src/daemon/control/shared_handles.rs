@@ -7,7 +7,6 @@ use homing_director::messages::ring::Replies;
 use homing_director::ring_history::RingHistory;
 use homing_proxy::registry::Registry;
 
-/// See the module.
 pub(super) struct SharedHandles {
     pub(super) replies: Arc<Replies>,
     pub(super) ring_history: Arc<RingHistory>,

@@ -120,44 +120,27 @@ pub struct Keeper {
 }
 
 impl Keeper {
-    /// Starts the keeper from this very program, with this process's present privileges. `readable`: the files that it
+    /// Starts `program` as the keeper, with this process's present privileges. `readable`: the files that it
     /// may be asked for. `stored`: what systemd has kept for it, see [`is_stored`].
     ///
     /// # Errors
     /// Too many listeners, or no process or descriptor to be had.
     pub fn spawn(
-        listeners: &[Listener],
-        readable: &Readable,
-        stored: &[(String, OwnedFd)],
-    ) -> Result<Self, KeeperError> {
-        let program = "/proc/self/exe".as_ref();
-        Self::start(program, listeners, readable, stored)
-    }
-
-    /// As [`Keeper::spawn`], from another program that understands `keeper`; for tests.
-    ///
-    /// # Errors
-    /// As [`Keeper::spawn`].
-    pub fn spawn_program(program: &OsStr, listeners: &[Listener]) -> Result<Self, KeeperError> {
-        Self::start(program, listeners, &Readable::default(), &[])
-    }
-
-    fn start(
         program: &OsStr,
         listeners: &[Listener],
         readable: &Readable,
         stored: &[(String, OwnedFd)],
     ) -> Result<Self, KeeperError> {
         let message = messages::encode_listeners(listeners)?;
+        let fail = |errno: Errno| KeeperError::Start(errno.into());
         let (ours, theirs) = socketpair(
             AddressFamily::Unix,
             SockType::SeqPacket,
             None,
             SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK,
         )
-        .map_err(|errno| KeeperError::Start(errno.into()))?;
+        .map_err(fail)?;
         // Before it runs: one that ended at once would be reported as a broken pipe.
-        let fail = |errno: Errno| KeeperError::Start(errno.into());
         messages::send(ours.as_fd(), message.as_bytes(), &[]).map_err(fail)?;
         for some in stored.chunks(LISTENER_LIMIT) {
             let (names, fds) = store::names(some);

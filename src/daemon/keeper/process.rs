@@ -164,11 +164,11 @@ fn serve(main: BorrowedFd<'_>, slots: &mut [Slot], watch: &mut Option<Watch>, mu
             Ok(()) | Err(Errno::EAGAIN | Errno::EINTR | Errno::ENOBUFS | Errno::ETOOMANYREFS) => {}
             Err(_) => return,
         }
-        match wait(main, watch.as_ref()) {
-            Some(Request::Files) => files.tell(main, false),
-            Some(Request::NewFiles) => files.tell(main, true),
-            Some(Request::Settings) => files.look_up(),
-            Some(Request::Nothing) => {}
+        match wait(main, watch.as_ref()).as_deref() {
+            Some(FILES) => files.tell(main, false),
+            Some(NEW_FILES) => files.tell(main, true),
+            Some(SETTINGS) => files.look_up(),
+            Some(_) => {}
             None => return,
         }
         if let Some(watch) = watch {
@@ -188,19 +188,9 @@ fn tell_all(main: BorrowedFd<'_>, slots: &mut [Slot], first: &mut bool) -> Resul
     Ok(())
 }
 
-/// What the main process says after the start.
-enum Request {
-    /// See [`FILES`].
-    Files,
-    /// See [`NEW_FILES`].
-    NewFiles,
-    /// See [`SETTINGS`].
-    Settings,
-    Nothing,
-}
-
-/// Waits for a word, a change or the slow poll; `None` when the main process is gone.
-fn wait(main: BorrowedFd<'_>, watch: Option<&Watch>) -> Option<Request> {
+/// Waits for a request, a change or the slow poll. Returns the request, which may be empty. `None`: the main process
+/// is gone.
+fn wait(main: BorrowedFd<'_>, watch: Option<&Watch>) -> Option<String> {
     let mut fds = vec![PollFd::new(main, PollFlags::POLLIN)];
     fds.extend(watch.map(|watch| PollFd::new(watch.as_fd(), PollFlags::POLLIN)));
     let _ = poll(&mut fds, PollTimeout::from(SLOW_POLL_MS));
@@ -209,17 +199,15 @@ fn wait(main: BorrowedFd<'_>, watch: Option<&Watch>) -> Option<Request> {
     if spoken {
         return match receive(main) {
             Ok((bytes, _)) if bytes.is_empty() => None,
-            Ok((bytes, _)) if bytes == FILES.as_bytes() => Some(Request::Files),
-            Ok((bytes, _)) if bytes == NEW_FILES.as_bytes() => Some(Request::NewFiles),
-            Ok((bytes, _)) if bytes == SETTINGS.as_bytes() => Some(Request::Settings),
-            Ok(_) | Err(Errno::EAGAIN | Errno::EINTR) => Some(Request::Nothing),
+            Ok((bytes, _)) => Some(String::from_utf8_lossy(&bytes).into_owned()),
+            Err(Errno::EAGAIN | Errno::EINTR) => Some(String::new()),
             Err(_) => None,
         };
     }
     if changed {
         std::thread::sleep(SETTLE);
     }
-    Some(Request::Nothing)
+    Some(String::new())
 }
 
 /// Removes all that was made, but for what systemd keeps. Other sockets are closed at once, so that login processes are

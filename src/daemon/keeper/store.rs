@@ -9,7 +9,7 @@ use std::path::Path;
 
 use nix::sys::socket::{Shutdown, UnixAddr, getsockname, shutdown};
 
-use crate::sockets::{Bound, FileId, path_of};
+use crate::sockets::{Bound, FileId};
 use crate::systemd;
 use homing_settings::ListenAddress;
 
@@ -38,7 +38,7 @@ fn file_of(name: &str) -> Option<FileId> {
 
 /// Takes the socket of `place` out of `stored`, if the path still leads to it.
 pub(super) fn take(stored: &mut Vec<Stored>, place: &ListenAddress) -> Option<OwnedFd> {
-    let path = path_of(place)?;
+    let path = place.path()?;
     let is_it = |(name, fd): &Stored| {
         systemd::is_at(fd, place) && file_of(name).is_some_and(|file| file.is_at(path))
     };

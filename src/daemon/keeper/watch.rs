@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 
-use crate::sockets::path_of;
 use homing_settings::ListenAddress;
 
 /// Directories of a listener that are watched, from its own upwards: that of the socket, which
@@ -28,7 +27,7 @@ impl Watch {
     /// kernel knows a directory by its inode and changes the watch that it has.
     pub(super) fn cover<'a>(&mut self, places: impl Iterator<Item = &'a ListenAddress>) {
         let mut directories: BTreeSet<PathBuf> = BTreeSet::new();
-        for path in places.filter_map(path_of) {
+        for path in places.filter_map(ListenAddress::path) {
             let above = path.ancestors().skip(1).take(LEVELS);
             // The root is never wiped, and everything else on the machine happens below it.
             let above = above.filter(|path| *path != Path::new("/") && *path != Path::new(""));

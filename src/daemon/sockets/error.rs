@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
+use crate::preflight::Refused;
 use homing_net::io::PATH_LIMIT;
 
 /// What to do about a [`BindError`].
@@ -22,6 +23,15 @@ pub enum BindClass {
 }
 
 impl BindClass {
+    /// How a start ends for such an error. `None`: it goes on, since the listener may appear when Dovecot starts.
+    pub(crate) fn refusal(self, sentence: &str) -> Option<Refused> {
+        match self {
+            Self::Waiting => None,
+            Self::Config => Some(Refused::config(sentence)),
+            Self::InUse | Self::Environment => Some(Refused::environment(sentence)),
+        }
+    }
+
     /// One word, for messages between processes.
     pub fn word(self) -> &'static str {
         match self {

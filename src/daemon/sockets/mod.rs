@@ -64,7 +64,7 @@ impl Bound {
 
     /// Whether the path still leads to what we made. TCP: always.
     pub fn in_place(&self) -> bool {
-        match (&self.node, path_of(&self.place)) {
+        match (&self.node, self.place.path()) {
             (Some(node), Some(path)) => node.file().is_at(path),
             _ => true,
         }
@@ -72,7 +72,7 @@ impl Bound {
 
     /// Removes the file if we made it and it is still ours. For a FIFO keep `self` for [`FIFO_GRACE`] afterwards.
     pub fn unlink(&self) {
-        if let (Some(node), Some(path)) = (&self.node, path_of(&self.place))
+        if let (Some(node), Some(path)) = (&self.node, self.place.path())
             && node.file().is_at(path)
         {
             // It can only fail because somebody was faster or took our right to: nothing to do.
@@ -92,14 +92,6 @@ impl Bound {
 impl AsFd for Bound {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.fd.as_fd()
-    }
-}
-
-/// The path of a unix socket or FIFO.
-pub fn path_of(place: &ListenAddress) -> Option<&Path> {
-    match place {
-        ListenAddress::Unix(path) | ListenAddress::Fifo(path) => Some(path),
-        ListenAddress::Tcp(_) => None,
     }
 }
 
@@ -154,7 +146,7 @@ fn bind_now(listener: &Listener) -> Result<Bound, BindError> {
 /// # Errors
 /// As [`bind`].
 pub fn take_over(listener: &Listener, fd: OwnedFd) -> Result<Bound, BindError> {
-    let node = match path_of(&listener.place) {
+    let node = match listener.place.path() {
         Some(path) => {
             let fail = |source| BindError::file("listen on", path, &source);
             let node = Node::open(path).map_err(fail)?;
@@ -317,15 +309,18 @@ fn unix_address(path: &Path) -> Result<SockAddr, BindError> {
     SockAddr::unix(path).map_err(|source| BindError::file("listen on", path, &source))
 }
 
+/// `None`: there is a file of the right type.
+fn probe_type(path: &Path, is_right: fn(&fs::FileType) -> bool) -> io::Result<Option<Occupant>> {
+    match fs::symlink_metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Some(Occupant::Nothing)),
+        meta => Ok((!is_right(&meta?.file_type())).then_some(Occupant::Other)),
+    }
+}
+
 /// Asks a socket by connecting to it. What cannot be asked counts as in use.
 fn probe_socket(path: &Path) -> io::Result<Occupant> {
-    let meta = match fs::symlink_metadata(path) {
-        Ok(meta) => meta,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Occupant::Nothing),
-        Err(error) => return Err(error),
-    };
-    if !meta.file_type().is_socket() {
-        return Ok(Occupant::Other);
+    if let Some(occupant) = probe_type(path, fs::FileType::is_socket)? {
+        return Ok(occupant);
     }
     let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
     match socket.connect(&SockAddr::unix(path)?) {
@@ -340,13 +335,8 @@ fn probe_socket(path: &Path) -> io::Result<Occupant> {
 
 /// Asks a FIFO by opening it for writing without waiting, which fails when nobody reads it.
 fn probe_fifo(path: &Path) -> io::Result<Occupant> {
-    let meta = match fs::symlink_metadata(path) {
-        Ok(meta) => meta,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Occupant::Nothing),
-        Err(error) => return Err(error),
-    };
-    if !meta.file_type().is_fifo() {
-        return Ok(Occupant::Other);
+    if let Some(occupant) = probe_type(path, fs::FileType::is_fifo)? {
+        return Ok(occupant);
     }
     let flags = OFlag::O_WRONLY | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC | OFlag::O_NOFOLLOW;
     match open(path, flags, Mode::empty()) {

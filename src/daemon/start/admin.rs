@@ -1,23 +1,20 @@
 //! Who may connect to admin and HTTP listeners that were handed over.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr};
 
 use ipnet::IpNet;
 
 use homing_director::listener::Gate;
-use homing_settings::{Config, ListenAddress, ListenerKind};
+use homing_settings::{Clients, Config, ListenAddress, ListenerKind};
 
 /// The gate of a listener at this place. Dovecot's master knows no list of networks: it is that of the
 /// listener in the settings that has the same type and address, or only this machine.
-pub(super) fn gate(settings: &Config, kind: ListenerKind, place: &ListenAddress) -> Gate {
-    let ListenAddress::Tcp(address) = place else {
+pub(crate) fn gate(settings: &Config, kind: ListenerKind, place: &ListenAddress) -> Gate {
+    let (Clients::Operators, Some(address)) = (kind.clients(), place.tcp()) else {
         return Gate::default();
     };
-    let own = settings
-        .listeners
-        .iter()
-        .find(|listener| listener.kind == kind && is_at(&listener.place, *address));
-    if let Some(listener) = own {
+    let mut own = settings.listeners.iter();
+    if let Some(listener) = own.find(|it| it.kind == kind && it.place == *place) {
         return Gate(listener.allow.clone());
     }
     let kind = kind.name();
@@ -25,18 +22,8 @@ pub(super) fn gate(settings: &Config, kind: ListenerKind, place: &ListenAddress)
         "{kind} listener {address}: only this machine may connect. A [[listener]] with type = \
          \"{kind}\", this address and allow, the list of networks, says otherwise"
     );
-    Gate(this_machine())
-}
-
-fn is_at(place: &ListenAddress, address: SocketAddr) -> bool {
-    matches!(place, ListenAddress::Tcp(own) if *own == address)
-}
-
-fn this_machine() -> Vec<IpNet> {
-    let v4: [IpAddr; 1] = [[127, 0, 0, 0].into()];
-    let v4 = v4.map(|ip| IpNet::new_assert(ip, 8));
-    let v6 = IpNet::from(IpAddr::from([0, 0, 0, 0, 0, 0, 0, 1u16]));
-    v4.into_iter().chain([v6]).collect()
+    let v4 = IpNet::new_assert([127, 0, 0, 0].into(), 8);
+    Gate(vec![v4, IpAddr::from(Ipv6Addr::LOCALHOST).into()])
 }
 
 #[cfg(test)]
@@ -46,7 +33,7 @@ mod tests {
 
     #[test]
     fn a_list_of_networks_goes_with_its_address() {
-        let address = |port| ListenAddress::Tcp(SocketAddr::from(([10, 0, 0, 1], port)));
+        let address = |port| ListenAddress::Tcp(([10, 0, 0, 1], port).into());
         let listener = Listener {
             allow: vec!["10.0.0.0/8".parse().unwrap()],
             ..Listener::new(ListenerKind::Admin, address(1), 0)

@@ -2,10 +2,9 @@
 
 use std::os::fd::OwnedFd;
 
-use super::direct::OpenListener;
-use super::refused::Refused;
+use crate::control::Handed;
 use crate::keeper::{self, KeeperEvent};
-use crate::sockets::BindClass;
+use crate::preflight::Refused;
 use crate::systemd;
 use crate::takeover::restart;
 use homing_settings::{self as settings, Config};
@@ -13,7 +12,7 @@ use homing_settings::{self as settings, Config};
 /// What there is to listen on.
 pub(super) struct Adopted {
     /// Listeners of socket units.
-    pub(super) handed: Vec<OpenListener>,
+    pub(super) handed: Vec<Handed>,
     /// All others.
     pub(super) made_by_keeper: Vec<settings::Listener>,
     /// Sockets that a keeper has made before.
@@ -47,8 +46,8 @@ pub(super) fn sort_out(
                  of: make the settings and the socket unit agree"
             )));
         };
-        let listener = kept.remove(at);
-        handed.push((listener.kind, fd, listener.place));
+        let settings::Listener { kind, place, .. } = kept.remove(at);
+        handed.push(Handed { kind, fd, place });
     }
     Ok(Adopted {
         handed,
@@ -58,19 +57,10 @@ pub(super) fn sort_out(
     })
 }
 
-/// A listener that may appear when Dovecot starts is waited for; any other problem ends the start.
+/// Fails if the event is a problem that ends the start.
 pub(super) fn refuse_problem(event: &KeeperEvent) -> Result<(), Refused> {
     match event {
-        KeeperEvent::Problem {
-            class: BindClass::Waiting,
-            ..
-        } => Ok(()),
-        KeeperEvent::Problem {
-            class: BindClass::Config,
-            text,
-            ..
-        } => Err(Refused::config(text.clone())),
-        KeeperEvent::Problem { text, .. } => Err(Refused::environment(text.clone())),
-        KeeperEvent::Made { .. } | KeeperEvent::Files(_) | KeeperEvent::FirstRoundDone => Ok(()),
+        KeeperEvent::Problem { class, text, .. } => class.refusal(text).map_or(Ok(()), Err),
+        _ => Ok(()),
     }
 }

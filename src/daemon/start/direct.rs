@@ -7,31 +7,24 @@ use arc_swap::ArcSwap;
 
 use super::faults::{self, Subject};
 use super::log::Level;
-use super::refused::Refused;
 use super::state::SavedState;
-use super::{RunOptions, admin, http, ring};
-use crate::control::{self, Control, Handed, Read, ReadAgain, Reload, Reloaded, Succession};
-use crate::dovecot_master::StatusReporter;
-use crate::keeper::{Keeper, KeeperEvent};
-use crate::preflight;
+use super::{RunOptions, http, ring};
+use crate::control::{self, Control, Origin, Read, ReadAgain, Reload, Reloaded};
+use crate::preflight::{self, Refused};
 use crate::signals::{self, ControlSource};
-use crate::takeover::take::InheritedState;
 use homing_director::director_tls::Certificates;
-use homing_director::listener::Gate;
 use homing_director::lookup_service::{LookupService, check_auth_paths};
 use homing_director::privileges;
-use homing_director::privileges::PrivilegeError;
 use homing_director::ring_io::Driver;
 use homing_director::sessions;
 use homing_net::random;
 use homing_operator::http_io;
 use homing_proxy::config::{ProxyFiles, ServiceBuilder};
 use homing_proxy::registry::Registry;
-use homing_relay::takeover::Carried;
 use homing_settings::network::SystemNetwork;
 use homing_settings::table;
 use homing_settings::{
-    self as settings, Clients, Config, ListenAddress, ListenerKind, Problem, SharedConfig, Sockets,
+    self as settings, Clients, Config, ListenAddress, ListenerKind, SharedConfig, Sockets,
 };
 
 /// The command line wins.
@@ -41,10 +34,10 @@ pub(super) fn override_cores(settings: &mut Config, cores: Option<u16>) {
     }
 }
 
-pub(super) fn warn(warnings: &[Problem]) {
-    warnings
-        .iter()
-        .for_each(|warning| tracing::warn!("{warning}"));
+pub(super) fn warn(warnings: impl IntoIterator<Item: std::fmt::Display>) {
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
 }
 
 /// What must be right before anything is made. `to_make`: listeners that are not there yet. `begins`: no other process is
@@ -55,7 +48,7 @@ pub(super) fn prepare(
     to_make: &[settings::Listener],
     begins: bool,
 ) -> Result<(), Refused> {
-    let who = faults::account(settings).map_err(|error| Refused::config(error.to_string()))?;
+    let who = faults::account(settings).map_err(Refused::config)?;
     faults::report(&Subject {
         file: &args.file,
         settings,
@@ -63,41 +56,25 @@ pub(super) fn prepare(
         who: who.as_ref(),
         begins,
     })?;
-    let report = preflight::check(settings)?;
-    report
-        .warnings
-        .iter()
-        .for_each(|warning| tracing::warn!("{warning}"));
+    prepare_process(settings, None)
+}
+
+/// Checks the machine, and blocks signals. `earlier`: warnings that count only if the start goes on.
+pub(super) fn prepare_process(
+    settings: &Config,
+    earlier: impl IntoIterator<Item = String>,
+) -> Result<(), Refused> {
+    warn(earlier.into_iter().chain(preflight::check(settings)?));
     signals::block()
         .map_err(|error| Refused::environment(format!("signals cannot be blocked: {error}")))
 }
 
-/// In what ways of being started differ.
-pub(super) struct Origin {
-    pub(super) source: ControlSource,
-    pub(super) keeper: Option<Keeper>,
-    /// What the keeper was given to make, and what came of it.
-    pub(super) kept: Vec<settings::Listener>,
-    pub(super) made: Vec<KeeperEvent>,
-    /// Connections of the process before this one.
-    pub(super) left: Vec<Carried>,
-    /// The director that is taken over.
-    pub(super) before: Option<InheritedState>,
-    pub(super) succession: Option<Succession>,
-    pub(super) master: Option<StatusReporter>,
-    pub(super) read: ReadAgain,
-    pub(super) level: Level,
-}
-
-/// A listener that another program has opened: what it speaks, its socket or FIFO, and its address.
-pub(super) type OpenListener = (ListenerKind, OwnedFd, ListenAddress);
-
 /// Directs until told to stop. The process is by now whom it will be.
 pub(super) fn direct(
     settings: Config,
-    listeners: impl Iterator<Item = OpenListener>,
     origin: Origin,
     kept: SavedState,
+    (read, level): (ReadAgain, Level),
     adjust: impl Fn(&mut Config) + 'static,
 ) -> Result<(), Refused> {
     // The change of user has reset this to what `fs.suid_dumpable` says.
@@ -115,24 +92,28 @@ pub(super) fn direct(
         gone: &kept.gone,
         drains: &kept.drains,
     };
-    let handed: Vec<Handed> = listeners.map(|it| handed(it, &settings)).collect();
-    let kinds = origin.kept.iter().map(|it| it.kind);
-    let mut kinds = kinds.chain(handed.iter().map(|it| it.kind));
-    let serves_dovecot = kinds.any(|it| it.clients() == Clients::Dovecot);
+    let handed = origin.handed.iter().map(|it| (it.kind, &it.place));
+    let mut all = origin
+        .kept
+        .iter()
+        .map(|it| (it.kind, &it.place))
+        .chain(handed.clone());
+    let serves_dovecot = all.any(|(kind, _)| kind.clients() == Clients::Dovecot);
     let (lookups, driver, certificates) = start_tier(&shared, serves_dovecot, before, &own)?;
     let http = Arc::new(ArcSwap::from_pointee(http::config(&settings)?));
-    let health_port = match origin.master {
+    // Other directors listen for votes on the same port.
+    let port =
+        |(kind, place): (_, &ListenAddress)| place.tcp().filter(|_| kind == ListenerKind::Health);
+    let health = match origin.master {
         // The file has no listeners there.
-        Some(_) => handed
-            .iter()
-            .rev()
-            .find_map(|it| health_port(it.kind, &it.place)),
+        Some(_) => handed.rev().find_map(port),
         None => settings
             .listeners
             .iter()
-            .find_map(|it| health_port(it.kind, &it.place)),
+            .find_map(|it| port((it.kind, &it.place))),
     };
     let control = Control {
+        origin,
         lookups,
         driver,
         own,
@@ -140,46 +121,17 @@ pub(super) fn direct(
         saved: kept.saved,
         marks: kept.marks,
         state: kept.setup,
-        handed,
-        left: origin.left,
-        before: origin.before,
-        succession: origin.succession,
         http: Arc::clone(&http),
-        health_port,
+        health_port: health.map(|address| address.port()),
         certificates,
         mail: ServiceBuilder::of(&shared).map_err(Refused::config)?,
         names: ring::names(&settings),
-        source: origin.source,
-        keeper: origin.keeper,
-        kept: origin.kept,
-        master: origin.master,
         reload: Reload {
-            read: origin.read,
-            apply: Box::new(apply(origin.level, http, adjust)),
+            read,
+            apply: Box::new(apply(level, http, adjust)),
         },
     };
-    control::run(control, origin.made).map_err(|error| Refused::environment(error.to_string()))
-}
-
-fn handed((kind, fd, place): OpenListener, settings: &Config) -> Handed {
-    let gate = match kind.clients() {
-        Clients::Operators => admin::gate(settings, kind, &place),
-        _ => Gate::default(),
-    };
-    Handed {
-        kind,
-        fd,
-        place,
-        gate,
-    }
-}
-
-/// Where other directors listen for votes, too.
-fn health_port(kind: ListenerKind, place: &ListenAddress) -> Option<u16> {
-    match place {
-        ListenAddress::Tcp(address) if kind == ListenerKind::Health => Some(address.port()),
-        _ => None,
-    }
+    control::run(control).map_err(Refused::environment)
 }
 
 /// What there is to say where nobody else is to run.
@@ -187,13 +139,16 @@ pub const AS_ROOT: &str = "running as root: set user to Dovecot's default_intern
                                   auth's sockets";
 
 pub(super) fn drop_privileges(settings: &Config) -> Result<(), Refused> {
-    let refused = |error: PrivilegeError| Refused::config(error.to_string());
-    if privileges::is_root() && faults::account(settings).map_err(refused)?.is_none() {
+    if privileges::is_root()
+        && faults::account(settings)
+            .map_err(Refused::config)?
+            .is_none()
+    {
         tracing::warn!("{AS_ROOT}");
         return Ok(());
     }
     match &settings.user {
-        Some(user) => privileges::drop(user, settings.group.as_deref()).map_err(refused),
+        Some(user) => privileges::drop(user, settings.group.as_deref()).map_err(Refused::config),
         None => Ok(()),
     }
 }
@@ -201,13 +156,6 @@ pub(super) fn drop_privileges(settings: &Config) -> Result<(), Refused> {
 pub(super) fn control_source(death_watch: Option<OwnedFd>) -> Result<ControlSource, Refused> {
     ControlSource::new(death_watch)
         .map_err(|error| Refused::environment(format!("signals cannot be watched: {error}")))
-}
-
-fn ring_certificates(
-    settings: &Config,
-) -> Result<(Option<Arc<Certificates>>, Vec<String>), Refused> {
-    ring::certificates(settings, settings.director_self)
-        .map_err(|error| Refused::config(error.to_string()))
 }
 
 /// The director's state from the settings, and the cores that serve it.
@@ -223,10 +171,8 @@ pub fn start_tier(
     let settings = &config.current();
     let ring = ring::build(settings, before)?;
     // Read as whom a reload will read them.
-    let (certificates, warnings) = ring_certificates(settings)?;
-    warnings
-        .iter()
-        .for_each(|warning| tracing::warn!("{warning}"));
+    let (certificates, warnings) = ring::certificates(settings)?;
+    warn(warnings);
     preflight::choose_driver(settings.io_driver).map_err(Refused::environment)?;
     let lookups = LookupService::start(
         config,
@@ -234,7 +180,7 @@ pub fn start_tier(
         serves_dovecot,
         random::seed(),
     )
-    .map_err(|error| Refused::environment(error.to_string()))?;
+    .map_err(Refused::environment)?;
     let driver = Driver::new(
         ring,
         Arc::clone(lookups.user_table()),
@@ -273,8 +219,9 @@ fn apply(
         adjust(&mut new);
         let changes = settings::diff(current, &new);
         let new = new.in_place_of(current);
-        let certificates = certificates_again(&new)?;
-        let served = http_again(&new)?;
+        let (certificates, warnings) = usable(ring::certificates(&new), "the certificates")?;
+        warn(warnings);
+        let served = usable(http::config(&new), "the files of http_*")?;
         let proxy_files = ProxyFiles::read(&new)
             .inspect_err(|error| tracing::error!("{error}; nothing was changed"))
             .ok()?;
@@ -301,29 +248,11 @@ fn apply(
     }
 }
 
-/// At a reload; `None`: they cannot be used, which was logged.
-fn certificates_again(new: &Config) -> Option<Option<Arc<Certificates>>> {
-    match ring_certificates(new) {
-        Ok((certificates, warnings)) => {
-            warnings
-                .iter()
-                .for_each(|warning| tracing::warn!("{warning}"));
-            Some(certificates)
-        }
-        Err(refused) => {
-            tracing::error!("{}", refused.sentence);
-            tracing::error!("reload: the certificates cannot be used, nothing was changed");
-            None
-        }
-    }
-}
-
-/// Tokens and certificates of HTTP at a reload; `None`: they cannot be used, which was logged.
-fn http_again(new: &Config) -> Option<http_io::Config> {
-    http_io::Config::load(new)
-        .inspect_err(|error| {
-            tracing::error!("{error}");
-            tracing::error!("reload: the files of http_* cannot be used, nothing was changed");
-        })
-        .ok()
+/// What a reload has read from `files`. `None`: they cannot be used, which is logged.
+fn usable<T>(read: Result<T, Refused>, files: &str) -> Option<T> {
+    let log = |refused: &Refused| {
+        tracing::error!("{refused}");
+        tracing::error!("reload: {files} cannot be used, nothing was changed");
+    };
+    read.inspect_err(log).ok()
 }

@@ -7,11 +7,9 @@ use std::path::Path;
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::{AccessFlags, faccessat};
 
-use super::refused::Refused;
 use super::{http, ring};
-use crate::preflight;
-use crate::preflight::Exit;
-use crate::sockets::{BindClass, bind_obstacle};
+use crate::preflight::{self, Exit, Refused};
+use crate::sockets::bind_obstacle;
 use homing_director::health::target::Target;
 use homing_director::privileges::{self, Account, PrivilegeError};
 use homing_director::state;
@@ -84,7 +82,7 @@ fn certificates(settings: &Config) -> Vec<Fault> {
         let sentence = format!("ssl_server_cert_file: {}", it.sentence);
         match it.found && !set.is_empty() {
             true => Fault::bearable(sentence),
-            false => Fault::ending(Exit::Config, sentence),
+            false => Fault::ending(Refused::config(sentence)),
         }
     };
     let ended = set.ended(clock::wall()).into_iter();
@@ -97,7 +95,7 @@ pub fn find(subject: &Subject<'_>) -> Vec<Fault> {
     let mut faults = Vec::new();
     if subject.to_make.is_some() && subject.settings.listeners.is_empty() {
         let what = "the settings have no [[listener]]: nobody could reach the director";
-        faults.push(Fault::ending(Exit::Config, what));
+        faults.push(Fault::ending(Refused::config(what)));
     }
     faults.extend(subject.to_make.unwrap_or_default().iter().filter_map(place));
     let mut listeners = subject.settings.listeners.iter();
@@ -107,18 +105,15 @@ pub fn find(subject: &Subject<'_>) -> Vec<Fault> {
     {
         let what = "mail readers are never served as root: set user to Dovecot's default_internal_user, who may \
                     use auth's sockets";
-        faults.push(Fault::ending(Exit::Config, what));
+        faults.push(Fault::ending(Refused::config(what)));
     }
     // The keeper stays whom this process is.
     if subject.begins && (privileges::is_root() || other_user(subject.settings).is_none()) {
         faults.extend(certificates(subject.settings));
     }
-    if let Err(refused) = ring::build(subject.settings, ring::SavedRing::default()) {
-        faults.push(Fault::ending(refused.exit, refused.sentence));
-    }
-    if let Err(failure) = preflight::reachable(subject.settings.client_limit) {
-        faults.push(Fault::ending(failure.exit, failure.sentence));
-    }
+    let ring = ring::build(subject.settings, ring::SavedRing::default()).err();
+    let descriptors = preflight::reachable(subject.settings.client_limit).err();
+    faults.extend(ring.into_iter().chain(descriptors).map(Fault::ending));
     let as_user = || files(subject);
     let found = match subject.who {
         None => Ok(as_user()),
@@ -126,7 +121,7 @@ pub fn find(subject: &Subject<'_>) -> Vec<Fault> {
     };
     match found {
         Ok(found) => faults.extend(found),
-        Err(error) => faults.push(Fault::ending(Exit::Config, error.to_string())),
+        Err(error) => faults.push(Fault::ending(Refused::config(error))),
     }
     faults.sort_by_key(|fault| fault.ends.is_none());
     faults
@@ -147,11 +142,9 @@ pub fn report(subject: &Subject<'_>) -> Result<(), Refused> {
 }
 
 impl Fault {
-    fn ending(exit: Exit, sentence: impl Into<String>) -> Fault {
-        Fault {
-            sentence: sentence.into(),
-            ends: Some(exit),
-        }
+    fn ending(Refused { exit, sentence }: Refused) -> Fault {
+        let ends = Some(exit);
+        Fault { sentence, ends }
     }
 
     fn bearable(sentence: String) -> Fault {
@@ -164,19 +157,12 @@ impl Fault {
 
 fn place(listener: &Listener) -> Option<Fault> {
     let error = bind_obstacle(listener)?;
-    let exit = match error.class {
-        // What appears when Dovecot starts is waited for.
-        BindClass::Waiting => return None,
-        BindClass::Config => Exit::Config,
-        BindClass::InUse | BindClass::Environment => Exit::Environment,
-    };
-    Some(Fault::ending(exit, error.sentence))
+    error.class.refusal(&error.sentence).map(Fault::ending)
 }
 
 /// What the user who runs must be able to use.
 fn files(subject: &Subject<'_>) -> Vec<Fault> {
     let settings = subject.settings;
-    let mut faults = Vec::new();
     // Anyone who looks into it is often root, who can read everything.
     let by_whom = |mut sentence: String| {
         let user = settings.user.as_ref();
@@ -187,19 +173,22 @@ fn files(subject: &Subject<'_>) -> Vec<Fault> {
         }
         sentence
     };
-    if let Err(error) = ring::certificates(settings, settings.director_self) {
-        faults.push(Fault::ending(Exit::Config, by_whom(error.to_string())));
-    }
-    if let Err(refused) = http::config(settings) {
-        faults.push(Fault::ending(refused.exit, by_whom(refused.sentence)));
-    }
-    if let Err(sentence) = proxy::config::names(settings) {
-        faults.push(Fault::ending(Exit::Config, by_whom(sentence)));
-    }
-    let link = proxy::config::link(settings).map(drop);
-    if let Err(sentence) = link.and_then(|()| proxy::config::check_auth(settings)) {
-        faults.push(Fault::ending(Exit::Config, by_whom(sentence)));
-    }
+    let errors = [
+        ring::certificates(settings).err().map(|it| it.sentence),
+        http::config(settings).err().map(|it| it.sentence),
+        proxy::config::names(settings)
+            .err()
+            .map(|it| it.to_string()),
+        proxy::config::check_auth(settings)
+            .err()
+            .map(|it| it.to_string()),
+    ];
+    let refusals = errors
+        .into_iter()
+        .flatten()
+        .map(by_whom)
+        .map(Refused::config);
+    let mut faults: Vec<Fault> = refusals.map(Fault::ending).collect();
     if subject.who.is_none() && other_user(settings).is_some() {
         // Of somebody else nothing more is known.
         return faults;

@@ -1,14 +1,13 @@
 //! The HTTP interface from the settings.
 
-use super::refused::Refused;
 use crate::dovecot_master::Inherited;
+use crate::preflight::Refused;
 use homing_operator::http_io::Config;
-use homing_settings::ListenAddress;
 use homing_settings::ListenerKind;
 
 /// Tokens and certificates.
 pub fn config(settings: &homing_settings::Config) -> Result<Config, Refused> {
-    Config::load(settings).map_err(|error| Refused::config(error.to_string()))
+    Config::load(settings).map_err(Refused::config)
 }
 
 /// Dovecot's master may hand over sockets that the settings do not know; they need no less.
@@ -17,12 +16,9 @@ pub fn check_handed(
     listeners: &[Inherited],
 ) -> Result<(), Refused> {
     for listener in listeners {
-        let ListenAddress::Tcp(address) = listener.place else {
+        let (ListenerKind::Http, Some(address)) = (listener.kind, listener.place.tcp()) else {
             continue;
         };
-        if listener.kind != ListenerKind::Http {
-            continue;
-        }
         let name = &listener.name;
         if settings.http_tokens.is_none() {
             return Err(Refused::config(format!(

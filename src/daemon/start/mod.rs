@@ -8,15 +8,14 @@
 //! | `adopted` | descriptors that systemd hands over |
 //! | `state` | the state on disk |
 //! | [`log`] | where the log goes |
-//! | [`faults`], [`refused`] | what is wrong beyond the text of the configuration; why the daemon does not start |
+//! | [`faults`] | what is wrong beyond the text of the configuration |
 
-mod admin;
+pub(crate) mod admin;
 mod adopted;
 pub mod direct;
 pub mod faults;
 pub mod http;
 pub mod log;
-pub mod refused;
 pub mod ring;
 pub mod run;
 mod state;

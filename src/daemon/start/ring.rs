@@ -3,14 +3,13 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use super::refused::Refused;
+use crate::preflight::Refused;
 use homing_core::host_names::HostNames;
 use homing_core::ring::{Now, Ring};
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::state::SavedBackend;
-use homing_core::user_hash::Template;
 use homing_core::{Mono, Wall};
-use homing_director::director_tls::{Certificates, Unusable};
+use homing_director::director_tls::Certificates;
 use homing_director::ring_io::limits;
 use homing_net::clock;
 use homing_net::random;
@@ -79,11 +78,8 @@ fn id(address: SocketAddr) -> DirectorId {
 }
 
 fn director(settings: &homing_settings::Config) -> Result<SnapshotBuilder, Refused> {
-    let environment = |name: &str| {
-        use std::os::unix::ffi::OsStringExt;
-        std::env::var_os(name).map(OsStringExt::into_vec)
-    };
-    let template = Template::parse(&settings.director_username_hash, &environment)
+    let template = settings
+        .username_template()
         .map_err(|error| Refused::config(format!("director_username_hash: {error}")))?;
     let config = Config {
         expire_secs: settings.director_user_expire,
@@ -114,12 +110,11 @@ pub fn names(settings: &homing_settings::Config) -> HostNames {
 /// The certificates of these settings, if there are any, and what an operator should know of them.
 pub fn certificates(
     settings: &homing_settings::Config,
-    me: Option<SocketAddr>,
-) -> Result<(Option<Arc<Certificates>>, Vec<String>), Unusable> {
+) -> Result<(Option<Arc<Certificates>>, Vec<String>), Refused> {
     let Some(files) = &settings.ring_tls() else {
         return Ok((None, Vec::new()));
     };
-    let own = me.map(|me| me.ip());
-    let loaded = Certificates::load(files, own, clock::real())?;
+    let own = settings.director_self.map(|me| me.ip());
+    let loaded = Certificates::load(files, own, clock::real()).map_err(Refused::config)?;
     Ok((Some(loaded.certificates), loaded.warnings))
 }

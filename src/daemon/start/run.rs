@@ -1,24 +1,23 @@
 //! `homing run` and `homing dovecot-service`: from the settings to a running director. Nothing
 //! listens before everything is known to be right.
 
-use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::process::ExitCode;
 
 use super::adopted::{self, Adopted};
 use super::direct::{
-    Origin, control_source, direct, drop_privileges, override_cores, prepare, read_again, warn,
+    control_source, direct, drop_privileges, override_cores, prepare, prepare_process, read_again,
+    warn,
 };
 use super::faults::{self, Subject};
 use super::log::{self, Level};
-use super::refused::Refused;
 use super::takeover::{succession, take_over};
 use super::{RunOptions, http, refuse, state};
+use crate::control::{Handed, Origin};
 use crate::dovecot_log;
-use crate::dovecot_master::DovecotService;
+use crate::dovecot_master::{DovecotService, Inherited};
 use crate::keeper::{Keeper, Readable};
-use crate::preflight::{self, Exit};
-use crate::signals::{self};
+use crate::preflight::{self, Exit, Refused};
 use crate::systemd;
 use crate::takeover::give::OPTION;
 use crate::takeover::restart;
@@ -26,9 +25,7 @@ use crate::takeover::take::OldProcess;
 use homing_director::privileges;
 use homing_director::sessions;
 use homing_settings::network::SystemNetwork;
-use homing_settings::{
-    self as settings, Config, ListenAddress, ListenerKind, Loaded, Problem, Sockets,
-};
+use homing_settings::{self as settings, Config, ListenerKind, Loaded, Problem, Sockets};
 
 /// Runs as a process of its own.
 pub fn run(args: &RunOptions) -> ExitCode {
@@ -87,17 +84,13 @@ pub fn dovecot_service(args: &RunOptions) -> ExitCode {
             );
             return ExitCode::from(super::USAGE);
         }
-        Err(error) => return fail(Refused::environment(error.to_string())),
+        Err(error) => return fail(Refused::environment(error)),
     };
     let rings = service
         .listeners
         .iter()
-        .filter_map(|listener| match listener.place {
-            ListenAddress::Tcp(address) if listener.kind == ListenerKind::Ring => Some(address),
-            _ => None,
-        });
-    let rings: Vec<SocketAddr> = rings.collect();
-    let sockets = Sockets::HandedOver(rings);
+        .filter(|it| it.kind == ListenerKind::Ring);
+    let sockets = Sockets::HandedOver(rings.filter_map(|it| it.place.tcp()).collect());
     let mut loaded = match load(args, &sockets) {
         Ok(loaded) => loaded,
         Err(problems) => {
@@ -158,12 +151,15 @@ fn start(
         settings: std::path::absolute(&args.file).ok(),
         certificate: settings.server_certificates(),
     };
-    let keeper = Keeper::spawn(&made_by_keeper, &readable, &stored);
-    let keeper = keeper.map_err(|error| Refused::environment(error.to_string()))?;
+    let keeper = Keeper::spawn(
+        "/proc/self/exe".as_ref(),
+        &made_by_keeper,
+        &readable,
+        &stored,
+    );
+    let keeper = keeper.map_err(Refused::environment)?;
     drop(stored);
-    let made = keeper
-        .first_round()
-        .map_err(|error| Refused::environment(error.to_string()))?;
+    let made = keeper.first_round().map_err(Refused::environment)?;
     made.iter().try_for_each(adopted::refuse_problem)?;
     drop_privileges(&settings)?;
     let cores = args.cores;
@@ -177,15 +173,14 @@ fn start(
         before: None,
         succession: Some(succession(&settings)?),
         master: None,
-        read: read_again(args, Sockets::FromSettings),
-        level,
+        handed,
     };
     let adjust = move |new: &mut Config| {
         override_cores(new, cores);
         new.user = new.user.take().or(unnamed.clone());
     };
-    let handed = handed.into_iter();
-    direct(settings, handed, origin, kept, adjust)
+    let read = read_again(args, Sockets::FromSettings);
+    direct(settings, origin, kept, (read, level), adjust)
 }
 
 fn start_service(
@@ -199,7 +194,7 @@ fn start_service(
     settings.client_limit = client_limit;
     http::check_handed(&settings, &service.listeners)?;
     let who = match service.restrict.account() {
-        None => faults::account(&settings).map_err(|error| Refused::config(error.to_string()))?,
+        None => faults::account(&settings).map_err(Refused::config)?,
         who => who,
     };
     faults::report(&Subject {
@@ -209,26 +204,20 @@ fn start_service(
         who: who.as_ref(),
         begins: true,
     })?;
-    let address_space = preflight::address_space();
-    let report = preflight::check(&settings)?;
-    few.iter()
-        .chain(&address_space)
-        .chain(&report.warnings)
-        .for_each(|warning| tracing::warn!("{warning}"));
-    signals::block()
-        .map_err(|error| Refused::environment(format!("signals cannot be blocked: {error}")))?;
+    prepare_process(&settings, few.into_iter().chain(preflight::address_space()))?;
     let user = settings
         .user
         .as_deref()
         .map(|user| (user, settings.group.as_deref()));
     state::prepare_for(&settings, service.restrict.uid, service.restrict.gid);
     sessions::open_doors(&settings, service.restrict.uid);
-    service
-        .restrict
-        .apply(user)
-        .map_err(|error| Refused::config(error.to_string()))?;
+    service.restrict.apply(user).map_err(Refused::config)?;
     let listeners = service.listeners.into_iter();
-    let listeners = listeners.map(|it| (it.kind, it.fd, it.place));
+    let handed = listeners.map(
+        |Inherited {
+             kind, fd, place, ..
+         }| Handed { kind, fd, place },
+    );
     let adjust = {
         let (cores, base_dir) = (args.cores, settings.base_dir.clone());
         let client_limit = settings.client_limit;
@@ -248,8 +237,8 @@ fn start_service(
         before: None,
         succession: None,
         master: Some(service.status),
-        read: read_again(args, sockets),
-        level,
+        handed: handed.collect(),
     };
-    direct(settings, listeners, origin, kept, adjust)
+    let read = read_again(args, sockets);
+    direct(settings, origin, kept, (read, level), adjust)
 }

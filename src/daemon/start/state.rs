@@ -61,20 +61,8 @@ pub(super) fn recall(settings: &Config) -> SavedState {
     kept(settings, saved)
 }
 
-/// What a start has of the director that it takes over: as of a file made just now. Users are taken out of it.
-pub(super) fn taken_over(settings: &Config, saved: &mut Saved) -> SavedState {
-    let saved = Saved {
-        head: saved.head.clone(),
-        backends: std::mem::take(&mut saved.backends),
-        gone: std::mem::take(&mut saved.gone),
-        flushing: std::mem::take(&mut saved.flushing),
-        drains: std::mem::take(&mut saved.drains),
-        users: std::mem::take(&mut saved.users),
-    };
-    kept(settings, Some(saved))
-}
-
-fn kept(settings: &Config, mut saved: Option<Saved>) -> SavedState {
+/// What a start has of a file, or of the director that it takes over from.
+pub(super) fn kept(settings: &Config, mut saved: Option<Saved>) -> SavedState {
     let gone = saved.as_mut().map(|saved| std::mem::take(&mut saved.gone));
     let drains = saved
         .as_mut()
@@ -83,16 +71,11 @@ fn kept(settings: &Config, mut saved: Option<Saved>) -> SavedState {
     let settled = Arc::new(AtomicBool::new(saved.is_none()));
     let setup = settings.state_path.as_ref().map(|path| Setup {
         path: path.clone(),
-        head: Head {
-            created: clock::wall(),
-            expire_secs: settings.director_user_expire,
-            username_hash: settings.director_username_hash.clone(),
-            master_user_separator: settings.auth_master_user_separator,
-            listed: Some(listed(settings)),
-        },
+        head: head(settings),
         settled: Arc::clone(&settled),
     });
-    let marks = saved.iter().flat_map(marks).collect();
+    let backends = saved.iter().flat_map(|saved| &saved.backends);
+    let marks = backends.filter_map(|it| it.mark).collect();
     let (backends, saved) = match saved {
         None => (Vec::new(), None),
         Some(saved) => take(settings, saved, settled),
@@ -104,6 +87,17 @@ fn kept(settings: &Config, mut saved: Option<Saved>) -> SavedState {
         saved,
         marks,
         setup,
+    }
+}
+
+/// The settings that say what saved users mean.
+pub(super) fn head(settings: &Config) -> Head {
+    Head {
+        created: clock::wall(),
+        expire_secs: settings.director_user_expire,
+        username_hash: settings.director_username_hash.clone(),
+        master_user_separator: settings.auth_master_user_separator,
+        listed: Some(listed(settings)),
     }
 }
 
@@ -120,11 +114,6 @@ fn tell_flushes(saved: &Saved) {
             );
         }
     }
-}
-
-/// Who has set which state.
-fn marks(saved: &Saved) -> Vec<MarkLine> {
-    saved.backends.iter().filter_map(|it| it.mark).collect()
 }
 
 fn take(

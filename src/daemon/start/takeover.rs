@@ -1,16 +1,15 @@
 //! `homing run` in the place of a director that runs (docs/protocol/takeover.md).
 
-use super::direct::{
-    Origin, control_source, direct, drop_privileges, override_cores, prepare, read_again,
-};
+use std::mem::take;
+
+use super::direct::{control_source, direct, drop_privileges, override_cores, prepare, read_again};
 use super::log::Level;
-use super::refused::Refused;
 use super::{RunOptions, state};
-use crate::control::Succession;
+use crate::control::{Handed, Origin, Succession};
 use crate::keeper::{KeeperEvent, messages};
+use crate::preflight::Refused;
 use crate::takeover::give::Program;
 use crate::takeover::take::OldProcess;
-use homing_core::state::Head;
 use homing_settings::{Config, Listener, Sockets, place_text};
 use homing_wire::takeover::Offer;
 
@@ -23,16 +22,18 @@ pub(super) fn take_over(
 ) -> Result<(), Refused> {
     let ready = get_ready(args, &settings, &mut old);
     let (kept, handed) = ready.inspect_err(|refused| old.refuse(&refused.sentence))?;
-    let mut all = old
+    let (mut all, saved) = old
         .take_all(settings.user_table_limit)
         .map_err(Refused::environment)?;
-    let made = std::mem::take(&mut all.kept).into_iter();
+    let made = take(&mut all.listeners.kept).into_iter();
     let made = made.map(|(index, fd)| KeeperEvent::Made { index, fd });
-    let handed: Vec<_> = std::mem::take(&mut all.handed)
+    let handed = take(&mut all.listeners.handed)
         .into_iter()
-        .filter_map(|(at, fd)| handed.get(at).map(|of| (of.kind, fd, of.place.clone())))
-        .collect();
-    let kept_state = state::taken_over(&settings, &mut all.saved);
+        .filter_map(|(at, fd)| {
+            let Listener { kind, place, .. } = handed.get(at)?.clone();
+            Some(Handed { kind, fd, place })
+        });
+    let kept_state = state::kept(&settings, Some(saved));
     let cores = args.cores;
     let origin = Origin {
         source: control_source(None)?,
@@ -43,11 +44,11 @@ pub(super) fn take_over(
         before: Some(all),
         succession: Some(succession(&settings)?),
         master: None,
-        read: read_again(args, Sockets::FromSettings),
-        level,
+        handed: handed.collect(),
     };
     let adjust = move |new: &mut Config| override_cores(new, cores);
-    direct(settings, handed.into_iter(), origin, kept_state, adjust)
+    let read = read_again(args, Sockets::FromSettings);
+    direct(settings, origin, kept_state, (read, level), adjust)
 }
 
 type Ready = (Vec<Listener>, Vec<Listener>);
@@ -57,46 +58,32 @@ fn get_ready(args: &RunOptions, settings: &Config, old: &mut OldProcess) -> Resu
     // The listeners are there.
     prepare(args, settings, &[], false)?;
     drop_privileges(settings)?;
-    let offer = old.offer();
-    let offer = offer.map_err(|error| Refused::environment(error.to_string()))?;
-    let (kept, handed) = same_listeners(settings, &offer).map_err(Refused::config)?;
-    Ok((kept, handed))
+    same_listeners(settings, &old.offer().map_err(Refused::environment)?)
 }
 
 /// How another process will take over from this one.
 pub(super) fn succession(settings: &Config) -> Result<Succession, Refused> {
     let program = Program::this()
         .map_err(|error| Refused::environment(format!("cannot read /proc/self/exe: {error}")))?;
-    Ok(Succession {
-        program,
-        head: Head {
-            created: homing_net::clock::wall(),
-            expire_secs: settings.director_user_expire,
-            username_hash: settings.director_username_hash.clone(),
-            master_user_separator: settings.auth_master_user_separator,
-            listed: Some(super::state::listed(settings)),
-        },
-    })
+    let head = state::head(settings);
+    Ok(Succession { program, head })
 }
 
 /// The listeners of the settings: those of the keeper, and others. They must be the running director's: its
 /// keeper knows no others, and only root could make them.
-fn same_listeners(
-    settings: &Config,
-    offer: &Offer,
-) -> Result<(Vec<Listener>, Vec<Listener>), String> {
+fn same_listeners(settings: &Config, offer: &Offer) -> Result<Ready, Refused> {
     let mut kept = settings.listeners.clone();
     let mut handed = Vec::new();
-    let other = "the listeners of the settings are not those of the running director: restart it";
+    let why = "the listeners of the settings are not those of the running director: restart it";
     for place in &offer.handed {
         let at = kept.iter().position(|it| place_text(&it.place) == *place);
-        handed.push(kept.remove(at.ok_or(other)?));
+        handed.push(kept.remove(at.ok_or_else(|| Refused::config(why))?));
     }
     let kinds = kept.iter().map(|it| it.kind.name());
     let same = kinds.eq(offer.kinds.iter().map(String::as_str))
         && messages::encode_listeners(&kept).is_ok_and(|text| text == offer.kept);
     same.then_some((kept, handed))
-        .ok_or_else(|| other.to_owned())
+        .ok_or_else(|| Refused::config(why))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The new process: takes everything in, and waits for the word.
+//! The new process: takes everything in, and waits until the old one commits.
 
 use std::fs::OpenOptions;
 use std::io;
@@ -13,8 +13,8 @@ use homing_net::process_channel::{Channel, ChannelError};
 use homing_relay::takeover::Carried;
 use homing_wire::takeover::{End, Fault, Kind, Listeners, Offer, Permit, SESSIONS_FOLLOW, decode};
 
-/// How long the old process may take with anything before the word: it waits until no user is being moved.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// How long the old process may take with anything before it commits: it waits until no user is being moved.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long it may take to leave the director ring.
 const LEAVE_LIMIT: Duration = Duration::from_secs(30);
 
@@ -32,14 +32,8 @@ pub struct OldProcess {
 #[derive(Debug)]
 pub struct InheritedState {
     old: OldProcess,
-    /// The keeper's socket. Not yet to be used, and never to be shut down.
-    pub keeper: Option<OwnedFd>,
-    /// Listeners by their place in [`Offer::kept`].
-    pub kept: Vec<(usize, OwnedFd)>,
-    /// Listeners by their place in [`Offer::handed`].
-    pub handed: Vec<(usize, OwnedFd)>,
-    /// Backends and users.
-    pub saved: Saved,
+    /// Its sockets.
+    pub listeners: Descriptors,
     /// Connections.
     pub relays: Vec<Carried>,
 }
@@ -56,7 +50,7 @@ impl OldProcess {
             dup2_stdin(OpenOptions::new().read(true).open("/dev/null")?)?;
             Ok(socket)
         };
-        let mut channel = Channel::new(take().map_err(ChannelError::Io)?, PATIENCE);
+        let mut channel = Channel::new(take().map_err(ChannelError::Io)?, COMMIT_TIMEOUT);
         channel.expect_hello()?;
         channel.send_hello()?;
         Ok(OldProcess {
@@ -80,76 +74,75 @@ impl OldProcess {
     }
 
     /// Says that all is ready, and takes in what comes. Nothing of it may be touched before
-    /// [`InheritedState::wait_for_the_word`].
+    /// [`InheritedState::wait_for_commit`].
     ///
     /// # Errors
     /// The old process has thought better of it, or sent what cannot be used, which it was told.
-    pub fn take_all(mut self, max_users: u64) -> Result<InheritedState, String> {
+    pub fn take_all(mut self, max_users: u64) -> Result<(InheritedState, Saved), ChannelError> {
         let taken = self.take_in(max_users);
-        match taken {
-            Ok((listeners, saved, relays)) => Ok(InheritedState {
-                keeper: listeners.keeper,
-                kept: listeners.kept,
-                handed: listeners.handed,
-                saved,
+        let (listeners, saved, relays) = taken.inspect_err(|why| self.refuse(&why.to_string()))?;
+        let old = self;
+        Ok((
+            InheritedState {
+                old,
+                listeners,
                 relays,
-                old: self,
-            }),
-            Err(why) => {
-                self.refuse(&why);
-                Err(why)
-            }
-        }
+            },
+            saved,
+        ))
     }
 
-    fn take_in(&mut self, max_users: u64) -> Result<(Descriptors, Saved, Vec<Carried>), String> {
-        let said = |error: ChannelError| error.to_string();
-        let wrong = |fault: Fault| fault.to_string();
-        self.channel.allow(PATIENCE);
-        self.channel.send(Kind::Willing, &[], &[]).map_err(said)?;
+    fn take_in(
+        &mut self,
+        max_users: u64,
+    ) -> Result<(Descriptors, Saved, Vec<Carried>), ChannelError> {
+        let unusable =
+            |fault| ChannelError::Refused(format!("the state of the old process: {fault}"));
+        self.channel.allow(COMMIT_TIMEOUT);
+        self.channel.send(Kind::Willing, &[], &[])?;
         let mut listeners = None;
         let mut state = Decoder::new(max_users);
         let mut relays: Vec<Carried> = Vec::new();
         let mut seen = End::default();
         loop {
-            let frame = self.channel.receive().map_err(said)?;
+            let frame = self.channel.receive()?;
             match frame.kind {
-                Kind::Listeners => listeners = Some(Descriptors::of(frame).map_err(wrong)?),
-                Kind::State => state
-                    .feed(&frame.payload)
-                    .map_err(|fault| format!("the state of the old process: {fault}"))?,
+                Kind::Listeners => listeners = Some(Descriptors::of(frame)?),
+                Kind::State => state.feed(&frame.payload).map_err(unusable)?,
                 Kind::Relay => {
-                    relays.push(Carried::new(frame).map_err(wrong)?);
+                    relays.push(Carried::new(frame)?);
                     seen.relays += 1;
                 }
                 Kind::Parked => {
                     let relay = relays.last_mut().ok_or(Fault::Damaged(frame.kind));
-                    relay.and_then(|relay| relay.park(frame)).map_err(wrong)?;
+                    relay.and_then(|relay| relay.park(frame))?;
                     seen.parked += 1;
                 }
                 Kind::Permit => {
-                    self.permit = Some(decode(frame.kind, &frame.payload).map_err(wrong)?);
+                    self.permit = Some(decode(frame.kind, &frame.payload)?);
                 }
                 Kind::End => {
-                    let end: End = decode(frame.kind, &frame.payload).map_err(wrong)?;
+                    let end: End = decode(frame.kind, &frame.payload)?;
                     let listeners = listeners.filter(|_| end == seen);
-                    let listeners = listeners.ok_or_else(|| wrong(Fault::Damaged(frame.kind)))?;
-                    let saved = state.finish();
-                    let saved =
-                        saved.map_err(|fault| format!("the state of the old process: {fault}"))?;
+                    let listeners = listeners.ok_or(Fault::Damaged(frame.kind))?;
+                    let saved = state.finish().map_err(unusable)?;
                     return Ok((listeners, saved, relays));
                 }
-                kind => return Err(said(ChannelError::OutOfTurn(kind))),
+                kind => return Err(ChannelError::OutOfTurn(kind)),
             }
         }
     }
 }
 
 /// The descriptors of listeners, sorted.
-struct Descriptors {
-    keeper: Option<OwnedFd>,
-    kept: Vec<(usize, OwnedFd)>,
-    handed: Vec<(usize, OwnedFd)>,
+#[derive(Debug)]
+pub struct Descriptors {
+    /// The keeper's socket. Not yet to be used, and never to be shut down.
+    pub keeper: Option<OwnedFd>,
+    /// Listeners by their place in [`Offer::kept`].
+    pub kept: Vec<(usize, OwnedFd)>,
+    /// Listeners by their place in [`Offer::handed`].
+    pub handed: Vec<(usize, OwnedFd)>,
 }
 
 impl Descriptors {
@@ -188,9 +181,9 @@ impl InheritedState {
     ///
     /// # Errors
     /// It goes on itself.
-    pub fn wait_for_the_word(&mut self) -> Result<(), ChannelError> {
+    pub fn wait_for_commit(&mut self) -> Result<(), ChannelError> {
         let channel = &mut self.old.channel;
-        channel.allow(PATIENCE);
+        channel.allow(COMMIT_TIMEOUT);
         channel.send(Kind::Taken, &[], &[])?;
         channel.expect(Kind::Go).map(drop)
     }

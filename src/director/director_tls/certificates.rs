@@ -194,7 +194,7 @@ impl Certificates {
 
 /// Reads a file that may hold a secret; what was read is wiped.
 pub fn read(setting: &'static str, file: &Path) -> Result<Secret, Unusable> {
-    trust::read_pem(file).map_err(|what| unusable(setting, file, what))
+    trust::read_secret(file, trust::MAX_PEM).map_err(|what| unusable(setting, file, what))
 }
 
 /// The certificates of a PEM file.

@@ -134,20 +134,15 @@ fn policy(config: &Config) -> Policy {
 }
 
 impl Worker {
-    fn new(setup: Setup) -> io::Result<Worker> {
+    fn new(mut setup: Setup) -> io::Result<Worker> {
         let io = driver::new(setup.handle.mailbox.as_fd())?;
         let now = clock::mono();
         let config = setup.user_table.config().current();
         let mut worker = Worker {
-            health: Health::new(policy(&config)).recalling(setup.marks),
+            health: Health::new(policy(&config)).recalling(std::mem::take(&mut setup.marks)),
             config,
-            port: setup.port,
-            certificates: setup.certificates,
+            setup,
             targets: Vec::new(),
-            user_table: setup.user_table,
-            ring: setup.ring,
-            handle: setup.handle,
-            ring_history: setup.ring_history,
             io,
             links: Links::default(),
             probing: BTreeMap::new(),
@@ -169,6 +164,7 @@ impl Worker {
         worker.load_targets();
         // For a file that is written before anything is decided.
         worker
+            .setup
             .handle
             .marks
             .store(Arc::new(worker.health.all_marks()));
@@ -223,7 +219,9 @@ impl Worker {
 
     /// There is nothing to check, nobody to tell, and no backend that health has taken down before.
     fn is_idle(&self) -> bool {
-        self.config.health_checks.is_empty() && self.port.is_none() && !self.health.has_taken_down()
+        self.config.health_checks.is_empty()
+            && self.setup.port.is_none()
+            && !self.health.has_taken_down()
     }
 
     fn happened(&mut self, owner: u32, event: Event) {
@@ -246,7 +244,7 @@ impl Worker {
     }
 
     fn read_mailbox(&mut self) {
-        let handle = Arc::clone(&self.handle);
+        let handle = Arc::clone(&self.setup.handle);
         for message in handle.mailbox.take() {
             match message {
                 Message::Listen(number, fd) => self.io.listen(number, fd),
@@ -276,11 +274,11 @@ impl Worker {
             }
         }
         self.health.set_policy(policy(&config));
-        (self.config, self.certificates) = (config, certificates);
+        (self.config, self.setup.certificates) = (config, certificates);
         // Files may be others under the same names.
         self.load_targets();
         if self.is_idle() {
-            self.handle.rows.store(Arc::default());
+            self.setup.handle.rows.store(Arc::default());
         }
     }
 
@@ -291,9 +289,9 @@ impl Worker {
             return;
         };
         let (now, wall) = (self.now, clock::wall());
-        let mut seed = self.seed;
-        let steps = self.health.look(view, || next_random(&mut seed), now, wall);
-        self.seed = seed;
+        let steps = self
+            .health
+            .look(view, || next_random(&mut self.seed), now, wall);
         for step in steps {
             match step {
                 Step::Say(level, text) => {
@@ -302,7 +300,10 @@ impl Worker {
                         Level::Error => (&mut self.log_of_all, "outage"),
                         _ => (&mut self.log, "health"),
                     };
-                    self.ring_history.say(level, cause, &text, wall, now);
+                    self.setup
+                        .ring_history
+                        .lock()
+                        .say(level, cause, &text, wall, now);
                     if let Some(more) = limit.allow(now) {
                         say!(level, text, more);
                     }
@@ -314,7 +315,9 @@ impl Worker {
                     if let Request::ResetUsers { host: Some(ip), .. } = request {
                         self.flushes.insert(ticket, ip);
                     }
-                    self.ring.send(ring::Message::Request(ticket, request));
+                    self.setup
+                        .ring
+                        .send(ring::Message::Request(ticket, request));
                 }
             }
         }
@@ -326,10 +329,16 @@ impl Worker {
             self.next_beat = now.after(BEAT);
             self.tell_all();
         }
-        self.handle.rows.store(Arc::new(self.health.rows(now)));
-        self.handle.marks.store(Arc::new(self.health.all_marks()));
+        self.setup
+            .handle
+            .rows
+            .store(Arc::new(self.health.rows(now)));
+        self.setup
+            .handle
+            .marks
+            .store(Arc::new(self.health.all_marks()));
         let silent = self.health.votes().silent(SILENT, now);
-        self.handle.silent.store(Arc::new(silent.collect()));
+        self.setup.handle.silent.store(Arc::new(silent.collect()));
     }
 
     /// Takes the answer to the last question to the ring thread, and asks again.
@@ -341,14 +350,14 @@ impl Worker {
         }
         if self.asked.is_none() {
             let (sender, receiver) = bounded(1);
-            self.ring.send(ring::Message::RingView(sender));
+            self.setup.ring.send(ring::Message::RingView(sender));
             self.asked = Some(receiver);
         }
     }
 
     fn view(&self) -> Option<View> {
         let ring_view = self.ring_view.as_ref()?;
-        let snapshot = self.user_table.snapshot();
+        let snapshot = self.setup.user_table.snapshot();
         let mut tags: Vec<&[u8]> = vec![b""; snapshot.tag_count()];
         for (name, tag) in snapshot.tags.iter() {
             if let Some(place) = tags.get_mut(usize::from(tag.0)) {
@@ -362,7 +371,10 @@ impl Worker {
             .iter()
             .any(|line| line.mark.is_down_by_health());
         let users = match count {
-            true => self.user_table.counted_per_backend(snapshot.backends.len()),
+            true => self
+                .setup
+                .user_table
+                .counted_per_backend(snapshot.backends.len()),
             false => Vec::new(),
         };
         let slots = snapshot.backends.iter().enumerate();
@@ -392,9 +404,9 @@ impl Worker {
 
     fn begin_probes(&mut self) {
         let room = PROBES_MAX.saturating_sub(self.probing.len());
-        let mut seed = self.seed;
-        let due = self.health.due(room, || next_random(&mut seed), self.now);
-        self.seed = seed;
+        let due = self
+            .health
+            .due(room, || next_random(&mut self.seed), self.now);
         for probe in due {
             self.begin_probe(probe);
         }
@@ -411,14 +423,20 @@ impl Worker {
             .as_ref()
             .and_then(|it| it.names.get(&probe.ip).cloned());
         let owner = self.next_owner();
-        match Probing::begin(
-            probe,
-            &target,
-            name.as_deref(),
+        let timeout = target.check.timeout;
+        match target.start(
+            (probe.ip, name.as_deref()),
             (&mut *self.io, owner),
             self.now,
         ) {
-            Ok(probing) => drop(self.probing.insert(owner, probing)),
+            Ok(running) => {
+                let probing = Probing {
+                    probe,
+                    running,
+                    timeout,
+                };
+                self.probing.insert(owner, probing);
+            }
             // Of ours, not of the backend.
             Err(error) if is_our_own(&error) => self.not_begun(probe, &error),
             Err(error) => self.ended(probe, Err(plainly(&error))),

@@ -93,7 +93,7 @@ impl Worker {
         if let Err(why) = LIMITS.admit(peer, open) {
             return self.warn(|| format!("health: connection from {peer} refused: {why}"));
         }
-        let secured = self.certificates.as_ref();
+        let secured = self.setup.certificates.as_ref();
         let secured = secured.map(|certificates| director_tls::server(certificates, peer));
         let secured = match secured.transpose() {
             Ok(secured) => secured,
@@ -252,7 +252,7 @@ impl Worker {
             .collect();
         old.iter().for_each(|conn| self.end_incoming(conn, ""));
         let others = ring_view.directors.iter().filter(|id| **id != ring_view.me);
-        let wanted: Vec<DirectorId> = match self.port {
+        let wanted: Vec<DirectorId> = match self.setup.port {
             Some(_) => others.copied().collect(),
             None => Vec::new(),
         };
@@ -284,7 +284,7 @@ impl Worker {
     }
 
     fn dial(&mut self, id: DirectorId, own: IpAddr) {
-        let to = SocketAddr::new(id.ip, self.port.unwrap_or(0));
+        let to = SocketAddr::new(id.ip, self.setup.port.unwrap_or(0));
         let owner = self.next_owner();
         let until = self.now.after(GREETING);
         let dialled = socket(Some(own), to).and_then(|fd| {
@@ -314,7 +314,7 @@ impl Worker {
         out.already_sent = None;
         out.next = self.now.after(pause);
         if !std::mem::replace(&mut out.complained, true) {
-            let name = SocketAddr::new(id.ip, self.port.unwrap_or(0));
+            let name = SocketAddr::new(id.ip, self.setup.port.unwrap_or(0));
             self.warn(|| format!("health: director {name} hears nothing of us: {why}"));
         }
     }
@@ -346,7 +346,7 @@ impl Worker {
     /// TLS begins with the first byte, if there is any.
     fn secure(&mut self, id: DirectorId) -> Result<(), String> {
         let conn = self.links.out.get_mut(&id).and_then(|it| it.conn.as_mut());
-        if let (Some(certificates), Some((_, end))) = (&self.certificates, conn) {
+        if let (Some(certificates), Some((_, end))) = (&self.setup.certificates, conn) {
             end.begin_tls(director_tls::client(certificates, id.ip)?, &mut *self.io);
         }
         Ok(())

@@ -25,18 +25,13 @@ use std::sync::Arc;
 
 use crossbeam::channel::Receiver;
 
-use super::director_tls::Certificates;
-use super::messages::health::HealthHandle;
-use super::messages::ring::Message;
-use super::ring_history::RingHistory;
 use homing_core::Mono;
 use homing_core::health::Health;
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::{RingView, Ticket};
 use homing_net::driver;
-use homing_net::mailbox::Mailbox;
+use homing_proxy::config::SetupError;
 use homing_settings::Config;
-use homing_user_table::UserTable;
 use links::Links;
 use probe::Probing;
 use target::Target;
@@ -47,16 +42,10 @@ pub use health_thread::{HealthThread, Setup};
 struct Worker {
     /// The version that `targets` and `health` were made from.
     config: Arc<Config>,
-    /// Where other directors listen: the port of our own listener. `None`: votes are not exchanged.
-    pub port: Option<u16>,
-    /// For connections between directors; `None`: they are plain.
-    pub certificates: Option<Arc<Certificates>>,
+    setup: Setup,
     /// By the numbers of the policy's checks; errors: why one cannot be made.
-    targets: Vec<Result<Arc<Target>, String>>,
-    user_table: Arc<UserTable>,
-    ring: Arc<Mailbox<Message>>,
-    handle: Arc<HealthHandle>,
-    ring_history: Arc<RingHistory>,
+    targets: Vec<Result<Arc<Target>, SetupError>>,
+
     pub health: Health,
     pub io: driver::Any,
     pub links: Links,

@@ -1,8 +1,7 @@
 //! What a check needs of the machine: authorities, the password.
 
-use std::fs::File;
-use std::io::{self, Read as _};
-use std::net::SocketAddr;
+use std::io;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,10 +11,13 @@ use homing_mail::sasl::{Credentials, Proof};
 use rustls::client::Resumption;
 use rustls::{ClientConfig, RootCertStore};
 
-use homing_net::trust::{certificates, trusting, verifying};
-use homing_proxy::upstream::{InquiryRoute, ProxyHeader, UpstreamTls};
+use homing_core::Mono;
+use homing_net::clock;
+use homing_net::driver::Driver;
+use homing_net::trust::{certificates, read_secret, trusting, verifying};
+use homing_proxy::config::SetupError;
+use homing_proxy::upstream::{InquiryRoute, ProxyHeader, RunningInquiry, UpstreamTls};
 use homing_settings::{CheckTls, HealthCheck};
-use homing_wire::text;
 
 /// Longest password file that is read.
 const MAX_PASSWORD: usize = 4096;
@@ -34,7 +36,7 @@ impl Target {
     ///
     /// # Errors
     /// A file cannot be used; in words that name it, and nothing of what is in it.
-    pub fn load(check: &HealthCheck) -> Result<Target, String> {
+    pub fn load(check: &HealthCheck) -> Result<Target, SetupError> {
         let client = match check.tls {
             CheckTls::No => None,
             CheckTls::Yes | CheckTls::StartTls => Some(client(check)?),
@@ -55,42 +57,47 @@ impl Target {
         })
     }
 
-    /// A conversation with a backend.
-    pub fn dialogue(&self) -> HealthDialogue {
-        let starttls = self.check.tls == CheckTls::StartTls;
-        HealthDialogue::new(self.check.protocol, starttls, self.login.as_ref())
-    }
-
-    /// How the check reaches a backend. `name`: its host name, if it has one.
-    pub fn route(&self, address: SocketAddr, name: Option<&str>) -> InquiryRoute {
-        let name = self.check.tls_name.as_deref().or(name).map(Box::from);
-        let ip = address.ip();
-        InquiryRoute {
-            address,
-            header: match self.check.haproxy {
+    /// Dials a backend. `name`: its host name, if it has one. The events of `owner` belong to the result.
+    ///
+    /// # Errors
+    /// The kernel refuses to begin, for want of something or since there is no way to the backend.
+    pub(super) fn start(
+        &self,
+        (ip, name): (IpAddr, Option<&str>),
+        (io, owner): (&mut dyn Driver, u32),
+        now: Mono,
+    ) -> io::Result<RunningInquiry<HealthDialogue>> {
+        let check = &self.check;
+        let name = check.tls_name.as_deref().or(name).map(Box::from);
+        let config = self.client.clone();
+        let route = InquiryRoute {
+            address: (ip, check.port).into(),
+            header: match check.haproxy {
                 Some(true) => ProxyHeader::Local,
                 _ => ProxyHeader::None,
             },
-            tls: self
-                .client
-                .clone()
-                .map(|config| UpstreamTls { config, ip, name }),
-            has_implicit_tls: self.check.tls == CheckTls::Yes,
-        }
+            tls: config.map(|config| UpstreamTls { config, ip, name }),
+            has_implicit_tls: check.tls == CheckTls::Yes,
+        };
+        let starttls = check.tls == CheckTls::StartTls;
+        let dialogue = HealthDialogue::new(check.protocol, starttls, self.login.as_ref());
+        let socket = homing_net::socket(check.source, route.address)?;
+        let deadline = now.after(clock::nanos(check.timeout));
+        RunningInquiry::start(dialogue, socket, route, deadline, owner, io)
     }
 }
 
-fn client(check: &HealthCheck) -> Result<Arc<ClientConfig>, String> {
+fn client(check: &HealthCheck) -> Result<Arc<ClientConfig>, SetupError> {
     let mut client = match (&check.tls_ca, check.tls_verify) {
         (Some(file), true) => {
             let mut roots = RootCertStore::empty();
-            let fault = |what: &dyn std::fmt::Display| format!("tls_ca {}: {what}", file.display());
+            let fault = |what: &dyn std::fmt::Display| SetupError::file("tls_ca", file, what);
             for authority in certificates(file).map_err(|error| fault(&error))? {
                 roots.add(authority).map_err(|error| fault(&error))?;
             }
             verifying(roots).map_err(|error| fault(&error))?
         }
-        _ => trusting()?,
+        _ => trusting(),
     };
     // A probe is to find out whether a new client is served.
     client.resumption = Resumption::disabled();
@@ -98,26 +105,16 @@ fn client(check: &HealthCheck) -> Result<Arc<ClientConfig>, String> {
 }
 
 /// The first line of a file.
-fn password(file: &Path) -> Result<Secret, String> {
-    let fault = |what: &dyn std::fmt::Display| format!("password_file {}: {what}", file.display());
-    let mut bytes = Secret::new(Vec::with_capacity(MAX_PASSWORD + 64));
-    let read = |bytes: &mut Vec<u8>| -> io::Result<usize> {
-        File::open(file)?
-            .take(MAX_PASSWORD as u64 + 1)
-            .read_to_end(bytes)
-    };
-    read(&mut bytes).map_err(|error| fault(&format!("cannot be read: {error}")))?;
-    if bytes.len() > MAX_PASSWORD {
-        return Err(fault(&format!("longer than {MAX_PASSWORD} bytes")));
-    }
-    let bytes = text::utf8_secret(bytes).map_err(|error| fault(&error))?;
+fn password(file: &Path) -> Result<Secret, SetupError> {
+    let fault = |what: &str| SetupError::file("password_file", file, what);
+    let bytes = read_secret(file, MAX_PASSWORD).map_err(|what| fault(&what))?;
     let end = memchr::memchr2(b'\n', b'\r', &bytes).unwrap_or(bytes.len());
     let line = Secret::new(bytes[..end].to_vec());
     if line.is_empty() {
-        return Err(fault(&"its first line is empty"));
+        return Err(fault("its first line is empty"));
     }
     if line.contains(&0) {
-        return Err(fault(&"there is a NUL in its first line"));
+        return Err(fault("there is a NUL in its first line"));
     }
     Ok(line)
 }
@@ -128,7 +125,7 @@ mod tests {
 
     use super::*;
 
-    fn of(text: &[u8]) -> Result<Vec<u8>, String> {
+    fn of(text: &[u8]) -> Result<Vec<u8>, SetupError> {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(text).unwrap();
         password(file.path()).map(|line| line.to_vec())
@@ -144,10 +141,12 @@ mod tests {
             (b"pass\0word", "NUL"),
             (&[b'x'; 5000], "longer"),
         ] {
-            let error = of(text).unwrap_err();
+            let error = of(text).unwrap_err().to_string();
             assert!(error.contains(why) && error.contains("/tmp"), "{error}");
         }
-        let error = password(Path::new("/nowhere/password")).unwrap_err();
+        let error = password(Path::new("/nowhere/password"))
+            .unwrap_err()
+            .to_string();
         assert!(
             error.contains("/nowhere/password: cannot be read"),
             "{error}"

@@ -481,12 +481,12 @@ impl<M: Machine> RingIo<M> {
             }
             Output::Secure(id) => self.secure(id),
             Output::Kick(kick) => {
-                self.ring_history.kicked(&kick, self.now.wall);
+                self.ring_history.lock().kicked(&kick, self.now.wall);
                 self.answers.extend(self.orders.kick(kick));
             }
             Output::AbortKick(key) => self.orders.abort_kick(key),
             Output::Flush(flush) => {
-                self.ring_history.flushed();
+                self.ring_history.lock().flushed();
                 self.answers.extend(self.orders.flush(flush));
             }
             Output::AbortFlush(key) => self.orders.abort_flush(key),
@@ -502,6 +502,7 @@ impl<M: Machine> RingIo<M> {
             }
             Output::Event(event) => {
                 self.ring_history
+                    .lock()
                     .happened(&event, self.now.wall, self.now.mono);
                 self.log.event(&event, self.now.mono);
             }

@@ -92,7 +92,7 @@ impl RingThread {
         let answers = {
             let (mailbox, ring_history) = (Arc::clone(&mailbox), Arc::clone(&setup.ring_history));
             Arc::new(move |answer| match answer {
-                sessions::Answer::NotEnded(more, why) => ring_history.not_ended(more, why),
+                sessions::Answer::NotEnded(more, why) => ring_history.lock().not_ended(more, why),
                 answer => mailbox.send(Message::Over(answer)),
             })
         };
@@ -240,7 +240,7 @@ impl<M: Machine> RingIo<M> {
     /// An operator's order is an event here, and a line in the logs of other directors.
     fn ordered(&mut self, text: &str) {
         let now = self.now;
-        self.ring_history.ordered(text, now.wall, now.mono);
+        self.ring_history.lock().ordered(text, now.wall, now.mono);
         self.handle(Input::Ordered(text));
     }
 

@@ -2,7 +2,7 @@
 //! what it likes, and looking up a name or connecting to a socket may take a while.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::{Shutdown, TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use homing_core::Mono;
 use homing_core::ip_text::ip_text;
 use homing_core::ring::{Flush, FlushResult};
 use homing_net::clock;
+use homing_net::io::read_until;
 use homing_net::threads::{self, Cpus};
 use homing_settings::FlushUri;
 use homing_wire::script::{Arguments, arguments, expand, request};
@@ -25,18 +26,11 @@ const RUNNING_MAX: usize = 32;
 /// How long connecting may take.
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 
-/// Where a flush request goes, with the variables replaced.
-#[derive(Clone, Debug)]
-enum FlushTarget {
-    Unix(String),
-    Tcp(String, u16),
-    Exec(String),
-}
-
 struct Job {
     ticket: Ticket,
     flush: Flush,
-    place: Result<FlushTarget, String>,
+    /// With the variables replaced.
+    place: Result<FlushUri, String>,
     /// How long it may run if nobody aborts it, since its user was forgotten: as long as a move, nanoseconds.
     limit: u64,
 }
@@ -137,20 +131,20 @@ fn run(job: &Job, handle: &Handle) -> FlushResult {
 
 /// Errors: in words.
 fn carry_out(
-    place: &FlushTarget,
+    place: &FlushUri,
     arguments: &Arguments,
     handle: &Handle,
     until: Mono,
 ) -> Result<(), String> {
     let (name, stream) = match place {
-        FlushTarget::Exec(path) => return super::program::run(path, arguments, handle, until),
-        FlushTarget::Unix(path) => (path.clone(), connect_unix(path)),
-        FlushTarget::Tcp(host, port) => (format!("{host}:{port}"), connect_tcp(host, *port)),
+        FlushUri::Exec(path) => return super::program::run(path, arguments, handle, until),
+        FlushUri::Unix(path) => (path.clone(), connect_unix(path)),
+        FlushUri::Tcp(host, port) => (format!("{host}:{port}"), connect_tcp(host, *port)),
     };
     let stream = stream.map_err(|error| format!("connect({name}): {error}"))?;
     let fault = |error: io::Error| format!("{name}: {error}");
     register(handle, Running::Stream(stream.try_clone().map_err(fault)?))?;
-    let dots = matches!(place, FlushTarget::Tcp(..));
+    let dots = matches!(place, FlushUri::Tcp(..));
     let answer = ask(stream, arguments, dots, until).map_err(fault)?;
     match answer.result(dots) {
         Some(true) => Ok(()),
@@ -190,30 +184,19 @@ fn ask(
     stream.write_all(&request(arguments, dots))?;
     stream.shutdown(Shutdown::Write)?;
     let mut answer = homing_wire::script::Answer::default();
-    let mut buffer = [0; 4096];
-    loop {
-        let left = until.since(clock::mono());
-        if left == 0 {
-            return Err(io::ErrorKind::TimedOut.into());
-        }
-        // Less than a microsecond would be no limit.
-        let left = Duration::from_nanos(left).max(Duration::from_micros(1));
-        stream.set_read_timeout(Some(left))?;
-        match stream.read(&mut buffer) {
-            Ok(0) => return Ok(answer),
-            Ok(count) => answer.push(&buffer[..count]),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
+    read_until(&stream, until, |bytes| {
+        answer.push(bytes);
+        Ok(bytes.is_empty().then_some(()))
+    })?;
+    Ok(answer)
 }
 
 /// Replaces the variables. Errors: in words.
-fn place(uri: &FlushUri, flush: &Flush) -> Result<FlushTarget, String> {
+fn place(uri: &FlushUri, flush: &Flush) -> Result<FlushUri, String> {
     let fill = |text: &str| expand(text, &ip_text(flush.new), flush.new_name.as_deref());
     Ok(match uri {
-        FlushUri::Unix(path) => FlushTarget::Unix(fill(path)?),
-        FlushUri::Tcp(host, port) => FlushTarget::Tcp(fill(host)?, *port),
-        FlushUri::Exec(path) => FlushTarget::Exec(fill(path)?),
+        FlushUri::Unix(path) => FlushUri::Unix(fill(path)?),
+        FlushUri::Tcp(host, port) => FlushUri::Tcp(fill(host)?, *port),
+        FlushUri::Exec(path) => FlushUri::Exec(fill(path)?),
     })
 }

@@ -4,16 +4,16 @@
 //! Sessions at Dovecot's login processes outlive a restart of the director. Before its first lookup it takes in the users
 //! of these sessions whom no other director knows, on the backends where they are.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
-use std::time::Duration;
 
 use super::kick_service;
 use super::permissions::names;
 use super::sessions_thread::{dial, fault};
 use homing_core::Mono;
 use homing_net::clock;
+use homing_net::io::read_until;
 use homing_settings::Config;
 use homing_wire::line::{Splitter, number};
 use homing_wire::{anvil, ipc};
@@ -198,36 +198,23 @@ fn of_anvil(mut stream: UnixStream, until: Mono, each: SessionVisitor<'_>) -> io
 
 /// Reads lines until `each` says that it was the last one.
 fn lines(
-    mut stream: UnixStream,
+    stream: UnixStream,
     limit: usize,
     until: Mono,
     mut each: impl FnMut(&[u8]) -> Result<bool, String>,
 ) -> io::Result<()> {
     let mut splitter = Splitter::default();
-    let mut buffer = vec![0; 64 * 1024];
-    let mut end: Option<Result<(), String>> = None;
-    while end.is_none() {
-        let left = until.since(clock::mono());
-        if left == 0 {
-            return Err(io::ErrorKind::TimedOut.into());
+    read_until(&stream, until, |bytes| {
+        if bytes.is_empty() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        stream.set_read_timeout(Some(Duration::from_nanos(left)))?;
-        let count = match stream.read(&mut buffer) {
-            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(count) => count,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(error),
-        };
-        let cut = splitter.feed(&buffer[..count], limit, |line| {
-            if end.is_none() {
-                end = match each(line) {
-                    Ok(false) => None,
-                    Ok(true) => Some(Ok(())),
-                    Err(error) => Some(Err(error)),
-                };
+        let mut is_last = Ok(false);
+        let cut = splitter.feed(bytes, limit, |line| {
+            if is_last == Ok(false) {
+                is_last = each(line);
             }
         });
         cut.map_err(io::Error::other)?;
-    }
-    end.unwrap_or(Ok(())).map_err(io::Error::other)
+        Ok(is_last.map_err(io::Error::other)?.then_some(()))
+    })
 }

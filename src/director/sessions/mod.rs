@@ -15,7 +15,6 @@ use std::sync::Arc;
 
 use homing_core::ring::{Flush, FlushResult, Kick};
 use homing_core::sessions::Names;
-use homing_core::user_hash::Template;
 use homing_core::{UserHash, UserKey};
 use homing_net::mailbox::Mailbox;
 use homing_net::threads::{self, Cpus};
@@ -54,13 +53,9 @@ fn flush_script(config: &Config) -> Option<FlushUri> {
 
 /// How the names of master users are read, if there are any.
 fn master_users(settings: &Config) -> Option<Names> {
-    let environment = |name: &str| {
-        use std::os::unix::ffi::OsStringExt;
-        std::env::var_os(name).map(OsStringExt::into_vec)
-    };
     let separator = settings.auth_master_user_separator?;
     // Anyone who places users has refused a wrong one.
-    let template = Template::parse(&settings.director_username_hash, &environment).ok()?;
+    let template = settings.username_template().ok()?;
     Some(Names {
         template: Arc::new(template),
         separator,

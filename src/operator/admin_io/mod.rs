@@ -298,7 +298,7 @@ impl AdminIo {
             Work::Health => {
                 let rows = self.setup.health.rows();
                 let logins = self.setup.mail.counts.times();
-                let orders = self.setup.ring_history.orders();
+                let orders = self.setup.ring_history.lock().orders();
                 self.respond(id, Response::Health(rows::health(&rows, &logins, &orders)));
             }
             Work::MailSessions(user, host) => self.list_sessions(id, user.as_deref(), host),

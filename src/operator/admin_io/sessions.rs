@@ -63,7 +63,7 @@ pub fn counter(
         count_own(&proxy, whose, &mut session_count, |hash, backend| {
             user_table.is_elsewhere(hash, backend, wall, &snapshot)
         });
-        (session_count.failures, session_count.why) = ring_history.unended();
+        (session_count.failures, session_count.why) = ring_history.lock().unended();
         let unknown = |why| format!("sessions are not known: {why}");
         match listed {
             Ok(()) => Ok(session_count),

@@ -41,7 +41,7 @@ pub(super) async fn status(call: Call) -> Answer {
         mail_accepts: serves_mail
             .then(|| call.app.mail.presence.is_open())
             .flatten(),
-        last_event: call.app.ring_history.events(u64::MAX).1,
+        last_event: call.app.ring_history.lock().events(u64::MAX).1,
     })
 }
 
@@ -68,7 +68,7 @@ pub(super) fn settings(call: &Call) -> Answer {
 
 pub(super) fn events(call: &Call) -> Answer {
     let after = call.number("after")?.unwrap_or(0);
-    let (items, last) = call.app.ring_history.events(after);
+    let (items, last) = call.app.ring_history.lock().events(after);
     json(&doc::Happened { items, last })
 }
 

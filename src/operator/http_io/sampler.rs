@@ -38,6 +38,7 @@ pub(super) async fn run(app: Arc<App>) {
         if now.generation != before.generation {
             for (level, text) in changes(&before, &now, &app.health.marks()) {
                 app.ring_history
+                    .lock()
                     .add(clock::wall(), clock::mono(), level, "backend", text);
             }
             before = now;

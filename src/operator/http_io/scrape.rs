@@ -61,7 +61,7 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
         metrics::backends::write_metrics(&rows::hosts(&snapshot, &users), &drains, out);
         metrics::health::write_metrics(&health, out);
         metrics::ring::write_metrics(&snapshot, &peers, out);
-        app.ring_history.counts().write_metrics(out);
+        app.ring_history.lock().counts().write_metrics(out);
         app.mail.write_metrics(out);
         app.write_metrics(out);
         homing_net::metrics::write_metrics(out);

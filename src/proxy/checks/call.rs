@@ -9,10 +9,12 @@ use homing_mail::sasl::Credentials;
 
 use super::{Ticket, ended, refused};
 use crate::Service;
-use crate::password_check::{PasswordCheck, Server, ServerAddress};
+use crate::password_check::Server;
 use homing_core::Mono;
+use homing_net::Stream;
 use homing_net::driver::{Driver, Event};
-use homing_net::{Stream, Tls};
+use homing_net::io::UnixAddress;
+use homing_settings::mail_auth::AuthServerAddress;
 use homing_wire::wiping::append;
 
 /// For one address to answer the connection.
@@ -20,10 +22,11 @@ const DIAL_LIMIT: u64 = 10 * Mono::SECOND;
 /// For the answer, as in nginx: servers may take their time over wrong passwords.
 const LIMIT: u64 = 60 * Mono::SECOND;
 
-/// See the module.
+/// One question, from the first connection to the verdict.
 pub(super) struct Call {
     ticket: Ticket,
     service: Arc<Service>,
+    server: Arc<Server>,
     about: About,
     credentials: Arc<Credentials>,
     attempt: u32,
@@ -41,7 +44,7 @@ pub(super) struct Call {
 impl Call {
     pub fn new(
         ticket: Ticket,
-        service: Arc<Service>,
+        (service, server): (Arc<Service>, Arc<Server>),
         about: &About,
         (credentials, attempt): (Arc<Credentials>, u32),
         owner: u32,
@@ -49,6 +52,7 @@ impl Call {
         Call {
             ticket,
             service,
+            server,
             about: about.clone(),
             credentials,
             attempt,
@@ -65,14 +69,11 @@ impl Call {
 
     /// Connects to the server's next address.
     pub fn dial(&mut self, io: &mut dyn Driver, now: Mono) {
-        let service = Arc::clone(&self.service);
-        let PasswordCheck::Server(server) = &service.password_check else {
-            return self.fail("there is none", io);
-        };
         self.until.get_or_insert(now.after(LIMIT));
-        match &server.place {
-            ServerAddress::Unix(address) => {
-                let connected = address.connect();
+        match &Arc::clone(&self.server).address.place {
+            AuthServerAddress::Unix(path) => {
+                let address = UnixAddress::new(path).ok_or(std::io::ErrorKind::InvalidInput.into());
+                let connected = address.and_then(|it| it.connect());
                 match connected.and_then(|fd| io.adopt(fd, self.owner)) {
                     Ok(sock) => {
                         self.end = Some(Stream::new(sock));
@@ -81,7 +82,7 @@ impl Call {
                     Err(error) => self.fail(&refused(&error), io),
                 }
             }
-            ServerAddress::Tcp { addresses, .. } => {
+            AuthServerAddress::Tcp { addresses, .. } => {
                 let mut why = "its name was not found when the settings were read".to_owned();
                 while let Some(&to) = addresses.get(self.address) {
                     self.address += 1;
@@ -102,8 +103,8 @@ impl Call {
             Event::Connected(_) => self.connected(io),
             Event::Received(_) => self.received(io),
             Event::WriteClosed(_) | Event::Ended(..) if self.verdict.is_none() => {
-                let has_more = match &self.server().map(|it| &it.place) {
-                    Some(ServerAddress::Tcp { addresses, .. }) => self.address < addresses.len(),
+                let has_more = match &self.server.address.place {
+                    AuthServerAddress::Tcp { addresses, .. } => self.address < addresses.len(),
                     _ => false,
                 };
                 match !self.is_asked && has_more {
@@ -141,49 +142,45 @@ impl Call {
         }
     }
 
-    fn server(&self) -> Option<&Server> {
-        match &self.service.password_check {
-            PasswordCheck::Server(server) => Some(server),
-            _ => None,
-        }
-    }
-
     fn connected(&mut self, io: &mut dyn Driver) {
-        let tls = match self.server() {
-            Some(server) if matches!(server.place, ServerAddress::Tcp { tls: true, .. }) => {
-                Some(server.tls(&self.service.link))
-            }
-            _ => None,
-        };
         let Some(end) = &mut self.end else {
             return;
         };
         io.read(end.sock);
-        match tls {
-            Some(Ok(tls)) => end.begin_tls(Tls::new(tls), io),
-            Some(Err(why)) => return self.fail(&why, io),
-            None => {}
+        if let AuthServerAddress::Tcp {
+            addresses,
+            tls: true,
+        } = &self.server.address.place
+        {
+            match self
+                .server
+                .tls(addresses[self.address - 1].ip(), &self.service.link)
+            {
+                Ok(tls) => end.begin_tls(tls, io),
+                Err(error) => return self.fail(&error.to_string(), io),
+            }
         }
         self.ask(io);
     }
 
     /// Asks, if the connection is ready for it.
     fn ask(&mut self, io: &mut dyn Driver) {
-        let is_ready = self.end.as_ref().is_some_and(Stream::is_ready);
-        let (false, true, Some(server)) = (self.is_asked, is_ready, self.server()) else {
+        let Some(end) = self
+            .end
+            .as_mut()
+            .filter(|it| it.is_ready() && !self.is_asked)
+        else {
             return;
         };
         let to = nginx::Server {
-            host: &server.host,
-            path: &server.path,
-            headers: &server.headers,
+            host: &self.server.address.host,
+            path: &self.server.address.path,
+            headers: &self.server.headers,
         };
-        let request = nginx::request(to, &self.about, &self.credentials, self.attempt);
         self.is_asked = true;
-        match (request, &mut self.end) {
-            (Ok(request), Some(end)) => end.send(request, io),
-            (Ok(_), None) => {}
-            (Err(error), _) => self.fail(&error.to_string(), io),
+        match nginx::request(to, &self.about, &self.credentials, self.attempt) {
+            Ok(request) => end.send(request, io),
+            Err(error) => self.fail(&error.to_string(), io),
         }
     }
 
@@ -205,7 +202,7 @@ impl Call {
 
     fn fail(&mut self, why: &str, io: &mut dyn Driver) {
         self.hang_up(io);
-        let url = self.server().map_or("", |server| &server.url);
+        let url = &self.server.address.url;
         self.verdict = Some(Verdict::Failed(format!("the auth server {url}: {why}")));
     }
 }

@@ -89,12 +89,12 @@ impl Checks {
                 link.begin(ticket, about, credentials, io, now);
                 key
             }
-            PasswordCheck::Server(_) => {
+            PasswordCheck::Server(server) => {
                 let entry = self.peers.vacant_entry();
                 let key = entry.key();
                 let question = (Arc::clone(credentials), attempt);
-                let service = Arc::clone(service);
-                let call = Call::new(ticket, service, about, question, Token::Auth(key).into());
+                let to = (Arc::clone(service), Arc::clone(server));
+                let call = Call::new(ticket, to, about, question, Token::Auth(key).into());
                 entry.insert(Peer::Call(call));
                 if let Peer::Call(call) = &mut self.peers[key] {
                     call.dial(io, now);
