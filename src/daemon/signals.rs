@@ -1,6 +1,6 @@
 //! Signals, and the end of Dovecot's master, as one pollable descriptor with decoded events.
 
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use nix::errno::Errno;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
@@ -109,12 +109,6 @@ impl ControlSource {
 impl AsFd for ControlSource {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.epoll.0.as_fd()
-    }
-}
-
-impl AsRawFd for ControlSource {
-    fn as_raw_fd(&self) -> RawFd {
-        self.epoll.0.as_raw_fd()
     }
 }
 

@@ -10,7 +10,7 @@ use crate::sasl::Mechanism;
 use crate::text::{split_word, strip_prefix_ignore_case};
 use crate::{Protocol, Secret};
 
-/// Whether a backend takes a reader's address from this proxy. Else all readers share the proxy's address there.
+/// Whether a backend takes a client's address from this proxy. Else all clients share the proxy's address there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Trust {
     /// It does.
@@ -38,18 +38,18 @@ impl Trust {
 pub struct Offered {
     /// Once TLS has begun, if it can.
     pub mechanisms: Vec<Mechanism>,
-    /// What else readers are told before their login.
+    /// What else clients are told before their login.
     pub features: Features,
     /// Whether TLS can begin after the greeting.
     pub starttls: bool,
     /// Of this proxy.
     pub trust: Trust,
-    /// It says that it is Dovecot: one that trusts a proxy shows it to POP3 readers.
+    /// It says that it is Dovecot: one that trusts a proxy shows it to POP3 clients.
     pub is_dovecot: bool,
 }
 
 /// A command whose response shows whether a backend trusts this proxy.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct TrustQuery {
     /// It is sent only to a backend that offers this.
     pub capability: &'static str,

@@ -1,4 +1,4 @@
-//! What readers read whom Dovecot's auth refuses: the words of its login processes.
+//! What clients read whom Dovecot's auth refuses: the words of its login processes.
 
 use super::text::clean;
 use super::{Protocol, Refusal};

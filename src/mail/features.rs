@@ -1,4 +1,4 @@
-//! What backends offer after a login. Many readers never ask again, so what they read before it must be true at every
+//! What backends offer after a login. Many clients never ask again, so what they read before it must be true at every
 //! backend.
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ const SIZE: &str = "SIZE";
 pub struct Features(BTreeMap<String, Vec<String>>);
 
 impl Features {
-    /// What readers are told before a backend has answered.
+    /// What clients are told before a backend has answered.
     pub fn usual(protocol: Protocol) -> Features {
         let mut usual = Features::default();
         for (name, value) in protocol.descriptor().usual_features {
@@ -25,7 +25,7 @@ impl Features {
         usual
     }
 
-    /// A backend offers this. What readers are not told is left out.
+    /// A backend offers this. What clients are not told is left out.
     pub fn note(&mut self, protocol: Protocol, name: &[u8], value: &[u8]) {
         let advertised = protocol.descriptor().advertised.iter();
         let Some(name) = advertised

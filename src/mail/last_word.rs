@@ -5,7 +5,7 @@ use super::Protocol;
 /// What the last line means for the command that is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastWord {
-    /// It is answered, or its reader must go on.
+    /// It is answered, or its client must go on.
     Answer,
     /// Nothing: IMAP says so what happens in the mailbox, and how far a search has come.
     News,

@@ -78,7 +78,7 @@ pub(crate) struct Descriptor {
     /// Greets a client, and returns the dialogue up to its login.
     pub greet: fn(&mut reader::Talk) -> Box<dyn reader::Dialogue>,
     /// The login at a backend.
-    pub login: fn() -> Box<dyn backend::Dialogue>,
+    pub login: fn() -> Box<dyn backend::LoginDialogue>,
     /// The backends' capabilities that clients are told before their login.
     pub advertised: &'static [&'static str],
     /// Names and values that clients are told until a backend has answered.

@@ -1,4 +1,4 @@
-//! Text that servers and readers send: its parts, and how it goes on to others and to logs.
+//! Text that servers and clients send: its parts, and how it goes on to others and to logs.
 
 use std::fmt;
 use std::net::IpAddr;

@@ -79,7 +79,7 @@ pub struct ServiceBuilder {
     pub(super) names: Rules,
     pub(super) secured: Arc<Secured>,
     pub(super) penalties: Arc<SharedPenalties>,
-    /// Most connections of readers at a time.
+    /// Most connections of clients at a time.
     pub(super) limit: SessionLimit,
     time_zone: TimeZone,
     /// Our name in SMTP.
@@ -106,7 +106,7 @@ impl FaultyBalancers {
     }
 }
 
-/// What all backends in service offer, of what readers are told.
+/// What all backends in service offer, of what clients are told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Common {
     /// Those that Homing cannot translate.
@@ -119,14 +119,14 @@ pub(super) struct Service {
     /// The configuration that was in force when the connection came.
     pub config: Arc<Config>,
     pub policy: Arc<Policy>,
-    /// Where all readers have connected to; `None`: the listener has several addresses.
+    /// Where all clients have connected to; `None`: the listener has several addresses.
     pub local: Option<SocketAddr>,
     /// TLS begins with the first byte.
     pub implicit_tls: bool,
     pub backend_port: u16,
     /// The listener's own backends; `None`: those of the director.
     pub pool: Option<Arc<Pool>>,
-    /// For readers.
+    /// For clients.
     pub server: ServerConfigs,
     /// To backends.
     pub link: Arc<BackendLink>,
@@ -144,7 +144,7 @@ impl Service {
         self.haproxy != Haproxy::No && is_in(&self.config.haproxy_trusted_networks, ip)
     }
 
-    /// Which auth service makes the timestamps of greetings. `None`: readers cannot use APOP.
+    /// Which auth service makes the timestamps of greetings. `None`: clients cannot use APOP.
     pub fn apop(&self) -> Option<&UnixAddress> {
         let is_offered = self.policy.protocol == Protocol::Pop3
             && self.policy.offer.mechanisms.contains(&Mechanism::APOP);
@@ -252,7 +252,7 @@ fn warn_unverified(is_kept: bool) {
 }
 
 impl ServiceBuilder {
-    /// That of these settings; `None`: they have no listener for mail readers.
+    /// That of these settings; `None`: they have no listener for mail clients.
     ///
     /// # Errors
     /// A file cannot be used: which one, and why.
@@ -356,7 +356,7 @@ impl ServiceBuilder {
         })
     }
 
-    /// What readers are offered from now on. Returns whether that is news.
+    /// What clients are offered from now on. Returns whether that is news.
     pub(super) fn offer(&mut self, group: Group, common: Common) -> bool {
         let is_news = self.offered(&group) != common;
         self.offers.insert(group, common);

@@ -88,10 +88,10 @@ declare_settings! {
     /// whatever has ended. The same at all directors of a ring; Dovecot's have 30 s.
     move_timeout: Duration = "30 s", Live, range(5, 3600);
 
-    /// Users moved at a time by one flush, unless the order says otherwise.
+    /// Users moved at a time by one flush, unless the command says otherwise.
     director_max_parallel_moves: u32 = "100", Live, at_least(1);
 
-    /// Kicks ordered by administrators that are under way at a time.
+    /// Kicks by administrators that are under way at a time.
     director_max_parallel_kicks: u32 = "100", Live, at_least(1);
 
     /// Bytes that may wait for one ring neighbour. One more ends the connection.
@@ -129,16 +129,16 @@ declare_settings! {
     /// the network in clear text, and anyone who reads them there can use them.
     http_tls_required: bool = "yes", Live;
 
-    /// PEM files with the certificates for mail readers, and those between each and its authority. A reader sees the
+    /// PEM files with the certificates for mail clients, and those between each and its authority. A client sees the
     /// one for the server that it asks for, else the first. Changed files are used within seconds. None: Homing signs
-    /// one itself, which readers warn of.
+    /// one itself, which clients warn of.
     ssl_server_cert_file: Vec<PathBuf> = "", Restart, accepting(PEM_FILES);
 
     /// PEM files with the private keys of ssl_server_cert_file, without passphrase, in the same order. Only root need
     /// be able to read them if Homing is started as root.
     ssl_server_key_file: Vec<PathBuf> = "", Restart, accepting(PEM_FILES);
 
-    /// PEM file with the authorities of backends' certificates, for mail readers at Homing itself. With it a backend
+    /// PEM file with the authorities of backends' certificates, for mail clients at Homing itself. With it a backend
     /// gets no password without TLS and a certificate that is right. Changed files are used within seconds. Without it,
     /// and without ssl_client_ca_dir, certificates of backends are not verified.
     ssl_client_ca_file: Option<PathBuf> = "", Live;
@@ -150,7 +150,7 @@ declare_settings! {
     /// director_mail_servers, or its address if it has none there.
     mail_backend_tls_name: Option<String> = "", Live;
 
-    /// Who checks the passwords of mail readers at Homing itself: backend, the user's backend; dovecot, Dovecot's auth
+    /// Who checks the passwords of mail clients at Homing itself: backend, the user's backend; dovecot, Dovecot's auth
     /// at auth_login_path; or an auth server as of nginx's mail module, as https://auth.example.org/mail or
     /// unix:/run/auth.sock. Its host name is looked up at the start and at every reload.
     mail_auth: MailAuth = "backend" by resolve, Live;
@@ -189,7 +189,7 @@ declare_settings! {
     login_source_ips: Vec<IpAddr> = "" by resolve, Live,
         accepting("addresses and host names, the first perhaps behind a ?");
 
-    /// Addresses of backends that may do without TLS. Others that have had it once get no password of a mail reader
+    /// Addresses of backends that may do without TLS. Others that have had it once get no password of a mail client
     /// without it, also after a restart if there is a state_path or a STATE_DIRECTORY, which the packages set; with
     /// ssl_client_ca_file none does.
     mail_backends_without_tls: Vec<IpAddr> = "", Live, accepting("addresses");
@@ -202,7 +202,7 @@ declare_settings! {
     /// more. 0: there is no limit but the backends' own.
     mail_max_userip_connections: usize = "100", Live, range(0, 100_000);
 
-    /// Whether the connection of a mail reader is closed without an answer if no backend can log it in now. For readers
+    /// Whether the connection of a mail client is closed without an answer if no backend can log it in now. For clients
     /// that ask for a new password after any answer.
     mail_close_on_failure: bool = "no", Live;
 
@@ -224,7 +224,7 @@ declare_settings! {
     /// Networks from which Homing's own proxy takes passwords without TLS. Anyone who can listen there can read them.
     login_plain_networks: Vec<IpNet> = "", Live;
 
-    /// How long mail readers at Homing itself may go on with what is under way when the process ends or another one
+    /// How long mail clients at Homing itself may go on with what is under way when the process ends or another one
     /// takes over. Sessions end as soon as nothing is; the last ones then.
     shutdown_timeout: Duration = "30 s", Live, range(0, 3600);
 
@@ -271,7 +271,7 @@ declare_settings! {
     /// Dovecot's socket for authentication masters, dialled once for each userdb connection.
     auth_userdb_path: PathBuf = "auth-userdb", Live;
 
-    /// Longest time that a login waits for a backend before it fails temporarily. Mail readers give up after about 60
+    /// Longest time that a login waits for a backend before it fails temporarily. Mail clients give up after about 60
     /// s, and the login at the backend takes some of that.
     lookup_timeout: Duration = "45 s", Live, range(1, 3600);
 
@@ -293,7 +293,7 @@ declare_settings! {
     /// How often state_path is written. It is also written at an orderly end; 0: then only.
     state_interval: Duration = "60 s", Live, range(0, 86_400);
 
-    /// Unix user to become when started as root. Empty: stay; with a listener for mail readers homing or nobody.
+    /// Unix user to become when started as root. Empty: stay; with a listener for mail clients homing or nobody.
     user: Option<String> = "", Restart;
 
     /// Unix group to become when started as root. Empty: the user's.

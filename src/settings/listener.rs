@@ -182,7 +182,7 @@ impl Table {
     ) -> Option<Listener> {
         let name = kind.name();
         let only_tcp = match kind.clients() {
-            Clients::Readers => Some("Mail readers come over the network".to_owned()),
+            Clients::Mail => Some("Mail readers come over the network".to_owned()),
             Clients::Directors => Some(format!(
                 "A {name} listener needs an address: neighbours are known by theirs"
             )),

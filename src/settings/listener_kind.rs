@@ -3,7 +3,7 @@
 
 use homing_mail::Protocol as MailProtocol;
 
-use Clients::{Directors, Dovecot, Operators, Readers};
+use Clients::{Directors, Dovecot, Operators};
 use ListenerKind::*;
 
 /// Who connects to a listener. The rules for its place and its list of networks follow from that.
@@ -15,8 +15,8 @@ pub enum Clients {
     Directors,
     /// Operators and their programs, at a path, or at an address with a list.
     Operators,
-    /// Mail readers, at an address; without one at the usual ports of the protocol.
-    Readers,
+    /// Mail clients, at an address; without one at the usual ports of the protocol.
+    Mail,
 }
 
 /// How clients reach a listener of Dovecot's director service.
@@ -30,7 +30,7 @@ pub enum Transport {
     Tcp,
 }
 
-/// All kinds of listeners but those for mail readers: the kind, its name, who connects, the names for it in Dovecot's
+/// All kinds of listeners but those for mail clients: the kind, its name, who connects, the names for it in Dovecot's
 /// director service, and the field of the daemon's control with the threads that accept from it. `None`: Dovecot's own
 /// director has no such listener, and Homing in its place knows it by its own name.
 ///
@@ -65,7 +65,7 @@ macro_rules! kinds {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum ListenerKind {
             $($(#[$doc])* $kind,)*
-            /// Mail readers.
+            /// Mail clients.
             Mail(MailProtocol),
         }
 
@@ -77,7 +77,7 @@ macro_rules! kinds {
             fn facts(self) -> (&'static str, Clients, Option<&'static [&'static str]>) {
                 match self {
                     $($kind => ($name, $clients, $words),)*
-                    Mail(protocol) => (protocol.name(), Readers, None),
+                    Mail(protocol) => (protocol.name(), Clients::Mail, None),
                 }
             }
         }
@@ -120,7 +120,7 @@ impl ListenerKind {
         }
     }
 
-    /// What mail readers speak there; `None`: none come.
+    /// What mail clients speak there; `None`: none come.
     pub fn mail(self) -> Option<MailProtocol> {
         match self {
             Mail(protocol) => Some(protocol),

@@ -40,7 +40,7 @@ pub fn load_with(
     parse(path, &text, network, sockets)
 }
 
-/// The certificates for mail readers that a settings file names. No other machine is asked for anything. `None`: the file
+/// The certificates for mail clients that a settings file names. No other machine is asked for anything. `None`: the file
 /// is not right.
 pub fn certificates(path: &Path) -> Option<Vec<Certificate>> {
     let text = read(path).ok()?;

@@ -12,20 +12,20 @@ use super::ranges;
 use super::table::Spec;
 use super::{Clients, Config, key};
 
-/// Whether there are listeners for mail readers.
+/// Whether there are listeners for mail clients.
 pub fn serves_mail(settings: &Config) -> bool {
     let mut listeners = settings.listeners.iter();
     listeners.any(|listener| listener.kind.mail().is_some())
 }
 
-/// Whether there are listeners for mail readers, and none for Dovecot's processes.
+/// Whether there are listeners for mail clients, and none for Dovecot's processes.
 pub fn serves_only_mail(settings: &Config) -> bool {
     let mut listeners = settings.listeners.iter();
     let needs_dovecot = listeners.any(|it| it.kind.clients() == Clients::Dovecot);
     serves_mail(settings) && !needs_dovecot
 }
 
-/// Whether Dovecot's auth checks the passwords of mail readers at Homing itself.
+/// Whether Dovecot's auth checks the passwords of mail clients at Homing itself.
 pub fn asks_dovecot(settings: &Config) -> bool {
     serves_mail(settings) && settings.mail_auth == MailAuth::Dovecot
 }

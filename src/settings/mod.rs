@@ -210,7 +210,7 @@ pub struct Listener {
     pub allow: Vec<IpNet>,
     /// Whether load balancers name their clients there.
     pub haproxy: Haproxy,
-    /// Whether TLS begins with the first byte of mail readers; `None`: as the port says.
+    /// Whether TLS begins with the first byte of mail clients; `None`: as the port says.
     pub ssl: Option<bool>,
     /// Backends of this listener alone; empty: those of the director.
     pub backends: Vec<OwnBackend>,

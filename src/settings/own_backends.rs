@@ -1,7 +1,7 @@
-//! `backends` of a `[[listener]]`: those that this listener alone sends its readers to.
+//! `backends` of a `[[listener]]`: those that this listener alone sends its clients to.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use toml::de::DeValue;
 

@@ -21,7 +21,7 @@ use super::{Config, FlushUri, Haproxy, Listener, ListenerKind, key, listener, lo
 use homing_core::user_hash::Template;
 use tracing_subscriber::filter::Targets;
 
-/// Longest lookup timeout in seconds that mail readers wait for: they give up near 60 s, and the login at the backend
+/// Longest lookup timeout in seconds that mail clients wait for: they give up near 60 s, and the login at the backend
 /// comes after the lookup. Login processes wait longer.
 const CLIENT_TIMEOUT: u64 = 50;
 
@@ -116,7 +116,7 @@ pub(crate) fn resolve(
     s
 }
 
-/// A listener for mail readers that is everywhere is not on IPv6 where the machine has none.
+/// A listener for mail clients that is everywhere is not on IPv6 where the machine has none.
 fn is_possible(listener: &Listener, network: &dyn Network) -> bool {
     let is_everywhere = |address: SocketAddr| address.ip() == Ipv6Addr::UNSPECIFIED;
     let needs_ipv6 =
@@ -124,7 +124,7 @@ fn is_possible(listener: &Listener, network: &dyn Network) -> bool {
     !needs_ipv6 || network.is_local(Ipv6Addr::LOCALHOST.into())
 }
 
-/// Checks, also the usual ones for mail readers, whose results the other directors never learn about.
+/// Checks, also the usual ones for mail clients, whose results the other directors never learn about.
 fn warn_of_lonely_checks(s: &Config, sockets: &Sockets, problems: &mut Problems<'_>) {
     let votes = s.listeners.iter().any(|it| it.kind == ListenerKind::Health);
     let is_ring = s.director_servers.len() > 1;
@@ -272,7 +272,8 @@ impl Check<'_, '_> {
         let Some(given) = keys.iter().find(|key| self.is_set(key)) else {
             return;
         };
-        for missing in keys.iter().filter(|key| !self.is_set(key)) {
+        let document = self.document;
+        for missing in keys.iter().filter(|key| document.text(key).is_empty()) {
             self.error(given, format!("{} is missing", missing.name), accepted);
         }
     }

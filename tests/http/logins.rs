@@ -15,7 +15,7 @@ use crate::live::hang;
 use crate::page::open;
 use crate::stage::{READ, Stage};
 
-/// By then a neighbour that hangs is seen. The page has as long again: it asks once a second, in a slow browser.
+/// By then a neighbour that hangs is seen.
 const SOON: Duration = Duration::from_secs(5);
 
 /// Takes the connections of a check, until it is dropped.
@@ -41,10 +41,10 @@ fn logins(stage: &Stage) -> Value {
     stage.get("/api/v1/status")["logins"].clone()
 }
 
-/// Waits until JSON, the page and a terminal say this in their first line. Returns how long JSON took, and then
-/// the page.
+/// Waits until JSON, the page and a terminal say this in their first line. Returns how long JSON and the page took,
+/// without the time that this test needs to ask the browser.
 #[track_caller]
-fn says(stage: &Stage, browser: &Browser, text: &str) -> [Duration; 2] {
+fn says(stage: &Stage, browser: &Browser, text: &str) -> Duration {
     let began = now();
     let mut said = String::new();
     let end = now() + PATIENCE;
@@ -54,11 +54,14 @@ fn says(stage: &Stage, browser: &Browser, text: &str) -> [Duration; 2] {
         let line = logins(stage)["summary"].clone();
         line.as_str().expect("a line").clone_into(&mut said);
     }
-    let of_json = began.elapsed();
     let (answer, reason) = said.split_once(": ").unwrap_or((&said, ""));
-    browser.wait_text("#everybody", &answer.to_lowercase());
-    browser.wait_text("#reasons", reason);
-    let took = [of_json, began.elapsed() - of_json];
+    let read_page = || {
+        browser.wait_text("#everybody", &answer.to_lowercase());
+        browser.wait_text("#reasons", reason);
+        began.elapsed()
+    };
+    let (shown_after, again_after) = (read_page(), read_page());
+    let took = shown_after.saturating_sub(again_after - shown_after);
     let shown = at_terminal(stage);
     let first = format!("Can everybody log in? {answer}");
     assert!(shown.starts_with(&first), "{shown}");
@@ -116,9 +119,8 @@ fn the_first_line_is_right_in_each_situation() {
         "2 of 3 directors heard: {}:9090 is silent",
         stage.site.address(2)
     );
-    let [of_json, of_page] = says(&stage, &browser, &silent);
-    heartbeat.in_time("a silent director", of_json, SOON);
-    heartbeat.in_time("the page", of_page, SOON);
+    let took = says(&stage, &browser, &silent);
+    heartbeat.in_time("a silent director", took, SOON);
     others[0].signal(libc::SIGCONT);
     says(&stage, &browser, "Yes");
     wait_until("all directors are heard", PATIENCE, || {

@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 
-use crate::reader::Reader;
+use crate::client::Client;
 use crate::rig::peer::host;
 use crate::rig::{EchoAuth, Peer, wait_until};
 use crate::stage::{Stage, lone, open_to_all, order};
@@ -21,10 +21,10 @@ fn accepts(stage: &Stage) -> Vec<String> {
 fn a_proxy_that_leaves_lets_each_reader_finish_and_can_join_again() {
     let stage = Stage::start(lone);
     assert_eq!(accepts(&stage), ["homing_mail_accepts 1.0"]);
-    let mut quiet = Reader::log_in(stage.imap, "ann");
-    let mut busy = Reader::log_in(stage.imap, "ben");
+    let mut quiet = Client::log_in(stage.imap, "ann");
+    let mut busy = Client::log_in(stage.imap, "ben");
     busy.send_raw(b"b NO");
-    let (mut late, _) = Reader::connect(stage.imap);
+    let (mut late, _) = Client::connect(stage.imap);
     give(&stage, &["leave", "--gentle", "8 s"]);
     wait_until("load balancers are refused", || {
         TcpStream::connect(stage.imap).is_err()
@@ -39,22 +39,22 @@ fn a_proxy_that_leaves_lets_each_reader_finish_and_can_join_again() {
     give(&stage, &["leave"]);
     give(&stage, &["join"]);
     assert_eq!(accepts(&stage), ["homing_mail_accepts 1.0"]);
-    let mut back = Reader::log_in(stage.imap, "ann");
+    let mut back = Client::log_in(stage.imap, "ann");
     assert_eq!(back.ask("b NOOP"), "b OK done NOOP");
     give(&stage, &["join"]);
-    drop(Reader::log_in(stage.imap, "ben"));
+    drop(Client::log_in(stage.imap, "ben"));
 }
 
 #[test]
 fn sessions_go_on_unless_they_are_given_a_time() {
     let stage = Stage::start(lone);
-    let mut stuck = Reader::log_in(stage.imap, "ann");
+    let mut stuck = Client::log_in(stage.imap, "ann");
     let refuses = || TcpStream::connect(stage.imap).is_err();
     for _ in 0..20 {
         give(&stage, &["leave"]);
         give(&stage, &["join"]);
         assert!(
-            Reader::log_in(stage.imap, "ben")
+            Client::log_in(stage.imap, "ben")
                 .ask("b NOOP")
                 .starts_with("b OK")
         );

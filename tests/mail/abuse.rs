@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread;
 
 use crate::backend::Backend;
-use crate::reader::Reader;
+use crate::client::Client;
 use crate::rig::{SOON, wait_until};
 use crate::stage::Stage;
 
@@ -29,7 +29,7 @@ fn talk(to: SocketAddr, bytes: &[u8]) -> String {
 #[test]
 fn what_has_no_end_ends_the_connection() {
     let stage = Stage::start(|site| site);
-    let mut other = Reader::log_in(stage.imap, "ann");
+    let mut other = Client::log_in(stage.imap, "ann");
     let before = stage.homing.memory();
     let endless = vec![b'x'; 8 << 20];
     for begin in [
@@ -51,11 +51,11 @@ fn what_has_no_end_ends_the_connection() {
 #[test]
 fn garbage_before_and_within_tls_ends_the_connection() {
     let stage = Stage::start(|site| site);
-    let mut other = Reader::log_in(stage.imap, "ann");
+    let mut other = Client::log_in(stage.imap, "ann");
     let garbage: Vec<u8> = (0..20_000_u32).map(|n| ((n * 7919) >> 3) as u8).collect();
     talk(stage.imap, &garbage);
     talk(stage.imap, &[b"a STARTTLS\r\n", &garbage[..]].concat());
-    let (mut reader, _) = Reader::connect(stage.imap).0.start_tls("imap.example.org");
+    let (mut reader, _) = Client::connect(stage.imap).0.start_tls("imap.example.org");
     reader.send_raw(&garbage);
     assert!(reader.is_cut_off());
     assert_eq!(other.ask("b NOOP"), "b OK done NOOP");
@@ -79,7 +79,7 @@ fn line_ends_in_names_and_passwords_reach_no_backend() {
         "a AUTHENTICATE PLAIN AGFubgBodW50ZXINCnggREVMRVRF\r\n",
         "a AUTHENTICATE PLAIN AGFubg0KeCBERUxFVEUAaHVudGVy\r\n",
     ] {
-        let (mut reader, _) = Reader::connect(stage.imap);
+        let (mut reader, _) = Client::connect(stage.imap);
         reader.send_raw(login.as_bytes());
         let answer = reader.line();
         assert!(
@@ -94,7 +94,7 @@ fn line_ends_in_names_and_passwords_reach_no_backend() {
 #[test]
 fn a_reader_that_never_reads_holds_back_its_backend() {
     let stage = Stage::start(|site| site);
-    let mut lazy = Reader::log_in(stage.imap, "ann");
+    let mut lazy = Client::log_in(stage.imap, "ann");
     let before = stage.homing.memory();
     lazy.send_raw(b"b FLOOD\r\n");
     let sent = || stage.backends.iter().map(Backend::flooded).sum::<u64>();
@@ -106,7 +106,7 @@ fn a_reader_that_never_reads_holds_back_its_backend() {
     });
     let grown = stage.homing.memory().saturating_sub(before);
     assert!(grown < ROOM, "{grown} KiB more");
-    let mut other = Reader::log_in(stage.imap, "ann");
+    let mut other = Client::log_in(stage.imap, "ann");
     assert_eq!(other.ask("b NOOP"), "b OK done NOOP");
 }
 
@@ -121,7 +121,7 @@ fn a_backend_that_lies_or_never_stops_costs_its_readers_a_temporary_failure() {
     ] {
         let stage = Stage::with_backends(1, |_, it| Backend::babbling(it, begin), |site| site);
         let before = stage.homing.memory();
-        let (mut reader, _) = Reader::connect(stage.imap);
+        let (mut reader, _) = Client::connect(stage.imap);
         let answer = reader.ask("a LOGIN ann hunter");
         assert!(
             answer.ends_with("] Account is temporarily unavailable."),

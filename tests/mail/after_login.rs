@@ -1,6 +1,6 @@
 //! After its login a client has none of the proxy's rights, and stays the same user.
 
-use crate::reader::Reader;
+use crate::client::Client;
 use crate::rig::wait_until;
 use crate::services::{MANAGESIEVE, POP3, SUBMISSION, Served};
 use crate::stage::Stage;
@@ -36,7 +36,7 @@ fn forbidden_commands_end_the_session_and_reach_no_backend() {
 fn unauthenticate_ends_an_imap_session_with_tls_too() {
     let stage = Stage::start(|site| site);
     for has_tls in [false, true] {
-        let (mut client, _) = Reader::connect(stage.imap);
+        let (mut client, _) = Client::connect(stage.imap);
         if has_tls {
             client = client.start_tls("mail.example").0;
         }

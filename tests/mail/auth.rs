@@ -12,7 +12,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use crate::backend::{Backend, OFFER};
-use crate::reader::Reader;
+use crate::client::Client;
 use crate::rig::{SOON, Site, wait_until};
 use crate::stage::{Ground, Stage, give, lone, open_to_all};
 
@@ -79,7 +79,7 @@ fn logins_wait_while_auth_is_started_again() {
     let login = {
         let imap = stage.imap;
         thread::spawn(move || {
-            let (mut reader, _) = Reader::connect(imap);
+            let (mut reader, _) = Client::connect(imap);
             reader.ask("a LOGIN ann x")
         })
     };
@@ -88,7 +88,7 @@ fn logins_wait_while_auth_is_started_again() {
     assert!(answer.starts_with("a OK"), "{answer}");
 
     // Who waits when the connection is lost reads of it, and keeps the password.
-    let (mut reader, _) = Reader::connect(stage.imap);
+    let (mut reader, _) = Client::connect(stage.imap);
     reader.send_raw(b"a LOGIN wait x\r\n");
     let connection = connections.recv_timeout(SOON).expect("auth is asked");
     connection.shutdown(std::net::Shutdown::Both).unwrap();
@@ -107,7 +107,7 @@ fn after_a_reload_auth_is_asked_and_readers_are_offered_what_it_lists() {
         lone(site)
     });
     let imap = stage.imap;
-    let greeting = || Reader::connect(imap).1;
+    let greeting = || Client::connect(imap).1;
     assert!(greeting().contains(" AUTH=PLAIN AUTH=LOGIN]"));
     let site = &mut stage.homing.site;
     site.change("mail_auth", "\"dovecot\"");
@@ -117,7 +117,7 @@ fn after_a_reload_auth_is_asked_and_readers_are_offered_what_it_lists() {
         greeting().contains(" AUTH=PLAIN AUTH=LOGIN AUTH=XOAUTH2 AUTH=SCRAM-SHA-256]")
     });
     // It lets everybody in, with another password than this one.
-    let (mut reader, _) = Reader::connect(imap);
+    let (mut reader, _) = Client::connect(imap);
     let answer = reader.ask("a LOGIN ann x");
     assert!(answer.starts_with("a OK"), "{answer}");
 }
@@ -168,7 +168,7 @@ fn a_claim_that_waits_for_the_ring_ends_with_its_login() {
 
     // The ring loses its sync while the backend checks both passwords.
     let held = stage.backends[0].hold_logins();
-    let [(mut once, _), (mut hasty, _)] = [stage.imap; 2].map(Reader::connect);
+    let [(mut once, _), (mut hasty, _)] = [stage.imap; 2].map(Client::connect);
     once.send_raw(b"a LOGIN once x\r\n");
     hasty.send_raw(b"a LOGIN hasty x\r\n");
     wait_until("both logins are at the backend", || {
@@ -201,7 +201,7 @@ fn sessions_whose_mailbox_auth_has_named_outlive_new_rules_for_names() {
         start(&site.path("auth-login"));
         lone(site).set("mail_auth", "\"dovecot\"")
     });
-    let (mut reader, _) = Reader::connect(stage.imap);
+    let (mut reader, _) = Client::connect(stage.imap);
     assert!(reader.ask("a LOGIN ann x").starts_with("a OK"));
     let site = &mut stage.homing.site;
     site.change("auth_default_domain", "\"example.org\"");

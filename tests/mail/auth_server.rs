@@ -12,8 +12,8 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use crate::authorities::Authority;
 use crate::backend::{Backend, OFFER, Stream};
+use crate::client::Client;
 use crate::line::Line;
-use crate::reader::Reader;
 use crate::rig::{Site, wait_until};
 use crate::stage::{Ground, Stage, lone, open_to_all, order};
 
@@ -103,8 +103,8 @@ impl Server {
     }
 }
 
-fn log_in(stage: &Stage, user: &str, password: &str) -> (Reader, String) {
-    let (mut reader, _) = Reader::connect(stage.imap);
+fn log_in(stage: &Stage, user: &str, password: &str) -> (Client, String) {
+    let (mut reader, _) = Client::connect(stage.imap);
     let answer = reader.ask(&format!("a LOGIN {user} {password}"));
     (reader, answer)
 }
@@ -245,7 +245,7 @@ fn a_user_who_is_not_placed_stays_so_after_an_upgrade() {
         .set("mail_auth", &format!("\"http://127.0.0.1:{port}\""));
     open_to_all(&site);
     let mut line = Line::start(site);
-    let (mut reader, _) = Reader::connect(ground.imap);
+    let (mut reader, _) = Client::connect(ground.imap);
     let answer = reader.ask("a LOGIN fixed secret");
     assert!(answer.ends_with(" at 99"), "{answer}");
     reader.send_raw(b"b NO");
@@ -274,7 +274,7 @@ fn a_backend_that_the_server_names_is_remembered_with_its_tls() {
         .set("mail_auth", &format!("\"http://127.0.0.1:{port}\""))
         .set("state_path", &format!("{state:?}"))
         .start();
-    let (mut reader, _) = Reader::connect(ground.imap);
+    let (mut reader, _) = Client::connect(ground.imap);
     let answer = reader.ask("a LOGIN fixed secret");
     assert!(answer.starts_with("a OK"), "{answer}");
     let read = || std::fs::read_to_string(homing.site.path("kept/state.tls")).ok();

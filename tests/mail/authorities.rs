@@ -9,7 +9,7 @@ use rustls::ServerConfig;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 
 use crate::backend::Backend;
-use crate::reader::Reader;
+use crate::client::Client;
 use crate::rig::wait_until;
 use crate::stage::{Stage, lone, open_to_all};
 
@@ -60,7 +60,7 @@ fn stage(
 }
 
 fn log_in(stage: &Stage) -> String {
-    let (mut reader, _) = Reader::connect(stage.imap);
+    let (mut reader, _) = Client::connect(stage.imap);
     reader.ask("a LOGIN ann secret")
 }
 

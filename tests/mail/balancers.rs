@@ -7,8 +7,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::backend::{Backend, OFFER};
+use crate::client::Client;
 use crate::crowded::connect_from;
-use crate::reader::Reader;
 use crate::rig::clock::now;
 use crate::rig::{SOON, Site, wait_until};
 use crate::stage::{Ground, Stage};
@@ -45,14 +45,14 @@ fn balancer() -> (Ipv4Addr, String) {
     (address, format!("{address}/32"))
 }
 
-fn connect(from: Ipv4Addr, to: SocketAddr, pieces: &[&[u8]]) -> Reader {
+fn connect(from: Ipv4Addr, to: SocketAddr, pieces: &[&[u8]]) -> Client {
     let mut socket = connect_from(from, to);
     socket.set_nodelay(true).unwrap();
     for piece in pieces {
         socket.write_all(piece).unwrap();
         std::thread::sleep(Duration::from_millis(20));
     }
-    let (reader, greeting) = Reader::over(socket);
+    let (reader, greeting) = Client::over(socket);
     assert!(greeting.starts_with("* OK "), "{greeting}");
     reader
 }
@@ -61,7 +61,7 @@ fn connect(from: Ipv4Addr, to: SocketAddr, pieces: &[&[u8]]) -> Reader {
 fn one_that_hides_its_clients_is_named() {
     let stage = Stage::start(|site| site);
     for number in 0..1000 {
-        let (mut reader, _) = Reader::connect(stage.imap);
+        let (mut reader, _) = Client::connect(stage.imap);
         let answer = reader.ask(&format!("a LOGIN user{} secret", number % 150));
         assert!(answer.starts_with("a OK"), "{answer}");
     }
@@ -94,7 +94,7 @@ fn a_header_names_the_client_and_says_whether_it_has_tls() {
     });
 
     // One port serves those who come by themselves too; for them a header is no command.
-    let (mut direct, greeting) = Reader::connect(stage.imap);
+    let (mut direct, greeting) = Client::connect(stage.imap);
     assert!(greeting.starts_with("* OK "));
     let answer = direct.say(&format!("PROXY TCP4 {CLIENT} 192.0.2.1 4711 143"));
     assert!(answer.starts_with("PROXY BAD "), "{answer}");
@@ -249,13 +249,13 @@ fn debians_haproxy_stands_in_front() {
     let client = stage.network.address(77);
     let come = |at: usize| connect_from(client, ways[at]);
     for at in [0, 1] {
-        let (reader, _) = Reader::over(come(at));
+        let (reader, _) = Client::over(come(at));
         let (mut reader, _) = reader.start_tls("mail.example");
         let answer = reader.ask(&format!("a LOGIN way{at} secret"));
         assert!(answer.starts_with("a OK"), "{answer}");
     }
     for at in [2, 3] {
-        let (mut reader, _) = Reader::over_tls(come(at), "mail.example");
+        let (mut reader, _) = Client::over_tls(come(at), "mail.example");
         let answer = reader.ask(&format!("a LOGIN way{at} secret"));
         assert!(answer.starts_with("a OK"), "{answer}");
     }

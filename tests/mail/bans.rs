@@ -3,8 +3,8 @@
 use std::io::{ErrorKind, Read};
 use std::net::{Ipv4Addr, SocketAddr};
 
+use crate::client::Client;
 use crate::crowded::connect_from;
-use crate::reader::Reader;
 use crate::rig::SOON;
 use crate::stage::{Stage, lone, order};
 
@@ -23,7 +23,7 @@ fn a_ban_ends_connections_before_their_login_and_no_session() {
     let stage = Stage::start(lone);
     let connect = |last: u8| {
         let from = Ipv4Addr::new(127, 0, 0, last);
-        Reader::over(connect_from(from, stage.imap)).0
+        Client::over(connect_from(from, stage.imap)).0
     };
     let (mut guesser, mut session, mut other) = (connect(5), connect(5), connect(6));
     assert!(session.ask("a LOGIN ann secret").starts_with("a OK"));
@@ -44,7 +44,7 @@ fn clients_are_turned_away_until_their_ban_ends() {
     let ban = ["ban", "127.0.0.4/31", "--for", "1 hour", "--why", "guesses"];
     assert_eq!(order(site, &ban), (0, String::new()));
     assert!(is_turned_away(bad, stage.imap));
-    let (mut reader, _) = Reader::over(connect_from(good, stage.imap));
+    let (mut reader, _) = Client::over(connect_from(good, stage.imap));
     assert!(reader.ask("a LOGIN ann secret").starts_with("a OK"));
 
     let (status, text) = order(site, &["ban", "--json"]);

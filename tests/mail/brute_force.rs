@@ -11,15 +11,15 @@ use std::thread;
 use std::time::Duration;
 
 use crate::backend::OFFER;
+use crate::client::Client;
 use crate::crowded::connect_from;
-use crate::reader::Reader;
 use crate::rig::{clock, wait_until};
 use crate::stage::{Stage, lone, open_to_all};
 use crate::storms::address;
 
 /// Sends a login from one of the addresses. When it returns, the proxy has read it.
-fn send(imap: SocketAddr, from: usize, user: &str, password: &str) -> Reader {
-    let (mut client, _) = Reader::over(connect_from(address(from), imap));
+fn send(imap: SocketAddr, from: usize, user: &str, password: &str) -> Client {
+    let (mut client, _) = Client::over(connect_from(address(from), imap));
     client.send_raw(format!("n NOOP\r\na LOGIN {user} {password}\r\n").as_bytes());
     assert!(client.line().starts_with("n OK"));
     client
@@ -31,7 +31,7 @@ fn assert_one_check_at_a_time(stage: &Stage, checked: impl Fn() -> usize) {
     let _first = send(stage.imap, 0, "ann", "guess");
     stage.homing.wait_said("Login failed");
     let guess = |n| send(stage.imap, 0, "ann", &format!("guess{n}"));
-    let _held: Vec<Reader> = (0..40).map(guess).collect();
+    let _held: Vec<Client> = (0..40).map(guess).collect();
     wait_until("the third check", || checked() >= 3);
     let (checked, seconds) = (checked(), begin.elapsed().as_secs());
     // After 2, 4, 8 and 15 s.
@@ -157,7 +157,7 @@ fn a_known_user_and_an_old_password_pass_the_queue_of_their_address() {
     );
     // These take longer than the test waits for any answer.
     let guess = |n| send(stage.imap, 0, "ann", &format!("guess{n}"));
-    let _held: Vec<Reader> = (0..40).map(guess).collect();
+    let _held: Vec<Client> = (0..40).map(guess).collect();
     let _stranger = send(stage.imap, 0, "dave", "secret");
     assert!(
         send(stage.imap, 0, "ben", "secret")
@@ -185,7 +185,7 @@ fn one_address_cannot_fill_the_login_processes_of_a_backend() {
     });
     let backend = &stage.backends[0];
     let held = backend.hold_logins();
-    let crowd = |from, name: &str| -> Vec<Reader> {
+    let crowd = |from, name: &str| -> Vec<Client> {
         let log_in = |n| send(stage.imap, from, &format!("{name}{n}"), "secret");
         (0..120).map(log_in).collect()
     };

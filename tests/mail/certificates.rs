@@ -8,8 +8,8 @@ use std::process::Command;
 
 use crate::authorities::Authority;
 use crate::backend::{Backend, OFFER};
+use crate::client::Client;
 use crate::networks::Network;
-use crate::reader::Reader;
 use crate::rig::homing::{PROGRAM, run};
 use crate::rig::{Homing, Site, wait_until};
 use crate::stage::{Ground, Stage, lone, lone_site, open_to_all};
@@ -39,7 +39,7 @@ fn each_server_has_its_certificate_and_a_new_one_needs_no_signal() {
     let org = make(live.path(), "imap.example.org");
     let net = make(live.path(), "imap.example.net");
     let stage = Stage::start(|site| with_certificates(lone(site), live.path()));
-    let seen = |name: &str| Reader::connect(stage.imap).0.start_tls(name).1;
+    let seen = |name: &str| Client::connect(stage.imap).0.start_tls(name).1;
     assert!(seen("imap.example.org") == org);
     // The first day of 4096.
     let end = "homing_mail_certificate_expiry_seconds";
@@ -48,7 +48,7 @@ fn each_server_has_its_certificate_and_a_new_one_needs_no_signal() {
     assert!(seen("other.example") == net, "the first in the alphabet");
     let new = make(live.path(), "imap.example.org");
     wait_until("the new certificate", || seen("imap.example.org") == new);
-    let (mut reader, _) = Reader::connect(stage.imap).0.start_tls("imap.example.org");
+    let (mut reader, _) = Client::connect(stage.imap).0.start_tls("imap.example.org");
     let answer = reader.ask("b LOGIN ann secret");
     assert!(answer.starts_with("b OK"), "{answer}");
 }
@@ -65,10 +65,10 @@ fn a_listener_says_how_tls_begins_if_its_port_does_not() {
         .append(&(listener(1993, true) + &listener(993, false)));
     let _homing = site.start();
     let connect = |port: u16| TcpStream::connect((own, port)).unwrap();
-    let (mut reader, greeting) = Reader::over_tls(connect(1993), "mail.example");
+    let (mut reader, greeting) = Client::over_tls(connect(1993), "mail.example");
     assert!(greeting.starts_with("* OK"), "{greeting}");
     assert!(reader.ask("a LOGIN ann secret").starts_with("a OK"));
-    let (_, greeting) = Reader::over(connect(993));
+    let (_, greeting) = Client::over(connect(993));
     assert!(greeting.contains("STARTTLS"), "{greeting}");
 }
 
@@ -104,7 +104,7 @@ fn a_certificate_without_its_key_is_named() {
 #[test]
 fn a_reader_that_is_too_old_is_named_with_its_version() {
     let stage = Stage::start(|site| site);
-    let (mut reader, _) = Reader::connect(stage.imap);
+    let (mut reader, _) = Client::connect(stage.imap);
     reader.ask("a STARTTLS");
     // A hello of TLS 1.0 with one cipher.
     let mut hello = vec![22, 3, 1, 0, 45, 1, 0, 0, 41, 3, 1];

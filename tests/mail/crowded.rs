@@ -8,7 +8,7 @@ use std::time::Duration;
 use socket2::{Domain, Socket, Type};
 
 use crate::backend::{Backend, OFFER};
-use crate::reader::Reader;
+use crate::client::Client;
 use crate::rig::homing::PROGRAM;
 use crate::rig::{Homing, Site, many_descriptors};
 use crate::stage::{Ground, Stage, lone, open_to_all};
@@ -48,7 +48,7 @@ fn who_opens_many_connections_and_is_silent_keeps_nobody_out() {
     let silent: Vec<TcpStream> = (0..SILENT)
         .map(|_| connect_from(Ipv4Addr::new(127, 0, 0, 3), stage.imap))
         .collect();
-    let (mut reader, _) = Reader::connect(stage.imap);
+    let (mut reader, _) = Client::connect(stage.imap);
     assert!(reader.ask("a LOGIN ann secret").starts_with("a OK"));
     stage
         .homing
@@ -83,7 +83,7 @@ fn silent_connections_make_room_when_there_is_none_for_more_readers() {
         .collect();
     let mut readers = Vec::new();
     let refused = loop {
-        let (mut reader, greeting) = Reader::connect(ground.imap);
+        let (mut reader, greeting) = Client::connect(ground.imap);
         if !greeting.starts_with("* OK") {
             break greeting;
         }

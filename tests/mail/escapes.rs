@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::reader::Reader;
+use crate::client::Client;
 use crate::stage::{Stage, list, lone, order};
 
 const NAME: &str = "ann\u{202e}\u{2028}\u{2066}\u{9b}";
@@ -16,7 +16,7 @@ fn assert_escaped(text: &str) {
 fn names_are_escaped_in_the_log_and_by_commands() {
     for format in ["plain", "json"] {
         let stage = Stage::start(|site| lone(site).set("log_format", &format!("{format:?}")));
-        let _session = Reader::log_in(stage.imap, NAME);
+        let _session = Client::log_in(stage.imap, NAME);
         stage.homing.wait_said("Started proxying");
         let log = stage.homing.log();
         assert_escaped(&log);

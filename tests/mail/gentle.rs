@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::backend::LAST;
-use crate::reader::Reader;
+use crate::client::Client;
 use crate::rig::wait_until;
 use crate::stage::{Stage, lone, order};
 
@@ -21,7 +21,7 @@ fn homes(stage: &Stage, name: &str) -> Vec<String> {
 }
 
 /// Gives an order, with which somebody's command is under way; it is finished while the order waits.
-fn gently(stage: &Stage, words: &[&str], busy: &mut Reader, meanwhile: impl FnOnce()) -> String {
+fn gently(stage: &Stage, words: &[&str], busy: &mut Client, meanwhile: impl FnOnce()) -> String {
     let read = || stage.homing.log().matches("HOMING-GENTLY").count();
     let before = read();
     busy.send_raw(b"b NO");
@@ -41,8 +41,8 @@ fn gently(stage: &Stage, words: &[&str], busy: &mut Reader, meanwhile: impl FnOn
 fn a_user_moves_with_all_sessions_when_the_last_command_is_over() {
     let stage = Stage::start(lone);
     let (mut quiet, mut busy) = (
-        Reader::log_in(stage.imap, "ann"),
-        Reader::log_in(stage.imap, "ann"),
+        Client::log_in(stage.imap, "ann"),
+        Client::log_in(stage.imap, "ann"),
     );
     let old = homes(&stage, "ann")[0].clone();
     let (_, list) = order(&stage.homing.site, &["status", "--json"]);
@@ -52,7 +52,7 @@ fn a_user_moves_with_all_sessions_when_the_last_command_is_over() {
     let words = ["move", "--gentle", "5 min", "ann", target];
     let mut later = None;
     let said = gently(&stage, &words, &mut busy, || {
-        later = Some(Reader::log_in(stage.imap, "ann"));
+        later = Some(Client::log_in(stage.imap, "ann"));
         assert_eq!(homes(&stage, "ann"), [&old, &old, &old].map(String::clone));
     });
     assert!(
@@ -62,7 +62,7 @@ fn a_user_moves_with_all_sessions_when_the_last_command_is_over() {
     for reader in [&mut quiet, &mut busy, &mut later.unwrap()] {
         assert_eq!(reader.line(), "");
     }
-    let _again = Reader::log_in(stage.imap, "ann");
+    let _again = Client::log_in(stage.imap, "ann");
     assert_eq!(homes(&stage, "ann"), [target]);
 }
 
@@ -70,8 +70,8 @@ fn a_user_moves_with_all_sessions_when_the_last_command_is_over() {
 fn a_kick_and_a_flush_wait_too() {
     let stage = Stage::start(lone);
     let (mut ann, mut ben) = (
-        Reader::log_in(stage.imap, "ann"),
-        Reader::log_in(stage.imap, "ben"),
+        Client::log_in(stage.imap, "ann"),
+        Client::log_in(stage.imap, "ben"),
     );
     let words = ["kick", "--gentle", "5 min", "ann", "--verbose"];
     let said = gently(&stage, &words, &mut ann, || {});
@@ -89,14 +89,14 @@ fn a_kick_and_a_flush_wait_too() {
         || {},
     );
     assert_eq!(ben.line(), "");
-    let _again = Reader::log_in(stage.imap, "ben");
+    let _again = Client::log_in(stage.imap, "ben");
     assert_ne!(homes(&stage, "ben"), [home]);
 }
 
 #[test]
 fn a_kick_waits_for_the_mailbox_that_the_name_means() {
     let stage = Stage::start(|site| lone(site).set("auth_default_domain", "\"example.org\""));
-    let mut ann = Reader::log_in(stage.imap, "ann@example.org");
+    let mut ann = Client::log_in(stage.imap, "ann@example.org");
     gently(
         &stage,
         &["kick", "--gentle", "5 min", "Ann"],
@@ -109,7 +109,7 @@ fn a_kick_waits_for_the_mailbox_that_the_name_means() {
 #[test]
 fn a_command_that_never_ends_is_cut_when_the_time_is_over() {
     let stage = Stage::start(lone);
-    let mut ann = Reader::log_in(stage.imap, "ann");
+    let mut ann = Client::log_in(stage.imap, "ann");
     ann.send_raw(b"b NO");
     let (status, said) = order(&stage.homing.site, &["kick", "--gentle", "3", "ann"]);
     assert_eq!(status, 0, "{said}");
@@ -119,7 +119,7 @@ fn a_command_that_never_ends_is_cut_when_the_time_is_over() {
 #[test]
 fn a_search_that_says_how_far_it_has_come_is_under_way() {
     let stage = Stage::start(lone);
-    let mut ann = Reader::log_in(stage.imap, "ann");
+    let mut ann = Client::log_in(stage.imap, "ann");
     assert!(ann.say("b SEARCH TEXT x").starts_with("* OK Searched 50%"));
     let words = ["kick", "--gentle", "5 min", "ann"];
     thread::scope(|scope| {
@@ -141,7 +141,7 @@ fn a_slow_reader_gets_all_that_a_backend_has_said_before_it_closed() {
     socket.set_recv_buffer_size(32 << 10).unwrap();
     socket.connect(&stage.imap.into()).unwrap();
     let mut socket = TcpStream::from(socket);
-    let (mut ann, _) = Reader::over(socket.try_clone().unwrap());
+    let (mut ann, _) = Client::over(socket.try_clone().unwrap());
     assert!(ann.ask("a LOGIN ann secret").starts_with("a OK"));
     ann.send_raw(b"b LAST\r\n");
     let (mut buffer, mut got) = (vec![0; 64 << 10], 0);

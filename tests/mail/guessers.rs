@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use crate::client::Client;
 use crate::crowded::connect_from;
-use crate::reader::Reader;
 use crate::rig::homing::{PROGRAM, end_with_us};
 use crate::rig::{Site, clock, wait_until};
 use crate::services::{ALL, Served};
@@ -84,7 +84,7 @@ fn fail2ban_finds_every_refused_password_and_nothing_else() {
     let stage = Stage::start(|site| site);
     let client = |last: u8| Ipv4Addr::new(127, 0, 7, last);
     let log_in = |last: u8, user: &str, password: &str| {
-        let (mut reader, _) = Reader::over(connect_from(client(last), stage.imap));
+        let (mut reader, _) = Client::over(connect_from(client(last), stage.imap));
         reader.ask(&format!("a LOGIN \"{user}\" \"{password}\""))
     };
     // Names that look like the end of a line, for somebody else's address.
@@ -119,7 +119,7 @@ fn fail2ban_finds_every_refused_password_and_nothing_else() {
 #[test]
 fn a_guesser_who_hangs_up_waits_for_the_next_try() {
     let stage = Stage::start(|site| site);
-    let connect = || Reader::over(connect_from(Ipv4Addr::new(127, 0, 8, 1), stage.imap)).0;
+    let connect = || Client::over(connect_from(Ipv4Addr::new(127, 0, 8, 1), stage.imap)).0;
     let begin = clock::now();
     let mut guesser = connect();
     guesser.send_raw(b"a LOGIN ann guess\r\n");

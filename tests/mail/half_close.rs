@@ -2,12 +2,12 @@
 
 use crate::authorities::Authority;
 use crate::backend::{Backend, LAST, OFFER};
-use crate::reader::Reader;
+use crate::client::Client;
 use crate::rig::{SOON, wait_until};
 use crate::stage::{Stage, list, lone};
 
 /// With each driver, without TLS and with it on both sides. No session may be left.
-fn in_all_ways(test: impl Fn(&Stage, Reader)) {
+fn in_all_ways(test: impl Fn(&Stage, Client)) {
     for (driver, has_tls) in [
         ("auto", false),
         ("auto", true),
@@ -22,7 +22,7 @@ fn in_all_ways(test: impl Fn(&Stage, Reader)) {
         let stage = Stage::with_backends(1, backend, |site| {
             lone(site).set("io_driver", &format!("{driver:?}"))
         });
-        let (reader, _) = Reader::connect(stage.imap);
+        let (reader, _) = Client::connect(stage.imap);
         match has_tls {
             true => test(&stage, reader.start_tls("mail.example").0),
             false => test(&stage, reader),
@@ -106,8 +106,8 @@ fn a_reader_that_goes_in_the_middle_of_an_answer_leaves_no_connection() {
 #[test]
 fn a_hung_backend_loses_a_finished_reader_and_keeps_an_idle_one() {
     let stage = Stage::with_offers(&[OFFER], lone);
-    let mut idle = Reader::log_in(stage.imap, "ann");
-    let mut finished = Reader::log_in(stage.imap, "bob");
+    let mut idle = Client::log_in(stage.imap, "ann");
+    let mut finished = Client::log_in(stage.imap, "bob");
     let _hung = stage.backends[0].hold_logins();
     finished.finish_with(b"b LOGIN bob again\r\n");
     let waits = 240 / SOON.as_secs();

@@ -17,7 +17,7 @@ use rustls::{
 
 use crate::backend::{Backend, OFFER};
 use crate::certificates::{make, with_certificates};
-use crate::reader::Reader;
+use crate::client::Client;
 use crate::stage::Stage;
 
 const NAME: &str = "imap.example.org";
@@ -58,7 +58,7 @@ pub fn client_hello() -> Vec<u8> {
 
 fn after_starttls(imap: SocketAddr) -> TcpStream {
     let socket = TcpStream::connect(imap).unwrap();
-    let (mut client, _) = Reader::over(socket.try_clone().unwrap());
+    let (mut client, _) = Client::over(socket.try_clone().unwrap());
     assert!(client.ask("a STARTTLS").starts_with("a OK"));
     socket
 }
@@ -138,7 +138,7 @@ fn a_backend_that_has_only_p384_is_reached() {
         |site| site,
     );
     assert_eq!(
-        Reader::log_in(stage.imap, "ann").ask("b NOOP"),
+        Client::log_in(stage.imap, "ann").ask("b NOOP"),
         "b OK done NOOP"
     );
     assert!(stage.backends[0].has_read("STARTTLS"));

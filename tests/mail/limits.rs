@@ -3,9 +3,9 @@
 use std::net::Ipv4Addr;
 
 use crate::backend::{Backend, OFFER};
+use crate::client::Client;
 use crate::crowded::connect_from;
 use crate::networks::Network;
-use crate::reader::Reader;
 use crate::stage::{Stage, lone, lone_site};
 
 #[test]
@@ -17,7 +17,7 @@ fn a_user_has_a_limit_of_sessions_from_each_address() {
     });
     let log_in = |last: u8, user: &str| {
         let from = Ipv4Addr::new(127, 0, 8, last);
-        let (mut reader, _) = Reader::over(connect_from(from, stage.imap));
+        let (mut reader, _) = Client::over(connect_from(from, stage.imap));
         let answer = reader.ask(&format!("a LOGIN {user} secret"));
         (reader, answer)
     };
@@ -50,11 +50,11 @@ fn logins_that_have_failed_keep_nobody_waiting() {
     let proxy = site.start();
     let imap = (network.address(1), 1143).into();
     let log_in = |_| {
-        let (mut reader, _) = Reader::connect(imap);
+        let (mut reader, _) = Client::connect(imap);
         reader.send_raw(b"a LOGIN ann secret\r\n");
         reader
     };
-    let mut readers: Vec<Reader> = (0..25).map(log_in).collect();
+    let mut readers: Vec<Client> = (0..25).map(log_in).collect();
     for reader in &mut readers {
         let answer = reader.line();
         assert!(answer.starts_with("a NO [UNAVAILABLE]"), "{answer}");

@@ -3,7 +3,7 @@
 use homing_kit::base64::base64;
 
 use crate::backend::OFFER;
-use crate::reader::Reader;
+use crate::client::Client;
 use crate::stage::{Stage, lone, order};
 
 const TOKEN: &str = "dXNlcj1hbm4BYXV0aD1CZWFyZXIgVE9LRU4BAQ==";
@@ -16,7 +16,7 @@ fn a_mechanism_is_offered_if_all_backends_have_it() {
     stage
         .homing
         .wait_said("PLAIN and LOGIN that all 2 backends in service offer: XOAUTH2");
-    let (mut reader, greeting) = Reader::connect(stage.imap);
+    let (mut reader, greeting) = Client::connect(stage.imap);
     assert!(
         greeting.contains(" AUTH=PLAIN AUTH=LOGIN AUTH=XOAUTH2]"),
         "{greeting}"
@@ -36,7 +36,7 @@ fn a_mechanism_is_offered_if_all_backends_have_it() {
 
 /// Logs a user in by SCRAM with this proof; the last answer.
 fn prove(stage: &Stage, user: &str, proof: &str) -> String {
-    let (mut reader, _) = Reader::connect(stage.imap);
+    let (mut reader, _) = Client::connect(stage.imap);
     let first = base64(format!("n,,n={user},r=fyko"));
     let asked = reader.ask(&format!("a AUTHENTICATE SCRAM-SHA-256 {first}"));
     assert_eq!(asked, "+ YXNrZWQ=");
@@ -78,7 +78,7 @@ fn scram_is_not_offered_where_a_backend_would_bind_it_to_tls() {
     stage
         .homing
         .wait_said("that all 2 backends in service offer: XOAUTH2");
-    let (_, greeting) = Reader::connect(stage.imap);
+    let (_, greeting) = Client::connect(stage.imap);
     assert!(!greeting.contains("SCRAM"), "{greeting}");
 }
 
@@ -94,7 +94,7 @@ fn passwords_come_in_every_form() {
         &["a AUTHENTICATE LOGIN YW5u", password],
     ];
     for lines in forms {
-        let (mut reader, _) = Reader::connect(stage.imap);
+        let (mut reader, _) = Client::connect(stage.imap);
         let mut answer = reader.ask(lines[0]);
         for line in &lines[1..] {
             assert!(answer.starts_with('+'), "{lines:?}: {answer}");

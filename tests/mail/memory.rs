@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use socket2::{Domain, SockRef, Socket, Type};
 
+use crate::client::Client;
 use crate::networks::Network;
-use crate::reader::Reader;
 use crate::rig::homing::PROGRAM;
 use crate::rig::{Homing, SOON, Site, many_descriptors, wait_until};
 use crate::stage::{http, lone, lone_site, open_to_all};
@@ -212,7 +212,7 @@ fn slow_clients_and_unfinished_handshakes_end_no_session_under_a_cap_of_128_mib(
     let homing = start(site, group.as_ref());
     let log_in = |number| {
         let client = connect(number, imap);
-        let answer = Reader::over(client.try_clone().unwrap())
+        let answer = Client::over(client.try_clone().unwrap())
             .0
             .ask(&format!("a LOGIN user{number} secret"));
         assert!(answer.starts_with("a OK"), "{number}: {answer}");
@@ -284,6 +284,6 @@ fn silent_logins_from_an_unlimited_network_make_room_when_memory_is_short() {
     };
     let _silent: Vec<TcpStream> = (0..1500).map(begin).collect();
     wait_until("some make room", || homing.log().contains("no_room"));
-    let (mut client, _) = Reader::over(connect(1, imap));
+    let (mut client, _) = Client::over(connect(1, imap));
     assert!(client.ask("a LOGIN ann secret").starts_with("a OK"));
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use homing_kit::base64::base64;
 
-use crate::reader::Reader;
+use crate::client::Client;
 use crate::rig::wait_until;
 use crate::stage::{Stage, list, lone, open_to_all, order};
 
@@ -92,7 +92,7 @@ fn sessions_of_a_mailbox_that_a_reload_renames_end_elsewhere() {
     let mut names = (0..100).map(|number| format!("alias{number}"));
     let alias = names.find(|name| stage.home(name) != home).expect("one");
     let log_in = |name: &str| {
-        let (mut reader, _) = Reader::connect(stage.imap);
+        let (mut reader, _) = Client::connect(stage.imap);
         assert!(
             reader
                 .ask(&format!("a LOGIN {name} secret"))
@@ -102,7 +102,7 @@ fn sessions_of_a_mailbox_that_a_reload_renames_end_elsewhere() {
     };
     let (mut renamed, mut other) = (log_in(&alias), log_in("ann"));
     // Who has connected before the reload and logs in later has the old rules.
-    let (mut late, _) = Reader::connect(stage.imap);
+    let (mut late, _) = Client::connect(stage.imap);
     fs::write(stage.homing.site.path("aliases"), format!("{alias}: ann\n")).unwrap();
     stage.homing.signal(Signal::SIGHUP);
     assert!(renamed.is_cut_off());
@@ -115,7 +115,7 @@ fn sessions_of_a_mailbox_that_a_reload_renames_end_elsewhere() {
 #[test]
 fn failed_logins_are_found_by_every_name_of_the_mailbox() {
     let stage = Stage::start(|site| lone(site).set("auth_default_domain", "\"example.org\""));
-    let (mut reader, _) = Reader::connect(stage.imap);
+    let (mut reader, _) = Client::connect(stage.imap);
     assert!(reader.ask("a LOGIN Ann+lists wrong").starts_with("a NO"));
     for name in ["ann", "ann@example.org"] {
         let (status, said) = order(&stage.homing.site, &["why", name, "--json"]);
@@ -132,7 +132,7 @@ fn failed_logins_are_found_by_every_name_of_the_mailbox() {
 #[test]
 fn a_very_long_name_leaves_room_for_the_list() {
     let stage = Stage::start(lone);
-    let (mut reader, _) = Reader::connect(stage.imap);
+    let (mut reader, _) = Client::connect(stage.imap);
     let name = format!("ann+{}", "\u{fc}".repeat(3000));
     let login = format!("a LOGIN {{{}+}}\r\n{name} secret", name.len());
     assert!(reader.ask(&login).starts_with("a OK"));
@@ -169,7 +169,7 @@ fn master_logins_can_be_switched_off() {
         ("false", "a NO [AUTHORIZATIONFAILED] ", &["ann"]),
     ] {
         let stage = Stage::start(|site| lone(site).set("mail_master_logins", setting));
-        let [mut own, mut master] = [(); 2].map(|()| Reader::connect(stage.imap).0);
+        let [mut own, mut master] = [(); 2].map(|()| Client::connect(stage.imap).0);
         assert!(own.ask(&plain("ann\0ann \0secret")).starts_with("a OK"));
         let said = master.ask(&plain("ben\0ann\0secret"));
         assert!(said.starts_with(answer), "{said}");

@@ -28,6 +28,8 @@ const DAY: Duration = Duration::from_secs(8);
 const WORK: Duration = Duration::from_secs(3);
 /// A session may end when nothing was said for so long.
 const QUIET: Duration = Duration::from_secs(2);
+/// What the proxy itself sends to a backend.
+const LOGIN_COMMANDS: [&str; 7] = ["I ID", "L LOGIN", "CAPA", "USER", "PASS", "EHLO", "AUTH"];
 /// With this many threads none needs much.
 const STACK: usize = 256 * 1024;
 
@@ -145,9 +147,12 @@ fn serve_all(address: SocketAddr, number: usize, serve: Serve, ledger: Arc<Ledge
                     doing: String::new(),
                 };
                 let served = socket.set_nodelay(true).and_then(|()| serve(&mut visit));
-                // A login whose user is moved may go during the greeting.
+                // A login whose user is moved leaves this backend at any step, and is repeated at the new one. Its client
+                // reports it if that fails.
+                let is_login = LOGIN_COMMANDS.iter().any(|it| visit.doing.starts_with(it));
                 if let Err(error) = served
                     && !visit.doing.is_empty()
+                    && !is_login
                     && !ledger.is_over()
                 {
                     let doing = &visit.doing;

@@ -3,9 +3,9 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::thread;
 
+use crate::client::Client;
 use crate::crowded::connect_from;
 use crate::networks::Network;
-use crate::reader::Reader;
 use crate::rig::{Homing, Site, wait_until};
 use crate::services::{ALL, Spoken};
 use crate::stage::{Stage, lone, lone_site, order};
@@ -30,7 +30,7 @@ fn a_homing_in_front_names_its_clients() {
         .set("imap_backend_port", &behind.imap.port().to_string())
         .start();
     let imap = SocketAddr::from((network.address(1), 1143));
-    let (mut reader, _) = Reader::over(connect_from(client(1), imap));
+    let (mut reader, _) = Client::over(connect_from(client(1), imap));
     let answer = reader.ask("a LOGIN ann secret");
     assert!(answer.starts_with("a OK"), "{answer}");
 
@@ -54,7 +54,7 @@ fn a_homing_in_front_names_its_clients() {
     let ban = ["ban", &client(2).to_string(), "--for", "1 hour"];
     assert_eq!(order(&behind.homing.site, &ban), (0, String::new()));
     for (last, is_banned) in [(2, true), (3, false)] {
-        let (mut reader, _) = Reader::over(connect_from(PROXY, behind.imap));
+        let (mut reader, _) = Client::over(connect_from(PROXY, behind.imap));
         let id = format!("a ID (\"x-originating-ip\" \"{}\")\r\n", client(last));
         reader.send_raw(id.as_bytes());
         assert_eq!(reader.is_cut_off(), is_banned, "{last}");
@@ -67,7 +67,7 @@ fn a_homing_in_front_names_its_clients() {
 fn a_client_cannot_change_its_own_address() {
     let trusted = format!("\"{PROXY}\"");
     let stage = Stage::start(|site| site.set("login_trusted_networks", &trusted));
-    let (mut reader, _) = Reader::over(connect_from(client(4), stage.imap));
+    let (mut reader, _) = Client::over(connect_from(client(4), stage.imap));
     let answer = reader.ask("a ID (\"x-originating-ip\" \"192.0.2.9\" \"x-session-id\" \"mine\")");
     assert_eq!(answer, "a OK ID completed.");
     assert!(reader.ask("b LOGIN ann secret").starts_with("b OK"));

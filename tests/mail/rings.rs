@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use serde_json::Value;
 
 use crate::backend::{Backend, OFFER};
+use crate::client::Client;
 use crate::networks::Network;
-use crate::reader::Reader;
 use crate::rig::{Homing, wait_until};
 use crate::stage::{give, list, ring_member, start_ring};
 
@@ -39,16 +39,16 @@ impl Tier {
     }
 
     /// Sends a login to a proxy.
-    fn begin(&self, proxy: usize, name: &str) -> Reader {
+    fn begin(&self, proxy: usize, name: &str) -> Client {
         let last = [1, 2][proxy];
         let imap = SocketAddr::from((self.network.address(last), 1143));
-        let (mut reader, _) = Reader::connect(imap);
+        let (mut reader, _) = Client::connect(imap);
         reader.send_raw(format!("a LOGIN {name} secret\r\n").as_bytes());
         reader
     }
 
     /// The same at proxy 0, until this backend has the password.
-    fn begin_at(&self, backend: usize, name: &str) -> Reader {
+    fn begin_at(&self, backend: usize, name: &str) -> Client {
         let reader = self.begin(0, name);
         let login = format!("LOGIN \"{name}\" ");
         wait_until("the backend has the password", || {
@@ -64,7 +64,7 @@ impl Tier {
 }
 
 /// The backend that has let the reader in. There is one answer: what follows is that to the next command.
-fn home(reader: &mut Reader) -> usize {
+fn home(reader: &mut Client) -> usize {
     let answer = reader.line();
     assert!(answer.starts_with("a OK"), "{answer}");
     assert_eq!(reader.say("b NOOP"), "b OK done NOOP");
@@ -74,7 +74,7 @@ fn home(reader: &mut Reader) -> usize {
 
 /// A user moves by an order at proxy 1. At proxy 0 its session ends, and a login that is under way reaches the new
 /// backend.
-fn a_login_follows_its_user(tier: &Tier) -> Reader {
+fn a_login_follows_its_user(tier: &Tier) -> Client {
     let mut session = tier.begin(0, "ann");
     let old = home(&mut session);
     let held = tier.backends[old].hold_logins();
@@ -89,7 +89,7 @@ fn a_login_follows_its_user(tier: &Tier) -> Reader {
 }
 
 /// While a first login is under way at proxy 0, proxy 1 places the user on the other backend. The sessions at both.
-fn a_first_login_goes_where_its_user_is(tier: &Tier) -> [Reader; 2] {
+fn a_first_login_goes_where_its_user_is(tier: &Tier) -> [Client; 2] {
     let hashed = tier.place("ben")["hashed"].clone();
     let chosen = usize::from(hashed != tier.backend(0));
     let other = 1 - chosen;

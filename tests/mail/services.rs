@@ -8,8 +8,8 @@ use std::thread;
 use homing_kit::base64::base64;
 use parking_lot::Mutex;
 
+use crate::client::Client;
 use crate::networks::Network;
-use crate::reader::Reader;
 use crate::rig::{Homing, Site};
 use crate::stage::{http, lone, order};
 
@@ -116,8 +116,8 @@ impl Spoken {
     }
 
     /// Connects, and reads the greeting.
-    pub fn connect(&self, to: SocketAddr) -> (Reader, Vec<String>) {
-        let (mut reader, line) = Reader::connect(to);
+    pub fn connect(&self, to: SocketAddr) -> (Client, Vec<String>) {
+        let (mut reader, line) = Client::connect(to);
         let mut greeting = vec![line];
         while greeting.last().is_some_and(|line| line.starts_with('"')) {
             greeting.push(reader.line());

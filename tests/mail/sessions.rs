@@ -11,7 +11,7 @@ use rustls::ClientConnection;
 use rustls::pki_types::ServerName;
 use serde_json::Value;
 
-use crate::reader::Reader;
+use crate::client::Client;
 use crate::rig::wait_until;
 use crate::stage::{Stage, lone, order};
 
@@ -33,8 +33,8 @@ fn sessions(stage: &Stage, words: &[&str]) -> Vec<Value> {
 fn logins_are_counted_by_what_became_of_them() {
     let stage = stage();
     assert!(!stage.homing.log().contains("Dovecot"), "it is not needed");
-    let _ann = Reader::log_in(stage.imap, "ann");
-    let (mut wrong, _) = Reader::connect(stage.imap);
+    let _ann = Client::log_in(stage.imap, "ann");
+    let (mut wrong, _) = Client::connect(stage.imap);
     let answer = wrong.ask("a LOGIN ann wrong");
     assert_eq!(answer, "a NO [AUTHENTICATIONFAILED] Authentication failed.");
     let sessions = "homing_mail_sessions{protocol=\"imap\"} 1.0";
@@ -69,10 +69,10 @@ fn logins_are_counted_by_what_became_of_them() {
 fn a_kick_ends_all_sessions_of_a_user_and_no_other() {
     let stage = stage();
     let mut anns = [
-        Reader::log_in(stage.imap, "ann"),
-        Reader::log_in(stage.imap, "Ann"),
+        Client::log_in(stage.imap, "ann"),
+        Client::log_in(stage.imap, "Ann"),
     ];
-    let mut ben = Reader::log_in(stage.imap, "ben");
+    let mut ben = Client::log_in(stage.imap, "ben");
     assert_eq!(ben.ask("b NOOP"), "b OK done NOOP");
     assert_eq!(sessions(&stage, &[]).len(), 3);
     let found = sessions(&stage, &["BEN"]);
@@ -106,8 +106,8 @@ fn a_kick_ends_all_sessions_of_a_user_and_no_other() {
 fn http_tells_the_same_as_the_command() {
     let stage = stage();
     let _readers = [
-        Reader::log_in(stage.imap, "ann"),
-        Reader::log_in(stage.imap, "ben"),
+        Client::log_in(stage.imap, "ann"),
+        Client::log_in(stage.imap, "ben"),
     ];
     let of_http = |path: &str| -> Value { serde_json::from_str(&stage.http(path)).unwrap() };
     let status = of_http("/api/v1/status");
@@ -135,7 +135,7 @@ fn http_tells_the_same_as_the_command() {
 #[test]
 fn a_move_ends_the_session_and_the_next_one_is_elsewhere() {
     let stage = stage();
-    let mut ann = Reader::log_in(stage.imap, "ann");
+    let mut ann = Client::log_in(stage.imap, "ann");
     let home = sessions(&stage, &[])[0]["backend"].clone();
     let (_, list) = order(&stage.homing.site, &["status", "--json"]);
     let backends: Vec<Value> = serde_json::from_str(&list).unwrap();
@@ -144,7 +144,7 @@ fn a_move_ends_the_session_and_the_next_one_is_elsewhere() {
     let (status, said) = order(&stage.homing.site, &["move", "ann", target]);
     assert_eq!(status, 0, "{said}");
     assert_eq!(ann.line(), "", "closed without a word");
-    let _again = Reader::log_in(stage.imap, "ann");
+    let _again = Client::log_in(stage.imap, "ann");
     assert_eq!(sessions(&stage, &["ann"])[0]["backend"], *target);
 }
 
@@ -153,7 +153,7 @@ fn failed_logins_are_kept_with_their_reason() {
     let stage = Stage::with_offers(&["IMAP4rev1 ID LOGINDISABLED"], lone);
     let of_http = |path: &str| -> Value { serde_json::from_str(&stage.http(path)).unwrap() };
     for _ in 0..2 {
-        let (mut ann, _) = Reader::connect(stage.imap);
+        let (mut ann, _) = Client::connect(stage.imap);
         assert!(ann.ask("a LOGIN ann secret").starts_with("a NO"));
     }
     let failures = of_http("/api/v1/failures?user=ANN");
@@ -186,7 +186,7 @@ fn failed_logins_are_kept_with_their_reason() {
 #[test]
 fn a_wrong_password_is_nobodys_fault_but_the_readers() {
     let stage = stage();
-    let (mut wrong, _) = Reader::connect(stage.imap);
+    let (mut wrong, _) = Client::connect(stage.imap);
     assert!(wrong.ask("a LOGIN ann wrong").starts_with("a NO"));
     let of_http = |path: &str| -> Value { serde_json::from_str(&stage.http(path)).unwrap() };
     assert_eq!(
@@ -199,7 +199,7 @@ fn a_wrong_password_is_nobodys_fault_but_the_readers() {
 #[test]
 fn how_long_logins_take_at_a_backend_is_told() {
     let stage = stage();
-    let _ann = Reader::log_in(stage.imap, "ann");
+    let _ann = Client::log_in(stage.imap, "ann");
     let home = sessions(&stage, &[])[0]["backend"].clone();
     let home = home.as_str().unwrap();
     let backend: Value =
@@ -217,10 +217,10 @@ fn how_long_logins_take_at_a_backend_is_told() {
 fn a_reader_that_closes_during_the_handshake_is_counted_and_named() {
     let stage = stage();
     let mut socket = TcpStream::connect(stage.imap).unwrap();
-    let (mut reader, _) = Reader::over(socket.try_clone().unwrap());
+    let (mut reader, _) = Client::over(socket.try_clone().unwrap());
     assert!(reader.ask("a STARTTLS").starts_with("a OK"));
     let name = ServerName::try_from("mail.example").unwrap();
-    let mut tls = ClientConnection::new(Arc::new(trusting().unwrap()), name).unwrap();
+    let mut tls = ClientConnection::new(Arc::new(trusting()), name).unwrap();
     tls.write_tls(&mut socket).unwrap();
     // The server has shown its certificate.
     socket.read_exact(&mut [0]).unwrap();
@@ -245,7 +245,7 @@ fn is_looked_after(is_meant: impl Fn(&str, &str) -> bool) -> bool {
 #[test]
 fn the_kernel_notices_who_is_gone_on_both_sides_of_a_session() {
     let stage = stage();
-    let _ann = Reader::log_in(stage.imap, "ann");
+    let _ann = Client::log_in(stage.imap, "ann");
     let home = sessions(&stage, &[])[0]["backend"].clone();
     let home: Ipv4Addr = home.as_str().unwrap().parse().unwrap();
     let shown = |ip: Ipv4Addr, port: u16| {
@@ -264,7 +264,7 @@ fn the_kernel_notices_who_is_gone_on_both_sides_of_a_session() {
 fn a_session_keeps_the_place_of_its_user() {
     let stage = Stage::start(|site| lone(site).set("director_user_expire", "\"10 s\""));
     let home = |said: &[Value]| said[0]["backend"].as_str().map(str::to_owned);
-    let first = Reader::log_in(stage.imap, "ann");
+    let first = Client::log_in(stage.imap, "ann");
     let chosen = home(&sessions(&stage, &["ann"])).expect("a backend");
     let backends = (11..19).map(|host| stage.network.address(host).to_string());
     let target = backends.into_iter().find(|it| *it != chosen);
@@ -272,7 +272,7 @@ fn a_session_keeps_the_place_of_its_user() {
     let (status, said) = order(&stage.homing.site, &["move", "ann", &target]);
     assert_eq!(status, 0, "{said}");
     drop(first);
-    let mut ann = Reader::log_in(stage.imap, "ann");
+    let mut ann = Client::log_in(stage.imap, "ann");
     // A forgotten user would go back to where the hash ring says, and the session would end.
     thread::sleep(Duration::from_secs(15));
     assert_eq!(ann.ask("b NOOP"), "b OK done NOOP");

@@ -10,8 +10,8 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::backend::{Backend, OFFER};
+use crate::client::Client;
 use crate::networks::Network;
-use crate::reader::Reader;
 use crate::rig::homing::{PROGRAM, run};
 use crate::rig::{Homing, SOON, Site, clock, wait_until};
 
@@ -191,7 +191,7 @@ impl Stage {
 
     /// Logs in; the number of the backend, which has read the name as it was typed.
     pub fn home(&self, name: &str) -> usize {
-        let (mut reader, _) = Reader::connect(self.imap);
+        let (mut reader, _) = Client::connect(self.imap);
         let answer = reader.ask(&format!("a LOGIN \"{name}\" secret"));
         assert!(answer.starts_with("a OK"), "{name}: {answer}");
         let (_, number) = answer.rsplit_once(" at ").expect("its number");

@@ -8,9 +8,9 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::backend::{Backend, OFFER};
+use crate::client::Client;
 use crate::line::Line;
 use crate::networks::Network;
-use crate::reader::Reader;
 use crate::rig::{Homing, Site, wait_until};
 use crate::stage::{Ground, http, list, lone, open_to_all, order, ring_member, start_ring};
 
@@ -23,8 +23,8 @@ fn imap(network: &Network, proxy: u8) -> SocketAddr {
 }
 
 /// A session in the middle of a command, which a process that is ending waits for.
-fn busy(imap: SocketAddr, name: &str) -> Reader {
-    let mut client = Reader::log_in(imap, name);
+fn busy(imap: SocketAddr, name: &str) -> Client {
+    let mut client = Client::log_in(imap, name);
     assert_eq!(client.ask("b NOOP"), "b OK done NOOP");
     client.send_raw(b"c NO");
     client
@@ -35,7 +35,7 @@ fn a_proxy_that_stood_still_relays_nothing_for_a_user_who_was_moved() {
     let network = Network::claim();
     let backends = backends(&network);
     let proxies = start_ring((0..3).map(|at| ring_member(&network, at, 3)).collect());
-    let [mut ann, mut ben] = ["ann", "ben"].map(|name| Reader::log_in(imap(&network, 2), name));
+    let [mut ann, mut ben] = ["ann", "ben"].map(|name| Client::log_in(imap(&network, 2), name));
     let home = || list(&proxies[0], &["status", "ann"])[0]["current"].clone();
     wait_until("proxy 0 knows the user", || !home().is_null());
     let all = [11, 12, 13].map(|last| network.address(last).to_string());
@@ -80,7 +80,7 @@ fn no_login_comes_before_the_last_session_of_a_process_that_is_stopping() {
     let command = second.command();
     std::fs::copy(first.site.config(), second.config()).unwrap();
     let _second = Homing::start(second, command);
-    let mut new = Reader::log_in(ground.imap, "ann");
+    let mut new = Client::log_in(ground.imap, "ann");
     old.send_raw(b"OP\r\n");
     assert!(old.is_cut_off());
     assert_eq!(new.ask("b NOOP"), "b OK done NOOP");
@@ -134,13 +134,13 @@ fn a_proxy_serves_with_a_witness_and_is_fenced_without_a_majority() {
 
     other.kill();
     line.succeed();
-    let mut new = Reader::log_in(proxy, "ann");
+    let mut new = Client::log_in(proxy, "ann");
     assert_eq!(finished.say("OP"), "c OK done NOOP");
 
     witness.kill();
     wait_until("its lease has expired", || is_fenced(&line));
     assert!(new.is_cut_off() && left.is_cut_off());
-    let answer = Reader::connect(proxy).0.ask("a LOGIN ann secret");
+    let answer = Client::connect(proxy).0.ask("a LOGIN ann secret");
     assert!(answer.starts_with("a NO [UNAVAILABLE]"), "{answer}");
     let said = http(&line.site, "/api/v1/status");
     assert!(
@@ -151,5 +151,5 @@ fn a_proxy_serves_with_a_witness_and_is_fenced_without_a_majority() {
     witness.start_again();
     other.start_again();
     wait_until("it has a lease again", || !is_fenced(&line));
-    Reader::log_in(proxy, "ann");
+    Client::log_in(proxy, "ann");
 }

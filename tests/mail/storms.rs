@@ -6,9 +6,9 @@ use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use nix::sys::signal::Signal;
 
 use crate::backend::{Backend, OFFER};
+use crate::client::Client;
 use crate::crowded::{connect_from, is_open, start_small};
 use crate::key_exchange::client_hello;
-use crate::reader::Reader;
 use crate::rig::{Homing, SOON, Site, many_descriptors, wait_until};
 use crate::stage::{Ground, Stage, lone};
 
@@ -43,7 +43,7 @@ fn stop(homing: &Homing) {
 fn after_starttls(imap: SocketAddr, count: usize) -> Vec<TcpStream> {
     let begin = |number| {
         let socket = connect_from(address(number), imap);
-        let (mut client, _) = Reader::over(socket.try_clone().unwrap());
+        let (mut client, _) = Client::over(socket.try_clone().unwrap());
         assert!(client.ask("a STARTTLS").starts_with("a OK"));
         socket
     };
@@ -70,7 +70,7 @@ fn new_clients_wait_in_their_order_and_no_login_at_a_backend_is_evicted() {
             backend.count_read(" LOGIN ") == count
         });
     }
-    let silent = Reader::over(connect_from(address(2 * SLOTS), stage.imap));
+    let silent = Client::over(connect_from(address(2 * SLOTS), stage.imap));
     let first = sockets.len();
     sockets.extend((first..first + 100).map(send));
     let waiting = "homing_mail_clients_waiting";
@@ -86,7 +86,7 @@ fn new_clients_wait_in_their_order_and_no_login_at_a_backend_is_evicted() {
     assert!(backend.has_read(&format!("user{first}")));
     drop(held);
     for (number, socket) in sockets.into_iter().enumerate() {
-        let answer = Reader::over(socket).0.line();
+        let answer = Client::over(socket).0.line();
         assert!(answer.starts_with("a OK"), "{number}: {answer}");
     }
 }
@@ -97,20 +97,20 @@ fn logins_that_a_penalty_holds_make_room_before_silent_connections() {
     let homing = start_small(std::mem::replace(&mut ground.site, Site::new()), 1);
     let greeted = |from| {
         let socket = connect_from(address(from), ground.imap);
-        Reader::over(socket.try_clone().unwrap());
+        Client::over(socket.try_clone().unwrap());
         socket
     };
     let silent: Vec<TcpStream> = (1..=12).map(greeted).collect();
     // With the NOOP answered, the proxy has read the guess behind it.
     let guess = |number: usize| {
-        let (mut client, _) = Reader::over(connect_from(address(0), ground.imap));
+        let (mut client, _) = Client::over(connect_from(address(0), ground.imap));
         client.send_raw(format!("n NOOP\r\na LOGIN ann guess{number}\r\n").as_bytes());
         assert!(client.line().starts_with("n OK"));
         homing.wait_said("Login failed");
         client
     };
-    let _held: Vec<Reader> = (0..12).map(guess).collect();
-    let _new: Vec<Reader> = (0..4).map(|_| Reader::log_in(ground.imap, "ben")).collect();
+    let _held: Vec<Client> = (0..12).map(guess).collect();
+    let _new: Vec<Client> = (0..4).map(|_| Client::log_in(ground.imap, "ben")).collect();
     wait_until("four have made room", || {
         homing.log().matches("(no_room): user=<ann>").count() == 4
     });
@@ -136,7 +136,7 @@ fn a_client_that_has_hung_up_gets_no_handshake() {
 fn a_session_does_not_wait_for_the_handshakes_that_came_before_its_bytes() {
     many_descriptors();
     let stage = one_core();
-    let session = Reader::log_in(stage.imap, "ann");
+    let session = Client::log_in(stage.imap, "ann");
     let mut sockets = after_starttls(stage.imap, 2000);
     stop(&stage.homing);
     for socket in &mut sockets {

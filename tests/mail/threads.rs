@@ -12,9 +12,9 @@ use nix::unistd::{Pid, mkfifo};
 
 use crate::authorities::Authority;
 use crate::backend::Backend;
+use crate::client::Client;
 use crate::line::Line;
 use crate::networks::Network;
-use crate::reader::Reader;
 use crate::rig::{Site, wait_until};
 use crate::stage::{Ground, Stage, lone, lone_site, open_to_all};
 
@@ -111,8 +111,8 @@ fn listeners_for_dovecot_add_one_thread_for_each_core() {
 #[test]
 fn sessions_are_spread_over_the_cores() {
     let stage = Stage::start(lone);
-    let log_in = |n| Reader::log_in(stage.imap, &format!("user{n}"));
-    let _clients: Vec<Reader> = (0..20).map(log_in).collect();
+    let log_in = |n| Client::log_in(stage.imap, &format!("user{n}"));
+    let _clients: Vec<Client> = (0..20).map(log_in).collect();
     wait_until("each core has about half", || {
         let counts = stage.metrics("homing_mail_connections{");
         let count = |it: &String| it.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap();
@@ -135,7 +135,7 @@ fn a_disk_that_hangs_holds_up_no_login() {
     let homing = site.set("state_path", &format!("{state:?}")).start();
     for name in ["ann", "ben"] {
         assert_eq!(
-            Reader::log_in(ground.imap, name).ask("b NOOP"),
+            Client::log_in(ground.imap, name).ask("b NOOP"),
             "b OK done NOOP"
         );
     }

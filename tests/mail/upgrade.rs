@@ -13,15 +13,15 @@ use serde_json::Value;
 
 use crate::backend::{Backend, OFFER};
 use crate::certificates::make;
+use crate::client::Client;
 use crate::line::Line;
-use crate::reader::Reader;
 use crate::rig::homing::PROGRAM;
 use crate::rig::{Site, wait_until};
 use crate::stage::{Ground, Stage, lone, order};
 
 /// One who is in the middle of a command.
-fn busy(imap: std::net::SocketAddr, name: &str) -> Reader {
-    let mut reader = Reader::log_in(imap, name);
+fn busy(imap: std::net::SocketAddr, name: &str) -> Client {
+    let mut reader = Client::log_in(imap, name);
     assert_eq!(reader.ask("b NOOP"), "b OK done NOOP");
     reader.send_raw(b"c NO");
     reader
@@ -43,7 +43,7 @@ fn show(site: &mut Site, live: &Path, name: &str) -> Vec<u8> {
 }
 
 fn seen(imap: std::net::SocketAddr) -> Vec<u8> {
-    Reader::connect(imap).0.start_tls("imap.example").1
+    Client::connect(imap).0.start_tls("imap.example").1
 }
 
 /// A process that can be taken over from. `mode`: of the directory with its settings.
@@ -60,19 +60,19 @@ fn an_upgrade_lets_each_reader_finish_and_serves_new_ones_at_once() {
     let (mut line, ground) = start(0o755);
     let live = tempfile::tempdir().unwrap();
     let certificate = show(&mut line.site, live.path(), "new.example");
-    let mut quiet = Reader::log_in(ground.imap, "ann");
+    let mut quiet = Client::log_in(ground.imap, "ann");
     let mut busy = busy(ground.imap, "ben");
     let (imap, is_done) = (ground.imap, Arc::new(AtomicBool::new(false)));
     let stop = Arc::clone(&is_done);
     let others = thread::spawn(move || {
         let mut greetings = Vec::new();
         while !stop.load(Ordering::Relaxed) {
-            greetings.push(Reader::connect(imap).1);
+            greetings.push(Client::connect(imap).1);
         }
         greetings
     });
     let old = line.succeed();
-    let mut new = Reader::log_in(ground.imap, "cleo");
+    let mut new = Client::log_in(ground.imap, "cleo");
     assert!(seen(ground.imap) == certificate, "that of the new settings");
     assert_eq!(quiet.line(), "", "nothing was under way");
     assert_eq!(busy.say("OP"), "c OK done NOOP", "by the old process");

@@ -19,14 +19,14 @@ use loadgen::{
 };
 use socket2::SockRef;
 
-use homing_daemon::control::{self, Control, Handed, Reload};
+use homing_daemon::control::{self, Control, Handed, Origin, Reload};
 use homing_daemon::preflight::{self, Refused};
 use homing_daemon::signals::{self, ControlSource};
 use homing_daemon::sockets::{Bound, bind};
 use homing_daemon::start::direct::start_tier;
 use homing_daemon::start::{faults, ring};
 use homing_director::executor::spawn_mail;
-use homing_director::listener::{BoundListener, Gate, Service};
+use homing_director::listener::{BoundListener, Service};
 use homing_director::lookup_service::LookupService;
 use homing_director::privileges::{self, PrivilegeError};
 use homing_director::ring_io::Driver;
@@ -342,12 +342,7 @@ fn serve(
     let _auth = StubAuth::spawn(&stub(settings)).map_err(environment("no stub auth server"))?;
     let source = ControlSource::new(None).map_err(environment("signals cannot be watched"))?;
     let admin = make(&settings.listeners[1])?;
-    let handed = |fd, kind, place| Handed {
-        kind,
-        fd,
-        place,
-        gate: Gate::default(),
-    };
+    let handed = |fd, kind, place| Handed { kind, fd, place };
     let admin_fd = admin.fd.try_clone().map_err(environment("cannot listen"))?;
     let readers = address_of(&imap)?;
     let login = settings.auth_login_path.with_file_name("login");
@@ -365,6 +360,20 @@ fn serve(
     let http = homing_daemon::start::http::config(settings)?;
     let mail = proxy::config::ServiceBuilder::of(lookups.user_table().config())
         .map_err(Refused::environment)?;
+    let origin = Origin {
+        source,
+        keeper: None,
+        kept: Vec::new(),
+        made: Vec::new(),
+        handed: vec![
+            handed(admin_fd, admin.kind, admin.place.clone()),
+            handed(imap.fd, imap.kind, imap.place),
+        ],
+        left: Vec::new(),
+        before: None,
+        succession: None,
+        master: None,
+    };
     let control = Control {
         lookups,
         driver,
@@ -373,29 +382,19 @@ fn serve(
         saved: None,
         marks: Vec::new(),
         state: None,
-        handed: vec![
-            handed(admin_fd, admin.kind, admin.place.clone()),
-            handed(imap.fd, imap.kind, imap.place),
-        ],
-        left: Vec::new(),
-        before: None,
-        succession: None,
+        origin,
         http: Arc::new(ArcSwap::from_pointee(http)),
         health_port: None,
         certificates: None,
         mail,
         names: ring::names(settings),
-        source,
-        keeper: None,
-        kept: Vec::new(),
-        master: None,
         reload: Reload {
             read: Arc::new(move || Ok(loaded.clone())),
             // There is no file that could have changed.
             apply: Box::new(|_, _| None),
         },
     };
-    control::run(control, Vec::new()).map_err(environment("the demo cannot go on"))?;
+    control::run(control).map_err(environment("the demo cannot go on"))?;
     admin.remove();
     Ok(())
 }

@@ -158,9 +158,9 @@ impl<'a> Source<'a> {
         }
         let settings = self.settings()?.filter(|settings| serves_mail(settings));
         let rules = settings.map(proxy::config::names).transpose();
-        rules.map_err(|text| Failure {
+        rules.map_err(|error| Failure {
             code: Code::Settings,
-            text,
+            text: error.to_string(),
         })
     }
 

@@ -20,7 +20,8 @@ fn a_line_end_in_any_field_fails_the_login_and_reaches_no_backend() {
             };
             let mut origin = Origin::sample();
             origin.hello.own = text.into();
-            let mut back = Back::new(protocol, credentials.into(), origin.into(), StartTls::Never);
+            let mut back =
+                BackendLogin::new(protocol, credentials.into(), origin.into(), StartTls::Never);
             let why = crate::outbound::UnsafeLine.to_string();
             assert_eq!(outcome(&mut back, greeting), Outcome::broken(why));
             assert_eq!(sent(&mut back), "");

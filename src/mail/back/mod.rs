@@ -7,7 +7,7 @@ use super::backend_dialogue::{
     Awaited, BackendDialogue, DialogueError, MAX_LINE, Purpose, Response, Step, split_tag,
 };
 use super::check::Grant;
-use super::dialogue::backend::{BackendQuirks, Dialogue, Outcome, StartTls, Talk};
+use super::dialogue::backend::{BackendQuirks, LoginContext, LoginDialogue, Outcome, StartTls};
 use super::origin::Origin;
 use super::sasl::{Credentials, encode};
 use super::text::shown;
@@ -15,23 +15,23 @@ use super::{Protocol, Secret};
 
 /// The dialogue with one backend.
 #[derive(Debug)]
-pub struct Back {
-    talk: Talk,
-    dialogue: Box<dyn Dialogue>,
+pub struct BackendLogin {
+    login: LoginContext,
+    dialogue: Box<dyn LoginDialogue>,
     is_over: bool,
 }
 
-impl Back {
+impl BackendLogin {
     /// Waits for the greeting.
     pub fn new(
         protocol: Protocol,
         credentials: Arc<Credentials>,
         origin: Arc<Origin>,
         starttls: StartTls,
-    ) -> Back {
+    ) -> BackendLogin {
         let purpose = Purpose::Login(Arc::clone(&origin));
-        Back {
-            talk: Talk {
+        BackendLogin {
+            login: LoginContext {
                 credentials,
                 origin,
                 backend: BackendDialogue::new(protocol.syntax(), purpose, starttls),
@@ -45,41 +45,41 @@ impl Back {
     }
 
     /// Logs in as the service has said, and tells a backend that trusts the proxy the service's names and values too.
-    pub fn granted(self, grant: &Grant) -> Back {
+    pub fn granted(self, grant: &Grant) -> BackendLogin {
         self.forwarding(&grant.forward).with(grant.quirks)
     }
 
     /// Tells a backend that trusts the proxy these names and values too.
-    pub fn forwarding(mut self, forward: &[(Vec<u8>, Vec<u8>)]) -> Back {
-        self.talk.forward = forward.to_vec();
+    pub fn forwarding(mut self, forward: &[(Vec<u8>, Vec<u8>)]) -> BackendLogin {
+        self.login.forward = forward.to_vec();
         self
     }
 
     /// Logs in as the backend wants it.
-    pub fn with(mut self, quirks: BackendQuirks) -> Back {
-        self.talk.quirks = quirks;
+    pub fn with(mut self, quirks: BackendQuirks) -> BackendLogin {
+        self.login.quirks = quirks;
         self
     }
 
     /// Takes what the backend has sent.
     pub fn receive(&mut self, bytes: &[u8]) {
-        self.talk.backend.input.push(bytes);
+        self.login.backend.input.push(bytes);
     }
 
     /// Answers what can be answered. `None`: more must come.
     pub fn next_outcome(&mut self) -> Option<Outcome> {
         while !self.is_over {
-            let talk = &mut self.talk;
-            let outcome = match talk.backend.next_step().transpose()? {
+            let login = &mut self.login;
+            let outcome = match login.backend.next_step().transpose()? {
                 Ok(Step::Listed) => {
-                    self.dialogue.before_starttls(talk);
+                    self.dialogue.before_starttls(login);
                     None
                 }
                 Ok(Step::StartTls) => return Some(Outcome::StartTls),
-                Ok(Step::Ready) => self.dialogue.begin(talk),
+                Ok(Step::Ready) => self.dialogue.begin(login),
                 Ok(Step::Line(line)) => self
                     .dialogue
-                    .line(talk, &line)
+                    .line(login, &line)
                     .map(|outcome| self.redact(outcome, &line)),
                 Err(error) => Some(self.failure(&error)),
             };
@@ -88,7 +88,7 @@ impl Back {
             };
             self.is_over = !matches!(outcome, Outcome::Challenge(_));
             if let Outcome::Accepted(_, rest) = &mut outcome {
-                *rest = self.talk.backend.input.take_all();
+                *rest = self.login.backend.input.take_all();
             }
             return Some(outcome);
         }
@@ -98,7 +98,7 @@ impl Back {
     /// Keeps the backend's words from the log if they repeat the password.
     fn redact(&self, outcome: Outcome, line: &[u8]) -> Outcome {
         let is_logged = matches!(outcome, Outcome::Refused(..) | Outcome::Failed { .. });
-        match is_logged && self.talk.credentials.are_in(line) {
+        match is_logged && self.login.credentials.are_in(line) {
             true => outcome.without_words(),
             false => outcome,
         }
@@ -118,7 +118,7 @@ impl Back {
                     }
                     (Awaited::Greeting, Response::Refused) => Outcome::failed(invalid_greeting()),
                     (Awaited::StartTls, Response::Refused) => {
-                        let (tag, name) = split_tag(self.talk.backend.syntax.starttls);
+                        let (tag, name) = split_tag(self.login.backend.syntax.starttls);
                         let words = shown(line.strip_prefix(tag.as_bytes()).unwrap_or(line));
                         Outcome::without_tls(format!("{name} failed: {words}"), true)
                     }
@@ -136,28 +136,28 @@ impl Back {
         }
     }
 
-    /// What the reader says to [`Outcome::Challenge`].
+    /// What the client says to [`Outcome::Challenge`].
     pub fn answer(&mut self, message: &[u8]) {
-        self.dialogue.answer(&mut self.talk, &encode(message));
+        self.dialogue.answer(&mut self.login, &encode(message));
     }
 
-    /// Whether it goes on talking while the reader has the word.
+    /// Whether it goes on talking while the client has the word.
     pub fn is_flooding(&self) -> bool {
-        self.talk.backend.input.len() > MAX_LINE
+        self.login.backend.input.len() > MAX_LINE
     }
 
     /// TLS has begun after [`Outcome::StartTls`].
     pub fn secured(&mut self) {
-        self.talk.backend.secured();
+        self.login.backend.secured();
         // No line waits, so there is no other step.
-        if let Ok(Some(Step::Ready)) = self.talk.backend.next_step() {
-            self.dialogue.log_in(&mut self.talk);
+        if let Ok(Some(Step::Ready)) = self.login.backend.next_step() {
+            self.dialogue.log_in(&mut self.login);
         }
     }
 
     /// What to send to the backend; the driver empties it, and wipes it.
     pub fn out(&mut self) -> &mut Secret {
-        &mut self.talk.backend.output
+        &mut self.login.backend.output
     }
 }
 

@@ -10,24 +10,24 @@ fn origin() -> Arc<Origin> {
     Arc::new(Origin::sample())
 }
 
-pub(super) fn back(protocol: Protocol, user: &str, starttls: StartTls) -> Back {
+pub(super) fn back(protocol: Protocol, user: &str, starttls: StartTls) -> BackendLogin {
     let credentials =
         Credentials::of_password(Mechanism::Plain, b"", user.as_bytes(), b"secret").unwrap();
-    Back::new(protocol, Arc::new(credentials), origin(), starttls)
+    BackendLogin::new(protocol, Arc::new(credentials), origin(), starttls)
 }
 
-pub(super) fn sent(back: &mut Back) -> String {
+pub(super) fn sent(back: &mut BackendLogin) -> String {
     String::from_utf8(std::mem::take(&mut **back.out())).unwrap()
 }
 
 /// What is sent after `text`, which ends nothing.
-pub(super) fn answer(back: &mut Back, text: &str) -> String {
+pub(super) fn answer(back: &mut BackendLogin, text: &str) -> String {
     back.receive(text.as_bytes());
     assert_eq!(back.next_outcome(), None, "{text}");
     sent(back)
 }
 
-pub(super) fn outcome(back: &mut Back, text: &str) -> Outcome {
+pub(super) fn outcome(back: &mut BackendLogin, text: &str) -> Outcome {
     back.receive(text.as_bytes());
     back.next_outcome().expect(text)
 }
@@ -163,7 +163,8 @@ fn a_token_goes_where_it_has_room() {
     for (length, in_command) in [(100, true), (2000, false)] {
         let credentials = token(length);
         let message = String::from_utf8(credentials.initial_response().to_vec()).unwrap();
-        let begin = |protocol| Back::new(protocol, credentials.clone(), origin(), StartTls::Never);
+        let begin =
+            |protocol| BackendLogin::new(protocol, credentials.clone(), origin(), StartTls::Never);
         let mut pop3 = begin(Protocol::Pop3);
         let command = answer(&mut pop3, "+OK ready\r\n");
         if in_command {
@@ -269,7 +270,7 @@ fn empty_lines_without_end_are_a_flood_too() {
 }
 
 /// A login with a token of this many bytes, and its message.
-fn by_token(protocol: Protocol, length: usize) -> (Back, String) {
+fn by_token(protocol: Protocol, length: usize) -> (BackendLogin, String) {
     let token = "T".repeat(length);
     let message = format!("n,a=ann,\x01auth=Bearer {token}\x01\x01");
     let step = sasl::Exchange::begin(Mechanism::OauthBearer, Some(message.as_bytes())).1;
@@ -277,7 +278,7 @@ fn by_token(protocol: Protocol, length: usize) -> (Back, String) {
         panic!("{step:?}");
     };
     let message = String::from_utf8(credentials.initial_response().to_vec()).unwrap();
-    let back = Back::new(protocol, Arc::new(credentials), origin(), StartTls::Never);
+    let back = BackendLogin::new(protocol, Arc::new(credentials), origin(), StartTls::Never);
     (back, message)
 }
 
@@ -329,7 +330,7 @@ fn submission_tells_only_what_the_backend_takes() {
     far.hello.client = Word::host(&[b'x'; 255]).unwrap();
     let credentials = Credentials::of_password(Mechanism::Plain, b"", b"ok", b"secret").unwrap();
     let never = StartTls::Never;
-    let mut back = Back::new(
+    let mut back = BackendLogin::new(
         Protocol::Submission,
         Arc::new(credentials),
         Arc::new(far),
@@ -418,7 +419,8 @@ fn what_a_backend_asks_goes_to_the_reader() {
         let sasl::Step::Done(credentials) = step else {
             panic!("{step:?}");
         };
-        let mut back = Back::new(protocol, Arc::new(credentials), origin(), StartTls::Never);
+        let mut back =
+            BackendLogin::new(protocol, Arc::new(credentials), origin(), StartTls::Never);
         assert_eq!(answer(&mut back, greeting), login);
         let asked = Outcome::Challenge(SERVER.into());
         assert_eq!(outcome(&mut back, &challenge), asked, "{protocol:?}");
@@ -435,7 +437,7 @@ fn a_first_message_may_have_to_wait_for_leave() {
         panic!("no credentials");
     };
     let never = StartTls::Never;
-    let mut old = Back::new(Protocol::Imap, Arc::new(credentials), origin(), never);
+    let mut old = BackendLogin::new(Protocol::Imap, Arc::new(credentials), origin(), never);
     let greeting = "* OK [CAPABILITY IMAP4rev1] ready\r\n";
     assert_eq!(answer(&mut old, greeting), "L AUTHENTICATE SCRAM-SHA-1\r\n");
     assert_eq!(answer(&mut old, "+ \r\n"), format!("{FIRST}\r\n"));
@@ -472,7 +474,7 @@ fn some_backends_take_one_command_at_a_time() {
     far.session = Word::new(&[b'y'; 255]).unwrap();
     let credentials = Credentials::of_password(Mechanism::Plain, b"", b"ok", b"secret").unwrap();
     let never = StartTls::Never;
-    let far = Back::new(
+    let far = BackendLogin::new(
         Protocol::Submission,
         Arc::new(credentials),
         Arc::new(far),
@@ -493,7 +495,7 @@ fn the_name_is_in_the_last_command_that_tells_who_comes() {
     let name = "u".repeat(200);
     let credentials = Credentials::of_password(Mechanism::Plain, b"", name.as_bytes(), b"secret");
     let (credentials, far) = (Arc::new(credentials.unwrap()), Arc::new(far));
-    let back = Back::new(Protocol::Submission, credentials, far, StartTls::Never);
+    let back = BackendLogin::new(Protocol::Submission, credentials, far, StartTls::Never);
     let mut smtp = back.with(BackendQuirks {
         needs_no_login: true,
         ..BackendQuirks::default()
@@ -540,7 +542,7 @@ fn a_submission_backend_without_auth_takes_the_name_of_a_checked_user() {
 #[test]
 fn a_submission_backend_may_want_name_and_password_one_by_one() {
     let mut back = back(Protocol::Submission, "ok", StartTls::Never);
-    back.talk.quirks.wants_login = true;
+    back.login.quirks.wants_login = true;
     answer(&mut back, "220 mock ready.\r\n");
     let offer = "250-mock\r\n250 AUTH LOGIN\r\n";
     assert_eq!(answer(&mut back, offer), "AUTH LOGIN\r\n");
@@ -593,7 +595,7 @@ fn passwords_that_a_backend_repeats_reach_no_log() {
     assert_eq!(words, b"[AUTHENTICATIONFAILED] Ask the secretary.");
 }
 
-fn answer_all(back: &mut Back, lines: &str) {
+fn answer_all(back: &mut BackendLogin, lines: &str) {
     for line in lines.split_inclusive('\n') {
         answer(back, line);
     }

@@ -27,7 +27,7 @@ pub enum StartTls {
 /// What is special about the login at a backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BackendQuirks {
-    /// The backend is told nothing of where the reader comes from.
+    /// The backend is told nothing of where the client comes from.
     pub is_stranger: bool,
     /// It reads one command at a time.
     pub is_stepwise: bool,
@@ -44,14 +44,14 @@ pub struct BackendQuirks {
 /// What became of a login.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Begin TLS once all output is sent, then call [`Back::secured`](crate::back::Back::secured).
+    /// Begin TLS once all output is sent, then call [`BackendLogin::secured`](crate::back::BackendLogin::secured).
     StartTls,
-    /// The backend asks the reader this, in base64. The answer goes to
-    /// [`Back::answer`](crate::back::Back::answer).
+    /// The backend asks the client this, in base64. The answer goes to
+    /// [`BackendLogin::answer`](crate::back::BackendLogin::answer).
     Challenge(Vec<u8>),
-    /// The user is in. The bytes came behind the answer and belong to the reader.
+    /// The user is in. The bytes came behind the answer and belong to the client.
     Accepted(Welcome, Secret),
-    /// The backend has refused the user: what the reader reads, and what the backend has said.
+    /// The backend has refused the user: what the client reads, and what the backend has said.
     Refused(Refusal, Vec<u8>),
     /// The connection is of no use: why, and whether another one may be.
     Failed {
@@ -117,7 +117,7 @@ impl Outcome {
 
 /// What all protocols need to talk.
 #[derive(Debug)]
-pub(crate) struct Talk {
+pub(crate) struct LoginContext {
     pub credentials: Arc<Credentials>,
     pub origin: Arc<Origin>,
     pub backend: BackendDialogue,
@@ -128,7 +128,7 @@ pub(crate) struct Talk {
     pub owed: VecDeque<Secret>,
 }
 
-impl Talk {
+impl LoginContext {
     /// The XCLIENT command outside SMTP, which says where the login comes from.
     pub fn xclient(&self) -> String {
         let forwarded = self.forwarded();
@@ -178,25 +178,25 @@ impl Talk {
 }
 
 /// The login in the words of one protocol. [`BackendDialogue`] does what comes before it.
-pub(crate) trait Dialogue: Debug + Send {
+pub(crate) trait LoginDialogue: Debug + Send {
     /// The capabilities are known, and STARTTLS has not been sent.
-    fn before_starttls(&mut self, _: &mut Talk) {}
+    fn before_starttls(&mut self, _: &mut LoginContext) {}
 
     /// The backend has listed its capabilities, and waits for the login.
-    fn begin(&mut self, talk: &mut Talk) -> Option<Outcome> {
-        self.log_in(talk);
+    fn begin(&mut self, login: &mut LoginContext) -> Option<Outcome> {
+        self.log_in(login);
         None
     }
 
     /// Sends the first command of the login. It stands in for `begin` where no new list follows STARTTLS.
-    fn log_in(&mut self, talk: &mut Talk);
+    fn log_in(&mut self, login: &mut LoginContext);
 
     /// Takes one line of the backend.
-    fn line(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Outcome>;
+    fn line(&mut self, login: &mut LoginContext, line: &[u8]) -> Option<Outcome>;
 
     /// Sends a message of the login, in base64.
-    fn answer(&mut self, talk: &mut Talk, message: &[u8]) {
-        talk.say(&[message]);
+    fn answer(&mut self, login: &mut LoginContext, message: &[u8]) {
+        login.say(&[message]);
     }
 
     /// What a backend is sent that has said, as a question, why a login with a token fails (RFC 7628, section 3.2.3).
@@ -207,16 +207,16 @@ pub(crate) trait Dialogue: Debug + Send {
         }
     }
 
-    /// The backend asks for a message, in base64: one that is owed, one of the reader's, or the last one of a failed
+    /// The backend asks for a message, in base64: one that is owed, one of the client's, or the last one of a failed
     /// login with a token.
-    fn challenge(&mut self, talk: &mut Talk, text: &[u8]) -> Option<Outcome> {
-        let mechanism = talk.credentials.backend_mechanism();
-        if let Some(message) = talk.owed.pop_front() {
-            self.answer(talk, &message);
+    fn challenge(&mut self, login: &mut LoginContext, text: &[u8]) -> Option<Outcome> {
+        let mechanism = login.credentials.backend_mechanism();
+        if let Some(message) = login.owed.pop_front() {
+            self.answer(login, &message);
         } else if mechanism.is_proof() {
             return Some(Outcome::Challenge(clean(text.trim_ascii())));
         } else {
-            self.answer(talk, self.dummy(mechanism));
+            self.answer(login, self.dummy(mechanism));
         }
         None
     }

@@ -7,7 +7,7 @@ use super::strip_word;
 use crate::Refusal;
 use crate::backend_dialogue::Capabilities;
 use crate::dialogue::Welcome;
-use crate::dialogue::backend::{Dialogue, Outcome, Talk};
+use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
 use crate::sasl::Proof;
 use crate::text::{Ip, clean, code_and_text, split_word};
 
@@ -21,39 +21,39 @@ pub struct Imap {
     is_logging_in: bool,
     /// It has sent the list since the login command, so that is the list for this user.
     is_list_final: bool,
-    /// Lines for the reader that came before the answer to its login.
+    /// Lines for the client that came before the answer to its login.
     before: Vec<u8>,
 }
 
-impl Dialogue for Imap {
-    fn before_starttls(&mut self, talk: &mut Talk) {
-        if talk.backend.capabilities.has("ID") && !talk.quirks.is_stranger {
-            identify(talk);
-            if talk.quirks.is_stepwise {
-                talk.backend.pause();
+impl LoginDialogue for Imap {
+    fn before_starttls(&mut self, login: &mut LoginContext) {
+        if login.backend.capabilities.has("ID") && !login.quirks.is_stranger {
+            identify(login);
+            if login.quirks.is_stepwise {
+                login.backend.pause();
             }
         }
     }
 
-    fn begin(&mut self, talk: &mut Talk) -> Option<Outcome> {
-        if talk.backend.capabilities.has("LOGINDISABLED") {
+    fn begin(&mut self, login: &mut LoginContext) -> Option<Outcome> {
+        if login.backend.capabilities.has("LOGINDISABLED") {
             let why = "LOGINDISABLED advertised, but SSL/TLS not enabled";
             return Some(Outcome::without_tls(why, false));
         }
-        self.log_in(talk);
+        self.log_in(login);
         None
     }
 
-    fn line(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Outcome> {
+    fn line(&mut self, login: &mut LoginContext, line: &[u8]) -> Option<Outcome> {
         if line.starts_with(b"+") && self.is_logging_in {
-            return self.challenge(talk, &line[1..]);
+            return self.challenge(login, &line[1..]);
         }
         let (tag, rest) = split_word(line);
-        let (rest, list) = (rest.unwrap_or_default(), &mut talk.backend.capabilities);
+        let (rest, list) = (rest.unwrap_or_default(), &mut login.backend.capabilities);
         match (tag, self.is_logging_in) {
             (b"*", _) => self.untagged(line, rest, list),
             // Whether it has understood ID makes no difference.
-            (b"I", false) => talk.backend.resume(),
+            (b"I", false) => login.backend.resume(),
             (b"I", true) => {}
             (b"L", true) => return Some(self.completed(rest, list)),
             _ => return Some(Outcome::unexpected(line)),
@@ -61,26 +61,26 @@ impl Dialogue for Imap {
         None
     }
 
-    fn log_in(&mut self, talk: &mut Talk) {
+    fn log_in(&mut self, login: &mut LoginContext) {
         self.is_logging_in = true;
-        let credentials = talk.credentials.clone();
+        let credentials = login.credentials.clone();
         if let Proof::Password(password) = &credentials.proof
             && credentials.mailbox.is_empty()
-            && !talk.quirks.wants_sasl
+            && !login.quirks.wants_sasl
             && credentials.user.is_ascii()
             && password.is_ascii()
         {
             let (user, password) = (quoted(&credentials.user), quoted(password));
-            talk.say(&[b"L LOGIN ", &user, b" ", &password]);
+            login.say(&[b"L LOGIN ", &user, b" ", &password]);
             return;
         }
         let mechanism = credentials.backend_mechanism().name().as_bytes();
         let message = credentials.initial_response();
-        if talk.backend.capabilities.has("SASL-IR") {
-            talk.say(&[b"L AUTHENTICATE ", mechanism, b" ", &message]);
+        if login.backend.capabilities.has("SASL-IR") {
+            login.say(&[b"L AUTHENTICATE ", mechanism, b" ", &message]);
         } else {
-            talk.say(&[b"L AUTHENTICATE ", mechanism]);
-            talk.owed.push_back(message);
+            login.say(&[b"L AUTHENTICATE ", mechanism]);
+            login.owed.push_back(message);
         }
     }
 }
@@ -151,7 +151,7 @@ impl Imap {
     }
 }
 
-/// What a refusal means for the reader. `rest` begins with `NO` or `BAD`.
+/// What a refusal means for the client. `rest` begins with `NO` or `BAD`.
 fn refused(rest: &[u8]) -> Outcome {
     let Some(words) = strip_word(rest, b"NO") else {
         return Outcome::Refused(Refusal::Credentials, rest.to_vec());
@@ -175,8 +175,8 @@ fn refused(rest: &[u8]) -> Outcome {
 }
 
 /// Tells a backend that trusts the proxy where the login comes from.
-fn identify(talk: &mut Talk) {
-    let origin = &talk.origin;
+fn identify(login: &mut LoginContext) {
+    let origin = &login.origin;
     let mut line = String::with_capacity(USUAL_ID);
     // A string takes everything.
     let _ = write!(
@@ -196,7 +196,7 @@ fn identify(talk: &mut Talk) {
         line.extend_from_slice(b" \"x-connected-name\" ");
         line.extend_from_slice(&quoted(name.as_bytes()));
     }
-    for (name, value) in &talk.forward {
+    for (name, value) in &login.forward {
         let name = [b"x-forward-", name.as_slice()].concat();
         for text in [&name, &clean(value)] {
             line.push(b' ');
@@ -204,5 +204,5 @@ fn identify(talk: &mut Talk) {
         }
     }
     line.push(b')');
-    talk.say(&[&line]);
+    login.say(&[&line]);
 }

@@ -3,7 +3,7 @@
 use super::{Status, status};
 use crate::Refusal;
 use crate::dialogue::Welcome;
-use crate::dialogue::backend::{Dialogue, Outcome, Talk};
+use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
 use crate::imap::command::{quoted, text};
 use crate::text::shown;
 
@@ -26,11 +26,11 @@ pub struct ManageSieve {
     stage: Stage,
 }
 
-impl Dialogue for ManageSieve {
-    fn line(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Outcome> {
+impl LoginDialogue for ManageSieve {
+    fn line(&mut self, login: &mut LoginContext, line: &[u8]) -> Option<Outcome> {
         match (self.stage, status(line)) {
             (Stage::Origin, Some((Status::Ok, _))) => {
-                self.log_in(talk);
+                self.log_in(login);
                 None
             }
             (Stage::Origin, Some(_)) => {
@@ -47,62 +47,62 @@ impl Dialogue for ManageSieve {
             // A string stands in quotes, or in the line after this.
             (Stage::Login, None) if !line.starts_with(b"{") => {
                 let text = text(line).map_or(Vec::new(), |(text, _)| text.to_vec());
-                self.challenge(talk, &text)
+                self.challenge(login, &text)
             }
             (Stage::Login, None) => None,
             _ => Some(Outcome::unexpected(line)),
         }
     }
 
-    fn answer(&mut self, talk: &mut Talk, message: &[u8]) {
-        say_with_string(talk, b"", message);
+    fn answer(&mut self, login: &mut LoginContext, message: &[u8]) {
+        say_with_string(login, b"", message);
     }
 
-    fn begin(&mut self, talk: &mut Talk) -> Option<Outcome> {
-        if talk
+    fn begin(&mut self, login: &mut LoginContext) -> Option<Outcome> {
+        if login
             .backend
             .capabilities
             .value("SASL")
             .is_some_and(<[u8]>::is_empty)
         {
             let why = "it offers no way to log in";
-            return Some(match talk.backend.is_secured() {
+            return Some(match login.backend.is_secured() {
                 true => Outcome::broken(why),
                 false => Outcome::without_tls(format!("{why} without TLS"), false),
             });
         }
-        if talk.backend.capabilities.has("XCLIENT") && !talk.quirks.is_stranger {
-            let line = talk.xclient();
-            talk.say(&[line.as_bytes()]);
+        if login.backend.capabilities.has("XCLIENT") && !login.quirks.is_stranger {
+            let line = login.xclient();
+            login.say(&[line.as_bytes()]);
             self.stage = Stage::Origin;
         } else {
-            self.log_in(talk);
+            self.log_in(login);
         }
         None
     }
 
-    fn log_in(&mut self, talk: &mut Talk) {
+    fn log_in(&mut self, login: &mut LoginContext) {
         self.stage = Stage::Login;
-        if talk.begins_login() {
-            return talk.say(&[b"AUTHENTICATE \"LOGIN\""]);
+        if login.begins_login() {
+            return login.say(&[b"AUTHENTICATE \"LOGIN\""]);
         }
-        let mechanism = talk.credentials.backend_mechanism().name();
+        let mechanism = login.credentials.backend_mechanism().name();
         let command = format!("AUTHENTICATE \"{mechanism}\" ");
-        let message = talk.credentials.initial_response();
-        say_with_string(talk, command.as_bytes(), &message);
+        let message = login.credentials.initial_response();
+        say_with_string(login, command.as_bytes(), &message);
     }
 }
 
 /// Sends `command` with `text` as its last argument: in quotes, or as a literal if it is too long for that.
-fn say_with_string(talk: &mut Talk, command: &[u8], text: &[u8]) {
+fn say_with_string(login: &mut LoginContext, command: &[u8], text: &[u8]) {
     if text.len() <= MAX_QUOTED {
-        return talk.say(&[command, &quoted(text)]);
+        return login.say(&[command, &quoted(text)]);
     }
-    talk.say(&[command, format!("{{{}+}}", text.len()).as_bytes()]);
-    talk.say(&[text]);
+    login.say(&[command, format!("{{{}+}}", text.len()).as_bytes()]);
+    login.say(&[text]);
 }
 
-/// What a refusal means for the reader. `words`: what stands behind `NO`.
+/// What a refusal means for the client. `words`: what stands behind `NO`.
 fn refused(words: &[u8]) -> Outcome {
     let (code, rest) = match words.strip_prefix(b"(") {
         Some(inner) => match memchr::memchr(b')', inner) {

@@ -2,7 +2,7 @@
 
 use crate::Refusal;
 use crate::dialogue::Welcome;
-use crate::dialogue::backend::{Dialogue, Outcome, Talk};
+use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
 use crate::sasl::{Mechanism, Proof};
 use crate::text::{code_and_text, shown};
 
@@ -27,14 +27,14 @@ pub struct Pop3 {
     stage: Stage,
 }
 
-impl Dialogue for Pop3 {
-    fn line(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Outcome> {
+impl LoginDialogue for Pop3 {
+    fn line(&mut self, login: &mut LoginContext, line: &[u8]) -> Option<Outcome> {
         let ok = line.strip_prefix(b"+OK").map(<[u8]>::trim_ascii_start);
         match (self.stage, ok) {
             (Stage::Origin, Some(_)) => {
-                self.stage = next_stage(talk);
-                if talk.quirks.is_stepwise {
-                    self.name(talk);
+                self.stage = next_stage(login);
+                if login.quirks.is_stepwise {
+                    self.name(login);
                 }
                 None
             }
@@ -42,9 +42,9 @@ impl Dialogue for Pop3 {
                 Some(Outcome::broken(format!("XCLIENT failed: {}", shown(line))))
             }
             (Stage::User, Some(_)) => {
-                let credentials = talk.credentials.clone();
+                let credentials = login.credentials.clone();
                 if let Proof::Password(password) = &credentials.proof {
-                    talk.say(&[b"PASS ", password]);
+                    login.say(&[b"PASS ", password]);
                 }
                 self.stage = Stage::Login;
                 None
@@ -56,22 +56,22 @@ impl Dialogue for Pop3 {
                 },
                 Default::default(),
             )),
-            (Stage::Login, None) if line.starts_with(b"+") => self.challenge(talk, &line[1..]),
+            (Stage::Login, None) if line.starts_with(b"+") => self.challenge(login, &line[1..]),
             (Stage::User | Stage::Login, None) => Some(refused(line)),
         }
     }
 
     /// Sends the client's address and the name in one go, if the backend can take that. The password waits for the answer.
-    fn log_in(&mut self, talk: &mut Talk) {
-        self.stage = next_stage(talk);
-        let trusts = talk.backend.capabilities.has_offered_xclient && !talk.quirks.is_stranger;
+    fn log_in(&mut self, login: &mut LoginContext) {
+        self.stage = next_stage(login);
+        let trusts = login.backend.capabilities.has_offered_xclient && !login.quirks.is_stranger;
         if trusts {
-            let line = talk.xclient();
-            talk.say(&[line.as_bytes()]);
+            let line = login.xclient();
+            login.say(&[line.as_bytes()]);
             self.stage = Stage::Origin;
         }
-        if !trusts || !talk.quirks.is_stepwise {
-            self.name(talk);
+        if !trusts || !login.quirks.is_stepwise {
+            self.name(login);
         }
     }
 
@@ -82,32 +82,32 @@ impl Dialogue for Pop3 {
 }
 
 impl Pop3 {
-    fn name(&mut self, talk: &mut Talk) {
-        if is_simple(talk) {
-            let credentials = talk.credentials.clone();
-            talk.say(&[b"USER ", &credentials.user]);
+    fn name(&mut self, login: &mut LoginContext) {
+        if is_simple(login) {
+            let credentials = login.credentials.clone();
+            login.say(&[b"USER ", &credentials.user]);
         } else {
-            talk.authenticate(MAX_COMMAND);
+            login.authenticate(MAX_COMMAND);
         }
     }
 }
 
 /// Whether USER and PASS can say it.
-fn is_simple(talk: &Talk) -> bool {
-    let credentials = &talk.credentials;
+fn is_simple(login: &LoginContext) -> bool {
+    let credentials = &login.credentials;
     let has_password = matches!(credentials.proof, Proof::Password(_));
-    has_password && credentials.mailbox.is_empty() && !talk.quirks.wants_sasl
+    has_password && credentials.mailbox.is_empty() && !login.quirks.wants_sasl
 }
 
-fn next_stage(talk: &Talk) -> Stage {
-    if is_simple(talk) {
+fn next_stage(login: &LoginContext) -> Stage {
+    if is_simple(login) {
         Stage::User
     } else {
         Stage::Login
     }
 }
 
-/// What a refusal means for the reader.
+/// What a refusal means for the client.
 fn refused(line: &[u8]) -> Outcome {
     let words = line
         .strip_prefix(b"-ERR")

@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::back::Back;
+use super::back::BackendLogin;
 use super::check::{Grant, Request, Verdict};
 use super::denial::full;
 use super::dialogue::Welcome;
@@ -159,7 +159,7 @@ pub struct Session {
     origin: Arc<Origin>,
     begin: Duration,
     front: Front,
-    back: Option<Back>,
+    back: Option<BackendLogin>,
     stage: Stage,
     login: Option<Login>,
     /// Logins that were tried, and those of them that were refused.
@@ -271,7 +271,7 @@ impl Session {
             Some(grant) => &grant.credentials,
             None => &login.credentials,
         };
-        let back = Back::new(
+        let back = BackendLogin::new(
             self.policy.protocol,
             credentials.clone(),
             self.origin.clone(),
@@ -407,7 +407,7 @@ impl Session {
 
     /// Bytes for the backend.
     pub fn backend_out(&mut self) -> Option<&mut Secret> {
-        self.back.as_mut().map(Back::out)
+        self.back.as_mut().map(BackendLogin::out)
     }
 
     /// Whether the driver goes on reading from the client.

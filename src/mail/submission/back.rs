@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use super::Reply;
 use crate::Refusal;
-use crate::dialogue::backend::{Dialogue, Outcome, Talk};
+use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
 use crate::dialogue::{BackendExtensions, Welcome};
 use crate::text::{is_one_of, shown};
 
@@ -38,8 +38,8 @@ pub struct Submission {
     before: Vec<u8>,
 }
 
-impl Dialogue for Submission {
-    fn line(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Outcome> {
+impl LoginDialogue for Submission {
+    fn line(&mut self, login: &mut LoginContext, line: &[u8]) -> Option<Outcome> {
         let Some(reply) = Reply::of(line) else {
             return Some(Outcome::unexpected(line));
         };
@@ -51,46 +51,46 @@ impl Dialogue for Submission {
             }
             _ if !reply.is_last => None,
             (Stage::Origin(1), [b'2', ..]) => {
-                talk.backend.ask_for_capabilities();
+                login.backend.ask_for_capabilities();
                 None
             }
             (Stage::Origin(count), [b'2', ..]) => {
                 self.stage = Stage::Origin(count - 1);
                 if let Some(command) = self.held.pop_front() {
-                    talk.say(&[command.as_bytes()]);
+                    login.say(&[command.as_bytes()]);
                 }
                 None
             }
             (Stage::Origin(_), _) => {
                 Some(Outcome::broken(format!("XCLIENT failed: {}", shown(line))))
             }
-            (Stage::Login, b"235") => Some(self.accepted(talk, reply.text)),
-            (Stage::Login, b"334") => self.challenge(talk, reply.text),
+            (Stage::Login, b"235") => Some(self.accepted(login, reply.text)),
+            (Stage::Login, b"334") => self.challenge(login, reply.text),
             (Stage::Login, _) => Some(refused(reply)),
         }
     }
 
-    fn begin(&mut self, talk: &mut Talk) -> Option<Outcome> {
-        let has_auth = talk.backend.capabilities.has("AUTH");
+    fn begin(&mut self, login: &mut LoginContext) -> Option<Outcome> {
+        let has_auth = login.backend.capabilities.has("AUTH");
         let needs_no_login =
-            talk.quirks.needs_no_login || talk.quirks.may_need_no_login && !has_auth;
-        let about = fields(talk, needs_no_login);
+            login.quirks.needs_no_login || login.quirks.may_need_no_login && !has_auth;
+        let about = fields(login, needs_no_login);
         if !std::mem::replace(&mut self.is_told, true) && !about.is_empty() {
             self.is_named = about.iter().any(|field| field.starts_with("LOGIN="));
             let commands = xclient(&about);
             self.stage = Stage::Origin(commands.len());
             self.held = commands.into();
-            let at_once = if talk.quirks.is_stepwise {
+            let at_once = if login.quirks.is_stepwise {
                 1
             } else {
                 self.held.len()
             };
             for command in self.held.drain(..at_once) {
-                talk.say(&[command.as_bytes()]);
+                login.say(&[command.as_bytes()]);
             }
             return None;
         }
-        if talk.quirks.needs_no_login && !self.is_named {
+        if login.quirks.needs_no_login && !self.is_named {
             // It would take mail from anybody who comes from the proxy's address.
             return Some(Outcome::broken(
                 "it takes no LOGIN by XCLIENT, which proxy_noauth needs",
@@ -98,35 +98,35 @@ impl Dialogue for Submission {
         }
         // XCLIENT has logged the user in. AUTH may be offered now, since that can depend on the client's address.
         if self.is_named {
-            return Some(self.accepted(talk, b"2.7.0 Logged in."));
+            return Some(self.accepted(login, b"2.7.0 Logged in."));
         }
         if !has_auth {
             let why = "it offers no AUTH";
-            return Some(match talk.backend.is_secured() {
+            return Some(match login.backend.is_secured() {
                 true => Outcome::broken(why),
                 false => Outcome::without_tls(format!("{why} without TLS"), false),
             });
         }
-        self.log_in(talk);
+        self.log_in(login);
         None
     }
 
-    fn log_in(&mut self, talk: &mut Talk) {
+    fn log_in(&mut self, login: &mut LoginContext) {
         self.stage = Stage::Login;
-        if talk.begins_login() {
-            return talk.say(&[b"AUTH LOGIN"]);
+        if login.begins_login() {
+            return login.say(&[b"AUTH LOGIN"]);
         }
-        talk.authenticate(MAX_COMMAND);
+        login.authenticate(MAX_COMMAND);
     }
 }
 
 impl Submission {
-    fn accepted(&mut self, talk: &Talk, text: &[u8]) -> Outcome {
+    fn accepted(&mut self, login: &LoginContext, text: &[u8]) -> Outcome {
         let welcome = Welcome {
             before: std::mem::take(&mut self.before),
             text: text.to_vec(),
             extensions: BackendExtensions {
-                has_chunking: talk.backend.capabilities.has("CHUNKING"),
+                has_chunking: login.backend.capabilities.has("CHUNKING"),
                 ..BackendExtensions::default()
             },
             ..Welcome::default()
@@ -136,11 +136,11 @@ impl Submission {
 }
 
 /// What the backend takes of what there is to tell, in Dovecot's order.
-fn fields(talk: &Talk, needs_no_login: bool) -> Vec<String> {
-    if talk.quirks.is_stranger {
+fn fields(login: &LoginContext, needs_no_login: bool) -> Vec<String> {
+    if login.quirks.is_stranger {
         return Vec::new();
     }
-    let origin = &talk.origin;
+    let origin = &login.origin;
     let client = origin.client.ip().to_canonical();
     let address = match client {
         IpAddr::V4(ip) => ip.to_string(),
@@ -149,14 +149,14 @@ fn fields(talk: &Talk, needs_no_login: bool) -> Vec<String> {
     let hello = &origin.hello;
     let spoken = if hello.is_extended { "ESMTP" } else { "SMTP" };
     // Otherwise AUTH names the user.
-    let login = match needs_no_login {
-        true => String::from_utf8_lossy(talk.credentials.mailbox()).into_owned(),
+    let user = match needs_no_login {
+        true => String::from_utf8_lossy(login.credentials.mailbox()).into_owned(),
         false => String::new(),
     };
     let all = [
         ("HELO", hello.client.to_string()),
         ("PROTO", spoken.to_owned()),
-        ("LOGIN", login),
+        ("LOGIN", user),
         ("TTL", origin.ttl.to_string()),
         ("PORT", origin.client.port().to_string()),
         ("ADDR", address),
@@ -164,9 +164,9 @@ fn fields(talk: &Talk, needs_no_login: bool) -> Vec<String> {
         ("NAME", "[UNAVAILABLE]".to_owned()),
         ("SESSION", origin.session.to_string()),
         ("CLIENT-TRANSPORT", origin.transport().to_owned()),
-        ("FORWARD", talk.forwarded()),
+        ("FORWARD", login.forwarded()),
     ];
-    let wanted = talk
+    let wanted = login
         .backend
         .capabilities
         .value("XCLIENT")

@@ -29,6 +29,16 @@ fn penalised() -> Arc<SharedPenalties> {
     shared
 }
 
+/// As many granted logins as [`OFFICE`] may have at a time.
+fn all_that_may_be_open(shared: &Arc<SharedPenalties>) -> Vec<PasswordTurn> {
+    let begin = |n: usize| {
+        let mut turn = turn(shared, OFFICE, &format!("user{n}"), "secret");
+        assert_eq!(ask(&mut turn, 0), TurnAnswer::Granted);
+        turn
+    };
+    (0..MAX_OPEN).map(begin).collect()
+}
+
 fn is_idle(shared: &SharedPenalties) -> bool {
     let mut shards = shared.shards.iter().map(|it| it.lock());
     shards.all(|it| it.queues.is_empty() && it.open_known.is_empty())
@@ -61,12 +71,7 @@ fn held_logins_go_one_by_one_in_their_order() {
 #[test]
 fn one_address_has_a_limit_of_open_logins_and_the_next_is_woken() {
     let shared = Arc::default();
-    let begin = |n: usize| {
-        let mut turn = turn(&shared, OFFICE, &format!("user{n}"), "secret");
-        assert_eq!(ask(&mut turn, 0), TurnAnswer::Granted);
-        turn
-    };
-    let mut open: Vec<_> = (0..MAX_OPEN).map(begin).collect();
+    let mut open = all_that_may_be_open(&shared);
     open[0].challenged(Duration::ZERO);
     let (sender, woken) = channel();
     let waker = |sender: Sender<()>| Box::new(move || _ = sender.send(())) as Waker;
@@ -160,13 +165,8 @@ fn a_check_without_an_answer_delays_the_next_one_as_long_as_a_wrong_password() {
 #[test]
 fn an_unanswered_challenge_gives_way_only_if_its_address_has_no_room() {
     let shared = Arc::default();
-    let begin = |n: usize| {
-        let mut turn = turn(&shared, OFFICE, &format!("user{n}"), "secret");
-        assert_eq!(ask(&mut turn, 0), TurnAnswer::Granted);
-        turn.challenged(Duration::ZERO);
-        turn
-    };
-    let mut open: Vec<_> = (0..MAX_OPEN).map(begin).collect();
+    let mut open = all_that_may_be_open(&shared);
+    open.iter_mut().for_each(|it| it.challenged(Duration::ZERO));
     assert!(!open[0].is_in_the_way(Duration::from_secs(4)));
     assert!(open[0].is_in_the_way(CHALLENGE_TIMEOUT));
     open.pop();

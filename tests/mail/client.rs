@@ -1,4 +1,4 @@
-//! A mail reader, line by line. Every wait is bounded.
+//! A mail client, line by line. Every wait is bounded.
 
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -13,61 +13,61 @@ use rustls::{ClientConnection, StreamOwned};
 use crate::backend::Stream;
 use crate::rig::SOON;
 
-pub struct Reader {
+pub struct Client {
     stream: BufReader<Box<dyn Stream>>,
     socket: TcpStream,
 }
 
-impl Reader {
+impl Client {
     /// Connects, and reads the greeting.
-    pub fn connect(to: SocketAddr) -> (Reader, String) {
-        Reader::over(TcpStream::connect(to).expect("Homing listens"))
+    pub fn connect(to: SocketAddr) -> (Client, String) {
+        Client::over(TcpStream::connect(to).expect("Homing listens"))
     }
 
     /// Connects, and logs in by IMAP.
-    pub fn log_in(to: SocketAddr, name: &str) -> Reader {
-        let (mut reader, _) = Reader::connect(to);
-        let answer = reader.ask(&format!("a LOGIN {name} secret"));
+    pub fn log_in(to: SocketAddr, name: &str) -> Client {
+        let (mut client, _) = Client::connect(to);
+        let answer = client.ask(&format!("a LOGIN {name} secret"));
         assert!(answer.starts_with("a OK"), "{answer}");
-        reader
+        client
     }
 
     /// Reads the greeting on a connection that is there.
-    pub fn over(socket: TcpStream) -> (Reader, String) {
+    pub fn over(socket: TcpStream) -> (Client, String) {
         socket.set_read_timeout(Some(SOON)).unwrap();
         let stream: Box<dyn Stream> = Box::new(socket.try_clone().unwrap());
-        let mut reader = Reader {
+        let mut client = Client {
             stream: BufReader::new(stream),
             socket,
         };
-        let greeting = reader.line();
-        (reader, greeting)
+        let greeting = client.line();
+        (client, greeting)
     }
 
     /// The same where TLS begins with the first byte.
-    pub fn over_tls(socket: TcpStream, name: &str) -> (Reader, String) {
+    pub fn over_tls(socket: TcpStream, name: &str) -> (Client, String) {
         socket.set_read_timeout(Some(SOON)).unwrap();
         let stream: Box<dyn Stream> = Box::new(socket.try_clone().unwrap());
-        let reader = Reader {
+        let client = Client {
             stream: BufReader::new(stream),
             socket,
         };
-        let (mut reader, _) = reader.begin_tls(name);
-        let greeting = reader.line();
-        (reader, greeting)
+        let (mut client, _) = client.begin_tls(name);
+        let greeting = client.line();
+        (client, greeting)
     }
 
     /// Begins TLS with the server of this name; the certificate that it shows.
-    pub fn start_tls(mut self, name: &str) -> (Reader, Vec<u8>) {
+    pub fn start_tls(mut self, name: &str) -> (Client, Vec<u8>) {
         let answer = self.ask("a STARTTLS");
         assert!(answer.starts_with("a OK"), "{answer}");
         self.begin_tls(name)
     }
 
     /// The same after the server has agreed.
-    pub fn begin_tls(mut self, name: &str) -> (Reader, Vec<u8>) {
+    pub fn begin_tls(mut self, name: &str) -> (Client, Vec<u8>) {
         let name = ServerName::try_from(name.to_owned()).unwrap();
-        let mut tls = ClientConnection::new(Arc::new(trusting().unwrap()), name).unwrap();
+        let mut tls = ClientConnection::new(Arc::new(trusting()), name).unwrap();
         while tls.is_handshaking() {
             tls.complete_io(&mut self.socket).expect("a handshake");
         }
