@@ -22,7 +22,7 @@ pub struct Ban {
     pub by: String,
 }
 
-/// See the module.
+/// The banned networks. A search takes one step for each length of prefix among them.
 #[derive(Clone, Debug, Default)]
 pub struct Bans {
     networks: BTreeMap<IpNet, Ban>,

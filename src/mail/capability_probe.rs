@@ -150,12 +150,8 @@ impl Inquiry for CapabilityProbe {
         Ok(Progress::Pending)
     }
 
-    fn secured(&mut self) {
-        self.backend.secured();
-    }
-
-    fn take_output(&mut self) -> Secret {
-        std::mem::take(&mut self.backend.output)
+    fn dialogue(&mut self) -> Option<&mut BackendDialogue> {
+        Some(&mut self.backend)
     }
 }
 

@@ -16,7 +16,7 @@ pub fn wipe_freed_memory() {
     WIPES.set(true);
 }
 
-/// See the module. It takes its memory from another allocator.
+/// Wipes what threads free after [`wipe_freed_memory`]. It takes its memory from another allocator.
 #[derive(Debug)]
 pub struct Wiping<A = System>(pub A);
 

@@ -13,7 +13,7 @@ use homing_net::clock;
 use homing_settings::SharedConfig;
 use homing_wire::admin::{BanRow, Reply};
 
-/// See the module.
+/// The bans that all mail threads read without a lock.
 #[derive(Debug, Default)]
 pub struct Banned {
     bans: ArcSwap<Bans>,

@@ -30,7 +30,7 @@ const LAST_SAVE_LIMIT: Duration = Duration::from_secs(2);
 /// Its name in a directory of the service. The packages keep the state beside it, as `state`.
 const NAME: &str = "state.tls";
 
-/// See the module.
+/// The backends that have had TLS, and so get no password without it.
 #[derive(Debug, Default)]
 pub(super) struct Secured {
     seen: ArcSwap<BTreeSet<SocketAddr>>,

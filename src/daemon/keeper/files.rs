@@ -16,7 +16,7 @@ use super::messages::{FILES, Readable, send};
 use homing_proxy::certificate_files::{self, Mark};
 use homing_settings as settings;
 
-/// See the module.
+/// The certificates and keys that the keeper reads for the main process.
 pub(super) struct Files {
     readable: Readable,
     /// As the main process knows them.

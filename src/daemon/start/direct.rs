@@ -87,11 +87,7 @@ pub(super) fn direct(
         None => sessions::learn(&settings),
         Some(_) => Vec::new(),
     };
-    let before = ring::SavedRing {
-        backends: &kept.backends,
-        gone: &kept.gone,
-        drains: &kept.drains,
-    };
+
     let handed = origin.handed.iter().map(|it| (it.kind, &it.place));
     let mut all = origin
         .kept
@@ -99,7 +95,7 @@ pub(super) fn direct(
         .map(|it| (it.kind, &it.place))
         .chain(handed.clone());
     let serves_dovecot = all.any(|(kind, _)| kind.clients() == Clients::Dovecot);
-    let (lookups, driver, certificates) = start_tier(&shared, serves_dovecot, before, &own)?;
+    let (lookups, driver, certificates) = start_tier(&shared, serves_dovecot, kept.ring, &own)?;
     let http = Arc::new(ArcSwap::from_pointee(http::config(&settings)?));
     // Other directors listen for votes on the same port.
     let port =
@@ -160,12 +156,11 @@ pub(super) fn control_source(death_watch: Option<OwnedFd>) -> Result<ControlSour
 
 /// The director's state from the settings, and the cores that serve it.
 ///
-/// `saved`: backends to begin with instead of those of the settings, and removed ones. `own`: the sessions of Homing's own
-/// proxy. `serves_dovecot`: a listener needs threads for lookups.
+/// `own`: the sessions of Homing's own proxy. `serves_dovecot`: a listener needs threads for lookups.
 pub fn start_tier(
     config: &SharedConfig,
     serves_dovecot: bool,
-    before: ring::SavedRing<'_>,
+    before: ring::SavedRing,
     own: &Arc<Registry>,
 ) -> Result<(LookupService, Driver, Option<Arc<Certificates>>), Refused> {
     let settings = &config.current();

@@ -19,25 +19,19 @@ use homing_wire::ring::{DirectorId, Drain};
 const NOBODY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// What the ring begins with after a restart.
-#[derive(Clone, Copy, Default)]
-pub struct SavedRing<'a> {
-    /// Backends; empty: there are none.
-    pub backends: &'a [SavedBackend],
+#[derive(Default)]
+pub struct SavedRing {
+    /// Backends to begin with instead of those of the configuration; empty: there are none.
+    pub backends: Vec<SavedBackend>,
     /// Backends that had been removed, and when.
-    pub gone: &'a [(IpAddr, Wall)],
+    pub gone: Vec<(IpAddr, Wall)>,
     /// Backends that were being drained.
-    pub drains: &'a [Drain],
+    pub drains: Vec<Drain>,
 }
 
 /// The director of these settings, with its place among the others or alone.
-///
-/// `before`: backends to begin with instead of those of the settings.
-pub fn build(settings: &homing_settings::Config, before: SavedRing<'_>) -> Result<Ring, Refused> {
-    let SavedRing {
-        backends: saved,
-        gone: removed,
-        drains,
-    } = before;
+pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ring, Refused> {
+    let (saved, removed) = (&before.backends, &before.gone);
     let me = settings.director_self.unwrap_or(NOBODY);
     let others = settings.director_servers.iter().filter(|&&it| it != me);
     let now = Now {
@@ -64,8 +58,8 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing<'_>) -> Resul
         ring.enable_fencing();
     }
     if let Some(gone) = gone {
-        ring.recall_backends(saved.to_vec(), gone);
-        ring.recall_drains(drains);
+        ring.recall_backends(before.backends, gone);
+        ring.recall_drains(&before.drains);
     }
     Ok(ring)
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use nix::unistd::{Gid, Uid};
 
+use super::ring::SavedRing;
 use homing_core::Wall;
 use homing_core::ip_text::ip_text;
 use homing_core::state::{Head, Listed, Saved, SavedBackend, SavedUser, follow};
@@ -16,7 +17,6 @@ use homing_net::clock;
 use homing_proxy::config::{own_certificate_file, tls_list};
 use homing_settings::Config;
 use homing_wire::health::MarkLine;
-use homing_wire::ring::Drain;
 
 /// Differences from the settings file that are logged one by one.
 const DIFFERENCES: usize = 20;
@@ -24,12 +24,7 @@ const DIFFERENCES: usize = 20;
 /// What the file had at the start.
 #[derive(Default)]
 pub(super) struct SavedState {
-    /// To begin with instead of the settings'; empty: there are none.
-    pub(super) backends: Vec<SavedBackend>,
-    /// Backends that had been removed, and when.
-    pub(super) gone: Vec<(IpAddr, Wall)>,
-    /// Backends that were being drained.
-    pub(super) drains: Vec<Drain>,
+    pub(super) ring: SavedRing,
     /// Users, if there is a file at all.
     pub(super) saved: Option<SavedUsers>,
     /// Who has set which backend's state.
@@ -62,31 +57,17 @@ pub(super) fn recall(settings: &Config) -> SavedState {
 }
 
 /// What a start has of a file, or of the director that it takes over from.
-pub(super) fn kept(settings: &Config, mut saved: Option<Saved>) -> SavedState {
-    let gone = saved.as_mut().map(|saved| std::mem::take(&mut saved.gone));
-    let drains = saved
-        .as_mut()
-        .map(|saved| std::mem::take(&mut saved.drains));
-    saved.iter().for_each(tell_flushes);
+pub(super) fn kept(settings: &Config, saved: Option<Saved>) -> SavedState {
     let settled = Arc::new(AtomicBool::new(saved.is_none()));
     let setup = settings.state_path.as_ref().map(|path| Setup {
         path: path.clone(),
         head: head(settings),
         settled: Arc::clone(&settled),
     });
-    let backends = saved.iter().flat_map(|saved| &saved.backends);
-    let marks = backends.filter_map(|it| it.mark).collect();
-    let (backends, saved) = match saved {
-        None => (Vec::new(), None),
-        Some(saved) => take(settings, saved, settled),
-    };
+    let state = saved.map(|saved| take(settings, saved, settled));
     SavedState {
-        backends,
-        gone: gone.unwrap_or_default(),
-        drains: drains.unwrap_or_default(),
-        saved,
-        marks,
         setup,
+        ..state.unwrap_or_default()
     }
 }
 
@@ -116,11 +97,9 @@ fn tell_flushes(saved: &Saved) {
     }
 }
 
-fn take(
-    settings: &Config,
-    mut saved: Saved,
-    settled: Arc<AtomicBool>,
-) -> (Vec<SavedBackend>, Option<SavedUsers>) {
+fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedState {
+    tell_flushes(&saved);
+    let marks = saved.backends.iter().filter_map(|it| it.mark).collect();
     let hash = &settings.director_username_hash;
     let mut users = Vec::new();
     match saved.misfit(hash, settings.auth_master_user_separator) {
@@ -142,12 +121,20 @@ fn take(
         let emptied = emptied(*ip);
         its.retain(|user: &SavedUser| user.stamp().0 > emptied);
     }
-    let recollection = SavedUsers {
-        users,
-        taken: 0,
-        settled,
-    };
-    (saved.backends, Some(recollection))
+    SavedState {
+        ring: SavedRing {
+            backends: saved.backends,
+            gone: saved.gone,
+            drains: saved.drains,
+        },
+        saved: Some(SavedUsers {
+            users,
+            taken: 0,
+            settled,
+        }),
+        marks,
+        setup: None,
+    }
 }
 
 /// `director_mail_servers`, to be compared with what it is at the next start.

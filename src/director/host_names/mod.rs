@@ -52,35 +52,25 @@ pub struct Setup {
 
 /// The thread, as seen by control. It ends when this is dropped.
 pub struct HostNamesThread {
-    /// `None`: there are no names.
-    sender: Option<Sender<()>>,
+    sender: Sender<()>,
 }
 
 impl HostNamesThread {
     /// Starts it if there are names. Without a thread names are only not looked up again, which is logged.
     pub fn start(setup: Setup) -> HostNamesThread {
-        if setup.names.iter().len() == 0 {
-            return HostNamesThread { sender: None };
-        }
         let (sender, reloads) = unbounded();
+        let has_names = setup.names.iter().len() > 0;
         let work = move || Worker::new(setup).work(&reloads);
-        match threads::spawn("names", Cpus::All, work) {
-            Ok(_) => HostNamesThread {
-                sender: Some(sender),
-            },
-            Err(error) => {
-                tracing::error!("host names are not looked up again: no thread: {error}");
-                HostNamesThread { sender: None }
-            }
+        if has_names && let Err(error) = threads::spawn("names", Cpus::All, work) {
+            tracing::error!("host names are not looked up again: no thread: {error}");
         }
+        HostNamesThread { sender }
     }
 
     /// Wakes the thread, which plans its next round by the new `resolve_interval`.
     pub fn reloaded(&self) {
-        if let Some(sender) = &self.sender {
-            // It ends only when we do.
-            let _ = sender.send(());
-        }
+        // A thread that is not there need not know.
+        let _ = self.sender.send(());
     }
 }
 

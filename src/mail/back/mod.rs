@@ -6,7 +6,6 @@ use std::sync::Arc;
 use super::backend_dialogue::{
     Awaited, BackendDialogue, DialogueError, MAX_LINE, Purpose, Response, Step, split_tag,
 };
-use super::check::Grant;
 use super::dialogue::backend::{BackendQuirks, LoginContext, LoginDialogue, Outcome, StartTls};
 use super::origin::Origin;
 use super::sasl::{Credentials, encode};
@@ -44,20 +43,9 @@ impl BackendLogin {
         }
     }
 
-    /// Logs in as the service has said, and tells a backend that trusts the proxy the service's names and values too.
-    pub fn granted(self, grant: &Grant) -> BackendLogin {
-        self.forwarding(&grant.forward).with(grant.quirks)
-    }
-
-    /// Tells a backend that trusts the proxy these names and values too.
-    pub fn forwarding(mut self, forward: &[(Vec<u8>, Vec<u8>)]) -> BackendLogin {
-        self.login.forward = forward.to_vec();
-        self
-    }
-
-    /// Logs in as the backend wants it.
-    pub fn with(mut self, quirks: BackendQuirks) -> BackendLogin {
-        self.login.quirks = quirks;
+    /// Logs in as the backend wants it, and tells one that trusts the proxy the names and values of `forward`.
+    pub fn with(mut self, quirks: BackendQuirks, forward: &[(Vec<u8>, Vec<u8>)]) -> BackendLogin {
+        (self.login.quirks, self.login.forward) = (quirks, forward.to_vec());
         self
     }
 

@@ -455,7 +455,7 @@ fn stepwise() -> BackendQuirks {
 
 #[test]
 fn some_backends_take_one_command_at_a_time() {
-    let single = |protocol| back(protocol, "ok", StartTls::Never).with(stepwise());
+    let single = |protocol| back(protocol, "ok", StartTls::Never).with(stepwise(), &[]);
     let mut imap = single(Protocol::Imap);
     let greeting = "* OK [CAPABILITY IMAP4rev1 ID] ready\r\n";
     assert_eq!(answer(&mut imap, greeting), ID);
@@ -480,7 +480,7 @@ fn some_backends_take_one_command_at_a_time() {
         Arc::new(far),
         never,
     );
-    let mut smtp = far.with(stepwise());
+    let mut smtp = far.with(stepwise(), &[]);
     answer(&mut smtp, "220 ready\r\n");
     let list = "250-me\r\n250-AUTH PLAIN\r\n250 XCLIENT HELO SESSION\r\n";
     assert!(answer(&mut smtp, list).starts_with("XCLIENT HELO=x"));
@@ -496,10 +496,13 @@ fn the_name_is_in_the_last_command_that_tells_who_comes() {
     let credentials = Credentials::of_password(Mechanism::Plain, b"", name.as_bytes(), b"secret");
     let (credentials, far) = (Arc::new(credentials.unwrap()), Arc::new(far));
     let back = BackendLogin::new(Protocol::Submission, credentials, far, StartTls::Never);
-    let mut smtp = back.with(BackendQuirks {
-        needs_no_login: true,
-        ..BackendQuirks::default()
-    });
+    let mut smtp = back.with(
+        BackendQuirks {
+            needs_no_login: true,
+            ..BackendQuirks::default()
+        },
+        &[],
+    );
     answer(&mut smtp, "220 ready\r\n");
     let list = "250-me\r\n250 XCLIENT HELO LOGIN ADDR NAME PORT\r\n";
     let said = answer(&mut smtp, list);
@@ -512,7 +515,7 @@ fn the_name_is_in_the_last_command_that_tells_who_comes() {
 #[test]
 fn a_submission_backend_without_auth_takes_the_name_of_a_checked_user() {
     let log_in = |quirks, list: &str, then: &str| {
-        let mut smtp = back(Protocol::Submission, "ok", StartTls::Never).with(quirks);
+        let mut smtp = back(Protocol::Submission, "ok", StartTls::Never).with(quirks, &[]);
         answer(&mut smtp, "220 ready\r\n");
         let said = answer(&mut smtp, list);
         assert!(said.starts_with("XCLIENT "), "{said}");

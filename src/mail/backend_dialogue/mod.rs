@@ -74,11 +74,21 @@ pub trait Inquiry {
     /// The backend does not speak as it should. The inquiry is over.
     fn receive(&mut self, bytes: &[u8]) -> Result<Progress<Self::Answer>, DialogueError>;
 
+    /// `None`: it says nothing, since a connection is enough.
+    fn dialogue(&mut self) -> Option<&mut BackendDialogue>;
+
     /// The TLS handshake is done.
-    fn secured(&mut self);
+    fn secured(&mut self) {
+        self.dialogue()
+            .into_iter()
+            .for_each(BackendDialogue::secured);
+    }
 
     /// Bytes for the backend. They may hold a password.
-    fn take_output(&mut self) -> Secret;
+    fn take_output(&mut self) -> Secret {
+        let output = self.dialogue().map(|it| std::mem::take(&mut it.output));
+        output.unwrap_or_default()
+    }
 }
 
 /// What the driver of an [`Inquiry`] does, after it has sent the output.
@@ -128,13 +138,13 @@ enum Phase {
 
 /// Our side of a connection to a backend: bytes in, [`Step`]s and bytes out.
 #[derive(Debug)]
-pub(crate) struct BackendDialogue {
-    pub syntax: &'static BackendSyntax,
-    pub capabilities: Capabilities,
+pub struct BackendDialogue {
+    pub(crate) syntax: &'static BackendSyntax,
+    pub(crate) capabilities: Capabilities,
     /// Bytes for the backend. The driver empties and wipes it.
-    pub output: Secret,
+    pub(crate) output: Secret,
     /// What the backend has sent beyond the last step.
-    pub input: Input,
+    pub(crate) input: Input,
     purpose: Purpose,
     starttls: StartTls,
     phase: Phase,
@@ -148,7 +158,7 @@ pub(crate) struct BackendDialogue {
 
 impl BackendDialogue {
     /// Waits for the greeting.
-    pub fn new(
+    pub(crate) fn new(
         syntax: &'static BackendSyntax,
         purpose: Purpose,
         starttls: StartTls,
@@ -171,7 +181,7 @@ impl BackendDialogue {
     ///
     /// # Errors
     /// The connection is of no use.
-    pub fn next_step(&mut self) -> Result<Option<Step>, DialogueError> {
+    pub(crate) fn next_step(&mut self) -> Result<Option<Step>, DialogueError> {
         loop {
             self.unsafe_line.map_or(Ok(()), Err)?;
             if self.phase == Phase::Listed && !self.ask_for_tls()? {
@@ -217,7 +227,7 @@ impl BackendDialogue {
     }
 
     /// The TLS handshake is done. Nothing follows from it unless it was begun by [`Step::StartTls`].
-    pub fn secured(&mut self) {
+    pub(crate) fn secured(&mut self) {
         if self.phase != Phase::Handshake {
             return;
         }
@@ -230,12 +240,12 @@ impl BackendDialogue {
     }
 
     /// Whether STARTTLS has succeeded.
-    pub fn is_secured(&self) -> bool {
+    pub(crate) fn is_secured(&self) -> bool {
         self.is_secured
     }
 
     /// The response that is due. `None`: TLS is, or the owner reads the lines.
-    pub fn awaited(&self) -> Option<Awaited> {
+    pub(crate) fn awaited(&self) -> Option<Awaited> {
         match self.phase {
             Phase::Awaiting(awaited) => Some(awaited),
             _ => None,
@@ -243,16 +253,16 @@ impl BackendDialogue {
     }
 
     /// After [`Step::Listed`]: gives all lines to the owner, and puts off STARTTLS until [`BackendDialogue::resume`].
-    pub fn pause(&mut self) {
+    pub(crate) fn pause(&mut self) {
         self.phase = Phase::Open;
     }
 
-    pub fn resume(&mut self) {
+    pub(crate) fn resume(&mut self) {
         self.phase = Phase::Listed;
     }
 
     /// Forgets the list and reads a new one. [`Step::Listed`] follows.
-    pub fn ask_for_capabilities(&mut self) {
+    pub(crate) fn ask_for_capabilities(&mut self) {
         self.capabilities.clear();
         self.phase = Phase::Awaiting(Awaited::Capabilities);
         match self.syntax.capabilities {
@@ -272,20 +282,20 @@ impl BackendDialogue {
     }
 
     /// Sends a command of a health check. [`Step::Ready`] follows its positive response.
-    pub fn command(&mut self, command: &CheckCommand) {
+    pub(crate) fn command(&mut self, command: &CheckCommand) {
         self.say(&[&command.line]);
         self.phase = Phase::Awaiting(command.awaits);
     }
 
     /// Writes a line. One with CR, LF or NUL in it fails the next step.
-    pub fn say(&mut self, parts: &[&[u8]]) {
+    pub(crate) fn say(&mut self, parts: &[&[u8]]) {
         if self.unsafe_line.is_none() {
             self.unsafe_line = write_line(&mut self.output, parts, LineEnd::CrLf).err();
         }
     }
 
     /// Says goodbye. Nobody waits for the answer.
-    pub fn log_out(&mut self) {
+    pub(crate) fn log_out(&mut self) {
         self.say_tagged(self.syntax.logout);
     }
 

@@ -65,40 +65,33 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    pub(crate) fn failed(why: impl Into<String>) -> Outcome {
+    fn failure(trouble: Trouble, why: impl Into<String>, again: bool) -> Outcome {
+        let why = why.into();
         Outcome::Failed {
-            trouble: Trouble::Other,
-            why: why.into(),
-            again: true,
+            trouble,
+            why,
+            again,
         }
     }
 
+    /// Another try may succeed.
+    pub(crate) fn failed(why: impl Into<String>) -> Outcome {
+        Outcome::failure(Trouble::Other, why, true)
+    }
+
     /// For the log, where no password may stand: without what the backend has said.
-    pub(crate) fn without_words(self) -> Outcome {
-        match self {
-            Outcome::Refused(refusal, words) => {
-                Outcome::Refused(refusal, without_password(&words).into())
-            }
-            Outcome::Failed {
-                trouble,
-                again,
-                why,
-            } => Outcome::Failed {
-                trouble,
-                why: without_password(why.as_bytes()),
-                again,
-            },
-            other => other,
+    pub(crate) fn without_words(mut self) -> Outcome {
+        match &mut self {
+            Outcome::Refused(_, words) => *words = without_password(words).into(),
+            Outcome::Failed { why, .. } => *why = without_password(why.as_bytes()),
+            _ => {}
         }
+        self
     }
 
     /// TLS cannot begin.
     pub(crate) fn without_tls(why: impl Into<String>, again: bool) -> Outcome {
-        Outcome::Failed {
-            trouble: Trouble::NoTls,
-            why: why.into(),
-            again,
-        }
+        Outcome::failure(Trouble::NoTls, why, again)
     }
 
     /// The backend has sent a line that cannot stand there.
@@ -106,12 +99,9 @@ impl Outcome {
         Outcome::failed(format!("unexpected: {}", shown(line)))
     }
 
+    /// Another try would end the same way.
     pub(crate) fn broken(why: impl Into<String>) -> Outcome {
-        Outcome::Failed {
-            trouble: Trouble::Other,
-            why: why.into(),
-            again: false,
-        }
+        Outcome::failure(Trouble::Other, why, false)
     }
 }
 
@@ -168,6 +158,14 @@ impl LoginContext {
             self.owed.push_back(message);
         } else {
             self.say(&[b"AUTH ", mechanism, b" ", &message]);
+        }
+    }
+
+    /// The backend offers no way to log in, as `why` says. Without TLS that may be the reason.
+    pub fn no_mechanism(&self, why: &str) -> Outcome {
+        match self.backend.is_secured() {
+            true => Outcome::broken(why),
+            false => Outcome::without_tls(format!("{why} without TLS"), false),
         }
     }
 

@@ -42,7 +42,7 @@ struct Open {
     line: Option<Secret>,
 }
 
-/// See the module. What it has to say is in [`Client::out`].
+/// One connection to Dovecot's auth. What it has to say is in [`Client::out`].
 #[derive(Default)]
 pub struct Client {
     splitter: Splitter,

@@ -3,7 +3,6 @@
 //! Every check waits for the greeting. Without a login it then sends NOOP, which finds a server that greets and then
 //! hangs. With a login it also opens INBOX. It logs in as its settings say, and in as few steps as it can.
 
-use crate::Secret;
 use crate::backend_dialogue::{
     Awaited, BackendDialogue, CapabilitySource, CheckCommand, DialogueError, Inquiry, Progress,
     Purpose, Response, Step,
@@ -115,15 +114,8 @@ impl Inquiry for HealthDialogue {
         Ok(Progress::Pending)
     }
 
-    fn secured(&mut self) {
-        self.backend.iter_mut().for_each(BackendDialogue::secured);
-    }
-
-    fn take_output(&mut self) -> Secret {
-        self.backend
-            .as_mut()
-            .map(|it| std::mem::take(&mut it.output))
-            .unwrap_or_default()
+    fn dialogue(&mut self) -> Option<&mut BackendDialogue> {
+        self.backend.as_mut()
     }
 }
 

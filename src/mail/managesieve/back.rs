@@ -59,17 +59,9 @@ impl LoginDialogue for ManageSieve {
     }
 
     fn begin(&mut self, login: &mut LoginContext) -> Option<Outcome> {
-        if login
-            .backend
-            .capabilities
-            .value("SASL")
-            .is_some_and(<[u8]>::is_empty)
-        {
-            let why = "it offers no way to log in";
-            return Some(match login.backend.is_secured() {
-                true => Outcome::broken(why),
-                false => Outcome::without_tls(format!("{why} without TLS"), false),
-            });
+        let mechanisms = login.backend.capabilities.value("SASL");
+        if mechanisms.is_some_and(<[u8]>::is_empty) {
+            return Some(login.no_mechanism("it offers no way to log in"));
         }
         if login.backend.capabilities.has("XCLIENT") && !login.quirks.is_stranger {
             let line = login.xclient();

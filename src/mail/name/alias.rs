@@ -67,11 +67,6 @@ impl Aliases {
         Ok(aliases)
     }
 
-    /// How many there are.
-    pub fn len(&self) -> usize {
-        self.targets.len()
-    }
-
     /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.targets.is_empty()
@@ -143,7 +138,7 @@ mod tests {
                     webmaster: postmaster\n\
                     ben ben\n";
         let aliases = Aliases::parse(text, &rules()).unwrap();
-        assert_eq!(aliases.len(), 7);
+        assert_eq!(aliases.targets.len(), 7);
         for (name, mailbox) in [
             ("sales@example.org", "ann@example.org"),
             ("info@old.example", "ben@example.org"),

@@ -152,7 +152,7 @@ struct Login {
     challenges: u8,
 }
 
-/// See the module.
+/// One client's connection before its relay: inputs carry the time, and [`Action`]s come out.
 #[derive(Debug)]
 pub struct Session {
     policy: Arc<Policy>,
@@ -278,9 +278,9 @@ impl Session {
             starttls,
         );
         self.back = Some(match &login.grant {
-            Some(grant) => back.granted(grant),
+            Some(grant) => back.with(grant.quirks, &grant.forward),
             // Nobody here knows more than the proxy in front.
-            None => back.forwarding(&self.origin.forward),
+            None => back.with(Default::default(), &self.origin.forward),
         });
         self.stage = Stage::LoggingIn;
     }

@@ -101,11 +101,7 @@ impl LoginDialogue for Submission {
             return Some(self.accepted(login, b"2.7.0 Logged in."));
         }
         if !has_auth {
-            let why = "it offers no AUTH";
-            return Some(match login.backend.is_secured() {
-                true => Outcome::broken(why),
-                false => Outcome::without_tls(format!("{why} without TLS"), false),
-            });
+            return Some(login.no_mechanism("it offers no AUTH"));
         }
         self.log_in(login);
         None
