@@ -189,5 +189,5 @@ fn without_names_there_is_no_thread() {
         user_table: Arc::new(user_table(SharedConfig::new(every(OFTEN)))),
         ring: Arc::new(Mailbox::new().unwrap()),
     });
-    assert!(thread.sender.is_none());
+    assert!(thread.sender.send(()).is_err());
 }
