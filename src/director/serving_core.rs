@@ -15,7 +15,7 @@ use super::cores::{Cores, Message};
 use homing_core::log_limit::{LogLimit, left_out};
 use homing_core::say;
 use homing_net::acceptor::Early;
-use homing_net::driver::{Event, come_to_rest, take_turns};
+use homing_net::driver::{Event, quiesce, take_turns};
 use homing_net::io::wait;
 use homing_net::refusal;
 use homing_relay::Relay;
@@ -82,7 +82,7 @@ impl Server {
     /// Comes to rest. Operations of the kernel are finished or cancelled first.
     fn freeze(&mut self, sender: &Sender<usize>) -> io::Result<()> {
         self.frozen = true;
-        if !come_to_rest(self, |it| it.relay.io(), Server::hear)? {
+        if !quiesce(self, |it| it.relay.io(), Server::hear)? {
             // The other thread goes on without the answer.
             return Ok(());
         }

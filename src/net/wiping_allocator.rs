@@ -7,6 +7,8 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::hint::black_box;
 
+use slab::Slab;
+
 thread_local! {
     static WIPES: Cell<bool> = const { Cell::new(false) };
 }
@@ -16,7 +18,17 @@ pub fn wipe_freed_memory() {
     WIPES.set(true);
 }
 
-/// See the module. It takes its memory from another allocator.
+/// Makes room for one more entry in a table of connections, whose entries only point to secrets. A table that is not
+/// wiped grows without a copy, which would stop a thread with a million sessions for a tenth of a second.
+pub fn make_slot<T>(table: &mut Slab<T>) {
+    if table.len() == table.capacity() {
+        let wipes = WIPES.replace(false);
+        table.reserve(1);
+        WIPES.set(wipes);
+    }
+}
+
+/// Wipes what the threads of [`wipe_freed_memory`] free. It takes its memory from another allocator.
 #[derive(Debug)]
 pub struct Wiping<A = System>(pub A);
 

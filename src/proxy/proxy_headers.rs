@@ -1,10 +1,10 @@
-//! Connections of load balancers. They become those of mail readers once a PROXY header has named the client.
+//! Connections of load balancers. They become those of clients once a PROXY header has named the client.
 //!
 //! The header is looked at and left in the socket until it is whole. Nothing behind it is read here, so that TLS can
 //! begin with the next byte.
 
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 
 use homing_mail::proxy_protocol::{Header, MAX_HEADER, read};
@@ -23,8 +23,6 @@ use homing_settings::Haproxy;
 const MAX_WAITING_HEADERS: usize = 4096;
 
 struct Arrival {
-    fd: OwnedFd,
-    /// A second descriptor, which the driver looks after.
     sock: Sock,
     service: Arc<Service>,
     addresses: (SocketAddr, SocketAddr),
@@ -33,7 +31,7 @@ struct Arrival {
     is_partial: bool,
 }
 
-/// See the module.
+/// The connections of one thread that wait for their header.
 #[derive(Default)]
 pub(super) struct Arrivals {
     waiting: Slab<Arrival>,
@@ -62,7 +60,7 @@ impl Arrivals {
         io: &mut dyn Driver,
     ) -> Option<Known> {
         let balancer = addresses.0.ip();
-        let is_partial = match look(&fd) {
+        let is_partial = match look(fd.as_fd()) {
             Look::Whole(header) => return Some(known(fd, service, addresses, header)),
             Look::Partial(is_partial) => is_partial,
             Look::Never(why) => {
@@ -80,12 +78,11 @@ impl Arrivals {
         }
         let place = self.waiting.vacant_entry();
         let owner = Token::Balancer(place.key()).into();
-        let sock = io.watch(fd.try_clone().ok()?, owner).ok()?;
+        let sock = io.watch(fd, owner).ok()?;
         if !is_partial {
             io.read(sock);
         }
         place.insert(Arrival {
-            fd,
             sock,
             until: now.after(homing_net::clock::nanos(service.config.haproxy_timeout)),
             service,
@@ -98,7 +95,7 @@ impl Arrivals {
     /// Something has come, or the load balancer has gone.
     pub fn readable(&mut self, key: usize, io: &mut dyn Driver) -> Option<Known> {
         let arrival = self.waiting.get_mut(key)?;
-        match look(&arrival.fd) {
+        match look(io.fd(arrival.sock)) {
             Look::Partial(false) => {
                 io.read(arrival.sock);
                 None
@@ -108,8 +105,10 @@ impl Arrivals {
                 None
             }
             Look::Whole(header) => {
-                let it = self.end(key, io);
-                Some(known(it.fd, it.service, it.addresses, header))
+                // The kernel has nothing to do with it after `Event::Readable`.
+                let fd = io.detach(arrival.sock)?.fd;
+                let it = self.waiting.remove(key);
+                Some(known(fd, it.service, it.addresses, header))
             }
             Look::Never(why) => {
                 let it = self.end(key, io);
@@ -184,7 +183,7 @@ fn known(
     (fd, service, peer)
 }
 
-fn look(fd: &OwnedFd) -> Look {
+fn look(fd: BorrowedFd<'_>) -> Look {
     let mut bytes = [0; MAX_HEADER];
     let seen = match recv(
         fd.as_raw_fd(),

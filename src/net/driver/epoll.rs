@@ -15,11 +15,12 @@ use socket2::{SockAddr, SockRef};
 
 use super::outbox::Outbox;
 use super::{
-    Dials, Driver, Event, MOST_WAITING, PIECE, REFUSED_PAUSE, Sock, hang_up, refuses, too_late,
-    unread,
+    Detached, Dials, Driver, Event, MOST_WAITING, PIECE, REFUSED_PAUSE, Sock, hang_up, refuses,
+    too_late, unread,
 };
 use crate::clock;
 use crate::io::{Read, accept, receive, write};
+use crate::wiping_allocator::make_slot;
 use homing_wire::time::Mono;
 
 const WAKE: u64 = u64::MAX;
@@ -68,7 +69,7 @@ struct Slot {
     out: Option<Box<Outbox>>,
 }
 
-/// See the module.
+/// A [`Driver`] for where io_uring is denied.
 pub struct EpollDriver {
     epoll: Epoll,
     events: Box<[EpollEvent]>,
@@ -110,6 +111,7 @@ impl EpollDriver {
     }
 
     fn insert(&mut self, fd: OwnedFd, owner: u32, dialling: bool) -> io::Result<Sock> {
+        make_slot(&mut self.slots);
         let entry = self.slots.vacant_entry();
         let sock = Sock(entry.key() as u32);
         let flags = if dialling { STREAM_OUT } else { STREAM };
@@ -372,9 +374,9 @@ impl Driver for EpollDriver {
     }
 
     /// What nobody reads stays with the kernel.
-    fn hold(&mut self) {}
+    fn pause(&mut self) {}
 
-    fn is_still(&self) -> bool {
+    fn is_quiescent(&self) -> bool {
         true
     }
 
@@ -454,6 +456,15 @@ impl Driver for EpollDriver {
             // Its owner may have the descriptor as well, which would keep the watch.
             let _ = self.epoll.delete(&slot.fd);
         }
+    }
+
+    fn detach(&mut self, sock: Sock) -> Option<Detached> {
+        let unsent = self.unsent(sock);
+        let fd = self.slots.remove(sock.at()).fd;
+        // It fails only for a descriptor that is not watched.
+        let _ = self.epoll.delete(&fd);
+        let unread = Secret::default();
+        Some(Detached { fd, unread, unsent })
     }
 
     fn gather(&mut self, _: Duration) {}

@@ -2,7 +2,7 @@
 //!
 //! Two drivers tell the same: `uring` and `epoll`. A thread owns one and calls [`Driver::wait`],
 //! then [`Driver::next`] until there is nothing more. After each [`Event::Received`] the socket is silent until
-//! [`Driver::read`]: so a slow reader holds back the one who writes to it, and costs no more memory than its owner allows.
+//! [`Driver::read`]: so a slow peer holds back the one who writes to it, and costs no more memory than its owner allows.
 
 mod buffers;
 mod epoll;
@@ -35,8 +35,8 @@ const REFUSED_PAUSE: u64 = Mono::SECOND / 20;
 /// Pause after the kernel refused to wait.
 const FAILED_PAUSE: u64 = Mono::SECOND / 10;
 /// How long the kernel may take to leave all sockets alone, and how often it is asked.
-const STILL_LIMIT: u64 = Mono::SECOND;
-const STILL_WAIT: Duration = Duration::from_millis(10);
+const QUIESCE_LIMIT: u64 = Mono::SECOND;
+const QUIESCE_POLL: Duration = Duration::from_millis(10);
 /// Longest piece that comes at once.
 const PIECE: usize = 32 * 1024;
 /// Most that the kernel is given to send at once: how much waits shows that the other side takes some of it.
@@ -45,9 +45,9 @@ const MOST_SENT: usize = 256 * 1024;
 /// other everything about 65,000 backends several times in as much. Owners that can slow down do so long before.
 const MOST_WAITING: usize = 64 << 20;
 
-/// One of a driver's sockets, until [`Driver::close`].
+/// One of a driver's sockets, until [`Driver::close`]. The number is its driver's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Sock(u32);
+pub struct Sock(pub u32);
 
 impl Sock {
     fn at(self) -> usize {
@@ -80,7 +80,18 @@ pub enum Event {
     Ended(u32, Option<io::Error>),
 }
 
-/// See the module.
+/// A socket that has left its driver, with the bytes that the driver still held for it.
+#[derive(Debug)]
+pub struct Detached {
+    /// The socket. The kernel has the bytes that follow `unread`, and its end.
+    pub fd: OwnedFd,
+    /// Received from the kernel, and not reported.
+    pub unread: Secret,
+    /// Given to the driver, and not to the kernel.
+    pub unsent: Secret,
+}
+
+/// The sockets of one thread, and their events.
 pub trait Driver {
     /// Accepts from a listening socket.
     fn listen(&mut self, number: usize, fd: OwnedFd);
@@ -104,17 +115,17 @@ pub trait Driver {
     /// Whether connections are accepted. Else they wait in the backlog; some that were under way may still be reported.
     fn accept(&mut self, accepts: bool);
 
-    /// Leaves all sockets alone, from when [`Driver::is_still`] on until [`Driver::resume`]. Go on with
+    /// Leaves all sockets alone, from when [`Driver::is_quiescent`] on until [`Driver::resume`]. Go on with
     /// [`Driver::wait`] and [`Driver::next`] until then. Bytes to be sent wait.
-    fn hold(&mut self);
+    fn pause(&mut self);
 
     /// Whether the kernel does nothing with any socket.
-    fn is_still(&self) -> bool;
+    fn is_quiescent(&self) -> bool;
 
-    /// The opposite of [`Driver::hold`].
+    /// The opposite of [`Driver::pause`].
     fn resume(&mut self);
 
-    /// Bytes that wait to be sent, while all is still.
+    /// Bytes that wait to be sent, while the driver is quiescent.
     fn unsent(&self, sock: Sock) -> Secret;
 
     /// Connects a socket until then.
@@ -163,6 +174,10 @@ pub trait Driver {
 
     /// Closes a socket. Nothing more is told about it, and what waits is not sent.
     fn close(&mut self, sock: Sock);
+
+    /// Takes a connected socket out of the driver, while all others go on. No more is reported for it. `None`: the
+    /// kernel still works on it, so ask again after the next wait. Bytes that are sent meanwhile wait.
+    fn detach(&mut self, sock: Sock) -> Option<Detached>;
 
     /// From now on each wait lasts this long, so that events gather; zero: until the first one. By epoll it never does,
     /// nor before Linux 6.12.
@@ -225,7 +240,7 @@ pub fn serves_by_io_uring() -> bool {
     may_use_io_uring() && !FELL_BACK.load(Ordering::Relaxed)
 }
 
-/// Makes a driver that nobody needs.
+/// Tests whether io_uring works, with a driver that is dropped at once.
 ///
 /// # Errors
 /// As for [`by_io_uring`].
@@ -233,23 +248,23 @@ pub fn try_io_uring() -> io::Result<()> {
     by_io_uring(Wake::new()?.as_fd()).map(drop)
 }
 
-/// Has a driver leave all sockets alone, until [`Driver::resume`]. `hear`: waits for so long at most, and does what
+/// Has a driver leave all sockets alone, until [`Driver::resume`]. `poll`: waits for so long at most, and does what
 /// follows from what has happened. False: the kernel takes too long.
 ///
 /// # Errors
-/// Those of `hear`.
-pub fn come_to_rest<T>(
+/// Those of `poll`.
+pub fn quiesce<T>(
     owner: &mut T,
     io: fn(&mut T) -> &mut dyn Driver,
-    hear: fn(&mut T, Duration) -> io::Result<()>,
+    poll: fn(&mut T, Duration) -> io::Result<()>,
 ) -> io::Result<bool> {
-    io(owner).hold();
-    let end = clock::mono().after(STILL_LIMIT);
-    while !io(owner).is_still() {
+    io(owner).pause();
+    let end = clock::mono().after(QUIESCE_LIMIT);
+    while !io(owner).is_quiescent() {
         if clock::mono() >= end {
             return Ok(false);
         }
-        hear(owner, STILL_WAIT)?;
+        poll(owner, QUIESCE_POLL)?;
     }
     Ok(true)
 }

@@ -74,6 +74,8 @@ pub struct Slot {
     pub ended: bool,
     /// It goes as soon as the kernel is through with it.
     pub closing: bool,
+    /// The kernel is given nothing new for it, and nothing is reported.
+    pub detaching: bool,
     pub sending: Sending,
     /// The kernel reports this only if something is left of it.
     pub tried: bool,
@@ -96,6 +98,7 @@ impl Slot {
             flooded: false,
             ended: false,
             closing: false,
+            detaching: false,
             sending: Sending::Nothing,
             tried: false,
             out: None,
@@ -105,6 +108,16 @@ impl Slot {
     /// The kernel does nothing with it.
     pub fn is_idle(&self) -> bool {
         !self.dialling && !self.reading && matches!(self.sending, Sending::Nothing)
+    }
+
+    /// Whether its owner still gets its events.
+    pub fn is_reported(&self) -> bool {
+        !self.closing && !self.detaching
+    }
+
+    /// Whether a new send may begin.
+    pub fn may_send(&self) -> bool {
+        matches!(self.sending, Sending::Nothing) && !self.detaching
     }
 
     /// What waits to be sent, while nothing is.

@@ -11,10 +11,10 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 use homing_wire::time::Mono;
-use homing_wire::wiping::Secret;
+use homing_wire::wiping::{Secret, append};
 
 use super::outbox::Outbox;
-use super::{Any, Driver, Event, Sock};
+use super::{Any, Detached, Driver, Event, Sock};
 use crate::{clock, tcp};
 
 /// The first pause before a closed window is polled again, in nanoseconds. One window in this time is some 2 Gbit/s.
@@ -63,6 +63,12 @@ impl WindowedDriver {
 
     fn held(&self, sock: Sock) -> Option<&Outbox> {
         Some(&self.windows.get(&sock)?.held.as_ref()?.bytes)
+    }
+
+    fn forget(&mut self, sock: Sock) -> Option<Box<Held>> {
+        let held = self.windows.remove(&sock)?.held?;
+        self.polls.remove(&(held.next_poll, sock.0));
+        Some(held)
     }
 
     /// Takes room for `count` more bytes, if they may go to the inner driver now. It asks the kernel once a window.
@@ -168,10 +174,20 @@ impl Driver for WindowedDriver {
     }
 
     fn close(&mut self, sock: Sock) {
-        if let Some(held) = self.windows.remove(&sock).and_then(|window| window.held) {
-            self.polls.remove(&(held.next_poll, sock.0));
-        }
+        self.forget(sock);
         self.inner.close(sock);
+    }
+
+    fn detach(&mut self, sock: Sock) -> Option<Detached> {
+        // Once the inner driver has begun to detach it, it sends nothing more.
+        let held = self.forget(sock).map(|held| held.bytes.waiting());
+        let detached = self.inner.detach(sock);
+        let Some(mut detached) = detached else {
+            self.inner.send(sock, held.unwrap_or_default());
+            return None;
+        };
+        append(&mut detached.unsent, &held.unwrap_or_default());
+        Some(detached)
     }
 
     fn wait(&mut self, mut longest: Duration) -> io::Result<()> {
@@ -220,12 +236,12 @@ impl Driver for WindowedDriver {
         self.inner.accept(accepts);
     }
 
-    fn hold(&mut self) {
-        self.inner.hold();
+    fn pause(&mut self) {
+        self.inner.pause();
     }
 
-    fn is_still(&self) -> bool {
-        self.inner.is_still()
+    fn is_quiescent(&self) -> bool {
+        self.inner.is_quiescent()
     }
 
     fn resume(&mut self) {

@@ -17,7 +17,7 @@ use homing_core::ring::Ticket;
 use homing_core::stats::Counted;
 use homing_director::listener::{BoundListener, Gate, Service};
 use homing_director::pause::{PauseRequest, Paused, pause};
-use homing_net::driver::{Event, come_to_rest, take_turns};
+use homing_net::driver::{Event, quiesce, take_turns};
 use homing_net::mailbox::Mailbox;
 use homing_net::threads::{self, Cpus};
 use homing_proxy::registry::Registry;
@@ -177,7 +177,7 @@ impl AdminIo {
             Ok(())
         };
         // If the kernel takes too long, this thread rests all the same.
-        let _ = come_to_rest(self, |it| &mut *it.io, hear);
+        let _ = quiesce(self, |it| &mut *it.io, hear);
     }
 
     pub(super) fn read_mailbox(&mut self) {

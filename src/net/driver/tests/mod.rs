@@ -2,6 +2,7 @@
 
 mod closed;
 mod crowded;
+mod detached;
 mod windowed;
 
 use std::io::{Read as _, Write as _};
@@ -492,9 +493,9 @@ fn a_driver_that_holds_still_loses_nothing() {
         rig.read(from);
         rig.read(to);
         rig.flood(to);
-        rig.io.hold();
+        rig.io.pause();
         let end = clock::mono().after(PATIENCE);
-        while !rig.io.is_still() {
+        while !rig.io.is_quiescent() {
             assert!(clock::mono() < end, "{}: it goes on", rig.name);
             rig.io.wait(Duration::from_millis(10)).unwrap();
             assert!(rig.io.next().is_none(), "{}", rig.name);

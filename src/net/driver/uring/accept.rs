@@ -14,7 +14,7 @@ impl UringDriver {
         let Some(listener) = self.listeners.get_mut(&number) else {
             return;
         };
-        if listener.watched || listener.leaving || !self.accepts || self.held {
+        if listener.watched || listener.leaving || !self.accepts || self.is_paused {
             return;
         }
         listener.watched = true;

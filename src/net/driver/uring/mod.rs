@@ -29,8 +29,9 @@ use socket2::SockAddr;
 use super::buffers::{Buffers, Piece};
 use super::outbox::Outbox;
 use super::slot::{Listener, Operation, Sending, Slot};
-use super::{Dials, Driver, Event, MOST_WAITING, Sock, hang_up, too_late, unread};
+use super::{Detached, Dials, Driver, Event, MOST_WAITING, Sock, hang_up, too_late, unread};
 use crate::clock;
+use crate::wiping_allocator::make_slot;
 use homing_wire::time::Mono;
 use receives::Early;
 
@@ -41,7 +42,7 @@ const COMPLETIONS: u32 = 4096;
 /// How often in a turn that list is read: for a million connections.
 const MOST_OVERFLOWS: usize = 256;
 
-/// See the module. The ring goes before the memory that it writes to.
+/// The usual [`Driver`]. The ring goes before the memory that it writes to.
 pub struct UringDriver {
     ring: IoUring,
     buffers: Buffers,
@@ -55,7 +56,7 @@ pub struct UringDriver {
     full: Option<Mono>,
     accepts: bool,
     /// Nothing new is begun with any socket.
-    held: bool,
+    is_paused: bool,
     /// How long events gather in each wait, in microseconds. 0: the first one ends it.
     gathers: u32,
     dials: Dials,
@@ -112,7 +113,7 @@ impl UringDriver {
             listeners: BTreeMap::new(),
             full: None,
             accepts: true,
-            held: false,
+            is_paused: false,
             gathers: 0,
             dials: Dials::default(),
             addresses: Vec::new(),
@@ -197,7 +198,7 @@ impl UringDriver {
         };
         let slot = &self.slots[sock.at()];
         if !slot.closing {
-            return event;
+            return event.filter(|_| !slot.detaching);
         }
         if let Some(piece) = self.piece.take() {
             self.buffers.wipe(piece);
@@ -227,7 +228,7 @@ impl UringDriver {
     /// The next of `sent`, if it is still there.
     fn next_sent(&mut self) -> Option<Event> {
         while let Some(sock) = self.sent.pop_front() {
-            if let Some(slot) = self.slots.get(sock.at()).filter(|slot| !slot.closing) {
+            if let Some(slot) = self.slots.get(sock.at()).filter(|slot| slot.is_reported()) {
                 return Some(Event::Sent(slot.owner));
             }
         }
@@ -238,7 +239,7 @@ impl UringDriver {
     fn next_dying(&mut self) -> Option<Event> {
         while let Some(sock) = self.dying.pop_front() {
             let slot = self.slots.get(sock.at());
-            let Some(slot) = slot.filter(|slot| slot.write_closed && !slot.closing) else {
+            let Some(slot) = slot.filter(|slot| slot.write_closed && slot.is_reported()) else {
                 continue;
             };
             if !slot.dialling && !slot.ended {
@@ -347,6 +348,7 @@ impl Driver for UringDriver {
 
     fn adopt(&mut self, fd: OwnedFd, owner: u32) -> io::Result<Sock> {
         let slot = Slot::new(fd, owner);
+        make_slot(&mut self.slots);
         Ok(Sock(self.slots.insert(slot) as u32))
     }
 
@@ -360,12 +362,12 @@ impl Driver for UringDriver {
         self.accept_or_not(accepts);
     }
 
-    fn hold(&mut self) {
+    fn pause(&mut self) {
         self.stop_all();
     }
 
-    fn is_still(&self) -> bool {
-        self.is_quiescent()
+    fn is_quiescent(&self) -> bool {
+        self.is_all_idle()
     }
 
     fn resume(&mut self) {
@@ -417,7 +419,7 @@ impl Driver for UringDriver {
         let slot = &mut self.slots[to.at()];
         if slot.write_closed {
             self.buffers.release(piece);
-        } else if matches!(slot.sending, Sending::Nothing) && !self.held {
+        } else if slot.may_send() && !self.is_paused {
             slot.sending = Sending::Piece(piece);
             self.send_on(to, true);
         } else {
@@ -435,9 +437,10 @@ impl Driver for UringDriver {
             return;
         }
         let slot = &mut self.slots[sock.at()];
+        let may_send = slot.may_send() && !self.is_paused;
         let out = slot.out.get_or_insert_default();
         out.hold_all(bytes);
-        if matches!(slot.sending, Sending::Nothing) && !self.held {
+        if may_send {
             out.advance();
             slot.sending = Sending::Own;
             self.send_on(sock, true);
@@ -481,19 +484,11 @@ impl Driver for UringDriver {
             self.slots.remove(sock.at());
             return;
         }
-        self.await_try(sock);
-        let slot = &self.slots[sock.at()];
-        let sends = !matches!(slot.sending, Sending::Nothing) && !slot.tried;
-        // Each by its number: for those of a descriptor the kernel would look through all that waits.
-        for (is_done, operation) in [
-            (slot.reading, Operation::Receive),
-            (slot.dialling, Operation::Connect),
-            (sends, Operation::Send),
-        ] {
-            if is_done {
-                self.cancel(CancelBuilder::user_data(operation.on(sock.0)));
-            }
-        }
+        self.stop(sock);
+    }
+
+    fn detach(&mut self, sock: Sock) -> Option<Detached> {
+        self.take_out(sock)
     }
 
     fn gather(&mut self, longest: Duration) {

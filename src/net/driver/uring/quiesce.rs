@@ -1,27 +1,60 @@
-//! Stops all operations of the kernel: for a while, since another process may take the sockets, or for good.
+//! Stops operations of the kernel: those of one socket, or all while another process may take the sockets, or for good.
 
 use std::mem::take;
 use std::time::Duration;
 
 use io_uring::types::CancelBuilder;
 
-use super::{Driver, Sending, Sock, UringDriver};
+use super::{Detached, Driver, Operation, Sending, Sock, UringDriver};
 
 /// At the end: how often, and how long each time, the kernel is waited for.
 const LAST_WAITS: usize = 50;
 const LAST_WAIT: Duration = Duration::from_millis(20);
 
 impl UringDriver {
+    /// Cancels what the kernel does with one socket.
+    pub(super) fn stop(&mut self, sock: Sock) {
+        self.await_try(sock);
+        let slot = &self.slots[sock.at()];
+        let sends = !matches!(slot.sending, Sending::Nothing) && !slot.tried;
+        // Each by its number: for those of a descriptor the kernel would look through all that waits.
+        for (is_done, operation) in [
+            (slot.reading, Operation::Receive),
+            (slot.dialling, Operation::Connect),
+            (sends, Operation::Send),
+        ] {
+            if is_done {
+                self.cancel(CancelBuilder::user_data(operation.on(sock.0)));
+            }
+        }
+    }
+
+    /// [`Driver::detach`]. What a cancelled receive still brings is kept, since nobody asks for it.
+    pub(super) fn take_out(&mut self, sock: Sock) -> Option<Detached> {
+        let slot = &mut self.slots[sock.at()];
+        slot.asked = false;
+        let has_begun = std::mem::replace(&mut slot.detaching, true);
+        if !slot.is_idle() {
+            if !has_begun {
+                self.stop(sock);
+            }
+            return None;
+        }
+        let (slot, unread) = (self.slots.remove(sock.at()), self.take_early(sock));
+        let (unsent, fd) = (slot.unsent(), slot.fd);
+        Some(Detached { fd, unread, unsent })
+    }
+
     /// Operations are cancelled, and their completions say how far they came. Bytes that came by then are reported as
     /// always.
     pub(super) fn stop_all(&mut self) {
-        self.held = true;
+        self.is_paused = true;
         self.tell_all_early();
         self.is_awaited.set(!self.tries.is_empty());
         self.cancel(CancelBuilder::any().all());
     }
 
-    pub(super) fn is_quiescent(&self) -> bool {
+    pub(super) fn is_all_idle(&self) -> bool {
         let mut listeners = self.listeners.values();
         let mut slots = self.slots.iter();
         !listeners.any(|it| it.watched)
@@ -30,7 +63,7 @@ impl UringDriver {
     }
 
     pub(super) fn resume_all(&mut self) {
-        self.held = false;
+        self.is_paused = false;
         // They are among those that are to be read below.
         self.starved.clear();
         self.asking.clear();
@@ -41,7 +74,7 @@ impl UringDriver {
                 self.receive(sock);
             }
             let slot = &self.slots[sock.at()];
-            if slot.out.is_some() && matches!(slot.sending, Sending::Nothing) {
+            if slot.out.is_some() && slot.may_send() {
                 let is_sent = self.go_on(sock).is_some();
                 self.sent.extend(is_sent.then_some(sock));
             }

@@ -9,7 +9,7 @@ use std::iter::repeat_n;
 use std::mem::take;
 use std::os::fd::AsRawFd;
 
-use homing_wire::wiping::Secret;
+use homing_wire::wiping::{Secret, append};
 use io_uring::squeue::Flags;
 use io_uring::types::Fd;
 use io_uring::{cqueue, opcode};
@@ -86,9 +86,9 @@ impl UringDriver {
         !self.early.is_empty() && self.early.contains_key(&sock)
     }
 
-    /// Has the kernel wait for bytes, unless all sockets are held.
+    /// Has the kernel wait for bytes, unless all sockets are paused.
     pub(super) fn receive(&mut self, sock: Sock) {
-        if self.held {
+        if self.is_paused {
             return;
         }
         let slot = &mut self.slots[sock.at()];
@@ -146,7 +146,7 @@ impl UringDriver {
             return self.tell(sock, news);
         }
         self.early.entry(sock).or_default().push_back(news);
-        if self.held {
+        if self.is_paused {
             self.ready.push_back(sock);
         }
         None
@@ -192,7 +192,8 @@ impl UringDriver {
     /// What came early and is wanted now.
     pub(super) fn next_early(&mut self) -> Option<Event> {
         while let Some(sock) = self.ready.pop_front() {
-            let Some(all) = self.early.get_mut(&sock) else {
+            let all = self.early.get_mut(&sock);
+            let Some(all) = all.filter(|_| !self.slots[sock.at()].detaching) else {
                 continue;
             };
             let news = all.pop_front();
@@ -212,6 +213,17 @@ impl UringDriver {
         let early = self.early.iter();
         let all = early.flat_map(|(sock, all)| repeat_n(*sock, all.len()));
         self.ready = all.collect();
+    }
+
+    /// The bytes that came early. The kernel reports an end again to whatever reads next.
+    pub(super) fn take_early(&mut self, sock: Sock) -> Secret {
+        let mut all = Secret::default();
+        for early in self.early.remove(&sock).into_iter().flatten() {
+            if let Early::Bytes(bytes) = early {
+                append(&mut all, &bytes);
+            }
+        }
+        all
     }
 
     /// Its owner wants nothing more from it.

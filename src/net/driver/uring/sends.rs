@@ -110,7 +110,7 @@ impl UringDriver {
         }
         if let Some(out) = &mut slot.out {
             if out.advance() {
-                if !self.held {
+                if !self.is_paused && !slot.detaching {
                     slot.sending = Sending::Own;
                     self.send_on(sock, false);
                 }

@@ -1,0 +1,92 @@
+//! One socket leaves its driver in the middle of a transfer.
+
+use super::*;
+
+/// Bytes in an order that shows a loss or a repetition.
+fn pattern(length: usize) -> Vec<u8> {
+    (0..length).map(|at| (at % 251) as u8).collect()
+}
+
+fn detach(rig: &mut Rig, sock: Sock) -> Detached {
+    let end = clock::mono().after(PATIENCE);
+    while clock::mono() < end {
+        if let Some(detached) = rig.io.detach(sock) {
+            return detached;
+        }
+        rig.io.wait(Duration::from_millis(10)).unwrap();
+        let event = rig.io.next();
+        assert!(event.is_none(), "{}: {event:?}", rig.name);
+    }
+    panic!("{}: the socket stays", rig.name);
+}
+
+/// Finishes the transfer without the driver. Returns what each side has got.
+fn finish(detached: Detached, mut peer: TcpStream) -> (Vec<u8>, Vec<u8>) {
+    let mut ours = TcpStream::from(detached.fd);
+    ours.set_nonblocking(false).unwrap();
+    let theirs = std::thread::spawn(move || {
+        peer.shutdown(Shutdown::Write).unwrap();
+        let mut all = Vec::new();
+        peer.read_to_end(&mut all).unwrap();
+        all
+    });
+    ours.write_all(&detached.unsent).unwrap();
+    let mut all = detached.unread.to_vec();
+    ours.read_to_end(&mut all).unwrap();
+    drop(ours);
+    (all, theirs.join().unwrap())
+}
+
+#[test]
+fn a_detached_socket_loses_and_repeats_no_byte_and_the_others_go_on() {
+    both(|mut rig| {
+        let ((sock, mut peer), (other, mut neighbour)) = (rig.pair(1), rig.pair(2));
+        peer.write_all(b"first").unwrap();
+        assert_eq!(rig.receive(1, sock), b"first");
+        let small = SockRef::from(&rig.io.fd(sock)).set_send_buffer_size(8192);
+        small.unwrap();
+        rig.io.send(sock, secret(&pattern(FLOOD)));
+        rig.io.wait(Duration::from_millis(1)).unwrap();
+        assert!(rig.io.next().is_none(), "{}", rig.name);
+        // The kernel has received these bytes, and the driver has not reported them.
+        rig.read(sock);
+        peer.write_all(&pattern(3000)).unwrap();
+        rig.io.wait(Duration::from_secs(30)).unwrap();
+
+        let detached = detach(&mut rig, sock);
+        assert!(!detached.unsent.is_empty(), "{}", rig.name);
+        assert_eq!(detached.unread.is_empty(), rig.name == "epoll");
+        neighbour.write_all(b"still here").unwrap();
+        assert_eq!(rig.receive(2, other), b"still here");
+        let (ours, theirs) = finish(detached, peer);
+        assert!(ours == pattern(3000), "{}", rig.name);
+        assert!(theirs == pattern(FLOOD), "{}", rig.name);
+        assert!(rig.is_quiet(), "{}", rig.name);
+    });
+}
+
+#[test]
+fn bytes_beyond_the_window_go_with_the_socket() {
+    both(|mut rig| {
+        rig.io = Box::new(WindowedDriver::new(rig.io));
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let socket = Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), None).unwrap();
+        let (to, until) = (
+            listener.local_addr().unwrap(),
+            clock::mono().after(PATIENCE),
+        );
+        let sock = rig.io.dial(socket.into(), to, until, 1).unwrap();
+        assert!(matches!(rig.next(), Event::Connected(1)));
+        let peer = listener.accept().unwrap().0;
+        rig.read(sock);
+        rig.io.send(sock, secret(&pattern(8 * FLOOD)));
+        assert!(rig.is_quiet(), "{}", rig.name);
+        let detached = detach(&mut rig, sock);
+        assert!(!detached.unsent.is_empty(), "{}", rig.name);
+        assert!(
+            finish(detached, peer).1 == pattern(8 * FLOOD),
+            "{}",
+            rig.name
+        );
+    });
+}
