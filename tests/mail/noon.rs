@@ -145,9 +145,12 @@ fn serve_all(address: SocketAddr, number: usize, serve: Serve, ledger: Arc<Ledge
                     doing: String::new(),
                 };
                 let served = socket.set_nodelay(true).and_then(|()| serve(&mut visit));
-                // A login whose user is moved may go during the greeting.
+                // A login whose user is moved leaves this backend at any step. Its client reports if it fails.
+                let steps = ["CAPA", "USER", "PASS", "EHLO", "AUTH", "LOGIN"];
+                let mut words = visit.doing.split_whitespace().take(2);
                 if let Err(error) = served
                     && !visit.doing.is_empty()
+                    && !words.any(|word| steps.contains(&word))
                     && !ledger.is_over()
                 {
                     let doing = &visit.doing;
