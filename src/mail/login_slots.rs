@@ -86,6 +86,11 @@ impl LoginSlots {
         }
     }
 
+    /// The connections that have a slot.
+    pub fn connections(&self) -> impl Iterator<Item = usize> {
+        self.slots.keys().copied()
+    }
+
     /// How many slots are taken.
     pub fn taken(&self) -> usize {
         self.slots.len()

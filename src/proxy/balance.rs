@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crossbeam::queue::SegQueue;
 use crossbeam::utils::CachePadded;
 
-use super::{Message, Service};
+use crate::config::Service;
+use crate::link::CommandQueue;
 use crate::session_limit::SessionLimit;
 use homing_core::Mono;
 use homing_net::mailbox::Mailbox;
@@ -18,14 +19,14 @@ use homing_net::spread::{Load, place};
 type Accepted = (OwnedFd, Arc<Service>, Mono);
 
 struct Member {
-    mailbox: Arc<Mailbox<Message>>,
+    mailbox: CommandQueue,
     load: Load,
     /// Connections before their login that can make room.
     logins: AtomicUsize,
     given: SegQueue<Accepted>,
 }
 
-/// See the module.
+/// The loads and the queues of all mail threads.
 pub(super) struct Balance {
     members: Box<[CachePadded<Member>]>,
     limit: SessionLimit,
@@ -47,7 +48,7 @@ impl Balance {
     }
 
     /// Where messages for a thread are left.
-    pub fn mailbox(&self, thread: usize) -> &Arc<Mailbox<Message>> {
+    pub fn mailbox(&self, thread: usize) -> &CommandQueue {
         &self.members[thread].mailbox
     }
 

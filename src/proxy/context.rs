@@ -1,16 +1,13 @@
 //! What a connection needs of its thread.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use super::budget::Budget;
 use super::checks::Checks;
-use super::listeners::Message;
+use super::link::ThreadLink;
 use super::placement::Placement;
-use super::unreachable::Unreachable;
 use homing_core::Mono;
 use homing_net::driver::{self, Driver};
-use homing_net::mailbox::Mailbox;
 
 /// The parts of a mail thread that its connections share.
 pub(super) struct ThreadResources {
@@ -19,8 +16,7 @@ pub(super) struct ThreadResources {
     pub checks: Checks,
     pub budget: Budget,
     pub handshakes: HandshakeQueue,
-    pub mailbox: Arc<Mailbox<Message>>,
-    pub unreachable: Arc<Unreachable>,
+    pub link: ThreadLink,
 }
 
 impl ThreadResources {
@@ -31,10 +27,8 @@ impl ThreadResources {
             checks: &mut self.checks,
             budget: &mut self.budget,
             handshakes: &mut self.handshakes,
-            mailbox: &self.mailbox,
-            unreachable: &self.unreachable,
+            link: &self.link,
             now,
-            is_round: false,
         }
     }
 }
@@ -46,11 +40,8 @@ pub(super) struct SessionContext<'w> {
     pub checks: &'w mut Checks,
     pub budget: &'w mut Budget,
     pub handshakes: &'w mut HandshakeQueue,
-    pub mailbox: &'w Arc<Mailbox<Message>>,
-    pub unreachable: &'w Unreachable,
+    pub link: &'w ThreadLink,
     pub now: Mono,
-    /// All connections are looked after, once a second.
-    pub is_round: bool,
 }
 
 /// Connections whose TLS handshake waits for the CPU. Those that have begun come first: their work would be lost.

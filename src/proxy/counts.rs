@@ -217,7 +217,7 @@ impl Registry {
         let end = self.certificate_end().map(|end| end.0);
         let help = "When the first certificate for mail readers ends, seconds since 1970.";
         out.gauge("homing_mail_certificate_expiry_seconds", help, end);
-        let sessions = self.by_protocol().map(|(it, count)| (it.name(), count));
+        let sessions = Protocol::ALL.map(|it| (it.name(), self.sessions.count_of(it)));
         let help = "Mail readers that are logged in through this proxy.";
         out.family("homing_mail_sessions", Kind::Gauge, help);
         out.samples("protocol", sessions);

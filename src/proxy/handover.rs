@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crossbeam::queue::SegQueue;
 use homing_mail::Protocol;
 use parking_lot::Mutex;
 
-use super::listeners::Order;
+use super::link::{ThreadCommand, ThreadLink};
 use super::placement::{PlaceCheck, Placement};
-use super::registry::{Registry, SessionGuard, SessionInfo};
+use super::registry::{LiveSession, Registry, SessionGuard, SessionInfo};
 use homing_core::{Mono, UserHash, UserKey};
 use homing_net::clock;
 use homing_net::process_channel::{Channel, ChannelError};
@@ -48,9 +47,7 @@ pub(super) fn tell(
     if !channel.knows_permits && !permit.is_lease() {
         permit.set(u64::MAX, Lapse::Pause);
     }
-    // One that ends between the two is told as ended.
-    let homes = registry.homes();
-    let sessions = registry.takeover_sessions();
+    let (homes, sessions) = frames(&registry.sessions.all());
     let mut known: BTreeSet<u64> = sessions.iter().map(|it| it.number).collect();
     channel.allow(LIMIT);
     // An older process does not know this frame, nor the setting without which there is none.
@@ -68,7 +65,12 @@ pub(super) fn tell(
             channel.allow(LIMIT);
             let frame = channel.receive()?;
             match frame.kind {
-                Kind::EndSessions => registry.end_numbers(&decode(frame.kind, &frame.payload)?),
+                Kind::EndSessions => {
+                    let numbers: BTreeSet<u64> = decode(frame.kind, &frame.payload)?;
+                    let mut meant = registry.sessions.all();
+                    meant.retain(|live| numbers.contains(&live.position.number));
+                    registry.end(&meant);
+                }
                 Kind::Permit => {
                     let from = clock::mono().after(clock::nanos(PAUSE));
                     renewed = Some((from, decode(frame.kind, &frame.payload)?));
@@ -90,7 +92,8 @@ pub(super) fn tell(
             continue;
         }
         next_look = clock::mono().after(LOOK);
-        let live = registry.numbers();
+        let all = registry.sessions.all().into_iter();
+        let live: BTreeSet<u64> = all.map(|live| live.position.number).collect();
         let ended: Vec<u64> = known.difference(&live).copied().collect();
         if !ended.is_empty() {
             channel.allow(LIMIT);
@@ -99,6 +102,21 @@ pub(super) fn tell(
         known = live;
     }
     Ok(())
+}
+
+/// What the new process learns. Only sessions with a tag, or without a place, have homes.
+fn frames(sessions: &[Arc<LiveSession>]) -> (Vec<MailHome>, Vec<MailSession>) {
+    let mut homes = Vec::new();
+    for live in sessions
+        .iter()
+        .filter(|it| it.about.tag.as_deref() != Some(b""))
+    {
+        let number = live.position.number;
+        let home = |tag| MailHome { number, tag };
+        homes.extend(live.about.is_relayed.then(|| home(Some(Vec::new()))));
+        homes.push(home(live.about.tag.as_deref().map(<[u8]>::to_vec)));
+    }
+    (homes, sessions.iter().map(|it| it.to_takeover()).collect())
 }
 
 /// A session of the old process.
@@ -120,7 +138,7 @@ pub(super) struct BackendSource {
     is_relayed: bool,
 }
 
-/// Reads [`Registry::homes`]. A session of a listener's own backend has two rows there: older processes go by the last.
+/// Reads the homes of [`frames`]. A session of a listener's own backend has two rows there: older processes go by the last.
 fn learn(homes: &mut BTreeMap<u64, BackendSource>, rows: Vec<MailHome>) {
     for MailHome { number, tag } in rows {
         let is_relayed = homes.contains_key(&number);
@@ -143,8 +161,8 @@ pub(super) struct InheritedSessions {
     pub placement: Placement,
     /// What is known already of sessions that are still to come.
     pub homes: BTreeMap<u64, BackendSource>,
-    /// Sessions that operators and the ring have ended: tokens are the old process's numbers.
-    pub orders: Arc<SegQueue<Order>>,
+    /// It gets only kicks. Their keys are the old process's numbers.
+    pub link: ThreadLink,
     /// This process ends too.
     pub stop: Arc<AtomicBool>,
     /// The next process looks after users.
@@ -195,8 +213,16 @@ impl InheritedSessions {
                 kind => return Err(ChannelError::OutOfTurn(kind)),
             }
         }
-        let mut ends: Vec<u64> = std::iter::from_fn(|| self.orders.pop())
-            .map(|order| order.token)
+        let key = |command| match command {
+            ThreadCommand::Kick(kick) => Some(kick.key),
+            _ => None,
+        };
+        let mut ends: Vec<u64> = self
+            .link
+            .commands
+            .take()
+            .into_iter()
+            .filter_map(key)
             .collect();
         let now = clock::mono();
         // Read before the sessions are looked at. After a lapse they all are, before they may go on.
@@ -241,10 +267,10 @@ impl InheritedSessions {
             client: session.client,
             backend: session.backend,
             tls: session.tls,
-            id: session.id.into(),
         };
-        let sessions = &self.placement.sessions;
-        let entered = sessions.enter(session.number, about, Mono(session.since));
+        let entered = self
+            .link
+            .enter(session.number, about, &session.id, Mono(session.since));
         entered.touch(Mono(session.active), session.bytes.0, session.bytes.1);
         InheritedSession {
             key,
@@ -276,7 +302,7 @@ impl InheritedSessions {
             }
             let backend = session.entered.backend();
             let standing = self.placement.look_after(key, backend, refresh, now);
-            if standing != PlaceCheck::Here {
+            if standing == PlaceCheck::Elsewhere {
                 moved.push(*number);
             }
         }
@@ -287,12 +313,10 @@ impl InheritedSessions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::registry::Sessions;
 
     #[test]
     fn sessions_at_a_listeners_own_backend_stay_so() {
         let registry = Arc::new(Registry::default());
-        let sessions = Sessions::new(Arc::clone(&registry), 0);
         let enter = |tag: Option<&[u8]>, is_relayed| {
             let about = SessionInfo {
                 protocol: Protocol::Submission,
@@ -304,9 +328,8 @@ mod tests {
                 client: [192, 0, 2, 7].into(),
                 backend: ([10, 0, 0, 1], 587).into(),
                 tls: true,
-                id: "SID".into(),
             };
-            sessions.enter(1, about, Mono(5))
+            registry.enter((0, 1), about, "SID", Mono(5))
         };
         let all = [
             enter(Some(b""), false),
@@ -315,7 +338,7 @@ mod tests {
             enter(None, true),
         ];
         let [_, tagged, named, relayed] = all.each_ref().map(SessionGuard::number);
-        let rows = registry.homes();
+        let rows = frames(&registry.sessions.all()).0;
         let mut homes = BTreeMap::new();
         // Frames end anywhere.
         for row in rows.clone() {

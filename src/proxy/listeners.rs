@@ -6,67 +6,28 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use crossbeam::channel::{Receiver, RecvTimeoutError, bounded};
 use homing_mail::Protocol;
 use parking_lot::Mutex;
 use socket2::SockRef;
 
 use super::accept_pause::{AcceptPause, shut};
 use super::backend_link::BackendLink;
-use super::config::{Service, ServiceBuilder};
+use super::config::ServiceBuilder;
+use super::link::{CommandQueue, ThreadCommand};
 use super::password_check::PasswordCheck;
 use super::pool::{Group, ListenerSpec};
 use super::shutdown::Retirement;
 use homing_core::Mono;
 use homing_net::BACKLOG;
 use homing_net::clock;
-use homing_net::mailbox::Mailbox;
 
 /// How long threads may take to learn about the end. A turn takes some milliseconds.
 const RETIRE_LIMIT: u64 = 2 * Mono::SECOND;
 
-/// A session that a thread is to end. It may have ended, and its token may be another one's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Order {
-    /// What the thread calls it.
-    pub token: u64,
-    /// [`super::registry::Entered::number`].
-    pub number: u64,
-    /// The session ends only when nothing is under way in it.
-    pub is_gentle: bool,
-}
-
-/// A message to a thread.
-pub(super) enum Message {
-    /// Accept from this listener, to be called by this number.
-    Listen(usize, OwnedFd, Arc<Service>),
-    /// From now on this is served there.
-    Serve(usize, Arc<Service>),
-    /// No longer accept from a listener.
-    Unlisten(usize),
-    /// Accept from no listener, and let go of this when that is so. Sessions end so; `None`: they go on.
-    Close(Arc<AcceptPause>, Option<Retirement>),
-    /// Sessions go on again.
-    Reopen,
-    /// Accept from no listener until told to, and let go of this when that is so.
-    Pause(Sender<()>),
-    /// End this session, if it is still there.
-    End(Order),
-    /// End a connection before its login: another thread needs room for a client that has arrived then.
-    MakeRoom(Mono),
-    /// This connection's turn at the password check may have come.
-    Wake(usize),
-    /// End with the last session, and let those end when nothing is under way. Says when no more can begin.
-    Retire(Retirement, Sender<()>),
-    /// Answer, for the watchdog.
-    Alive(Sender<()>),
-    /// Close everything, and end.
-    Leave,
-}
-
-/// See the module.
+/// The listening sockets of the proxy, and the commands that give them to the threads.
 pub(super) struct Listeners {
-    mailboxes: Vec<Arc<Mailbox<Message>>>,
+    mailboxes: Vec<CommandQueue>,
     state: Mutex<State>,
 }
 
@@ -88,7 +49,7 @@ struct Listener {
 }
 
 impl Listeners {
-    pub fn new(services: ServiceBuilder, mailboxes: Vec<Arc<Mailbox<Message>>>) -> Listeners {
+    pub fn new(services: ServiceBuilder, mailboxes: Vec<CommandQueue>) -> Listeners {
         let state = State {
             services,
             listeners: BTreeMap::new(),
@@ -103,7 +64,7 @@ impl Listeners {
     }
 
     /// Those of the threads, in their order.
-    pub fn mailboxes(&self) -> &[Arc<Mailbox<Message>>] {
+    pub fn mailboxes(&self) -> &[CommandQueue] {
         &self.mailboxes
     }
 
@@ -149,7 +110,7 @@ impl Listeners {
         let service = Arc::new(state.services.service(&listener.spec));
         for mailbox in &self.mailboxes {
             let fd = listener.fd.try_clone()?;
-            mailbox.send(Message::Listen(state.next, fd, Arc::clone(&service)));
+            mailbox.send(ThreadCommand::Listen(state.next, fd, Arc::clone(&service)));
         }
         listener.number = Some(state.next);
         state.next += 1;
@@ -172,7 +133,7 @@ impl Listeners {
         let (done, shut) = bounded(0);
         let accept_pause = Arc::new(AcceptPause::new(fds, is_wanted, done));
         for mailbox in &self.mailboxes {
-            mailbox.send(Message::Close(Arc::clone(&accept_pause), ending));
+            mailbox.send(ThreadCommand::Close(Arc::clone(&accept_pause), ending));
         }
         for listener in state.listeners.values_mut() {
             listener.number = None;
@@ -182,13 +143,13 @@ impl Listeners {
         Ok(())
     }
 
-    /// Has no thread accept readers, who wait in the kernel's queue: for this process, or for another one that has the same
+    /// Has no thread accept clients, who wait in the kernel's queue: for this process, or for another one that has the same
     /// sockets. Returns when that is so.
     pub fn pause(&self) {
         let mut state = self.state.lock();
         let (letting_go, all) = bounded(0);
         for mailbox in &self.mailboxes {
-            mailbox.send(Message::Pause(letting_go.clone()));
+            mailbox.send(ThreadCommand::Pause(letting_go.clone()));
         }
         drop(letting_go);
         for listener in state.listeners.values_mut() {
@@ -197,7 +158,7 @@ impl Listeners {
         wait_for_threads(&all);
     }
 
-    /// Accepts readers again after [`Listeners::pause`], unless an operator has had the listeners closed.
+    /// Accepts clients again after [`Listeners::pause`], unless an operator has had the listeners closed.
     ///
     /// # Errors
     /// Out of descriptors.
@@ -217,7 +178,7 @@ impl Listeners {
         tried.into_iter().collect()
     }
 
-    /// Accepts readers again.
+    /// Accepts clients again.
     ///
     /// # Errors
     /// Out of descriptors, or somebody else has the address. It can be tried again.
@@ -228,14 +189,14 @@ impl Listeners {
         };
         *is_wanted.lock() = false;
         for mailbox in &self.mailboxes {
-            mailbox.send(Message::Reopen);
+            mailbox.send(ThreadCommand::Reopen);
         }
         self.accept_all(&mut state)?;
         state.closed = None;
         Ok(())
     }
 
-    /// Whether readers are accepted.
+    /// Whether clients are accepted.
     pub fn are_open(&self) -> bool {
         self.state.lock().closed.is_none()
     }
@@ -245,12 +206,12 @@ impl Listeners {
         let listener = self.state.lock().listeners.remove(&number);
         if let Some(number) = listener.and_then(|it| it.number) {
             for mailbox in &self.mailboxes {
-                mailbox.send(Message::Unlisten(number));
+                mailbox.send(ThreadCommand::Unlisten(number));
             }
         }
     }
 
-    /// One listener for each group of backends that readers may get.
+    /// One listener for each group of backends that clients may get.
     pub fn specs(&self) -> Vec<ListenerSpec> {
         let state = self.state.lock();
         let specs = state.listeners.values().map(|it| &it.spec);
@@ -287,19 +248,19 @@ impl Listeners {
             };
             let service = Arc::new(state.services.service(&listener.spec));
             for mailbox in &self.mailboxes {
-                mailbox.send(Message::Serve(number, Arc::clone(&service)));
+                mailbox.send(ThreadCommand::Serve(number, Arc::clone(&service)));
             }
         }
         true
     }
 
-    /// Has the threads take no more readers, and end with the last session. Returns when no more can begin.
+    /// Has the threads take no more clients, and end with the last session. Returns when no more can begin.
     pub fn retire(&self, how: Retirement) {
         self.state.lock().is_retired = true;
         self.let_go();
         let (done, all) = bounded(self.mailboxes.len());
         for mailbox in &self.mailboxes {
-            mailbox.send(Message::Retire(how, done.clone()));
+            mailbox.send(ThreadCommand::Retire(how, done.clone()));
         }
         let end = clock::mono().after(RETIRE_LIMIT);
         for _ in &self.mailboxes {
@@ -319,7 +280,7 @@ impl Listeners {
     pub fn leave(&self) {
         self.let_go();
         for mailbox in &self.mailboxes {
-            mailbox.send(Message::Leave);
+            mailbox.send(ThreadCommand::Leave);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The mail proxy: readers connect here, and are logged in to their backend (docs/proxy.md).
+//! The mail proxy: clients connect here, and are logged in to their backend (docs/proxy.md).
 //! [`homing_mail`] has the dialogues.
 //!
 //! | module | what it does |
@@ -8,21 +8,22 @@
 //! | [`config`] | from the configuration to what each listener serves |
 //! | `proxy_headers` | load balancers, until they have named their client |
 //! | `password_check`, `checks` | who checks passwords if not the backend, and how they are asked |
-//! | `connection`, `context` | one reader, its backend, and the relay between them; what they need of their thread |
+//! | `connection`, `context` | one client, its backend, and the relay between them; what they need of their thread |
 //! | [`counts`], `report` | what has become of logins; how the log and operators learn it |
 //! | `handover` | sessions that stay with the old process after an upgrade |
 //! | `kept_file` | files for the next process |
 //! | `login_turns` | how many logins of one user wait for a backend |
-//! | `listeners` | which listeners they accept from, and what is served there |
+//! | `link` | the seam: what goes into a mail thread, and what comes out |
+//! | `listeners` | which listeners the threads accept from, and what is served there |
 //! | `balance` | how threads give each other connections |
-//! | `offers` | what Dovecot's auth offers readers |
-//! | `origin` | where a reader comes from |
+//! | `offers` | what Dovecot's auth offers clients |
+//! | `origin` | where a client comes from |
 //! | `own_certificate` | that of a proxy whose settings have none |
 //! | `penalties` | when a login has its password checked, and how long a wrong one delays it |
 //! | `placement` | where a mailbox lives |
 //! | `pool` | backends of one listener alone |
 //! | [`registry`] | the live sessions |
-//! | [`session_limit`] | how many readers this machine has room for |
+//! | [`session_limit`] | how many clients this machine has room for |
 //! | `budget` | one thread's memory for buffers |
 //! | `unreachable` | backends that this proxy cannot connect to |
 //! | `shutdown` | how sessions end with their process |
@@ -32,7 +33,7 @@
 //! | [`tls`], [`certificate_files`] | certificates, and the files that they are in |
 //! | [`upstream`] | one connection to a backend, for logins, health checks and probes |
 //! | `backend_link` | how backends are reached, and which certificates they must have |
-//! | `token` | what each socket belongs to |
+//! | `token`, `timers` | what each socket belongs to; when a connection has something to do |
 //! | `worker` | one thread's loop |
 //!
 //! Each serving core has one thread with a driver ([`homing_net::driver`]). All accept from the same listeners. A
@@ -52,6 +53,7 @@ mod context;
 pub mod counts;
 mod handover;
 mod kept_file;
+mod link;
 mod listeners;
 mod login_turns;
 pub mod maintenance;
@@ -68,6 +70,7 @@ mod report;
 mod secured;
 pub mod session_limit;
 mod shutdown;
+mod timers;
 pub mod tls;
 mod token;
 mod unreachable;
@@ -76,14 +79,13 @@ mod worker;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
-use std::sync::Arc;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam::channel::bounded;
-use crossbeam::queue::SegQueue;
 use homing_mail::Protocol;
 use parking_lot::Mutex;
 use socket2::SockRef;
@@ -96,24 +98,35 @@ use config::{ProxyFiles, Service, ServiceBuilder};
 use counts::ThreadLoad;
 use handover::InheritedSessions;
 use homing_core::Mono;
-use homing_net::clock;
+use homing_core::user_hash::Template;
 use homing_net::mailbox::Mailbox;
 use homing_net::process_channel::Channel;
 use homing_net::tcp;
 use homing_net::threads::{self, Cpus};
+use homing_net::{clock, driver};
 use homing_settings::{Certificate, Config, SharedConfig};
 use homing_user_table::UserTable;
-use listeners::{Listeners, Message, Order};
-use penalties::SharedPenalties;
+use link::{CommandQueue, ThreadCommand, ThreadLink};
+use listeners::Listeners;
 use placement::Placement;
-use registry::{EndSession, Registry, Sessions};
-use secured::Secured;
+use registry::Registry;
 use shutdown::Retirement;
 use tls::Certificates;
 use worker::Worker;
 
 /// Starts the mail thread of a core, pinned to that core's CPU.
 pub type SpawnMail = fn(usize, Box<dyn FnOnce() + Send>) -> io::Result<JoinHandle<()>>;
+
+/// Makes the driver of a mail thread, which also reports when the given descriptor can be read.
+pub type NewDriver = fn(BorrowedFd<'_>) -> io::Result<driver::Any>;
+
+static MEMORY_DRIVER: OnceLock<NewDriver> = OnceLock::new();
+
+/// For benches: mail threads that start later use a driver without sockets, so descriptors and the kernel's memory do
+/// not limit their sessions. Only the first call counts.
+pub fn use_memory_driver(new: NewDriver) {
+    let _ = MEMORY_DRIVER.set(new);
+}
 
 /// Asks the mail threads whether they still turn.
 pub struct Liveness(Option<Arc<Listeners>>);
@@ -122,9 +135,9 @@ impl Liveness {
     /// The first thread that does not answer within `limit`.
     pub fn silent(&self, limit: Duration) -> Option<usize> {
         let end = clock::mono().after(clock::nanos(limit));
-        let ask = |mailbox: &Arc<Mailbox<Message>>| {
+        let ask = |mailbox: &CommandQueue| {
             let (sender, receiver) = bounded(1);
-            mailbox.send(Message::Alive(sender));
+            mailbox.send(ThreadCommand::Alive(sender));
             receiver
         };
         let listeners = self.0.as_ref()?;
@@ -143,15 +156,14 @@ pub struct MailThreads {
     listeners: Option<Arc<Listeners>>,
     probes: Mutex<Option<CapabilityProbes>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
-    /// What readers see, and the files that it comes from.
+    /// What clients see, and the files that it comes from.
     certificates: Option<(Arc<Certificates>, Vec<Certificate>)>,
     registry: Arc<Registry>,
-    secured: Arc<Secured>,
-    penalties: Arc<SharedPenalties>,
     config: SharedConfig,
-    /// Orders for sessions of the process before this one.
-    orders: Arc<SegQueue<Order>>,
-    /// Those who look after them, and what ends that.
+    template: Arc<Template>,
+    /// That of the thread for the sessions of the process before this one.
+    link: ThreadLink,
+    /// That thread, and what ends it.
     inherited: Mutex<Option<(Arc<AtomicBool>, JoinHandle<()>)>>,
     /// Another process has taken over, and knows better where users live.
     is_succeeded: Arc<AtomicBool>,
@@ -171,33 +183,27 @@ impl MailThreads {
         cores: usize,
         spawn: SpawnMail,
     ) -> io::Result<MailThreads> {
-        let secured = services.as_ref().map(|it| Arc::clone(&it.secured));
-        let secured = secured.unwrap_or_default();
-        let penalties = services.as_ref().map(|it| Arc::clone(&it.penalties));
-        let penalties = penalties.unwrap_or_default();
-        let count = services.as_ref().map_or(0, |_| cores);
-        let limit = services.as_ref().map(|it| it.limit);
-        limit.iter().for_each(SessionLimit::announce);
-        let balance = Arc::new(Balance::new(count, limit.unwrap_or_default())?);
-        let (turns, unreachable) = (Arc::default(), Arc::clone(&registry.unreachable));
-        let start = |number| {
-            let placement = Placement::new(
-                Arc::clone(user_table),
-                Sessions::new(Arc::clone(registry), number),
-                Arc::clone(&secured),
-                Arc::clone(&penalties),
-                Arc::clone(&turns),
-            );
-            let worker = Worker::new(placement, &balance, &unreachable, number)?;
-            spawn(number, Box::new(move || worker.work()))
+        let shared = services
+            .as_ref()
+            .map(|it| (it.secured.clone(), it.penalties.clone()));
+        let (secured, penalties) = shared.unwrap_or_default();
+        let link = ThreadLink {
+            thread: services.as_ref().map_or(0, |_| cores),
+            commands: Arc::new(Mailbox::new()?),
+            registry: Arc::clone(registry),
+            secured,
+            penalties,
+            turns: Arc::default(),
         };
-        let threads = (0..count).map(start).collect::<io::Result<_>>()?;
-        let mailboxes: Vec<_> = (0..count).map(|it| balance.mailbox(it).clone()).collect();
-        let orders = Arc::new(SegQueue::new());
-        registry.attach(tells(&mailboxes, &orders));
+        let template = Arc::clone(&user_table.snapshot().username_hash);
         if let Some(services) = &services {
-            registry.set_name_rules(services.names.clone());
+            registry
+                .sessions
+                .set_name_rules(services.names.clone(), &template);
+            connection::FOUND_BY_SWEEP.publish();
         }
+        let limit = services.as_ref().map(|it| it.limit);
+        let (mailboxes, threads) = start_workers(&link, limit, user_table, spawn)?;
         let certificates = services.as_ref().map(|it| {
             (
                 Arc::clone(&it.certificates),
@@ -212,9 +218,9 @@ impl MailThreads {
             CapabilityProbes::start(
                 user_table,
                 Arc::clone(listeners),
-                Arc::clone(&secured),
+                Arc::clone(&link.secured),
                 Arc::clone(registry),
-                unreachable,
+                Arc::clone(&registry.unreachable),
             )
         });
         Ok(MailThreads {
@@ -223,17 +229,16 @@ impl MailThreads {
             threads: Mutex::new(threads),
             certificates,
             registry: Arc::clone(registry),
-            secured,
-            penalties,
             config: user_table.config().clone(),
-            orders,
+            template,
+            link,
             inherited: Mutex::default(),
             is_succeeded: Arc::default(),
             last_moment: Mutex::default(),
         })
     }
 
-    /// Accepts readers from a listening socket. `number`: for [`MailThreads::unlisten`].
+    /// Accepts clients from a listening socket. `number`: for [`MailThreads::unlisten`].
     ///
     /// # Errors
     /// Out of descriptors.
@@ -295,7 +300,9 @@ impl MailThreads {
 
     /// Serves new connections by `config`, which a reload has put in force, and by the files that it names.
     pub fn reloaded(&self, config: Arc<Config>, files: ProxyFiles) {
-        self.registry.set_name_rules(files.names.clone());
+        self.registry
+            .sessions
+            .set_name_rules(files.names.clone(), &self.template);
         if let Some(listeners) = &self.listeners {
             listeners.change(|services| {
                 services.reloaded(config, files);
@@ -304,7 +311,7 @@ impl MailThreads {
         }
     }
 
-    /// Another process may be about to take over: new readers wait in the kernel's queue, until this one or the other
+    /// Another process may be about to take over: new clients wait in the kernel's queue, until this one or the other
     /// accepts them.
     pub fn pause(&self) {
         if let Some(listeners) = &self.listeners {
@@ -320,7 +327,7 @@ impl MailThreads {
         }
     }
 
-    /// The process is to end: no more readers come, and sessions end when nothing is under way in them. Returns how long
+    /// The process is to end: no more clients come, and sessions end when nothing is under way in them. Returns how long
     /// that takes at most, and never more than `most`; `None`: there are none.
     pub fn retire(&self, can_reconnect: bool, most: Duration) -> Option<Duration> {
         self.is_succeeded.store(can_reconnect, Ordering::Relaxed);
@@ -335,7 +342,7 @@ impl MailThreads {
             until,
             can_reconnect,
         });
-        (!self.registry.is_empty()).then_some(limit)
+        (!self.registry.sessions.is_empty()).then_some(limit)
     }
 
     /// Whether the last session has ended after [`MailThreads::retire`], of the process before this one too.
@@ -352,7 +359,7 @@ impl MailThreads {
 
     /// Whether nobody is logged in.
     pub fn is_idle(&self) -> bool {
-        self.registry.is_empty()
+        self.registry.sessions.is_empty()
     }
 
     /// `shutdown_timeout`; zero without mail listeners.
@@ -373,19 +380,12 @@ impl MailThreads {
 
     /// The process before this one still has sessions, and reports them.
     pub fn take_inherited_sessions(&self, channel: Channel, user_table: &Arc<UserTable>) {
-        let number = self.threads.lock().len();
         let stop = Arc::new(AtomicBool::new(false));
         let inherited = InheritedSessions {
             channel,
-            placement: Placement::new(
-                Arc::clone(user_table),
-                Sessions::new(Arc::clone(&self.registry), number),
-                Arc::clone(&self.secured),
-                Arc::clone(&self.penalties),
-                Arc::default(),
-            ),
+            placement: Placement::new(user_table, &self.link),
             homes: BTreeMap::new(),
-            orders: Arc::clone(&self.orders),
+            link: self.link.clone(),
             stop: Arc::clone(&stop),
             is_succeeded: Arc::clone(&self.is_succeeded),
         };
@@ -417,60 +417,33 @@ impl MailThreads {
                 tracing::error!("a thread of the mail proxy ended with an error");
             }
         }
-        self.secured.save_last();
+        self.link.secured.save_last();
     }
 }
 
-/// How threads are told to end a session. The last one is for those of the process before this one.
-fn tells(mailboxes: &[Arc<Mailbox<Message>>], inherited: &Arc<SegQueue<Order>>) -> Vec<EndSession> {
-    let tell = |mailbox: &Arc<Mailbox<Message>>| -> EndSession {
-        let mailbox = Arc::clone(mailbox);
-        Box::new(move |order| mailbox.send(Message::End(order)))
+/// Starts as many threads as come before that of the `last` link. Returns their queues, and their handles.
+fn start_workers(
+    last: &ThreadLink,
+    limit: Option<SessionLimit>,
+    user_table: &Arc<UserTable>,
+    spawn: SpawnMail,
+) -> io::Result<(Vec<CommandQueue>, Vec<JoinHandle<()>>)> {
+    let (new_driver, limit) = match MEMORY_DRIVER.get() {
+        Some(&new) => (new, Some(SessionLimit::NONE)),
+        None => (driver::new as NewDriver, limit),
     };
-    let mut all: Vec<EndSession> = mailboxes.iter().map(tell).collect();
-    let inherited = Arc::clone(inherited);
-    all.push(Box::new(move |order| inherited.push(order)));
-    all
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::{BufRead as _, BufReader};
-    use std::net::{TcpListener, TcpStream};
-
-    use nix::poll::PollFlags;
-
-    use super::*;
-    use homing_settings::{ListenAddress, Listener, ListenerKind};
-
-    #[test]
-    fn readers_wait_in_the_queue_while_another_process_may_take_over() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.set_nonblocking(true).unwrap();
-        let address = listener.local_addr().unwrap();
-        let kind = ListenerKind::Mail(Protocol::Imap);
-        let settings = Config {
-            listeners: vec![Listener::new(kind, ListenAddress::Tcp(address), 0)],
-            ..Default::default()
-        };
-        let config = ServiceBuilder::of(&SharedConfig::new(settings)).unwrap();
-        let user_table = Arc::new(homing_kit::user_table::with_backends(0));
-        let spawn: SpawnMail = |_, work| threads::spawn("mail", Cpus::All, work);
-        let mail = MailThreads::start(config, &user_table, &Arc::default(), 2, spawn).unwrap();
-        let shared = listener.try_clone().unwrap().into();
-        mail.listen(0, shared, Protocol::Imap).unwrap();
-        let connect = || TcpStream::connect(address).unwrap();
-        let greeting = |reader: TcpStream| BufReader::new(reader).lines().next().unwrap().unwrap();
-        assert!(greeting(connect()).starts_with("* OK"));
-        mail.pause();
-        let readers = [connect(), connect()];
-        for reader in &readers {
-            homing_net::io::wait(&listener, PollFlags::POLLIN, 10_000u16).unwrap();
-            let (_, from) = listener.accept().expect("the threads have left it there");
-            assert_eq!(from, reader.local_addr().unwrap());
-        }
-        mail.resume();
-        assert!(greeting(connect()).starts_with("* OK"));
-        mail.leave();
+    limit.iter().for_each(SessionLimit::announce);
+    let balance = Arc::new(Balance::new(last.thread, limit.unwrap_or_default())?);
+    let (mut queues, mut threads) = (Vec::new(), Vec::new());
+    for thread in 0..last.thread {
+        let mut link = last.clone();
+        (link.thread, link.commands) = (thread, Arc::clone(balance.mailbox(thread)));
+        queues.push(Arc::clone(&link.commands));
+        let io = new_driver(link.commands.as_fd())?;
+        let worker = Worker::new(io, Placement::new(user_table, &link), link, &balance);
+        threads.push(spawn(thread, Box::new(move || worker.work()))?);
     }
+    let all = queues.iter().chain([&last.commands]);
+    last.registry.attach(all.cloned().collect());
+    Ok((queues, threads))
 }

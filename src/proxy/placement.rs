@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use homing_mail::session::{Claim, Destination};
 
-use super::login_turns::LoginTurns;
-use super::penalties::SharedPenalties;
-use super::registry::{SessionInfo, Sessions};
+use super::link::ThreadLink;
+use super::registry::{Registry, SessionInfo};
 use super::secured::Secured;
 use homing_core::failures::Failure;
+use homing_core::snapshot::Snapshot;
 use homing_core::users::{Home, Verdict};
 use homing_core::{Mono, TagId, UserHash, UserKey, Via};
 use homing_net::clock;
@@ -19,25 +19,16 @@ use homing_user_table::{SnapshotCache, UserTable};
 /// Sessions that end in a round because their mailboxes have other names. All at once would hold up the others of their
 /// thread, and come back in a storm.
 const MOST_RENAMED: usize = 500;
-/// Rounds begin once a second. A thread that has had none for this long has stalled.
-const STALL: u64 = 3 * Mono::SECOND;
 
 /// A thread's view of the user table.
 pub(super) struct Placement {
     user_table: Arc<UserTable>,
     snapshot: SnapshotCache,
     scratch: Vec<u8>,
-    /// Where those are entered who are logged in.
-    pub sessions: Sessions,
-    /// Which backends have had TLS.
-    pub secured: Arc<Secured>,
-    pub penalties: Arc<SharedPenalties>,
-    /// How many logins wait for a backend.
-    pub turns: Arc<LoginTurns>,
+    registry: Arc<Registry>,
+    secured: Arc<Secured>,
     /// How many more sessions may be found renamed in this round.
     renamed_left: usize,
-    /// When the last round began.
-    last_round: Mono,
 }
 
 /// Where a mailbox is.
@@ -63,28 +54,21 @@ pub(super) enum Claimed {
 pub(super) enum PlaceCheck {
     /// It is.
     Here,
-    /// The user has moved there.
-    Elsewhere(IpAddr),
+    /// The user has moved.
+    Elsewhere,
+    /// The user is forgotten, and cannot be entered again before the ring is synced.
+    Undecided,
 }
 
 impl Placement {
-    pub fn new(
-        user_table: Arc<UserTable>,
-        sessions: Sessions,
-        secured: Arc<Secured>,
-        penalties: Arc<SharedPenalties>,
-        turns: Arc<LoginTurns>,
-    ) -> Placement {
+    pub fn new(user_table: &Arc<UserTable>, link: &ThreadLink) -> Placement {
         Placement {
             snapshot: user_table.cache(),
-            user_table,
+            user_table: Arc::clone(user_table),
             scratch: Vec::new(),
-            sessions,
-            secured,
-            penalties,
-            turns,
+            registry: Arc::clone(&link.registry),
+            secured: Arc::clone(&link.secured),
             renamed_left: MOST_RENAMED,
-            last_round: clock::mono(),
         }
     }
 
@@ -117,7 +101,7 @@ impl Placement {
 
     /// Where a user lives, or would live. Writes nothing.
     pub fn peek(&mut self, key: UserKey, port: u16) -> UserBackend {
-        if self.sessions.are_logins_held() {
+        if self.registry.are_logins_held() {
             return UserBackend::Moving;
         }
         let snapshot = Arc::clone(self.snapshot.load());
@@ -135,6 +119,14 @@ impl Placement {
         let known = self.user_table.peek(key, clock::wall(), snapshot);
         known.is_some_and(|entry| entry.is_killing())
             || matches!(Home::of(known.as_ref(), key, snapshot), Home::At(home) if home != backend)
+    }
+
+    /// Whether a move of this user is under way, which ends with a kick.
+    pub fn is_moving(&mut self, key: UserKey) -> bool {
+        let known = self
+            .user_table
+            .peek(key, clock::wall(), self.snapshot.load());
+        known.is_some_and(|entry| entry.is_killing())
     }
 
     /// Enters a user whom `backend` has accepted, by the rules of a lookup.
@@ -167,52 +159,53 @@ impl Placement {
         refresh: bool,
         now: Mono,
     ) -> PlaceCheck {
-        let snapshot = Arc::clone(self.snapshot.load());
-        let wall = clock::wall();
-        let known = self.user_table.peek(key, wall, &snapshot);
+        let (snapshot, wall) = (self.snapshot.load(), clock::wall());
+        let known = self.user_table.peek(key, wall, snapshot);
         let Some(entry) = known else {
             // Forgotten while the session lives: it is entered again, here if that is still right.
             return match self.claim(key, backend, 0, now) {
-                Claimed::Now(Claim::Elsewhere(place)) => PlaceCheck::Elsewhere(place.address.ip()),
+                Claimed::Now(Claim::Elsewhere(_)) => PlaceCheck::Elsewhere,
+                Claimed::Later => PlaceCheck::Undecided,
                 _ => PlaceCheck::Here,
             };
         };
         if let Some(home) = snapshot.backend(entry.backend())
             && home.ip != backend
         {
-            return PlaceCheck::Elsewhere(home.ip);
+            return PlaceCheck::Elsewhere;
         }
         if refresh {
             self.user_table
-                .keep_alive(Via::Proxy, key.hash, wall, &snapshot);
+                .keep_alive(Via::Proxy, key.hash, wall, snapshot);
         }
         PlaceCheck::Here
     }
 
-    /// All sessions are about to be looked after.
-    pub fn begin_round(&mut self) {
-        self.renamed_left = MOST_RENAMED;
-        self.last_round = clock::mono();
+    /// The snapshot as it is now.
+    pub fn snapshot(&mut self) -> Arc<Snapshot> {
+        Arc::clone(self.snapshot.load())
     }
 
-    /// Whether this thread has stalled, and has not looked after its sessions since.
-    pub fn has_stalled(&self, now: Mono) -> bool {
-        now.since(self.last_round) >= STALL
+    /// Whether [`Placement::is_renamed`] may find more sessions in this round.
+    pub fn may_rename(&self) -> bool {
+        self.renamed_left > 0
+    }
+
+    /// Once a second.
+    pub fn begin_round(&mut self) {
+        self.renamed_left = MOST_RENAMED;
     }
 
     /// Whether the rules for names give a session's mailbox another name since it began, so that new logins may have
     /// another backend. `seen`: which rules it was last asked about. Later rounds find those that are too many for one.
     pub fn is_renamed(&mut self, session: &SessionInfo, seen: &mut u32) -> bool {
-        if self.renamed_left == 0 {
+        let naming = self.registry.sessions.naming();
+        if self.renamed_left == 0 || std::mem::replace(seen, naming.version) == naming.version {
             return false;
         }
-        let Some((renames, rules)) = self.sessions.new_names(*seen) else {
-            return false;
-        };
-        *seen = renames;
         let is_renamed = session.tag.is_some()
             && session.follows_rules
-            && self.key(&rules.mailbox(&session.user)).hash != session.hash;
+            && self.key(&naming.rules.mailbox(&session.user)).hash != session.hash;
         self.renamed_left -= usize::from(is_renamed);
         is_renamed
     }

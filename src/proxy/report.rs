@@ -15,7 +15,7 @@ pub(super) fn report(session: &mut Session, service: &Service, context: &Session
     let protocol = service.policy.protocol;
     let name = protocol.process_name();
     for event in session.take_events() {
-        context.placement.sessions.counts().login(protocol, &event);
+        context.link.counts().login(protocol, &event);
         if let Some(pool) = &service.pool {
             pool.note(&event, context.now);
         }

@@ -35,6 +35,14 @@ pub struct SessionLimit {
 }
 
 impl SessionLimit {
+    /// For sessions without sockets.
+    pub(crate) const NONE: SessionLimit = SessionLimit {
+        most: usize::MAX,
+        set_by: "a driver in memory",
+        memory: u64::MAX / 4,
+        is_strict: false,
+    };
+
     /// Writes it to the log.
     pub fn announce(&self) {
         let SessionLimit { most, set_by, .. } = self;

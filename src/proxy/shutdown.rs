@@ -1,8 +1,10 @@
 //! How sessions end with their process: each when nothing is under way, and all within `shutdown_timeout`.
 
+use std::ops::Range;
+
 use homing_core::Mono;
 
-/// With less time than this a session has to end at its first pause. A mail reader far away may just have been told to go
+/// With less time than this a session has to end at its first pause. A client far away may just have been told to go
 /// on with its message.
 const ENOUGH: u64 = 4 * Mono::SECOND;
 
@@ -13,7 +15,7 @@ pub(super) struct Retirement {
     pub since: Mono,
     /// Then the last sessions end.
     pub until: Mono,
-    /// Another process has taken over: readers can come back at once, and it looks after their users' places.
+    /// Another process has taken over: clients can come back at once, and it looks after their users' places.
     pub can_reconnect: bool,
 }
 
@@ -24,19 +26,46 @@ pub(super) struct Retiring {
     /// Sessions at the beginning, and how many of them were ended.
     had: usize,
     ended: usize,
+    /// The keys of the connections that the current pass has still to visit.
+    pass: Range<usize>,
+    is_under_way: bool,
 }
 
 impl Retiring {
     pub fn new(how: Retirement, had: usize) -> Retiring {
-        Retiring { how, had, ended: 0 }
+        Retiring {
+            how,
+            had,
+            ended: 0,
+            pass: 0..0,
+            is_under_way: false,
+        }
+    }
+
+    /// Once a tick: the pass goes on, or a new one begins over a table with this many keys.
+    pub fn resume(&mut self, keys: usize) {
+        if self.pass.is_empty() {
+            self.pass = 0..keys;
+        }
+        self.is_under_way = true;
+    }
+
+    pub fn is_under_way(&self) -> bool {
+        self.is_under_way
+    }
+
+    /// The next connection to visit. `None`: the pass is complete, or no more sessions may end in this tick.
+    pub fn next_key(&mut self, now: Mono) -> Option<usize> {
+        self.is_under_way &= !self.pass.is_empty() && (self.is_over(now) || self.may_end(now) > 0);
+        self.is_under_way.then(|| self.pass.next())?
     }
 
     pub fn can_reconnect(&self) -> bool {
         self.how.can_reconnect
     }
 
-    /// Whether there is time to be sure that nothing is under way in a session, as gentle orders are.
-    pub fn is_gentle(&self) -> bool {
+    /// Whether there is time to be sure that nothing is under way in a session, as graceful kicks are.
+    pub fn is_graceful(&self) -> bool {
         self.how.until.since(self.how.since) >= ENOUGH
     }
 
@@ -44,9 +73,9 @@ impl Retiring {
         now >= self.how.until
     }
 
-    /// How many more may be ended now. All readers at once would be a storm of logins for the process that has taken over:
+    /// How many more may be ended now. All clients at once would be a storm of logins for the process that has taken over:
     /// they are spread over the first half of the time.
-    pub fn may_end(&self, now: Mono) -> usize {
+    fn may_end(&self, now: Mono) -> usize {
         if !self.how.can_reconnect {
             return usize::MAX;
         }
@@ -68,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readers_who_can_come_back_at_once_are_spread_over_half_the_time() {
+    fn clients_who_can_come_back_at_once_are_spread_over_half_the_time() {
         let how = Retirement {
             since: Mono(0),
             until: Mono(30 * Mono::SECOND),
@@ -80,7 +109,7 @@ mod tests {
         assert_eq!(retiring.may_end(Mono(Mono::SECOND)), 0);
         assert_eq!(retiring.may_end(Mono(3 * Mono::SECOND)), 200);
         assert_eq!(retiring.may_end(Mono(20 * Mono::SECOND)), 1400);
-        assert!(retiring.is_gentle());
+        assert!(retiring.is_graceful());
         assert!(!retiring.is_over(Mono(29 * Mono::SECOND)));
         assert!(retiring.is_over(how.until));
         let how = Retirement {
@@ -90,6 +119,6 @@ mod tests {
         };
         let retiring = Retiring::new(how, 1500);
         assert_eq!(retiring.may_end(Mono(0)), usize::MAX);
-        assert!(!retiring.is_gentle());
+        assert!(!retiring.is_graceful());
     }
 }

@@ -155,7 +155,7 @@ impl Table for SharedTable {
     }
 
     fn end_all_sessions(&mut self) {
-        self.mail.end(&self.mail.find(|_| true));
+        self.mail.end(&self.mail.sessions.all());
     }
 
     fn room(&self) -> Result<(), Refusal> {

@@ -32,14 +32,16 @@ pub enum Mechanism {
 /// See [`Mechanism::Passed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Passed {
-    name: &'static str,
+    /// Its place in [`PASSED`]. Every session has a mechanism, so it is small.
+    index: u8,
     /// Somebody who listens learns a password or a token.
     is_plain: bool,
 }
 
 /// What Dovecot's auth can speak in addition to `PLAIN` and `LOGIN`. Those that are bound to a TLS connection would have to know
 /// ours, and EXTERNAL a certificate of the reader's: they are left out.
-const PASSED: [&str; 13] = [
+/// Three more names follow them, which [`Passed::of`] does not take.
+const PASSED: [&str; 16] = [
     "XOAUTH2",
     "OAUTHBEARER",
     "SCRAM-SHA-1",
@@ -53,22 +55,24 @@ const PASSED: [&str; 13] = [
     "SKEY",
     "RPA",
     "ANONYMOUS",
+    "PLAIN",
+    "LOGIN",
+    "APOP",
 ];
 
 impl Passed {
     /// `None`: Homing cannot pass it on.
     pub fn of(name: &[u8], is_plain: bool) -> Option<Passed> {
-        let known = PASSED
-            .into_iter()
-            .find(|known| known.as_bytes().eq_ignore_ascii_case(name));
-        known.map(|name| Passed { name, is_plain })
+        let mut known = (0..PASSED.len() as u8 - 3).zip(PASSED);
+        let (index, _) = known.find(|(_, known)| known.as_bytes().eq_ignore_ascii_case(name))?;
+        Some(Passed { index, is_plain })
     }
 }
 
 impl Mechanism {
     /// POP3's own command, which only an auth service can check. No list for readers has it: the greeting shows it.
     pub const APOP: Mechanism = Mechanism::Passed(Passed {
-        name: "APOP",
+        index: PASSED.len() as u8 - 1,
         is_plain: false,
     });
 
@@ -91,7 +95,7 @@ impl Mechanism {
             Mechanism::OauthBearer => "OAUTHBEARER",
             Mechanism::ScramSha1 => "SCRAM-SHA-1",
             Mechanism::ScramSha256 => "SCRAM-SHA-256",
-            Mechanism::Passed(passed) => passed.name,
+            Mechanism::Passed(passed) => PASSED[usize::from(passed.index)],
         }
     }
 
@@ -362,8 +366,9 @@ impl Exchange {
 
     /// One that the auth service goes on with: the client's next message is for it.
     pub fn passing(mechanism: Mechanism) -> Exchange {
+        let index = PASSED.iter().position(|name| *name == mechanism.name());
         let passed = Passed {
-            name: mechanism.name(),
+            index: index.expect("every mechanism is listed") as u8,
             is_plain: mechanism.is_plain(),
         };
         Exchange {

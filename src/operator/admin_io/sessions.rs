@@ -12,7 +12,7 @@ use homing_core::{Mono, UserHash};
 use homing_director::ring_history::RingHistory;
 use homing_director::sessions::{self, Listed, Unlisted};
 use homing_net::clock;
-use homing_proxy::registry::{self, Registry};
+use homing_proxy::registry::Registry;
 use homing_settings::mail::serves_mail;
 use homing_user_table::UserTable;
 use homing_wire::admin::{Astray, Reply};
@@ -23,8 +23,11 @@ const LIST_LIMIT: u64 = 10 * Mono::SECOND;
 impl AdminIo {
     /// Sessions of Homing's own proxy.
     pub(super) fn list_sessions(&mut self, id: u32, user: Option<&[u8]>, host: Option<IpAddr>) {
-        let sessions = self.setup.mail.find_for(user, host);
-        self.respond(id, Response::MailSessions(registry::rows(&sessions)));
+        let sessions = self.setup.mail.sessions.find_for(user, host);
+        self.respond(
+            id,
+            Response::MailSessions(sessions.iter().map(|it| it.row()).collect()),
+        );
     }
 }
 
@@ -85,10 +88,10 @@ fn count_own(
     is_elsewhere: impl Fn(UserHash, IpAddr) -> bool,
 ) {
     let mut own = match whose {
-        Whose::User(hash, _) => proxy.of_hash(*hash),
+        Whose::User(hash, _) => proxy.sessions.of_hash(*hash),
         // However it was typed.
-        Whose::Name(name) => proxy.of_name(name),
-        Whose::Backend(backend) => proxy.find_for(None, *backend),
+        Whose::Name(name) => proxy.sessions.of_name(name),
+        Whose::Backend(backend) => proxy.sessions.at_backend(*backend),
     };
     // A move ends only sessions whose users have a place by them; a kick by name ends all.
     own.retain(|live| live.about.tag.is_some() || matches!(whose, Whose::Name(_)));
@@ -102,7 +105,7 @@ fn count_own(
                 _ => &about.user,
             },
             backend,
-            id: about.id.as_bytes(),
+            id: live.position.id.as_bytes(),
             is_astray: is_kicked || about.tag.is_some() && is_elsewhere(about.hash, backend),
         };
         if whose.has(&session) {

@@ -1,56 +1,45 @@
-//! Sessions of mail readers at Homing itself.
+//! Sessions of clients at Homing itself.
 
 use super::call::{Answer, Call, json};
 use homing_api::documents::MailSession;
 use homing_api::http::documents::MailSessions;
 use homing_api::http::problem::Problem;
-use homing_api::operator::Conversation;
-use homing_wire::admin::{Command, MailSessionRow};
+use homing_proxy::registry::ListPosition;
+use homing_wire::admin::MailSessionRow;
 
-/// Behind the session of this name, which began then.
-type Cursor = (u64, String);
-
-/// As it stands in an address, where a plus would be read as a blank. Names of sessions have no underscore.
-fn shown((since, session): &Cursor) -> String {
-    format!("{since}-{}", session.replace('+', "_"))
+/// The cursor behind a session. A plus in a URL would be read as a blank, and names of sessions have no underscore.
+fn cursor_behind(row: &MailSessionRow) -> String {
+    format!("{}-{}", row.since, row.session.replace('+', "_"))
 }
 
-fn cursor(text: &str) -> Result<Cursor, Problem> {
+fn position(cursor: &str) -> Result<ListPosition, Problem> {
     let read = || {
-        let (since, session) = text.split_once('-')?;
-        Some((since.parse().ok()?, session.replace('_', "+")))
+        let (since, session) = cursor.split_once('-')?;
+        Some(ListPosition::behind(
+            since.parse().ok()?,
+            &session.replace('_', "+"),
+        ))
     };
     read().ok_or_else(|| Problem::bad("cursor: it is none that was given out"))
 }
 
+/// One page, in the order in which the sessions began.
 pub(super) async fn sessions(call: Call) -> Answer {
     let limit = call.limit()?;
-    let after = call.query("cursor").map(cursor).transpose()?;
-    let backend = call.query("backend");
-    let command = Command::MailSessions {
-        user: call.query("user").map(|user| user.as_bytes().into()),
-        host: backend.map(|it| call.known_backend(it)).transpose()?,
-    };
-    let mut director = call.director().await?;
-    let rows = director.rows::<MailSessionRow>(&command).await?;
-    json(&part(rows, after, limit))
-}
-
-/// One part, in the order in which the sessions began: those that begin or end meanwhile move no other.
-fn part(mut rows: Vec<MailSessionRow>, after: Option<Cursor>, limit: usize) -> MailSessions {
-    let place = |row: &MailSessionRow| (row.since, row.session.clone());
-    rows.retain(|row| after.as_ref().is_none_or(|after| place(row) > *after));
-    rows.sort_by_cached_key(place);
-    let more = rows.len() > limit;
-    rows.truncate(limit);
-    let last = rows.last().filter(|_| more);
-    MailSessions {
-        next: last.map(|row| shown(&place(row))),
+    let after = call.query("cursor").map(position).transpose()?;
+    let host = call.query("backend").map(|it| call.known_backend(it));
+    let whose = (call.query("user").map(str::as_bytes), host.transpose()?);
+    let sessions = &call.app.mail.sessions;
+    let page = sessions.page(whose, &after.unwrap_or_default(), limit + 1);
+    let rows: Vec<_> = page.iter().take(limit).map(|it| it.row()).collect();
+    let last = rows.last().filter(|_| page.len() > limit);
+    json(&MailSessions {
+        next: last.map(cursor_behind),
         items: rows
             .into_iter()
             .map(|row| MailSession::of(row, None))
             .collect(),
-    }
+    })
 }
 
 #[cfg(test)]
@@ -74,24 +63,13 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_of_the_list_are_the_list_whoever_leaves_meanwhile() {
-        let mut rows = vec![row(9, "c-1"), row(7, "b+/"), row(7, "a"), row(12, "d")];
-        let first = part(rows.clone(), None, 2);
-        let names = |part: &MailSessions| {
-            let items = part.items.iter();
-            items.map(|it| it.session.clone()).collect::<Vec<_>>()
-        };
-        assert_eq!(names(&first), ["a", "b+/"]);
-        rows.retain(|row| row.session != "b+/");
-        let next = first.next.expect("more");
-        assert_eq!(next, "7-b_/");
-        let after = cursor(&next).expect("ours");
-        assert_eq!(after, (7, "b+/".to_owned()));
-        let second = part(rows.clone(), Some(after), 1);
-        assert_eq!(names(&second), ["c-1"]);
-        let after = cursor(&second.next.expect("more")).expect("ours");
-        let third = part(rows, Some(after), 1);
-        assert_eq!((names(&third), third.next), (vec!["d".to_owned()], None));
-        assert!(cursor("7").is_err() && cursor("a-b").is_err());
+    fn a_cursor_has_no_plus_and_leads_back_to_its_session() {
+        let cursor = cursor_behind(&row(7, "b+/"));
+        assert_eq!(cursor, "7-b_/");
+        assert_eq!(
+            position(&cursor).expect("ours"),
+            ListPosition::behind(7, "b+/")
+        );
+        assert!(position("7").is_err() && position("a-b").is_err());
     }
 }

@@ -117,7 +117,7 @@ struct App {
 impl App {
     /// Mail sessions, and connections of login processes.
     fn connections(&self) -> usize {
-        self.mail.len() + self.cores.connections()
+        self.mail.sessions.len() + self.cores.connections()
     }
 }
 

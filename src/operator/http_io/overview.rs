@@ -37,7 +37,7 @@ pub(super) async fn status(call: Call) -> Answer {
         backends: backends().count(),
         backends_down: backends().filter(|it| it.shown.down).count(),
         connections: call.app.cores.connections(),
-        mail_sessions: serves_mail.then(|| call.app.mail.len()),
+        mail_sessions: serves_mail.then(|| call.app.mail.sessions.len()),
         mail_accepts: serves_mail
             .then(|| call.app.mail.presence.is_open())
             .flatten(),

@@ -38,8 +38,8 @@ impl Conn {
         }
         let client = session.origin().client.ip().to_canonical();
         let user = context.placement.key(session.mailbox()).hash;
-        let is_unlimited = context.placement.penalties.is_unlimited(client);
-        let turns = &context.placement.turns;
+        let is_unlimited = context.link.penalties.is_unlimited(client);
+        let turns = &context.link.turns;
         let progress = login.turn.ask(turns, (user, client, is_unlimited), now);
         if let Progress::Stuck(count) = progress {
             let name = self.service.policy.protocol.process_name();
@@ -92,9 +92,8 @@ impl Conn {
         let most = self.service.config.mail_max_userip_connections;
         let client = login.session.origin().client.ip();
         let hash = context.placement.key(login.session.mailbox()).hash;
-        let placement = &context.placement;
-        let is_limited = most > 0 && !placement.penalties.is_unlimited(client);
-        if is_limited && placement.sessions.count(hash, client) >= most {
+        let is_limited = most > 0 && !context.link.penalties.is_unlimited(client);
+        if is_limited && context.link.registry.sessions.count_from(hash, client) >= most {
             return login.session.claimed(Claim::Full(most), now);
         }
         if checked::is_fixed(&login.session, &self.service) {
@@ -157,7 +156,7 @@ impl Conn {
         let Stage::Login(login) = &mut self.stage else {
             return;
         };
-        if context.unreachable.contains(place.address) {
+        if context.link.registry.unreachable.contains(place.address) {
             let why = "connection failed: this proxy cannot reach the backend";
             // A listener's own backends stand in for each other.
             return match self.service.pool {
@@ -237,7 +236,7 @@ impl Conn {
         if input.is_secured {
             *handshake = None;
             if let Some(address) = login.session.backend() {
-                context.placement.secured.note(address);
+                context.link.secured.note(address);
             }
             login.session.backend_secured();
         }

@@ -93,6 +93,11 @@ impl Conn {
         self.buffers.charge.is_login
     }
 
+    /// Whether its buffers count against the budget, until [`Conn::measure`] finds them empty.
+    pub(super) fn is_charged(&self) -> bool {
+        self.buffers.charge.bytes > 0
+    }
+
     /// Whether it has sent or asked for far more than a login needs.
     pub fn is_heavy_login(&self) -> bool {
         self.was_login() && self.buffers.charge.bytes > HEAVY_LOGIN

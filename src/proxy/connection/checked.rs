@@ -135,7 +135,7 @@ pub(super) fn is_fixed(session: &Session, service: &Service) -> bool {
     service.pool.is_some() || session.route().is_some_and(|route| route.host.is_some())
 }
 
-/// For a reader that reads of a failure, so that an operator finds it in the log: where, and when.
+/// For a client that reads of a failure, so that an operator finds it in the log: where, and when.
 fn stamp(service: &Service) -> String {
     let name = nix::unistd::gethostname().unwrap_or_default();
     let now = Timestamp::now().to_zoned(service.time_zone.clone());

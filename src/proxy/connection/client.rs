@@ -8,7 +8,7 @@ use homing_net::TlsError;
 
 use super::handshake::{Handshake, HandshakeFailure};
 use super::{Conn, Login, SessionContext, Side, Stage, since};
-use crate::listeners::Message;
+use crate::link::ThreadCommand;
 use crate::penalties::TurnAnswer;
 
 impl Conn {
@@ -43,9 +43,8 @@ impl Conn {
         let proxy = login.session.origin().client.ip();
         login.session.from_client(plain, since(context.now));
         let client = login.session.origin().client.ip();
-        let banned = context.placement.sessions.banned();
         // A proxy has named its client, who is turned away as if nobody stood between.
-        if client != proxy && banned.has(client, context.now) {
+        if client != proxy && context.link.is_banned(client, context.now) {
             self.stage = Stage::Over;
         }
     }
@@ -101,12 +100,12 @@ impl Login {
             let client = session.origin().client.ip();
             (
                 session.attempts(),
-                context.placement.penalties.check(client, credentials),
+                context.link.penalties.check(client, credentials),
             )
         });
         let answer = turn.ask(since(context.now), || {
-            let mailbox = Arc::clone(context.mailbox);
-            Box::new(move || mailbox.send(Message::Wake(key)))
+            let mailbox = Arc::clone(&context.link.commands);
+            Box::new(move || mailbox.send(ThreadCommand::Wake(key)))
         });
         if let TurnAnswer::Waits { is_penalty } = answer {
             session.hold(is_penalty, since(context.now));

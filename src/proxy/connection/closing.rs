@@ -1,27 +1,27 @@
-//! The end of a connection: the reader still gets what was sent to it.
+//! The end of a connection: the client still gets what was sent to it.
 
 use homing_core::Mono;
 use homing_net::Stream;
 use homing_net::driver::Driver;
 use homing_net::io::unconfirmed;
 
-/// How long a reader that has no session may take for the last words.
+/// How long a client that has no session may take for the last words.
 const LAST_WORDS: u64 = 30 * Mono::SECOND;
-/// After this long without taking anything the reader of a session is gone. It may be reading a long message until then.
-pub(super) const PATIENCE: u64 = 120 * Mono::SECOND;
+/// After this long without taking anything the client of a session is gone. It may be reading a long message until then.
+pub(super) const LINGER_TIMEOUT: u64 = 120 * Mono::SECOND;
 /// How often that is looked at.
 const PAUSE: u64 = 5 * Mono::SECOND;
-/// Fewer bytes are with the reader in a moment, as the answer to its LOGOUT. The kernel delivers them after the close.
+/// Fewer bytes are with the client in a moment, as the answer to its LOGOUT. The kernel delivers them after the close.
 const FEW: usize = 16 * 1024;
 
-/// See the module.
+/// A client whose last bytes are on their way.
 #[derive(Debug)]
 pub(super) struct Closing {
-    /// The reader was logged in.
+    /// The client was logged in.
     was_session: bool,
     /// It is looked at again then.
     pub due: Mono,
-    /// What the reader had not taken by then.
+    /// What the client had not taken by then.
     left: usize,
     /// When it had last taken something.
     since: Mono,
@@ -33,7 +33,7 @@ pub(super) fn untaken(end: &Stream, io: &dyn Driver) -> usize {
 }
 
 impl Closing {
-    /// `was_session`: the reader was logged in.
+    /// `was_session`: the client was logged in.
     pub fn new(was_session: bool, now: Mono) -> Closing {
         Closing {
             was_session,
@@ -43,13 +43,13 @@ impl Closing {
         }
     }
 
-    /// Whether the connection can be closed. What a reader has sent meanwhile, and nobody has read, would have the kernel
+    /// Whether the connection can be closed. What a client has sent meanwhile, and nobody has read, would have the kernel
     /// throw away what is under way to it.
     pub fn is_over(&self, client: &Stream, io: &dyn Driver) -> bool {
         io.waiting(client.sock) == 0 && !(self.was_session && untaken(client, io) > FEW)
     }
 
-    /// Goes on while the reader of a session takes its time: what it says now is of no use to anybody.
+    /// Goes on while the client of a session takes its time: what it says now is of no use to anybody.
     pub fn listen(&self, client: &Stream, io: &mut dyn Driver) {
         if !self.was_session {
             return;
@@ -68,6 +68,6 @@ impl Closing {
             (self.left, self.since) = (left, now);
         }
         self.due = now.after(PAUSE);
-        left == 0 || now.since(self.since) >= PATIENCE
+        left == 0 || now.since(self.since) >= LINGER_TIMEOUT
     }
 }

@@ -10,7 +10,7 @@ use super::{Conn, SessionContext, Stage};
 use crate::backend_link::{SEND_LIMIT, keep_alive, probe_window};
 
 /// From this age on the kernel looks whether a session's backend is still there. Short sessions are spared the calls.
-const LASTING: u64 = 10 * Mono::SECOND;
+pub(super) const LASTING: u64 = 10 * Mono::SECOND;
 /// Rounds between two looks at unacknowledged data.
 const LOOK_EVERY: u8 = 5;
 /// A session ends whose backend has answered no packet for this long. Its client can then try another proxy.
@@ -28,8 +28,15 @@ pub(super) struct DeliveryWatch {
 }
 
 impl Conn {
+    /// Whether the backend may not have acknowledged all that it was sent.
+    pub(super) fn awaits_delivery(&self) -> bool {
+        let (watch, mut backend) = (&self.delivery, self.backend.iter());
+        backend.any(|it| watch.rounds > 0 || watch.confirmed != it.sent as u16)
+    }
+
     /// Once a second. Ends a session whose backend is silent; one that is only slow still acknowledges.
     pub(super) fn watch_delivery(&mut self, context: &mut SessionContext<'_>) {
+        let awaits_delivery = self.awaits_delivery();
         let (Stage::Relay(relay), Some(backend)) = (&mut self.stage, &self.backend) else {
             return;
         };
@@ -43,10 +50,10 @@ impl Conn {
                 tcp::set_send_limit(fd, SEND_LIMIT);
             }
         }
-        let watch = &mut self.delivery;
-        if watch.rounds == 0 && watch.confirmed == backend.sent as u16 {
+        if !awaits_delivery {
             return;
         }
+        let watch = &mut self.delivery;
         // It stays above the limit without overflow.
         watch.rounds = watch
             .rounds
@@ -84,7 +91,11 @@ impl Conn {
                 context,
             );
         } else if silence >= Duration::from_secs(LOOK_EVERY.into()) / 2 {
-            context.unreachable.suspect(live.about.backend);
+            context
+                .link
+                .registry
+                .unreachable
+                .suspect(live.about.backend);
         }
     }
 }

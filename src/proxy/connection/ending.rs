@@ -6,7 +6,7 @@ use homing_core::Mono;
 use homing_mail::log::Trouble;
 use homing_net::tcp;
 
-use super::closing::{Closing, PATIENCE, untaken};
+use super::closing::{Closing, LINGER_TIMEOUT, untaken};
 use super::{Conn, FENCED, GONE, SessionContext, Side, Stage, checked, since};
 use crate::unreachable::is_silence;
 
@@ -14,13 +14,13 @@ const BY_CLIENT: &str = "Disconnected by client";
 pub(super) const MOVED_IN_STALL: &str = "Disconnected by proxy: User was moved while this proxy was stalled; \
                                          check this host for pauses, swapping and overload";
 
-/// What goes from the reader of a session to its backend.
+/// What goes from the client of a session to its backend.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ClientFlow {
     /// Nothing since the login, so the backend owes no answer.
     Unused,
     Open,
-    /// The reader has closed its sending side. The backend sees that behind the bytes that wait.
+    /// The client has closed its sending side. The backend sees that behind the bytes that wait.
     Finishing,
     /// The backend answers the last commands, and then closes.
     Closed,
@@ -50,7 +50,7 @@ impl Conn {
                     .backend()
                     .filter(|_| error.as_ref().is_some_and(is_silence))
                 {
-                    context.unreachable.suspect(backend);
+                    context.link.registry.unreachable.suspect(backend);
                 }
                 let why = match error {
                     Some(error) => format!("connection failed: {error}"),
@@ -77,31 +77,35 @@ impl Conn {
             return;
         };
         let is_gone = self.is_gone || context.io.is_write_closed(self.client.sock);
-        let is_delivered = untaken(backend, context.io) == 0;
-        if relay.client_flow == ClientFlow::Unused || is_gone && is_delivered {
+        let is_delivered = || untaken(backend, context.io) == 0;
+        if relay.client_flow == ClientFlow::Unused || is_gone && is_delivered() {
             self.end(BY_CLIENT, context);
         } else if relay.client_flow == ClientFlow::Open {
             relay.client_flow = ClientFlow::Finishing;
             backend.finish(context.io);
-        } else if !is_delivered {
+        } else if !is_delivered() {
             // The time for the backend's answer begins when it has all commands.
             let sent = self.client.sent;
             relay.entered.touch(context.now, backend.sent, sent);
-        } else if context.now.since(relay.entered.live().active()) >= PATIENCE {
+        } else if context.now.since(relay.entered.live().active()) >= LINGER_TIMEOUT {
             self.end(BY_CLIENT, context);
         }
     }
 
-    /// An operator or the ring ends it. The ring also does so for each move that it learns of after a stall.
+    /// An operator or the ring ends it.
     pub fn kick(&mut self, context: &mut SessionContext<'_>) {
-        if context.placement.has_stalled(context.now)
-            && let Stage::Relay(relay) = &self.stage
+        self.abort("Disconnected by proxy: Kicked by admin", context);
+    }
+
+    /// The same after a stall, when the ring kicks for each move that this proxy has missed. The log says which it was.
+    pub fn kick_after_stall(&mut self, context: &mut SessionContext<'_>) {
+        if let Stage::Relay(relay) = &self.stage
             && let Some(key) = relay.key
             && context.placement.has_left(key, relay.entered.backend())
         {
             return self.abort(MOVED_IN_STALL, context);
         }
-        self.abort("Disconnected by proxy: Kicked by admin", context);
+        self.kick(context);
     }
 
     /// Drops the connection of a login whose user is moving or has moved, so that the old backend gets no more of it. The
@@ -167,7 +171,7 @@ impl Conn {
         }
     }
 
-    /// Ends a relay: the reader still gets what its backend has sent.
+    /// Ends a relay: the client still gets what its backend has sent.
     pub(super) fn end(&mut self, how: &str, context: &mut SessionContext<'_>) {
         if let Stage::Relay(relay) = &self.stage {
             let name = self.service.policy.protocol.process_name();

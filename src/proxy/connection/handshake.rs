@@ -187,7 +187,7 @@ impl Conn {
         };
         login.handshakes[Side::Client as usize] = None;
         let protocol = self.service.policy.protocol;
-        let counts = context.placement.sessions.counts();
+        let counts = context.link.counts();
         counts.handshake(protocol, login.offered, why.reason());
         let name = protocol.process_name();
         let offered = login.offered.unwrap_or("no TLS");

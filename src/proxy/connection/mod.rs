@@ -10,6 +10,7 @@ mod delivery;
 mod ending;
 mod handshake;
 mod relay;
+mod timer;
 
 use std::io;
 use std::mem::take;
@@ -28,9 +29,10 @@ use homing_mail::session::{Action, Session};
 use self::buffers::Buffers;
 use self::closing::{Closing, untaken};
 use self::delivery::DeliveryWatch;
-use self::ending::{ClientFlow, MOVED_IN_STALL};
+use self::ending::ClientFlow;
 use self::handshake::{Handshake, HandshakeFailure};
 use self::relay::Relay;
+pub(crate) use self::timer::FOUND_BY_SWEEP;
 use super::Service;
 use super::budget::Budget;
 use super::checks::Ticket;
@@ -39,9 +41,9 @@ use super::counts::TurnedAway;
 use super::login_turns::Turn;
 use super::origin::{Peer, origin};
 use super::penalties::PasswordTurn;
-use super::placement::PlaceCheck;
 use super::registry::SessionGuard;
 use super::report::report;
+use super::timers::Timer;
 use super::token::Token;
 use super::upstream::Upstream;
 use homing_core::{Mono, UserKey};
@@ -83,7 +85,7 @@ struct Login {
     is_waiting: bool,
     /// A question to who checks passwords.
     ticket: Option<Ticket>,
-    /// The newest version of TLS that the reader knows.
+    /// The newest version of TLS that the client knows.
     offered: Option<&'static str>,
 }
 
@@ -112,30 +114,32 @@ impl Login {
 
 enum Stage {
     Login(Box<Login>),
-    Relay(Box<Relay>),
-    /// Closed once the reader has all that was sent, or takes no more.
+    Relay(Relay),
+    /// Closed once the client has all that was sent, or takes no more.
     Closing(Box<Closing>),
     Over,
 }
 
-/// A million of these may wait: what only a login needs is in its stage.
+/// A client and its backend. A relayed session is this one value: it points into no other connection and no task, and
+/// its timer and its sockets are numbers. A million of these may wait, so what only a login needs is boxed.
 pub(super) struct Conn {
     service: Arc<Service>,
     /// Its index in the thread's table of connections.
     key: u32,
     client: Stream,
-    /// Nothing more comes from the reader.
+    /// Nothing more comes from the client.
     has_finished: bool,
     /// Nothing more reaches it either.
     is_gone: bool,
     backend: Option<Upstream>,
     buffers: Buffers,
     delivery: DeliveryWatch,
+    pub timer: Timer,
     stage: Stage,
 }
 
 impl Conn {
-    /// A reader has connected. Says hello.
+    /// A client has connected. Says hello.
     ///
     /// # Errors
     /// Out of memory.
@@ -173,6 +177,7 @@ impl Conn {
             backend: None,
             buffers: Buffers::default(),
             delivery: DeliveryWatch::default(),
+            timer: Timer::OFF,
             stage: Stage::Login(Box::new(login)),
         };
         conn.drive(context);
@@ -212,11 +217,7 @@ impl Conn {
     /// Its place is needed for somebody else, before its login.
     pub fn make_way(&mut self, context: &mut SessionContext<'_>) {
         if let Stage::Login(login) = &self.stage {
-            context
-                .placement
-                .sessions
-                .counts()
-                .turn_away(TurnedAway::Evicted);
+            context.link.counts().turn_away(TurnedAway::Evicted);
             let name = self.service.policy.protocol.process_name();
             let who = elements(login.session.credentials(), login.session.origin());
             tracing::info!(
@@ -224,20 +225,6 @@ impl Conn {
             );
         }
         self.finish(context);
-    }
-
-    /// Whether [`Conn::tick`] has something to do.
-    pub fn is_due(&self, now: Mono) -> bool {
-        match &self.stage {
-            Stage::Login(login) => {
-                let deadline = login.session.deadline();
-                login.waits_for_placement()
-                    || login.waits_for_turn()
-                    || deadline.is_some_and(|at| since(now) >= at)
-            }
-            Stage::Closing(closing) => now >= closing.due,
-            Stage::Relay(_) | Stage::Over => false,
-        }
     }
 
     /// Passes a half-close on when all is sent, and asks for what is to come next.
@@ -312,82 +299,19 @@ impl Conn {
         }
     }
 
-    /// Time has passed.
-    pub fn tick(&mut self, context: &mut SessionContext<'_>) {
-        let now = context.now;
-        if context.is_round {
-            self.measure(context.io, context.budget);
-            self.watch_delivery(context);
-        }
-        self.pass_half_close(context);
-        match &mut self.stage {
-            Stage::Login(login) => {
-                login.session.tick(since(now));
-                login.end_if_in_the_way(since(now));
-                if context.is_round {
-                    self.follow_user(context);
-                    self.leave_old_backend(context);
-                }
-            }
-            Stage::Relay(_) if self.service.pool.is_some() => {}
-            Stage::Relay(relay) => {
-                let refresh = now.since(relay.refreshed) >= context.placement.refresh_every();
-                if refresh {
-                    relay.refreshed = now;
-                }
-                let about = &relay.entered.live().about;
-                if context.placement.is_renamed(about, &mut relay.names_seen) {
-                    let why = "Disconnected by proxy: Its mailbox has another name since a reload";
-                    self.abort(why, context);
-                    return self.drive(context);
-                }
-                let backend = relay.entered.backend();
-                let standing = match relay.key {
-                    Some(key) => context.placement.look_after(key, backend, refresh, now),
-                    None => PlaceCheck::Here,
-                };
-                // The order for a gentle end may be on its way.
-                let is_gentle = || relay.ends_gently || relay.entered.may_finish();
-                if standing != PlaceCheck::Here && !is_gentle() {
-                    self.kick(context);
-                }
-            }
-            Stage::Closing(closing) => {
-                if closing.tick(&self.client, context.io, now) {
-                    self.stage = Stage::Over;
-                }
-            }
-            Stage::Over => {}
-        }
-        self.drive(context);
-    }
-
-    /// After a pause of the proxy: ends a session whose user has moved meanwhile, even in the middle of a command.
-    pub fn end_if_misplaced(&mut self, context: &mut SessionContext<'_>) {
-        if let Stage::Relay(relay) = &self.stage
-            && let Some(key) = relay.key
-            && context
-                .placement
-                .look_after(key, relay.entered.backend(), false, context.now)
-                != PlaceCheck::Here
-        {
-            self.abort(MOVED_IN_STALL, context);
-        }
-    }
-
-    /// Whether nothing is under way in a session. `is_gentle`: there is time to be sure.
-    pub fn is_quiet(&self, io: &dyn Driver, now: Mono, is_gentle: bool) -> bool {
+    /// Whether nothing is under way in a session. `is_graceful`: there is time to be sure.
+    pub fn is_quiet(&self, io: &dyn Driver, now: Mono, is_graceful: bool) -> bool {
         let (Stage::Relay(relay), Some(backend)) = (&self.stage, &self.backend) else {
             return false;
         };
-        relay.entered.live().is_quiet(now, is_gentle)
+        relay.entered.live().is_quiet(now, is_graceful)
             && untaken(&self.client, io) + untaken(backend, io) == 0
     }
 
     /// It is to end when nothing is under way. Until then it stays where it is, though its user has moved.
-    pub fn end_gently(&mut self) {
+    pub fn end_gracefully(&mut self) {
         if let Stage::Relay(relay) = &mut self.stage {
-            relay.ends_gently = true;
+            relay.ends_gracefully = true;
         }
     }
 
@@ -419,7 +343,7 @@ impl Conn {
     fn carry_out(&mut self, context: &mut SessionContext<'_>) {
         while let Stage::Login(login) = &mut self.stage {
             let session = &mut login.session;
-            // Counted before the answer is sent: a reader that has the answer finds it in the counters.
+            // Counted before the answer is sent: a client that has the answer finds it in the counters.
             report(session, &self.service, context);
             let handshake = login.handshakes[Side::Client as usize].as_ref();
             if !handshake.is_some_and(Handshake::awaits_hello) {
@@ -449,7 +373,7 @@ impl Conn {
             return;
         }
         match action {
-            // What came behind STARTTLS in one packet came in clear text: no reader of good will does that.
+            // What came behind STARTTLS in one packet came in clear text: no client of good will does that.
             Action::ClientTls(behind) if !behind.is_empty() => {
                 self.handshake_failed(&HandshakeFailure::ClearText, context);
                 self.stage = Stage::Over;
@@ -475,7 +399,7 @@ impl Conn {
                 }
                 let user = context.placement.key(login.session.mailbox()).hash;
                 let client = login.session.origin().client.ip();
-                context.placement.penalties.note_login(client, user);
+                context.link.penalties.note_login(client, user);
                 self.relay(behind, context);
             }
             Action::Close => self.finish(context),

@@ -12,8 +12,10 @@ use homing_mail::scanner::{Scanner, Violation};
 use homing_mail::session::Session;
 
 use super::ending::ClientFlow;
+use super::timer::PlaceState;
 use super::{Conn, SessionContext, Side, Stage, checked, say};
 use crate::config::Service;
+use crate::placement::PlaceCheck;
 use crate::registry::{SessionGuard, SessionInfo};
 use crate::report::report;
 
@@ -21,16 +23,18 @@ use crate::report::report;
 pub(super) struct Relay {
     /// `None`: the user is not placed, since the auth service has named the backend.
     pub key: Option<UserKey>,
-    /// The name that has logged in, if it is not the mailbox's.
-    pub typed: Option<Box<[u8]>>,
+    /// The name that has logged in, if it is not the mailbox's. That is rare, so it takes one word here.
+    pub typed: Option<Box<Box<[u8]>>>,
     pub mechanism: Mechanism,
-    /// Where the reader has connected to.
+    /// Where the client has connected to.
     pub local: IpAddr,
-    pub refreshed: Mono,
-    /// Which rules for names were looked at, as [`Sessions::new_names`](super::registry::Sessions::new_names) counts them.
+    /// When its user was last refreshed, in seconds of the monotonic clock.
+    refreshed: u32,
+    pub place: PlaceState,
+    /// The version of the rules for names that it was last checked against.
     pub names_seen: u32,
     /// It ends when nothing is under way, and its thread looks after that.
-    pub ends_gently: bool,
+    pub ends_gracefully: bool,
     /// The kernel notices a backend that is gone.
     pub is_kept_alive: bool,
     /// What the backend says next begins a line.
@@ -42,7 +46,25 @@ pub(super) struct Relay {
     pub entered: SessionGuard,
 }
 
+fn seconds(time: Mono) -> u32 {
+    (time.0 / Mono::SECOND) as u32
+}
+
 impl Relay {
+    /// Asks the user table where its user lives, and refreshes the user when that is due.
+    pub fn find_place(&mut self, context: &mut SessionContext<'_>) -> PlaceCheck {
+        let Some(key) = self.key else {
+            return PlaceCheck::Here;
+        };
+        let (placement, now) = (&mut *context.placement, context.now);
+        let age = u64::from(seconds(now).saturating_sub(self.refreshed)) * Mono::SECOND;
+        let refresh = age >= placement.refresh_every();
+        if refresh {
+            self.refreshed = seconds(now);
+        }
+        placement.look_after(key, self.entered.backend(), refresh, now)
+    }
+
     /// For the log: what has happened, to whom, from where, and at which backend.
     pub fn line(&self, event: fmt::Arguments<'_>) -> String {
         let about = &self.entered.live().about;
@@ -52,7 +74,7 @@ impl Relay {
             client: about.client,
             local: self.local,
             tls: about.tls,
-            session: &about.id,
+            session: &self.entered.live().position.id,
         };
         who.at(about.backend, event)
     }
@@ -120,7 +142,7 @@ impl Conn {
         let key = checked::key(session, context.placement).filter(|_| !is_fixed);
         let (local, mechanism) = (session.origin().local.ip(), credentials.mechanism);
         let typed = credentials.user.as_slice();
-        let typed = (typed != credentials.mailbox()).then(|| typed.into());
+        let typed = (typed != credentials.mailbox()).then(|| Box::new(typed.into()));
         entered.set_answered(behind.is_empty());
         let sent = self.backend.as_ref().map_or(0, |backend| backend.sent);
         entered.touch(context.now, sent, self.client.sent);
@@ -128,7 +150,7 @@ impl Conn {
         let verdict = scanner.scan_client(&mut behind);
         let relay = Relay {
             scanner,
-            ends_gently: false,
+            ends_gracefully: false,
             is_kept_alive: false,
             begins_line: true,
             client_flow: match behind.is_empty() {
@@ -140,10 +162,11 @@ impl Conn {
             typed,
             mechanism,
             local,
-            refreshed: context.now,
+            refreshed: seconds(context.now),
+            place: PlaceState::Settled,
             names_seen: 0,
         };
-        self.stage = Stage::Relay(Box::new(relay));
+        self.stage = Stage::Relay(relay);
         match (verdict, &mut self.backend) {
             (Err(violation), _) => self.end_for(violation, context),
             (Ok(()), Some(backend)) => backend.send(behind, context.io),
@@ -171,12 +194,7 @@ pub(super) fn enter(
         client: origin.client.ip().to_canonical(),
         backend: session.backend()?,
         tls: origin.tls,
-        id: Box::from(&*origin.session),
     };
-    Some(
-        context
-            .placement
-            .sessions
-            .enter(u64::from(key), about, context.now),
-    )
+    let (id, now) = (&origin.session, context.now);
+    Some(context.link.enter(key.into(), about, id, now))
 }

@@ -1,4 +1,48 @@
+use std::net::{IpAddr, SocketAddr};
+
+use homing_core::user_hash::Template;
+use homing_mail::{LastWord, Protocol};
+use homing_net::mailbox::Mailbox;
+
+use super::index::SHARDS;
 use super::*;
+
+fn template() -> Arc<Template> {
+    Arc::new(Template::parse("%Lu", &|_| None).unwrap())
+}
+
+fn hash(mailbox: &str) -> u32 {
+    template().hash(mailbox.as_bytes(), &mut Vec::new()).0
+}
+
+fn set_default_domain(registry: &Registry, domain: &str) {
+    let rules = Rules {
+        default_domain: domain.into(),
+        ..Rules::default()
+    };
+    registry.sessions.set_name_rules(rules, &template());
+}
+
+/// A registry with two threads, and what takes the kicks that they have got.
+fn with_threads() -> (Arc<Registry>, impl Fn() -> Vec<(usize, KickCommand)>) {
+    let registry = Arc::new(Registry::default());
+    let queues = [(); 2].map(|()| Arc::new(Mailbox::new().unwrap()));
+    registry.attach(queues.to_vec());
+    set_default_domain(&registry, "");
+    let kicks = move || {
+        let mut kicks = Vec::new();
+        for (thread, queue) in queues.iter().enumerate() {
+            for command in queue.take() {
+                let ThreadCommand::Kick(kick) = command else {
+                    panic!("no kick");
+                };
+                kicks.push((thread, kick));
+            }
+        }
+        kicks
+    };
+    (registry, kicks)
+}
 
 fn about(user: &str, hash: u32, backend: u8) -> SessionInfo {
     SessionInfo {
@@ -11,40 +55,37 @@ fn about(user: &str, hash: u32, backend: u8) -> SessionInfo {
         client: IpAddr::from([192, 0, 2, 7]),
         backend: SocketAddr::from(([10, 0, 0, backend], 143)),
         tls: true,
-        id: "SID".into(),
     }
 }
 
 #[test]
 fn sessions_are_found_while_they_live() {
     let registry = Arc::new(Registry::default());
-    registry.set_name_rules(Rules {
-        default_domain: "example.org".into(),
-        ..Rules::default()
-    });
-    let enter = |about, token| registry.enter((0, token), about, Mono(5));
-    let first = enter(about("Ann", 7, 1), 10);
-    let second = enter(about("ann@example.org", 7, 1), 11);
-    let other = enter(about("ben", 7 + SHARDS as u32, 2), 12);
-    assert_eq!(registry.len(), 3);
-    assert_eq!(registry.of_hash(UserHash(7)).len(), 2);
-    assert_eq!(registry.of_name(b"ANN").len(), 2);
-    let at = |n: u8| move |it: &SessionInfo| it.backend.ip() == IpAddr::from([10, 0, 0, n]);
-    assert_eq!(registry.find(at(2)).len(), 1);
+    set_default_domain(&registry, "example.org");
+    let (sessions, ann) = (&registry.sessions, hash("ann@example.org"));
+    let enter = |about, token| registry.enter((0, token), about, "SID", Mono(5));
+    let first = enter(about("Ann", ann, 1), 10);
+    let second = enter(about("ann@example.org", ann, 1), 11);
+    let other = enter(about("ben", ann.wrapping_add(SHARDS as u32), 2), 12);
+    assert_eq!((sessions.len(), sessions.count_of(Protocol::Imap)), (3, 3));
+    assert_eq!(sessions.of_hash(UserHash(ann)).len(), 2);
+    assert_eq!(sessions.of_name(b"ANN").len(), 2);
+    assert_eq!(sessions.at_backend(Some([10, 0, 0, 2].into())).len(), 1);
     first.touch(Mono(9), 100, 2000);
     first.touch(Mono(10), 101, 2000);
-    let live = &registry.of_hash(UserHash(7))[0];
+    let live = &sessions.of_hash(UserHash(ann))[0];
     assert_eq!((live.active(), live.bytes()), (Mono(10), (101, 2000)));
     drop((first, other));
-    assert_eq!(registry.of_name(b"ann").len(), 1);
+    assert_eq!(sessions.of_name(b"ann").len(), 1);
     drop(second);
-    assert!(registry.is_empty());
+    assert!(sessions.is_empty() && sessions.all().is_empty());
+    assert_eq!(sessions.count_of(Protocol::Imap), 0);
 }
 
 #[test]
 fn a_compressed_session_is_quiet_after_a_long_silence_of_its_backend() {
     let registry = Arc::new(Registry::default());
-    let session = registry.enter((0, 1), about("ann", 7, 1), Mono(0));
+    let session = registry.enter((0, 1), about("ann", 7, 1), "SID", Mono(0));
     let is_quiet = |seconds: u64| session.live().is_quiet(Mono(seconds * Mono::SECOND), true);
     session.said(Some(LastWord::Answer));
     assert!(!is_quiet(1) && is_quiet(2));
@@ -55,24 +96,17 @@ fn a_compressed_session_is_quiet_after_a_long_silence_of_its_backend() {
 }
 
 #[test]
-fn an_order_goes_to_the_thread_that_has_the_session() {
-    let registry = Arc::new(Registry::default());
-    let orders = Arc::new(Mutex::new(Vec::new()));
-    let tell = |thread: usize| -> EndSession {
-        let orders = Arc::clone(&orders);
-        Box::new(move |order| orders.lock().push((thread, order)))
-    };
-    registry.attach(vec![tell(0), tell(1)]);
-    let ann = registry.enter((1, 10), about("ann", 7, 1), Mono(5));
-    let _ben = registry.enter((0, 11), about("ben", 8, 1), Mono(5));
-    registry.end(&registry.of_hash(UserHash(7)));
-    let order = |is_gentle| Order {
-        token: 10,
+fn a_kick_goes_to_the_thread_that_has_the_session() {
+    let (registry, kicks) = with_threads();
+    let ann = registry.enter((1, 10), about("ann", 7, 1), "SID", Mono(5));
+    let _ben = registry.enter((0, 11), about("ben", 8, 1), "SID", Mono(5));
+    registry.end(&registry.sessions.of_hash(UserHash(7)));
+    let kick = |is_graceful| KickCommand {
+        key: 10,
         number: ann.number(),
-        is_gentle,
+        is_graceful,
     };
-    assert_eq!(*orders.lock(), [(1, order(false))]);
-    orders.lock().clear();
+    assert_eq!(kicks(), [(1, kick(false))]);
     assert!(
         !registry.is_quiet(UserHash(7), true),
         "the backend has said nothing"
@@ -81,16 +115,15 @@ fn an_order_goes_to_the_thread_that_has_the_session() {
     ann.set_answered(true);
     assert!(registry.is_quiet(UserHash(7), true));
     let left = registry.kick(&Kick::User(b"ann".to_vec()));
-    assert_eq!(*orders.lock(), [(1, order(false)), (1, order(true))]);
+    assert_eq!(kicks(), [(1, kick(false)), (1, kick(true))]);
     assert_eq!(left.len(), 1);
-    let late = registry.enter((1, 12), about("ann", 7, 1), Mono(5));
+    let late = registry.enter((1, 12), about("ann", 7, 1), "SID", Mono(5));
     assert!(ann.may_finish() && !late.may_finish());
-    orders.lock().clear();
-    // The mark was for one order.
+    // The mark was for one kick.
     assert_eq!(registry.kick(&Kick::User(b"ann".to_vec())).len(), 2);
-    let all = orders.lock();
+    let all = kicks();
     assert_eq!(all.len(), 2);
-    assert!(all.iter().all(|(_, order)| !order.is_gentle));
+    assert!(all.iter().all(|(_, kick)| !kick.is_graceful));
     drop(ann);
     assert!(left[0].upgrade().is_none());
     assert_eq!(registry.ending(), [UserHash(7)]);
@@ -101,49 +134,106 @@ fn an_order_goes_to_the_thread_that_has_the_session() {
 #[test]
 fn a_customer_has_all_addresses_of_its_network() {
     let registry = Arc::new(Registry::default());
-    let sessions = Sessions::new(Arc::clone(&registry), 0);
     let client = |text: &str| text.parse::<IpAddr>().expect("an address");
     let from = |text| SessionInfo {
         client: client(text),
         ..about("ann", 7, 1)
     };
     let _all = ["2001:db8::1", "2001:db8::2", "2001:db8:0:1::1", "192.0.2.7"]
-        .map(|text| sessions.enter(1, from(text), Mono(5)));
-    let count = |text| sessions.count(UserHash(7), client(text));
+        .map(|text| registry.enter((0, 1), from(text), "SID", Mono(5)));
+    let count = |text| registry.sessions.count_from(UserHash(7), client(text));
     assert_eq!(count("2001:db8::3"), 2);
     assert_eq!(count("::ffff:192.0.2.7"), 1);
     assert_eq!(count("192.0.2.8"), 0);
 }
 
 #[test]
+fn a_name_is_found_under_any_hash_and_after_new_rules() {
+    let (registry, _) = with_threads();
+    let count = |name: &str| registry.sessions.of_name(name.as_bytes()).len();
+    let _usual = registry.enter((0, 1), about("ann", hash("ann"), 1), "A", Mono(5));
+    let named_by_auth = registry.enter((0, 2), about("Ann", 7, 1), "B", Mono(5));
+    assert_eq!((count("ann"), count("ann@example.org")), (2, 0));
+    set_default_domain(&registry, "example.org");
+    assert_eq!((count("ann"), count("ann@example.org")), (2, 2));
+    set_default_domain(&registry, "");
+    assert_eq!((count("ann"), count("ann@example.org")), (2, 0));
+    let left = Arc::downgrade(&named_by_auth.live);
+    drop(named_by_auth);
+    assert!(left.upgrade().is_none(), "no index keeps it");
+}
+
+#[test]
+fn the_pages_are_the_list_whatever_ends_meanwhile() {
+    let (registry, _) = with_threads();
+    let enter = |n: u32| {
+        let about = about(["ann", "ben"][n as usize % 2], n * 7919, (n % 5) as u8);
+        registry.enter(
+            (0, 0),
+            about,
+            &format!("{:03}", n * 37 % 100),
+            clock::mono(),
+        )
+    };
+    let host = IpAddr::from([10, 0, 0, 3]);
+    let ann = Some(&b"ann"[..]);
+    for (whose, count) in [
+        ((None, None), 100),
+        ((None, Some(host)), 20),
+        ((ann, Some(host)), 10),
+    ] {
+        for limit in [1, 7, 100] {
+            let mut alive: Vec<_> = (0..100).map(enter).collect();
+            let mut expected = registry.sessions.find_for(whose.0, whose.1);
+            expected.sort_by(|a, b| a.position.cmp(&b.position));
+            assert_eq!(expected.len(), count);
+            let mut after = ListPosition::default();
+            for wanted in expected.chunks(limit) {
+                let page = registry.sessions.page(whose, &after, limit);
+                assert!(
+                    page.iter()
+                        .map(Arc::as_ptr)
+                        .eq(wanted.iter().map(Arc::as_ptr))
+                );
+                let last = page.last().unwrap().row();
+                after = ListPosition::behind(last.since, &last.session);
+                alive.retain(|it| it.live.position.id != after.id);
+            }
+            assert!(registry.sessions.page(whose, &after, limit).is_empty());
+        }
+    }
+}
+
+#[test]
 fn a_name_that_is_no_text_is_found_as_it_is_shown() {
-    let registry = Arc::new(Registry::default());
-    let sessions = Sessions::new(Arc::clone(&registry), 0);
+    let (registry, _) = with_threads();
     let latin = SessionInfo {
         user: (*b"j\xf6rg").into(),
         ..about("", 7, 1)
     };
-    let _live = sessions.enter(1, latin, Mono(5));
+    let _live = registry.enter((0, 1), latin, "SID", Mono(5));
     for (name, count) in [("j\u{fffd}rg", 1), ("J\u{fffd}RG", 1), ("jorg", 0)] {
-        assert_eq!(registry.of_name(name.as_bytes()).len(), count, "{name}");
+        assert_eq!(
+            registry.sessions.of_name(name.as_bytes()).len(),
+            count,
+            "{name}"
+        );
     }
 }
 
 #[test]
 fn a_session_without_a_place_goes_on_when_its_user_moves() {
-    let registry = Arc::new(Registry::default());
-    let ended = Arc::new(Mutex::new(Vec::new()));
-    let orders = Arc::clone(&ended);
-    registry.attach(vec![Box::new(move |order| orders.lock().push(order.token))]);
+    let (registry, kicks) = with_threads();
+    let ended = || kicks().iter().map(|it| it.1.key).collect::<Vec<_>>();
     let placed = about("ann", 7, 1);
     let relayed = SessionInfo {
         tag: None,
         ..about("ann", 7, 9)
     };
-    let _ann = registry.enter((0, 1), placed, Mono(5));
-    let _mail = registry.enter((0, 2), relayed, Mono(5));
+    let _ann = registry.enter((0, 1), placed, "SID", Mono(5));
+    let _mail = registry.enter((0, 2), relayed, "SID", Mono(5));
     registry.kick(&Kick::Hash(UserHash(7), IpAddr::from([10, 0, 0, 2])));
-    assert_eq!(*ended.lock(), [1]);
+    assert_eq!(ended(), [1]);
     registry.kick(&Kick::User(b"ann".to_vec()));
-    assert!(ended.lock().contains(&2), "an operator means all");
+    assert!(ended().contains(&2), "an operator means all");
 }

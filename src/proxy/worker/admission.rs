@@ -12,6 +12,7 @@ use homing_core::log_limit::left_out;
 use homing_core::say;
 use homing_mail::login_slots::{LoginSlots, Urgency};
 use homing_net::io::{has_hung_up, unread, write};
+use homing_net::wiping_allocator::make_slot;
 use homing_net::{clock, refusal, tcp};
 use socket2::SockRef;
 
@@ -19,7 +20,7 @@ use super::Worker;
 use crate::config::Service;
 use crate::connection::{Conn, since};
 use crate::counts::TurnedAway;
-use crate::listeners::Message;
+use crate::link::ThreadCommand;
 use crate::origin::Peer;
 use crate::proxy_headers::Known;
 use crate::session_limit::SessionLimit;
@@ -89,20 +90,24 @@ impl Worker {
         self.count();
         if let Some(limit) = self.balance.is_full() {
             // Nobody has to go for a client that is not served anyway.
-            let banned = self.thread.placement.sessions.banned();
-            if addresses(&fd, &service).is_some_and(|(client, _)| banned.has(client.ip(), now)) {
+            let link = &self.thread.link;
+            if addresses(&fd, &service).is_some_and(|(client, _)| link.is_banned(client.ip(), now))
+            {
                 return;
             }
             match self.balance.make_room() {
-                Some(own) if own == self.number => self.newcomers.owe(arrived),
-                Some(other) => self.balance.mailbox(other).send(Message::MakeRoom(arrived)),
+                Some(own) if own == self.thread.link.thread => self.newcomers.owe(arrived),
+                Some(other) => self
+                    .balance
+                    .mailbox(other)
+                    .send(ThreadCommand::MakeRoom(arrived)),
                 None => {
                     let why = limit_reached(limit);
                     return self.turn_away(&fd, &service, (TurnedAway::Limit, &why), now);
                 }
             }
         }
-        let own = (self.number, self.connections());
+        let own = (self.thread.link.thread, self.connections());
         if let Some(fd) = self.balance.keep(own, fd, &service, arrived) {
             self.serve(fd, service, arrived);
         }
@@ -110,7 +115,9 @@ impl Worker {
 
     /// Takes the connections that other threads have for this one.
     pub(super) fn serve_given(&mut self) {
-        while let Some((fd, service, arrived)) = self.balance.take(self.number, self.connections())
+        while let Some((fd, service, arrived)) = self
+            .balance
+            .take(self.thread.link.thread, self.connections())
         {
             self.serve(fd, service, arrived);
         }
@@ -139,12 +146,12 @@ impl Worker {
     /// A client whose address is known waits for its greeting.
     pub(super) fn enqueue(&mut self, client: Known, arrived: Mono) {
         let (fd, service, peer) = &client;
-        let (ip, placement) = (peer.client.ip(), &self.thread.placement);
-        if placement.sessions.banned().has(ip, arrived) {
+        let (ip, link) = (peer.client.ip(), &self.thread.link);
+        if link.is_banned(ip, arrived) {
             return;
         }
         let is_unlimited =
-            placement.penalties.is_unlimited(ip) || crate::origin::may_name(&service.config, ip);
+            link.penalties.is_unlimited(ip) || crate::origin::may_name(&service.config, ip);
         let is_narrow = self.thread.budget.starts_narrow();
         if is_narrow {
             tcp::narrow(fd.as_fd());
@@ -211,7 +218,7 @@ impl Worker {
             is_narrow,
         } = newcomer;
         let client = peer.client.ip();
-        let is_banned = || self.thread.placement.sessions.banned().has(client, now);
+        let is_banned = || self.thread.link.is_banned(client, now);
         if now.since(arrived) >= STALE && (has_gone(&fd) || is_banned()) {
             return;
         }
@@ -219,12 +226,14 @@ impl Worker {
             let why = "slow clients use all the memory for buffers; raise the memory limit, or add a proxy";
             return self.turn_away(&fd, &service, (TurnedAway::Memory, why), now);
         }
+        make_slot(&mut self.conns);
         let place = self.conns.vacant_entry();
         let key = place.key();
         let Ok(conn) = Conn::begin(fd, key, service, peer, &mut self.thread.context(now)) else {
             return;
         };
         let conn = place.insert(conn);
+        self.keys_used = self.keys_used.max(key + 1);
         if is_narrow {
             conn.note_narrow();
         }
@@ -339,7 +348,7 @@ impl Worker {
         (reason, why): (TurnedAway, &str),
         now: Mono,
     ) {
-        self.thread.placement.sessions.counts().turn_away(reason);
+        self.thread.link.counts().turn_away(reason);
         if let Some(more) = self.log.allow(now) {
             tracing::warn!("a mail reader was turned away: {why}{}", left_out(more));
         }

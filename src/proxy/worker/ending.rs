@@ -5,38 +5,74 @@ use std::sync::Arc;
 use crossbeam::channel::Sender;
 use homing_core::Mono;
 use homing_net::clock;
-use homing_net::driver::Driver;
-use slab::Slab;
 
 use super::Worker;
 use crate::accept_pause::AcceptPause;
 use crate::connection::Conn;
-use crate::listeners::Order;
+use crate::context::SessionContext;
+use crate::link::KickCommand;
 use crate::shutdown::{Retirement, Retiring};
 
+/// How long a session that ends gracefully may finish a command. A move that ends sooner ends the session too.
+const LAST_COMMAND: u64 = 20 * Mono::SECOND;
+
+/// Ends a session, and says why in the log.
+type EndSession = fn(&mut Conn, &mut SessionContext<'_>);
+
 impl Worker {
-    /// An operator or the ring ends a session. A graceful end waits for a quiet moment, at most `until`.
-    pub(super) fn end(&mut self, order: Order, until: Mono, now: Mono) {
-        let key = order.token as usize;
+    /// False: no kick waits.
+    pub(super) fn kick_next(&mut self, end: EndSession, now: Mono) -> bool {
+        let kick = self.kicks.pop_front();
+        kick.inspect(|&it| self.kick(it, end, now.after(LAST_COMMAND), now))
+            .is_some()
+    }
+
+    /// A graceful kick waits for a quiet moment, at most `until`.
+    fn kick(&mut self, kick: KickCommand, end: EndSession, until: Mono, now: Mono) {
+        let key = kick.key as usize;
         // Its connection may be another one's by now.
         let conn = self.conns.get_mut(key);
-        let Some(conn) = conn.filter(|conn| conn.is_session(order.number)) else {
+        let Some(conn) = conn.filter(|conn| conn.is_session(kick.number)) else {
             return;
         };
-        if order.is_gentle && now < until && !conn.is_quiet(&*self.thread.io, now, true) {
-            conn.end_gently();
-            return self.ending.push((order, until));
+        if kick.is_graceful && now < until && !conn.is_quiet(&*self.thread.io, now, true) {
+            conn.end_gracefully();
+            return self.ending.push((kick, until));
         }
-        self.with_conn(key, now, Conn::kick);
+        self.with_conn(key, now, end);
+    }
+
+    /// Once a tick: graceful kicks try again, and the end of service looks for quiet sessions again.
+    pub(super) fn plan_endings(&mut self, now: Mono) {
+        for (kick, until) in std::mem::take(&mut self.ending) {
+            self.kick(kick, Conn::kick, until, now);
+        }
+        let keys = if self.conns.is_empty() {
+            0
+        } else {
+            self.keys_used
+        };
+        for ending in self.retiring.iter_mut().chain(&mut self.emptying) {
+            ending.resume(keys);
+        }
+        self.left |= self
+            .retiring
+            .as_ref()
+            .is_some_and(|it| it.is_over(now) || keys == 0);
     }
 
     /// A ban also ends connections that were there before it, unless somebody has logged in.
     pub(super) fn turn_away_banned(&mut self, now: Mono) {
-        let banned = self.thread.placement.sessions.banned();
+        let banned = &self.thread.link.registry.banned;
         if std::mem::replace(&mut self.last_ban, banned.last()) == self.last_ban {
             return;
         }
-        let keys = self.keys(|conn| conn.login_client().is_some_and(|it| banned.has(it, now)));
+        let mut keys = self.logins();
+        keys.retain(|&key| {
+            self.conns[key]
+                .login_client()
+                .is_some_and(|it| banned.has(it, now))
+        });
         for key in keys {
             self.with_conn(key, now, Conn::turn_away);
         }
@@ -47,23 +83,27 @@ impl Worker {
         self.unlisten_all();
         self.arrivals.clear(&mut *self.thread.io);
         self.dismiss_newcomers();
-        self.for_each(clock::mono(), Conn::is_login, Conn::end_of_service);
+        for key in self.logins() {
+            self.with_conn(key, clock::mono(), Conn::end_of_service);
+        }
         self.retiring = Some(Retiring::new(how, self.conns.len()));
         self.next_tick = clock::mono();
     }
 
-    /// Ends sessions in which nothing is under way.
-    pub(super) fn retire_some(&mut self, now: Mono) {
+    /// Ends the next session if nothing is under way in it. False: no more in this tick.
+    pub(super) fn retire_next(&mut self, now: Mono) -> bool {
         let Some(retiring) = &mut self.retiring else {
-            return;
+            return false;
         };
-        let is_gentle = retiring.is_gentle();
-        let keys = quiet(&self.conns, retiring, &*self.thread.io, now, is_gentle);
-        let is_over = retiring.is_over(now);
-        for key in keys {
+        let Some(key) = retiring.next_key(now) else {
+            return false;
+        };
+        let is_quiet = |conn: &Conn| conn.is_quiet(&*self.thread.io, now, retiring.is_graceful());
+        if self.conns.get(key).is_some_and(is_quiet) {
+            retiring.have_ended(1);
             self.with_conn(key, now, Conn::end_of_service);
         }
-        self.left |= is_over || self.conns.is_empty();
+        true
     }
 
     /// An operator has taken the proxy out of its tier.
@@ -92,34 +132,23 @@ impl Worker {
         }
     }
 
-    /// Ends sessions in which nothing is under way, and all when the time is over. A login that is under way can still
-    /// succeed.
-    pub(super) fn empty_some(&mut self, now: Mono) {
+    /// As [`Worker::retire_next`], for `homing leave`. All sessions end when the time is over. A login that is under way
+    /// can still succeed.
+    pub(super) fn empty_next(&mut self, now: Mono) -> bool {
         let Some(emptying) = &mut self.emptying else {
-            return;
+            return false;
         };
-        let keys = match emptying.is_over(now) {
-            true => self.keys(Conn::is_relay),
-            false => quiet(&self.conns, emptying, &*self.thread.io, now, true),
+        let Some(key) = emptying.next_key(now) else {
+            return false;
         };
-        for key in keys {
+        let is_due = |conn: &Conn| match emptying.is_over(now) {
+            true => conn.is_relay(),
+            false => conn.is_quiet(&*self.thread.io, now, true),
+        };
+        if self.conns.get(key).is_some_and(is_due) {
+            emptying.have_ended(1);
             self.with_conn(key, now, Conn::kick);
         }
+        true
     }
-}
-
-/// Sessions in which nothing is under way: as many as may be ended now, and are.
-fn quiet(
-    conns: &Slab<Conn>,
-    retiring: &mut Retiring,
-    io: &dyn Driver,
-    now: Mono,
-    is_gentle: bool,
-) -> Vec<usize> {
-    let is_quiet = |(_, conn): &(usize, &Conn)| conn.is_quiet(io, now, is_gentle);
-    let quiet = conns.iter().filter(is_quiet);
-    let keys = quiet.map(|(key, _)| key).take(retiring.may_end(now));
-    let keys: Vec<usize> = keys.collect();
-    retiring.have_ended(keys.len());
-    keys
 }

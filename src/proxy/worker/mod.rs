@@ -5,15 +5,18 @@
 //! | `admission` | new clients, their slots and their TLS handshakes |
 //! | `ending` | kicks, `homing leave`, the end of the process |
 //! | `permit` | pauses and fencing |
+//! | `sweep` | sessions that are not where their user lives |
 
 mod admission;
 mod ending;
 mod permit;
+mod sweep;
+#[cfg(test)]
+mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::mem::take;
-use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,26 +31,25 @@ use super::checks::Checks;
 use super::connection::{Conn, Side, since};
 use super::context::{HandshakeQueue, SessionContext, ThreadResources};
 use super::counts::ThreadLoad;
-use super::listeners::Order;
+use super::link::{KickCommand, ThreadCommand, ThreadLink};
 use super::placement::Placement;
 use super::proxy_headers::Arrivals;
 use super::shutdown::Retiring;
+use super::timers::{Timer, TimerQueue};
 use super::token::Token;
-use super::unreachable::Unreachable;
-use super::{Message, Service};
+use crate::config::Service;
 use admission::Newcomers;
 use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
 use homing_net::clock;
 use homing_net::driver::{self, Event, WindowedDriver};
 use homing_net::wiping_allocator::wipe_freed_memory;
+use sweep::Sweep;
 
-/// How often time is told to connections.
-const TICK: u64 = Mono::SECOND / 10;
-/// How often sessions are looked after: a user who has moved loses the old ones as late as this.
+/// How often the thread publishes its load, and sees to its connection to the auth service.
 const ROUND: u64 = Mono::SECOND;
-/// How long a session that ends gracefully may finish a command. A move that ends sooner ends the session too.
-const LAST_COMMAND: u64 = 20 * Mono::SECOND;
+/// The time for kicks, timers and checks in one turn of the loop. The rest waits, so that sessions are served between.
+const CHORE_TIME: u64 = 2 * Mono::SECOND / 1000;
 /// While handshakes wait, events are taken until there is none, for at most this long. One wait brings only a part of
 /// them, with io_uring as few as twenty, and a session's event may be behind thousands of ClientHellos.
 const EVENTS_FIRST: u64 = Mono::SECOND / 100;
@@ -57,10 +59,14 @@ const FAILED_PAUSE: u64 = Mono::SECOND / 20;
 pub(super) struct Worker {
     thread: ThreadResources,
     balance: Arc<Balance>,
-    /// Its place there.
-    number: usize,
     listeners: BTreeMap<usize, Arc<Service>>,
     conns: Slab<Conn>,
+    /// No connection ever had this key, or a higher one.
+    keys_used: usize,
+    timers: TimerQueue,
+    sweep: Sweep,
+    /// Sessions that are to end.
+    kicks: VecDeque<KickCommand>,
     /// Connections of load balancers that have not named their client yet.
     arrivals: Arrivals,
     newcomers: Newcomers,
@@ -87,36 +93,40 @@ pub(super) struct Worker {
     /// Another process may be about to take over: held until no listener is left.
     pausing: Option<Sender<()>>,
     /// Sessions that end when nothing is under way in them, and when they end in any case.
-    ending: Vec<(Order, Mono)>,
+    ending: Vec<(KickCommand, Mono)>,
 }
 
 impl Worker {
     pub fn new(
-        placement: Placement,
+        mut io: driver::Any,
+        mut placement: Placement,
+        link: ThreadLink,
         balance: &Arc<Balance>,
-        unreachable: &Arc<Unreachable>,
-        number: usize,
-    ) -> io::Result<Worker> {
-        let mailbox = Arc::clone(balance.mailbox(number));
+    ) -> Worker {
         let now = clock::mono();
-        let mut io = driver::new(mailbox.as_fd())?;
+        let sweep = Sweep::new(
+            placement.snapshot(),
+            link.registry.sessions.naming().version,
+        );
         if placement.permit().is_lease() {
             io = Box::new(WindowedDriver::new(io));
         }
-        Ok(Worker {
+        Worker {
             thread: ThreadResources {
                 io,
                 placement,
                 checks: Checks::default(),
                 budget: Budget::new(balance.limit().is_strict),
                 handshakes: HandshakeQueue::default(),
-                mailbox,
-                unreachable: Arc::clone(unreachable),
+                link,
             },
             balance: Arc::clone(balance),
-            number,
             listeners: BTreeMap::new(),
             conns: Slab::new(),
+            keys_used: 0,
+            timers: TimerQueue::new(now),
+            sweep,
+            kicks: VecDeque::new(),
             arrivals: Arrivals::default(),
             newcomers: Newcomers::default(),
             login_slots: LoginSlots::default(),
@@ -134,7 +144,7 @@ impl Worker {
             emptying: None,
             pausing: None,
             ending: Vec::new(),
-        })
+        }
     }
 
     pub fn work(mut self) {
@@ -154,23 +164,33 @@ impl Worker {
     }
 
     fn turn(&mut self) -> io::Result<()> {
+        let start = clock::mono();
         let has_work = !self.thread.handshakes.is_empty()
             || !self.woken.is_empty()
+            || !self.kicks.is_empty()
+            || self.has_checks()
+            || self
+                .retiring
+                .iter()
+                .chain(&self.emptying)
+                .any(Retiring::is_under_way)
+            || self.timers.is_due(start)
             || self.next_queue().is_some();
         let longest = match self.connections() == 0 && self.arrivals.is_empty() {
             _ if has_work || self.left => 0,
             true => Mono::SECOND,
-            false => TICK,
+            false => self.next_tick.since(start),
         };
-        let (mut now, mut has_heard) = self.hear(longest)?;
+        let (mut now, mut had_events) = self.poll(longest)?;
         let end = now.after(EVENTS_FIRST);
-        while has_heard && now < end && !self.thread.handshakes.is_empty() {
-            (now, has_heard) = self.hear(0)?;
+        while had_events && now < end && !self.thread.handshakes.is_empty() {
+            (now, had_events) = self.poll(0)?;
         }
         if now >= self.next_tick {
-            self.next_tick = now.after(TICK);
+            self.next_tick = self.timers.next_tick(now);
             self.tick(now);
         }
+        self.do_chores(now);
         for key in take(&mut self.woken) {
             self.with_conn(key, now, Conn::drive);
         }
@@ -185,19 +205,19 @@ impl Worker {
     }
 
     /// Waits for events and handles them. Returns when the wait has ended, and whether there was any.
-    fn hear(&mut self, longest: u64) -> io::Result<(Mono, bool)> {
+    fn poll(&mut self, longest: u64) -> io::Result<(Mono, bool)> {
         self.heed_stall();
         self.thread.io.wait(Duration::from_nanos(longest))?;
         self.heed_stall();
-        let (now, mut has_heard) = (clock::mono(), false);
+        let (now, mut had_events) = (clock::mono(), false);
         while !self.left
             && let Some(event) = self.thread.io.next()
         {
             self.heed_permit();
-            self.happened(event, now);
-            has_heard = true;
+            self.handle(event, now);
+            had_events = true;
         }
-        Ok((now, has_heard))
+        Ok((now, had_events))
     }
 
     /// With the clients that wait for their greeting.
@@ -208,7 +228,7 @@ impl Worker {
     fn count(&self) {
         let evictable = self.newcomers.evictable(self.login_slots.evictable());
         self.balance
-            .count(self.number, self.connections(), evictable);
+            .count(self.thread.link.thread, self.connections(), evictable);
     }
 
     fn resize_budget(&mut self) {
@@ -221,9 +241,9 @@ impl Worker {
         !self.retiring.as_ref().is_some_and(Retiring::can_reconnect)
     }
 
-    fn happened(&mut self, event: Event, now: Mono) {
+    fn handle(&mut self, event: Event, now: Mono) {
         let owner = match event {
-            Event::Woken => return self.read_mailbox(),
+            Event::Woken => return self.read_commands(),
             Event::Accepted(number, fd) => {
                 self.resize_budget();
                 return self.accepted(number, fd, now);
@@ -259,38 +279,58 @@ impl Worker {
         });
     }
 
+    /// Kicks come first, then timers, then checks of places, then the end of service.
+    fn do_chores(&mut self, mut now: Mono) {
+        let end = now.after(CHORE_TIME);
+        while self.kick_next(Conn::kick, now)
+            || self.expire_next(now)
+            || self.check_next(now)
+            || self.retire_next(now)
+            || self.empty_next(now)
+        {
+            now = clock::mono();
+            if now >= end {
+                return;
+            }
+        }
+    }
+
+    /// False: no timer has expired.
+    fn expire_next(&mut self, now: Mono) -> bool {
+        let Some((key, timer)) = self.timers.pop(now) else {
+            return false;
+        };
+        if let Some(conn) = self.conns.get_mut(key).filter(|it| it.timer == timer) {
+            conn.timer = Timer::OFF;
+            self.heed_permit();
+            let knows_homes = self.knows_homes();
+            self.with_conn(key, now, |conn, context| conn.tick(knows_homes, context));
+        }
+        true
+    }
+
     fn tick(&mut self, now: Mono) {
         self.resize_budget();
         let thread = &mut self.thread;
         thread.checks.tick(&mut *thread.io, now);
         self.arrivals.tick(now, &mut *thread.io);
-        let is_round = self.knows_homes() && now >= self.next_round;
-        if is_round {
-            self.begin_round(now);
+        if self.knows_homes() {
+            if now >= self.next_round {
+                self.begin_round(now);
+            }
+            self.plan_checks(now);
         }
-        self.for_each(
-            now,
-            |conn| is_round || conn.is_due(now),
-            |conn, context| {
-                context.is_round = is_round;
-                conn.tick(context);
-            },
-        );
         self.turn_away_banned(now);
         self.make_room(now);
-        self.retire_some(now);
-        self.empty_some(now);
-        for (order, until) in take(&mut self.ending) {
-            self.end(order, until, now);
-        }
+        self.plan_endings(now);
     }
 
     fn begin_round(&mut self, now: Mono) {
         self.next_round = now.after(ROUND);
         let thread = &mut self.thread;
         thread.placement.begin_round();
-        if self.number == 0 {
-            thread.placement.penalties.expire(since(now));
+        if thread.link.thread == 0 {
+            thread.link.penalties.expire(since(now));
         }
         for service in self.listeners.values() {
             thread.checks.prepare(service, &mut *thread.io, now);
@@ -302,26 +342,26 @@ impl Worker {
             buffers,
             buffer_limit,
         };
-        thread
-            .placement
-            .sessions
-            .counts()
-            .set_load(self.number, load);
+        thread.link.counts().set_load(thread.link.thread, load);
     }
 
-    fn keys(&self, is_meant: impl Fn(&Conn) -> bool) -> Vec<usize> {
-        let meant = self.conns.iter().filter(|(_, conn)| is_meant(conn));
-        meant.map(|(key, _)| key).collect()
+    /// The connections before their login.
+    fn logins(&self) -> Vec<usize> {
+        let unlimited = self.unlimited_logins.connections();
+        self.login_slots.connections().chain(unlimited).collect()
     }
 
+    /// It walks all connections in one turn, so it is only for fencing and for the time after a stall.
     fn for_each(
         &mut self,
         now: Mono,
         is_meant: impl Fn(&Conn) -> bool,
         act: impl Fn(&mut Conn, &mut SessionContext<'_>),
     ) {
-        for key in self.keys(is_meant) {
-            self.with_conn(key, now, &act);
+        for key in 0..self.keys_used {
+            if self.conns.get(key).is_some_and(&is_meant) {
+                self.with_conn(key, now, &act);
+            }
         }
     }
 
@@ -358,6 +398,9 @@ impl Worker {
             return self.evict(key, now);
         }
         conn.listen(&mut **io, budget);
+        if let Some(due) = conn.next_due(now) {
+            self.timers.arm(&mut conn.timer, key, due);
+        }
     }
 
     fn remove(&mut self, key: usize) {
@@ -368,27 +411,26 @@ impl Worker {
         self.unlimited_logins.leave(key);
     }
 
-    fn read_mailbox(&mut self) {
-        let now = clock::mono();
-        for message in self.thread.mailbox.take() {
-            match message {
-                Message::Listen(number, fd, service) => {
+    fn read_commands(&mut self) {
+        for command in self.thread.link.commands.take() {
+            match command {
+                ThreadCommand::Listen(number, fd, service) => {
                     self.listeners.insert(number, service);
                     self.thread.io.listen(number, fd);
                 }
-                Message::Serve(number, service) => {
+                ThreadCommand::Serve(number, service) => {
                     if let Some(served) = self.listeners.get_mut(&number) {
                         *served = service;
                     }
                 }
-                Message::Unlisten(number) => self.thread.io.unlisten(number),
-                Message::Close(accept_pause, ending) => self.close(accept_pause, ending),
-                Message::Reopen => self.emptying = None,
-                Message::Pause(pausing) => self.pause(pausing),
-                Message::End(order) => self.end(order, now.after(LAST_COMMAND), now),
-                Message::MakeRoom(arrived) => self.newcomers.owe(arrived),
-                Message::Wake(key) => self.woken.push(key),
-                Message::Retire(how, done) => {
+                ThreadCommand::Unlisten(number) => self.thread.io.unlisten(number),
+                ThreadCommand::Close(accept_pause, ending) => self.close(accept_pause, ending),
+                ThreadCommand::Reopen => self.emptying = None,
+                ThreadCommand::Pause(pausing) => self.pause(pausing),
+                ThreadCommand::Kick(kick) => self.kicks.push_back(kick),
+                ThreadCommand::MakeRoom(arrived) => self.newcomers.owe(arrived),
+                ThreadCommand::Wake(key) => self.woken.push(key),
+                ThreadCommand::Retire(how, done) => {
                     // Clients that are accepted get their greeting.
                     self.serve_given();
                     self.greet_until(Mono(u64::MAX));
@@ -396,8 +438,8 @@ impl Worker {
                     // Anyone who does not wait for it needs no answer.
                     let _ = done.send(());
                 }
-                Message::Alive(answer) => _ = answer.try_send(()),
-                Message::Leave => self.left = true,
+                ThreadCommand::Alive(answer) => _ = answer.try_send(()),
+                ThreadCommand::Leave => self.left = true,
             }
         }
         self.serve_given();

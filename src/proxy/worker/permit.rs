@@ -22,8 +22,8 @@ impl Worker {
         if lapse == Some(Lapse::Pause) {
             // The driver is not asked: io_uring would send what it was given before the pause.
             while lapse == Some(Lapse::Pause) && !self.left {
-                let _ = wait(&*self.thread.mailbox, PollFlags::POLLIN, PAUSED_POLL);
-                self.read_mailbox();
+                let _ = wait(&*self.thread.link.commands, PollFlags::POLLIN, PAUSED_POLL);
+                self.kick_all();
                 lapse = self.thread.placement.permit().lapse();
             }
             self.end_misplaced();
@@ -44,9 +44,14 @@ impl Worker {
         }
     }
 
+    fn kick_all(&mut self) {
+        self.read_commands();
+        while self.kick_next(Conn::kick_after_stall, clock::mono()) {}
+    }
+
     /// Carries out the kicks that wait, and ends each connection to a backend whose user lives elsewhere by now.
     fn end_misplaced(&mut self) {
-        self.read_mailbox();
+        self.kick_all();
         if self.knows_homes() {
             self.for_each(clock::mono(), Conn::is_relay, Conn::end_if_misplaced);
             self.for_each(clock::mono(), Conn::is_login, Conn::leave_old_backend);

@@ -190,6 +190,11 @@ impl Chaos<'_> {
         wait_until(&up, PATIENCE, || rig.try_command(0, &up).is_ok);
         self.crowd.wait_served(&PROXIES);
         rig.assert_running();
+        for proxy in PROXIES {
+            let log = rig.log(proxy);
+            let found = log.lines().find(|it| it.contains("Found by the sweep"));
+            assert_eq!(found, None, "proxy {proxy}: a move came without a kick");
+        }
         rig.judge.assert_nothing_late();
         excused
     }

@@ -1,0 +1,98 @@
+//! The seam between the mail threads and the rest of the process.
+//!
+//! | direction | what | type |
+//! |---|---|---|
+//! | in | configuration | [`Service`], one for each listener |
+//! | in | commands | [`ThreadCommand`] |
+//! | out | events: a session begins, a backend is silent or has had TLS, a password is wrong | [`ThreadLink`] |
+//! | out | counters | [`Counts`] |
+//!
+//! Only the snapshot and the user table are read directly, by `placement`.
+
+use std::net::IpAddr;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use crossbeam::channel::Sender;
+use homing_core::Mono;
+use homing_net::mailbox::Mailbox;
+
+use crate::accept_pause::AcceptPause;
+use crate::config::Service;
+use crate::counts::Counts;
+use crate::login_turns::LoginTurns;
+use crate::penalties::SharedPenalties;
+use crate::registry::{Registry, SessionGuard, SessionInfo};
+use crate::secured::Secured;
+use crate::shutdown::Retirement;
+
+/// Ends a session. It may have ended already, and its key may be another one's by now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct KickCommand {
+    /// The session's key in its thread.
+    pub key: u64,
+    /// [`SessionGuard::number`].
+    pub number: u64,
+    /// The session ends only when nothing is under way in it.
+    pub is_graceful: bool,
+}
+
+/// A command for one mail thread.
+pub(crate) enum ThreadCommand {
+    /// Accept from this listener, which has this number from now on.
+    Listen(usize, OwnedFd, Arc<Service>),
+    /// New connections of this listener get this service.
+    Serve(usize, Arc<Service>),
+    /// Stop accepting from a listener.
+    Unlisten(usize),
+    /// Stop accepting from all listeners, then drop the pause. Sessions end as given; `None`: they go on.
+    Close(Arc<AcceptPause>, Option<Retirement>),
+    /// Sessions go on again.
+    Reopen,
+    /// Stop accepting from all listeners, then drop the sender.
+    Pause(Sender<()>),
+    /// End a session.
+    Kick(KickCommand),
+    /// End a connection before its login: another thread needs room for a client that has arrived at this time.
+    MakeRoom(Mono),
+    /// This connection's turn at the password check may have come.
+    Wake(usize),
+    /// End sessions gracefully, and the thread with the last one. It answers when no session can begin any more.
+    Retire(Retirement, Sender<()>),
+    /// Answer, for the watchdog.
+    Alive(Sender<()>),
+    /// Close everything, and end.
+    Leave,
+}
+
+/// Where a thread takes its commands from.
+pub(crate) type CommandQueue = Arc<Mailbox<ThreadCommand>>;
+
+/// One thread's end of the seam.
+#[derive(Clone)]
+pub(crate) struct ThreadLink {
+    /// Its place in [`Registry::attach`].
+    pub thread: usize,
+    pub commands: CommandQueue,
+    pub registry: Arc<Registry>,
+    /// Which backends have had TLS.
+    pub secured: Arc<Secured>,
+    pub penalties: Arc<SharedPenalties>,
+    /// How many logins wait for a backend.
+    pub turns: Arc<LoginTurns>,
+}
+
+impl ThreadLink {
+    pub fn counts(&self) -> &Counts {
+        &self.registry.counts
+    }
+
+    pub fn is_banned(&self, client: IpAddr, now: Mono) -> bool {
+        self.registry.banned.has(client, now)
+    }
+
+    /// A session has begun at `since`, and lasts as long as the guard. `key`: its key in this thread.
+    pub fn enter(&self, key: u64, about: SessionInfo, id: &str, since: Mono) -> SessionGuard {
+        self.registry.enter((self.thread, key), about, id, since)
+    }
+}

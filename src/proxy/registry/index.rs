@@ -1,0 +1,291 @@
+//! The live sessions by user, by name and by backend. No query but [`SessionIndex::all`] walks all of them.
+
+#![expect(
+    clippy::mutable_key_type,
+    reason = "the position of a session never changes"
+)]
+
+use std::borrow::{Borrow, Cow};
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::ops::{Bound, RangeInclusive};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use arc_swap::{ArcSwap, Guard};
+use homing_core::UserHash;
+use homing_core::user_hash::Template;
+use homing_mail::Protocol;
+use homing_mail::name::Rules;
+use homing_mail::penalty::network;
+use parking_lot::{Mutex, MutexGuard, RwLock};
+
+use super::session::{ListPosition, LiveSession};
+
+/// Locks, so that threads seldom wait for each other.
+pub(super) const SHARDS: usize = 16;
+
+/// Sessions by a hash and their number.
+type ByHash = BTreeMap<(UserHash, u64), Arc<LiveSession>>;
+
+fn all_of(hash: UserHash) -> RangeInclusive<(UserHash, u64)> {
+    (hash, 0)..=(hash, u64::MAX)
+}
+
+/// A session in the order of lists. It is its own key, so an entry takes one word.
+struct Listed(Arc<LiveSession>);
+
+impl Borrow<ListPosition> for Listed {
+    fn borrow(&self) -> &ListPosition {
+        &self.0.position
+    }
+}
+
+impl Ord for Listed {
+    fn cmp(&self, other: &Listed) -> Ordering {
+        self.0.position.cmp(&other.0.position)
+    }
+}
+
+impl PartialOrd for Listed {
+    fn partial_cmp(&self, other: &Listed) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Listed {
+    fn eq(&self, other: &Listed) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Listed {}
+
+/// The sessions of some user hashes.
+#[derive(Default)]
+struct Shard {
+    by_user: ByHash,
+    /// Only sessions whose name leads to another hash than their user's, as when an auth service names the mailbox.
+    by_name: ByHash,
+    by_backend: BTreeMap<IpAddr, BTreeSet<Listed>>,
+    by_protocol: [usize; Protocol::ALL.len()],
+}
+
+impl Shard {
+    /// Makes a session that is still here findable by the hash of its name.
+    fn set_name(&mut self, live: &Arc<LiveSession>, name: UserHash) {
+        let (user, number) = live.key();
+        let was = UserHash(live.name_hash.load(Relaxed));
+        if was != name && self.by_user.contains_key(&(user, number)) {
+            live.name_hash.store(name.0, Relaxed);
+            self.by_name.remove(&(was, number));
+            if name != user {
+                self.by_name.insert((name, number), Arc::clone(live));
+            }
+        }
+    }
+
+    /// The sessions of one backend, or those of each.
+    fn backends(&self, host: Option<IpAddr>) -> impl Iterator<Item = &BTreeSet<Listed>> {
+        let bound = host.map_or(Bound::Unbounded, Bound::Included);
+        self.by_backend.range((bound, bound)).map(|(_, all)| all)
+    }
+}
+
+/// How a name leads to a user hash.
+#[derive(Default)]
+pub(crate) struct Naming {
+    pub rules: Rules,
+    /// Counts the changes of the rules.
+    pub version: u32,
+    /// `None`: there is no mail proxy.
+    template: Option<Arc<Template>>,
+}
+
+impl Naming {
+    /// A name that is not UTF-8 counts as lists show it, which is how an operator will type it.
+    fn hash(&self, name: &[u8]) -> UserHash {
+        let mailbox = self.rules.mailbox(String::from_utf8_lossy(name).as_bytes());
+        let hash = |template: &Arc<Template>| template.hash(&mailbox, &mut Vec::new());
+        self.template.as_ref().map_or(UserHash(0), hash)
+    }
+}
+
+/// The live sessions of all threads.
+#[derive(Default)]
+pub struct SessionIndex {
+    shards: [Mutex<Shard>; SHARDS],
+    naming: ArcSwap<Naming>,
+    /// Held for writing while sessions are indexed by new rules.
+    renaming: RwLock<()>,
+}
+
+impl SessionIndex {
+    fn shard(&self, user: UserHash) -> MutexGuard<'_, Shard> {
+        self.shards[user.0 as usize % SHARDS].lock()
+    }
+
+    pub(super) fn insert(&self, live: &Arc<LiveSession>) {
+        let (about, naming) = (&live.about, self.naming());
+        let name = naming.hash(&about.user);
+        let mut shard = self.shard(about.hash);
+        shard.by_user.insert(live.key(), Arc::clone(live));
+        shard.by_protocol[about.protocol as usize] += 1;
+        let backend = shard.by_backend.entry(about.backend.ip()).or_default();
+        backend.insert(Listed(Arc::clone(live)));
+        // New rules are stored before their shards are read: either this sees the rules, or they see the session.
+        let newest = self.naming();
+        match newest.version == naming.version {
+            true => shard.set_name(live, name),
+            false => shard.set_name(live, newest.hash(&about.user)),
+        }
+    }
+
+    pub(super) fn remove(&self, live: &Arc<LiveSession>) {
+        let about = &live.about;
+        let mut shard = self.shard(about.hash);
+        shard.set_name(live, about.hash);
+        shard.by_user.remove(&live.key());
+        shard.by_protocol[about.protocol as usize] -= 1;
+        if let Some(backend) = shard.by_backend.get_mut(&about.backend.ip()) {
+            backend.remove(&live.position);
+            if backend.is_empty() {
+                shard.by_backend.remove(&about.backend.ip());
+            }
+        }
+    }
+
+    pub(crate) fn naming(&self) -> Guard<Arc<Naming>> {
+        self.naming.load()
+    }
+
+    /// Says which names are one mailbox. New rules make the caller walk all sessions, without holding up their threads.
+    pub(crate) fn set_name_rules(&self, rules: Rules, template: &Arc<Template>) {
+        let (_renaming, old) = (self.renaming.write(), self.naming());
+        if old.rules == rules && old.template.is_some() {
+            return;
+        }
+        let naming = Arc::new(Naming {
+            rules,
+            version: old.version + 1,
+            template: Some(Arc::clone(template)),
+        });
+        self.naming.store(Arc::clone(&naming));
+        for live in self.all() {
+            let name = naming.hash(&live.about.user);
+            self.shard(live.about.hash).set_name(&live, name);
+        }
+    }
+
+    /// How many sessions there are.
+    pub fn len(&self) -> usize {
+        self.shards.iter().map(|it| it.lock().by_user.len()).sum()
+    }
+
+    /// Whether there is none.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// How many sessions a protocol has.
+    pub fn count_of(&self, protocol: Protocol) -> usize {
+        let count = |shard: &Mutex<Shard>| shard.lock().by_protocol[protocol as usize];
+        self.shards.iter().map(count).sum()
+    }
+
+    /// How many sessions of a user hash pass `test`.
+    pub(crate) fn count(&self, user: UserHash, test: impl Fn(&LiveSession) -> bool) -> usize {
+        let shard = self.shard(user);
+        let all = shard.by_user.range(all_of(user));
+        all.filter(|(_, live)| test(live)).count()
+    }
+
+    /// How many sessions a user hash has from an address, or from its /64.
+    pub(crate) fn count_from(&self, user: UserHash, client: IpAddr) -> usize {
+        self.count(user, |live| network(live.about.client) == network(client))
+    }
+
+    /// Every session, in no order.
+    pub fn all(&self) -> Vec<Arc<LiveSession>> {
+        self.at_backend(None)
+    }
+
+    /// The sessions at one backend, or at any, in no order.
+    pub fn at_backend(&self, host: Option<IpAddr>) -> Vec<Arc<LiveSession>> {
+        let mut found = Vec::new();
+        for shard in &self.shards {
+            let shard = shard.lock();
+            found.extend(shard.backends(host).flatten().map(|it| Arc::clone(&it.0)));
+        }
+        found
+    }
+
+    /// The sessions of a user hash.
+    pub fn of_hash(&self, user: UserHash) -> Vec<Arc<LiveSession>> {
+        let shard = self.shard(user);
+        let all = shard.by_user.range(all_of(user));
+        all.map(|(_, live)| Arc::clone(live)).collect()
+    }
+
+    /// The sessions of a mailbox, however either name was typed.
+    pub fn of_name(&self, name: &[u8]) -> Vec<Arc<LiveSession>> {
+        let (_renaming, naming) = (self.renaming.read(), self.naming());
+        let (rules, hash) = (&naming.rules, naming.hash(name));
+        let mut found = self.of_hash(hash);
+        for shard in &self.shards {
+            let shard = shard.lock();
+            found.extend(shard.by_name.range(all_of(hash)).map(|it| Arc::clone(it.1)));
+        }
+        let mailbox = rules.mailbox(name);
+        found.retain(|live| {
+            let user = &live.about.user;
+            rules.mailbox(user) == mailbox
+                || matches!(String::from_utf8_lossy(user), Cow::Owned(shown) if rules.mailbox(shown.as_bytes()) == mailbox)
+        });
+        found
+    }
+
+    /// The sessions of a mailbox, or of all, at one backend, or at any. The oldest comes first.
+    pub fn find_for(&self, user: Option<&[u8]>, host: Option<IpAddr>) -> Vec<Arc<LiveSession>> {
+        let mut found = user.map_or_else(|| self.at_backend(host), |user| self.of_name(user));
+        found.retain(|it| host.is_none_or(|host| it.about.backend.ip() == host));
+        found.sort_by_cached_key(|it| it.position.number);
+        found
+    }
+
+    /// As [`SessionIndex::find_for`], but only the first `limit` sessions behind `after`, by [`ListPosition`]. Its cost
+    /// depends on the limit and on the number of backends.
+    pub fn page(
+        &self,
+        (user, host): (Option<&[u8]>, Option<IpAddr>),
+        after: &ListPosition,
+        limit: usize,
+    ) -> Vec<Arc<LiveSession>> {
+        let mut page = BTreeSet::new();
+        // False: neither this session nor a later one is on the page.
+        let mut offer = |live: &Arc<LiveSession>| {
+            let is_before = |last: &Listed| live.position < last.0.position;
+            let fits = page.len() < limit || page.last().is_some_and(is_before);
+            if fits && page.insert(Listed(Arc::clone(live))) && page.len() > limit {
+                page.pop_last();
+            }
+            fits
+        };
+        if user.is_some() {
+            let found = self.find_for(user, host);
+            let behind = found.iter().filter(|live| live.position > *after);
+            behind.for_each(|live| _ = offer(live));
+        } else {
+            let behind = (Bound::Excluded(after), Bound::Unbounded);
+            for shard in &self.shards {
+                for backend in shard.lock().backends(host) {
+                    backend
+                        .range::<ListPosition, _>(behind)
+                        .all(|it| offer(&it.0));
+                }
+            }
+        }
+        page.into_iter().map(|it| it.0).collect()
+    }
+}

@@ -1,0 +1,253 @@
+//! One live session, as its own thread writes it and all others read it.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+
+use homing_core::{Mono, UserHash};
+use homing_mail::{LastWord, Protocol};
+use homing_net::clock::{self, nanos};
+use homing_wire::admin::MailSessionRow;
+use homing_wire::takeover::MailSession;
+
+use super::Registry;
+
+/// Where a session is compressed nobody sees the end of a line. A backend that has said the last word and has been silent
+/// for so long has nothing more to say.
+const LONG_SILENCE: u64 = 30 * Mono::SECOND;
+/// Bytes of a name that lists have room for. Nobody's is longer, but some backends take any.
+const NAME_ROOM: usize = 1000;
+
+/// What does not change while a session lives.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SessionInfo {
+    /// What is spoken.
+    pub protocol: Protocol,
+    /// The hash of its mailbox.
+    pub hash: UserHash,
+    /// The group of backends to which its user belongs. `None`: the user is not placed: the auth service has named
+    /// the backend, or the listener has its own.
+    pub tag: Option<Box<[u8]>>,
+    /// The listener has backends of its own.
+    pub is_relayed: bool,
+    /// Whose mailbox it is, as it was typed.
+    pub user: Box<[u8]>,
+    /// The rules for names have made the mailbox's name of that: new ones may make another.
+    pub follows_rules: bool,
+    /// Where the client is.
+    pub client: IpAddr,
+    /// Where its backend is.
+    pub backend: SocketAddr,
+    /// Whether the client speaks TLS.
+    pub tls: bool,
+}
+
+/// Where a session stands in lists. Sessions that begin or end move no other one. The default is before all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ListPosition {
+    /// In seconds since 1970. It is computed once, or lists would differ by a second now and then.
+    began: u64,
+    /// The session's name in the logs.
+    pub id: Box<str>,
+    /// Unique in this process.
+    pub(crate) number: u64,
+}
+
+impl ListPosition {
+    /// Behind the session with this `since` and `session` in its row.
+    pub fn behind(began: u64, id: &str) -> ListPosition {
+        let (id, number) = (id.into(), u64::MAX);
+        ListPosition { began, id, number }
+    }
+}
+
+/// A client that is logged in.
+#[derive(Debug)]
+pub struct LiveSession {
+    /// Whose it is.
+    pub about: SessionInfo,
+    /// Its place in lists.
+    pub position: ListPosition,
+    /// When it began.
+    pub since: Mono,
+    /// When bytes last went either way.
+    active: AtomicU64,
+    /// The backend has sent the last bytes, and they were a whole response.
+    is_answered: AtomicBool,
+    /// The backend has sent the last bytes, whatever they were.
+    is_clients_turn: AtomicBool,
+    /// A kick is on its way to its thread, or has arrived.
+    pub(super) is_kicked: AtomicBool,
+    /// That kick is graceful.
+    pub(super) may_finish: AtomicBool,
+    /// The hash under which its name is indexed. It changes only under the lock of its shard.
+    pub(super) name_hash: AtomicU32,
+    to_backend: AtomicU64,
+    to_client: AtomicU64,
+    /// The thread that serves it, and its key there.
+    pub(crate) owner: (usize, u64),
+}
+
+impl LiveSession {
+    pub(super) fn new(
+        owner: (usize, u64),
+        about: SessionInfo,
+        (id, number): (&str, u64),
+        since: Mono,
+    ) -> LiveSession {
+        let age = clock::mono().since(since) / Mono::SECOND;
+        let (began, id) = (clock::wall().0.saturating_sub(age), id.into());
+        LiveSession {
+            name_hash: AtomicU32::new(about.hash.0),
+            about,
+            position: ListPosition { began, id, number },
+            since,
+            active: AtomicU64::new(since.0),
+            is_answered: AtomicBool::new(false),
+            is_clients_turn: AtomicBool::new(false),
+            is_kicked: AtomicBool::new(false),
+            may_finish: AtomicBool::new(false),
+            to_backend: AtomicU64::new(0),
+            to_client: AtomicU64::new(0),
+            owner,
+        }
+    }
+
+    pub(super) fn key(&self) -> (UserHash, u64) {
+        (self.about.hash, self.position.number)
+    }
+
+    /// When bytes last went either way.
+    pub fn active(&self) -> Mono {
+        Mono(self.active.load(Ordering::Relaxed))
+    }
+
+    /// Whether nothing is under way, as far as one can see that from outside of its thread. `is_graceful`: there is time to
+    /// be sure.
+    pub fn is_quiet(&self, now: Mono, is_graceful: bool) -> bool {
+        let protocol = self.about.protocol;
+        let pause = match is_graceful {
+            true => protocol.gentle_pause(),
+            false => protocol.pause(),
+        };
+        let silence = now.since(self.active());
+        let is_answered = self.is_answered.load(Ordering::Relaxed);
+        let is_clients_turn = self.is_clients_turn.load(Ordering::Relaxed);
+        is_answered && silence >= nanos(pause) || is_clients_turn && silence >= LONG_SILENCE
+    }
+
+    /// Bytes sent to the backend, and to the client.
+    pub fn bytes(&self) -> (u64, u64) {
+        let bytes = [&self.to_backend, &self.to_client].map(|it| it.load(Ordering::Relaxed));
+        (bytes[0], bytes[1])
+    }
+
+    /// Its row in lists.
+    pub fn row(&self) -> MailSessionRow {
+        let (about, (to_backend, to_client)) = (&self.about, self.bytes());
+        let name = &about.user[..about.user.len().min(NAME_ROOM)];
+        let cut = if name.len() < about.user.len() {
+            "…"
+        } else {
+            ""
+        };
+        MailSessionRow {
+            user: format!("{}{cut}", String::from_utf8_lossy(name)),
+            protocol: about.protocol.name().to_owned(),
+            client: about.client,
+            backend: about.backend.ip(),
+            since: self.position.began,
+            idle: clock::mono().since(self.active()) / Mono::SECOND,
+            to_backend,
+            to_client,
+            tls: about.tls,
+            session: self.position.id.to_string(),
+            is_fixed: about.tag.is_none() && !about.is_relayed,
+        }
+    }
+
+    /// For the process that has taken over.
+    pub(crate) fn to_takeover(&self) -> MailSession {
+        let about = &self.about;
+        MailSession {
+            number: self.position.number,
+            protocol: about.protocol.name().to_owned(),
+            hash: about.hash.0,
+            user: about.user.to_vec(),
+            follows_rules: about.follows_rules,
+            client: about.client,
+            backend: about.backend,
+            tls: about.tls,
+            id: self.position.id.to_string(),
+            since: self.since.0,
+            active: self.active().0,
+            bytes: self.bytes(),
+        }
+    }
+}
+
+/// A session as its thread holds it. Dropping it ends the session in the registry.
+pub(crate) struct SessionGuard {
+    pub(super) live: Arc<LiveSession>,
+    pub(super) registry: Arc<Registry>,
+}
+
+impl SessionGuard {
+    /// Unique in this process.
+    pub fn number(&self) -> u64 {
+        self.live.position.number
+    }
+
+    /// Whether a kick is on its way, or has arrived.
+    pub fn is_kicked(&self) -> bool {
+        self.live.is_kicked.load(Ordering::Relaxed)
+    }
+
+    /// Where it is.
+    pub fn backend(&self) -> IpAddr {
+        self.live.about.backend.ip()
+    }
+
+    /// Bytes went either way: this many were sent to the backend, and to the client, since they are connected.
+    pub fn touch(&self, now: Mono, to_backend: u64, to_client: u64) {
+        let live = &self.live;
+        live.active.store(now.0, Ordering::Relaxed);
+        live.to_backend.store(to_backend, Ordering::Relaxed);
+        live.to_client.store(to_client, Ordering::Relaxed);
+    }
+
+    /// Whether a command may be finished though the user has moved: a graceful kick is under way.
+    pub fn may_finish(&self) -> bool {
+        // In this order: a kick says so here before it takes the user's mark away.
+        self.registry.is_marked_quiet(self.live.about.hash)
+            || self.live.may_finish.load(Ordering::Relaxed)
+    }
+
+    /// What others see of it.
+    pub fn live(&self) -> &LiveSession {
+        &self.live
+    }
+
+    /// Whether the backend has answered all that the client has said.
+    pub fn set_answered(&self, is_answered: bool) {
+        self.said(is_answered.then_some(LastWord::Answer));
+    }
+
+    /// The backend has said something that ends so. `None`: the client has said something.
+    pub fn said(&self, word: Option<LastWord>) {
+        if word == Some(LastWord::News) {
+            return;
+        }
+        let is_answered = word == Some(LastWord::Answer);
+        self.live.is_answered.store(is_answered, Ordering::Relaxed);
+        self.live
+            .is_clients_turn
+            .store(word.is_some(), Ordering::Relaxed);
+    }
+}
+
+impl Drop for SessionGuard {
+    fn drop(&mut self) {
+        self.registry.sessions.remove(&self.live);
+    }
+}

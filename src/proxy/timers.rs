@@ -1,0 +1,84 @@
+//! The timers of a mail thread's connections. An idle session has none, so it costs no CPU time.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use homing_core::Mono;
+
+/// The resolution of timers. A login that waits for a move or for its turn asks again this often.
+pub(crate) const TICK: u64 = Mono::SECOND / 10;
+
+/// A connection's own record of its timer, in ticks. A queue entry counts only while it equals this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Timer(u32);
+
+impl Timer {
+    pub const OFF: Timer = Timer(u32::MAX);
+}
+
+/// Timers are never cancelled: an entry whose connection is gone, or was armed again, expires without effect.
+#[derive(Debug)]
+pub(crate) struct TimerQueue {
+    /// Ticks count from here, and last for 13 years.
+    start: Mono,
+    heap: BinaryHeap<Reverse<(u32, u32)>>,
+}
+
+impl TimerQueue {
+    pub fn new(start: Mono) -> TimerQueue {
+        TimerQueue {
+            start,
+            heap: BinaryHeap::new(),
+        }
+    }
+
+    /// Has the timer of connection `key` expire in the first tick at or after `due`, unless it expires earlier anyway.
+    pub fn arm(&mut self, timer: &mut Timer, key: usize, due: Mono) {
+        let tick = u32::try_from(due.since(self.start).div_ceil(TICK)).unwrap_or(u32::MAX);
+        if tick < timer.0 {
+            *timer = Timer(tick);
+            self.heap.push(Reverse((tick, key as u32)));
+        }
+    }
+
+    /// When the next timers may expire.
+    pub fn next_tick(&self, now: Mono) -> Mono {
+        self.start.after((now.since(self.start) / TICK + 1) * TICK)
+    }
+
+    /// Whether [`TimerQueue::pop`] has something.
+    pub fn is_due(&self, now: Mono) -> bool {
+        let first = self.heap.peek();
+        first.is_some_and(|Reverse((tick, _))| u64::from(*tick) <= now.since(self.start) / TICK)
+    }
+
+    /// The next expired entry: a connection, and the timer that it must still have.
+    pub fn pop(&mut self, now: Mono) -> Option<(usize, Timer)> {
+        let Reverse((tick, key)) = self.is_due(now).then(|| self.heap.pop())??;
+        // The room of a storm of logins is given back.
+        if self.heap.is_empty() {
+            self.heap.shrink_to(1024);
+        }
+        Some((key as usize, Timer(tick)))
+    }
+}
+
+#[test]
+fn timers_expire_in_order_never_early_and_only_the_earliest_counts() {
+    let at = |ticks: u64| Mono(5 + ticks * TICK);
+    let mut queue = TimerQueue::new(at(0));
+    let mut timers = [Timer::OFF; 2];
+    queue.arm(&mut timers[0], 0, at(9));
+    queue.arm(&mut timers[1], 1, at(4).after(1));
+    queue.arm(&mut timers[0], 0, at(2));
+    queue.arm(&mut timers[0], 0, at(3));
+    let mut expired = |ticks| {
+        let all = std::iter::from_fn(|| queue.pop(at(ticks)));
+        let valid = all.filter(|(key, timer)| timers[*key] == *timer);
+        valid.map(|(key, _)| key).collect::<Vec<_>>()
+    };
+    assert_eq!(
+        [1, 4, 5, 99].map(&mut expired),
+        [vec![], vec![0], vec![1], vec![]]
+    );
+}

@@ -1,0 +1,195 @@
+//! Mail threads with real sockets and no ring, so that a test decides which events they get.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_core::ring::Kick;
+use homing_core::snapshot::RingState;
+use homing_core::snapshot_builder::SnapshotBuilder;
+use homing_core::users::shard_of;
+use homing_core::{TagId, UserKey};
+use homing_mail::Protocol;
+use homing_net::clock;
+use homing_net::threads::{self, Cpus};
+use homing_settings::{Config, ListenAddress, Listener, ListenerKind, SharedConfig};
+use homing_user_table::UserTable;
+use nix::poll::PollFlags;
+
+use crate::config::ServiceBuilder;
+use crate::connection::FOUND_BY_SWEEP;
+use crate::registry::Registry;
+use crate::{MailThreads, SpawnMail};
+
+const BACKENDS: [[u8; 4]; 2] = [[127, 0, 0, 1], [127, 0, 0, 2]];
+
+struct Rig {
+    mail: MailThreads,
+    listener: TcpListener,
+    registry: Arc<Registry>,
+    user_table: Arc<UserTable>,
+    director: SnapshotBuilder,
+}
+
+/// An IMAP backend that answers every command with OK.
+fn serve(backend: TcpListener) {
+    std::thread::spawn(move || {
+        for mut proxy in backend.incoming().map_while(Result::ok) {
+            std::thread::spawn(move || {
+                write!(proxy, "* OK [CAPABILITY IMAP4rev1] ready\r\n")?;
+                for line in BufReader::new(proxy.try_clone()?).lines() {
+                    let line = line?;
+                    let tag = line.split(' ').next().unwrap_or_default();
+                    proxy.write_all(
+                        format!("{tag} OK [CAPABILITY IMAP4rev1] done\r\n").as_bytes(),
+                    )?;
+                }
+                std::io::Result::Ok(())
+            });
+        }
+    });
+}
+
+impl Rig {
+    /// Only the first backend listens, and only that one is up.
+    fn start() -> Rig {
+        let bind = || TcpListener::bind(SocketAddr::from((BACKENDS[0], 0))).unwrap();
+        let (listener, backend) = (bind(), bind());
+        listener.set_nonblocking(true).unwrap();
+        let address = ListenAddress::Tcp(listener.local_addr().unwrap());
+        let config = SharedConfig::new(Config {
+            listeners: vec![Listener::new(
+                ListenerKind::Mail(Protocol::Imap),
+                address,
+                0,
+            )],
+            imap_backend_port: backend.local_addr().unwrap().port(),
+            ..Default::default()
+        });
+        serve(backend);
+        let mut director = homing_kit::user_table::director(&BACKENDS.map(|ip| (ip.into(), "")));
+        director
+            .change_backends()
+            .down(BACKENDS[1].into(), clock::wall())
+            .unwrap();
+        let snapshot = Arc::new(director.snapshot(RingState::alone()));
+        let user_table = Arc::new(UserTable::new(snapshot, config.clone(), 1).unwrap());
+        let (services, registry) = (ServiceBuilder::of(&config).unwrap(), Arc::default());
+        let spawn: SpawnMail = |_, work| threads::spawn("mail", Cpus::All, work);
+        let mail = MailThreads::start(services, &user_table, &registry, 2, spawn).unwrap();
+        mail.listen(0, listener.try_clone().unwrap().into(), Protocol::Imap)
+            .unwrap();
+        Rig {
+            mail,
+            listener,
+            registry,
+            user_table,
+            director,
+        }
+    }
+
+    fn connect(&self) -> TcpStream {
+        let client = TcpStream::connect(self.listener.local_addr().unwrap()).unwrap();
+        client
+            .set_read_timeout(Some(Duration::from_secs(60)))
+            .unwrap();
+        client
+    }
+
+    fn log_in(&self) -> (TcpStream, UserKey) {
+        let mut client = self.connect();
+        read_line(&client, "* OK");
+        client.write_all(b"a LOGIN ann secret\r\n").unwrap();
+        read_line(&client, "a OK");
+        let hash = self.registry.sessions.of_name(b"ann")[0].about.hash;
+        (
+            client,
+            UserKey {
+                tag: TagId(0),
+                hash,
+            },
+        )
+    }
+
+    /// Gives the user the second backend, in the table alone.
+    fn move_user(&self, key: UserKey) {
+        let (snapshot, now) = (self.user_table.snapshot(), clock::wall());
+        let to = self
+            .director
+            .backends()
+            .find(BACKENDS[1].into())
+            .unwrap()
+            .slot;
+        self.user_table.with_shard(shard_of(key.hash), |shard| {
+            shard
+                .start_move(key, to, now, &snapshot, 0, || Ok(()))
+                .unwrap();
+            shard.end_move(key, now, &snapshot);
+        });
+    }
+}
+
+impl Drop for Rig {
+    fn drop(&mut self) {
+        self.mail.leave();
+    }
+}
+
+fn read_line(client: &TcpStream, start: &str) {
+    let mut lines = BufReader::new(client).lines();
+    assert!(
+        lines.any(|line| line.unwrap().starts_with(start)),
+        "{start}"
+    );
+}
+
+fn assert_closed(mut client: TcpStream) {
+    assert_eq!(client.read_to_end(&mut Vec::new()).unwrap(), 0);
+}
+
+#[test]
+fn the_sweep_ends_and_counts_only_a_session_that_no_kick_has_reached() {
+    let rig = Rig::start();
+    let (client, key) = rig.log_in();
+    rig.move_user(key);
+    assert_closed(client);
+    assert_eq!(FOUND_BY_SWEEP.get(), 1);
+
+    let rig = Rig::start();
+    let (client, key) = rig.log_in();
+    rig.move_user(key);
+    rig.registry.kick(&Kick::Moved(key));
+    assert_closed(client);
+    assert_eq!(FOUND_BY_SWEEP.get(), 1);
+}
+
+#[test]
+fn the_sessions_of_a_removed_backend_end_without_the_sweep() {
+    let mut rig = Rig::start();
+    let (client, _) = rig.log_in();
+    let backends = rig.director.change_backends();
+    backends.remove(BACKENDS[0].into()).unwrap();
+    backends.up(BACKENDS[1].into(), clock::wall()).unwrap();
+    let snapshot = rig.director.snapshot(RingState::alone());
+    rig.user_table.publish(Arc::new(snapshot));
+    assert_closed(client);
+    assert_eq!(FOUND_BY_SWEEP.get(), 0);
+}
+
+#[test]
+fn clients_wait_in_the_queue_while_another_process_may_take_over() {
+    let rig = Rig::start();
+    read_line(&rig.connect(), "* OK");
+    rig.mail.pause();
+    for client in &[rig.connect(), rig.connect()] {
+        homing_net::io::wait(&rig.listener, PollFlags::POLLIN, 10_000u16).unwrap();
+        let (_, from) = rig
+            .listener
+            .accept()
+            .expect("the threads have left it there");
+        assert_eq!(from, client.local_addr().unwrap());
+    }
+    rig.mail.resume();
+    read_line(&rig.connect(), "* OK");
+}
