@@ -25,7 +25,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -135,6 +135,11 @@ bench-storm:
 	$(CARGO) build --release --workspace
 	$(CARGO) build --release -p loadgen --example mail_proxies
 	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
+
+# A million idle sessions beside 100,000, on a driver in memory, into benches/results.md: three minutes, 2 GB.
+bench-sessions:
+	$(CARGO) build --release --workspace --example homing_in_memory
+	python3 benches/sessions.py
 
 # One session over a link with a round trip of 50 ms, into benches/results.md: two minutes, root, two CPUs.
 # Beside another build, whose figures are only printed: make bench-long-link BESIDE=PROGRAM

@@ -1,0 +1,258 @@
+//! A driver whose sockets are scripted peers. They take every byte at once.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use homing::core::Mono;
+use homing::net::driver::{Detached, Driver, Event, Sock};
+use homing::net::io::wait;
+use homing::wire::wiping::Secret;
+use nix::poll::{PollFlags, PollTimeout};
+use nix::time::{ClockId, clock_gettime};
+
+/// CPU time between two waits, in nanoseconds.
+pub static LONGEST_TURN: AtomicU64 = AtomicU64::new(0);
+
+/// Clients that are between their connect and their login.
+const LOGINS_AT_ONCE: usize = 64;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    /// It waits for the greeting.
+    NewClient,
+    /// It waits for the answer to its LOGIN.
+    LoggingIn,
+    IdleClient,
+    /// It answers every command with OK.
+    Backend,
+    Closed,
+}
+
+struct Peer {
+    owner: u32,
+    role: Role,
+    /// Its owner has asked for the next bytes.
+    is_read: bool,
+    unread: Vec<u8>,
+}
+
+pub struct MemoryDriver {
+    wake: OwnedFd,
+    /// Each client gets a copy, from which the proxy reads its address.
+    connected: TcpStream,
+    /// Takes the socket options of all peers.
+    dummy: UdpSocket,
+    listener: Option<usize>,
+    /// Clients that have still to connect, that log in, and that were greeted.
+    to_come: usize,
+    logging_in: usize,
+    greeted: usize,
+    peers: Vec<Peer>,
+    events: VecDeque<Event>,
+    readable: VecDeque<Sock>,
+    received: Vec<u8>,
+    turn_began: Option<Duration>,
+}
+
+fn cpu_time() -> io::Result<Duration> {
+    Ok(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)?.into())
+}
+
+impl MemoryDriver {
+    pub fn new(wake: BorrowedFd<'_>, sessions: usize) -> io::Result<MemoryDriver> {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let connected = TcpStream::connect(listener.local_addr()?)?;
+        // Both ends stay open as long as the process.
+        std::mem::forget(listener.accept()?);
+        Ok(MemoryDriver {
+            wake: wake.try_clone_to_owned()?,
+            connected,
+            dummy: UdpSocket::bind("127.0.0.1:0")?,
+            listener: None,
+            to_come: sessions,
+            logging_in: 0,
+            greeted: 0,
+            peers: Vec::with_capacity(2 * sessions),
+            events: VecDeque::new(),
+            readable: VecDeque::new(),
+            received: Vec::new(),
+            turn_began: None,
+        })
+    }
+
+    fn add(&mut self, owner: u32, role: Role, unread: &[u8]) -> Sock {
+        self.peers.push(Peer {
+            owner,
+            role,
+            is_read: false,
+            unread: unread.to_vec(),
+        });
+        Sock(self.peers.len() as u32 - 1)
+    }
+
+    fn peer(&mut self, sock: Sock) -> &mut Peer {
+        &mut self.peers[sock.0 as usize]
+    }
+
+    /// A peer gets these whole lines.
+    fn deliver(&mut self, sock: Sock, lines: &[u8]) {
+        let (peer, lines) = (
+            &mut self.peers[sock.0 as usize],
+            String::from_utf8_lossy(lines),
+        );
+        match peer.role {
+            Role::NewClient => {
+                self.greeted += 1;
+                peer.unread = format!("a LOGIN user{}@example.org secret\r\n", self.greeted).into();
+                peer.role = Role::LoggingIn;
+            }
+            Role::LoggingIn => {
+                assert!(lines.contains("a OK"), "a login has failed: {lines}");
+                self.logging_in -= 1;
+                peer.role = Role::IdleClient;
+            }
+            Role::Backend => {
+                for tag in lines.lines().filter_map(|line| line.split(' ').next()) {
+                    peer.unread
+                        .extend(format!("{tag} OK [CAPABILITY IMAP4rev1] done\r\n").bytes());
+                }
+            }
+            Role::IdleClient | Role::Closed => {}
+        }
+        self.readable.push_back(sock);
+    }
+}
+
+impl Driver for MemoryDriver {
+    fn wait(&mut self, longest: Duration) -> io::Result<()> {
+        if let Some(began) = self.turn_began {
+            let turn = cpu_time()?.saturating_sub(began).as_nanos();
+            LONGEST_TURN.fetch_max(turn as u64, Ordering::Relaxed);
+        }
+        while let Some(listener) = self.listener
+            && self.to_come > 0
+            && self.logging_in < LOGINS_AT_ONCE
+        {
+            let fd = self.connected.try_clone()?.into();
+            self.events.push_back(Event::Accepted(listener, fd));
+            (self.to_come, self.logging_in) = (self.to_come - 1, self.logging_in + 1);
+        }
+        let is_idle = self.events.is_empty() && self.readable.is_empty();
+        let millis = if is_idle {
+            longest.as_micros().div_ceil(1000)
+        } else {
+            0
+        };
+        let limit = PollTimeout::try_from(millis).unwrap_or(PollTimeout::MAX);
+        if wait(&self.wake, PollFlags::POLLIN, limit) == Ok(true) {
+            self.events.push_back(Event::Woken);
+        }
+        self.turn_began = Some(cpu_time()?);
+        Ok(())
+    }
+
+    fn next(&mut self) -> Option<Event> {
+        if let Some(event) = self.events.pop_front() {
+            return Some(event);
+        }
+        while let Some(sock) = self.readable.pop_front() {
+            let peer = &mut self.peers[sock.0 as usize];
+            if peer.is_read && !peer.unread.is_empty() && peer.role != Role::Closed {
+                (peer.is_read, self.received) = (false, std::mem::take(&mut peer.unread));
+                return Some(Event::Received(peer.owner));
+            }
+        }
+        None
+    }
+
+    fn listen(&mut self, number: usize, _: OwnedFd) {
+        self.listener = Some(number);
+    }
+
+    fn unlisten(&mut self, number: usize) {
+        self.listener = None;
+        self.events.push_back(Event::Unlistened(number));
+    }
+
+    fn adopt(&mut self, _: OwnedFd, owner: u32) -> io::Result<Sock> {
+        Ok(self.add(owner, Role::NewClient, b""))
+    }
+
+    fn dial(&mut self, _: OwnedFd, _: SocketAddr, _: Mono, owner: u32) -> io::Result<Sock> {
+        self.events.push_back(Event::Connected(owner));
+        Ok(self.add(
+            owner,
+            Role::Backend,
+            b"* OK [CAPABILITY IMAP4rev1] ready\r\n",
+        ))
+    }
+
+    fn read(&mut self, sock: Sock) {
+        self.peer(sock).is_read = true;
+        if !self.peer(sock).unread.is_empty() {
+            self.readable.push_back(sock);
+        }
+    }
+
+    fn received(&mut self) -> &mut [u8] {
+        &mut self.received
+    }
+
+    fn pass(&mut self, to: Sock) {
+        let lines = std::mem::take(&mut self.received);
+        self.deliver(to, &lines);
+    }
+
+    fn send(&mut self, sock: Sock, bytes: Secret) {
+        if !bytes.is_empty() {
+            self.deliver(sock, &bytes);
+        }
+    }
+
+    fn close(&mut self, sock: Sock) {
+        self.peer(sock).role = Role::Closed;
+    }
+
+    fn fd(&self, _: Sock) -> BorrowedFd<'_> {
+        self.dummy.as_fd()
+    }
+
+    fn waiting(&self, _: Sock) -> usize {
+        0
+    }
+
+    fn buffered(&self, _: Sock) -> usize {
+        0
+    }
+
+    fn is_write_closed(&self, _: Sock) -> bool {
+        false
+    }
+
+    fn watch(&mut self, _: OwnedFd, _: u32) -> io::Result<Sock> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn unsent(&self, _: Sock) -> Secret {
+        Secret::default()
+    }
+
+    /// A peer in memory has no descriptor, so it never leaves.
+    fn detach(&mut self, _: Sock) -> Option<Detached> {
+        None
+    }
+
+    fn is_quiescent(&self) -> bool {
+        true
+    }
+
+    fn accept(&mut self, _: bool) {}
+    fn pause(&mut self) {}
+    fn resume(&mut self) {}
+    fn bound(&mut self, _: usize) {}
+    fn gather(&mut self, _: Duration) {}
+}

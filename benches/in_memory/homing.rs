@@ -1,0 +1,32 @@
+//! The program `homing`, with IMAP clients and backends in the memory of its mail thread. `benches/sessions.py` runs it.
+//!
+//! `SESSIONS` clients log in through the real dialogue, each as a user of its own, and then idle. Everything else has its
+//! real sockets: HTTP, the admin socket and the ring. Each line on standard input is answered with the CPU time of the
+//! mail thread's longest turn since the last line, in nanoseconds.
+
+mod driver;
+
+use std::alloc::System;
+use std::process::ExitCode;
+use std::sync::atomic::Ordering;
+
+use homing::net::wiping_allocator::Wiping;
+
+#[global_allocator]
+static ALLOCATOR: Wiping = Wiping(System);
+
+fn main() -> ExitCode {
+    homing::proxy::use_memory_driver(|wake| {
+        let sessions = std::env::var("SESSIONS").expect("SESSIONS is set");
+        let sessions = sessions.parse().expect("SESSIONS is a number");
+        Ok(Box::new(driver::MemoryDriver::new(wake, sessions)?))
+    });
+    std::thread::spawn(|| {
+        // Signals are for the thread that waits for them.
+        let _ = nix::sys::signal::SigSet::all().thread_block();
+        for _ in std::io::stdin().lines().map_while(Result::ok) {
+            println!("{}", driver::LONGEST_TURN.swap(0, Ordering::Relaxed));
+        }
+    });
+    homing::cli::main()
+}

@@ -1,0 +1,216 @@
+#!/usr/bin/env python3
+"""`make bench-sessions`: what 1,000,000 idle sessions cost, beside 100,000.
+
+    benches/sessions.py [--rounds 20] [--sessions 1000000]
+
+The program is Homing with clients and backends in memory (benches/in_memory). Operators' requests take the real way.
+A run with the usual sizes writes its section of benches/results.md; any other is only printed. Needs 2 GB of memory.
+"""
+
+import argparse
+import contextlib
+import http.client
+import json
+import pathlib
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+
+import figures
+import proxy_rig
+
+HEADING = "## A million sessions"
+BACKENDS = [f"{proxy_rig.NET}.3.{number}" for number in range(1, 101)]
+CONFIG = """
+director_mail_servers = "{backends}"
+cores = 1
+kick_service = "none"
+director_user_kick_delay = "0 s"
+mail_unlimited_networks = "127.0.0.0/8"
+
+[[listener]]
+type = "imap"
+address = "{address}:1143"
+
+[[listener]]
+type = "http"
+path = "{folder}/http"
+mode = "0600"
+"""
+# A new session has timers for its first ten seconds.
+SETTLE_SECONDS = 15
+IDLE_SECONDS = 3
+# Each round takes the median of this many requests.
+REQUESTS = 5
+FLUSHES = 6
+LIMIT_SECONDS = 600
+
+
+class Proxy:
+    """A running Homing whose sessions are in memory."""
+
+    def __init__(self, process: subprocess.Popen[str], folder: pathlib.Path, sessions: int) -> None:
+        self.process, self.folder, self.sessions = process, folder, sessions
+        self.kicked = 0
+        self.flushed = 0
+
+    def ask(self, path: str, body: dict[str, object] | None = None) -> bytes:
+        connection = http.client.HTTPConnection("homing")
+        connection.sock = socket.socket(socket.AF_UNIX)
+        with contextlib.closing(connection):
+            connection.sock.settimeout(LIMIT_SECONDS)
+            connection.sock.connect(str(self.folder / "http"))
+            method, text = ("GET", None) if body is None else ("POST", json.dumps(body))
+            connection.request(method, path, text, {"Content-Type": "application/json"})
+            response = connection.getresponse()
+            answer = response.read()
+        if response.status >= 300:
+            sys.exit(f"{path}: {response.status} {answer.decode()}")
+        return answer
+
+    def count(self) -> int:
+        """The IMAP sessions, as the metrics have them."""
+        name = 'homing_mail_sessions{protocol="imap"} '
+        lines = self.ask("/metrics").decode().splitlines()
+        return next(int(float(line.removeprefix(name))) for line in lines if line.startswith(name))
+
+    def wait(self, what: str, is_reached: Callable[[], bool], pause: float) -> None:
+        end = time.monotonic() + LIMIT_SECONDS
+        while not is_reached():
+            if time.monotonic() > end or self.process.poll() is not None:
+                sys.exit(f"{what} has failed:\n{(self.folder / 'log').read_text()[-2000:]}")
+            time.sleep(pause)
+
+    def longest_turn(self) -> float:
+        """Milliseconds of CPU time, since the last call."""
+        assert self.process.stdin and self.process.stdout
+        print(file=self.process.stdin, flush=True)
+        return int(self.process.stdout.readline()) / 1e6
+
+    def scrape(self) -> None:
+        self.ask("/metrics")
+
+    def first_page(self) -> None:
+        if len(json.loads(self.ask("/api/v1/sessions?limit=1"))["items"]) != 1:
+            sys.exit("the first page is empty")
+
+    def kick(self) -> None:
+        self.kicked += 1
+        self.ask(f"/api/v1/users/user{self.kicked}@example.org/kick", {})
+
+    def flush(self) -> float:
+        """Takes the next backend down and moves its users. Returns microseconds of CPU time for each session."""
+        backend = BACKENDS[self.flushed]
+        self.flushed += 1
+        before, began = self.count(), proxy_rig.cpu(self.process.pid)
+        self.ask(f"/api/v1/backends/{backend}/down", {})
+        self.ask(f"/api/v1/backends/{backend}/flush", {})
+        page = f"/api/v1/sessions?limit=1&backend={backend}"
+        self.wait("the flush", lambda: not json.loads(self.ask(page))["items"], 0.1)
+        return (proxy_rig.cpu(self.process.pid) - began) * 1e6 / (before - self.count())
+
+
+@contextlib.contextmanager
+def filled(program: pathlib.Path, sessions: int, number: int) -> Iterator[Proxy]:
+    with tempfile.TemporaryDirectory(prefix="bench-") as name:
+        folder = pathlib.Path(name)
+        config = CONFIG.format(backends=" ".join(BACKENDS), address=f"{proxy_rig.NET}.1.{number}", folder=folder)
+        (folder / "homing.toml").write_text(config)
+        command = [str(program), "run", "--config", str(folder / "homing.toml")]
+        with (folder / "log").open("w") as log, subprocess.Popen(
+                command, env={"SESSIONS": str(sessions)}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
+                text=True) as process:
+            try:
+                proxy = Proxy(process, folder, sessions)
+                proxy.wait("the start", (folder / "http").exists, 0.1)
+                proxy.wait("the logins", lambda: proxy.count() == sessions, 0.5)
+                yield proxy
+            finally:
+                process.kill()
+
+
+def timed(act: Callable[[Proxy], None], proxy: Proxy) -> float:
+    """The median time of a request at the client, in milliseconds."""
+    times = []
+    for _ in range(REQUESTS):
+        began = time.perf_counter()
+        act(proxy)
+        times.append((time.perf_counter() - began) * 1000)
+    return statistics.median(times)
+
+
+def idle(proxies: list[Proxy], rounds: int) -> list[str]:
+    found: list[list[float]] = [[] for _ in proxies]
+    for _ in range(rounds):
+        began, before = time.monotonic(), [proxy_rig.cpu(proxy.process.pid) for proxy in proxies]
+        time.sleep(IDLE_SECONDS)
+        for proxy, values, used in zip(proxies, found, before, strict=True):
+            values.append((proxy_rig.cpu(proxy.process.pid) - used) / (time.monotonic() - began) * 100)
+    cells = [figures.spread(values, "{:.2f} %") for values in found]
+    return ["idle, share of a core", *cells, "", "under 2 %", verdict(statistics.median(found[1]) < 2)]
+
+
+def request(title: str, act: Callable[[Proxy], None], proxies: list[Proxy], rounds: int) -> list[str]:
+    found: dict[Proxy, list[float]] = {proxy: [] for proxy in proxies}
+    for number in range(rounds):
+        for proxy in proxies[::-1] if number % 2 else proxies:
+            found[proxy].append(timed(act, proxy))
+    few, many = found.values()
+    ratios = figures.ratios(many, few)
+    is_reached = statistics.median(ratios) <= 2 or statistics.median(many) < 1
+    cells = [figures.spread(values, "{:.2f} ms") for values in (few, many)]
+    return [title, *cells, figures.spread(ratios), "ratio 2, or under 1 ms", verdict(is_reached)]
+
+
+def turns(title: str, proxies: list[Proxy]) -> list[str]:
+    longest = [proxy.longest_turn() for proxy in proxies]
+    return [f"longest turn {title}", *(f"{it:.1f} ms" for it in longest), "", "10 ms", verdict(max(longest) <= 10)]
+
+
+def verdict(is_reached: bool) -> str:
+    return "yes" if is_reached else "**no**"
+
+
+def measure(proxies: list[Proxy], rounds: int) -> str:
+    time.sleep(SETTLE_SECONDS)
+    rows = [turns("during the logins", proxies), idle(proxies, rounds)]
+    for title, act in ("scrape", Proxy.scrape), ("first page", Proxy.first_page), ("kick by name", Proxy.kick):
+        rows.append(request(title, act, proxies, rounds))
+    for proxy in proxies:
+        if (left := proxy.count()) != proxy.sessions - proxy.kicked:
+            sys.exit(f"{left} of {proxy.sessions} sessions are left after {proxy.kicked} kicks")
+    rows.append(turns("while idle, and under these requests", proxies))
+    few, many = zip(*([proxy.flush() for proxy in proxies] for _ in range(FLUSHES)), strict=True)
+    cells = [figures.spread(values, "{:.0f} µs") for values in (few, many)]
+    rows.append(["flush of one backend, CPU time for each session", *cells, figures.spread(figures.ratios(many, few)),
+                 "", ""])
+    rows.append(turns("during the flushes", proxies))
+    return figures.table(["", *(f"{proxy.sessions:,}" for proxy in proxies), "ratio", "target", "reached"], rows)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--rounds", type=int, default=20)
+    parser.add_argument("--sessions", type=int, default=1_000_000)
+    parser.add_argument("--program", type=pathlib.Path, default=proxy_rig.RELEASE / "examples/homing_in_memory")
+    options = parser.parse_args()
+    if options.rounds < 1 or options.sessions < 1000 * options.rounds:
+        parser.error("--rounds must be at least 1, and each round needs 1,000 --sessions")
+    with filled(options.program, options.sessions // 10, 1) as few, filled(options.program, options.sessions, 2) as many:
+        print(text := measure([few, many], options.rounds))
+    if all(getattr(options, name) == parser.get_default(name) for name in ("sessions", "program")):
+        proxy_rig.write(HEADING, [
+            (f"Written by `make bench-sessions`, {options.rounds} rounds in turns, and {FLUSHES} for the flush. Two whole "
+             f"processes run side by side, each with one mail thread and {len(BACKENDS)} backends. Each session has its "
+             "own user. Clients and backends are in memory, so the kernel's part is missing."),
+            ("Requests go by HTTP and are timed at the client. Idle time is that of the whole process. A turn is the CPU "
+             "time of the mail thread between two waits."),
+        ], text)
+
+
+if __name__ == "__main__":
+    main()
