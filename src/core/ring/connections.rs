@@ -120,7 +120,10 @@ impl Conns {
                     host: news.host,
                     time: Some(news.time.0),
                 };
-                let wanted = |conn: &Conn| !takes_many(conn) && news.is_for(conn);
+                // Before the peer's VERSION the line would have no time, which means a login of now. Such a peer
+                // learns of the user in a handshake, as if it had connected a moment later.
+                let wanted =
+                    |conn: &Conn| conn.peer_minor > 0 && !takes_many(conn) && news.is_for(conn);
                 self.write_to(wanted, &command, ring);
             }
         }

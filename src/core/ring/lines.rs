@@ -3,6 +3,7 @@
 use super::clocks::{host_by_our_clock, ours};
 use super::connection::Conn;
 use super::event::Level;
+use super::flood::IDLE_LINE;
 use super::users::UserBatch;
 use super::{ConnId, Event, Kick, Ring, Table};
 use crate::members::{Seen, TooManyMembers};
@@ -54,6 +55,11 @@ impl Ring {
         // These are followed together.
         let correction = conn.correction.common;
         match &line {
+            // An older Homing has written this before it read our VERSION. The entry may be of any age.
+            Ok(Line::Command(Command::User { time: None, .. })) if conn.homing > 0 => {
+                self.spent += IDLE_LINE;
+                return;
+            }
             Ok(Line::Command(Command::User { hash, host, time })) => {
                 let time = time.map(|time| ours(time, correction));
                 return self.user_read(id, (*hash, *host, time), ahead, table);

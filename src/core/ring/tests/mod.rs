@@ -22,6 +22,7 @@ mod reports;
 mod requests;
 mod rings;
 mod scripted;
+mod times;
 mod traps;
 mod vectors;
 

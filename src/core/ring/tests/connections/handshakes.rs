@@ -156,10 +156,40 @@ fn what_everybody_is_told_also_goes_to_those_that_have_said_nothing() {
     let (mut s, left, right) = between();
     let silent = s.accept(31);
     s.forget();
-    let user = s.user(5, 1, 0);
-    s.say(left, &user);
-    assert_eq!(s.sent(right), std::slice::from_ref(&user));
-    assert_eq!(s.sent(silent), ["USER\t5\t10.0.0.1"], "of no version yet");
+    let order = from("HOST-FLUSH", 33, 1, "10.0.0.1");
+    s.say(left, &order);
+    assert_eq!(s.sent(right), std::slice::from_ref(&order));
+    assert_eq!(s.sent(silent), [order], "of no version yet");
+}
+
+/// Before VERSION the line would have no time, and an old entry would count as a login of now.
+#[test]
+fn no_user_is_announced_to_a_peer_whose_version_is_not_known_yet() {
+    let (mut s, left, _) = between();
+    let newcomer = s.accept(33);
+    s.forget();
+    let old = s.user(5, 1, 20);
+    s.say(left, &old);
+    assert_eq!(s.sent(newcomer), [""; 0]);
+    s.say(newcomer, VERSION);
+    s.forget();
+    let old = s.user(6, 1, 20);
+    s.say(left, &old);
+    assert_eq!(s.sent(newcomer), [old]);
+}
+
+/// An older Homing that has served alone announces its saved users, also before it has read our VERSION.
+#[test]
+fn a_homing_that_names_no_time_does_not_undo_a_move_that_it_has_missed() {
+    let mut s = Scripted::started(&Setup::default());
+    s.pass(1);
+    let homing = |flag| format!("{VERSION}\thoming=3\t{flag}");
+    let (joining, me, moved) = (s.accept(31), s.me(31), s.user(5, 3, 20));
+    s.batch(joining, &[&homing("joining"), &me, "DONE", &moved]);
+    let (alone, me) = (s.reached(33), s.me(33));
+    let saved = "USER\t5\t10.0.0.1";
+    s.batch(alone, &[&homing("recalls"), &me, saved]);
+    assert_eq!(s.known(5), Some((backend(3), 20, false)));
 }
 
 #[test]
