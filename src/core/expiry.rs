@@ -46,6 +46,12 @@ impl Expiry {
         (self.expire / 60).clamp(1, MAX_UNANNOUNCED)
     }
 
+    /// Seconds of a refresh that a director may ignore if it has corrected the time: half of the near-expiry window, and
+    /// 10 at most.
+    pub(crate) fn tolerance(self) -> u64 {
+        (self.near / 2).min(10)
+    }
+
     /// `director_user_expire` in seconds.
     pub fn seconds(self) -> u64 {
         self.expire

@@ -4,15 +4,22 @@
 //! Nobody's clock is changed. Each director keeps its own time, and translates what it reads.
 
 use super::{ConnId, Event, Now, Ring};
+use crate::expiry::Expiry;
+use crate::users::Entry;
 use crate::{Mono, Wall};
 use homing_wire::ring::{Host, Load, Stamps};
 
 /// Clocks that differ by less count as the same, in seconds: a user's time is exact then, and comes back as it
 /// was told.
 const SAME: i64 = 10;
-/// Times of a clock that is behind are made later by so much less than it is behind. Otherwise a user could
-/// become younger each time that it is told round the ring, and would live for ever.
+/// The time of a flush or a removal, by a clock that is behind, is made later by so much less than the difference.
+/// Otherwise it could become later each time that it is told round the ring.
 const SLACK: i64 = 30;
+/// Two measurements of one clock may differ by this many seconds, since clocks show whole seconds.
+const ROUNDING: i64 = 2;
+/// A corrected clock is measured again after this long, also on a busy connection. A director's clock that is being put
+/// right changes by a second in that time.
+const MEASURE_AGAIN: u64 = 8 * Mono::SECOND;
 
 /// By how much a clock that showed `time` between `from` and `to` of ours is ahead, at least; 0: perhaps not at
 /// all. Negative: it is behind.
@@ -27,7 +34,7 @@ fn apart(time: u64, from: Wall, to: Wall) -> i64 {
     }
 }
 
-/// What is added to times of a clock that is so much ahead.
+/// What is added to the time of a flush or a removal, by a clock that is so much ahead.
 fn correction(ahead: i64) -> i64 {
     match ahead {
         SAME.. => -ahead,
@@ -39,7 +46,10 @@ fn correction(ahead: i64) -> i64 {
 /// What is added to the time of an order about a backend, and to that at which it was taken up or down. Of two such orders
 /// the later one counts, and both directors must find the same one later: so what one adds the other takes away. No slack
 /// is needed, since a line that changes nothing leaves the time as it was.
-fn state_correction(ahead: i64) -> i64 {
+///
+/// The times of users are corrected by the same. Any slack would add up from director to director, until a user with
+/// sessions has expired at one of them. [`without_gain`] keeps users from living for ever.
+fn whole_correction(ahead: i64) -> i64 {
     match ahead.abs() {
         SAME.. => -ahead,
         _ => 0,
@@ -49,18 +59,18 @@ fn state_correction(ahead: i64) -> i64 {
 /// What is added to times that a peer says.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Correction {
-    /// To those of users.
-    pub common: i64,
-    /// To those of orders about backends.
-    states: i64,
+    /// To those of flushes and removals.
+    pub cautious: i64,
+    /// To those of users, and of orders about backends.
+    pub whole: i64,
 }
 
 impl Correction {
     /// For a clock that is so much ahead.
     fn of(ahead: i64) -> Correction {
         Correction {
-            common: correction(ahead),
-            states: state_correction(ahead),
+            cautious: correction(ahead),
+            whole: whole_correction(ahead),
         }
     }
 }
@@ -73,14 +83,24 @@ pub(super) fn ours(time: u64, correction: i64) -> u64 {
     }
 }
 
+/// What counts of a user's time that was made later for a clock that is behind. A little later than the entry's is no
+/// refresh: it may be our own line, which has gained that round the ring and would go round for ever.
+pub(super) fn without_gain(time: Wall, entry: &Entry, expiry: Expiry) -> Wall {
+    let is_settled = !entry.is_weak() && !entry.is_remembered();
+    match is_settled && time.0 <= entry.stamp().0 + expiry.tolerance() {
+        true => time.min(entry.stamp()),
+        false => time,
+    }
+}
+
 /// A backend as a peer reports it, with the times by our clock.
 pub(super) fn host_by_our_clock<'a>(host: &Host<'a>, correction: Correction) -> Host<'a> {
     let stamps = host.stamps.map(|stamps| Stamps {
-        ordered: ours(stamps.ordered, correction.states),
-        emptied: ours(stamps.emptied, correction.common),
+        ordered: ours(stamps.ordered, correction.whole),
+        emptied: ours(stamps.emptied, correction.cautious),
     });
     Host {
-        changed: ours(host.changed, correction.states),
+        changed: ours(host.changed, correction.whole),
         stamps,
         ..host.clone()
     }
@@ -91,12 +111,20 @@ impl Ring {
     fn clock_seen(&mut self, id: ConnId, time: u64, since: Mono) {
         let Now { mono, wall } = self.now;
         let ago = mono.since(since).div_ceil(Mono::SECOND);
-        let ahead = apart(time, Wall(wall.0.saturating_sub(ago)), wall);
+        let from = Wall(wall.0.saturating_sub(ago));
         let Some(conn) = self.conns.get_mut(id) else {
             return;
         };
-        let (before, new) = (conn.correction, Correction::of(ahead));
+        let before = conn.correction;
+        let mut ahead = apart(time, from, wall);
+        // A slow answer proves only a part of the difference. What was measured before stays, if it explains the answer.
+        let still_fits = apart(ours(time, before.whole), from, wall).abs() <= ROUNDING;
+        if ago > ROUNDING.cast_unsigned() && still_fits && before.whole.abs() > ahead.abs() {
+            ahead = -before.whole;
+        }
+        let new = Correction::of(ahead);
         conn.correction = new;
+        conn.measure_at = (new != Correction::default()).then(|| mono.after(MEASURE_AGAIN));
         if let Some(director) = conn
             .director
             .filter(|_| before == Correction::default() && new != before)
@@ -117,6 +145,8 @@ impl Ring {
     pub(super) fn clock_of_pong(&mut self, id: ConnId, load: Option<Load>, since: Mono) {
         if let Some(load) = load {
             self.clock_seen(id, load.time, since);
+        } else if let Some(conn) = self.conns.get_mut(id) {
+            conn.measure_at = None;
         }
     }
 
@@ -143,14 +173,14 @@ mod tests {
         for (ahead, later) in [(30, 5), (30, -5), (-25, 20), (3600, 1), (12, -1)] {
             // Ours is ahead of theirs by so much, and theirs was ordered so much later than ours.
             let (mine, theirs) = ((100_000 + ahead) as u64, (100_000 + later) as u64);
-            let here = ours(theirs, Correction::of(-ahead).states) > mine;
-            let there = theirs > ours(mine, Correction::of(ahead).states);
+            let here = ours(theirs, Correction::of(-ahead).whole) > mine;
+            let there = theirs > ours(mine, Correction::of(ahead).whole);
             assert_eq!((here, there), (later > 0, later > 0), "{ahead} {later}");
         }
     }
 
     #[test]
-    fn there_and_back_nobody_becomes_younger() {
+    fn there_and_back_no_flush_becomes_later() {
         for ahead in -5000..5000 {
             // Both are mistaken by what a message takes.
             for late in 0..3 {

@@ -152,6 +152,8 @@ pub(super) struct Conn {
     pub synced: bool,
     /// Seconds that are added to times that the peer says, since its clock is another one.
     pub correction: Correction,
+    /// When a PING is due that measures the peer's clock again.
+    pub measure_at: Option<Mono>,
     /// It was sent CONNECT; what it sends is discarded.
     pub leaves_by: Option<Mono>,
     pub close_at: Option<Mono>,
@@ -213,6 +215,7 @@ impl Conn {
             verifying: false,
             synced: false,
             correction: Correction::default(),
+            measure_at: None,
             leaves_by: None,
             close_at: None,
             displaced_at: None,
@@ -409,7 +412,11 @@ impl Conn {
                 true => PING_SYNCED,
                 false => PING_NOT_SYNCED,
             };
-            return (self.last_input.after(silence), Due::Ping);
+            let silent = self.last_input.after(silence);
+            return (
+                self.measure_at.map_or(silent, |at| at.min(silent)),
+                Due::Ping,
+            );
         };
         let unheard = self.tally.queued() - self.queued_before;
         let idle = match self.homing > 0 && unheard < MUCH_UNHEARD {

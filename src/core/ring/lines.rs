@@ -53,7 +53,7 @@ impl Ring {
         };
         let line = parse(line, conn.context());
         // These are followed together.
-        let correction = conn.correction.common;
+        let correction = conn.correction.whole;
         match &line {
             // An older Homing has written this before it read our VERSION. The entry may be of any age.
             Ok(Line::Command(Command::User { time: None, .. })) if conn.homing > 0 => {
@@ -130,7 +130,7 @@ impl Ring {
             Command::Ask { hash, tag } => self.asked(*hash, tag, table),
             Command::Settings(settings) => self.settings_received(id, settings),
             Command::HostGone { ip, when } => {
-                self.host_gone_before(id, *ip, Wall(ours(*when, self.correction(id).common)));
+                self.host_gone_before(id, *ip, Wall(ours(*when, self.correction(id).cautious)));
             }
             Command::Ping(_) => self.ping_received(id),
             Command::Pong(load) => self.pong_received(id, *load),

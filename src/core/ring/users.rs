@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use super::announcements::News;
-use super::clocks::ours;
+use super::clocks::{ours, without_gain};
 use super::flood::{IDLE_LINE, IDLE_USER};
 use super::handshake::CLOCK_DIFFERENCE;
 use super::{ConnId, Event, Kick, Now, Output, Ring, Table};
@@ -51,6 +51,8 @@ struct Source {
     handed: bool,
     /// When it connected, by the earlier of both clocks, as far as they may differ.
     since: Wall,
+    /// Its clock is behind, and its times were made later.
+    is_behind: bool,
 }
 
 /// Users of lines that were read and not followed yet.
@@ -118,7 +120,7 @@ impl Ring {
             return false;
         };
         let (tag, slot) = (backend.tag, backend.slot);
-        let correction = self.correction(id).common;
+        let correction = self.correction(id).whole;
         for (hash, time) in users.iter() {
             let hash = UserHash(hash.get());
             let placed = Placed {
@@ -179,7 +181,7 @@ impl Ring {
     /// `U`.
     pub(super) fn hand_user<T: Table>(&mut self, id: ConnId, user: &HandUser, table: &mut T) {
         self.count_users(id, 1);
-        let time = ours(user.time.into(), self.correction(id).common);
+        let time = ours(user.time.into(), self.correction(id).whole);
         if let Some(placed) = self.place(user.hash, user.host, Some(Wall(time))) {
             let weak = user.weak;
             let mut source = self.source(id, table);
@@ -303,6 +305,7 @@ impl Ring {
         Source {
             conn: id,
             since: Wall(wall.0.saturating_sub(age)),
+            is_behind: self.correction(id).whole > 0,
             past: self.past_of(id, false),
             handed: false,
             director,
@@ -362,7 +365,7 @@ impl Ring {
         if !placed.weak && self.overrules(source.conn, (key, placed.slot), source.past, table) {
             return UpdateResult::of(Outcome::Unchanged);
         }
-        let heard = RemoteUpdate {
+        let mut heard = RemoteUpdate {
             key,
             backend: placed.slot,
             stamp: placed.stamp,
@@ -385,6 +388,13 @@ impl Ring {
         let room = source.room;
         let (now, snapshot) = (self.now.wall, &*self.snapshot);
         let hearing = table.with(shard_of(key.hash), |shard| {
+            if source.is_behind
+                && let Some(time) = heard.stamp
+                && let Some(entry) = shard.peek(key, now, snapshot)
+                && entry.backend() == heard.backend
+            {
+                heard.stamp = Some(without_gain(time.min(now), entry, snapshot.expiry));
+            }
             shard.hear(heard, now, snapshot, || room)
         });
         if hearing.created {
