@@ -3,6 +3,7 @@
 use super::clocks::{host_by_our_clock, ours};
 use super::connection::Conn;
 use super::event::Level;
+use super::flood::IDLE_LINE;
 use super::users::UserBatch;
 use super::{ConnId, Event, Kick, Ring, Table};
 use crate::members::{Seen, TooManyMembers};
@@ -52,8 +53,13 @@ impl Ring {
         };
         let line = parse(line, conn.context());
         // These are followed together.
-        let correction = conn.correction.common;
+        let correction = conn.correction.whole;
         match &line {
+            // An older Homing has written this before it read our VERSION. The entry may be of any age.
+            Ok(Line::Command(Command::User { time: None, .. })) if conn.homing > 0 => {
+                self.spent += IDLE_LINE;
+                return;
+            }
             Ok(Line::Command(Command::User { hash, host, time })) => {
                 let time = time.map(|time| ours(time, correction));
                 return self.user_read(id, (*hash, *host, time), ahead, table);
@@ -124,7 +130,7 @@ impl Ring {
             Command::Ask { hash, tag } => self.asked(*hash, tag, table),
             Command::Settings(settings) => self.settings_received(id, settings),
             Command::HostGone { ip, when } => {
-                self.host_gone_before(id, *ip, Wall(ours(*when, self.correction(id).common)));
+                self.host_gone_before(id, *ip, Wall(ours(*when, self.correction(id).cautious)));
             }
             Command::Ping(_) => self.ping_received(id),
             Command::Pong(load) => self.pong_received(id, *load),
