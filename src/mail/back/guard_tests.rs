@@ -58,3 +58,52 @@ fn compress_is_offered_only_where_unauthenticate_is_known_to_be_missing() {
         assert_eq!(welcome.extensions.lacks_unauthenticate, may_compress);
     }
 }
+
+#[test]
+fn passwords_that_a_backend_repeats_reach_no_log() {
+    let plain = "AG9rAHNlY3JldA==";
+    for (protocol, greeting, answer) in [
+        (
+            Protocol::Imap,
+            "* OK [CAPABILITY IMAP4rev1] ready.\r\n",
+            "L BAD Unknown command L LOGIN \"ok\" \"secret\"\r\n".to_owned(),
+        ),
+        (
+            Protocol::Imap,
+            "* OK [CAPABILITY IMAP4rev1] ready.\r\n",
+            "X99 OK L LOGIN ok secret\r\n".to_owned(),
+        ),
+        (
+            Protocol::Submission,
+            "220 ready\r\n250 AUTH PLAIN\r\n",
+            format!("500 unknown: AUTH PLAIN {plain}\r\n"),
+        ),
+        (
+            Protocol::Submission,
+            "220 ready\r\n250 AUTH PLAIN\r\n",
+            format!("500 unknown: AUTH PLAIN {}...\r\n", &plain[..12]),
+        ),
+    ] {
+        let mut back = back(protocol, "ok", StartTls::Never);
+        answer_all(&mut back, greeting);
+        let words = match outcome(&mut back, &answer) {
+            Outcome::Refused(_, words) => String::from_utf8(words).unwrap(),
+            Outcome::Failed { why, .. } => why,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(words, "an answer that repeats the password", "{answer}");
+    }
+    let mut imap = back(Protocol::Imap, "ok", StartTls::Never);
+    answer_all(&mut imap, "* OK [CAPABILITY IMAP4rev1] ready.\r\n");
+    let secretary = "L NO [AUTHENTICATIONFAILED] Ask the secretary.\r\n";
+    let Outcome::Refused(_, words) = outcome(&mut imap, secretary) else {
+        panic!("not refused");
+    };
+    assert_eq!(words, b"[AUTHENTICATIONFAILED] Ask the secretary.");
+}
+
+fn answer_all(back: &mut BackendLogin, lines: &str) {
+    for line in lines.split_inclusive('\n') {
+        answer(back, line);
+    }
+}

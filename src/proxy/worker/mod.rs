@@ -260,7 +260,7 @@ impl Worker {
         let io = &mut *self.thread.io;
         let (key, side) = match Token::from(owner) {
             Token::Client(key) => (key, Side::Client),
-            Token::Backend(key) => (key, Side::Backend),
+            Token::Backend(key, _) => (key, Side::Backend),
             Token::Auth(key) => return self.thread.checks.happened(key, event, io, now),
             Token::Balancer(key) => {
                 if let Some(known) = self.arrivals.readable(key, io) {
