@@ -194,7 +194,7 @@ struct Shared {
 /// # Errors
 /// The executor cannot be made.
 pub fn run(mut control: Control) -> Result<(), StartError> {
-    let origin = control.origin;
+    let mut origin = control.origin;
     if let Some(before) = &origin.before {
         control.driver.inherit_lease(before.lease());
     }
@@ -245,8 +245,8 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         health,
         handle: handles.health,
         own: handles.own,
-        keeper: RefCell::new(origin.keeper),
-        kept: origin.kept,
+        keeper: RefCell::new(origin.keeper.take()),
+        kept: std::mem::take(&mut origin.kept),
         stop: Cell::new(false),
         reloads: Cell::new(0),
         put_off: RefCell::default(),
@@ -255,20 +255,22 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         held: RefCell::default(),
         places: RefCell::default(),
     };
+    serve(shared, tasks, origin, control.reload)
+}
+
+/// Begins to accept, with all threads running, and looks after them until the end.
+fn serve(shared: Shared, tasks: Tasks, origin: Origin, reload: Reload) -> Result<(), StartError> {
     let (relays, leaving) = match origin.before {
         Some(before) => shared.take_over(before)?,
         None => (origin.left, None),
     };
     shared.look_for_predecessor();
-    shared.begin_listening(
-        shared.first_certificates(origin.made),
-        origin.handed,
-        &relays,
-    );
+    let made = shared.first_certificates(origin.made);
+    shared.begin_listening(made, origin.handed, &relays);
     shared.take_up(relays);
     let inputs = ControlInputs {
         source: origin.source,
-        reload: control.reload,
+        reload,
         succession: origin.succession,
     };
     tasks.run(look_after(shared, inputs, origin.master, leaving));
