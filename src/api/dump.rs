@@ -11,7 +11,6 @@
 //! removed = ["10.0.0.3"]
 //! ```
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
@@ -20,13 +19,36 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::documents::state;
+use super::operator::backends::{NewBackend, NewWeight};
 use homing_core::health::weights::is_step;
 use homing_core::ip_text::{ip_text, parse_lenient};
-use homing_wire::admin::read::Host;
-use homing_wire::admin::{Command, HealthRow, Weight};
+use homing_wire::admin::{Command, HealthRow, Host};
 
 /// The only format so far.
 const FORMAT: u32 = 1;
+
+/// Why backends and a file do not fit each other.
+#[derive(Debug, thiserror::Error)]
+pub enum DumpError {
+    /// TOML cannot hold this backend's tag.
+    #[error("{}: its tag is not UTF-8", ip_text(*.0))]
+    BinaryTag(IpAddr),
+    /// The TOML is malformed.
+    #[error(transparent)]
+    Toml(#[from] toml::de::Error),
+    /// The JSON is malformed.
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    /// A later version has written the file.
+    #[error("format {0} is not known, only {FORMAT}")]
+    UnknownFormat(u32),
+    /// A backend has this text for its address.
+    #[error("'{0}' is no address")]
+    BadAddress(String),
+    /// A backend is listed twice.
+    #[error("{0} is there twice")]
+    Duplicate(String),
+}
 
 /// What the file holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -77,10 +99,10 @@ impl Dump {
     ///
     /// # Errors
     /// A tag that is no text: TOML cannot hold it.
-    pub fn of(hosts: &[Host], removed: &[IpAddr]) -> Result<Dump, String> {
+    pub fn of(hosts: &[Host], removed: &[IpAddr]) -> Result<Dump, DumpError> {
         let backend = |host: &Host| {
-            let tag = String::from_utf8(host.tag.clone())
-                .map_err(|_| format!("{}: its tag is not UTF-8", ip_text(host.ip)))?;
+            let tag =
+                String::from_utf8(host.tag.clone()).map_err(|_| DumpError::BinaryTag(host.ip))?;
             Ok(Backend {
                 address: ip_text(host.ip),
                 vhosts: host.vhosts,
@@ -90,7 +112,10 @@ impl Dump {
         };
         Ok(Dump {
             format: FORMAT,
-            backends: hosts.iter().map(backend).collect::<Result<_, String>>()?,
+            backends: hosts
+                .iter()
+                .map(backend)
+                .collect::<Result<_, DumpError>>()?,
             removed: removed.iter().copied().map(ip_text).collect(),
         })
     }
@@ -120,57 +145,53 @@ impl Dump {
     ///
     /// # Errors
     /// What is wrong, and where.
-    pub fn parse(text: &str) -> Result<Dump, String> {
+    pub fn parse(text: &str) -> Result<Dump, DumpError> {
         // No TOML begins so.
         if text.trim_start().starts_with('{') {
             return Dump::parse_json(text.as_bytes());
         }
-        toml::from_str(text)
-            .map_err(|error| error.to_string())
-            .and_then(Dump::checked)
+        Dump::checked(toml::from_str(text)?)
     }
 
     /// Reads the same as JSON.
     ///
     /// # Errors
     /// As [`Dump::parse`].
-    pub fn parse_json(text: &[u8]) -> Result<Dump, String> {
-        serde_json::from_slice(text)
-            .map_err(|error| error.to_string())
-            .and_then(Dump::checked)
+    pub fn parse_json(text: &[u8]) -> Result<Dump, DumpError> {
+        Dump::checked(serde_json::from_slice(text)?)
     }
 
-    fn checked(dump: Dump) -> Result<Dump, String> {
+    fn checked(dump: Dump) -> Result<Dump, DumpError> {
         if dump.format != FORMAT {
-            let format = dump.format;
-            return Err(format!("format {format} is not known, only {FORMAT}"));
+            return Err(DumpError::UnknownFormat(dump.format));
         }
-        dump.wanted()?;
+        let mut seen = BTreeSet::new();
+        for (text, _) in dump.entries() {
+            let ip = parse_lenient(text).ok_or_else(|| DumpError::BadAddress(text.clone()))?;
+            if !seen.insert(ip) {
+                return Err(DumpError::Duplicate(text.clone()));
+            }
+        }
         Ok(dump)
     }
 
-    /// The backends and whether each should be there. Addresses are written as everywhere.
-    fn wanted(&self) -> Result<BTreeMap<IpAddr, Option<&Backend>>, String> {
-        let mut wanted = BTreeMap::new();
+    /// Each address, with its backend unless that is removed.
+    fn entries(&self) -> impl Iterator<Item = (&String, Option<&Backend>)> {
         let backends = self.backends.iter().map(|it| (&it.address, Some(it)));
-        for (text, backend) in backends.chain(self.removed.iter().map(|ip| (ip, None))) {
-            let ip = parse_lenient(text).ok_or_else(|| format!("'{text}' is no address"))?;
-            if wanted.insert(ip, backend).is_some() {
-                return Err(format!("{text} is there twice"));
-            }
-        }
-        Ok(wanted)
+        backends.chain(self.removed.iter().map(|ip| (ip, None)))
+    }
+
+    fn wanted(&self) -> BTreeMap<IpAddr, Option<&Backend>> {
+        let parsed = |(text, backend): (&String, _)| Some((parse_lenient(text)?, backend));
+        self.entries().filter_map(parsed).collect()
     }
 
     /// The steps that make a director's backends those of the file. None when they are already.
     ///
     /// Backends come before others go, so that no tag runs empty in between; one that should be down
     /// gets no user meanwhile.
-    ///
-    /// # Errors
-    /// As [`Dump::parse`], which has looked already.
-    pub fn steps(&self, now: &[Host], remove_others: bool) -> Result<Vec<Step>, String> {
-        let wanted = self.wanted()?;
+    pub fn steps(&self, now: &[Host], remove_others: bool) -> Vec<Step> {
+        let wanted = self.wanted();
         let mut steps = Vec::new();
         let mut last = Vec::new();
         for (&ip, &wanted) in &wanted {
@@ -187,16 +208,13 @@ impl Dump {
             last.extend(others.map(|host| Step::Remove(host.ip)));
         }
         steps.extend(last);
-        Ok(steps)
+        steps
     }
 
     /// How many backends the file does not name.
-    ///
-    /// # Errors
-    /// An address that is none, or is there twice.
-    pub fn others(&self, now: &[Host]) -> Result<usize, String> {
-        let wanted = self.wanted()?;
-        Ok(now.iter().filter(|it| !wanted.contains_key(&it.ip)).count())
+    pub fn others(&self, now: &[Host]) -> usize {
+        let wanted = self.wanted();
+        now.iter().filter(|it| !wanted.contains_key(&it.ip)).count()
     }
 }
 
@@ -302,18 +320,13 @@ impl Step {
     }
 
     /// What to say to the director; `None`: there is nothing that would help.
-    pub fn command(&self) -> Option<Command<'_>> {
+    pub fn command(&self) -> Option<Command> {
         Some(match self {
-            Step::Add { ip, tag, vhosts } => Command::HostSet(Weight {
-                ip: *ip,
-                tag: (!tag.is_empty()).then_some(Cow::Borrowed(tag.as_bytes())),
-                vhosts: Some(*vhosts),
-            }),
-            Step::Vhosts { ip, to, .. } => Command::HostUpdate(Weight {
-                ip: *ip,
-                tag: None,
-                vhosts: Some(*to),
-            }),
+            Step::Add { ip, tag, vhosts } => {
+                let (tag, vhosts) = (Some(tag.clone()), Some(*vhosts));
+                NewBackend { vhosts, tag }.command(*ip)
+            }
+            Step::Vhosts { ip, to, .. } => NewWeight { vhosts: *to }.command(*ip),
             Step::Up(ip) => Command::HostUp(*ip),
             Step::Down(ip) => Command::HostDown(*ip),
             Step::Remove(ip) => Command::HostRemove(*ip),
@@ -387,7 +400,7 @@ mod tests {
     fn what_is_printed_as_json_is_read_back() {
         let dump = Dump::of(&hosts(), &[]).expect("text");
         let json = serde_json::to_string_pretty(&dump).expect("JSON");
-        assert_eq!(Dump::parse(&json), Ok(dump));
+        assert_eq!(Dump::parse(&json).ok(), Some(dump));
     }
 
     #[test]
@@ -395,7 +408,7 @@ mod tests {
         let removed = ["10.0.0.9".parse().expect("an address")];
         let dump = Dump::of(&hosts(), &removed).expect("text");
         assert_eq!(dump.text(), TEXT);
-        assert_eq!(Dump::parse(TEXT), Ok(dump));
+        assert_eq!(Dump::parse(TEXT).ok(), Some(dump));
         let mut odd = hosts();
         odd[0].tag = vec![0xff];
         assert!(Dump::of(&odd, &[]).is_err());
@@ -409,20 +422,22 @@ mod tests {
             check: "imap".to_owned(),
             state: "up".to_owned(),
             since: 0,
-            failed: 0,
-            good: 1,
+            votes_failed: 0,
+            votes_good: 1,
             quorum: 1,
             decision: "rising".to_owned(),
             reason: String::new(),
-            by: "health".to_owned(),
+            set_by: "health".to_owned(),
             vhosts,
             weight,
-            error: String::new(),
-            took: None,
-            logins: None,
-            order: String::new(),
-            ordered_by: String::new(),
-            ordered_at: 0,
+            error: None,
+            took_us: None,
+            took_p99_us: None,
+            login_us: None,
+            login_p99_us: None,
+            order: None,
+            ordered_by: None,
+            ordered_at: None,
         };
         let health = [
             row("10.0.0.1", 20, 100),
@@ -452,7 +467,7 @@ mod tests {
             ("doveadm director add".to_owned(), "line 1"),
         ] {
             let error = Dump::parse(&text).unwrap_err();
-            assert!(error.contains(reason), "{error}");
+            assert!(error.to_string().contains(reason), "{error}");
         }
     }
 
@@ -465,7 +480,7 @@ mod tests {
             host("10.0.0.9", 100, "", false),
         ];
         let told = |remove_others| {
-            let steps = dump.steps(&now, remove_others).expect("steps");
+            let steps = dump.steps(&now, remove_others);
             steps.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         let kept = [
@@ -477,14 +492,14 @@ mod tests {
         ];
         assert_eq!(told(false), kept);
         assert_eq!(told(true), [&kept[..], &["remove 10.0.0.8"]].concat());
-        assert_eq!(dump.others(&now), Ok(1));
+        assert_eq!(dump.others(&now), 1);
     }
 
     #[test]
     fn another_tag_is_said_and_nothing_is_done_about_it() {
         let dump = Dump::parse(TEXT).expect("a dump");
         let now = [host("10.0.0.1", 5, "x", true), hosts().remove(1)];
-        let steps = dump.steps(&now, true).expect("steps");
+        let steps = dump.steps(&now, true);
         assert_eq!(steps.len(), 1);
         assert_eq!(steps[0].command(), None);
         assert!(steps[0].to_string().contains("has the tag 'x'"));
@@ -535,11 +550,11 @@ mod tests {
         fn the_steps_make_the_backends_those_of_the_dump(was in any_hosts(), now in any_hosts()) {
             let dump = Dump::of(&was, &[]).expect("text");
             let dump = Dump::parse(&dump.text()).expect("a dump");
-            let steps = dump.steps(&now, true).expect("steps");
+            let steps = dump.steps(&now, true);
             let after = carry_out(&steps, now.clone());
             prop_assert_eq!(&after, &was);
-            prop_assert_eq!(dump.steps(&after, true), Ok(Vec::new()));
-            let kept = carry_out(&dump.steps(&now, false).expect("steps"), now.clone());
+            prop_assert_eq!(dump.steps(&after, true), Vec::new());
+            let kept = carry_out(&dump.steps(&now, false), now.clone());
             prop_assert!(was.iter().all(|host| kept.contains(host)));
             prop_assert!(now.iter().all(|host| kept.iter().any(|it| it.ip == host.ip)));
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use homing_wire::admin::read::Host;
+use homing_wire::admin::Host;
 
 /// Whether a backend gets new users.
 pub fn takes_users(host: &Host) -> bool {

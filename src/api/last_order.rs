@@ -31,7 +31,7 @@ pub struct LastOrder {
     pub at: Wall,
 }
 
-/// See the module.
+/// The last command that has changed each backend, for a bounded number of backends.
 #[derive(Clone, Debug, Default)]
 pub struct LastOrders(BTreeMap<IpAddr, LastOrder>);
 

@@ -1,23 +1,23 @@
 //! The operator's requests and their replies, for the command line, HTTP and the admin socket (docs/protocol/admin.md).
 //!
-//! Pure, as `core` is. A command becomes [`Work`], and the daemon answers it with a [`Response`]. Only the admin socket
-//! turns these values into lines. The daemon has the sockets, the ring thread and the user table.
+//! Pure, as `core` is. The daemon answers each command with a [`Response`]. Only the admin socket turns these values
+//! into lines. The daemon has the sockets, the ring thread and the user table.
 //!
 //! | module | what it is about |
 //! |---|---|
 //! | [`session`] | one client: its lines in order, one command at a time |
 //! | [`requests`] | the typed requests, each with its reply and its route |
 //! | [`released`] | the admin lines that some of these requests had before |
-//! | [`work`] | from a command to what to do |
+//! | [`context`] | from a command to what the ring is asked |
 //! | [`response`] | what a director answers, as a value and as lines |
 //! | [`rows`] | the rows of lists |
-//! | [`session_count`] | sessions that an order is about to end |
+//! | [`session_count`] | sessions that a command is about to end |
 //! | [`last_order`] | who changed a backend last |
 //! | [`plan`] | what a change of backends would move |
 //! | [`dump`] | the backends as a file, and the steps back to it |
 //! | [`in_service`] | which tags have a backend for new users |
 //! | [`shares`] | whether the users of a tag are spread by weight |
-//! | [`operator`] | orders and questions from end to end, for the command line and for HTTP |
+//! | [`operator`] | commands and questions from end to end, for the command line and for HTTP |
 //! | [`documents`] | what is told about backends, users and directors in JSON |
 //! | [`http`] | routes, tokens, metrics and the page |
 //!
@@ -25,6 +25,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod context;
 pub mod documents;
 pub mod dump;
 pub mod http;
@@ -39,10 +40,9 @@ pub mod rows;
 pub mod session;
 pub mod session_count;
 pub mod shares;
-pub mod work;
 
+pub use context::Context;
 pub use response::Response;
 pub use rows::UserList;
 pub use session::{Fault, Session};
 pub use session_count::{SessionCount, Uncounted, Whose};
-pub use work::{Context, Work};

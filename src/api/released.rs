@@ -6,73 +6,75 @@
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::documents::Ban;
+use crate::documents::lossy;
 use crate::requests::{
     AddBan, ApiError, ApiRequest, ApiResult, Bans, Completed, EndBan, Join, Leave, ListBans,
 };
 use crate::response::Response;
-use homing_wire::admin::{BanCommand, Command, Network, Presence, Reply};
-
-impl From<BanCommand<'_>> for ApiRequest {
-    fn from(command: BanCommand<'_>) -> ApiRequest {
-        match command {
-            BanCommand::Add {
-                network,
-                seconds,
-                why,
-            } => ApiRequest::AddBan(AddBan {
-                network: Network(network),
-                seconds,
-                why: String::from_utf8_lossy(&why).into_owned(),
-            }),
-            BanCommand::End(network) => EndBan {
-                network: Network(network),
-            }
-            .into(),
-            BanCommand::List => ListBans::default().into(),
-        }
-    }
-}
-
-impl From<Presence> for ApiRequest {
-    fn from(presence: Presence) -> ApiRequest {
-        match presence {
-            Presence::Leave(gentle) => Leave { gentle }.into(),
-            Presence::Join => Join {}.into(),
-        }
-    }
-}
+use homing_wire::admin::{Command, Reply};
 
 impl ApiRequest {
-    /// The line that every request has.
-    pub fn generic_command(&self) -> Command<'static> {
-        Command::Request(json!(self).to_string().into_bytes().into())
+    /// The request of a released line, or of the generic one.
+    ///
+    /// # Errors
+    /// The request is unknown or malformed.
+    pub fn of_command(command: &Command) -> Result<ApiRequest, ApiError> {
+        Ok(match *command {
+            Command::BanList => ListBans::default().into(),
+            Command::Ban {
+                network,
+                seconds,
+                ref why,
+            } => {
+                let why = lossy(why);
+                AddBan {
+                    network,
+                    seconds,
+                    why,
+                }
+                .into()
+            }
+            Command::BanEnd(network) => EndBan { network }.into(),
+            Command::Leave(gentle) => Leave { gentle }.into(),
+            Command::Join => Join {}.into(),
+            Command::Request(ref json) => serde_json::from_slice(json)
+                .map_err(|error| ApiError::Invalid(error.to_string()))?,
+            _ => {
+                return Err(ApiError::Invalid(format!(
+                    "{} is no typed request",
+                    command.word()
+                )));
+            }
+        })
     }
 
-    /// The line that released daemons know, if there is one.
-    pub fn released_command(&self) -> Option<Command<'_>> {
-        Some(match self {
-            ApiRequest::ListBans(list) if *list == ListBans::default() => {
-                Command::Bans(BanCommand::List)
-            }
-            ApiRequest::AddBan(ban) => Command::Bans(BanCommand::Add {
-                network: ban.network.0,
+    /// The line that every request has.
+    pub fn generic_command(&self) -> Command {
+        Command::Request((&json!(self).to_string()).into())
+    }
+
+    /// The line that released daemons know, or else the generic one.
+    pub fn oldest_command(&self) -> Command {
+        match self {
+            ApiRequest::ListBans(list) if *list == ListBans::default() => Command::BanList,
+            ApiRequest::AddBan(ban) => Command::Ban {
+                network: ban.network,
                 seconds: ban.seconds,
-                why: ban.why.as_bytes().into(),
-            }),
-            ApiRequest::EndBan(ban) => Command::Bans(BanCommand::End(ban.network.0)),
-            ApiRequest::Leave(leave) => Command::Presence(Presence::Leave(leave.gentle)),
-            ApiRequest::Join(_) => Command::Presence(Presence::Join),
-            _ => return None,
-        })
+                why: (&ban.why).into(),
+            },
+            ApiRequest::EndBan(ban) => Command::BanEnd(ban.network),
+            ApiRequest::Leave(leave) => Command::Leave(leave.gentle),
+            ApiRequest::Join(_) => Command::Join,
+            _ => self.generic_command(),
+        }
     }
 }
 
 /// The response to a released line. The list of bans is the only one with rows.
-pub(crate) fn response(result: &ApiResult) -> Response {
+pub fn response(result: &ApiResult) -> Response {
     Response::Status(match result {
         Ok(reply) => match Bans::deserialize(reply) {
-            Ok(bans) => return Response::Bans(bans.items.into_iter().map(Ban::into_row).collect()),
+            Ok(bans) => return Response::Bans(bans.items),
             Err(_) => Reply::Ok,
         },
         Err(ApiError::NotFound(_)) => Reply::NotFound,
@@ -86,13 +88,10 @@ pub(crate) fn response(result: &ApiResult) -> Response {
 /// # Errors
 /// Those of the handler. A released line gives only their kind, and its own words.
 pub fn result(response: Response) -> ApiResult {
-    let text = || response.first_line();
+    let text = || response.text();
     match response {
         Response::Api(result) => result,
-        Response::Bans(rows) => Ok(json!(Bans {
-            items: rows.into_iter().map(Ban::of).collect(),
-            next: None,
-        })),
+        Response::Bans(items) => Ok(json!(Bans { items, next: None })),
         Response::Status(Reply::Ok) => Ok(json!(Completed::Done)),
         Response::Status(Reply::NotFound) => Err(ApiError::NotFound(text())),
         Response::Status(Reply::Trusted) => Err(ApiError::Refused(text())),
@@ -104,7 +103,7 @@ pub fn result(response: Response) -> ApiResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use homing_wire::admin::{BanRow, network, parse};
+    use homing_wire::admin::{BanRow, parse};
 
     #[test]
     fn a_released_line_and_its_request_mean_the_same() {
@@ -117,21 +116,35 @@ mod tests {
             "HOMING-JOIN",
         ] {
             let command = parse(line.as_bytes()).expect("a released line");
-            let request: ApiRequest = match command.clone() {
-                Command::Bans(command) => command.into(),
-                Command::Presence(presence) => presence.into(),
-                other => panic!("{other:?}"),
+            let request = ApiRequest::of_command(&command).expect("a typed request");
+            assert_eq!(request.oldest_command(), command);
+            let generic = parse(&request.generic_command().line()).expect("the generic line");
+            assert_eq!(ApiRequest::of_command(&generic), Ok(request));
+        }
+    }
+
+    #[test]
+    fn an_unknown_or_malformed_request_is_rejected_with_a_reason() {
+        for (json, reason) in [
+            (r#"{"Dance":{}}"#, "unknown variant `Dance`"),
+            (r#"{"Join":{"now":true}}"#, "unknown field `now`"),
+            (r#"{"EndBan":{"network":"x"}}"#, "a network is needed"),
+            ("{", "EOF"),
+        ] {
+            let request = ApiRequest::of_command(&Command::Request(json.into()));
+            let Err(ApiError::Invalid(detail)) = request else {
+                panic!("{json}: {request:?}");
             };
-            assert_eq!(request.released_command(), Some(command));
+            assert!(detail.contains(reason), "{detail}");
         }
     }
 
     #[test]
     fn a_released_response_survives_the_typed_reply() {
         let row = BanRow {
-            network: network("192.0.2.0/24").expect("a network"),
+            network: "192.0.2.0/24".parse().expect("a network"),
             since: 5,
-            left: 60,
+            seconds_left: 60,
             why: "guesses".to_owned(),
             by: "ann".to_owned(),
         };

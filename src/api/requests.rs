@@ -8,9 +8,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::documents::Ban;
 use crate::http::routes::{CURSOR, LIMIT, Method, Route};
-use homing_wire::admin::Network;
+use homing_wire::admin::{BanRow, Network};
 
 /// A request, and the type of its reply.
 pub trait TypedRequest: JsonSchema + Into<ApiRequest> {
@@ -67,8 +66,9 @@ macro_rules! requests {
             }
         }
 
-        pub(crate) static REQUEST_ROUTES: &[Route] = &[$(
-            Route::of_request::<$name>(stringify!($name), Method::$method, $path, $about)$(.with_query(&$query))?,
+        /// The route of each request.
+        pub static REQUEST_ROUTES: &[Route] = &[$(
+            Route::of_request::<$name>(stringify!($name), Method::$method, $path, $about)$(.query(&$query))?,
         )*];
     };
 }
@@ -101,7 +101,7 @@ pub struct ListBans {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Bans {
     /// In the order of networks.
-    pub items: Vec<Ban>,
+    pub items: Vec<BanRow>,
     /// Where the next part begins, as `cursor`; null: this is the last one.
     #[schemars(with = "Option<String>")]
     pub next: Option<Network>,

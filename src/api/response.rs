@@ -1,15 +1,15 @@
 //! What a director answers to a command, as a value. Only the admin socket turns it into lines, and back.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use crate::requests::ApiResult;
 use homing_core::backends::BackendError;
 use homing_core::ring::{Answer, OrderError, RequestError};
-use homing_wire::admin::histograms::{HistogramRow, histogram};
-use homing_wire::admin::read::{self, Host, Peer, Unexpected};
+use homing_wire::admin::histograms::HistogramRow;
 use homing_wire::admin::{
-    self, Astray, BanCommand, BanRow, Command, DrainRow, Fact, FailureRow, HealthRow, LoginsRow,
-    LookupRow, MailSessionRow, Reply, TrustRow, UserRow,
+    Astray, BanRow, Command, DrainRow, END_OF_LIST, Fact, FailureRow, HealthRow, Host, LoginsRow,
+    LookupRow, MailSessionRow, Peer, RemovedHost, Reply, TrustRow, Unexpected, UserRow, read_ok,
+    write_ok,
 };
 
 /// Most rows of a list: more users than fit into the memory of a director.
@@ -38,9 +38,9 @@ pub trait Row: Sized + Send {
     fn list_of(response: Response) -> Result<Vec<Self>, Unexpected>;
 }
 
-/// Declares the lists: the variant, its row, the commands that have it, and the codec of a row.
+/// Declares the lists: the variant, its row, and the command that it answers.
 macro_rules! responses {
-    ($($variant:ident($row:ty): $commands:pat, $read:expr, $write:expr;)*) => {
+    ($($variant:ident($row:ty): $commands:pat,)*) => {
         /// The whole answer to one command.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Response {
@@ -48,6 +48,8 @@ macro_rules! responses {
             Status(Reply),
             /// A failure for which the protocol has no reply. Tools print the text.
             Text(String),
+            /// The caller has stopped waiting, and the command goes on. No director sends this.
+            UnderWay,
             /// Where a user is, and what only Homing adds.
             Lookup(LookupRow, Vec<Fact>),
             /// A number of sessions.
@@ -76,12 +78,15 @@ macro_rules! responses {
                 match self {
                     Response::Status(reply) => reply.write(out),
                     Response::Text(text) => write_line(text, out),
-                    Response::Lookup(row, facts) => row.write_with(facts, out),
-                    Response::Count(count) => admin::write_count(*count, out),
-                    Response::Astray(astray) => admin::write_astray(astray, out),
-                    Response::Unconfirmed(directors) => admin::write_unconfirmed(directors, out),
+                    Response::UnderWay => write_line("under way", out),
+                    Response::Lookup(row, facts) => row.write(facts, out),
+                    Response::Count(count) => write_ok(&[count.to_string()], out),
+                    Response::Astray(Astray { count, why }) => {
+                        write_ok(&[count.map(|it| it.to_string()).unwrap_or_default(), why.clone()], out);
+                    }
+                    Response::Unconfirmed(directors) => write_ok(directors, out),
                     Response::Api(result) => write_line(&serde_json::json!(result).to_string(), out),
-                    $(Response::$variant(rows) => write_list(rows, $write, out),)*
+                    $(Response::$variant(rows) => write_list(rows, <$row>::write, out),)*
                 }
             }
 
@@ -90,11 +95,11 @@ macro_rules! responses {
             /// # Errors
             /// Those of `next_line`, or the list is malformed.
             pub fn read<E>(
-                command: &Command<'_>,
+                command: &Command,
                 mut next_line: impl FnMut() -> Result<Vec<u8>, E>,
             ) -> Result<Response, ReadError<E>> {
                 match command {
-                    $($commands => read_list(command, $read, next_line).map(Response::$variant),)*
+                    $($commands => read_list(command, <$row>::read, next_line).map(Response::$variant),)*
                     _ => Ok(read_line(command, &next_line().map_err(ReadError::Connection)?)),
                 }
             }
@@ -103,23 +108,26 @@ macro_rules! responses {
 }
 
 responses! {
-    Hosts(Host): Command::HostList, read::host, Host::write;
-    RemovedHosts(IpAddr): Command::HostListRemoved, read::removed_host, |ip, out| admin::write_removed_host(*ip, out);
-    Directors(Peer): Command::DirectorList | Command::DirectorListTls, read::peer, Peer::write;
-    Users(UserRow): Command::UserList(_), read::user, UserRow::write;
-    Drains(DrainRow): Command::DrainList, read::drain, DrainRow::write;
-    Health(HealthRow): Command::HealthList, read::health, HealthRow::write;
-    MailSessions(MailSessionRow): Command::MailSessions { .. }, read::mail_session, MailSessionRow::write;
-    Trust(TrustRow): Command::MailTrust, TrustRow::read, TrustRow::write;
-    Bans(BanRow): Command::Bans(BanCommand::List), BanRow::read, BanRow::write;
-    Logins(LoginsRow): Command::Logins, LoginsRow::read, LoginsRow::write;
-    Failures(FailureRow): Command::Failures(_), FailureRow::read, FailureRow::write;
-    Histograms(HistogramRow): Command::Histograms(_), histogram, HistogramRow::write;
+    Hosts(Host): Command::HostList,
+    RemovedHosts(RemovedHost): Command::HostListRemoved,
+    Directors(Peer): Command::DirectorList { .. },
+    Users(UserRow): Command::UserList(_),
+    Drains(DrainRow): Command::DrainList,
+    Health(HealthRow): Command::HealthList,
+    MailSessions(MailSessionRow): Command::MailSessions { .. },
+    Trust(TrustRow): Command::MailTrust,
+    Bans(BanRow): Command::BanList,
+    Logins(LoginsRow): Command::Logins,
+    Failures(FailureRow): Command::Failures(_),
+    Histograms(HistogramRow): Command::Histograms(_),
 }
 
 impl Response {
+    /// The command was carried out.
+    pub const OK: Response = Response::Status(Reply::Ok);
+
     /// Its first line, for a message.
-    pub fn first_line(&self) -> String {
+    pub fn text(&self) -> String {
         let mut lines = Vec::new();
         self.write(&mut lines);
         let first = lines.split(|byte| *byte == b'\n').next();
@@ -128,7 +136,7 @@ impl Response {
 
     /// The error for a caller that has expected `what` instead.
     pub fn unexpected(&self, what: &'static str) -> Unexpected {
-        Unexpected::new(what, self.first_line().as_bytes())
+        Unexpected::new(what, self.text().as_bytes())
     }
 }
 
@@ -140,11 +148,11 @@ fn write_line(text: &str, out: &mut Vec<u8>) {
 
 fn write_list<T>(rows: &[T], write: fn(&T, &mut Vec<u8>), out: &mut Vec<u8>) {
     rows.iter().for_each(|row| write(row, out));
-    admin::write_end_of_list(out);
+    out.push(END_OF_LIST);
 }
 
 fn read_list<T, E>(
-    command: &Command<'_>,
+    command: &Command,
     read: fn(&[u8]) -> Result<T, Unexpected>,
     mut next_line: impl FnMut() -> Result<Vec<u8>, E>,
 ) -> Result<Vec<T>, ReadError<E>> {
@@ -159,19 +167,26 @@ fn read_list<T, E>(
     Err(ReadError::Endless(command.word()))
 }
 
-fn read_line(command: &Command<'_>, line: &[u8]) -> Response {
-    let typed = match command {
-        Command::UserLookup { .. } => read::lookup(line)
-            .ok()
-            .map(|row| Response::Lookup(row, read::facts(line))),
-        Command::Sessions(_) | Command::SessionsLeft => read::count(line).map(Response::Count),
-        Command::SessionsAstray => read::astray(line).map(Response::Astray),
-        Command::Confirmations => read::unconfirmed(line).map(Response::Unconfirmed),
-        Command::Request(_) => serde_json::from_slice(line).ok().map(Response::Api),
+fn read_line(command: &Command, line: &[u8]) -> Response {
+    let typed = match (command, read_ok(line).as_deref()) {
+        (Command::UserLookup { .. }, _) => {
+            LookupRow::read(line).map(|(row, facts)| Response::Lookup(row, facts))
+        }
+        (Command::SessionsLeft { astray: true }, Some([count, why, ..])) => {
+            let (count, why) = (count.parse().ok(), why.clone());
+            Some(Response::Astray(Astray { count, why }))
+        }
+        (Command::Sessions(_) | Command::SessionsLeft { .. }, Some([count])) => {
+            count.parse().ok().map(Response::Count)
+        }
+        (Command::Confirmations, Some(directors)) => {
+            Some(Response::Unconfirmed(directors.to_vec()))
+        }
+        (Command::Request(_), _) => serde_json::from_slice(line).ok().map(Response::Api),
         _ => None,
     };
     typed
-        .or_else(|| read::reply(line).map(Response::Status))
+        .or_else(|| Reply::read(line).map(Response::Status))
         .unwrap_or_else(|| Response::Text(String::from_utf8_lossy(line).into_owned()))
 }
 

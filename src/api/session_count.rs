@@ -1,10 +1,11 @@
-//! Sessions that an order is about to end, and which of them are still there afterwards
+//! Sessions that a command is about to end, and which of them are still there afterwards
 //! (docs/protocol/admin.md, sessions).
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
+use crate::Context;
 use homing_core::UserHash;
 use homing_wire::admin::{self, Astray};
 
@@ -56,10 +57,10 @@ impl Whose {
     }
 
     /// From the words of a client.
-    pub fn of(whose: admin::Whose<'_>, hash: impl FnOnce(&admin::User<'_>) -> UserHash) -> Whose {
+    pub fn of(whose: admin::Whose, context: &Context) -> Whose {
         match whose {
-            admin::Whose::User { user, except } => Whose::User(hash(&user), except),
-            admin::Whose::Name(name) => Whose::Name(name.into_owned()),
+            admin::Whose::User { user, except } => Whose::User(context.hash(&user), except),
+            admin::Whose::Name(name) => Whose::Name(name.to_vec()),
             admin::Whose::Backend(backend) => Whose::Backend(backend),
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::in_service::takes_users;
-use homing_wire::admin::read::Host;
+use homing_wire::admin::Host;
 
 /// The backends of each tag that take new users.
 pub struct Shares<'a>(BTreeMap<&'a [u8], InService>);

@@ -17,7 +17,7 @@ use homing_user_table::UserTable;
 /// How long the ring thread may take to answer: it works for milliseconds at a time.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// Gathers what the ring, the health checks and the mail proxy know about logins.
 pub struct LoginStatus {
     user_table: Arc<UserTable>,
     health: Arc<HealthHandle>,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`admin_io`] | the thread of the admin listeners |
 //! | [`http_io`] | the thread of the HTTP listeners |
+//! | `lazy_thread` | how either thread starts with its first listener |
 //! | [`peer`] | the client of either, for the log |
 //! | [`login_status`] | whether everybody can log in |
 //! | [`auth_users`] | the users that Dovecot's auth lists |
@@ -11,5 +12,6 @@
 pub mod admin_io;
 pub mod auth_users;
 pub mod http_io;
+mod lazy_thread;
 pub mod login_status;
 pub mod peer;

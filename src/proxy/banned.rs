@@ -11,7 +11,7 @@ use ipnet::IpNet;
 use homing_core::Mono;
 use homing_net::clock;
 use homing_settings::SharedConfig;
-use homing_wire::admin::{BanRow, Reply};
+use homing_wire::admin::{BanRow, Network, Reply};
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -92,9 +92,9 @@ impl Banned {
     pub fn rows(&self) -> Vec<BanRow> {
         let now = now();
         let row = |(network, ban): (IpNet, &Ban)| BanRow {
-            network,
+            network: Network(network),
             since: ban.since,
-            left: (ban.until - now).as_secs() + 1,
+            seconds_left: (ban.until - now).as_secs() + 1,
             why: ban.why.clone(),
             by: ban.by.clone(),
         };

@@ -98,6 +98,33 @@ fn a_wrong_token_is_refused_and_the_right_one_shows_the_tier() {
     no_complaints(&browser);
 }
 
+/// Holds back the answers with samples, which every drawing waits for.
+const HOLD: &str = "
+    const real = fetch;
+    window.held = [];
+    window.fetch = async (path, options) => {
+        const answer = await real(path, options);
+        if (path.includes('/live')) await new Promise((release) => held.push(release));
+        return answer;
+    };";
+
+#[test]
+fn a_late_answer_does_not_hide_that_a_token_is_needed() {
+    let stage = Stage::start();
+    let browser = open(&stage, READ);
+    browser.wait_text("#state", "serving alone");
+    browser.script(HOLD);
+    wait_until("an answer is held", PATIENCE, || {
+        browser.script("return held.length > 0") == true
+    });
+    browser.click("#leave");
+    browser.script("held.forEach((release) => release())");
+    wait_until("the answer has come", PATIENCE, || {
+        browser.script("return drawing") == false
+    });
+    assert_eq!(browser.text("#state"), "token needed");
+}
+
 /// An order that has an answer of one line.
 fn order(stage: &Stage, command: &str) {
     let mut socket = UnixStream::connect(stage.director.admin_socket()).expect("its socket");

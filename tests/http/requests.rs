@@ -124,11 +124,18 @@ fn a_wrong_request_is_a_problem_with_a_cause() {
         ("PUT", ban, &long, 422, "too long"),
         ("DELETE", "/api/v1/bans/ann", "", 400, "a network is needed"),
         ("GET", "/api/v1/bans?limit=0", "", 400, "1 to 1000"),
-        ("POST", "/api/v1/users/ann%00x/kick", "", 400, "NUL"),
     ] {
         let answer = stage.admin(method, path, body).expect(status);
         let detail = answer.problem("client");
         assert!(detail.contains(cause), "{method} {path}: {detail}");
     }
     assert_eq!(stage.get("/api/v1/bans")["items"], json!([]));
+}
+
+#[test]
+fn a_name_ends_at_a_nul_as_on_the_admin_socket() {
+    let stage = Stage::start();
+    let kick = stage.admin("POST", "/api/v1/users/ann%00x/kick?count=false", "");
+    kick.expect(200);
+    stage.director.wait_log(": USER-KICK ann\n");
 }

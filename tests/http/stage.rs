@@ -43,7 +43,10 @@ impl Stage {
         Stage::at(|site| {
             let nobody = User::from_name("nobody").expect("users").expect("him");
             let open = fs::Permissions::from_mode(0o777);
-            fs::set_permissions(site.path(), open).expect("its mode");
+            // The daemon reaches the auth stub as `nobody`.
+            for path in [site.path(), &site.path().join("auth")] {
+                fs::set_permissions(path, open.clone()).expect("its mode");
+            }
             let tokens = site.path().join("tokens");
             chown(tokens, Some(nobody.uid.as_raw()), None).expect("the tests run as root");
             let own = site.address(1);

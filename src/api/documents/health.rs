@@ -5,90 +5,7 @@ use std::net::IpAddr;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use homing_core::ip_text::ip_text;
 use homing_wire::admin::HealthRow;
-
-/// A check of a backend, as the asked director sees it, and what was decided about the backend.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
-pub struct Health {
-    /// The backend.
-    pub address: String,
-    /// Its tag, empty for none.
-    pub tag: String,
-    /// Name of the check; empty for a backend that health has taken down and that no check concerns any more.
-    pub check: String,
-    /// What the check says here: `up`, `down`, or `unknown`.
-    pub state: String,
-    /// Since when.
-    pub since: u64,
-    /// Directors that say that the backend has failed, by all of their checks.
-    pub votes_failed: u32,
-    /// Directors that say that it is good.
-    pub votes_good: u32,
-    /// Directors that must agree.
-    pub quorum: u32,
-    /// `in-service`, `kept`, `floor`, `falling`, `down`, `rising`, `held` or `down-by-hand`.
-    pub decision: String,
-    /// The same in words.
-    pub reason: String,
-    /// Who decides about the backend's state: `auto`, `health` or `hand`.
-    pub set_by: String,
-    /// Its weight now.
-    pub vhosts: u32,
-    /// The weight that an operator has given it.
-    pub weight: u32,
-    /// Why the last probe failed.
-    pub error: Option<String>,
-    /// How long the last probe took, in microseconds; null: there was none, or an older director was asked.
-    pub took_us: Option<u64>,
-    /// 99 of a hundred took at most so long.
-    pub took_p99_us: Option<u64>,
-    /// How long the last login at the backend took through Homing's own proxy; null: there was none.
-    pub login_us: Option<u64>,
-    /// 99 of a hundred took at most so long.
-    pub login_p99_us: Option<u64>,
-    /// The last change of the backend by an operator, as a line of the admin protocol; null: none since the asked
-    /// director's start.
-    pub order: Option<String>,
-    /// Who gave that order.
-    pub ordered_by: Option<String>,
-    /// When.
-    pub ordered_at: Option<u64>,
-}
-
-impl Health {
-    /// From a row of HOMING-HEALTH.
-    pub fn of(row: &HealthRow) -> Health {
-        let has_order = !row.order.is_empty();
-        Health {
-            address: ip_text(row.ip),
-            tag: row.tag.clone(),
-            check: row.check.clone(),
-            state: row.state.clone(),
-            since: row.since,
-            votes_failed: row.failed,
-            votes_good: row.good,
-            quorum: row.quorum,
-            decision: row.decision.clone(),
-            reason: row.reason.clone(),
-            set_by: row.by.clone(),
-            vhosts: row.vhosts,
-            weight: row.weight,
-            error: error(row).map(str::to_owned),
-            took_us: row.took.map(|it| it[0]),
-            took_p99_us: row.took.map(|it| it[1]),
-            login_us: row.logins.map(|it| it[0]),
-            login_p99_us: row.logins.map(|it| it[1]),
-            order: has_order.then(|| row.order.clone()),
-            ordered_by: has_order.then(|| row.ordered_by.clone()),
-            ordered_at: has_order.then_some(row.ordered_at),
-        }
-    }
-}
-
-fn error(row: &HealthRow) -> Option<&str> {
-    Some(row.error.as_str()).filter(|error| !error.is_empty())
-}
 
 /// What all checks say of a backend together.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -97,7 +14,7 @@ pub struct BackendHealth {
     pub state: &'static str,
     /// Checks that do not say `up`, each with its last error.
     pub failing: Vec<String>,
-    /// As in [`Health`].
+    /// As in [`HealthRow`].
     pub decision: String,
     /// The same in words.
     pub reason: String,
@@ -121,14 +38,14 @@ impl BackendHealth {
             failing: Vec::new(),
             decision: first.decision.clone(),
             reason: first.reason.clone(),
-            set_by: first.by.clone(),
+            set_by: first.set_by.clone(),
             weight: first.weight,
             took_us: None,
             took_p99_us: None,
         };
         for row in own {
-            if let Some([last, p99]) = row.took.filter(|it| Some(it[0]) > health.took_us) {
-                (health.took_us, health.took_p99_us) = (Some(last), Some(p99));
+            if row.took_us > health.took_us {
+                (health.took_us, health.took_p99_us) = (row.took_us, row.took_p99_us);
             }
             health.state = match (health.state, row.state.as_str()) {
                 ("down", _) | (_, "down") => "down",
@@ -136,7 +53,10 @@ impl BackendHealth {
                 _ => "unknown",
             };
             if row.state != "up" && !row.check.is_empty() {
-                let why = error(row).map_or_else(String::new, |error| format!(": {error}"));
+                let why = row
+                    .error
+                    .as_ref()
+                    .map_or_else(String::new, |error| format!(": {error}"));
                 health.failing.push(format!("{}{why}", row.check));
             }
         }
@@ -155,20 +75,22 @@ mod tests {
             check: check.to_owned(),
             state: state.to_owned(),
             since: 1,
-            failed: 2,
-            good: 1,
+            votes_failed: 2,
+            votes_good: 1,
             quorum: 2,
             decision: "down".to_owned(),
             reason: "down by health".to_owned(),
-            by: "health".to_owned(),
+            set_by: "health".to_owned(),
             vhosts: 100,
             weight: 100,
-            error: error.to_owned(),
-            took: Some([u64::from(last), 9]),
-            logins: None,
-            order: String::new(),
-            ordered_by: String::new(),
-            ordered_at: 0,
+            error: Some(error.to_owned()).filter(|it| !it.is_empty()),
+            took_us: Some(last.into()),
+            took_p99_us: Some(9),
+            login_us: None,
+            login_p99_us: None,
+            order: None,
+            ordered_by: None,
+            ordered_at: None,
         }
     }
 
@@ -193,6 +115,5 @@ mod tests {
         let good = of(3).expect("checks");
         assert_eq!((good.state, good.failing.len()), ("up", 0));
         assert_eq!(of(4), None);
-        assert_eq!(Health::of(&rows[0]).error, None);
     }
 }

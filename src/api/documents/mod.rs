@@ -6,19 +6,14 @@ use std::net::IpAddr;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::plan::{self, Rings};
+use super::plan::Rings;
 use super::shares::Shares;
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::read::{Host, Peer};
-use homing_wire::admin::{DrainRow, Fact, LookupRow, UserRow};
+use homing_wire::admin::{DrainRow, Fact, FailureRow, Host, LookupRow, MailSessionRow, UserRow};
 
 mod health;
-mod logins;
-mod mail;
 
-pub use health::{BackendHealth, Health};
-pub use logins::FailedLogin;
-pub use mail::{Ban, MailSession};
+pub use health::BackendHealth;
 
 /// `up` or `down`.
 pub fn state(down: bool) -> &'static str {
@@ -29,7 +24,8 @@ fn stamp(seconds: u64) -> Option<u64> {
     (seconds > 0).then_some(seconds)
 }
 
-fn lossy(bytes: &[u8]) -> String {
+/// Bytes that are meant to be text, such as a tag.
+pub fn lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
@@ -156,59 +152,22 @@ impl Mapped {
     }
 }
 
-/// A connection of the ring, or a director without one.
+/// A session of a mail client at Homing itself.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
-pub struct Director {
-    /// Its address; null: it has not said who it is.
-    pub address: Option<String>,
-    /// Its port.
-    pub port: Option<u16>,
-    /// `self`, `left`, `right`, `in`, `out`, `removed`, or empty: no connection.
-    #[serde(rename = "type")]
-    pub kind: String,
-    /// The later of its last failures.
-    pub last_failed: Option<u64>,
-    /// How far the connection or the ring is.
-    pub status: String,
-    /// Last PING to its PONG, or the last round of synchronisation, in milliseconds.
-    pub ping_ms: Option<u64>,
-    /// Bytes read.
-    pub bytes_in: Option<u64>,
-    /// Bytes written.
-    pub bytes_out: Option<u64>,
-    /// Bytes that wait to be written.
-    pub buffered: Option<u64>,
-    /// Most bytes that ever waited.
-    pub buffered_peak: Option<u64>,
-    /// When something was last read.
-    pub last_read: Option<u64>,
-    /// When something was last written.
-    pub last_write: Option<u64>,
-    /// Whether the connection is encrypted; null: there is none, or a Dovecot was asked.
-    pub tls: Option<bool>,
-    /// Of this director: when the others will refuse its certificate.
-    pub certificate_ends: Option<u64>,
+pub struct MailSession {
+    /// The proxy that was asked; missing over HTTP, where it is the one that answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
+    /// The session.
+    #[serde(flatten)]
+    pub row: MailSessionRow,
 }
 
-impl Director {
-    /// From a row of DIRECTOR-LIST.
-    pub fn of(peer: &Peer) -> Director {
-        Director {
-            address: peer.director.map(|director| ip_text(director.ip)),
-            port: peer.director.map(|director| director.port),
-            kind: peer.kind.clone(),
-            last_failed: peer.last_failed.and_then(stamp),
-            status: peer.status.clone(),
-            ping_ms: peer.ping_ms,
-            bytes_in: peer.bytes_in,
-            bytes_out: peer.bytes_out,
-            buffered: peer.buffered,
-            buffered_peak: peer.peak,
-            last_read: peer.last_read.and_then(stamp),
-            last_write: peer.last_write.and_then(stamp),
-            tls: peer.tls,
-            certificate_ends: peer.certificate_ends,
-        }
+impl MailSession {
+    /// From a row of HOMING-MAIL-SESSIONS.
+    pub fn of(row: MailSessionRow, proxy: Option<&str>) -> MailSession {
+        let proxy = proxy.map(str::to_owned);
+        MailSession { proxy, row }
     }
 }
 
@@ -262,103 +221,6 @@ impl Drain {
     }
 }
 
-/// What a change of backends would move.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct Plan {
-    /// `add`, `update`, `up`, `down` or `remove`.
-    pub change: &'static str,
-    /// The backends that it is about.
-    pub addresses: Vec<String>,
-    /// The weight that they would get.
-    pub vhosts: Option<u32>,
-    /// Users that are known now.
-    pub active_users: u64,
-    /// Each backend before and after.
-    pub backends: Vec<PlannedBackend>,
-    /// Where new users would go instead.
-    pub new_users: Vec<Flow>,
-    /// What a flush of all backends would move after the change.
-    pub flush: Vec<Flow>,
-    /// How many users it would move without the change.
-    pub flush_without_change: u64,
-    /// Users that would be forgotten at once.
-    pub forgotten: Vec<Flow>,
-}
-
-/// A backend before and after a change.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct PlannedBackend {
-    /// Its address.
-    pub address: String,
-    /// Its tag, empty for none.
-    pub tag: String,
-    /// Users on it now.
-    pub users: u64,
-    /// Users on it after the change and a flush of all backends.
-    pub users_after_flush: u64,
-    /// Its share of new users.
-    pub share: f64,
-    /// The same after the change.
-    pub share_after: f64,
-}
-
-/// Users that go from one backend to another.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct Flow {
-    /// Null: nowhere.
-    pub from: Option<String>,
-    /// Null: nowhere.
-    pub to: Option<String>,
-    /// Their tag, empty for none.
-    pub tag: String,
-    /// How many of those that are known now.
-    pub users: u64,
-    /// Of the hash space; only where it is about new users.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub share: Option<f64>,
-}
-
-fn flows(flows: &[plan::Flow], with_share: bool) -> Vec<Flow> {
-    let flow = |flow: &plan::Flow| Flow {
-        from: flow.from.map(ip_text),
-        to: flow.to.map(ip_text),
-        tag: lossy(&flow.tag),
-        users: flow.users,
-        share: with_share.then_some(flow.share),
-    };
-    flows.iter().map(flow).collect()
-}
-
-impl Plan {
-    /// Of a change that is called `change`.
-    pub fn of(
-        change: &'static str,
-        addresses: Vec<String>,
-        vhosts: Option<u32>,
-        plan: &plan::Plan,
-    ) -> Plan {
-        let load = |load: &plan::Load| PlannedBackend {
-            address: ip_text(load.ip),
-            tag: lossy(&load.tag),
-            users: load.users,
-            users_after_flush: load.flushed,
-            share: load.share,
-            share_after: load.share_after,
-        };
-        Plan {
-            change,
-            addresses,
-            vhosts,
-            active_users: plan.active,
-            backends: plan.loads.iter().map(load).collect(),
-            new_users: flows(&plan.placement, true),
-            flush: flows(&plan.flush, false),
-            flush_without_change: plan.flush_today,
-            forgotten: flows(&plan.forgotten, false),
-        }
-    }
-}
-
 /// Why a user is where it is, under one tag.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 pub struct Why {
@@ -387,7 +249,7 @@ pub struct Why {
     /// Pairs of name and value that only a Homing tells; empty from Dovecot.
     pub extra: Vec<(String, String)>,
     /// Its last logins that have failed at this director, under whatever tag.
-    pub failures: Vec<FailedLogin>,
+    pub failures: Vec<FailureRow>,
 }
 
 /// Whom a question is about.

@@ -1,20 +1,17 @@
 //! The documents that only the HTTP interface has; the others are [`crate::documents`].
 
-use std::num::NonZeroU32;
-
 use hdrhistogram::Histogram;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::events::Event;
 use super::history::Sample;
 use super::logins::Logins;
-use crate::documents::{
-    Backend, Director, Drain, FailedLogin, Health, MailSession, Mapped, UserLocation, Why,
-};
+use crate::documents::{Backend, Drain, MailSession, Mapped, UserLocation, Why};
 use homing_core::DelayReason;
 use homing_core::lookup::Socket;
 use homing_core::stats::Stats;
+use homing_wire::admin::{FailureRow, HealthRow, Peer};
 
 /// How this director and its ring are.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -43,48 +40,41 @@ pub struct Status {
     pub backends_down: usize,
     /// Connections of login processes and the like.
     pub connections: usize,
-    /// Sessions of mail readers at Homing itself; null: it has no listener for them.
+    /// Sessions of mail clients at Homing itself; null: it has no listener for them.
     pub mail_sessions: Option<usize>,
-    /// Whether mail readers are accepted; false after `homing leave`; null: there is no listener for them.
+    /// Whether mail clients are accepted; false after `homing leave`; null: there is no listener for them.
     pub mail_accepts: Option<bool>,
     /// The number of the last event; 0: there was none.
     pub last_event: u64,
 }
 
-/// A part of the list of backends.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct Backends {
-    /// In the order of addresses.
-    pub items: Vec<Backend>,
-    /// Where the next part begins, as `cursor`; null: this is the last one.
-    pub next: Option<String>,
+/// Declares lists that come in parts, each with its item and the order of the items.
+macro_rules! paged_lists {
+    ($($(#[$doc:meta])* $name:ident($item:ty): $order:literal;)*) => {$(
+        $(#[$doc])*
+        #[derive(Clone, Debug, Serialize, JsonSchema)]
+        pub struct $name {
+            #[doc = $order]
+            pub items: Vec<$item>,
+            /// Where the next part begins, as `cursor`; null: this is the last one.
+            pub next: Option<String>,
+        }
+    )*};
 }
 
-/// What checks say of backends.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct HealthRows {
-    /// By backend, and in the order of the settings' checks.
-    pub items: Vec<Health>,
-    /// Where the next part begins, as `cursor`; null: this is the last one.
-    pub next: Option<String>,
-}
-
-/// A part of the user table.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct Users {
-    /// In the order of tags and hashes.
-    pub items: Vec<Mapped>,
-    /// Where the next part begins, as `cursor`; null: this is the last one.
-    pub next: Option<String>,
-}
-
-/// Sessions of mail readers at this Homing.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct MailSessions {
-    /// The oldest first.
-    pub items: Vec<MailSession>,
-    /// Where the next part begins, as `cursor`; null: this is the last one.
-    pub next: Option<String>,
+paged_lists! {
+    /// A part of the list of backends.
+    Backends(Backend): "In the order of addresses.";
+    /// What checks say of backends.
+    HealthRows(HealthRow): "By backend, and in the order of the settings' checks.";
+    /// A part of the user table.
+    Users(Mapped): "In the order of tags and hashes.";
+    /// Sessions of mail clients at this Homing.
+    MailSessions(MailSession): "The oldest first.";
+    /// The directors of the ring.
+    Directors(Peer): "Each connection, and each director without one.";
+    /// Backends that are being drained, or are drained.
+    Drains(Drain): "In the order of addresses.";
 }
 
 /// Where a user is, under each tag.
@@ -105,29 +95,11 @@ pub struct Whys {
     pub items: Vec<Why>,
 }
 
-/// The directors of the ring.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct Directors {
-    /// Each connection, and each director without one.
-    pub items: Vec<Director>,
-    /// Where the next part begins, as `cursor`; null: this is the last one.
-    pub next: Option<String>,
-}
-
 /// Logins that have failed at this director.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Failures {
     /// Faults of the tier first, then refused users; of both the newest first.
-    pub items: Vec<FailedLogin>,
-}
-
-/// Backends that are being drained, or are drained.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct Drains {
-    /// In the order of addresses.
-    pub items: Vec<Drain>,
-    /// Where the next part begins, as `cursor`; null: this is the last one.
-    pub next: Option<String>,
+    pub items: Vec<FailureRow>,
 }
 
 /// The last things that happened.
@@ -161,68 +133,6 @@ pub struct Hash {
     pub names: Option<Vec<String>>,
     /// Where the next part of the names begins, as `cursor`; null: this is the last one.
     pub next: Option<String>,
-}
-
-/// A backend's weight and tag.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct NewBackend {
-    /// Its weight, 0 to 1000; without: the one that it has, or 100.
-    pub vhosts: Option<u32>,
-    /// Its tag; without: none, or the one that it has.
-    pub tag: Option<String>,
-}
-
-/// Another weight.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct NewWeight {
-    /// 0 to 1000.
-    pub vhosts: u32,
-}
-
-/// How users leave a backend.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct FlushOrder {
-    /// Forget the users at once instead of moving them. Their sessions stay, so that the same users may
-    /// get sessions on two backends.
-    #[serde(default)]
-    pub force: bool,
-    /// Most users that move at a time; without: `director_max_parallel_moves`.
-    pub max_parallel: Option<NonZeroU32>,
-    /// Wait until nothing is under way in each user's sessions, this many seconds at most.
-    pub gentle: Option<NonZeroU32>,
-}
-
-/// How fast users leave.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct DrainOrder {
-    /// Users a second; without: the rate at which all could leave in half of the time of `gentle`.
-    pub rate: Option<NonZeroU32>,
-    /// Wait until nothing is under way in each user's sessions, this many seconds at most.
-    pub gentle: Option<NonZeroU32>,
-}
-
-/// Where a user goes.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct MoveOrder {
-    /// The address of a backend.
-    pub backend: String,
-    /// Wait until nothing is under way in the user's sessions, this many seconds at most.
-    pub gentle: Option<NonZeroU32>,
-}
-
-/// Whose sessions end.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct KickOrder {
-    /// The passdb field that has the given value; without: the login name.
-    pub passdb_field: Option<String>,
-    /// Wait until nothing is under way in the user's sessions, this many seconds at most.
-    pub gentle: Option<NonZeroU32>,
 }
 
 /// How long lookups took.

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`tokens`] | the file of bearer tokens, and whose a token is |
 //! | [`rate`] | how often one peer may ask |
-//! | [`routes`] | the table of all routes; the router, the description and the tests are made of it |
+//! | [`routes`] | how a route is described |
 //! | [`openapi`] | the description of the JSON interface |
 //! | [`problem`] | what is answered instead of a document |
 //! | [`addresses`] | backends and directors that a request names |

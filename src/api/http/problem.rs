@@ -41,32 +41,32 @@ pub struct Problem {
 
 impl Problem {
     /// Of this status.
-    pub fn new(status: u16, fault: Fault, detail: impl Into<String>) -> Problem {
+    pub fn new(status: u16, fault: Fault, detail: impl ToString) -> Problem {
         Problem {
             kind: "about:blank",
             title: title(status),
             status,
-            detail: detail.into(),
+            detail: detail.to_string(),
             fault,
         }
     }
 
     /// The request is wrong.
-    pub fn bad(detail: impl Into<String>) -> Problem {
+    pub fn bad(detail: impl ToString) -> Problem {
         Problem::new(400, Fault::Client, detail)
     }
 
     /// What was asked for is not there.
-    pub fn not_found(detail: impl Into<String>) -> Problem {
+    pub fn not_found(detail: impl ToString) -> Problem {
         Problem::new(404, Fault::Client, detail)
     }
 
     /// This director cannot do it.
-    pub fn director(detail: impl Into<String>) -> Problem {
+    pub fn director(detail: impl ToString) -> Problem {
         Problem::new(500, Fault::Director, detail)
     }
 
-    /// From a reply that is not OK. `what`: what the order is about.
+    /// From a reply that is not OK. `what`: what the command is about.
     pub fn of_reply(reply: Reply, what: &str) -> Problem {
         let text = reply.text();
         match reply {

@@ -3,54 +3,80 @@
 use std::net::IpAddr;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::conversation::{Answer, Conversation};
+use super::conversation::Conversation;
 use super::sessions::Ended;
+use crate::Response;
+use crate::documents::lossy;
 use crate::in_service::{left_without, tags_in_service};
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::{Command, DrainRow, Reply};
+use homing_wire::admin::{Command, DrainRow, Reply, Weight};
 
-/// What came of an order about a backend.
+/// A backend's weight and tag.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewBackend {
+    /// Its weight, 0 to 1000; without: the one that it has, or 100.
+    pub vhosts: Option<u32>,
+    /// Its tag; without: none, or the one that it has.
+    pub tag: Option<String>,
+}
+
+/// Another weight.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewWeight {
+    /// 0 to 1000.
+    pub vhosts: u32,
+}
+
+impl NewBackend {
+    /// Its command for one backend. An empty tag is none.
+    pub fn command(&self, ip: IpAddr) -> Command {
+        let tag = self.tag.as_ref().filter(|tag| !tag.is_empty());
+        let (tag, vhosts) = (tag.map(Into::into), self.vhosts);
+        Command::HostSet(Weight { ip, tag, vhosts })
+    }
+}
+
+impl NewWeight {
+    /// Its command for one backend.
+    pub fn command(&self, ip: IpAddr) -> Command {
+        let (tag, vhosts) = (None, Some(self.vhosts));
+        Command::HostUpdate(Weight { ip, tag, vhosts })
+    }
+}
+
+/// What came of a command about a backend.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Done {
     /// Its address.
     pub address: String,
-    /// Sessions are counted only if the order ends any.
+    /// Sessions are counted only if the command ends any.
     #[serde(flatten)]
     pub ended: Ended,
-    /// Tags whose last backend for new users the order took out of service; empty for backends without a tag.
+    /// Tags whose last backend for new users the command took out of service; empty for backends without a tag.
     pub tags_without_backend: Vec<String>,
 }
 
-impl Done {
-    /// From the director's words.
-    pub fn of(ip: IpAddr, reply: Answer) -> Done {
-        Done {
-            address: ip_text(ip),
-            ended: Ended::of(reply),
-            tags_without_backend: Vec::new(),
-        }
-    }
-}
-
-/// Gives an order about a backend, and names the tags that it leaves without one for new users.
+/// Sends a command about a backend, and names the tags that it leaves without one for new users.
 pub async fn change<C: Conversation>(
     director: &mut C,
     ip: IpAddr,
-    order: Command<'_>,
+    command: Command,
 ) -> Result<Done, C::Fault> {
     let before = tags_in_service(&director.hosts().await?);
-    let done = Done::of(ip, director.long_order(order, None).await?);
+    let ended = Ended::of(director.long_command(command, None).await?);
     // The change is made, whatever comes of this question.
     let left = match director.hosts().await {
         Ok(after) => left_without(&before, &after),
         Err(_) => Vec::new(),
     };
-    let text = |tag: &Vec<u8>| String::from_utf8_lossy(tag).into_owned();
     Ok(Done {
-        tags_without_backend: left.iter().map(text).collect(),
-        ..done
+        address: ip_text(ip),
+        ended,
+        tags_without_backend: left.iter().map(|tag| lossy(tag)).collect(),
     })
 }
 
@@ -63,10 +89,10 @@ pub async fn up<C: Conversation>(director: &mut C, ip: IpAddr) -> Result<Done, C
     };
     if drains.iter().any(|drain| drain.ip == ip) {
         let done = change(director, ip, Command::DrainCancel(ip)).await?;
-        // A drain that another order has just ended is no obstacle.
+        // A drain that another command has just ended is no obstacle.
         if !matches!(
             done.ended.reply,
-            Answer::OK | Answer::Known(Reply::NotFound)
+            Response::OK | Response::Status(Reply::NotFound)
         ) {
             return Ok(done);
         }

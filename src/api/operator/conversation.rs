@@ -3,81 +3,34 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use serde::Serialize;
-
 use crate::response::{Response, Row};
-use homing_wire::admin::read::Host;
-use homing_wire::admin::{Command, Fact, Reply, User};
-
-/// What a director says to an order.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(into = "Option<String>")]
-pub enum Answer {
-    /// A reply of the protocol.
-    Known(Reply),
-    /// Other words.
-    Other(String),
-    /// Nothing yet: the order goes on, and its end is not waited for.
-    UnderWay,
-}
-
-impl Answer {
-    /// It is done.
-    pub const OK: Answer = Answer::Known(Reply::Ok);
-
-    /// The director's words.
-    pub fn text(&self) -> &str {
-        match self {
-            Answer::Known(reply) => reply.text(),
-            Answer::Other(text) => text,
-            Answer::UnderWay => "under way",
-        }
-    }
-}
-
-impl From<Response> for Answer {
-    fn from(response: Response) -> Answer {
-        match response {
-            Response::Status(reply) => Answer::Known(reply),
-            other => Answer::Other(other.first_line()),
-        }
-    }
-}
-
-impl From<Answer> for Option<String> {
-    fn from(answer: Answer) -> Option<String> {
-        (answer != Answer::UnderWay).then(|| answer.text().to_owned())
-    }
-}
+use homing_wire::admin::{Command, Fact, Host, TextArg, User};
 
 /// A connection to a director that has greeted. It may wait by blocking: its futures are ready at once then.
 pub trait Conversation: Send {
     /// Why the director cannot be asked, or does not answer.
     type Fault;
-    /// How often sessions are counted before an order, while others count too. The order waits for that.
+    /// How often sessions are counted before a command, while others count too. The command waits for that.
     const COUNTS_BEFORE: u32;
-    /// Most connections by which a restore gives orders at a time.
+    /// Most connections by which a restore sends commands at a time.
     const RESTORES_BY: usize;
 
     /// Sends a command. Its reply must be read before the next one is said.
-    fn say(
-        &mut self,
-        command: &Command<'_>,
-    ) -> impl Future<Output = Result<(), Self::Fault>> + Send;
+    fn say(&mut self, command: &Command) -> impl Future<Output = Result<(), Self::Fault>> + Send;
 
     /// The response to the command that was sent last.
     fn reply(
         &mut self,
-        command: &Command<'_>,
+        command: &Command,
     ) -> impl Future<Output = Result<Response, Self::Fault>> + Send;
 
-    /// An order that may take long. `gentle`: it ends each session when nothing is under way in it, and all after this
+    /// A command that may take long. `gentle`: it ends each session when nothing is under way in it, and all after this
     /// many seconds.
-    fn long_order(
+    fn long_command(
         &mut self,
-        order: Command<'_>,
+        command: Command,
         gentle: Option<u32>,
-    ) -> impl Future<Output = Result<Answer, Self::Fault>> + Send;
+    ) -> impl Future<Output = Result<Response, Self::Fault>> + Send;
 
     /// Whether the director is a Homing.
     fn is_homing(&mut self) -> impl Future<Output = Result<bool, Self::Fault>> + Send;
@@ -88,13 +41,13 @@ pub trait Conversation: Send {
     /// The director said something that no director should.
     fn unexpected(&self, what: &dyn Display) -> Self::Fault;
 
-    /// Something that people may want to know; the order goes on.
+    /// Something that people may want to know; the command goes on.
     fn remark(&mut self, _text: &str) {}
 
     /// Sends a command and waits for its response.
     fn ask(
         &mut self,
-        command: &Command<'_>,
+        command: &Command,
     ) -> impl Future<Output = Result<Response, Self::Fault>> + Send {
         async {
             self.say(command).await?;
@@ -105,19 +58,16 @@ pub trait Conversation: Send {
     /// One command that has a list of rows.
     fn rows<T: Row>(
         &mut self,
-        command: &Command<'_>,
+        command: &Command,
     ) -> impl Future<Output = Result<Vec<T>, Self::Fault>> + Send {
         async { T::list_of(self.ask(command).await?).map_err(|error| self.unexpected(&error)) }
     }
 
     /// What Homing adds to the lookup of a user; Dovecot adds nothing. Those of user hash 0 name the commands that
     /// the director knows (docs/protocol/admin.md, questions to homing only).
-    fn facts(
-        &mut self,
-        user: User<'_>,
-    ) -> impl Future<Output = Result<Vec<Fact>, Self::Fault>> + Send {
+    fn facts(&mut self, user: User) -> impl Future<Output = Result<Vec<Fact>, Self::Fault>> + Send {
         async {
-            let (tag, why) = (b"".into(), true);
+            let (tag, why) = (TextArg::default(), true);
             match self.ask(&Command::UserLookup { user, tag, why }).await? {
                 Response::Lookup(_, facts) => Ok(facts),
                 _ => Ok(Vec::new()),

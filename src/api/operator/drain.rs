@@ -3,11 +3,24 @@
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 
+use schemars::JsonSchema;
+use serde::Deserialize;
+
 use super::backends::{Done, change};
 use super::conversation::Conversation;
 use homing_core::ring::MAX_RATE;
-use homing_wire::admin::Command;
-use homing_wire::admin::read::Host;
+use homing_wire::admin::{Command, Host};
+
+/// How fast users leave.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "DrainOrder")]
+pub struct DrainRequest {
+    /// Users a second; without: the rate at which all could leave in half of the time of `gentle`.
+    pub rate: Option<NonZeroU32>,
+    /// Wait until nothing is under way in each user's sessions, this many seconds at most.
+    pub gentle: Option<NonZeroU32>,
+}
 
 /// How fast the users of a backend leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,20 +31,21 @@ pub enum Pace {
     Within(u64),
 }
 
-impl Pace {
-    /// For a drain that waits for quiet sessions, `seconds` at most.
-    pub fn gentle(seconds: u32) -> Pace {
-        // The other half is for users whose sessions are busy when their turn comes.
-        Pace::Within(u64::from(seconds / 2))
+impl DrainRequest {
+    /// `None`: the request does not say how fast users leave.
+    pub fn pace(&self) -> Option<Pace> {
+        // The other half of the time is for users whose sessions are busy when their turn comes.
+        let gentle = self.gentle.map(|it| Pace::Within(u64::from(it.get() / 2)));
+        self.rate.map(Pace::Rate).or(gentle)
     }
 }
 
-/// Begins a drain, or changes its pace. `gentle`: as in [`Conversation::long_order`], for each user.
+/// Begins a drain, or changes its pace. `gentle`: as in [`Conversation::long_command`], for each user.
 pub async fn begin<C: Conversation>(
     director: &mut C,
     ip: IpAddr,
     pace: Pace,
-    gentle: Option<u32>,
+    gentle: Option<NonZeroU32>,
 ) -> Result<Done, C::Fault> {
     let rate = match pace {
         Pace::Rate(rate) => rate,
@@ -41,8 +55,8 @@ pub async fn begin<C: Conversation>(
         }
     };
     let rate = rate.min(NonZeroU32::new(MAX_RATE).unwrap_or(NonZeroU32::MAX));
-    let order = Command::DrainBegin { ip, rate }.gently(gentle);
-    change(director, ip, order).await
+    let command = Command::DrainBegin { ip, rate }.gently(gentle.map(Into::into));
+    change(director, ip, command).await
 }
 
 /// How many users a backend has; `None`: it is not in the list.

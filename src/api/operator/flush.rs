@@ -4,13 +4,28 @@ use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::conversation::{Answer, Conversation};
+use super::conversation::Conversation;
 use super::sessions::{Ended, end_sessions};
+use crate::Response;
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::read::Host;
-use homing_wire::admin::{Command, Whose};
+use homing_wire::admin::{Command, Host, Whose};
+
+/// How users leave a backend.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "FlushOrder")]
+pub struct FlushRequest {
+    /// Forget the users at once instead of moving them. Their sessions stay, so that the same users may
+    /// get sessions on two backends.
+    #[serde(default)]
+    pub force: bool,
+    /// Most users that move at a time; without: `director_max_parallel_moves`.
+    pub max_parallel: Option<NonZeroU32>,
+    /// Wait until nothing is under way in each user's sessions, this many seconds at most.
+    pub gentle: Option<NonZeroU32>,
+}
 
 /// What came of it.
 #[derive(Clone, Debug)]
@@ -39,26 +54,28 @@ pub struct Flushed {
     pub ended: Ended,
 }
 
-/// Flushes one backend or all. `force`: users are forgotten at once, and their sessions stay. `max_parallel`: most
-/// users that move at a time, else as the director's settings say. `gentle` and `counts`: as in [`super::users::kick`].
+/// Flushes one backend or all. `counts`: as in [`super::users::kick`].
 pub async fn flush<C: Conversation>(
     director: &mut C,
     host: Option<IpAddr>,
-    force: bool,
-    max_parallel: Option<NonZeroU32>,
-    gentle: Option<u32>,
+    request: &FlushRequest,
     counts: bool,
 ) -> Result<Flush, C::Fault> {
-    let order = match force {
+    let FlushRequest {
+        force,
+        max_parallel,
+        gentle,
+    } = *request;
+    let command = match force {
         true => Command::HostFlush(host),
         false => Command::HostResetUsers { host, max_parallel },
     };
     let before = director.hosts().await?;
     let whose = (counts && !force).then_some(Whose::Backend(host));
-    let ended = end_sessions(director, order, gentle, whose).await?;
+    let ended = end_sessions(director, command, gentle, whose).await?;
     let after = match ended.reply {
         // This conversation waits for the flush.
-        Answer::UnderWay => Vec::new(),
+        Response::UnderWay => Vec::new(),
         _ => director.hosts().await?,
     };
     Ok(Flush {

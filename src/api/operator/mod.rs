@@ -1,10 +1,10 @@
-//! What surrounds an order or a question of an operator, for the command line and for HTTP: where the user is, how many
+//! What surrounds a command or a question of an operator, for the command line and for HTTP: where the user is, how many
 //! sessions end, how many users leave.
 //!
 //! | module | what it is about |
 //! |---|---|
 //! | [`conversation`] | what is asked of the connection to a director |
-//! | [`sessions`] | sessions that an order ends |
+//! | [`sessions`] | sessions that a command ends |
 //! | [`backends`] | changes of one backend |
 //! | [`users`] | moves and kicks |
 //! | [`flush`] | users leave a backend |
@@ -27,5 +27,5 @@ mod tests;
 pub mod users;
 pub mod why;
 
-pub use conversation::{Answer, Conversation};
+pub use conversation::Conversation;
 pub use sessions::Ended;

@@ -2,12 +2,13 @@
 
 use std::net::IpAddr;
 
+use schemars::JsonSchema;
+use serde::Serialize;
+
 use super::conversation::Conversation;
-use crate::documents;
-use crate::plan::{self, Change, Plan, Refused};
+use crate::plan::{self, Change, Plan, PlanError};
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::read::Host;
-use homing_wire::admin::{Command, UserRow};
+use homing_wire::admin::{Command, Host, UserRow};
 
 /// The backends and users of a director.
 #[derive(Clone, Debug)]
@@ -16,13 +17,19 @@ pub struct Lists {
     users: Vec<UserRow>,
 }
 
-/// Why a change cannot be planned.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unplanned {
-    /// The director would refuse the change of this backend.
-    Refused(IpAddr, Refused),
-    /// The backends are too many to compute with.
-    TooMany(String),
+/// What a change of backends would move.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[schemars(rename = "Plan")]
+pub struct PlannedChange {
+    /// `add`, `update`, `up`, `down` or `remove`.
+    pub change: &'static str,
+    /// The backends that it is about.
+    pub addresses: Vec<String>,
+    /// The weight that they would get.
+    pub vhosts: Option<u32>,
+    /// Its effect.
+    #[serde(flatten)]
+    pub plan: Plan,
 }
 
 /// Asks a director for its lists.
@@ -34,20 +41,17 @@ pub async fn lists<C: Conversation>(director: &mut C) -> Result<Lists, C::Fault>
 }
 
 impl Lists {
-    /// Plans the same change of one backend or several, and tells it as a document too. It takes some ten nanoseconds
-    /// for each user.
-    pub fn plan(
-        &self,
-        ips: &[IpAddr],
-        change: &Change,
-    ) -> Result<(Plan, documents::Plan), Unplanned> {
+    /// Plans the same change of one backend or several. It takes some ten nanoseconds for each user.
+    pub fn plan(&self, ips: &[IpAddr], change: &Change) -> Result<PlannedChange, PlanError> {
         let mut then = self.hosts.clone();
         for &ip in ips {
-            then = plan::changed(&then, ip, change).map_err(|it| Unplanned::Refused(ip, it))?;
+            then = plan::changed(&then, ip, change)?;
         }
-        let plan = plan::plan(&self.hosts, &then, &self.users).map_err(Unplanned::TooMany)?;
-        let names = ips.iter().copied().map(ip_text).collect();
-        let document = documents::Plan::of(change.word(), names, change.vhosts(), &plan);
-        Ok((plan, document))
+        Ok(PlannedChange {
+            change: change.word(),
+            addresses: ips.iter().copied().map(ip_text).collect(),
+            vhosts: change.vhosts(),
+            plan: plan::plan(&self.hosts, &then, &self.users)?,
+        })
     }
 }

@@ -3,11 +3,11 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::conversation::{Answer, Conversation};
-use crate::dump::{Dump, Step, independent, with_operators_weights};
+use super::conversation::Conversation;
+use crate::Response;
+use crate::dump::{Dump, DumpError, Step, independent, with_operators_weights};
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::read::Host;
-use homing_wire::admin::{Command, HealthRow, Reply};
+use homing_wire::admin::{Command, HealthRow, Host, RemovedHost, Reply};
 
 /// One difference between a dump and a director.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -16,7 +16,7 @@ pub struct Difference {
     pub address: String,
     /// What to do, in words.
     pub step: String,
-    /// The director's reply, `OK` or why not; null in a dry run, or when no order would help.
+    /// The director's reply, `OK` or why not; null in a dry run, or when no command would help.
     pub reply: Option<String>,
 }
 
@@ -41,29 +41,28 @@ async fn hosts<C: Conversation>(director: &mut C) -> Result<Vec<Host>, C::Fault>
 }
 
 /// The backends as a dump. The inner error: a tag is no text.
-pub async fn dump<C: Conversation>(director: &mut C) -> Result<Result<Dump, String>, C::Fault> {
+pub async fn dump<C: Conversation>(director: &mut C) -> Result<Result<Dump, DumpError>, C::Fault> {
     let hosts = hosts(director).await?;
-    let question = Command::HostListRemoved;
-    let removed = director.rows(&question).await?;
+    let removed = director
+        .rows::<RemovedHost>(&Command::HostListRemoved)
+        .await?;
+    let removed: Vec<_> = removed.iter().map(|it| it.ip).collect();
     Ok(Dump::of(&hosts, &removed))
 }
 
 /// Makes a director's backends those of a dump. `dry_run`: only finds the differences. `tell` gets each step with the
-/// director's reply, and returns the reply as text. `None`: nothing was sent. The inner error: the dump is wrong.
+/// director's reply, and returns the reply as text. `None`: nothing was sent.
 pub async fn restore<C: Conversation, F: Future<Output = Result<C, C::Fault>>>(
     connect: impl Fn() -> F,
     dump: &Dump,
     remove_others: bool,
     dry_run: bool,
-    mut tell: impl FnMut(&Step, Option<Answer>) -> Result<Option<String>, C::Fault>,
-) -> Result<Result<Restored, String>, C::Fault> {
+    mut tell: impl FnMut(&Step, Option<Response>) -> Result<Option<String>, C::Fault>,
+) -> Result<Restored, C::Fault> {
     let mut director = connect().await?;
     let now = hosts(&mut director).await?;
-    let (all, others) = match (dump.steps(&now, remove_others), dump.others(&now)) {
-        (Ok(steps), Ok(others)) => (steps, others),
-        (Err(what), _) | (_, Err(what)) => return Ok(Err(what)),
-    };
-    // Dovecot's director takes one order at a time.
+    let (all, others) = (dump.steps(&now, remove_others), dump.others(&now));
+    // Dovecot's director takes one command at a time.
     let most = match dry_run || !director.is_homing().await? {
         true => 1,
         false => C::RESTORES_BY.min(all.len()),
@@ -83,21 +82,21 @@ pub async fn restore<C: Conversation, F: Future<Output = Result<C, C::Fault>>>(
         // Those of different backends together: the director has them agreed on in one round of its ring.
         let (next, later) = left.split_at(independent(left, directors.len()));
         left = later;
-        let orders = next.iter().map(|step| step.command().filter(|_| !dry_run));
-        let orders: Vec<_> = orders.collect();
-        for (order, director) in orders.iter().zip(&mut directors) {
-            if let Some(order) = order {
-                director.say(order).await?;
+        let commands = next.iter().map(|step| step.command().filter(|_| !dry_run));
+        let commands: Vec<_> = commands.collect();
+        for (command, director) in commands.iter().zip(&mut directors) {
+            if let Some(command) = command {
+                director.say(command).await?;
             }
         }
-        for ((step, order), director) in next.iter().zip(&orders).zip(&mut directors) {
-            let reply = match order {
-                Some(order) => Some(director.reply(order).await?.into()),
+        for ((step, command), director) in next.iter().zip(&commands).zip(&mut directors) {
+            let reply = match command {
+                Some(command) => Some(director.reply(command).await?),
                 None => None,
             };
             let reply = match (step, reply) {
                 // Somebody was faster.
-                (Step::Remove(_), Some(Answer::Known(Reply::NotFound))) => Some(Answer::OK),
+                (Step::Remove(_), Some(Response::Status(Reply::NotFound))) => Some(Response::OK),
                 (_, reply) => reply,
             };
             restored.steps.push(Difference {
@@ -107,5 +106,5 @@ pub async fn restore<C: Conversation, F: Future<Output = Result<C, C::Fault>>>(
             });
         }
     }
-    Ok(Ok(restored))
+    Ok(restored)
 }

@@ -10,17 +10,17 @@ use super::sessions::Ended;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::Command;
 
-/// What came of an order about a director of the ring.
+/// What came of a command about a director of the ring.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ChangedDirector {
     /// Its address.
     pub address: String,
-    /// Its port, if the order named one.
+    /// Its port, if the command named one.
     pub port: Option<u16>,
-    /// No such order ends sessions.
+    /// No such command ends sessions.
     #[serde(flatten)]
     pub ended: Ended,
-    /// Always empty: no such order takes a backend out of service.
+    /// Always empty: no such command takes a backend out of service.
     pub tags_without_backend: Vec<String>,
 }
 
@@ -32,14 +32,14 @@ pub async fn change<C: Conversation>(
     port: Option<u16>,
     is_new: bool,
 ) -> Result<ChangedDirector, C::Fault> {
-    let order = match is_new {
+    let command = match is_new {
         true => Command::DirectorAdd { ip, port },
         false => Command::DirectorRemove { ip, port },
     };
     Ok(ChangedDirector {
         address: ip_text(ip),
         port,
-        ended: Ended::of(director.long_order(order, None).await?),
+        ended: Ended::of(director.long_command(command, None).await?),
         tags_without_backend: Vec::new(),
     })
 }

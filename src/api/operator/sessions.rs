@@ -1,13 +1,14 @@
-//! How many sessions an order has ended, at the login processes of the director that was asked
+//! How many sessions a command has ended, at the login processes of the director that was asked
 //! (docs/protocol/admin.md, sessions).
 
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
-use super::conversation::{Answer, Conversation};
+use super::conversation::Conversation;
 use crate::Response;
 use homing_wire::admin::{Astray, CONFIRMS, Command, Reply, User, Whose};
 
@@ -22,14 +23,15 @@ const SECOND_LOOK: Duration = Duration::from_secs(4);
 /// Counts at most.
 const MOST: u32 = 12;
 
-/// What came of an order that ends sessions.
+/// What came of a command that ends sessions.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Ended {
     /// `done`; `under way`: it goes on, and nothing more will be said of it; or `refused`.
     pub state: &'static str,
-    /// The director's words; null while the order is under way.
+    /// The director's words; null while the command is under way.
+    #[serde(serialize_with = "reply_json")]
     #[schemars(with = "Option<String>")]
-    pub reply: Answer,
+    pub reply: Response,
     /// Sessions that were there before and no longer are; null where nobody can tell.
     pub sessions_ended: Option<u64>,
     /// Sessions that are still there.
@@ -45,13 +47,19 @@ pub struct Ended {
     pub astray: Option<Astray>,
 }
 
+fn reply_json<S: Serializer>(reply: &Response, serializer: S) -> Result<S::Ok, S::Error> {
+    (*reply != Response::UnderWay)
+        .then(|| reply.text())
+        .serialize(serializer)
+}
+
 impl Ended {
     /// Nothing is known of sessions.
-    pub fn of(reply: Answer) -> Ended {
+    pub fn of(reply: Response) -> Ended {
         Ended {
             state: match reply {
-                Answer::OK => "done",
-                Answer::UnderWay => "under way",
+                Response::OK => "done",
+                Response::UnderWay => "under way",
                 _ => "refused",
             },
             reply,
@@ -64,24 +72,25 @@ impl Ended {
     }
 }
 
-/// Gives an order, and says what has become of somebody's sessions. `gentle`: as in [`Conversation::long_order`].
+/// Sends a command, and says what has become of somebody's sessions. `gentle`: as in [`Conversation::long_command`].
 /// `whose`: `None` if nobody counts them, or knows which end.
 pub async fn end_sessions<C: Conversation>(
     director: &mut C,
-    order: Command<'_>,
-    gentle: Option<u32>,
-    whose: Option<Whose<'_>>,
+    command: Command,
+    gentle: Option<NonZeroU32>,
+    whose: Option<Whose>,
 ) -> Result<Ended, C::Fault> {
     let is_watching = whose.is_some() && director.is_homing().await?;
-    // The order is given all the same if they cannot be counted.
+    // The command is sent all the same if they cannot be counted.
     let before = match whose {
         Some(whose) if is_watching => {
             count(director, &Command::Sessions(whose), C::COUNTS_BEFORE).await?
         }
         _ => None,
     };
-    let mut ended = Ended::of(director.long_order(order, gentle).await?);
-    if !is_watching || ended.reply != Answer::OK {
+    let gentle = gentle.map(u32::from);
+    let mut ended = Ended::of(director.long_command(command, gentle).await?);
+    if !is_watching || ended.reply != Response::OK {
         return Ok(ended);
     }
     ended.unconfirmed_directors = unconfirmed(director).await?;
@@ -127,7 +136,8 @@ async fn left_of<C: Conversation>(before: u64, director: &mut C) -> Result<Optio
         }
         director.pause(pause).await;
         pause = (pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
-        let Some(now) = count(director, &Command::SessionsLeft, MOST).await? else {
+        let Some(now) = count(director, &Command::SessionsLeft { astray: false }, MOST).await?
+        else {
             return Ok(None);
         };
         steady = match now < left {
@@ -145,7 +155,7 @@ async fn astray<C: Conversation>(director: &mut C) -> Result<Option<Astray>, C::
     let mut found = None;
     for pause in [Duration::ZERO, SECOND_LOOK] {
         director.pause(pause).await;
-        found = match patiently(director, &Command::SessionsAstray, MOST).await? {
+        found = match patiently(director, &Command::SessionsLeft { astray: true }, MOST).await? {
             Response::Astray(astray) => Some(astray),
             _ => None,
         };
@@ -172,7 +182,7 @@ pub async fn astray_at<C: Conversation>(
 /// The answer to a question about sessions, which is asked `most` times while others count too.
 async fn patiently<C: Conversation>(
     director: &mut C,
-    question: &Command<'_>,
+    question: &Command,
     most: u32,
 ) -> Result<Response, C::Fault> {
     let mut response = director.ask(question).await?;
@@ -190,7 +200,7 @@ async fn patiently<C: Conversation>(
 /// too. `None`: it cannot tell, and people are told why unless nobody wants a count.
 pub async fn count<C: Conversation>(
     director: &mut C,
-    question: &Command<'_>,
+    question: &Command,
     most: u32,
 ) -> Result<Option<u64>, C::Fault> {
     match patiently(director, question, most).await? {

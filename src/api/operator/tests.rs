@@ -1,4 +1,4 @@
-//! Orders to a director that other operators use too.
+//! Commands to a director that other operators use too.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -8,8 +8,8 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use super::conversation::{Answer, Conversation};
-use super::drain::{self, Pace};
+use super::conversation::Conversation;
+use super::drain::{self, DrainRequest, Pace};
 use super::{backends, restore, ring};
 use crate::dump::Dump;
 use crate::response::{ReadError, Response};
@@ -45,15 +45,16 @@ impl<S: Fn(&[String]) -> Option<&'static str> + Send> Conversation for Scripted<
     const COUNTS_BEFORE: u32 = 1;
     const RESTORES_BY: usize = 2;
 
-    async fn say(&mut self, command: &Command<'_>) -> Result<(), String> {
+    async fn say(&mut self, command: &Command) -> Result<(), String> {
         self.said.push(command.word().to_owned());
-        command.write(&mut self.sent);
+        self.sent.extend(command.line());
+        self.sent.push(b'\n');
         self.lines =
             (self.script)(&self.said).map_or_else(VecDeque::new, |it| it.split('\n').collect());
         Ok(())
     }
 
-    async fn reply(&mut self, command: &Command<'_>) -> Result<Response, String> {
+    async fn reply(&mut self, command: &Command) -> Result<Response, String> {
         let hung_up = || format!("hung up on {}", command.word());
         let next_line = || self.lines.pop_front().map(Vec::from).ok_or_else(hung_up);
         Response::read(command, next_line).map_err(|error| match error {
@@ -62,8 +63,8 @@ impl<S: Fn(&[String]) -> Option<&'static str> + Send> Conversation for Scripted<
         })
     }
 
-    async fn long_order(&mut self, order: Command<'_>, _: Option<u32>) -> Result<Answer, String> {
-        Ok(self.ask(&order).await?.into())
+    async fn long_command(&mut self, command: Command, _: Option<u32>) -> Result<Response, String> {
+        self.ask(&command).await
     }
 
     async fn is_homing(&mut self) -> Result<bool, String> {
@@ -100,8 +101,8 @@ fn a_backend_comes_up_unless_its_drain_goes_on() {
         });
         let done = now(backends::up(&mut director, BACKEND)).expect("a reply");
         assert_eq!(done.ended.reply.text(), reply);
-        let mut orders = director.said.iter().filter(|it| !it.ends_with("-LIST"));
-        assert_eq!(orders.next_back().map(String::as_str), Some(last));
+        let mut commands = director.said.iter().filter(|it| !it.ends_with("-LIST"));
+        assert_eq!(commands.next_back().map(String::as_str), Some(last));
     }
 }
 
@@ -109,12 +110,18 @@ fn a_backend_comes_up_unless_its_drain_goes_on() {
 fn a_drain_has_the_rate_that_its_time_needs() {
     // Three users are there.
     let rate = |users: u32| Pace::Rate(users.try_into().expect("not 0"));
-    for (pace, gentle, order) in [
+    let four = std::num::NonZeroU32::new(4);
+    for (pace, gentle, command) in [
         (rate(7), None, "HOMING-DRAIN\t10.0.0.1\t7"),
         (Pace::Within(1), None, "HOMING-DRAIN\t10.0.0.1\t3"),
         (
-            Pace::gentle(4),
-            Some(4),
+            DrainRequest {
+                rate: None,
+                gentle: four,
+            }
+            .pace()
+            .expect("a pace"),
+            four,
             "HOMING-GENTLY\t4\tHOMING-DRAIN\t10.0.0.1\t2",
         ),
         (rate(u32::MAX), None, "HOMING-DRAIN\t10.0.0.1\t100000"),
@@ -124,16 +131,16 @@ fn a_drain_has_the_rate_that_its_time_needs() {
             _ => Some("OK"),
         });
         let done = now(drain::begin(&mut director, BACKEND, pace, gentle));
-        assert_eq!(done.expect("a reply").ended.reply, Answer::OK);
+        assert_eq!(done.expect("a reply").ended.reply, Response::OK);
         let sent = String::from_utf8_lossy(&director.sent);
-        let orders: Vec<&str> = sent.lines().filter(|it| *it != "HOST-LIST").collect();
-        assert_eq!(orders, [order]);
+        let commands: Vec<&str> = sent.lines().filter(|it| *it != "HOST-LIST").collect();
+        assert_eq!(commands, [command]);
     }
 }
 
 #[test]
 fn an_order_about_a_director_tells_its_port() {
-    for (is_new, port, order) in [
+    for (is_new, port, command) in [
         (true, Some(9090), "DIRECTOR-ADD\t10.0.0.1\t9090\n"),
         (false, None, "DIRECTOR-REMOVE\t10.0.0.1\n"),
     ] {
@@ -141,7 +148,7 @@ fn an_order_about_a_director_tells_its_port() {
         let changed = now(ring::change(&mut director, BACKEND, port, is_new));
         let changed = changed.expect("a reply");
         assert_eq!((changed.port, changed.ended.state), (port, "done"));
-        assert_eq!(String::from_utf8_lossy(&director.sent), order);
+        assert_eq!(String::from_utf8_lossy(&director.sent), command);
     }
 }
 
@@ -173,7 +180,7 @@ fn a_restore_is_content_if_another_has_removed_a_backend() {
         "HOMING-HEALTH" => Some(""),
         _ => Some("NOTFOUND"),
     };
-    for (dry_run, expected) in [(false, Some(Answer::OK)), (true, None)] {
+    for (dry_run, expected) in [(false, Some(Response::OK)), (true, None)] {
         let mut replies = Vec::new();
         let restored = now(restore::restore(
             || ready(Ok(Scripted::new(script))),
@@ -185,7 +192,7 @@ fn a_restore_is_content_if_another_has_removed_a_backend() {
                 Ok(None)
             },
         ));
-        let restored = restored.expect("replies").expect("a dump");
+        let restored = restored.expect("replies");
         assert_eq!((restored.steps.len(), restored.others), (1, 0));
         assert_eq!(replies, [expected]);
     }

@@ -1,18 +1,19 @@
 //! Where a user is; moves and kicks.
 
-use std::borrow::Cow;
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::conversation::{Answer, Conversation};
+use super::conversation::Conversation;
 use super::sessions::{Ended, count, end_sessions, unconfirmed};
 use crate::Response;
 use crate::documents::tags;
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::read::Host;
-use homing_wire::admin::{Command, Fact, LookupRow, MailSessionRow, Reply, User, Whose};
+use homing_wire::admin::{
+    Command, Fact, Host, LookupRow, MailSessionRow, Reply, TextArg, User, Whose,
+};
 
 /// The tags that are asked about: one, or all that backends have.
 pub fn wanted_tags(tag: Option<&str>, hosts: &[Host]) -> Vec<Vec<u8>> {
@@ -25,7 +26,7 @@ pub type Found = (Vec<u8>, LookupRow, Vec<Fact>);
 /// Asks where a user is under each tag. `why`: and what a Homing tells as well; from Dovecot nothing.
 pub async fn places<C: Conversation>(
     director: &mut C,
-    user: &User<'_>,
+    user: &User,
     tags: Vec<Vec<u8>>,
     why: bool,
 ) -> Result<Vec<Found>, C::Fault> {
@@ -33,7 +34,7 @@ pub async fn places<C: Conversation>(
     for tag in tags {
         let question = Command::UserLookup {
             user: user.clone(),
-            tag: Cow::Borrowed(&tag),
+            tag: (&tag).into(),
             why,
         };
         match director.ask(&question).await? {
@@ -46,6 +47,17 @@ pub async fn places<C: Conversation>(
         }
     }
     Ok(found)
+}
+
+/// Where a user goes.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "MoveOrder")]
+pub struct MoveRequest {
+    /// The address of a backend.
+    pub backend: String,
+    /// Wait until nothing is under way in the user's sessions, this many seconds at most.
+    pub gentle: Option<NonZeroU32>,
 }
 
 /// What came of a move.
@@ -68,12 +80,13 @@ pub struct Moved {
     pub fixed_at: Vec<String>,
 }
 
-/// Moves a user, by name and hash, and ends its sessions elsewhere. `gentle` and `counts`: as in [`kick`].
+/// Moves a user, by name and hash, and ends its sessions elsewhere. `host`: the address of the request's backend.
+/// `counts`: as in [`kick`].
 pub async fn move_user<C: Conversation>(
     director: &mut C,
     (name, hash): (&str, u32),
     host: IpAddr,
-    gentle: Option<u32>,
+    request: &MoveRequest,
     counts: bool,
 ) -> Result<Moved, C::Fault> {
     let hosts = director.hosts().await?;
@@ -86,8 +99,8 @@ pub async fn move_user<C: Conversation>(
         user: user.clone(),
         except: Some(host),
     });
-    let order = Command::UserMove { user, host };
-    let ended = end_sessions(director, order, gentle, whose).await?;
+    let command = Command::UserMove { user, host };
+    let ended = end_sessions(director, command, request.gentle, whose).await?;
     Ok(Moved {
         user: name.to_owned(),
         hash,
@@ -95,7 +108,7 @@ pub async fn move_user<C: Conversation>(
         from: from.map(|(ip, _)| ip_text(ip)),
         to: ip_text(host),
         fixed_at: match ended.reply {
-            Answer::OK => fixed(director, name, host).await,
+            Response::OK => fixed(director, name, host).await,
             _ => Vec::new(),
         },
         ended,
@@ -120,6 +133,17 @@ async fn fixed<C: Conversation>(director: &mut C, user: &str, host: IpAddr) -> V
     backends
 }
 
+/// Whose sessions end.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "KickOrder")]
+pub struct KickRequest {
+    /// The passdb field that has the given value; without: the login name.
+    pub passdb_field: Option<String>,
+    /// Wait until nothing is under way in the user's sessions, this many seconds at most.
+    pub gentle: Option<NonZeroU32>,
+}
+
 /// What came of a kick.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Kicked {
@@ -134,31 +158,30 @@ pub struct Kicked {
     pub tags_without_backend: Vec<String>,
 }
 
-/// Ends a user's sessions. `field`: those whose passdb field has this value, and nobody tells which these are.
-/// `gentle`: as in [`Conversation::long_order`]. `counts`: says how many have ended, which takes Dovecot a list of all.
+/// Ends a user's sessions. `counts`: says how many have ended, which takes Dovecot a list of all. Nobody tells which
+/// sessions have a passdb field.
 pub async fn kick<C: Conversation>(
     director: &mut C,
     user: &str,
-    field: Option<&str>,
-    gentle: Option<u32>,
+    request: &KickRequest,
     counts: bool,
 ) -> Result<Kicked, C::Fault> {
-    let value = Cow::Borrowed(user.as_bytes());
+    let (value, field) = (TextArg::from(user), request.passdb_field.as_deref());
     let whose = (counts && field.is_none()).then(|| Whose::Name(value.clone()));
     let nowait = false;
-    let order = match field {
+    let command = match field {
         None => Command::UserKick {
             user: value,
             nowait,
         },
         Some(field) => Command::UserKickAlt {
-            field: Cow::Borrowed(field.as_bytes()),
+            field: field.into(),
             value,
             nowait,
         },
     };
-    let mut ended = end_sessions(director, order, gentle, whose).await?;
-    if counts && field.is_some() && ended.reply == Answer::OK {
+    let mut ended = end_sessions(director, command, request.gentle, whose).await?;
+    if counts && field.is_some() && ended.reply == Response::OK {
         ended.unconfirmed_directors = unconfirmed(director).await?;
     }
     let same = Whose::User {

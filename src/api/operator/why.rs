@@ -2,18 +2,18 @@
 
 use super::conversation::Conversation;
 use super::users::{places, wanted_tags};
-use crate::documents::{FailedLogin, Whom, Why};
-use crate::plan::Rings;
+use crate::documents::{Whom, Why};
+use crate::plan::{ListTooLarge, Rings};
 use homing_wire::admin::{Command, FAILED, FailureRow, User};
 
 /// Explains where a user is, by name and hash: under the tags where it is known, or else under all. `tag`: only there.
-/// `stay`: as in [`Why::of`]. The inner error: the backends are too many to compute with.
+/// `stay`: as in [`Why::of`].
 pub async fn why<C: Conversation>(
     director: &mut C,
     (user, hash): (&str, u32),
     tag: Option<&str>,
     stay: Option<u64>,
-) -> Result<Result<Vec<Why>, String>, C::Fault> {
+) -> Result<Result<Vec<Why>, ListTooLarge>, C::Fault> {
     let hosts = director.hosts().await?;
     let found = places(director, &User::Hash(hash), wanted_tags(tag, &hosts), true).await?;
     let mut facts = found.iter().flat_map(|(.., facts)| facts);
@@ -44,8 +44,7 @@ pub async fn why<C: Conversation>(
 pub async fn failures<C: Conversation>(
     director: &mut C,
     hash: Option<u32>,
-) -> Result<Vec<FailedLogin>, C::Fault> {
+) -> Result<Vec<FailureRow>, C::Fault> {
     let question = Command::Failures(hash.map(User::Hash));
-    let rows = director.rows::<FailureRow>(&question).await?;
-    Ok(rows.into_iter().map(FailedLogin::of).collect())
+    director.rows(&question).await
 }

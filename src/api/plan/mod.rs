@@ -8,12 +8,15 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use schemars::JsonSchema;
+use serde::{Serialize, Serializer};
+
+use crate::documents::lossy;
 use homing_core::backends::MAX_POINTS;
 use homing_core::hash_ring::HashRing;
 use homing_core::ip_text::{ip_order, ip_text};
 use homing_core::{BackendSlot, UserHash};
-use homing_wire::admin::UserRow;
-use homing_wire::admin::read::Host;
+use homing_wire::admin::{Host, UserRow, ip_json};
 
 /// Weight of a new backend when none is given.
 const NEW_VHOSTS: u32 = 100;
@@ -62,17 +65,32 @@ impl Change {
     }
 }
 
-/// Why a change cannot be planned: the director would refuse it too.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refused {
-    /// No such backend.
-    Unknown,
-    /// Another tag, or too many points.
-    Not(String),
+/// Why a change cannot be planned.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PlanError {
+    /// The backend is not in the list.
+    #[error("{}: doesn't exist: `homing status` shows the backends", ip_text(*.0))]
+    UnknownBackend(IpAddr),
+    /// The backend has this other tag.
+    #[error("{ip} has the tag '{1}', which cannot be changed", ip = ip_text(*.0))]
+    OtherTag(IpAddr, String),
+    /// No director would take the list.
+    #[error(transparent)]
+    TooLarge(#[from] ListTooLarge),
+}
+
+/// A list has more backends or more weight than a director takes.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{backends} backends whose weights add up to {points} are too many to compute with (65535, {MAX_POINTS})"
+)]
+pub struct ListTooLarge {
+    backends: usize,
+    points: u64,
 }
 
 /// The list as it would be.
-pub fn changed(now: &[Host], ip: IpAddr, change: &Change) -> Result<Vec<Host>, Refused> {
+pub fn changed(now: &[Host], ip: IpAddr, change: &Change) -> Result<Vec<Host>, PlanError> {
     let mut hosts = now.to_vec();
     let at = hosts.iter().position(|host| host.ip == ip);
     match (change, at) {
@@ -84,16 +102,11 @@ pub fn changed(now: &[Host], ip: IpAddr, change: &Change) -> Result<Vec<Host>, R
             down: false,
             last_updown_change: 0,
         }),
-        (_, None) => return Err(Refused::Unknown),
+        (_, None) => return Err(PlanError::UnknownBackend(ip)),
         (Change::Add { tag, vhosts }, Some(at)) => {
             let host = &mut hosts[at];
             if tag.as_ref().is_some_and(|tag| *tag != host.tag) {
-                let has = String::from_utf8_lossy(&host.tag);
-                let what = format!(
-                    "{} has the tag '{has}', which cannot be changed",
-                    ip_text(ip)
-                );
-                return Err(Refused::Not(what));
+                return Err(PlanError::OtherTag(ip, lossy(&host.tag)));
             }
             host.vhosts = vhosts.unwrap_or(host.vhosts);
         }
@@ -118,13 +131,11 @@ impl<'a> Rings<'a> {
     ///
     /// # Errors
     /// More backends or vhosts than a director has.
-    pub fn new(hosts: &'a [Host]) -> Result<Rings<'a>, String> {
+    pub fn new(hosts: &'a [Host]) -> Result<Rings<'a>, ListTooLarge> {
         let points: u64 = hosts.iter().map(|host| u64::from(host.vhosts)).sum();
         if points > MAX_POINTS || hosts.len() > usize::from(u16::MAX) {
             let backends = hosts.len();
-            return Err(format!(
-                "{backends} backends whose weights add up to {points} are too many to compute with (65535, {MAX_POINTS})"
-            ));
+            return Err(ListTooLarge { backends, points });
         }
         let mut by_tag: BTreeMap<&[u8], Vec<_>> = BTreeMap::new();
         for (at, host) in (0u16..).zip(hosts) {
@@ -156,30 +167,40 @@ impl<'a> Rings<'a> {
 }
 
 /// How many users go from one place to another.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Flow {
-    /// Where they are, or would go today; `None`: nowhere, the tag has no usable backend.
+    /// Where they are, or would go today; null: nowhere, the tag has no usable backend.
+    #[serde(serialize_with = "ip_json")]
     pub from: Option<IpAddr>,
     /// Where they would go.
+    #[serde(serialize_with = "ip_json")]
     pub to: Option<IpAddr>,
     /// The tag of both.
+    #[serde(serialize_with = "tag_json")]
+    #[schemars(with = "String")]
     pub tag: Vec<u8>,
     /// Active users.
     pub users: u64,
-    /// Part of all possible users of the tag, 0 to 1; of [`Plan::placement`] only.
-    pub share: f64,
+    /// Part of all possible users of the tag, 0 to 1; only where it is about new users.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub share: Option<f64>,
 }
 
 /// One backend before and after.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "PlannedBackend")]
 pub struct Load {
-    /// Which.
+    /// Its address.
+    #[serde(rename = "address", serialize_with = "ip_json")]
     pub ip: IpAddr,
     /// Its tag.
+    #[serde(serialize_with = "tag_json")]
+    #[schemars(with = "String")]
     pub tag: Vec<u8>,
     /// Active users on it.
     pub users: u64,
     /// Those that would be on it after the change and a flush of all backends.
+    #[serde(rename = "users_after_flush")]
     pub flushed: u64,
     /// Part of its tag's new users that it gets now, 0 to 1.
     pub share: f64,
@@ -188,23 +209,31 @@ pub struct Load {
 }
 
 /// What a change would do.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Plan {
     /// Active users, all tags.
+    #[serde(rename = "active_users")]
     pub active: u64,
     /// Every backend of either list, in the order of addresses.
+    #[serde(rename = "backends")]
     pub loads: Vec<Load>,
     /// Placement of users without an entry that would change: who comes again, or back after it has
     /// expired. `users` counts the active ones among them.
+    #[serde(rename = "new_users")]
     pub placement: Vec<Flow>,
     /// Active users that a flush of all backends would move after the change. To nowhere: they would
     /// be kicked and forgotten.
     pub flush: Vec<Flow>,
     /// Of those, how many a flush would move today, without the change.
+    #[serde(rename = "flush_without_change")]
     pub flush_today: u64,
     /// Active users that the change itself makes the director forget: those of a removed backend.
     /// They are not among `flush`; each goes where the ring sends it at its next login.
     pub forgotten: Vec<Flow>,
+}
+
+fn tag_json<S: Serializer>(tag: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    lossy(tag).serialize(serializer)
 }
 
 /// Computes what changing `now` to `then` would do to `users`. Users on a backend that is in neither
@@ -212,7 +241,7 @@ pub struct Plan {
 ///
 /// # Errors
 /// Too large a list.
-pub fn plan(now: &[Host], then: &[Host], users: &[UserRow]) -> Result<Plan, String> {
+pub fn plan(now: &[Host], then: &[Host], users: &[UserRow]) -> Result<Plan, ListTooLarge> {
     let (before, after) = (Rings::new(now)?, Rings::new(then)?);
     let tags: BTreeMap<IpAddr, &[u8]> = now.iter().map(|it| (it.ip, it.tag.as_slice())).collect();
     let stays = |ip: IpAddr| then.iter().any(|host| host.ip == ip);
@@ -313,7 +342,7 @@ fn shares(
                 load.share_after += share;
             }
             if was != will {
-                placement.flow(tag, was, will).share += share;
+                *placement.flow(tag, was, will).share.get_or_insert(0.0) += share;
             }
         }
     }
@@ -333,7 +362,7 @@ impl Flows {
             to,
             tag: tag.to_vec(),
             users: 0,
-            share: 0.0,
+            share: None,
         };
         let key = (tag.to_vec(), from, to);
         self.0.entry(key).or_insert_with(flow)

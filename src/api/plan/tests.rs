@@ -42,10 +42,10 @@ fn changes_are_those_of_a_director() {
     assert_eq!(made(1, add(Some("a"), Some(8))), only(8, true));
     assert!(matches!(
         made(1, add(Some("b"), None)),
-        Err(Refused::Not(_))
+        Err(PlanError::OtherTag(..))
     ));
     assert_eq!(made(1, Change::Remove), Ok(Vec::new()));
-    assert_eq!(made(2, Change::Down), Err(Refused::Unknown));
+    assert_eq!(made(2, Change::Down), Err(PlanError::UnknownBackend(ip(2))));
     let two = made(2, add(Some("b"), None)).expect("a new one");
     assert_eq!(two[1], host(2, 100, "b", false));
 }
@@ -84,7 +84,7 @@ fn a_tag_without_a_usable_backend_places_nobody() {
     assert_eq!(plan.flush.len(), 1);
     assert_eq!((plan.flush[0].to, plan.flush[0].users), (None, 2));
     assert_eq!(plan.flush[0].tag, b"t");
-    assert!((plan.placement[0].share - 1.0).abs() < 1e-9);
+    assert!((plan.placement[0].share.expect("a share") - 1.0).abs() < 1e-9);
 }
 
 #[test]
@@ -171,7 +171,7 @@ proptest! {
         let moved = hashes.filter(|h| before.place(&tag, *h) != after.place(&tag, *h)).count();
         let moved = moved as f64 * STEP as f64 / ALL_HASHES as f64;
         let plan = plan(&now, &then, &[]).expect("small");
-        let share: f64 = plan.placement.iter().map(|flow| flow.share).sum();
+        let share: f64 = plan.placement.iter().filter_map(|flow| flow.share).sum();
         prop_assert!((share - moved).abs() < 0.02, "{share} {moved}");
     }
 }

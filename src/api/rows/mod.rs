@@ -19,10 +19,9 @@ use homing_core::times::Took;
 use homing_core::users::Entry;
 use homing_core::{BackendSlot, DelayReason, UserHash, UserKey};
 use homing_wire::admin::histograms::{Counts, HistogramRow};
-use homing_wire::admin::read::Host;
 use homing_wire::admin::{
-    CONFIRMS, DrainRow, FAILED, Fact, FailureRow, HealthRow, LoginsRow, LookupRow, REQUESTS,
-    UserRow,
+    CONFIRMS, DrainRow, FAILED, Fact, FailureRow, HealthRow, Host, LoginsRow, LookupRow, REQUESTS,
+    RemovedHost, UserRow,
 };
 
 /// HOST-LIST. `users`: how many are on each slot.
@@ -57,9 +56,10 @@ pub fn hosts(snapshot: &Snapshot, users: &[u64]) -> Vec<Host> {
 }
 
 /// HOST-LIST-REMOVED: those of the settings, in their order, that are no backends now.
-pub fn removed_hosts(configured: &[IpAddr], snapshot: &Snapshot) -> Vec<IpAddr> {
+pub fn removed_hosts(configured: &[IpAddr], snapshot: &Snapshot) -> Vec<RemovedHost> {
     let known = |ip: &IpAddr| snapshot.backends.iter().flatten().any(|it| it.ip == *ip);
-    configured.iter().copied().filter(|ip| !known(ip)).collect()
+    let removed = configured.iter().filter(|ip| !known(ip));
+    removed.map(|&ip| RemovedHost { ip }).collect()
 }
 
 /// HOMING-LOGINS.
@@ -121,7 +121,7 @@ pub fn failures(all: &[Kept]) -> Vec<FailureRow> {
             last: kept.last.0,
             protocol: failure.protocol.clone(),
             client: failure.client,
-            server: failure.server,
+            proxy: failure.server,
             backend: failure.backend,
             via: failure.via.word().to_owned(),
         }
@@ -135,29 +135,30 @@ pub fn health(
     logins: &BTreeMap<IpAddr, Took>,
     orders: &LastOrders,
 ) -> Vec<HealthRow> {
-    let times = |took: &Took| [took.last, took.p99];
     let row = |row: &homing_core::health::Row| {
-        let order = orders.of(row.ip);
+        let (order, login) = (orders.of(row.ip), logins.get(&row.ip));
         HealthRow {
             ip: row.ip,
             tag: String::from_utf8_lossy(&row.tag).into_owned(),
             check: row.check.clone(),
             state: row.state.word().to_owned(),
             since: row.since.0,
-            failed: row.tally.failed,
-            good: row.tally.good,
+            votes_failed: row.tally.failed,
+            votes_good: row.tally.good,
             quorum: row.quorum,
             decision: row.decision.word().to_owned(),
             reason: row.decision.to_string(),
-            by: row.set_by().to_owned(),
+            set_by: row.set_by().to_owned(),
             vhosts: row.vhosts,
             weight: row.mark.weight.unwrap_or(row.vhosts),
-            error: row.error.clone().unwrap_or_default(),
-            took: row.took.as_ref().map(times),
-            logins: logins.get(&row.ip).map(times),
-            order: order.map(|it| it.order.clone()).unwrap_or_default(),
-            ordered_by: order.map(|it| it.by.clone()).unwrap_or_default(),
-            ordered_at: order.map_or(0, |it| it.at.0),
+            error: row.error.clone().filter(|it| !it.is_empty()),
+            took_us: row.took.as_ref().map(|it| it.last),
+            took_p99_us: row.took.as_ref().map(|it| it.p99),
+            login_us: login.map(|it| it.last),
+            login_p99_us: login.map(|it| it.p99),
+            order: order.map(|it| it.order.clone()),
+            ordered_by: order.map(|it| it.by.clone()),
+            ordered_at: order.map(|it| it.at.0),
         }
     };
     rows.iter().map(row).collect()

@@ -70,7 +70,7 @@ fn only_what_is_gone_is_listed_as_removed() {
     director.change_backends().remove(ip(1)).unwrap();
     let snapshot = snapshot(&mut director);
     let list = removed_hosts(&[ip(3), ip(9), ip(1), ip(2)], &snapshot);
-    assert_eq!(list, [ip(9), ip(1)]);
+    assert_eq!(list, [9, 1].map(|n| RemovedHost { ip: ip(n) }));
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_lookup_tells_what_is_what_would_be_and_what_was_to_be() {
     let look = |tag: &str, known: Option<Entry>| {
         text(|out| {
             let peek = |key: UserKey| known.filter(|entry| entry.key() == key);
-            lookup((hash, tag.as_bytes()), &now, &initial, peek).write(out);
+            lookup((hash, tag.as_bytes()), &now, &initial, peek).write(&[], out);
         })
     };
     let known = entry(0, hash.0, 2, NOW);

@@ -6,10 +6,8 @@
 
 use memchr::memchr;
 
-use super::{Context, Response, Work, released};
-use homing_wire::admin::{
-    AdminError, Command, GREETING, MAX_LINE, handshake, parse, write_end_of_list,
-};
+use super::Response;
+use homing_wire::admin::{AdminError, Command, END_OF_LIST, GREETING, MAX_LINE, handshake, parse};
 use homing_wire::line::{TooLong, strip_cr};
 
 /// Bytes that may wait to be worked on: some hundred commands. More are left in the socket.
@@ -32,7 +30,6 @@ pub enum Fault {
 /// The machine of one client.
 #[derive(Debug)]
 pub struct Session {
-    context: Context,
     /// What the client said, from `at` on not worked on yet.
     input: Vec<u8>,
     at: usize,
@@ -40,8 +37,6 @@ pub struct Session {
     greeted: bool,
     /// The line that was last worked on.
     line: Vec<u8>,
-    /// That line was a HOMING-REQUEST, so its reply is JSON.
-    is_generic: bool,
     /// Something is under way.
     busy: bool,
     ended: bool,
@@ -50,23 +45,23 @@ pub struct Session {
     out: Vec<u8>,
 }
 
-impl Session {
+impl Default for Session {
     /// A client that has just connected. The greeting waits in [`Session::out`].
-    pub fn new(context: Context) -> Session {
+    fn default() -> Session {
         Session {
-            context,
             input: Vec::new(),
             at: 0,
             greeted: false,
             line: Vec::new(),
-            is_generic: false,
             busy: false,
             ended: false,
             fault: None,
             out: GREETING.to_vec(),
         }
     }
+}
 
+impl Session {
     /// How many bytes may be read now; 0: none, for want of room or since nothing more counts.
     pub fn room(&self) -> usize {
         if self.ended || self.fault.is_some() {
@@ -100,23 +95,21 @@ impl Session {
         &mut self.out
     }
 
-    /// What to do next. `None`: nothing before something is answered or received.
-    pub fn next_work(&mut self) -> Option<Work> {
+    /// The next command. `None`: there is none before something is answered or received.
+    pub fn next_command(&mut self) -> Option<Command> {
         if self.busy || self.fault.is_some() {
             return None;
         }
-        match self.next_command() {
-            Ok(work) => work,
-            Err(fault) => {
-                self.fault = Some(fault);
-                self.input = Vec::new();
-                self.at = 0;
-                None
-            }
-        }
+        self.parse_next().map_err(|fault| self.refuse(fault)).ok()?
     }
 
-    fn next_command(&mut self) -> Result<Option<Work>, Fault> {
+    /// Sends the client away without a reply. Its further commands are dropped.
+    pub fn refuse(&mut self, fault: Fault) {
+        (self.fault, self.busy) = (Some(fault), false);
+        (self.input, self.at) = (Vec::new(), 0);
+    }
+
+    fn parse_next(&mut self) -> Result<Option<Command>, Fault> {
         loop {
             let rest = &self.input[self.at..];
             let line = match memchr(b'\n', rest) {
@@ -134,40 +127,25 @@ impl Session {
             self.line.clear();
             self.line.extend_from_slice(line);
             let command = parse(line)?;
-            self.is_generic = matches!(command, Command::Request(_));
-            let work = Work::of(command, &self.context).ok_or(Fault::NoUser)?;
-            // Filters of the log know these requests by their released words.
-            if let (true, Work::Request(request)) = (self.is_generic, &work)
-                && let Some(command) = request.released_command()
-            {
-                self.line.clear();
-                command.write(&mut self.line);
-                self.line.pop();
-            }
             self.busy = true;
-            return Ok(Some(work));
+            return Ok(Some(command));
         }
     }
 
-    /// Answers the command that is under way, in the form that its line asks for.
+    /// Answers the command that is under way.
     pub fn respond(&mut self, response: &Response) {
-        match response {
-            Response::Api(result) if !self.is_generic => {
-                released::response(result).write(&mut self.out)
-            }
-            response => response.write(&mut self.out),
-        }
+        response.write(&mut self.out);
         self.busy = false;
     }
 
     /// All rows of a list were put into [`Session::out`].
     pub fn end_list(&mut self) {
-        write_end_of_list(&mut self.out);
+        self.out.push(END_OF_LIST);
         self.busy = false;
     }
 
-    /// The command that [`Session::next_work`] gave last, in the client's words, for the log.
-    pub fn command(&self) -> String {
+    /// The command that [`Session::next_command`] gave last, in the client's words, for the log.
+    pub fn log_words(&self) -> String {
         log_words(&self.line)
     }
 
@@ -176,7 +154,7 @@ impl Session {
         self.busy
     }
 
-    /// Whether the connection can be closed when all is written. To be asked when [`Session::next_work`] had
+    /// Whether the connection can be closed when all is written. To be asked when [`Session::next_command`] had
     /// nothing.
     pub fn is_over(&self) -> bool {
         !self.busy && (self.ended || self.fault.is_some())

@@ -5,10 +5,10 @@ use std::num::NonZeroU32;
 use proptest::prelude::*;
 
 use super::*;
-use crate::requests::{ApiError, Leave};
+use crate::Context;
 use homing_core::UserHash;
 use homing_core::backends::BackendError;
-use homing_core::ring::{Answer, Order, OrderError, Request, RequestError};
+use homing_core::ring::{Answer, Gently, Order, OrderError, Request, RequestError};
 use homing_core::user_hash::Template;
 use homing_wire::admin::Reply;
 use homing_wire::ring::DirectorId;
@@ -29,11 +29,7 @@ fn session() -> Session {
 }
 
 fn fresh() -> Session {
-    let mut session = Session::new(Context {
-        ring_port: 9090,
-        username_hash: Arc::new(Template::parse("%Lu", &|_| None).unwrap()),
-        names: None,
-    });
+    let mut session = Session::default();
     assert_eq!(said(&mut session), GREETING);
     session
 }
@@ -42,16 +38,20 @@ fn said(session: &mut Session) -> Vec<u8> {
     std::mem::take(session.out())
 }
 
-/// What one command asks for.
-fn work(line: &str) -> Option<Work> {
+/// What one line asks of the ring.
+fn request(line: &str) -> Option<Request> {
     let mut session = session();
-    session.receive(line.as_bytes());
-    session.receive(b"\n");
-    session.next_work()
+    session.receive(format!("{line}\n").as_bytes());
+    let context = Context {
+        ring_port: 9090,
+        username_hash: Arc::new(Template::parse("%Lu", &|_| None).unwrap()),
+        names: None,
+    };
+    context.ring_request(&session.next_command().expect("a command"))
 }
 
-fn order(order: Order) -> Option<Work> {
-    Some(Work::Ask(Request::Order(order)))
+fn order(order: Order) -> Option<Request> {
+    Some(Request::Order(order))
 }
 
 fn set(host: &str, tag: Option<&str>, vhosts: Option<u32>) -> Order {
@@ -69,29 +69,25 @@ fn director(host: &str, port: u16) -> DirectorId {
 }
 
 #[test]
-fn every_question_is_the_one_that_was_meant() {
+fn names_are_hashed_and_questions_are_nothing_for_the_ring() {
     let alice = Template::parse("%Lu", &|_| None)
         .unwrap()
         .hash(b"alice", &mut Vec::new());
-    let lookup = |hash, tag: &[u8]| {
-        let tag = tag.to_vec();
-        Some(Work::Lookup {
-            hash,
-            tag,
-            why: false,
-        })
-    };
-    let reset = |host, max| Some(Work::Ask(Request::ResetUsers { host, max }));
+    let reset = |host, max| Some(Request::ResetUsers { host, max });
     let a = "10.0.0.1";
     for (line, wanted) in [
-        ("HOST-LIST", Some(Work::Hosts)),
-        ("HOST-LIST-REMOVED", Some(Work::RemovedHosts)),
-        ("DIRECTOR-LIST", Some(Work::Directors)),
-        ("DIRECTOR-LIST\ttls", Some(Work::DirectorsTls)),
-        ("USER-LIST", Some(Work::Users(None))),
-        ("USER-LIST\t10.0.0.1", Some(Work::Users(Some(ip(a))))),
-        ("USER-LOOKUP\tAlice", lookup(alice, b"")),
-        ("USER-LOOKUP\t0\tt1", lookup(UserHash(0), b"t1")),
+        ("HOST-LIST", None),
+        ("USER-LOOKUP\tAlice", None),
+        ("USER-MOVE\t0\t10.0.0.1", None),
+        ("HOMING-GENTLY\t5\tUSER-MOVE\t0\t10.0.0.1", None),
+        (
+            "HOMING-GENTLY\t5\tUSER-KICK\tAlice",
+            Some(Request::Gently(Gently {
+                request: Box::new(Request::Order(Order::KickUser(b"Alice".to_vec()))),
+                user: alice,
+                seconds: 5,
+            })),
+        ),
         (
             "USER-MOVE\tALICE\t10.0.0.1",
             order(Order::Move(alice, ip(a))),
@@ -103,11 +99,11 @@ fn every_question_is_the_one_that_was_meant() {
         ("HOST-RESET-USERS", reset(None, None)),
         ("HOST-RESET-USERS\t10.0.0.1\t3", reset(Some(ip(a)), Some(3))),
     ] {
-        assert_eq!(work(line), wanted, "{line}");
+        assert_eq!(request(line), wanted, "{line}");
     }
     let weight = NonZeroU32::MAX.get() as usize;
     let line = format!("HOST-RESET-USERS\t\t{weight}");
-    assert_eq!(work(&line), reset(None, Some(weight)));
+    assert_eq!(request(&line), reset(None, Some(weight)));
 }
 
 #[test]
@@ -139,8 +135,8 @@ fn every_order_is_the_one_that_was_meant() {
         ("HOST-DOWN\t10.0.0.1", order(Order::Down(ip(a)))),
         ("HOST-REMOVE\t10.0.0.1", order(Order::Remove(ip(a)))),
         ("HOST-FLUSH\t10.0.0.1", order(Order::ForgetUsers(ip(a)))),
-        ("HOST-FLUSH", Some(Work::Ask(Request::ForgetAll))),
-        ("HOST-FLUSH\t", Some(Work::Ask(Request::ForgetAll))),
+        ("HOST-FLUSH", Some(Request::ForgetAll)),
+        ("HOST-FLUSH\t", Some(Request::ForgetAll)),
         (
             "DIRECTOR-ADD\t10.0.0.1",
             order(Order::AddDirector(director(a, 9090))),
@@ -160,13 +156,13 @@ fn every_order_is_the_one_that_was_meant() {
         ("USER-KICK\tal", order(Order::KickUser(b"al".to_vec()))),
         (
             "USER-KICK-ALT\tf\tv\tnowait",
-            Some(Work::Ask(Request::KickNoWait(Order::KickAlt(
+            Some(Request::KickNoWait(Order::KickAlt(
                 b"f".to_vec(),
                 b"v".to_vec(),
-            )))),
+            ))),
         ),
     ] {
-        assert_eq!(work(line), wanted, "{line}");
+        assert_eq!(request(line), wanted, "{line}");
     }
 }
 
@@ -208,44 +204,10 @@ fn every_answer_of_the_ring_has_its_line() {
     ] {
         let mut session = session();
         session.receive(b"HOST-UP\t10.0.0.1\n");
-        assert!(session.next_work().is_some());
+        assert!(session.next_command().is_some());
         session.respond(&Response::from(&answer));
         assert_eq!(said(&mut session), format!("{line}\n").as_bytes());
         assert!(!session.is_busy());
-    }
-}
-
-#[test]
-fn a_typed_request_is_answered_in_the_form_of_its_line() {
-    let refusal = Response::Api(Err(ApiError::NotFound("no listener".to_owned())));
-    let json = r#"{"Err":{"detail":"no listener","kind":"not_found"}}"#;
-    for (line, reply) in [
-        ("HOMING-LEAVE\t5", "NOTFOUND"),
-        ("HOMING-REQUEST\t{\"Leave\":{\"gentle\":5}}", json),
-    ] {
-        let mut session = session();
-        session.receive(format!("{line}\n").as_bytes());
-        let request = Leave { gentle: Some(5) }.into();
-        assert_eq!(session.next_work(), Some(Work::Request(request)));
-        assert_eq!(session.command(), "HOMING-LEAVE 5");
-        session.respond(&refusal);
-        assert_eq!(said(&mut session), format!("{reply}\n").as_bytes());
-    }
-}
-
-#[test]
-fn an_unknown_or_malformed_request_is_rejected_with_a_reason() {
-    for (json, reason) in [
-        (r#"{"Dance":{}}"#, "unknown variant `Dance`"),
-        (r#"{"Join":{"now":true}}"#, "unknown field `now`"),
-        (r#"{"EndBan":{"network":"x"}}"#, "a network is needed"),
-        ("{", "EOF"),
-    ] {
-        let work = work(&format!("HOMING-REQUEST\t{json}"));
-        let Some(Work::Reject(ApiError::Invalid(detail))) = work else {
-            panic!("{json}: {work:?}");
-        };
-        assert!(detail.contains(reason), "{detail}");
     }
 }
 
@@ -254,18 +216,18 @@ fn commands_that_come_together_are_done_one_by_one() {
     let mut session = session();
     session.receive(b"HOST-DOWN\t10.0.0.1\nHOST-FLUSH\t10.0.0.1\nHOST-L");
     let a = ip("10.0.0.1");
-    assert_eq!(session.next_work(), order(Order::Down(a)));
-    assert_eq!(session.next_work(), None, "the first is under way");
+    assert_eq!(session.next_command(), Some(Command::HostDown(a)));
+    assert_eq!(session.next_command(), None, "the first is under way");
     session.receive(b"IST\n");
     session.respond(&Response::from(&Answer::Done));
-    assert_eq!(session.next_work(), order(Order::ForgetUsers(a)));
+    assert_eq!(session.next_command(), Some(Command::HostFlush(Some(a))));
     session.respond(&Response::from(&Answer::Done));
-    assert_eq!(session.command(), "HOST-FLUSH 10.0.0.1");
-    assert_eq!(session.next_work(), Some(Work::Hosts));
+    assert_eq!(session.log_words(), "HOST-FLUSH 10.0.0.1");
+    assert_eq!(session.next_command(), Some(Command::HostList));
     session.out().extend_from_slice(b"row\n");
     session.end_list();
     assert_eq!(said(&mut session), b"OK\nOK\nrow\n\n");
-    assert_eq!(session.next_work(), None);
+    assert_eq!(session.next_command(), None);
     assert!(!session.is_over());
 }
 
@@ -275,32 +237,31 @@ fn a_client_that_hangs_up_has_all_but_its_unfinished_line_done() {
     session.receive(b"HOST-DOWN\t10.0.0.1\nHOST-FLUSH\t10.0.0.1\nHOST-FLUSH");
     session.end();
     assert_eq!(session.room(), 0);
-    assert!(session.next_work().is_some());
+    assert!(session.next_command().is_some());
     assert!(!session.is_over(), "the first is under way");
     session.respond(&Response::from(&Answer::Done));
-    assert!(session.next_work().is_some());
+    assert!(session.next_command().is_some());
     session.respond(&Response::from(&Answer::Done));
-    assert_eq!(session.next_work(), None, "HOST-FLUSH of all was not said");
+    assert_eq!(
+        session.next_command(),
+        None,
+        "HOST-FLUSH of all was not said"
+    );
     assert!(session.is_over() && session.fault().is_none());
 }
 
 #[test]
 fn what_is_no_command_ends_the_connection_after_what_was_said_before() {
-    for wrong in [
-        "HOST-DOWN\t10.0.0.1@t",
-        "HOST-PLEASE",
-        "",
-        "USER-MOVE\t0\t10.0.0.1",
-    ] {
+    for wrong in ["HOST-DOWN\t10.0.0.1@t", "HOST-PLEASE", ""] {
         let mut session = session();
         session.receive(format!("HOST-LIST\n{wrong}\nHOST-FLUSH\n").as_bytes());
-        assert_eq!(session.next_work(), Some(Work::Hosts), "{wrong}");
+        assert_eq!(session.next_command(), Some(Command::HostList), "{wrong}");
         session.end_list();
-        assert_eq!(session.next_work(), None, "{wrong}");
+        assert_eq!(session.next_command(), None, "{wrong}");
         assert!(session.is_over() && session.fault().is_some());
         assert_eq!(said(&mut session), b"\n", "no reply");
         session.receive(b"HOST-LIST\n");
-        assert_eq!((session.next_work(), session.room()), (None, 0));
+        assert_eq!((session.next_command(), session.room()), (None, 0));
     }
 }
 
@@ -313,7 +274,7 @@ fn the_first_line_must_be_the_handshake() {
     ] {
         let mut session = fresh();
         session.receive(line.as_bytes());
-        assert_eq!(session.next_work(), None);
+        assert_eq!(session.next_command(), None);
         assert_eq!(session.is_over(), !right, "{line}");
     }
 }
@@ -324,12 +285,12 @@ fn a_line_has_1024_bytes_at_most() {
         let mut session = session();
         session.receive(b"USER-KICK");
         session.receive(&vec![b'\t'; spaces]);
-        assert_eq!(session.next_work(), None);
+        assert_eq!(session.next_command(), None);
         let too_long = session.is_over();
         session.receive(b"\n");
-        let work = session.next_work();
+        let command = session.next_command();
         // The empty name is none.
-        assert!(work.is_some() || session.fault().is_some());
+        assert!(command.is_some() || session.fault().is_some());
         let fault = session
             .fault()
             .map(|fault| matches!(fault, Fault::TooLong(_)));
@@ -341,7 +302,7 @@ fn a_line_has_1024_bytes_at_most() {
 fn so_much_is_taken_and_no_more() {
     let mut session = session();
     session.receive(b"HOST-LIST\n");
-    assert_eq!(session.next_work(), Some(Work::Hosts));
+    assert_eq!(session.next_command(), Some(Command::HostList));
     while session.room() > 0 {
         let lines = b"HOST-UP\t10.0.0.1\n".repeat(100);
         let most = session.room().min(lines.len());
@@ -350,7 +311,7 @@ fn so_much_is_taken_and_no_more() {
     assert!(session.input.len() <= INPUT_MAX + HELLO.len() + 10);
     session.end_list();
     let before = session.room();
-    assert!(session.next_work().is_some());
+    assert!(session.next_command().is_some());
     assert!(session.room() > before);
 }
 
@@ -368,13 +329,13 @@ proptest! {
             let (mut session, mut done) = (session(), Vec::new());
             for piece in pieces {
                 session.receive(piece);
-                while let Some(work) = session.next_work() {
-                    match &work {
-                        Work::Ask(_) => session.respond(&Response::from(&Answer::Done)),
-                        Work::Lookup { .. } => session.respond(&Response::Status(Reply::TryAgain)),
+                while let Some(command) = session.next_command() {
+                    match &command {
+                        Command::HostUp(_) | Command::DirectorRemove { .. } => session.respond(&Response::from(&Answer::Done)),
+                        Command::UserLookup { .. } => session.respond(&Response::Status(Reply::TryAgain)),
                         _ => session.end_list(),
                     }
-                    done.push(work);
+                    done.push(command);
                 }
             }
             session.end();

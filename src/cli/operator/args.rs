@@ -15,12 +15,6 @@ use super::values;
 /// (docs/protocol/admin.md, commands). The director has its own limit, 1000.
 const MAX_SAID: i64 = 0xffff_fffe;
 
-/// The `--max-parallel` of a command line.
-fn parallel(text: &str) -> Result<NonZeroU32, String> {
-    let said = text.parse();
-    said.map_err(|_| format!("a number of users is needed, from 1 to {}", u32::MAX))
-}
-
 /// Commands for operators.
 #[derive(Subcommand, Debug)]
 pub(crate) enum OperatorCommand {
@@ -54,13 +48,15 @@ pub(crate) enum OperatorCommand {
     #[command(flatten)]
     Request(RequestCommand),
     /// Print all backends in a form that `restore` reads.
-    Dump(DumpArgs),
+    Dump(Common),
     /// Bring back the backends that `dump` printed.
     Restore(RestoreArgs),
     /// The directors of the ring.
-    Ring(RingArgs),
+    #[command(subcommand)]
+    Ring(RingCommand),
     /// Say what a change of backends would move, without making it.
-    Plan(PlanArgs),
+    #[command(subcommand)]
+    Plan(PlanCommand),
     /// Say why a user is where it is, and why its logins have failed.
     Why(WhyArgs),
     /// Show how long lookups took, and how long they waited for what.
@@ -182,7 +178,7 @@ pub(crate) struct MoveArgs {
     /// Wait until nothing is under way in the user's sessions, and until then at most, as "10 min"; a number alone is seconds. New logins
     /// go to the old backend meanwhile.
     #[arg(long, value_name = "TIME", value_parser = values::seconds)]
-    pub(super) gentle: Option<u32>,
+    pub(super) gentle: Option<NonZeroU32>,
     /// Login name.
     pub(super) user: String,
     /// The backend; of a name with several addresses the first.
@@ -198,7 +194,7 @@ pub(crate) struct KickArgs {
     pub(super) passdb_field: Option<String>,
     /// Wait until nothing is under way in the user's sessions, and until then at most, as "10 min"; a number alone is seconds.
     #[arg(long, value_name = "TIME", conflicts_with = "passdb_field", value_parser = values::seconds)]
-    pub(super) gentle: Option<u32>,
+    pub(super) gentle: Option<NonZeroU32>,
     /// Login name, exactly as the login processes know it.
     pub(super) user: String,
 }
@@ -212,12 +208,12 @@ pub(crate) struct FlushArgs {
     #[arg(short = 'F', long)]
     pub(super) force_flush: bool,
     /// Most users that move at a time [default: director_max_parallel_moves].
-    #[arg(long, value_name = "N", conflicts_with = "force_flush", value_parser = parallel)]
+    #[arg(long, value_name = "N", conflicts_with = "force_flush", value_parser = values::parallel)]
     pub(super) max_parallel: Option<NonZeroU32>,
     /// Each user moves when nothing is under way in its sessions, and all then, as "10 min"; a number alone is seconds. New
     /// logins go to the old backend meanwhile.
     #[arg(long, value_name = "TIME", conflicts_with = "force_flush", value_parser = values::seconds)]
-    pub(super) gentle: Option<u32>,
+    pub(super) gentle: Option<NonZeroU32>,
     /// Address, host name, or all.
     pub(super) host: String,
 }
@@ -235,7 +231,7 @@ pub(crate) struct DrainArgs {
     /// Each user leaves when nothing is under way in its sessions, and all then, as "2 hours"; a number alone is seconds.
     /// New logins of these users go to the old backend meanwhile. Without --rate all could leave in half of the time.
     #[arg(long, value_name = "TIME", conflicts_with = "by", value_parser = values::seconds)]
-    pub(super) gentle: Option<u32>,
+    pub(super) gentle: Option<NonZeroU32>,
     /// Wait until no user is left. The drain goes on if this is interrupted.
     #[arg(long)]
     pub(super) wait: bool,
@@ -300,12 +296,6 @@ impl SessionsArgs {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct DumpArgs {
-    #[command(flatten)]
-    pub(super) common: Common,
-}
-
-#[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
     pub(super) common: Common,
@@ -320,16 +310,10 @@ pub(crate) struct RestoreArgs {
     pub(super) remove_others: bool,
 }
 
-#[derive(Args, Debug)]
-pub(crate) struct RingArgs {
-    #[command(subcommand)]
-    pub(super) command: RingCommand,
-}
-
 #[derive(Subcommand, Debug)]
-pub(super) enum RingCommand {
+pub(crate) enum RingCommand {
     /// Show the directors and the connections to them.
-    Status(RingStatusArgs),
+    Status(Common),
     /// Add a director to the ring.
     Add(DirectorArgs),
     /// Remove a director from the ring.
@@ -339,7 +323,7 @@ pub(super) enum RingCommand {
 }
 
 #[derive(Args, Debug)]
-pub(super) struct CertificatesArgs {
+pub(crate) struct CertificatesArgs {
     /// How long new certificates last.
     #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub(super) days: u32,
@@ -350,13 +334,7 @@ pub(super) struct CertificatesArgs {
 }
 
 #[derive(Args, Debug)]
-pub(super) struct RingStatusArgs {
-    #[command(flatten)]
-    pub(super) common: Common,
-}
-
-#[derive(Args, Debug)]
-pub(super) struct DirectorArgs {
+pub(crate) struct DirectorArgs {
     #[command(flatten)]
     pub(super) common: Common,
     /// Its address; no name.
@@ -367,14 +345,8 @@ pub(super) struct DirectorArgs {
     pub(super) port: Option<u16>,
 }
 
-#[derive(Args, Debug)]
-pub(crate) struct PlanArgs {
-    #[command(subcommand)]
-    pub(super) command: PlanCommand,
-}
-
 #[derive(Subcommand, Debug)]
-pub(super) enum PlanCommand {
+pub(crate) enum PlanCommand {
     /// Plan `add`.
     Add(AddArgs),
     /// Plan `update`.

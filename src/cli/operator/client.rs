@@ -10,16 +10,17 @@ use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::Duration;
 
+use socket2::Socket;
+
 use super::failure::Failure;
 use super::output;
 use super::place::Place;
-use homing_api::operator::{Answer, Conversation};
+use homing_api::operator::Conversation;
 use homing_api::released;
 use homing_api::requests::{ApiError, TypedRequest};
 use homing_api::response::{ReadError, Response, Row};
 use homing_net::clock;
-use homing_wire::admin::read::Host;
-use homing_wire::admin::{Command, FAILED, GREETING, MAX_LINE, REQUESTS, User, handshake};
+use homing_wire::admin::{Command, FAILED, GREETING, Host, MAX_LINE, REQUESTS, User, handshake};
 
 /// A director greets at once; one that is just being started by Dovecot's master, soon.
 const GREETING_LIMIT: Duration = Duration::from_secs(5);
@@ -30,39 +31,9 @@ const MAX_ROW: u64 = 8192;
 /// Longest reply to a typed request: room for 10,000 bans, each with the longest reason.
 const MAX_JSON: u64 = 128 << 20;
 
-enum Stream {
-    Unix(UnixStream),
-    Tcp(TcpStream),
-}
-
-impl Stream {
-    fn limit(&self, limit: Option<Duration>) -> io::Result<()> {
-        match self {
-            Stream::Unix(stream) => stream.set_read_timeout(limit),
-            Stream::Tcp(stream) => stream.set_read_timeout(limit),
-        }
-    }
-
-    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        match self {
-            Stream::Unix(stream) => stream.write_all(bytes),
-            Stream::Tcp(stream) => stream.write_all(bytes),
-        }
-    }
-}
-
-impl Read for Stream {
-    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Stream::Unix(stream) => stream.read(bytes),
-            Stream::Tcp(stream) => stream.read(bytes),
-        }
-    }
-}
-
 /// A director that has greeted.
 pub(super) struct Client {
-    stream: BufReader<Stream>,
+    stream: BufReader<Socket>,
     place: Place,
 }
 
@@ -97,9 +68,9 @@ impl Client {
     }
 
     /// One command that has a reply of one line.
-    pub(super) fn request(&mut self, command: &Command<'_>) -> Result<Answer, Failure> {
+    pub(super) fn request(&mut self, command: &Command) -> Result<Response, Failure> {
         // A flush ends when every user of its backends has been looked at, and at most this many move at
-        // a time: hours in a large installation. And a gentle order waits for people.
+        // a time: hours in a large installation. And a gentle command waits for people.
         let endless = matches!(
             command,
             Command::HostResetUsers { .. } | Command::Gently { .. }
@@ -111,7 +82,7 @@ impl Client {
         if endless {
             self.limit(Some(REPLY_LIMIT))?;
         }
-        Ok(response.into())
+        Ok(response)
     }
 
     /// Sends a typed request. A daemon that lacks the generic line gets the released one. The inner error is the
@@ -121,19 +92,16 @@ impl Client {
         request: R,
     ) -> Result<Result<R::Reply, ApiError>, Failure> {
         let request = request.into();
-        let generic = request.generic_command();
-        let mut line = Vec::new();
-        generic.write(&mut line);
         let knows_generic = self.knows(REQUESTS)?;
-        let command = match request.released_command() {
+        let command = match request.generic_command() {
             // JSON is longer, so a request may fit only in its released line.
-            Some(released) if !knows_generic || line.len() > MAX_LINE => released,
-            _ if knows_generic => generic,
-            _ => {
-                let what = "only a Homing of this version or later knows this command";
-                return Err(Failure::temporary(format!("{}: {what}", self.place)));
-            }
+            generic if knows_generic && generic.line().len() < MAX_LINE => generic,
+            _ => request.oldest_command(),
         };
+        if !knows_generic && matches!(command, Command::Request(_)) {
+            let what = "only a Homing of this version or later knows this command";
+            return Err(Failure::temporary(format!("{}: {what}", self.place)));
+        }
         match released::result(now(self.ask(&command))?) {
             Ok(reply) => serde_json::from_value(reply)
                 .map(Ok)
@@ -143,7 +111,7 @@ impl Client {
     }
 
     /// One command that has a list of rows.
-    pub(super) fn rows<T: Row>(&mut self, command: &Command<'_>) -> Result<Vec<T>, Failure> {
+    pub(super) fn rows<T: Row>(&mut self, command: &Command) -> Result<Vec<T>, Failure> {
         now(Conversation::rows(self, command))
     }
 
@@ -214,7 +182,7 @@ impl Client {
     }
 
     fn limit(&self, limit: Option<Duration>) -> Result<(), Failure> {
-        let set = self.stream.get_ref().limit(limit);
+        let set = self.stream.get_ref().set_read_timeout(limit);
         set.map_err(|error| Failure::temporary(format!("{}: {error}", self.place)))
     }
 }
@@ -232,9 +200,9 @@ impl Conversation for Client {
     const COUNTS_BEFORE: u32 = 12;
     const RESTORES_BY: usize = 32;
 
-    async fn say(&mut self, command: &Command<'_>) -> Result<(), Failure> {
-        let mut line = Vec::new();
-        command.write(&mut line);
+    async fn say(&mut self, command: &Command) -> Result<(), Failure> {
+        let mut line = command.line();
+        line.push(b'\n');
         if line.len() > MAX_LINE {
             return Err(Failure::usage(format!(
                 "{}: with its arguments {} bytes, and a director reads at most {MAX_LINE}",
@@ -245,7 +213,7 @@ impl Conversation for Client {
         self.send(&line)
     }
 
-    async fn reply(&mut self, command: &Command<'_>) -> Result<Response, Failure> {
+    async fn reply(&mut self, command: &Command) -> Result<Response, Failure> {
         let most = match command {
             Command::Request(_) => MAX_JSON,
             _ => MAX_ROW,
@@ -265,20 +233,20 @@ impl Conversation for Client {
         })
     }
 
-    async fn long_order(
+    async fn long_command(
         &mut self,
-        order: Command<'_>,
+        command: Command,
         gentle: Option<u32>,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response, Failure> {
         let Some(seconds) = gentle else {
-            return self.request(&order);
+            return self.request(&command);
         };
         self.must_be_homing("sees whether sessions are quiet", ": leave --gentle out")?;
         eprintln!(
             "waiting until nothing is under way in the sessions, until {} at most; the order goes on if this is interrupted",
             output::time(clock::wall().0 + u64::from(seconds))
         );
-        self.request(&order.gently(gentle))
+        self.request(&command.gently(gentle))
     }
 
     async fn is_homing(&mut self) -> Result<bool, Failure> {
@@ -298,17 +266,17 @@ impl Conversation for Client {
     }
 }
 
-fn dial(place: &Place) -> io::Result<Stream> {
+fn dial(place: &Place) -> io::Result<Socket> {
     match place {
-        Place::Unix(path) => UnixStream::connect(path).map(Stream::Unix),
+        Place::Unix(path) => UnixStream::connect(path).map(Socket::from),
         Place::Tcp { addresses, .. } => {
             let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
             for address in addresses {
                 match TcpStream::connect_timeout(address, GREETING_LIMIT) {
                     Ok(stream) => {
                         // A flush may wait for hours for a machine that is gone.
-                        socket2::SockRef::from(&stream).set_keepalive(true)?;
-                        return Ok(Stream::Tcp(stream));
+                        let socket = Socket::from(stream);
+                        return socket.set_keepalive(true).map(|()| socket);
                     }
                     Err(error) => last = error,
                 }

@@ -12,16 +12,15 @@ use super::args::DrainArgs;
 use super::client::{Client, now};
 use super::failure::{Code, Failure, Outcome};
 use super::hosts::Changes;
-use super::output::{self, Table};
+use super::output::{self, Table, cell};
 use super::place::addresses;
 use super::{Done, connect, sessions};
 use homing_api::documents::Drain;
-use homing_api::operator::drain::{self, Pace, users_of};
+use homing_api::operator::drain::{self, DrainRequest, Pace, users_of};
 use homing_api::operator::sessions::{astray_at, unconfirmed};
 use homing_core::ip_text::ip_text;
 use homing_net::clock;
-use homing_wire::admin::read::Host;
-use homing_wire::admin::{Command, DrainRow};
+use homing_wire::admin::{Command, DrainRow, Host};
 
 /// How often a drain is looked at: often enough for a bar, and nothing to a director.
 const LOOK_PAUSE: Duration = Duration::from_millis(300);
@@ -40,11 +39,12 @@ struct Shown<'a> {
     unconfirmed_directors: Option<&'a [String]>,
 }
 
-/// Orders, ends, shows or waits for drains.
+/// Begins, ends, shows or waits for drains.
 pub(super) fn run(args: &DrainArgs) -> Done {
     let targets = args.host.as_deref().map(addresses).transpose()?;
-    let pace = args.rate.map(Pace::Rate).or(args.by.map(Pace::Within));
-    let pace = pace.or(args.gentle.map(Pace::gentle));
+    let (rate, gentle) = (args.rate, args.gentle);
+    let pace = DrainRequest { rate, gentle }.pace();
+    let pace = pace.or(args.by.map(Pace::Within));
     if pace.is_none() && !args.wait && !args.cancel && !args.status {
         return Err(Failure::usage(
             "say how fast: --rate N users a second, --by HH:MM or --gentle TIME; or --wait, --cancel or --status",
@@ -126,8 +126,7 @@ fn wait(mut client: Client, args: &DrainArgs, targets: &[IpAddr]) -> Done {
         for ip in targets {
             let astray = now(astray_at(&mut client, *ip))?;
             if let Some(failure) = sessions::failure(astray.as_ref()) {
-                eprintln!("{failure}");
-                outcome.failed(failure.code);
+                outcome.report(&failure);
             }
         }
         show(args, Some(targets), &drains, &hosts, directors.as_deref())?;
@@ -182,15 +181,14 @@ fn table(rows: &[Drain], is_wide: bool) -> Table {
     ])
     .leaving(&["director", "vhosts before", "users moved", "begun"])
     .wide(is_wide);
-    let number = |number: Option<u64>| number.map(|it| it.to_string()).unwrap_or_default();
     for row in rows {
         table.row([
             row.address.clone(),
             row.state.clone().unwrap_or_default(),
-            number(row.users_left),
-            number(row.users_moved),
-            number(row.rate.map(u64::from)),
-            number(row.vhosts_before.map(u64::from)),
+            cell(row.users_left),
+            cell(row.users_moved),
+            cell(row.rate),
+            cell(row.vhosts_before),
             row.begun.map(output::time).unwrap_or_default(),
             row.ends.map(output::time).unwrap_or_default(),
             row.until.map(output::time).unwrap_or_default(),

@@ -9,7 +9,7 @@ pub(super) enum Code {
     Usage = 64,
     /// No such backend or director: EX_NOHOST.
     NotFound = 68,
-    /// The order was carried out, but sessions that it was to end go on: Homing's own, EX_SOFTWARE.
+    /// The command was carried out, but sessions that it was to end go on: Homing's own, EX_SOFTWARE.
     Astray = 70,
     /// Anything else that another attempt could change: EX_TEMPFAIL.
     Temporary = 75,
@@ -29,40 +29,29 @@ pub(super) struct Failure {
 }
 
 impl Failure {
+    pub(super) fn new(code: Code, text: impl ToString) -> Failure {
+        let text = text.to_string();
+        Failure { code, text }
+    }
+
     /// The operator typed something wrong.
-    pub(super) fn usage(text: impl Into<String>) -> Failure {
-        let text = text.into();
-        Failure {
-            code: Code::Usage,
-            text,
-        }
+    pub(super) fn usage(text: impl ToString) -> Failure {
+        Failure::new(Code::Usage, text)
     }
 
     /// There is no such backend or director.
-    pub(super) fn not_found(text: impl Into<String>) -> Failure {
-        let text = text.into();
-        Failure {
-            code: Code::NotFound,
-            text,
-        }
+    pub(super) fn not_found(text: impl ToString) -> Failure {
+        Failure::new(Code::NotFound, text)
     }
 
     /// It did not work this time.
-    pub(super) fn temporary(text: impl Into<String>) -> Failure {
-        let text = text.into();
-        Failure {
-            code: Code::Temporary,
-            text,
-        }
+    pub(super) fn temporary(text: impl ToString) -> Failure {
+        Failure::new(Code::Temporary, text)
     }
 
     /// The other side says what it should not.
-    pub(super) fn protocol(text: impl Into<String>) -> Failure {
-        let text = text.into();
-        Failure {
-            code: Code::Protocol,
-            text,
-        }
+    pub(super) fn protocol(text: impl ToString) -> Failure {
+        Failure::new(Code::Protocol, text)
     }
 }
 
@@ -83,6 +72,12 @@ impl Outcome {
         if code != Code::NotFound || self.0.is_none() {
             self.0 = Some(code);
         }
+    }
+
+    /// Prints a failure, and notes it.
+    pub(super) fn report(&mut self, failure: &Failure) {
+        eprintln!("{failure}");
+        self.failed(failure.code);
     }
 
     /// The exit status.

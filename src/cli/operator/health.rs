@@ -4,37 +4,40 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::args::{HealthArgs, HealthCommand};
+use super::client::Client;
 use super::failure::{Code, Failure, Outcome};
 use super::hosts::Changes;
 use super::output::{self, Table};
 use super::place::addresses;
 use super::source::Common;
 use super::{Done, connect};
-use homing_api::documents::Health;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, HealthRow};
 
 /// Shows health, or says who decides about a backend.
 pub(super) fn run(args: &HealthArgs) -> Done {
-    type Order = fn(IpAddr) -> Command<'static>;
-    let (common, order) = match &args.command {
-        None => (&args.common, None),
-        Some(HealthCommand::Hold(args)) => {
-            let order: Order = Command::HealthHold;
-            (&args.common, Some((&args.host, "held", order)))
-        }
-        Some(HealthCommand::Release(args)) => {
-            let order: Order = Command::HealthRelease;
-            (&args.common, Some((&args.host, "released", order)))
+    let (args, done, command): (_, _, fn(IpAddr) -> Command) = match &args.command {
+        Some(HealthCommand::Hold(args)) => (args, "held", Command::HealthHold),
+        Some(HealthCommand::Release(args)) => (args, "released", Command::HealthRelease),
+        None => {
+            let rows = connect_to_homing(&args.common)?.rows(&Command::HealthList)?;
+            return show(&args.common, &rows).map(|()| Outcome::default());
         }
     };
+    let changes = Changes::new(connect_to_homing(&args.common)?, done);
+    changes.make_all(
+        &addresses(&args.host)?,
+        command,
+        Code::NotFound,
+        &args.common,
+    )
+}
+
+fn connect_to_homing(common: &Common) -> Result<Client, Failure> {
     let mut client = connect(common)?;
-    client.must_be_homing("checks backends", "")?;
-    let Some((host, done, order)) = order else {
-        let rows = client.rows::<HealthRow>(&Command::HealthList)?;
-        return show(common, &rows).map(|()| Outcome::default());
-    };
-    Changes::new(client, done).make_all(&addresses(host)?, order, Code::NotFound, common)
+    client
+        .must_be_homing("checks backends", "")
+        .map(|()| client)
 }
 
 fn show(common: &Common, rows: &[HealthRow]) -> Result<(), Failure> {
@@ -43,27 +46,26 @@ fn show(common: &Common, rows: &[HealthRow]) -> Result<(), Failure> {
             "homing: no backend is checked: there is no [[health_check]] in the settings that concerns one"
         );
     }
-    let all: Vec<_> = rows.iter().map(Health::of).collect();
-    output::list(common.json, &all, || table(rows).wide(common.wide))?;
+    output::list(common.json, rows, || table(rows).wide(common.wide))?;
     if !common.json {
-        let lines: BTreeSet<String> = all.iter().filter_map(by_hand).collect();
+        let lines: BTreeSet<String> = rows.iter().filter_map(by_hand).collect();
         lines.iter().for_each(|line| eprintln!("{line}"));
     }
     Ok(())
 }
 
 /// Who has taken a backend up or down by hand. It stands below the table: a name and its place are long.
-fn by_hand(row: &Health) -> Option<String> {
-    let (order, by) = (row.order.as_ref()?, row.ordered_by.as_ref()?);
+fn by_hand(row: &HealthRow) -> Option<String> {
+    let (command, by) = (row.order.as_ref()?, row.ordered_by.as_ref()?);
     let at = output::time(row.ordered_at?);
-    let line = format!("{}: {order} {at} by {by}", row.address);
+    let line = format!("{}: {command} {at} by {by}", ip_text(row.ip));
     (row.set_by == "hand").then(|| output::safe(&line))
 }
 
 /// `2.00 ms, p99 31.0 ms`.
-fn took(times: Option<[u64; 2]>) -> String {
-    times.map_or_else(String::new, |times| {
-        let [last, p99] = times.map(|micros| output::duration(micros.saturating_mul(1000)));
+fn took(last: Option<u64>, p99: Option<u64>) -> String {
+    last.zip(p99).map_or_else(String::new, |(last, p99)| {
+        let [last, p99] = [last, p99].map(|micros| output::duration(micros.saturating_mul(1000)));
         format!("{last}, p99 {p99}")
     })
 }
@@ -94,12 +96,15 @@ fn table(rows: &[HealthRow]) -> Table {
             row.state.clone(),
             output::time(row.since),
             // Of this many that must agree.
-            format!("{} bad, {} good of {}", row.failed, row.good, row.quorum),
+            format!(
+                "{} bad, {} good of {}",
+                row.votes_failed, row.votes_good, row.quorum
+            ),
             row.reason.clone(),
             weight,
-            row.error.clone(),
-            took(row.took),
-            took(row.logins),
+            row.error.clone().unwrap_or_default(),
+            took(row.took_us, row.took_p99_us),
+            took(row.login_us, row.login_p99_us),
         ]);
         table.problem(row.state != "up" || row.decision != "in-service");
     }

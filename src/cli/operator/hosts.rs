@@ -1,6 +1,5 @@
 //! Backends: status, add, update, up, down, remove, flush.
 
-use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -8,18 +7,18 @@ use std::net::IpAddr;
 use super::args::{AddArgs, FlushArgs, HostArgs, SortBy, StatusArgs, UpdateArgs};
 use super::client::{Client, now};
 use super::failure::{Code, Failure, Outcome};
-use super::output::{self, Table, lossy};
+use super::output::{self, Table, cell, lossy};
 use super::place::addresses;
 use super::source::Common;
 use super::{Done, connect, logins, sessions};
+use homing_api::Response;
 use homing_api::documents::{Backend, state};
 use homing_api::in_service::takes_users;
-use homing_api::operator::flush::{self, Flush, Flushed};
-use homing_api::operator::{Answer, backends};
+use homing_api::operator::backends::{self, NewBackend, NewWeight};
+use homing_api::operator::flush::{self, Flush, FlushRequest, Flushed};
 use homing_api::shares::{Shares, balance};
 use homing_core::ip_text::{ip_order, ip_text};
-use homing_wire::admin::read::Host;
-use homing_wire::admin::{Command, HealthRow, Reply, Weight};
+use homing_wire::admin::{Command, HealthRow, Host, Reply};
 
 /// Who has taken backends out of service, where directors check their health.
 fn takers(client: &mut Client, hosts: &[Host]) -> Result<BTreeMap<IpAddr, &'static str>, Failure> {
@@ -27,7 +26,7 @@ fn takers(client: &mut Client, hosts: &[Host]) -> Result<BTreeMap<IpAddr, &'stat
         return Ok(BTreeMap::new());
     }
     let rows = client.rows::<HealthRow>(&Command::HealthList)?;
-    let who = |row: HealthRow| match row.by.as_str() {
+    let who = |row: HealthRow| match row.set_by.as_str() {
         "health" => Some((row.ip, "health")),
         "hand" => Some((row.ip, "operator")),
         _ => None,
@@ -127,50 +126,32 @@ fn table(
 
 /// Adds a backend, or changes its weight.
 pub(super) fn add(args: &AddArgs) -> Done {
-    let tag = args.tag.as_deref().filter(|tag| !tag.is_empty());
-    let order = |ip| {
-        Command::HostSet(Weight {
-            ip,
-            tag: tag.map(|tag| Cow::Borrowed(tag.as_bytes())),
-            vhosts: args.vhost_count,
-        })
-    };
+    let (vhosts, tag) = (args.vhost_count, args.tag.clone());
+    let new = NewBackend { vhosts, tag };
     let changes = Changes::new(connect(&args.common)?, "added");
-    changes.make_all(
-        &addresses(&args.host)?,
-        order,
-        Code::Temporary,
-        &args.common,
-    )
+    let ips = addresses(&args.host)?;
+    changes.make_all(&ips, |ip| new.command(ip), Code::Temporary, &args.common)
 }
 
 /// Changes the weight of a known backend.
 pub(super) fn update(args: &UpdateArgs) -> Done {
-    let order = |ip| {
-        Command::HostUpdate(Weight {
-            ip,
-            tag: None,
-            vhosts: Some(args.vhost_count),
-        })
-    };
+    let vhosts = args.vhost_count;
+    let command = |ip| NewWeight { vhosts }.command(ip);
     let changes = Changes::new(connect(&args.common)?, "updated");
+    let ips = addresses(&args.host)?;
     // doveadm exits with 75 here and with 68 for the others; scripts may rely on it.
-    changes.make_all(
-        &addresses(&args.host)?,
-        order,
-        Code::Temporary,
-        &args.common,
-    )
+    changes.make_all(&ips, command, Code::Temporary, &args.common)
 }
 
-/// Gives an order that has no argument but the backend. `done`: what has happened to it then.
-pub(super) fn change(
-    args: &HostArgs,
-    done: &'static str,
-    order: fn(IpAddr) -> Command<'static>,
-) -> Done {
+/// Sends a command that has no argument but the backend. `done`: what has happened to it then.
+pub(super) fn change(args: &HostArgs, done: &'static str, command: fn(IpAddr) -> Command) -> Done {
     let changes = Changes::new(connect(&args.common)?, done);
-    changes.make_all(&addresses(&args.host)?, order, Code::NotFound, &args.common)
+    changes.make_all(
+        &addresses(&args.host)?,
+        command,
+        Code::NotFound,
+        &args.common,
+    )
 }
 
 /// The same change of one backend after the other.
@@ -196,48 +177,36 @@ impl Changes {
         }
     }
 
-    /// The same, for an order that is about something else than the backend itself.
+    /// The same, for a command that is about something else than the backend itself.
     pub(super) fn of_what_may_be_missing(self, unknown: &'static str) -> Changes {
         Changes { unknown, ..self }
     }
 
-    /// Gives an order about one backend; `unknown` is the status when there is no such.
-    pub(super) fn make(
-        &mut self,
-        ip: IpAddr,
-        command: Command<'_>,
-        unknown: Code,
-    ) -> Result<(), Failure> {
-        let done = now(backends::change(&mut self.client, ip, command))?;
-        self.note(ip, done, unknown);
-        Ok(())
-    }
-
-    /// The same for several, and says what came of it.
-    pub(super) fn make_all<'a>(
+    /// Sends a command for each backend, and says what came of it. `unknown`: the status for a backend that is none.
+    pub(super) fn make_all(
         mut self,
         ips: &[IpAddr],
-        order: impl Fn(IpAddr) -> Command<'a>,
+        command: impl Fn(IpAddr) -> Command,
         unknown: Code,
         common: &Common,
     ) -> Done {
         for &ip in ips {
-            self.make(ip, order(ip), unknown)?;
+            let done = now(backends::change(&mut self.client, ip, command(ip)))?;
+            self.note(ip, done, unknown);
         }
         self.end(common)
     }
 
-    /// Says what was wrong with an order that was given. `true`: nothing.
+    /// Says what was wrong with a command that was sent. `true`: nothing.
     pub(super) fn note(&mut self, ip: IpAddr, done: backends::Done, unknown: Code) -> bool {
         let answer = &done.ended.reply;
         if let Err(mut failure) = judge(ip, answer, unknown) {
-            if *answer == Answer::Known(Reply::NotFound) {
+            if *answer == Response::Status(Reply::NotFound) {
                 failure.text = format!("{}: {}", ip_text(ip), self.unknown);
             }
-            eprintln!("{failure}");
-            self.outcome.failed(failure.code);
+            self.outcome.report(&failure);
         }
-        let is_done = *answer == Answer::OK;
+        let is_done = *answer == Response::OK;
         self.replies.push(done);
         is_done
     }
@@ -268,7 +237,7 @@ impl Changes {
             output::json(&self.replies)?;
         } else if common.verbose {
             let all = self.replies.iter();
-            let ok = all.filter(|it| it.ended.reply == Answer::OK);
+            let ok = all.filter(|it| it.ended.reply == Response::OK);
             ok.for_each(|it| eprintln!("{}: {}", it.address, self.done));
         }
         Ok(self.outcome)
@@ -279,21 +248,21 @@ impl Changes {
 const UNKNOWN: &str = "doesn't exist: `homing status` shows the backends";
 
 /// Whether a director did what it was told about a backend.
-pub(super) fn judge(ip: IpAddr, answer: &Answer, unknown: Code) -> Result<(), Failure> {
+pub(super) fn judge(ip: IpAddr, answer: &Response, unknown: Code) -> Result<(), Failure> {
     let ip = ip_text(ip);
     let text = answer.text();
-    let (code, text) = match answer {
-        Answer::Known(Reply::Ok) => return Ok(()),
-        Answer::Known(Reply::NotFound) => (unknown, UNKNOWN.to_owned()),
-        Answer::Known(Reply::SyncTimedOut) => (Code::Temporary, format!("{text}: {UNSYNCED}")),
-        Answer::Known(Reply::TooManyVhosts) => (Code::Temporary, format!("{text}: at most 1000")),
-        Answer::Known(Reply::TagCannotChange) => (
+    let (code, text) = match *answer {
+        Response::OK => return Ok(()),
+        Response::Status(Reply::NotFound) => (unknown, UNKNOWN.to_owned()),
+        Response::Status(Reply::SyncTimedOut) => (Code::Temporary, format!("{text}: {UNSYNCED}")),
+        Response::Status(Reply::TooManyVhosts) => {
+            (Code::Temporary, format!("{text}: at most 1000"))
+        }
+        Response::Status(Reply::TagCannotChange) => (
             Code::Temporary,
             format!("{text}: remove it first, then add it with the other tag"),
         ),
-        Answer::Known(Reply::TryAgain | Reply::BeingUpdated | Reply::Trusted)
-        | Answer::Other(_)
-        | Answer::UnderWay => (Code::Temporary, text.to_owned()),
+        _ => (Code::Temporary, text),
     };
     let text = format!("{ip}: {text}");
     Err(Failure { code, text })
@@ -312,20 +281,23 @@ pub(super) fn flush(args: &FlushArgs) -> Done {
     };
     let mut outcome = Outcome::default();
     let (mut flushes, mut text) = (Vec::new(), String::new());
+    let request = FlushRequest {
+        force: args.force_flush,
+        max_parallel: args.max_parallel,
+        gentle: args.gentle,
+    };
     for target in targets {
-        let (force, most, gentle) = (args.force_flush, args.max_parallel, args.gentle);
-        let flush = now(flush::flush(&mut client, target, force, most, gentle, true))?;
+        let flush = now(flush::flush(&mut client, target, &request, true))?;
         let reply = &flush.ended.reply;
         let failed = match target {
             Some(ip) => judge(ip, reply, Code::NotFound).err(),
-            None if *reply == Answer::OK => None,
+            None if *reply == Response::OK => None,
             None => Some(Failure::temporary(format!("flush: {}", reply.text()))),
         };
         sessions::name_unconfirmed(flush.ended.unconfirmed_directors.as_deref());
         let astray = sessions::failure(flush.ended.astray.as_ref());
         for failure in failed.into_iter().chain(astray) {
-            eprintln!("{failure}");
-            outcome.failed(failure.code);
+            outcome.report(&failure);
         }
         if target.is_none() {
             text = sessions::text(&flush.ended);
@@ -337,7 +309,7 @@ pub(super) fn flush(args: &FlushArgs) -> Done {
         output::json(&rows)?;
         return Ok(outcome);
     }
-    rows.retain(|row| row.ended.reply == Answer::OK);
+    rows.retain(|row| row.ended.reply == Response::OK);
     if !rows.is_empty() {
         let table = flushed(&rows).wide(args.common.wide);
         output::print(&table.render(output::terminal()))?;
@@ -362,7 +334,6 @@ fn rows_of(mut flushes: Vec<(Option<IpAddr>, Flush)>) -> Vec<Flushed> {
 }
 
 fn flushed(rows: &[Flushed]) -> Table {
-    let number = |number: Option<u64>| number.map(|it| it.to_string()).unwrap_or_default();
     let titles = ["flushed", "users before#", "users after#"];
     let counts = ["sessions ended#", "survived#"];
     // Of a Dovecot's sessions nothing is known.
@@ -373,8 +344,8 @@ fn flushed(rows: &[Flushed]) -> Table {
     };
     for row in rows {
         let address = row.address.clone().unwrap_or_default();
-        let [before, after] = [row.users_before, row.users_after].map(number);
-        let [ended, survived] = [row.ended.sessions_ended, row.ended.sessions_survived].map(number);
+        let [before, after] = [row.users_before, row.users_after].map(cell);
+        let [ended, survived] = [row.ended.sessions_ended, row.ended.sessions_survived].map(cell);
         match is_counted {
             true => table.row([address, before, after, ended, survived]),
             false => table.row([address, before, after]),

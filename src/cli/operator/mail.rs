@@ -1,4 +1,4 @@
-//! The sessions of mail readers at Homing's own proxies.
+//! The sessions of mail clients at Homing's own proxies.
 
 use super::args::SessionsArgs;
 use super::failure::{Failure, Outcome};
@@ -6,6 +6,7 @@ use super::output::{self, Table};
 use super::source::Common;
 use super::{Done, connect, sessions};
 use homing_api::documents::MailSession;
+use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, MailSessionRow};
 
 /// Lists them, of one proxy after the other. One that does not answer hides no other.
@@ -18,8 +19,7 @@ pub(super) fn run(args: &SessionsArgs) -> Done {
         match list(args, &common, has_several) {
             Ok(some) => all.extend(some),
             Err(failure) if has_several => {
-                eprintln!("{failure}");
-                outcome.failed(failure.code);
+                outcome.report(&failure);
             }
             Err(failure) => return Err(failure),
         }
@@ -59,17 +59,17 @@ fn table(all: &[MailSession], has_several: bool) -> Table {
         "user", "protocol", "client@", "backend@", "since@", "idle#", "in#", "out#", "tls", "proxy",
     ])
     .leaving(&["tls", "in", "out", "since", "idle", "protocol"]);
-    for it in all {
-        let proxy = it.proxy.as_deref().filter(|_| has_several);
+    for MailSession { proxy, row: it } in all {
+        let proxy = proxy.as_deref().filter(|_| has_several);
         table.row([
             it.user.clone(),
             it.protocol.clone(),
-            it.client.clone(),
-            it.backend.clone(),
+            ip_text(it.client),
+            ip_text(it.backend),
             output::time(it.since),
-            format!("{} s", it.idle_seconds),
-            it.bytes_to_backend.to_string(),
-            it.bytes_to_client.to_string(),
+            format!("{} s", it.idle),
+            it.to_backend.to_string(),
+            it.to_client.to_string(),
             if it.tls { "yes" } else { "no" }.to_owned(),
             proxy.unwrap_or_default().to_owned(),
         ]);

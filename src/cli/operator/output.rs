@@ -10,6 +10,7 @@ use unicode_width::UnicodeWidthStr;
 
 use super::failure::Failure;
 pub(super) use super::table::{Table, safe};
+pub(super) use homing_api::documents::lossy;
 
 /// Prints a table, or the same as JSON.
 pub(super) fn list<T: Serialize>(
@@ -94,6 +95,11 @@ fn in_zone(seconds: u64, zone: TimeZone, form: &str) -> String {
     }
 }
 
+/// A cell of a table, empty for `None`.
+pub(super) fn cell(value: Option<impl ToString>) -> String {
+    value.map(|it| it.to_string()).unwrap_or_default()
+}
+
 /// A length of time for people, with three digits.
 pub(super) fn duration(nanos: u64) -> String {
     let [micros, millis, seconds] = [1e3, 1e6, 1e9].map(|unit| nanos as f64 / unit);
@@ -110,11 +116,6 @@ pub(super) fn duration(nanos: u64) -> String {
         _ => 0,
     };
     format!("{number:.digits$} {unit}")
-}
-
-/// Bytes that are meant to be text, e.g. a tag.
-pub(super) fn lossy(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 #[cfg(test)]

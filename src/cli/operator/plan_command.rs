@@ -2,21 +2,21 @@
 
 use std::net::IpAddr;
 
-use super::args::{PlanArgs, PlanCommand};
+use super::args::PlanCommand;
 use super::client::now;
 use super::failure::{Failure, Outcome};
 use super::output::{self, Table, lossy};
 use super::place::addresses;
 use super::source::Common;
 use super::{Done, connect};
-use homing_api::operator::{self, plan::Unplanned};
-use homing_api::plan::{Change, Flow, Plan, Refused};
+use homing_api::operator;
+use homing_api::plan::{Change, Flow, Plan, PlanError};
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::MAX_VHOSTS;
 
 /// Plans one of the changes.
-pub(super) fn run(args: &PlanArgs) -> Done {
-    match &args.command {
+pub(super) fn run(command: &PlanCommand) -> Done {
+    match command {
         PlanCommand::Add(args) => {
             let tag = args.tag.as_deref().filter(|tag| !tag.is_empty());
             let change = Change::Add {
@@ -41,16 +41,10 @@ fn show(common: &Common, host: &str, change: &Change) -> Done {
     }
     let ips = addresses(host)?;
     let lists = now(operator::plan::lists(&mut connect(common)?))?;
-    let planned = lists.plan(&ips, change).map_err(|why| match why {
-        Unplanned::Refused(ip, Refused::Unknown) => Failure::not_found(format!(
-            "{}: doesn't exist: `homing status` shows the backends",
-            ip_text(ip)
-        )),
-        Unplanned::Refused(_, Refused::Not(what)) | Unplanned::TooMany(what) => {
-            Failure::temporary(what)
-        }
-    });
-    let (plan, document) = planned?;
+    let document = lists.plan(&ips, change).map_err(|error| match error {
+        PlanError::UnknownBackend(_) => Failure::not_found(error),
+        PlanError::OtherTag(..) | PlanError::TooLarge(_) => Failure::temporary(error),
+    })?;
     if common.json {
         output::json(&document)?;
     } else {
@@ -61,7 +55,7 @@ fn show(common: &Common, host: &str, change: &Change) -> Done {
         });
         let names = document.addresses.join(" ");
         let title = format!("{} {names}{}", document.change, vhosts.unwrap_or_default());
-        output::print(&text(&title, &plan, room))?;
+        output::print(&text(&title, &document.plan, room))?;
     }
     Ok(Outcome::default())
 }
@@ -129,7 +123,13 @@ fn flows(flows: &[Flow], is_placement: bool, room: Option<usize>) -> String {
         let mut table = Table::new(&["from@", "to@", "tag", "new users#", "of the active#"]);
         for flow in flows {
             let [from, to, tag] = both(flow);
-            table.row([from, to, tag, percent(flow.share), flow.users.to_string()]);
+            table.row([
+                from,
+                to,
+                tag,
+                percent(flow.share.unwrap_or(0.0)),
+                flow.users.to_string(),
+            ]);
         }
         table
     } else {
@@ -158,7 +158,7 @@ mod tests {
             to,
             tag: Vec::new(),
             users,
-            share,
+            share: Some(share),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Commands that send one typed request: their arguments, and what they print.
 
+use std::num::NonZeroU32;
+
 use clap::{Args, Subcommand};
 
 use super::client::Client;
@@ -17,7 +19,7 @@ pub(crate) enum RequestCommand {
     /// Take Homing's own proxy out of its tier: it accepts no mail readers until `homing join`. Lookups and the ring go on.
     Leave(LeaveArgs),
     /// Have Homing's own proxy accept mail readers again.
-    Join(JoinArgs),
+    Join(Common),
 }
 
 #[derive(Args, Debug)]
@@ -36,8 +38,8 @@ pub(crate) struct BanArgs {
     #[arg(long, conflicts_with = "time", requires = "network")]
     end: bool,
     /// Address or network, as 192.0.2.0/24. Without it the bans are shown.
-    #[arg(value_parser = values::network, requires = "order")]
-    network: Option<ipnet::IpNet>,
+    #[arg(requires = "order")]
+    network: Option<Network>,
 }
 
 #[derive(Args, Debug)]
@@ -46,25 +48,17 @@ pub(crate) struct LeaveArgs {
     common: Common,
     /// End the sessions too: each when nothing is under way in it, and all by then, as "10 min"; a number alone is seconds.
     #[arg(long, value_name = "TIME", value_parser = values::seconds)]
-    gentle: Option<u32>,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct JoinArgs {
-    #[command(flatten)]
-    common: Common,
+    gentle: Option<NonZeroU32>,
 }
 
 pub(super) fn run(command: &RequestCommand) -> Done {
     match command {
         RequestCommand::Ban(args) => ban(args),
-        RequestCommand::Leave(args) => change_listeners(
-            &args.common,
-            Leave {
-                gentle: args.gentle,
-            },
-        ),
-        RequestCommand::Join(args) => change_listeners(&args.common, Join {}),
+        RequestCommand::Leave(args) => {
+            let gentle = args.gentle.map(u32::from);
+            change_listeners(&args.common, Leave { gentle })
+        }
+        RequestCommand::Join(common) => change_listeners(common, Join {}),
     }?;
     Ok(Outcome::default())
 }
@@ -73,7 +67,7 @@ impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Failure {
         match error {
             ApiError::NotFound(text) => Failure::not_found(text),
-            other => Failure::temporary(other.to_string()),
+            other => Failure::temporary(other),
         }
     }
 }
@@ -111,7 +105,7 @@ fn change_listeners(common: &Common, request: impl TypedRequest) -> Result<(), F
 /// Bans a network, ends a ban, or lists the bans.
 fn ban(args: &BanArgs) -> Result<(), Failure> {
     let mut client = connect_to_proxy(&args.common, "turns clients away")?;
-    let Some(network) = args.network.map(Network) else {
+    let Some(network) = args.network else {
         return list_bans(&args.common, &mut client);
     };
     let why = args.why.clone();
@@ -124,7 +118,7 @@ fn ban(args: &BanArgs) -> Result<(), Failure> {
         None => client.call(EndBan { network })?,
     };
     result.map(drop).map_err(|error| match error {
-        ApiError::NotFound(_) => Failure::not_found(format!("{} is not banned", network.0)),
+        ApiError::NotFound(_) => Failure::not_found(format!("{network} is not banned")),
         other => other.into(),
     })
 }
@@ -135,7 +129,7 @@ fn list_bans(common: &Common, client: &mut Client) -> Result<(), Failure> {
         let mut table = Table::new(&["network", "since", "left#", "why", "by"]);
         for ban in &bans {
             table.row([
-                ban.network.0.to_string(),
+                ban.network.to_string(),
                 output::time(ban.since),
                 format!("{} s", ban.seconds_left),
                 ban.why.clone(),

@@ -3,13 +3,14 @@
 use std::future::ready;
 use std::path::Path;
 
-use super::args::{DumpArgs, RestoreArgs};
+use super::args::RestoreArgs;
 use super::client::now;
 use super::failure::{Code, Failure, Outcome};
 use super::hosts::judge;
+use super::source::Common;
 use super::{Done, connect, output};
+use homing_api::Response;
 use homing_api::dump::{Dump, Step};
-use homing_api::operator::Answer;
 use homing_api::operator::restore::{self, Restored};
 use homing_core::words::counted;
 use homing_settings::text_file::{self, TextFault};
@@ -18,10 +19,10 @@ use homing_settings::text_file::{self, TextFault};
 const MAX_FILE: u64 = 32 << 20;
 
 /// Prints the backends.
-pub(super) fn dump(args: &DumpArgs) -> Done {
-    let mut client = connect(&args.common)?;
+pub(super) fn dump(common: &Common) -> Done {
+    let mut client = connect(common)?;
     let dump = now(restore::dump(&mut client))?.map_err(Failure::temporary)?;
-    match args.common.json {
+    match common.json {
         true => output::json(&dump)?,
         false => output::print(&dump.text())?,
     }
@@ -31,7 +32,6 @@ pub(super) fn dump(args: &DumpArgs) -> Done {
 /// Makes a director's backends those of a file.
 pub(super) fn restore(args: &RestoreArgs) -> Done {
     let text = file(&args.file)?;
-    let named = |error| Failure::usage(format!("{}: {error}", name(&args.file)));
     let dump = parse(&text, &args.file)?;
     let mut outcome = Outcome::default();
     let restored = now(restore::restore(
@@ -41,7 +41,7 @@ pub(super) fn restore(args: &RestoreArgs) -> Done {
         args.dry_run,
         |step, answer| tell(step, answer, args, &mut outcome),
     ))?;
-    let Restored { steps, others } = restored.map_err(named)?;
+    let Restored { steps, others } = restored;
     if args.common.json {
         output::json(&steps)?;
         return Ok(outcome);
@@ -61,7 +61,7 @@ pub(super) fn restore(args: &RestoreArgs) -> Done {
 /// Says what came of a step, or would. Returns the director's words.
 fn tell(
     step: &Step,
-    answer: Option<Answer>,
+    answer: Option<Response>,
     args: &RestoreArgs,
     outcome: &mut Outcome,
 ) -> Result<Option<String>, Failure> {
@@ -74,8 +74,7 @@ fn tell(
     if let Some(answer) = &answer
         && let Err(failure) = judge(step.ip(), answer, Code::Temporary)
     {
-        eprintln!("{failure}");
-        outcome.failed(failure.code);
+        outcome.report(&failure);
         before = "failed: ";
     }
     if !args.common.json && is_possible {
@@ -84,7 +83,7 @@ fn tell(
             None => format!("{before}{step}\n"),
         })?;
     }
-    Ok(answer.and_then(Into::into))
+    Ok(answer.map(|it| it.text()))
 }
 
 /// Reads the text of a file. Where the parser stopped helps only in a dump that somebody has changed.

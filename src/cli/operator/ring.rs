@@ -1,20 +1,20 @@
 //! The directors of the ring.
 
-use super::args::{DirectorArgs, RingArgs, RingCommand, RingStatusArgs};
+use super::args::{DirectorArgs, RingCommand};
 use super::client::now;
 use super::failure::{Failure, Outcome};
 use super::hosts::UNSYNCED;
-use super::output::{self, Table, time};
+use super::output::{self, Table, cell, time};
+use super::source::Common;
 use super::{Done, connect};
-use homing_api::documents::Director;
-use homing_api::operator::{Answer, ring};
+use homing_api::Response;
+use homing_api::operator::ring;
 use homing_core::ip_text::{ip_text, parse_lenient};
-use homing_wire::admin::read::Peer;
-use homing_wire::admin::{Command, Reply};
+use homing_wire::admin::{Command, Peer, Reply};
 
 /// One of the three.
-pub(super) fn run(args: &RingArgs) -> Done {
-    match &args.command {
+pub(super) fn run(command: &RingCommand) -> Done {
+    match command {
         RingCommand::Status(args) => status(args),
         RingCommand::Add(args) => change(args, true),
         RingCommand::Remove(args) => change(args, false),
@@ -22,12 +22,9 @@ pub(super) fn run(args: &RingArgs) -> Done {
     }
 }
 
-fn status(args: &RingStatusArgs) -> Done {
-    let peers = connect(&args.common)?.rows::<Peer>(&Command::DirectorListTls)?;
-    let rows: Vec<_> = peers.iter().map(Director::of).collect();
-    output::list(args.common.json, &rows, || {
-        table(&peers).wide(args.common.wide)
-    })?;
+fn status(common: &Common) -> Done {
+    let peers = connect(common)?.rows::<Peer>(&Command::DirectorList { tls: true })?;
+    output::list(common.json, &peers, || table(&peers).wide(common.wide))?;
     Ok(Outcome::default())
 }
 
@@ -56,20 +53,18 @@ fn table(peers: &[Peer]) -> Table {
         "out",
         "tls",
     ]);
-    let number = |number: Option<u64>| number.map(|it| it.to_string()).unwrap_or_default();
     let when = |seconds: Option<u64>| seconds.map(time).unwrap_or_default();
     for peer in peers {
-        let director = peer.director;
         table.row([
-            director.map_or_else(|| "unknown".to_owned(), |it| ip_text(it.ip)),
-            director.map(|it| it.port.to_string()).unwrap_or_default(),
+            peer.address.map_or_else(|| "unknown".to_owned(), ip_text),
+            cell(peer.port),
             peer.kind.clone(),
             peer.status.clone(),
-            number(peer.ping_ms),
-            number(peer.bytes_in),
-            number(peer.bytes_out),
-            number(peer.buffered),
-            number(peer.peak),
+            cell(peer.ping_ms),
+            cell(peer.bytes_in),
+            cell(peer.bytes_out),
+            cell(peer.buffered),
+            cell(peer.peak),
             when(peer.last_read),
             when(peer.last_write),
             when(peer.last_failed),
@@ -105,16 +100,16 @@ fn change(args: &DirectorArgs, add: bool) -> Done {
         None => ip_text(ip),
     };
     match changed.ended.reply {
-        Answer::Known(Reply::Ok) => {
+        Response::OK => {
             if args.common.verbose {
                 eprintln!("{name}: {}", if add { "added" } else { "removed" });
             }
             Ok(Outcome::default())
         }
-        Answer::Known(Reply::NotFound) => Err(Failure::not_found(format!(
+        Response::Status(Reply::NotFound) => Err(Failure::not_found(format!(
             "no such director: {name}; `homing ring status` shows them"
         ))),
-        Answer::Known(Reply::SyncTimedOut) => {
+        Response::Status(Reply::SyncTimedOut) => {
             let said = Reply::SyncTimedOut.text();
             Err(Failure::temporary(format!("{name}: {said}: {UNSYNCED}")))
         }

@@ -1,14 +1,13 @@
-//! What operators are told about sessions that an order was to end.
+//! What operators are told about sessions that a command was to end.
 
 use std::collections::HashSet;
 
 use super::client::Client;
 use super::failure::{Code, Failure};
 use homing_api::operator::Ended;
-use homing_wire::admin::read::Peer;
-use homing_wire::admin::{Astray, Command};
+use homing_wire::admin::{Astray, Command, Peer};
 
-/// Sessions that go on although they should have ended, if there are any. That is no success, whatever else the order
+/// Sessions that go on although they should have ended, if there are any. That is no success, whatever else the command
 /// has done.
 pub(super) fn failure(astray: Option<&Astray>) -> Option<Failure> {
     let Astray { count, why } = astray?;
@@ -58,10 +57,14 @@ pub(super) fn name_counted(client: &mut Client, ended: &Ended) {
     }
 }
 
-/// How many directors the ring has; `None`: this one is alone. The order is done, whatever comes of this question.
+/// How many directors the ring has; `None`: this one is alone. The command is done, whatever comes of this question.
 pub(super) fn directors(client: &mut Client) -> Option<usize> {
-    let peers = client.rows::<Peer>(&Command::DirectorList).ok()?;
+    let peers = client
+        .rows::<Peer>(&Command::DirectorList { tls: false })
+        .ok()?;
     let members = peers.iter().filter(|peer| peer.kind != "removed");
-    let all: HashSet<_> = members.filter_map(|peer| peer.director).collect();
+    let all: HashSet<_> = members
+        .filter_map(|peer| peer.address.zip(peer.port))
+        .collect();
     Some(all.len()).filter(|count| *count > 1)
 }

@@ -26,7 +26,7 @@ const DEFAULT_SETTINGS: &str = "/etc/homing/homing.toml";
 
 /// What every admin command takes.
 #[derive(Args, Clone, Debug, Default)]
-pub(super) struct Common {
+pub(crate) struct Common {
     /// The director's admin socket: a path with a /, or host:port, or [IPv6]:port. Without it, that of
     /// the settings file; without that, /run/dovecot/director-admin.
     #[arg(short = 'a', long, value_name = "SOCKET")]
@@ -150,7 +150,7 @@ impl<'a> Source<'a> {
         Ok(template.hash(&name, &mut Vec::new()).0)
     }
 
-    /// Which names are one mailbox. `None`: no mail readers are served by these settings, or names are hashed as an option
+    /// Which names are one mailbox. `None`: no mail clients are served by these settings, or names are hashed as an option
     /// says.
     pub(super) fn rules(&self, args: &HashArgs) -> Result<Option<Rules>, Failure> {
         if args.username_hash.is_some() {
@@ -158,10 +158,7 @@ impl<'a> Source<'a> {
         }
         let settings = self.settings()?.filter(|settings| serves_mail(settings));
         let rules = settings.map(proxy::config::names).transpose();
-        rules.map_err(|text| Failure {
-            code: Code::Settings,
-            text,
-        })
+        rules.map_err(|text| Failure::new(Code::Settings, text))
     }
 
     /// How user names are hashed.

@@ -1,6 +1,5 @@
 //! Users: status, map, move, kick.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 use std::net::IpAddr;
 
@@ -12,22 +11,22 @@ use super::output::{self, Table, lossy};
 use super::place::addresses;
 use super::source::{HashArgs, Source};
 use super::{Done, connect, hosts, sessions, user_names};
+use homing_api::Response;
 use homing_api::documents::{Mapped, UserLocation};
-use homing_api::operator::Answer;
-use homing_api::operator::users::{self, Moved};
+use homing_api::operator::users::{self, KickRequest, MoveRequest, Moved};
 use homing_core::ip_text::ip_text;
 use homing_mail::name::hashed;
 use homing_wire::admin::{Command, Reply, User, UserRow};
 
 /// Whom somebody means with a word that may be a name or a user hash: the name, unless only the hash is known.
-fn meant<'u>(
+fn meant(
     source: &Source<'_>,
     client: &mut Client,
-    user: &'u str,
+    user: &str,
     tags: &[Vec<u8>],
-) -> Result<User<'u>, Failure> {
+) -> Result<User, Failure> {
     let Ok(number) = user.parse() else {
-        return Ok(User::Name(Cow::Borrowed(user.as_bytes())));
+        return Ok(User::Name(user.into()));
     };
     // The director would take the digits for a hash.
     let args = HashArgs::default();
@@ -205,20 +204,16 @@ pub(super) fn move_user(args: &MoveArgs) -> Done {
             all.len()
         );
     }
-    let moved = now(users::move_user(
-        &mut client,
-        (&args.user, hash),
-        host,
-        args.gentle,
-        true,
-    ))?;
+    let (backend, gentle) = (to.clone(), args.gentle);
+    let (whom, request) = ((&*args.user, hash), MoveRequest { backend, gentle });
+    let moved = now(users::move_user(&mut client, whom, host, &request, true))?;
     let (from, reply) = (&moved.from, &moved.ended.reply);
     if args.common.json {
         output::json(&moved)?;
     }
     name_fixed(&moved);
     sessions::name_unconfirmed(moved.ended.unconfirmed_directors.as_deref());
-    if *reply == Answer::Known(Reply::TryAgain) {
+    if *reply == Response::Status(Reply::TryAgain) {
         return Err(Failure::temporary(format!(
             "{} (hash {hash}) is already being moved: wait a while for that to be finished",
             args.user
@@ -261,20 +256,17 @@ pub(super) fn kick(args: &KickArgs) -> Done {
         return Err(Failure::usage("the user's name is empty"));
     }
     let mut client = connect(&args.common)?;
-    let field = args.passdb_field.as_deref();
-    let kicked = now(users::kick(
-        &mut client,
-        &args.user,
-        field,
-        args.gentle,
-        true,
-    ))?;
+    let request = KickRequest {
+        passdb_field: args.passdb_field.clone(),
+        gentle: args.gentle,
+    };
+    let kicked = now(users::kick(&mut client, &args.user, &request, true))?;
     let ended = &kicked.ended;
     if args.common.json {
         output::json(&kicked)?;
     }
     sessions::name_unconfirmed(ended.unconfirmed_directors.as_deref());
-    if ended.reply != Answer::OK {
+    if ended.reply != Response::OK {
         let (user, text) = (&args.user, ended.reply.text());
         return Err(Failure::temporary(format!("{user}: {text}")));
     }

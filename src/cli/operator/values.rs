@@ -1,44 +1,31 @@
-//! How the options of commands are read: times, networks, rates.
+//! How the options of commands are read: times and rates.
 
+use std::error::Error;
 use std::num::NonZeroU32;
-
-use ipnet::IpNet;
 
 use homing_core::ring::MAX_RATE;
 use homing_settings::kinds;
-use homing_wire::admin;
-
-/// The NETWORK of a command line.
-pub(super) fn network(text: &str) -> Result<IpNet, String> {
-    admin::network(text)
-        .ok_or_else(|| "an address or a network is needed, as 192.0.2.0/24".to_owned())
-}
 
 /// The `--for` of a command line: seconds, or a time with its unit.
-pub(super) fn seconds(text: &str) -> Result<u32, String> {
-    let needed = "a time is needed, as \"1 hour\"; a number alone is seconds";
-    if let Ok(seconds @ 1..) = text.parse() {
-        return Ok(seconds);
-    }
-    match kinds::time(text) {
-        Ok(seconds) if seconds > 0 => Ok(seconds),
-        _ => Err(needed.to_owned()),
-    }
+pub(super) fn seconds(text: &str) -> Result<NonZeroU32, &'static str> {
+    let with_unit = || NonZeroU32::new(kinds::time(text).ok()?);
+    let seconds = text.parse().ok().or_else(with_unit);
+    seconds.ok_or("a time is needed, as \"1 hour\"; a number alone is seconds")
 }
 
 /// The time of a ban. fail2ban says -1 for one that does not end by itself: here it lasts a hundred years.
-pub(super) fn ban_seconds(text: &str) -> Result<u32, String> {
+pub(super) fn ban_seconds(text: &str) -> Result<u32, &'static str> {
     match text.trim() {
         "-1" => Ok(100 * 365 * 24 * 60 * 60),
-        text => seconds(text),
+        text => seconds(text).map(u32::from),
     }
 }
 
 /// The `--by` of a command line: a local time, as seconds from now.
-pub(super) fn seconds_until(text: &str) -> Result<u64, String> {
+pub(super) fn seconds_until(text: &str) -> Result<u64, Box<dyn Error + Send + Sync>> {
     let time = jiff::civil::Time::strptime("%H:%M", text);
-    let time = time.map_err(|_| "a time of day is needed, from 00:00 to 23:59".to_owned())?;
-    until(&jiff::Zoned::now(), time).map_err(|error| error.to_string())
+    let time = time.map_err(|_| "a time of day is needed, from 00:00 to 23:59")?;
+    Ok(until(&jiff::Zoned::now(), time)?)
 }
 
 fn until(now: &jiff::Zoned, time: jiff::civil::Time) -> Result<u64, jiff::Error> {
@@ -49,13 +36,23 @@ fn until(now: &jiff::Zoned, time: jiff::civil::Time) -> Result<u64, jiff::Error>
     Ok(now.duration_until(&then).unsigned_abs().as_secs())
 }
 
+/// A number of users is 0, too large, or no number.
+#[derive(Debug, thiserror::Error)]
+#[error("a number of {0} is needed, from 1 to {1}")]
+pub(super) struct BadUserCount(&'static str, u32);
+
 /// The `--rate` of a command line.
-pub(super) fn rate(text: &str) -> Result<NonZeroU32, String> {
+pub(super) fn rate(text: &str) -> Result<NonZeroU32, BadUserCount> {
     let rate = text
         .parse()
         .ok()
-        .filter(|rate: &NonZeroU32| rate.get() <= MAX_RATE);
-    rate.ok_or_else(|| format!("a number of users a second is needed, from 1 to {MAX_RATE}"))
+        .filter(|it: &NonZeroU32| it.get() <= MAX_RATE);
+    rate.ok_or(BadUserCount("users a second", MAX_RATE))
+}
+
+/// The `--max-parallel` of a command line.
+pub(super) fn parallel(text: &str) -> Result<NonZeroU32, BadUserCount> {
+    text.parse().map_err(|_| BadUserCount("users", u32::MAX))
 }
 
 #[cfg(test)]

@@ -1,14 +1,17 @@
 //! Why a user is where it is, and why logins have failed.
 
+use std::net::IpAddr;
+
 use super::args::WhyArgs;
 use super::client::now;
 use super::failure::{Failure, Outcome};
 use super::output::{self, Table};
 use super::source::Source;
 use super::{Done, connect};
-use homing_api::documents::{FailedLogin, Why};
+use homing_api::documents::Why;
 use homing_api::operator::why;
-use homing_wire::admin::FAILED;
+use homing_core::ip_text::ip_text;
+use homing_wire::admin::{FAILED, FailureRow};
 
 /// Tells it.
 pub(super) fn run(args: &WhyArgs) -> Done {
@@ -36,8 +39,8 @@ fn failures(args: &WhyArgs) -> Done {
                 it.count.to_string(),
                 it.user.clone(),
                 it.tag.clone(),
-                it.client.clone().unwrap_or_default(),
-                it.proxy.clone().unwrap_or_default(),
+                it.client.map(ip_text).unwrap_or_default(),
+                it.proxy.map(ip_text).unwrap_or_default(),
                 it.text.clone(),
             ]);
         }
@@ -85,21 +88,21 @@ fn of_user(args: &WhyArgs, name: &str) -> Done {
 }
 
 /// A failed login for people.
-fn line(it: &FailedLogin) -> String {
+fn line(it: &FailureRow) -> String {
     let times = match it.count {
         1 => String::new(),
         count => format!(" {count} times since {}", output::time(it.first)),
     };
-    let part = |word: &str, value: Option<&str>| {
-        value.map_or_else(String::new, |value| format!(" {word} {value}"))
+    let part = |word: &str, ip: Option<IpAddr>| {
+        ip.map_or_else(String::new, |ip| format!(" {word} {}", ip_text(ip)))
     };
     let line = format!(
         "  {}{times}: {}{}{}{}: {}",
         output::time(it.last),
         it.protocol,
-        part("from", it.client.as_deref()),
-        part("at", it.proxy.as_deref()),
-        part("to", it.backend.as_deref()),
+        part("from", it.client),
+        part("at", it.proxy),
+        part("to", it.backend),
         it.text,
     );
     format!(

@@ -119,8 +119,8 @@ pub struct Control {
     pub before: Option<InheritedState>,
     /// How another process takes over from this one; `None`: none may.
     pub succession: Option<Succession>,
-    /// What the HTTP interface needs of the settings; a reload puts another one in its place.
-    pub http: Arc<ArcSwap<http_io::Config>>,
+    /// Tokens and certificate of HTTP; a reload replaces them.
+    pub http: Arc<ArcSwap<http_io::HttpCredentials>>,
     /// The port at which directors exchange their votes on backends.
     pub health_port: Option<u16>,
     /// For connections between directors; `None`: they are plain.
@@ -339,7 +339,7 @@ fn prepare_admin(
 }
 
 fn prepare_http(
-    config: Arc<ArcSwap<http_io::Config>>,
+    credentials: Arc<ArcSwap<http_io::HttpCredentials>>,
     lookups: &LookupService,
     admin: &AdminThread,
     handles: &SharedHandles,
@@ -347,7 +347,7 @@ fn prepare_http(
 ) -> HttpThread {
     HttpThread::new(http_io::Setup {
         mail: Arc::clone(&handles.own),
-        config,
+        credentials,
         user_table: Arc::clone(lookups.user_table()),
         cores: Arc::clone(lookups.cores()),
         admin: admin.handle(),

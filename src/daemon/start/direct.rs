@@ -254,7 +254,7 @@ pub(super) fn read_again(args: &RunOptions, sockets: Sockets) -> ReadAgain {
 /// file's settings what they are in this process, as was done at the start.
 fn apply(
     level: Level,
-    http: Arc<ArcSwap<http_io::Config>>,
+    http: Arc<ArcSwap<http_io::HttpCredentials>>,
     adjust: impl Fn(&mut Config),
 ) -> impl FnMut(Read, &Config) -> Option<Reloaded> {
     move |read, current| {
@@ -319,8 +319,8 @@ fn certificates_again(new: &Config) -> Option<Option<Arc<Certificates>>> {
 }
 
 /// Tokens and certificates of HTTP at a reload; `None`: they cannot be used, which was logged.
-fn http_again(new: &Config) -> Option<http_io::Config> {
-    http_io::Config::load(new)
+fn http_again(new: &Config) -> Option<http_io::HttpCredentials> {
+    http_io::HttpCredentials::load(new)
         .inspect_err(|error| {
             tracing::error!("{error}");
             tracing::error!("reload: the files of http_* cannot be used, nothing was changed");

@@ -2,13 +2,13 @@
 
 use super::refused::Refused;
 use crate::dovecot_master::Inherited;
-use homing_operator::http_io::Config;
+use homing_operator::http_io::HttpCredentials;
 use homing_settings::ListenAddress;
 use homing_settings::ListenerKind;
 
 /// Tokens and certificates.
-pub fn config(settings: &homing_settings::Config) -> Result<Config, Refused> {
-    Config::load(settings).map_err(|error| Refused::config(error.to_string()))
+pub fn config(settings: &homing_settings::Config) -> Result<HttpCredentials, Refused> {
+    HttpCredentials::load(settings).map_err(|error| Refused::config(error.to_string()))
 }
 
 /// Dovecot's master may hand over sockets that the settings do not know; they need no less.

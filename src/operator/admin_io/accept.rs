@@ -8,9 +8,8 @@ use nix::sys::socket::{getsockopt, sockopt};
 use socket2::SockRef;
 
 use super::client::Conn;
-use super::{AdminIo, IDLE_LIMIT, LocalCall};
+use super::{AdminIo, IDLE_LIMIT};
 use crate::peer;
-use homing_api::{Context, Session, Work};
 use homing_core::Mono;
 use homing_core::log_limit::left_out;
 use homing_core::say;
@@ -25,6 +24,15 @@ pub(super) const CONNS_MAX: usize = 256;
 pub(super) const CONNS_OF_PEER: usize = 64;
 /// How long a connection may have nothing to do while there are this many, in all or of its address.
 const IDLE_WHEN_FULL: u64 = 10 * Mono::SECOND;
+
+/// Why a client over TCP is turned away.
+#[derive(Debug, thiserror::Error)]
+enum NotAdmitted {
+    #[error("it is in no network of the listener's allow list")]
+    NotAllowed,
+    #[error("it has {CONNS_OF_PEER} already")]
+    TooMany,
+}
 
 impl AdminIo {
     pub(super) fn listen(&mut self, number: usize, fd: OwnedFd, gate: Gate) {
@@ -87,26 +95,19 @@ impl AdminIo {
     }
 
     /// Whether a client with this address may connect to a listener, or why not.
-    fn admit(&self, ip: IpAddr, at: usize) -> Result<(), String> {
+    fn admit(&self, ip: IpAddr, at: usize) -> Result<(), NotAdmitted> {
         let gate = self.listeners.get(&at);
         if !gate.is_some_and(|gate| gate.lets_in(ip)) {
-            return Err("it is in no network of the listener's allow list".to_owned());
+            return Err(NotAdmitted::NotAllowed);
         }
         match self.of_peer(ip) < CONNS_OF_PEER {
             true => Ok(()),
-            false => Err(format!("it has {CONNS_OF_PEER} already")),
+            false => Err(NotAdmitted::TooMany),
         }
     }
 
-    /// Begins a command of HTTP. Its own limits keep these few, so they are served however many connections there are.
-    pub(super) fn call(&mut self, work: Work, call: LocalCall) {
-        let id = self.next_id();
-        self.calls.insert(id, call);
-        self.begin(id, work);
-    }
-
     /// An id that no caller has. 0 is the watch for replies.
-    fn next_id(&mut self) -> u32 {
+    pub(super) fn next_id(&mut self) -> u32 {
         loop {
             self.last_conn = self.last_conn.wrapping_add(1).max(1);
             if !self.conns.contains_key(&self.last_conn)
@@ -119,15 +120,11 @@ impl AdminIo {
 
     fn serve(&mut self, fd: OwnedFd, ip: Option<IpAddr>, peer: String) {
         let id = self.next_id();
-        let session = Session::new(Context {
-            names: self.setup.mail.names(),
-            ..self.setup.context.clone()
-        });
         let sock = match self.io.adopt(fd, id) {
             Ok(sock) => sock,
             Err(error) => return self.not_accepted(&error),
         };
-        let conn = Conn::new(sock, (ip, peer), session, self.now);
+        let conn = Conn::new(sock, ip, peer, self.now);
         self.conns.insert(id, conn);
         self.work(id);
         self.look_for_room();

@@ -1,17 +1,17 @@
 //! The thread of the admin listeners, and what others tell it.
 
-use std::cell::RefCell;
 use std::io;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 
 use super::{AdminIo, SessionWatch, Setup};
-use homing_api::{Context, Response, SessionCount, Uncounted, UserList, Whose, Work, rows};
+use crate::lazy_thread::LazyThread;
+use homing_api::requests::ApiRequest;
+use homing_api::{Response, SessionCount, Uncounted, UserList, Whose, rows};
 use homing_core::availability::Availability;
 use homing_core::ring::Ticket;
 use homing_core::stats::Counted;
@@ -20,7 +20,7 @@ use homing_director::pause::{PauseRequest, Paused, pause};
 use homing_net::driver::{Event, come_to_rest, take_turns};
 use homing_net::mailbox::Mailbox;
 use homing_net::threads::{self, Cpus};
-use homing_proxy::registry::Registry;
+use homing_wire::admin::Command;
 
 /// A message to the thread.
 pub enum Message {
@@ -29,7 +29,7 @@ pub enum Message {
     /// No longer accept from a listener.
     Unlisten(usize),
     /// Carry out a command of HTTP.
-    Call(Work, LocalCall),
+    Call(LocalRequest, LocalCall),
     /// A list of users, which was expected to have this many.
     Users(Ticket, UserList, usize),
     /// Whose sessions were asked for, and those that are there; or why that is not known.
@@ -48,6 +48,14 @@ pub enum Message {
     Leave,
 }
 
+/// What HTTP sends: values, never lines.
+pub enum LocalRequest {
+    /// A released command.
+    Command(Command),
+    /// A typed request.
+    Typed(ApiRequest),
+}
+
 /// The caller of a command that comes from inside the process.
 pub struct LocalCall {
     /// Who has sent it, for the log.
@@ -60,35 +68,13 @@ pub struct LocalCall {
     pub respond_to: oneshot::Sender<(Response, SessionWatch)>,
 }
 
-/// How other threads send commands to the admin thread.
-#[derive(Clone)]
-pub struct AdminHandle {
-    mailbox: Arc<Mailbox<Message>>,
-    context: Context,
-    mail: Arc<Registry>,
-}
-
-impl AdminHandle {
-    /// How commands are understood now. A reload may change the rules for names.
-    pub fn context(&self) -> Context {
-        Context {
-            names: self.mail.names(),
-            ..self.context.clone()
-        }
-    }
-
-    /// The work is done even if the caller stops waiting.
-    pub fn call(&self, work: Work, call: LocalCall) {
-        self.mailbox.send(Message::Call(work, call));
-    }
-}
+/// How other threads send commands to the admin thread. A command is carried out even if its caller stops waiting.
+pub type AdminHandle = Arc<Mailbox<Message>>;
 
 /// The thread, as seen by control. It ends when it is told to.
 pub struct AdminThread {
-    handle: AdminHandle,
-    /// What the thread needs, until it is started.
-    setup: RefCell<Option<Setup>>,
-    thread: RefCell<Option<JoinHandle<()>>>,
+    mailbox: AdminHandle,
+    thread: LazyThread,
 }
 
 impl AdminThread {
@@ -97,15 +83,17 @@ impl AdminThread {
     /// # Errors
     /// Out of descriptors.
     pub fn new(setup: Setup) -> io::Result<AdminThread> {
-        Ok(AdminThread {
-            handle: AdminHandle {
-                mailbox: Arc::new(Mailbox::new()?),
-                context: setup.context.clone(),
-                mail: Arc::clone(&setup.mail),
-            },
-            setup: RefCell::new(Some(setup)),
-            thread: RefCell::default(),
-        })
+        let mailbox = Arc::new(Mailbox::new()?);
+        let own = Arc::clone(&mailbox);
+        let spawn = move || {
+            let mut admin = AdminIo::new(setup, own)?;
+            threads::spawn("admin", Cpus::All, move || {
+                let turn = || admin.turn().map(|()| !admin.left);
+                take_turns("serve the admin listeners", turn);
+            })
+        };
+        let thread = LazyThread::new("admin", Box::new(spawn));
+        Ok(AdminThread { mailbox, thread })
     }
 
     /// Starts the thread, unless it was started before.
@@ -113,40 +101,28 @@ impl AdminThread {
     /// # Errors
     /// Out of descriptors or threads.
     pub fn start(&self) -> io::Result<()> {
-        let Some(setup) = self.setup.take() else {
-            let failed = || io::Error::other("its thread could not start; restart Homing");
-            return self.thread.borrow().as_ref().map(drop).ok_or_else(failed);
-        };
-        let mut admin = AdminIo::new(setup, Arc::clone(&self.handle.mailbox))?;
-        let thread = threads::spawn("admin", Cpus::All, move || {
-            let turn = || admin.turn().map(|()| !admin.left);
-            take_turns("serve the admin listeners", turn);
-        })?;
-        *self.thread.borrow_mut() = Some(thread);
-        Ok(())
+        self.thread.start()
     }
 
     /// Takes no command and answers nothing while the guard is there. `None`: it is busy.
     pub fn rest(&self, limit: Duration) -> Option<Paused> {
         let (message, asked) = pause();
-        match *self.thread.borrow() {
-            Some(_) => self.handle.mailbox.send(Message::PauseRequest(message)),
-            None => drop(message),
+        match self.thread.is_running() {
+            true => self.mailbox.send(Message::PauseRequest(message)),
+            false => drop(message),
         }
         asked.wait(limit)
     }
 
     /// For threads that send commands.
     pub fn handle(&self) -> AdminHandle {
-        self.handle.clone()
+        Arc::clone(&self.mailbox)
     }
 
     /// The process ends: everything is closed, and the thread ends. Waits for that.
     pub fn leave(&self) {
-        self.handle.mailbox.send(Message::Leave);
-        if let Some(Err(_)) = self.thread.borrow_mut().take().map(JoinHandle::join) {
-            tracing::error!("the thread of the admin listeners ended with an error");
-        }
+        self.mailbox.send(Message::Leave);
+        self.thread.join();
     }
 }
 
@@ -154,12 +130,12 @@ impl Service for AdminThread {
     fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
         let BoundListener { fd, gate, .. } = listener;
         self.start()?;
-        self.handle.mailbox.send(Message::Listen(number, fd, gate));
+        self.mailbox.send(Message::Listen(number, fd, gate));
         Ok(())
     }
 
     fn unlisten(&self, number: usize) {
-        self.handle.mailbox.send(Message::Unlisten(number));
+        self.mailbox.send(Message::Unlisten(number));
     }
 }
 
@@ -180,12 +156,24 @@ impl AdminIo {
         let _ = come_to_rest(self, |it| &mut *it.io, hear);
     }
 
+    /// HTTP's own limits keep its calls few, so they are served however many connections there are.
+    fn call(&mut self, request: LocalRequest, call: LocalCall) {
+        let (id, words) = (self.next_id(), call.words.clone());
+        self.calls.insert(id, call);
+        match request {
+            LocalRequest::Command(command) => self.begin(id, command, &words),
+            LocalRequest::Typed(request) => {
+                self.respond(id, Response::Api(self.handle(id, request, &words)))
+            }
+        }
+    }
+
     pub(super) fn read_mailbox(&mut self) {
         for message in self.mailbox.take() {
             match message {
                 Message::Listen(number, fd, gate) => self.listen(number, fd, gate),
                 Message::Unlisten(number) => self.unlisten(number),
-                Message::Call(work, call) => self.call(work, call),
+                Message::Call(request, call) => self.call(request, call),
                 Message::Users(ticket, list, about) => {
                     self.jobs.list_is_made(about, list.len());
                     self.users(ticket, list);

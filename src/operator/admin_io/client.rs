@@ -30,17 +30,12 @@ pub(super) struct Conn {
 
 impl Conn {
     /// Of a client with this address and this name.
-    pub(super) fn new(
-        sock: Sock,
-        (ip, peer): (Option<IpAddr>, String),
-        session: Session,
-        now: Mono,
-    ) -> Conn {
+    pub(super) fn new(sock: Sock, ip: Option<IpAddr>, peer: String, now: Mono) -> Conn {
         Conn {
             sock,
             ip,
             peer,
-            session,
+            session: Session::default(),
             early: Vec::new(),
             ended: false,
             list: None,

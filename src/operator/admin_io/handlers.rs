@@ -1,7 +1,6 @@
 //! The handler of each typed request. Handlers run on the admin thread, one at a time.
 
 use super::Setup;
-use homing_api::documents::Ban;
 use homing_api::requests::{
     AddBan, ApiError, Bans, Completed, EndBan, Handle, Join, Leave, ListBans,
 };
@@ -16,10 +15,10 @@ pub(super) struct Handlers<'a> {
 
 impl Handle<ListBans> for Handlers<'_> {
     fn handle(&self, request: ListBans) -> Result<Bans, ApiError> {
-        let all = self.setup.mail.banned.rows().into_iter().map(Ban::of);
+        let all = self.setup.mail.banned.rows().into_iter();
         let mut rest = all.filter(|ban| Some(ban.network) > request.cursor);
         let limit = request.limit.unwrap_or(usize::MAX);
-        let items: Vec<Ban> = rest.by_ref().take(limit).collect();
+        let items: Vec<_> = rest.by_ref().take(limit).collect();
         let next = rest.next().and(items.last()).map(|ban| ban.network);
         Ok(Bans { items, next })
     }

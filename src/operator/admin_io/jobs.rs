@@ -160,7 +160,7 @@ impl Jobs {
         }
     }
 
-    /// [`Message::Outlook`] follows, or [`Message::Failed`]. Takes two seconds at most, once for each connection.
+    /// [`Message::Availability`] follows, or [`Message::Failed`]. Takes two seconds at most, once for each connection.
     pub(super) fn look_out(&self, ticket: Ticket, login_status: &Arc<LoginStatus>) {
         let login_status = Arc::clone(login_status);
         self.begin("admin-logins", Message::Failed(ticket), move || {

@@ -5,6 +5,7 @@
 //! | `accept` | who may connect, and how many |
 //! | `client` | one connection: bytes in and out |
 //! | `jobs` | what takes long: lists of users, names that must be looked up |
+//! | `commands` | the handler of each released command |
 //! | `handlers` | the handler of each typed request |
 //! | `sessions` | how many sessions somebody has |
 //! | [`admin_thread`] | the thread, and what others tell it |
@@ -16,6 +17,7 @@
 mod accept;
 pub mod admin_thread;
 mod client;
+mod commands;
 mod handlers;
 mod jobs;
 mod sessions;
@@ -31,21 +33,17 @@ pub use sessions::{SessionWatch, counter};
 
 use admin_thread::{LocalCall, Message};
 use client::Conn;
-use handlers::Handlers;
 use homing_director::listener::Gate;
-use homing_mail::name::hashed;
 use jobs::Jobs;
 
 use super::login_status::LoginStatus;
-use homing_api::requests::ApiRequest;
-use homing_api::{Context, Response, UserList, Work, rows};
-use homing_core::failures::Kept;
+use homing_api::{Context, Response, UserList, rows};
+use homing_core::Mono;
 use homing_core::log_limit::{LogLimit, left_out};
-use homing_core::ring::{Ticket, Whereabouts};
+use homing_core::ring::Ticket;
 use homing_core::snapshot::Snapshot;
-use homing_core::{Mono, UserHash, Via};
 use homing_director::cores::Cores;
-use homing_director::messages::health::{self, HealthHandle};
+use homing_director::messages::health::HealthHandle;
 use homing_director::messages::ring::{self, Replies};
 use homing_director::ring_history::RingHistory;
 use homing_net::acceptor::Early;
@@ -54,7 +52,6 @@ use homing_net::driver::{self, Event, Sock};
 use homing_net::mailbox::Mailbox;
 use homing_proxy::registry::Registry;
 use homing_user_table::UserTable;
-use homing_wire::admin::{Fact, Reply};
 
 /// Commands of one connection that are begun in a turn, before others have theirs.
 const COMMANDS_PER_TURN: usize = 64;
@@ -94,7 +91,7 @@ pub struct Setup {
     pub replies: Arc<Replies>,
     /// What is known of the health of backends.
     pub health: Arc<HealthHandle>,
-    /// Sessions of mail readers that are connected to Homing itself.
+    /// Sessions of mail clients that are connected to Homing itself.
     pub mail: Arc<Registry>,
     /// What operators have ordered.
     pub ring_history: Arc<RingHistory>,
@@ -238,10 +235,11 @@ impl AdminIo {
                 self.write_list(id);
                 continue;
             }
-            let Some(work) = conn.session.next_work() else {
+            let Some(command) = conn.session.next_command() else {
                 return self.rest(id);
             };
-            self.begin(id, work);
+            let words = conn.session.log_words();
+            self.begin(id, command, &words);
         }
         self.again.push_back(id);
     }
@@ -271,121 +269,6 @@ impl AdminIo {
         self.close(id);
     }
 
-    /// Has the ring thread answer with rows.
-    fn ask_ring(&mut self, id: u32, message: fn(Ticket) -> ring::Message) {
-        let ticket = self.ticket(id);
-        self.setup.ring.send(message(ticket));
-    }
-
-    fn begin(&mut self, id: u32, work: Work) {
-        match work {
-            Work::Ask(request) => {
-                if request != homing_core::ring::Request::Confirmations {
-                    self.log_request(id);
-                }
-                let ticket = self.ticket(id);
-                let message = ring::Message::Request(ticket, request);
-                self.setup.ring.send(message);
-            }
-            Work::Directors => self.ask_ring(id, ring::Message::Report),
-            Work::DirectorsTls => self.ask_ring(id, ring::Message::ReportTls),
-            Work::Drains => self.ask_ring(id, ring::Message::Drains),
-            Work::Logins => self.look_out(id),
-            Work::Failures(whose) => {
-                let failures = rows::failures(&self.failures_of(whose));
-                self.respond(id, Response::Failures(failures));
-            }
-            Work::Health => {
-                let rows = self.setup.health.rows();
-                let logins = self.setup.mail.counts.times();
-                let orders = self.setup.ring_history.orders();
-                self.respond(id, Response::Health(rows::health(&rows, &logins, &orders)));
-            }
-            Work::MailSessions(user, host) => self.list_sessions(id, user.as_deref(), host),
-            Work::MailTrust => {
-                self.respond(id, Response::Trust(self.setup.mail.counts.trust_rows()))
-            }
-            Work::Hold(ip, hold) => self.hold(id, ip, hold),
-            Work::Request(request) => self.handle(id, request),
-            Work::Reject(error) => self.respond(id, Response::Api(Err(error))),
-            Work::Hosts => self.list_hosts(id),
-            Work::Lookup {
-                hash,
-                tag,
-                why: false,
-            } => self.look_up(id, hash, &tag, Vec::new()),
-            Work::Lookup { hash, tag, .. } => {
-                let ticket = self.ticket(id);
-                let message = ring::Message::Why(ticket, hash, tag);
-                self.setup.ring.send(message);
-            }
-            Work::RemovedHosts => {
-                let ticket = self.ticket(id);
-                self.jobs.read_settings(ticket);
-            }
-            Work::Histograms(core) => {
-                let ticket = self.ticket(id);
-                self.jobs.ask_cores(ticket, core);
-            }
-            Work::Sessions(whose) => {
-                if let Some(watch) = self.session_watch(id) {
-                    *watch = SessionWatch::default();
-                }
-                self.count(id, whose);
-            }
-            Work::SessionsLeft => self.count_left(id, false),
-            Work::SessionsAstray => self.count_left(id, true),
-            Work::Users(host) => {
-                let ticket = self.ticket(id);
-                self.jobs.list_users(ticket, host);
-            }
-        }
-    }
-
-    fn list_hosts(&mut self, id: u32) {
-        let user_table = &self.setup.user_table;
-        let snapshot = user_table.snapshot();
-        let users = user_table.users_per_backend(clock::wall(), &snapshot);
-        self.respond(id, Response::Hosts(rows::hosts(&snapshot, &users)));
-    }
-
-    /// A backend is left to health, or is not any more.
-    fn hold(&mut self, id: u32, ip: std::net::IpAddr, hold: bool) {
-        self.log_request(id);
-        let snapshot = self.setup.user_table.snapshot();
-        let is_known = snapshot.backends.iter().flatten().any(|it| it.ip == ip);
-        if is_known {
-            self.setup.health.send(match hold {
-                true => health::Message::Hold(ip),
-                false => health::Message::Release(ip),
-            });
-        }
-        let reply = if is_known { Reply::Ok } else { Reply::NotFound };
-        self.respond(id, Response::Status(reply));
-    }
-
-    fn handle(&mut self, id: u32, request: ApiRequest) {
-        if request.is_change() {
-            self.log_request(id);
-        }
-        if let Some((operator, _)) = self.caller(id) {
-            let setup = &self.setup;
-            let result = request.dispatch(&Handlers { setup, operator });
-            self.respond(id, Response::Api(result));
-        }
-    }
-
-    /// Who has sent the command that is under way, and its words for the log. `None`: the caller is gone.
-    fn caller(&self, id: u32) -> Option<(&str, String)> {
-        match self.conns.get(&id) {
-            Some(conn) => Some((&conn.peer, conn.session.command())),
-            None => self
-                .calls
-                .get(&id)
-                .map(|call| (&*call.operator, call.words.clone())),
-        }
-    }
-
     fn session_watch(&mut self, id: u32) -> Option<&mut SessionWatch> {
         match self.conns.get_mut(&id) {
             Some(conn) => Some(&mut conn.watch),
@@ -408,24 +291,6 @@ impl AdminIo {
         let ticket = Ticket(self.last_ticket);
         self.tickets.insert(ticket, id);
         ticket
-    }
-
-    /// An operator will want to know who did it: each order is told, however many there are, since the one
-    /// that is left out may be the one that is looked for.
-    fn log_request(&self, id: u32) {
-        if let Some((operator, words)) = self.caller(id) {
-            let text = format!("{operator}: {words}");
-            tracing::info!("admin client {text}");
-            self.setup.ring.send(ring::Message::Ordered(text));
-        }
-    }
-
-    fn look_up(&mut self, id: u32, hash: UserHash, tag: &[u8], facts: Vec<Fact>) {
-        let user_table = &self.setup.user_table;
-        let snapshot = user_table.snapshot();
-        let peek = |key| user_table.peek(key, clock::wall(), &snapshot);
-        let row = rows::lookup((hash, tag), &snapshot, &self.setup.initial, peek);
-        self.respond(id, Response::Lookup(row, facts));
     }
 
     /// The next rows of a list of users.
@@ -463,43 +328,10 @@ impl AdminIo {
                     Response::Directors(report.iter().map(|row| row.peer_with_tls(ends)).collect())
                 }
                 ring::Reply::Drains(drains) => Response::Drains(rows::drains(&drains)),
-                ring::Reply::Why(hash, tag, known) => {
-                    self.explain(ticket, hash, &tag, known.as_ref());
-                    continue;
-                }
+                ring::Reply::Why(hash, tag, known) => self.explain(hash, &tag, known.as_ref()),
             };
             self.complete(ticket, response);
         }
-    }
-
-    fn explain(&mut self, ticket: Ticket, hash: UserHash, tag: &[u8], known: Option<&Whereabouts>) {
-        if let Some(id) = self.redeem(ticket) {
-            let failed = self.failures_of(Some(hash)).iter().map(|it| it.count).sum();
-            let facts = rows::facts(hash, known, failed);
-            self.look_up(id, hash, tag, facts);
-            self.work(id);
-        }
-    }
-
-    fn look_out(&mut self, id: u32) {
-        let ticket = self.ticket(id);
-        self.jobs.look_out(ticket, &self.login_status);
-    }
-
-    /// The last failed logins of a user, or of all.
-    fn failures_of(&self, whose: Option<UserHash>) -> Vec<Kept> {
-        let failures = &self.setup.user_table.failures;
-        let mut all: Vec<Kept> = failures.lock().last().cloned().collect();
-        if let Some(hash) = whose {
-            let (template, mut scratch) = (&self.setup.context.username_hash, Vec::new());
-            let names = self.setup.mail.names();
-            all.retain(|it| {
-                // Lookups have told the name as it is placed.
-                let rules = names.as_ref().filter(|_| it.failure.via == Via::Proxy);
-                template.hash(&hashed(rules, it.failure.user.as_bytes()), &mut scratch) == hash
-            });
-        }
-        all
     }
 
     /// Answers the command that waits with this ticket, and goes on with its connection.

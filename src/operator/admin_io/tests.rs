@@ -18,7 +18,7 @@ use homing_core::snapshot::RingState;
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::user_hash::Template;
 use homing_core::users::{RemoteUpdate, shard_of};
-use homing_core::{BackendSlot, TagId, UserKey};
+use homing_core::{BackendSlot, TagId, UserHash, UserKey};
 use homing_director::listener::{BoundListener, Service};
 use homing_director::messages::ring;
 use homing_settings::ListenerKind;
@@ -200,6 +200,36 @@ fn lists_lookups_and_requests_are_answered_in_their_order() {
         "{said}"
     );
     assert!(said.ends_with("\n\n"), "{said}");
+}
+
+#[test]
+fn a_move_of_user_hash_0_ends_the_connection_after_the_earlier_replies() {
+    let stage = Stage::new();
+    let mut client = stage.client();
+    let lines = b"USER-LIST\nUSER-MOVE\t0\t10.0.0.1\nHOST-LIST\n";
+    client.write_all(lines).unwrap();
+    assert_eq!(rest(client), "\n");
+    assert!(stage.asked.take().is_empty());
+}
+
+#[test]
+fn a_typed_request_is_answered_in_the_form_of_its_line_and_logged_in_the_released_one() {
+    let stage = Stage::new();
+    let json = r#"{"Err":{"detail":"this Homing has no mail listener","kind":"not_found"}}"#;
+    for (line, reply) in [
+        ("HOMING-LEAVE\t5", "NOTFOUND"),
+        ("HOMING-REQUEST\t{\"Leave\":{\"gentle\":5}}", json),
+    ] {
+        let mut client = stage.client();
+        writeln!(client, "{line}").unwrap();
+        client.shutdown(Shutdown::Write).unwrap();
+        assert_eq!(rest(client), format!("{reply}\n"));
+        let logged = stage.asked.take().into_iter().next();
+        let Some(ring::Message::Ordered(text)) = logged else {
+            panic!("{line} is not logged");
+        };
+        assert!(text.ends_with(": HOMING-LEAVE 5"), "{text}");
+    }
 }
 
 #[test]

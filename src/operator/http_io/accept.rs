@@ -42,7 +42,7 @@ const HEAD_MAX: usize = 16 * 1024;
 const FIELDS_MAX: usize = 64;
 /// How long a connection may last. The page makes a new one without anybody noticing.
 const LIFE: Duration = Duration::from_secs(600);
-/// How long what is under way then may take: longer than any order.
+/// How long what is under way then may take: longer than any command.
 const LAST_ANSWER: Duration = Duration::from_secs(90);
 /// Pause after the kernel refused a connection for want of memory or descriptors.
 const REFUSED_PAUSE: Duration = Duration::from_millis(50);
@@ -184,7 +184,7 @@ fn take(
             Stream::Tcp(stream, _) => {
                 // Answers are short, and each is waited for. Only speed is lost without it.
                 let _ = stream.set_nodelay(true);
-                let tls = app.config.load().tls.clone();
+                let tls = app.credentials.load().tls.clone();
                 match tls {
                     None => serve(stream, router, peer).await,
                     Some(tls) => {

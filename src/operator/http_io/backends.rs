@@ -1,33 +1,32 @@
 //! Backends: the list, changes, drains, plans, dumps.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
 
-use super::call::{Answer, Call, json, json_with};
+use super::call::{Answer, Call, blocking, json, json_with};
 use super::director::{AdminCalls, judge};
+use homing_api::Response;
 use homing_api::documents::{Backend, BackendHealth, Drain};
 use homing_api::dump::{Dump, Step};
 use homing_api::http::addresses::address;
 use homing_api::http::documents as doc;
 use homing_api::http::paging::Wanted;
 use homing_api::http::problem::{Fault, Problem};
-use homing_api::operator::drain::{self, Pace};
-use homing_api::operator::plan::Unplanned;
-use homing_api::operator::{self, Conversation, backends, flush, restore};
-use homing_api::plan::{Change, Refused};
+use homing_api::operator::backends::{Done, NewBackend, NewWeight};
+use homing_api::operator::drain::{self, DrainRequest};
+use homing_api::operator::flush::{self, FlushRequest};
+use homing_api::operator::{self, Conversation, backends, restore};
+use homing_api::plan::{Change, PlanError};
 use homing_api::shares::Shares;
 use homing_core::ip_text::{ip_order, ip_text};
 use homing_core::ring::MAX_RATE;
 use homing_core::snapshot::Snapshot;
 use homing_core::times::Took;
 use homing_net::clock;
-use homing_wire::admin::read::Host;
-use homing_wire::admin::{Command, DrainRow, HealthRow, MAX_VHOSTS, Reply, Weight};
+use homing_wire::admin::{Command, DrainRow, HealthRow, Host, MAX_VHOSTS, Reply};
 
 pub(super) async fn list(call: Call) -> Answer {
     let limit = call.limit()?;
@@ -84,7 +83,7 @@ impl<'a> Details<'a> {
     }
 }
 
-pub(super) fn find(hosts: &[Host], ip: IpAddr) -> Result<&Host, Problem> {
+fn find(hosts: &[Host], ip: IpAddr) -> Result<&Host, Problem> {
     let host = hosts.iter().find(|host| host.ip == ip);
     host.ok_or_else(|| Problem::of_reply(Reply::NotFound, &name(ip)))
 }
@@ -102,28 +101,48 @@ pub(super) async fn show(call: Call) -> Answer {
     json(&details.of(host))
 }
 
-/// Gives an order about a backend.
-pub(super) async fn order(call: &Call, ip: IpAddr, command: Command<'_>) -> Answer {
-    let done = backends::change(&mut call.director().await?, ip, command).await?;
-    json_with(judge(&done.ended.reply, &name(ip))?, &done)
+pub(super) async fn health(call: Call) -> Answer {
+    let wanted = call.wanted()?;
+    let rows = call.director().await?.rows(&Command::HealthList).await?;
+    let (items, next) = wanted.part(rows, |row: &HealthRow| Some(row.ip));
+    json(&doc::HealthRows { items, next })
+}
+
+pub(super) async fn health_of_one(call: Call) -> Answer {
+    let ip = call.backend()?;
+    let mut director = call.director().await?;
+    find(&director.hosts().await?, ip)?;
+    let mut items = director.rows::<HealthRow>(&Command::HealthList).await?;
+    items.retain(|row| row.ip == ip);
+    json(&doc::HealthRows { items, next: None })
+}
+
+fn answer(ip: IpAddr, done: &Done) -> Answer {
+    json_with(judge(&done.ended.reply, &name(ip))?, done)
+}
+
+async fn change(call: &Call, ip: IpAddr, command: Command) -> Answer {
+    let mut director = call.director().await?;
+    answer(ip, &backends::change(&mut director, ip, command).await?)
+}
+
+/// Sends a command whose only argument is the backend of the path.
+pub(super) async fn command(call: Call, command: fn(IpAddr) -> Command) -> Answer {
+    let ip = call.backend()?;
+    change(&call, ip, command(ip)).await
 }
 
 pub(super) async fn add(call: Call) -> Answer {
-    let ip = call.address()?;
-    let new: doc::NewBackend = call.document()?;
-    let tag = new.tag.filter(|tag| !tag.is_empty());
-    if tag
-        .as_deref()
-        .is_some_and(|tag| tag.contains(['@', '\n', '\r', '\0']))
+    let (ip, new): (_, NewBackend) = (call.address()?, call.document()?);
+    if new
+        .tag
+        .iter()
+        .any(|it| it.contains(['@', '\n', '\r', '\0']))
     {
         return Err(Problem::bad("a tag has neither '@' nor line breaks"));
     }
-    let weight = Weight {
-        ip,
-        tag: tag.map(|tag| Cow::Owned(tag.into_bytes())),
-        vhosts: new.vhosts.map(vhosts).transpose()?,
-    };
-    order(&call, ip, Command::HostSet(weight)).await
+    new.vhosts.map(vhosts).transpose()?;
+    change(&call, ip, new.command(ip)).await
 }
 
 fn vhosts(vhosts: u32) -> Result<u32, Problem> {
@@ -134,51 +153,31 @@ fn vhosts(vhosts: u32) -> Result<u32, Problem> {
 }
 
 pub(super) async fn update(call: Call) -> Answer {
-    let ip = call.backend()?;
-    let new: doc::NewWeight = call.document()?;
-    let weight = Weight {
-        ip,
-        tag: None,
-        vhosts: Some(vhosts(new.vhosts)?),
-    };
-    order(&call, ip, Command::HostUpdate(weight)).await
-}
-
-pub(super) async fn remove(call: Call) -> Answer {
-    let ip = call.backend()?;
-    order(&call, ip, Command::HostRemove(ip)).await
+    let (ip, new): (_, NewWeight) = (call.backend()?, call.document()?);
+    vhosts(new.vhosts)?;
+    change(&call, ip, new.command(ip)).await
 }
 
 pub(super) async fn up(call: Call) -> Answer {
     let ip = call.backend()?;
-    let done = backends::up(&mut call.director().await?, ip).await?;
-    json_with(judge(&done.ended.reply, &name(ip))?, &done)
-}
-
-pub(super) async fn down(call: Call) -> Answer {
-    let ip = call.backend()?;
-    order(&call, ip, Command::HostDown(ip)).await
+    answer(ip, &backends::up(&mut call.director().await?, ip).await?)
 }
 
 /// Of one backend or of all.
 pub(super) async fn flush(call: Call, all: bool) -> Answer {
-    let host = match all {
-        true => None,
-        false => Some(call.backend()?),
-    };
-    let wanted: doc::FlushOrder = call.document()?;
-    let (force, most) = (wanted.force, wanted.max_parallel);
-    if force && most.is_some() {
+    let host = (!all).then(|| call.backend()).transpose()?;
+    let request: FlushRequest = call.document()?;
+    if request.force && request.max_parallel.is_some() {
         let what = "max_parallel has no meaning with force: nobody is moved";
         return Err(Problem::bad(what));
     }
-    if force && wanted.gentle.is_some() {
+    if request.force && request.gentle.is_some() {
         let what = "gentle has no meaning with force: no session ends";
         return Err(Problem::bad(what));
     }
-    let (gentle, counts) = (wanted.gentle.map(Into::into), call.counts()?);
+    let counts = call.counts()?;
     let mut director = call.director().await?;
-    let mut flush = flush::flush(&mut director, host, force, most, gentle, counts).await?;
+    let mut flush = flush::flush(&mut director, host, &request, counts).await?;
     let what = host.map_or_else(|| "the backends".to_owned(), name);
     let status = judge(&flush.ended.reply, &what)?;
     if status == StatusCode::ACCEPTED {
@@ -223,22 +222,18 @@ pub(super) async fn drain(call: Call) -> Answer {
 
 pub(super) async fn drain_begin(call: Call) -> Answer {
     let ip = call.backend()?;
-    let doc::DrainOrder { rate, gentle } = call.document()?;
-    let gentle = gentle.map(NonZeroU32::get);
-    if rate.is_some_and(|rate| rate.get() > MAX_RATE) {
+    let request: DrainRequest = call.document()?;
+    if request.rate.is_some_and(|rate| rate.get() > MAX_RATE) {
         let what = format!("rate: 1 to {MAX_RATE} users a second");
         return Err(Problem::bad(what));
     }
-    let pace = rate.map(Pace::Rate).or(gentle.map(Pace::gentle));
-    let pace =
-        pace.ok_or_else(|| Problem::bad("rate or gentle is needed: how fast users leave"))?;
-    let done = drain::begin(&mut call.director().await?, ip, pace, gentle).await?;
-    json_with(judge(&done.ended.reply, &name(ip))?, &done)
-}
-
-pub(super) async fn drain_cancel(call: Call) -> Answer {
-    let ip = call.backend()?;
-    order(&call, ip, Command::DrainCancel(ip)).await
+    let needed = || Problem::bad("rate or gentle is needed: how fast users leave");
+    let pace = request.pace().ok_or_else(needed)?;
+    let mut director = call.director().await?;
+    answer(
+        ip,
+        &drain::begin(&mut director, ip, pace, request.gentle).await?,
+    )
 }
 
 pub(super) async fn plan(call: Call) -> Answer {
@@ -264,14 +259,12 @@ pub(super) async fn plan(call: Call) -> Answer {
     };
     let lists = operator::plan::lists(&mut call.director().await?).await?;
     // There may be millions of users.
-    let planned = tokio::task::spawn_blocking(move || lists.plan(&[ip], &change)).await;
-    let planned = planned.map_err(|error| Problem::director(error.to_string()))?;
-    let (_, document) = planned.map_err(|why| match why {
-        Unplanned::Refused(ip, Refused::Unknown) => Problem::of_reply(Reply::NotFound, &name(ip)),
-        Unplanned::Refused(_, Refused::Not(what)) => Problem::new(409, Fault::Client, what),
-        Unplanned::TooMany(what) => Problem::new(422, Fault::Client, what),
-    })?;
-    json(&document)
+    let planned = blocking(move || lists.plan(&[ip], &change)).await?;
+    json(&planned.map_err(|error| match error {
+        PlanError::UnknownBackend(ip) => Problem::of_reply(Reply::NotFound, &name(ip)),
+        PlanError::OtherTag(..) => Problem::new(409, Fault::Client, error),
+        PlanError::TooLarge(_) => Problem::new(422, Fault::Client, error),
+    })?)
 }
 
 pub(super) async fn dump(call: Call) -> Answer {
@@ -283,13 +276,13 @@ pub(super) async fn restore(call: Call) -> Answer {
     let (dry, others) = (call.flag("dry_run")?, call.flag("remove_others")?);
     let dump =
         Dump::parse_json(&call.body).map_err(|what| Problem::bad(format!("the dump: {what}")))?;
-    let tell = |step: &Step, reply: Option<operator::Answer>| {
-        let text = |reply: operator::Answer| match judge(&reply, &name(step.ip())) {
-            Ok(_) => reply.text().to_owned(),
+    let tell = |step: &Step, reply: Option<Response>| {
+        let text = |reply: Response| match judge(&reply, &name(step.ip())) {
+            Ok(_) => reply.text(),
             Err(problem) => problem.detail,
         };
         Ok(reply.map(text))
     };
     let restored = restore::restore(|| call.director(), &dump, others, dry, tell).await?;
-    json(&restored.map_err(|what| Problem::new(422, Fault::Client, what))?)
+    json(&restored)
 }

@@ -37,6 +37,7 @@ pub(super) struct Caller {
 /// One request.
 pub(super) struct Call {
     pub(super) app: Arc<App>,
+    pub(super) route: &'static Route,
     pub(super) caller: Caller,
     pub(super) path: Vec<(String, String)>,
     pub(super) query: Vec<(String, String)>,
@@ -140,19 +141,18 @@ impl Call {
         serde_json::from_slice(bytes).map_err(|error| Problem::bad(format!("the body: {error}")))
     }
 
-    /// The typed request of this name. The body, the path and the query give its fields.
-    pub(super) fn typed_request(&self, name: &str, route: &Route) -> Result<ApiRequest, Problem> {
+    /// The typed request of the route. The body, the path and the query give its fields.
+    pub(super) fn typed_request(&self) -> Result<ApiRequest, Problem> {
         let mut fields: Map<String, Value> = self.document()?;
         for (field, text) in self.path.iter().chain(&self.query) {
             if fields.insert(field.clone(), text.as_str().into()).is_some() {
                 return Err(Problem::bad(format!("'{field}' is there twice")));
             }
         }
-        if route.query.iter().any(|(field, _)| *field == "limit") {
+        if self.route.query.iter().any(|(field, _)| *field == "limit") {
             fields.insert("limit".to_owned(), self.limit()?.into());
         }
-        serde_json::from_value(serde_json::json!({ name: fields }))
-            .map_err(|error| Problem::bad(error.to_string()))
+        serde_json::from_value(serde_json::json!({ self.route.name: fields })).map_err(Problem::bad)
     }
 
     /// Speaks with the director on behalf of the caller.
@@ -194,4 +194,12 @@ pub(super) fn problem(problem: &Problem) -> Response {
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let document = serde_json::to_vec(problem).unwrap_or_default();
     text(status, MEDIA_TYPE, document)
+}
+
+/// Does work that waits or takes long, on another thread.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Problem> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(Problem::director)
 }

@@ -9,13 +9,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 use crate::admin_io::SessionWatch;
-use crate::admin_io::admin_thread::{AdminHandle, LocalCall};
+use crate::admin_io::admin_thread::{AdminHandle, LocalCall, LocalRequest, Message};
 use homing_api::http::problem::{Fault, Problem};
-use homing_api::operator::{Answer, Conversation};
+use homing_api::operator::Conversation;
 use homing_api::requests::ApiRequest;
 use homing_api::session::log_words;
-use homing_api::{Response, Work, released};
-use homing_wire::admin::{Command, MAX_LINE, Reply};
+use homing_api::{Response, released};
+use homing_wire::admin::{Command, MAX_LINE};
 
 /// Conversations at a time; more wait.
 const SESSIONS_MAX: usize = 32;
@@ -23,10 +23,8 @@ const SESSIONS_MAX: usize = 32;
 const PLACE_LIMIT: Duration = Duration::from_secs(5);
 /// A command may wait 30 s to run and 30 s more for its OK (docs/protocol/admin.md, waiting).
 const REPLY_LIMIT: Duration = Duration::from_secs(70);
-/// How long a flush or a gentle order may take until the answer is that it is under way.
+/// How long a flush or a gentle command may take until the answer is that it is under way.
 const LONG_LIMIT: Duration = Duration::from_secs(10);
-/// A NUL as admin lines escape it. Directors cut a name there, so it would mean another user.
-const ESCAPED_NUL: &[u8] = b"\x010";
 
 /// The admin thread, and the limit on conversations with it.
 pub(super) struct AdminLink {
@@ -69,42 +67,38 @@ impl AdminLink {
 
 impl Conversation for AdminCalls {
     type Fault = Problem;
-    /// Clients hang up after some seconds, and an order that was not given by then never is.
+    /// Clients hang up after some seconds, and a command that was not sent by then never is.
     const COUNTS_BEFORE: u32 = 1;
     /// A quarter of all that there may be.
     const RESTORES_BY: usize = SESSIONS_MAX / 4;
 
-    async fn say(&mut self, command: &Command<'_>) -> Result<(), Problem> {
-        let work = Work::of(command.clone(), &self.admin.context());
-        self.send(
-            work.ok_or_else(|| Problem::bad("user hash 0 belongs to nobody"))?,
-            command,
-        )
+    async fn say(&mut self, command: &Command) -> Result<(), Problem> {
+        self.send(LocalRequest::Command(command.clone()), command)
     }
 
-    async fn reply(&mut self, command: &Command<'_>) -> Result<Response, Problem> {
+    async fn reply(&mut self, command: &Command) -> Result<Response, Problem> {
         self.response_within(REPLY_LIMIT).await?.ok_or_else(|| {
             let what = format!("{} was not answered in time", command.word());
             Problem::new(504, Fault::Director, what)
         })
     }
 
-    async fn long_order(
+    async fn long_command(
         &mut self,
-        order: Command<'_>,
+        command: Command,
         gentle: Option<u32>,
-    ) -> Result<Answer, Problem> {
+    ) -> Result<Response, Problem> {
         let is_flush = matches!(
-            order,
+            command,
             Command::HostFlush(_) | Command::HostResetUsers { .. }
         );
-        let order = order.gently(gentle);
+        let command = command.gently(gentle);
         if !is_flush && gentle.is_none() {
-            return Ok(self.ask(&order).await?.into());
+            return self.ask(&command).await;
         }
-        self.say(&order).await?;
+        self.say(&command).await?;
         let response = self.response_within(LONG_LIMIT).await?;
-        Ok(response.map_or(Answer::UnderWay, Answer::from))
+        Ok(response.unwrap_or(Response::UnderWay))
     }
 
     async fn is_homing(&mut self) -> Result<bool, Problem> {
@@ -126,28 +120,19 @@ impl AdminCalls {
         &mut self,
         request: ApiRequest,
     ) -> Result<serde_json::Value, Problem> {
-        let command = request
-            .released_command()
-            .unwrap_or_else(|| request.generic_command());
-        self.send(Work::Request(request.clone()), &command)?;
+        let command = request.oldest_command();
+        self.send(LocalRequest::Typed(request), &command)?;
         Ok(released::result(self.reply(&command).await?)?)
     }
 
     /// `command` is what the log shows. Its line has the limits of the admin socket, since the ring passes it on.
-    fn send(&mut self, work: Work, command: &Command<'_>) -> Result<(), Problem> {
-        let mut line = Vec::new();
-        command.write(&mut line);
-        if line.len() > MAX_LINE {
-            let what = format!(
-                "a name is too long: the order would have {} bytes",
-                line.len()
-            );
+    fn send(&mut self, request: LocalRequest, command: &Command) -> Result<(), Problem> {
+        let line = command.line();
+        if line.len() >= MAX_LINE {
+            let bytes = line.len() + 1;
+            let what = format!("a name is too long: the order would have {bytes} bytes");
             return Err(Problem::new(422, Fault::Client, what));
         }
-        if line.windows(2).any(|pair| pair == ESCAPED_NUL) {
-            return Err(Problem::bad("a name or a text has a NUL byte"));
-        }
-        line.pop();
         let (respond_to, pending) = oneshot::channel();
         let call = LocalCall {
             operator: self.operator.clone(),
@@ -155,7 +140,7 @@ impl AdminCalls {
             watch: std::mem::take(&mut self.watch),
             respond_to,
         };
-        self.admin.call(work, call);
+        self.admin.send(Message::Call(request, call));
         self.pending = Some(pending);
         Ok(())
     }
@@ -174,12 +159,16 @@ impl AdminCalls {
     }
 }
 
-/// Whether the director did what it was told, or does it. `what`: what the order was about.
-pub(super) fn judge(reply: &Answer, what: &str) -> Result<StatusCode, Problem> {
-    match reply {
-        Answer::Known(Reply::Ok) => Ok(StatusCode::OK),
-        Answer::UnderWay => Ok(StatusCode::ACCEPTED),
-        Answer::Known(reply) => Err(Problem::of_reply(*reply, what)),
-        Answer::Other(said) => Err(Problem::new(409, Fault::State, format!("{what}: {said}"))),
+/// Whether the director did what it was told, or does it. `what`: what the command was about.
+pub(super) fn judge(reply: &Response, what: &str) -> Result<StatusCode, Problem> {
+    match *reply {
+        Response::OK => Ok(StatusCode::OK),
+        Response::UnderWay => Ok(StatusCode::ACCEPTED),
+        Response::Status(reply) => Err(Problem::of_reply(reply, what)),
+        _ => Err(Problem::new(
+            409,
+            Fault::State,
+            format!("{what}: {}", reply.text()),
+        )),
     }
 }

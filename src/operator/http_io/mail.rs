@@ -79,7 +79,7 @@ mod tests {
         let first = part(rows.clone(), None, 2);
         let names = |part: &MailSessions| {
             let items = part.items.iter();
-            items.map(|it| it.session.clone()).collect::<Vec<_>>()
+            items.map(|it| it.row.session.clone()).collect::<Vec<_>>()
         };
         assert_eq!(names(&first), ["a", "b+/"]);
         rows.retain(|row| row.session != "b+/");

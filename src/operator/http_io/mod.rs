@@ -4,11 +4,12 @@
 //! |---|---|
 //! | `accept` | who may connect, how many, TLS, and how slow a client may be |
 //! | `write_timeout` | a connection whose client must take what it is sent |
-//! | [`config`] | tokens and certificates of the settings |
+//! | `credentials` | tokens and the certificate |
 //! | `router` | from a request to its answer: rate, token, body |
+//! | `endpoints` | the table of routes, each with its function |
 //! | `call` | what an endpoint is given, and what it gives back |
 //! | `director` | commands for the admin thread, and their responses |
-//! | `backends`, `health`, `users`, `mail`, `ring`, `overview` | the endpoints |
+//! | `backends`, `users`, `mail`, `ring`, `overview` | the endpoints |
 //! | `user_names` | names of users, which auth lists |
 //! | `scrape`, `process` | a scrape of all metrics; those that the kernel gives |
 //! | `sampler` | what the page draws |
@@ -19,9 +20,9 @@
 mod accept;
 mod backends;
 mod call;
-pub mod config;
+mod credentials;
 mod director;
-mod health;
+mod endpoints;
 mod mail;
 mod overview;
 mod process;
@@ -33,23 +34,21 @@ mod user_names;
 mod users;
 mod write_timeout;
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::thread::JoinHandle;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-pub use config::Config;
+pub use credentials::HttpCredentials;
 
 use super::admin_io::admin_thread::AdminHandle;
+use super::lazy_thread::LazyThread;
 use super::login_status::LoginStatus;
 use director::AdminLink;
 use homing_api::http::history::History;
@@ -73,7 +72,7 @@ const BLOCKING_THREADS: usize = 4;
 /// What the thread needs.
 pub struct Setup {
     /// Tokens and certificates; a reload replaces them.
-    pub config: Arc<ArcSwap<Config>>,
+    pub credentials: Arc<ArcSwap<HttpCredentials>>,
     /// The snapshot and the user table.
     pub user_table: Arc<UserTable>,
     /// The serving cores.
@@ -84,7 +83,7 @@ pub struct Setup {
     pub ring_history: Arc<RingHistory>,
     /// Who has set which backend's state.
     pub health: Arc<HealthHandle>,
-    /// Sessions of mail readers that are connected to Homing itself.
+    /// Sessions of mail clients that are connected to Homing itself.
     pub mail: Arc<Registry>,
     /// Of the ring thread, which is asked how the ring is.
     pub ring: Arc<Mailbox<homing_director::messages::ring::Message>>,
@@ -92,7 +91,7 @@ pub struct Setup {
 
 /// What all requests share.
 struct App {
-    config: Arc<ArcSwap<Config>>,
+    credentials: Arc<ArcSwap<HttpCredentials>>,
     user_table: Arc<UserTable>,
     cores: Arc<Cores>,
     ring_history: Arc<RingHistory>,
@@ -127,14 +126,10 @@ enum Message {
     Leave,
 }
 
-type Work = Box<dyn FnOnce(Runtime) + Send>;
-
 /// The thread, as seen by control.
 pub struct HttpThread {
     messages: UnboundedSender<Message>,
-    /// What the thread does, until it is started.
-    work: RefCell<Option<Work>>,
-    thread: RefCell<Option<JoinHandle<()>>>,
+    thread: LazyThread,
 }
 
 impl HttpThread {
@@ -148,7 +143,7 @@ impl HttpThread {
             Arc::clone(&setup.mail),
         );
         let app = Arc::new(App {
-            config: setup.config,
+            credentials: setup.credentials,
             user_table: setup.user_table,
             cores: setup.cores,
             ring_history: setup.ring_history,
@@ -166,24 +161,27 @@ impl HttpThread {
             descriptors: process::DescriptorCount::default(),
             counted: Mutex::default(),
         });
-        let work = move |runtime: Runtime| {
-            runtime.block_on(serve(app, receiver));
-            // Requests that still wait for a core or a client are cut off.
-            runtime.shutdown_background();
+        let spawn = move || {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_io()
+                .enable_time()
+                .max_blocking_threads(BLOCKING_THREADS)
+                .thread_name("http-work")
+                .build()?;
+            threads::spawn("http", Cpus::All, move || {
+                runtime.block_on(serve(app, receiver));
+                // Requests that still wait for a core or a client are cut off.
+                runtime.shutdown_background();
+            })
         };
-        HttpThread {
-            messages,
-            work: RefCell::new(Some(Box::new(work))),
-            thread: RefCell::default(),
-        }
+        let thread = LazyThread::new("HTTP", Box::new(spawn));
+        HttpThread { messages, thread }
     }
 
     /// The process ends: everything is closed, and the thread ends. Waits for that.
     pub fn leave(&self) {
         self.send(Message::Leave);
-        if let Some(Err(_)) = self.thread.borrow_mut().take().map(JoinHandle::join) {
-            tracing::error!("the thread of the HTTP listeners ended with an error");
-        }
+        self.thread.join();
     }
 
     fn send(&self, message: Message) {
@@ -196,21 +194,7 @@ impl HttpThread {
 impl Service for HttpThread {
     fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
         let BoundListener { fd, gate, .. } = listener;
-        if let Some(work) = self.work.take() {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_io()
-                .enable_time()
-                .max_blocking_threads(BLOCKING_THREADS)
-                .thread_name("http-work")
-                .build()?;
-            let thread = threads::spawn("http", Cpus::All, move || work(runtime))?;
-            *self.thread.borrow_mut() = Some(thread);
-        }
-        if self.thread.borrow().is_none() {
-            return Err(io::Error::other(
-                "its thread could not start; restart Homing",
-            ));
-        }
+        self.thread.start()?;
         self.send(Message::Listen(number, fd, gate));
         Ok(())
     }

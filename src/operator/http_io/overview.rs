@@ -1,16 +1,33 @@
 //! What is not about one backend, user or director.
 
-use axum::http::StatusCode;
+use axum::http::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY};
+use axum::http::{HeaderValue, StatusCode};
 
 use super::call::{Answer, Call, json, text};
-use super::scrape;
+use super::{endpoints, scrape};
 use homing_api::http::documents as doc;
 use homing_api::http::problem::Problem;
-use homing_api::http::{history, openapi};
+use homing_api::http::{history, openapi, page};
+use homing_settings::{mail::serves_mail, table};
 use homing_wire::metrics::Format;
 
-pub(super) fn openapi() -> Answer {
-    json(&openapi::document())
+pub(super) async fn file(media_type: &'static str, content: &'static str) -> Answer {
+    Ok(text(StatusCode::OK, media_type, content))
+}
+
+pub(super) async fn page(_: Call) -> Answer {
+    let mut response = file("text/html; charset=utf-8", page::HTML).await?;
+    let headers = response.headers_mut();
+    headers.insert(
+        CONTENT_SECURITY_POLICY,
+        HeaderValue::from_static(page::POLICY),
+    );
+    headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
+    Ok(response)
+}
+
+pub(super) async fn openapi(_: Call) -> Answer {
+    json(&openapi::document(endpoints::routes()))
 }
 
 pub(super) async fn metrics(call: Call) -> Answer {
@@ -23,7 +40,7 @@ pub(super) async fn status(call: Call) -> Answer {
     let logins = scrape::logins(&call.app).await?;
     let snapshot = call.app.user_table.snapshot();
     let backends = || snapshot.backends.iter().flatten();
-    let serves_mail = call.app.config.load().serves_mail;
+    let serves_mail = serves_mail(&call.app.user_table.config().load());
     json(&doc::Status {
         logins,
         version: env!("CARGO_PKG_VERSION"),
@@ -60,19 +77,26 @@ pub(super) async fn histograms(call: Call) -> Answer {
     json(&doc::Histograms::of(&sum, counts))
 }
 
-pub(super) fn settings(call: &Call) -> Answer {
-    json(&doc::SettingsList {
-        items: call.app.config.load().settings.clone(),
-    })
+pub(super) async fn settings(call: Call) -> Answer {
+    let config = call.app.user_table.config().current();
+    let shown = |spec: &&table::Spec| doc::Setting {
+        name: spec.name,
+        value: spec.show(&config),
+        default: spec.default,
+        reload: spec.reload().name(),
+        about: spec.about,
+    };
+    let items = table::TABLE.iter().map(shown).collect();
+    json(&doc::SettingsList { items })
 }
 
-pub(super) fn events(call: &Call) -> Answer {
+pub(super) async fn events(call: Call) -> Answer {
     let after = call.number("after")?.unwrap_or(0);
     let (items, last) = call.app.ring_history.events(after);
     json(&doc::Happened { items, last })
 }
 
-pub(super) fn live(call: &Call) -> Answer {
+pub(super) async fn live(call: Call) -> Answer {
     let after = call.number("after")?.unwrap_or(0);
     json(&doc::Live {
         step: history::STEP,

@@ -13,10 +13,12 @@ use homing_wire::metrics::{Exposition, Kind};
 const FD_DIRECTORY: &str = "/proc/self/fd";
 /// The pause after a listing of descriptors, as a multiple of its duration: listings take 0.1 % of a core at most.
 const LISTING_PAUSE_FACTOR: u64 = 1000;
+/// Up to this many descriptors a scrape lists them itself, which takes under a millisecond.
+const LISTED_BY_SCRAPE_MAX: u64 = 1024;
 
-/// The number of open descriptors, without a listing at each scrape.
+/// The number of open descriptors, at a bounded cost for a scrape.
 ///
-/// Linux 6.2 and later give it as the size of the directory. On older kernels the directory is listed now and then.
+/// Linux 6.2 and later give it as the size of the directory. On older kernels a large directory is listed now and then.
 /// In between, each connection that has come or gone counts as two descriptors: the client's and the upstream's.
 #[derive(Default)]
 pub(super) struct DescriptorCount(Mutex<Option<Listing>>);
@@ -56,7 +58,12 @@ impl DescriptorCount {
     }
 
     pub(super) fn get(&self, connections: usize) -> Option<u64> {
-        counted_by_kernel().or_else(|| self.estimate(connections))
+        counted_by_kernel().or_else(|| {
+            if self.estimate(connections)? <= LISTED_BY_SCRAPE_MAX {
+                self.list(connections);
+            }
+            self.estimate(connections)
+        })
     }
 
     fn estimate(&self, connections: usize) -> Option<u64> {

@@ -2,22 +2,19 @@
 
 use super::call::{Answer, Call, json};
 use super::director::judge;
-use homing_api::documents::Director;
 use homing_api::http::documents::Directors;
 use homing_api::http::problem::Problem;
 use homing_api::operator::{Conversation, ring};
-use homing_wire::admin::Command;
-use homing_wire::admin::read::Peer;
+use homing_wire::admin::{Command, Peer};
 
 pub(super) async fn list(call: Call) -> Answer {
     let wanted = call.wanted()?;
     let mut director = call.director().await?;
-    let peers = director.rows::<Peer>(&Command::DirectorListTls).await?;
-    let (peers, next) = wanted.part(peers, |peer| peer.director.map(|it| it.ip));
-    json(&Directors {
-        items: peers.iter().map(Director::of).collect(),
-        next,
-    })
+    let peers = director
+        .rows::<Peer>(&Command::DirectorList { tls: true })
+        .await?;
+    let (items, next) = wanted.part(peers, |peer| peer.address);
+    json(&Directors { items, next })
 }
 
 /// Adds a director, or removes it.

@@ -8,30 +8,22 @@ use axum::Router;
 use axum::body::{Body, Bytes, HttpBody, to_bytes};
 use axum::extract::rejection::RawPathParamsRejection;
 use axum::extract::{Query, RawPathParams, Request, State};
-use axum::http::header::{
-    ACCEPT, AUTHORIZATION, CONTENT_SECURITY_POLICY, HOST, ORIGIN, REFERRER_POLICY, WWW_AUTHENTICATE,
-};
+use axum::http::header::{ACCEPT, AUTHORIZATION, HOST, ORIGIN, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::Response;
 use axum::routing::{MethodFilter, on};
 use tokio::time::timeout;
 
 use super::accept::Peer;
-use super::call::{Answer, Call, Caller, json, problem, text};
-use super::{App, backends, health, mail, overview, ring, users};
-use homing_api::http::page;
+use super::call::{Call, Caller, problem};
+use super::{App, endpoints};
 use homing_api::http::problem::{Fault, Problem};
-use homing_api::http::routes::{self, Endpoint, Method, Route};
+use homing_api::http::routes::{Method, Route};
 use homing_api::http::tokens::{Role, bearer};
 use homing_net::clock;
 use homing_net::metrics::Counter;
-use homing_wire::admin::Command;
 use homing_wire::metrics::{Exposition, Kind};
 
-/// Longest document. An order has some hundred bytes.
-const BODY_MAX: usize = 64 * 1024;
-/// Longest dump: 16,384 backends with long tags.
-const DUMP_MAX: usize = 4 * 1024 * 1024;
 /// How long a client may take to send a document.
 const BODY_LIMIT: Duration = Duration::from_secs(10);
 /// Longest query of an address line.
@@ -51,12 +43,13 @@ pub(super) fn router(app: Arc<App>) -> Router {
     UNAUTHORIZED.publish();
     OVER_RATE.publish();
     let mut router = Router::new();
-    for route in routes::all() {
+    for (route, serve) in endpoints::all() {
         let answer = move |State(app): State<Arc<App>>,
                            parts: Result<RawPathParams, RawPathParamsRejection>,
                            request: Request| async move {
-            let answer = answer(&app, route, parts, request).await;
-            finish(&app, route, answer)
+            let answer = async { serve(read_call(&app, route, parts, request).await?).await };
+            let counted = answer.await.inspect(|it| app.count(it.status()));
+            counted.unwrap_or_else(|problem| app.refuse(&problem))
         };
         router = router.route(route.path, on(filter(route.method), answer));
     }
@@ -85,12 +78,12 @@ fn filter(method: Method) -> MethodFilter {
     }
 }
 
-async fn answer(
+async fn read_call(
     app: &Arc<App>,
     route: &'static Route,
     parts: Result<RawPathParams, RawPathParamsRejection>,
     request: Request,
-) -> Answer {
+) -> Result<Call, Problem> {
     let peer = request.extensions().get::<Peer>().cloned();
     let peer = peer.ok_or_else(|| Problem::director("a connection without its other end"))?;
     let caller = app.authorize(&peer, route.needs, request.headers())?;
@@ -103,18 +96,18 @@ async fn answer(
     let query = query(route, &request)?;
     let accept = request.headers().get(ACCEPT);
     let accept = accept.and_then(|it| it.to_str().ok()).unwrap_or_default();
-    let call = Call {
+    Ok(Call {
+        route,
         app: Arc::clone(app),
         caller,
         path,
         query,
         accept: accept.to_owned(),
         body: body(route, request.into_body()).await?,
-    };
-    dispatch(route, call).await
+    })
 }
 
-/// A page of another site must not have a browser order anything here, which only a listener that
+/// A page of another site must not have a browser change anything here, which only a listener that
 /// needs no token could fall for.
 fn same_origin(headers: &HeaderMap) -> Result<(), Problem> {
     let Some(origin) = headers.get(ORIGIN) else {
@@ -157,11 +150,7 @@ fn query(route: &Route, request: &Request) -> Result<Vec<(String, String)>, Prob
 
 /// The document, which may not be longer or slower than it should.
 async fn body(route: &Route, body: Body) -> Result<Bytes, Problem> {
-    let most = match (route.endpoint, route.body) {
-        (_, None) => 0,
-        (Endpoint::Restore, _) => DUMP_MAX,
-        _ => BODY_MAX,
-    };
+    let most = route.body_max;
     let too_long = || {
         let what = match most {
             0 => "a body, where none is taken".to_owned(),
@@ -191,9 +180,9 @@ impl App {
         headers: &HeaderMap,
     ) -> Result<Caller, Problem> {
         let header = headers.get(AUTHORIZATION);
-        let config = self.config.load();
+        let credentials = self.credentials.load();
         let token = header.and_then(|header| bearer(header.as_bytes()));
-        let found = token.and_then(|token| config.tokens.find(token));
+        let found = token.and_then(|token| credentials.tokens.find(token));
         let (name, now) = (found.map(|it| it.0), clock::mono());
         if !self.rates.lock().allow(peer.ip, name, now) {
             return Err(self.over_rate("too many requests: ask less often"));
@@ -269,74 +258,5 @@ impl App {
         if let Some(count) = self.answers.get(digit) {
             count.fetch_add(1, Ordering::Relaxed);
         }
-    }
-}
-
-fn finish(app: &App, route: &Route, answer: Answer) -> Response {
-    match answer {
-        Err(problem) => app.refuse(&problem),
-        Ok(mut response) => {
-            app.count(response.status());
-            if route.endpoint == Endpoint::Page {
-                let headers = response.headers_mut();
-                let policy = HeaderValue::from_static(page::POLICY);
-                headers.insert(CONTENT_SECURITY_POLICY, policy);
-                let none = HeaderValue::from_static("no-referrer");
-                headers.insert(REFERRER_POLICY, none);
-            }
-            response
-        }
-    }
-}
-
-async fn dispatch(route: &Route, call: Call) -> Answer {
-    let file = |media_type, file: &'static str| Ok(text(StatusCode::OK, media_type, file));
-    match route.endpoint {
-        Endpoint::Request(name) => {
-            let request = call.typed_request(name, route)?;
-            json(&call.director().await?.request(request).await?)
-        }
-        Endpoint::Page => file("text/html; charset=utf-8", page::HTML),
-        Endpoint::PageStyle => file("text/css; charset=utf-8", page::CSS),
-        Endpoint::PageScript => file("text/javascript; charset=utf-8", page::JS),
-        Endpoint::PageIcon => file("image/svg+xml", page::ICON),
-        Endpoint::OpenApi => overview::openapi(),
-        Endpoint::Metrics => overview::metrics(call).await,
-        Endpoint::Status => overview::status(call).await,
-        Endpoint::Histograms => overview::histograms(call).await,
-        Endpoint::Settings => overview::settings(&call),
-        Endpoint::Failures => users::failures(call).await,
-        Endpoint::Events => overview::events(&call),
-        Endpoint::Live => overview::live(&call),
-        Endpoint::Backends => backends::list(call).await,
-        Endpoint::Backend => backends::show(call).await,
-        Endpoint::BackendAdd => backends::add(call).await,
-        Endpoint::BackendUpdate => backends::update(call).await,
-        Endpoint::BackendRemove => backends::remove(call).await,
-        Endpoint::BackendUp => backends::up(call).await,
-        Endpoint::BackendDown => backends::down(call).await,
-        Endpoint::BackendFlush => backends::flush(call, false).await,
-        Endpoint::FlushAll => backends::flush(call, true).await,
-        Endpoint::Health => health::list(call).await,
-        Endpoint::BackendHealth => health::show(call).await,
-        Endpoint::BackendHold => health::leave(call, Command::HealthHold).await,
-        Endpoint::BackendRelease => health::leave(call, Command::HealthRelease).await,
-        Endpoint::Drains => backends::drains(call).await,
-        Endpoint::DrainShow => backends::drain(call).await,
-        Endpoint::DrainBegin => backends::drain_begin(call).await,
-        Endpoint::DrainCancel => backends::drain_cancel(call).await,
-        Endpoint::Plan => backends::plan(call).await,
-        Endpoint::Dump => backends::dump(call).await,
-        Endpoint::Restore => backends::restore(call).await,
-        Endpoint::Users => users::list(call).await,
-        Endpoint::User => users::places(call).await,
-        Endpoint::UserWhy => users::why(call).await,
-        Endpoint::UserMove => users::move_user(call).await,
-        Endpoint::UserKick => users::kick(call).await,
-        Endpoint::Hash => users::hash(call).await,
-        Endpoint::MailSessions => mail::sessions(call).await,
-        Endpoint::Ring => ring::list(call).await,
-        Endpoint::RingAdd => ring::change(call, true).await,
-        Endpoint::RingRemove => ring::change(call, false).await,
     }
 }

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::call::Call;
+use super::call::{Call, blocking};
 use super::{App, process};
-use homing_api::documents::Health;
 use homing_api::http::logins::Logins;
 use homing_api::http::metrics;
 use homing_api::http::problem::Problem;
@@ -20,8 +19,7 @@ use homing_wire::metrics::{Exposition, Format, Kind};
 /// the last time: a counter that goes back looks to Prometheus like a new process, and its return like news.
 pub(super) async fn counted(app: &Arc<App>) -> Result<Counted, Problem> {
     let cores = Arc::clone(&app.cores);
-    let counted = tokio::task::spawn_blocking(move || cores.counted()).await;
-    let counted = counted.map_err(|error| Problem::director(error.to_string()))?;
+    let counted = blocking(move || cores.counted()).await?;
     Ok(completed(&mut app.counted.lock(), counted))
 }
 
@@ -34,8 +32,7 @@ fn completed(last: &mut BTreeMap<usize, Stats>, counted: Counted) -> Counted {
 /// Whether everybody can log in. Waits for the ring thread, on another thread.
 pub(super) async fn logins(app: &Arc<App>) -> Result<Logins, Problem> {
     let login_status = Arc::clone(&app.login_status);
-    let looked = tokio::task::spawn_blocking(move || login_status.look()).await;
-    let (facts, availability) = looked.map_err(|error| Problem::director(error.to_string()))?;
+    let (facts, availability) = blocking(move || login_status.look()).await?;
     Ok(Logins::of(&facts, &availability, clock::wall()))
 }
 
@@ -44,7 +41,7 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
     let app = Arc::clone(&call.app);
     let (counted, logins) = (counted(&app).await?, logins(&app).await?);
     let mut director = call.director().await?;
-    let peers = director.rows(&Command::DirectorListTls).await?;
+    let peers = director.rows(&Command::DirectorList { tls: true }).await?;
     let drains = director.rows(&Command::DrainList).await?;
     let health = director.rows(&Command::HealthList).await?;
     let write = move || {
@@ -54,7 +51,6 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
         out.sample(&[("version", env!("CARGO_PKG_VERSION"))], true);
         let snapshot = app.user_table.snapshot();
         let users = app.user_table.counted_per_backend(snapshot.backends.len());
-        let health: Vec<_> = health.iter().map(Health::of).collect();
         metrics::logins::write_metrics(&logins, out);
         counted.write_metrics(out);
         write_user_table(&app, out);
@@ -74,15 +70,18 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
         );
         text.finish()
     };
-    let text = tokio::task::spawn_blocking(write).await;
-    text.map_err(|error| Problem::director(error.to_string()))
+    blocking(write).await
 }
 
 fn write_user_table(app: &App, out: &mut Exposition) {
     let help = "Users that are known, those included that expire within seconds.";
     out.gauge("homing_users", help, app.user_table.users());
     let help = "Most users that are remembered (user_table_limit).";
-    out.gauge("homing_users_limit", help, app.config.load().users_max);
+    out.gauge(
+        "homing_users_limit",
+        help,
+        app.user_table.config().load().user_table_limit,
+    );
     let help = "Memory of the user table.";
     out.gauge("homing_user_table_bytes", help, app.user_table.memory());
 }

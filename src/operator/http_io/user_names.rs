@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
-use super::call::Call;
+use super::call::{Call, blocking};
 use crate::auth_users;
 use homing_api::http::problem::{Fault, Problem};
 use homing_core::Mono;
@@ -31,7 +31,7 @@ pub(super) async fn listed(
         let what = "auth is listing its users for somebody else; try again in a while";
         return Err(Problem::new(409, Fault::State, what));
     };
-    let socket = call.app.config.load().auth_userdb.clone();
+    let socket = call.app.user_table.config().load().auth_userdb_path.clone();
     let snapshot = call.app.user_table.snapshot();
     let rules = call.app.mail.names();
     let list = move || {
@@ -63,6 +63,5 @@ pub(super) async fn listed(
             }
         }
     };
-    let listed = tokio::task::spawn_blocking(list).await;
-    listed.map_err(|error| Problem::director(error.to_string()))?
+    blocking(list).await?
 }

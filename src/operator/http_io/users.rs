@@ -4,13 +4,15 @@ use std::collections::{BinaryHeap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::call::{Answer, Call, json, json_with};
+use super::call::{Answer, Call, blocking, json, json_with};
 use super::director::judge;
 use super::user_names::{self, Span};
+use homing_api::Response;
 use homing_api::documents::{Mapped, UserLocation};
 use homing_api::http::documents as doc;
 use homing_api::http::problem::{Fault, Problem};
-use homing_api::operator::{self, Conversation, users, why};
+use homing_api::operator::users::{self, KickRequest, MoveRequest};
+use homing_api::operator::{Conversation, why};
 use homing_core::UserHash;
 use homing_core::user_hash::cut_master_user;
 use homing_core::users::Entry;
@@ -39,8 +41,7 @@ pub(super) async fn list(call: Call) -> Answer {
     let backend = call.query("backend");
     let backend = backend.map(|it| call.known_backend(it)).transpose()?;
     let user_table = Arc::clone(&call.app.user_table);
-    let found = tokio::task::spawn_blocking(move || part(&user_table, backend, after, limit)).await;
-    let mut found = found.map_err(|error| Problem::director(error.to_string()))?;
+    let mut found = blocking(move || part(&user_table, backend, after, limit)).await?;
     if call.flag("names")? {
         let wanted = found.items.iter().map(|it| it.hash).collect();
         let span = Span {
@@ -135,7 +136,7 @@ fn part(
     }
 }
 
-/// The hash of a login name: that of its mailbox where mail readers are served, or else as lookups compute it.
+/// The hash of a login name: that of its mailbox where mail clients are served, or else as lookups compute it.
 fn hash_of(call: &Call, user: &str) -> UserHash {
     let snapshot = call.app.user_table.snapshot();
     let name = cut_master_user(user.as_bytes(), snapshot.master_user_separator);
@@ -167,7 +168,13 @@ pub(super) async fn places(call: Call) -> Answer {
 pub(super) async fn why(call: Call) -> Answer {
     let user = call.user()?;
     let whom = (user, hash_of(&call, user).0);
-    let stay = call.app.config.load().stay;
+    let stay = call
+        .app
+        .user_table
+        .config()
+        .load()
+        .director_user_expire
+        .into();
     let mut director = call.director().await?;
     let items = why::why(&mut director, whom, call.query("tag"), Some(stay)).await?;
     let items = items.map_err(|what| Problem::new(422, Fault::State, what))?;
@@ -182,14 +189,14 @@ pub(super) async fn failures(call: Call) -> Answer {
 
 pub(super) async fn move_user(call: Call) -> Answer {
     let name = call.user()?;
-    let wanted: doc::MoveOrder = call.document()?;
-    let host = call.known_backend(&wanted.backend)?;
-    let (gentle, counts) = (wanted.gentle.map(Into::into), call.counts()?);
+    let request: MoveRequest = call.document()?;
+    let host = call.known_backend(&request.backend)?;
+    let counts = call.counts()?;
     let mut director = call.director().await?;
     let whom = (name, hash_of(&call, name).0);
-    let moved = users::move_user(&mut director, whom, host, gentle, counts).await?;
+    let moved = users::move_user(&mut director, whom, host, &request, counts).await?;
     let what = match moved.ended.reply {
-        operator::Answer::Known(Reply::NotFound) => super::backends::name(host),
+        Response::Status(Reply::NotFound) => super::backends::name(host),
         _ => format!("the user, or backend {}", moved.to),
     };
     json_with(judge(&moved.ended.reply, &what)?, &moved)
@@ -197,10 +204,10 @@ pub(super) async fn move_user(call: Call) -> Answer {
 
 pub(super) async fn kick(call: Call) -> Answer {
     let user = call.user()?;
-    let wanted: doc::KickOrder = call.document()?;
-    let field = wanted.passdb_field.as_deref();
+    let request: KickRequest = call.document()?;
+    let field = request.passdb_field.as_deref();
     for (name, is_said) in [
-        ("gentle", wanted.gentle.is_some()),
+        ("gentle", request.gentle.is_some()),
         ("count", call.said("count")? == Some(true)),
     ] {
         if is_said && field.is_some() {
@@ -208,9 +215,9 @@ pub(super) async fn kick(call: Call) -> Answer {
             return Err(Problem::bad(what));
         }
     }
-    let (gentle, counts) = (wanted.gentle.map(Into::into), call.counts()?);
+    let counts = call.counts()?;
     let mut director = call.director().await?;
-    let kicked = users::kick(&mut director, user, field, gentle, counts).await?;
+    let kicked = users::kick(&mut director, user, &request, counts).await?;
     let what = field.map_or("the user", |_| "the users");
     json_with(judge(&kicked.ended.reply, what)?, &kicked)
 }

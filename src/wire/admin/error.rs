@@ -1,4 +1,4 @@
-//! What can be wrong with a line. The client is at fault in every case.
+//! What can be wrong with a line. [`AdminError`] blames the client, [`Unexpected`] the director.
 
 use thiserror::Error;
 
@@ -41,4 +41,23 @@ pub(super) fn shown(bytes: &[u8]) -> String {
     let cut = &bytes[..bytes.len().min(MOST)];
     let dots = if cut.len() < bytes.len() { "..." } else { "" };
     format!("\"{}\"{dots}", cut.escape_ascii())
+}
+
+/// A line of a director that is not what the command's answer should be. The director is at fault, or
+/// it is none. Its words are cut short and escaped.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("invalid {what} from the director: {line}")]
+pub struct Unexpected {
+    /// What it should have been.
+    pub what: &'static str,
+    /// The line.
+    pub line: String,
+}
+
+impl Unexpected {
+    /// Shortens and escapes the line, so that it is safe to print.
+    pub fn new(what: &'static str, line: &[u8]) -> Unexpected {
+        let line = shown(line);
+        Unexpected { what, line }
+    }
 }

@@ -1,7 +1,8 @@
 //! Rows of HOMING-HISTOGRAMS: how long lookups took (docs/protocol/admin.md, histograms).
 
-use super::read::Unexpected;
-use crate::line::{escape_into, fields, push_number, unescape};
+use super::Unexpected;
+use super::field::{number as digits, text};
+use crate::line::{escape_into, fields, push_number};
 
 /// Most values of a row, so that a row stays far below what a client reads.
 const VALUES_PER_ROW: usize = 128;
@@ -33,6 +34,14 @@ pub struct Counts {
 }
 
 impl HistogramRow {
+    /// Reads a row.
+    ///
+    /// # Errors
+    /// A field is missing or malformed.
+    pub fn read(line: &[u8]) -> Result<HistogramRow, Unexpected> {
+        read(line).ok_or_else(|| Unexpected::new("row of HOMING-HISTOGRAMS", line))
+    }
+
     /// Appends it; long histograms become several rows.
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
@@ -67,16 +76,7 @@ fn number(number: u64, out: &mut Vec<u8>) {
     push_number(number, out);
 }
 
-/// A row.
-///
-/// # Errors
-/// A field is missing or is not what it should be.
-pub fn histogram(line: &[u8]) -> Result<HistogramRow, Unexpected> {
-    read(line).ok_or_else(|| Unexpected::new("row of HOMING-HISTOGRAMS", line))
-}
-
 fn read(line: &[u8]) -> Option<HistogramRow> {
-    let text = |field: &[u8]| String::from_utf8_lossy(&unescape(field)).into_owned();
     let mut fields = fields(line);
     let kind = text(fields.next()?);
     let second = fields.next()?;
@@ -95,12 +95,6 @@ fn read(line: &[u8]) -> Option<HistogramRow> {
         name: text(second),
         counts: fields.map(count).collect::<Option<_>>()?,
     }))
-}
-
-fn digits(field: &[u8]) -> Option<u64> {
-    let is_number = !field.is_empty() && field.iter().all(u8::is_ascii_digit);
-    let text = std::str::from_utf8(field).ok().filter(|_| is_number)?;
-    text.parse().ok()
 }
 
 #[cfg(test)]
@@ -138,7 +132,7 @@ mod tests {
             "socket\tlogin\t1",
             "socket\tlogin\t1:x",
         ] {
-            assert!(histogram(wrong.as_bytes()).is_err(), "{wrong}");
+            assert!(HistogramRow::read(wrong.as_bytes()).is_err(), "{wrong}");
         }
     }
 
@@ -154,7 +148,7 @@ mod tests {
             for line in text.lines() {
                 // What a client of today reads as one line.
                 prop_assert!(line.len() < 8192 - 2 * (row.kind.len() + row.name.len()));
-                match histogram(line.as_bytes()) {
+                match HistogramRow::read(line.as_bytes()) {
                     Ok(HistogramRow::Counts(part)) => {
                         prop_assert_eq!((&part.kind, &part.name), (&row.kind, &row.name));
                         together.counts.extend(part.counts);
@@ -167,7 +161,7 @@ mod tests {
 
         #[test]
         fn any_line_is_read_or_refused(line: Vec<u8>) {
-            let _ = histogram(&line);
+            let _ = HistogramRow::read(&line);
         }
     }
 }

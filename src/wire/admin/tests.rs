@@ -1,5 +1,6 @@
 //! The lines and rows that were recorded between Dovecot's own tools and its director.
 
+use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use proptest::prelude::*;
@@ -12,11 +13,11 @@ fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
-fn name(text: &str) -> User<'_> {
+fn name(text: &str) -> User {
     User::Name(text.as_bytes().into())
 }
 
-fn weight<'a>(host: &str, tag: Option<&'a str>, vhosts: Option<u32>) -> Weight<'a> {
+fn weight(host: &str, tag: Option<&str>, vhosts: Option<u32>) -> Weight {
     Weight {
         ip: ip(host),
         tag: tag.map(|tag| tag.as_bytes().into()),
@@ -86,7 +87,7 @@ fn every_command() {
         ("HOMING-HISTOGRAMS\t1\tx", Command::Histograms(Some(1))),
         ("HOST-LIST\tmore", Command::HostList),
         ("HOST-LIST-REMOVED", Command::HostListRemoved),
-        ("DIRECTOR-LIST", Command::DirectorList),
+        ("DIRECTOR-LIST", Command::DirectorList { tls: false }),
         ("DIRECTOR-ADD\t10.0.0.1", add(None)),
         ("DIRECTOR-ADD\t10.0.0.1\t9091\tx", add(Some(9091))),
         (
@@ -244,35 +245,6 @@ fn lines_of_1024_bytes_and_no_more() {
 }
 
 #[test]
-fn what_waits_for_the_ring() {
-    let table = [
-        ("HOST-LIST", false, false),
-        ("HOST-LIST-REMOVED", false, false),
-        ("DIRECTOR-LIST", false, false),
-        ("DIRECTOR-ADD\t10.0.0.1", true, false),
-        ("DIRECTOR-REMOVE\t10.0.0.1", true, true),
-        ("HOST-SET\t10.0.0.1", true, true),
-        ("HOST-UPDATE\t10.0.0.1\t1", true, true),
-        ("HOST-UP\t10.0.0.1", true, true),
-        ("HOST-DOWN\t10.0.0.1", true, true),
-        ("HOST-REMOVE\t10.0.0.1", true, true),
-        ("HOST-FLUSH\t10.0.0.1", true, true),
-        ("HOST-FLUSH", true, false),
-        ("HOST-RESET-USERS", false, false),
-        ("USER-LOOKUP", false, false),
-        ("USER-LIST", false, false),
-        ("USER-MOVE\t1\t10.0.0.1", false, false),
-        ("USER-KICK\ta", false, false),
-        ("USER-KICK-ALT\ta\tb", false, false),
-    ];
-    for (line, sync, after) in table {
-        let command = parse(line.as_bytes()).unwrap();
-        let got = (command.waits_for_sync(), command.answers_after_sync());
-        assert_eq!(got, (sync, after), "{line}");
-    }
-}
-
-#[test]
 fn replies() {
     for (reply, text) in [
         (Reply::Ok, "OK\n"),
@@ -292,7 +264,7 @@ fn replies() {
 
 #[test]
 fn the_recorded_list_of_backends() {
-    let row = |host, vhosts, users, tag: &'static str, down, last_updown_change| read::Host {
+    let row = |host, vhosts, users, tag: &'static str, down, last_updown_change| Host {
         ip: ip(host),
         vhosts,
         users,
@@ -310,7 +282,7 @@ fn the_recorded_list_of_backends() {
         for row in rows {
             row.write(out);
         }
-        write_end_of_list(out);
+        out.push(END_OF_LIST);
     });
     assert_eq!(
         list,
@@ -319,7 +291,7 @@ fn the_recorded_list_of_backends() {
     );
     let odd = written(|out| row("10.0.0.1", 1, 0, "a\tb", false, 0).write(out));
     assert_eq!(odd, "10.0.0.1\t1\t0\ta\u{1}tb\tU\t0\n");
-    let removed = written(|out| write_removed_host(ip("::2"), out));
+    let removed = written(|out| RemovedHost { ip: ip("::2") }.write(out));
     assert_eq!(removed, "::2\n");
 }
 
@@ -424,7 +396,7 @@ fn the_recorded_lookups_and_users() {
             hashed: hashed.map(ip),
             initial: initial.map(ip),
         };
-        written(|out| row.write(out))
+        written(|out| row.write(&[], out))
     };
     assert_eq!(
         row(
@@ -486,7 +458,7 @@ proptest! {
     fn a_name_comes_out_as_it_went_in(bytes in prop::collection::vec(1..=u8::MAX, 0..100)) {
         let mut line = b"USER-KICK\t".to_vec();
         escape_into(&bytes, &mut line);
-        let user = bytes.into();
+        let user = TextArg::from(&bytes);
         prop_assert_eq!(parse(&line), Ok(Command::UserKick { user, nowait: false }));
     }
 }

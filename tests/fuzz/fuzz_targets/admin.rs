@@ -5,11 +5,9 @@
 
 use std::net::IpAddr;
 
-use homing::wire::admin::read::Host;
 use homing::wire::admin::{
-    AdminError, Command, ConnKind, ConnStatus, DirectorRow, GREETING, LookupRow, MAX_LINE,
-    Reply, RingStatus, Traffic, User, UserRow, handshake, parse, write_end_of_list,
-    write_removed_host,
+    AdminError, Command, ConnKind, ConnStatus, DirectorRow, GREETING, Host, LookupRow, MAX_LINE,
+    RemovedHost, Reply, RingStatus, Traffic, User, UserRow, handshake, parse,
 };
 use homing::wire::line::{Splitter, escape_into, fields, strip_cr};
 use homing::wire::ring::DirectorId;
@@ -45,8 +43,7 @@ fn say(error: Option<AdminError>) {
     }
 }
 
-fn check(line: &[u8], command: &Command<'_>) {
-    assert!(command.waits_for_sync() >= command.answers_after_sync());
+fn check(line: &[u8], command: &Command) {
     // The last arguments that commands look at are their third ones.
     if line.iter().filter(|byte| **byte == b'\t').count() >= 3 {
         let longer = [line, b"\tmore"].concat();
@@ -73,7 +70,7 @@ fn check(line: &[u8], command: &Command<'_>) {
 }
 
 /// The same command with its first argument escaped again; whether that names the same user.
-fn again(command: &Command<'_>, word: &str, argument: &[u8]) -> Option<bool> {
+fn again(command: &Command, word: &str, argument: &[u8]) -> Option<bool> {
     let mut line = word.as_bytes().to_vec();
     if !argument.is_empty() || !word.contains('\t') {
         line.push(b'\t');
@@ -130,8 +127,7 @@ fn rows(data: &[u8]) {
     for reply in replies {
         one_line(1, |out| reply.write(out));
     }
-    one_line(1, write_end_of_list);
-    one_line(1, |out| write_removed_host(ip, out));
+    one_line(1, |out| RemovedHost { ip }.write(out));
     let host = Host {
         ip,
         vhosts: small,
@@ -146,7 +142,7 @@ fn rows(data: &[u8]) {
         hashed: (bytes[20] & 8 == 8).then_some(ip),
         initial: (bytes[20] & 16 == 16).then_some(ip),
     };
-    one_line(4, |out| lookup.write(out));
+    one_line(4, |out| lookup.write(&[], out));
     let user = UserRow {
         hash: small,
         expires: number,

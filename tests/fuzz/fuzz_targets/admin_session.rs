@@ -6,11 +6,11 @@
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
-use homing::api::{Context, Response, Session, Work};
+use homing::api::{Context, Fault, Response, Session};
 use homing::core::backends::BackendError;
 use homing::core::ring::{Answer, OrderError, RequestError};
 use homing::core::user_hash::Template;
-use homing::wire::admin::{GREETING, Reply};
+use homing::wire::admin::{Command, GREETING, Reply};
 use homing_mail::name::Rules;
 use libfuzzer_sys::fuzz_target;
 
@@ -26,7 +26,7 @@ static CONTEXT: LazyLock<Context> = LazyLock::new(|| Context {
 // Input: pieces, each a byte with its length and whether it is answered at once, then the piece. The
 // client is a good one at first if the first byte is even.
 fuzz_target!(|data: &[u8]| {
-    let mut session = Session::new(CONTEXT.clone());
+    let mut session = Session::default();
     let mut rest = data;
     if rest.first().is_some_and(|first| first % 2 == 0) {
         session.receive(GREETING);
@@ -57,15 +57,19 @@ fuzz_target!(|data: &[u8]| {
 /// Does all that there is to do; returns how much that was.
 fn run(session: &mut Session, head: u8) -> usize {
     let mut works = 0;
-    while let Some(work) = session.next_work() {
-        works += 1;
-        assert!(session.is_busy() && session.next_work().is_none());
-        assert!(session.command().is_ascii());
-        match work {
-            Work::Ask(_) => session.respond(&Response::from(&answer(head.wrapping_add(works as u8)))),
-            Work::Lookup { .. } => session.respond(&Response::Status(Reply::TryAgain)),
+    while let Some(command) = session.next_command() {
+        assert!(session.is_busy() && session.next_command().is_none());
+        assert!(session.log_words().is_ascii());
+        match (CONTEXT.ring_request(&command), command) {
+            (Some(_), _) => session.respond(&Response::from(&answer(head.wrapping_add(works as u8)))),
+            (None, Command::UserMove { .. }) => {
+                session.refuse(Fault::NoUser);
+                continue;
+            }
+            (None, Command::UserLookup { .. }) => session.respond(&Response::Status(Reply::TryAgain)),
             _ => session.end_list(),
         }
+        works += 1;
     }
     works
 }

@@ -9,13 +9,15 @@ use std::net::IpAddr;
 
 use homing::api::dump::Dump;
 use homing::core::Mono;
-use homing::api::http::documents::{
-    DrainOrder, FlushOrder, KickOrder, MoveOrder, NewBackend, NewWeight,
-};
+use homing::api::operator::backends::{NewBackend, NewWeight};
+use homing::api::operator::drain::DrainRequest;
+use homing::api::operator::flush::FlushRequest;
+use homing::api::operator::users::{KickRequest, MoveRequest};
+use homing::api::requests::ApiRequest;
 use homing::wire::metrics::{Exposition, Format, Kind};
 use homing::api::http::rate::Rates;
 use homing::api::http::tokens::{Tokens, bearer};
-use homing::wire::admin::read::Host;
+use homing::wire::admin::Host;
 use libfuzzer_sys::fuzz_target;
 use serde::de::DeserializeOwned;
 
@@ -56,10 +58,11 @@ fn tokens(data: &[u8]) {
 fn documents(data: &[u8]) {
     read::<NewBackend>(data);
     read::<NewWeight>(data);
-    read::<FlushOrder>(data);
-    read::<DrainOrder>(data);
-    read::<MoveOrder>(data);
-    read::<KickOrder>(data);
+    read::<ApiRequest>(data);
+    read::<FlushRequest>(data);
+    read::<DrainRequest>(data);
+    read::<MoveRequest>(data);
+    read::<KickRequest>(data);
 }
 
 fn read<T: DeserializeOwned>(data: &[u8]) {
@@ -81,20 +84,17 @@ fn dump(data: &[u8]) {
         last_updown_change: 0,
     };
     let now = [host(1), host(2), host(3)];
-    let steps = dump.steps(&now, true).expect("it was looked at");
+    let steps = dump.steps(&now, true);
     for step in &steps {
         if let Some(command) = step.command() {
-            let mut line = Vec::new();
-            command.write(&mut line);
-            let ends = line.iter().filter(|byte| **byte == b'\n').count();
-            assert_eq!((ends, line.last()), (1, Some(&b'\n')), "{step}");
+            assert!(!command.line().contains(&b'\n'), "{step}");
         }
     }
-    assert!(dump.others(&now).expect("it was looked at") <= now.len());
+    assert!(dump.others(&now) <= now.len());
     // The file of the command line says the same.
     let again = Dump::parse(&dump.text()).expect("we read what we write");
     assert_eq!(again.text(), dump.text());
-    assert_eq!(again.steps(&now, true).expect("the same"), steps);
+    assert_eq!(again.steps(&now, true), steps);
 }
 
 fn labels(data: &[u8]) {

@@ -1,8 +1,7 @@
 //! The state, weight and users of each backend.
 
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::DrainRow;
-use homing_wire::admin::read::Host;
+use homing_wire::admin::{DrainRow, Host};
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 
 /// Writes the number of backends, and the gauges of the first [`BACKENDS_MAX`].
@@ -34,17 +33,16 @@ pub fn write_metrics(hosts: &[Host], drains: &[DrainRow], out: &mut Exposition) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use homing_wire::admin::read;
     use homing_wire::metrics::Format;
 
     #[test]
     fn however_many_backends_there_are_the_text_is_bounded() {
         let host = |number: usize| {
             let row = format!("10.0.{}.{}\t100\t7\ta\"b\tD\t0", number / 256, number % 256);
-            read::host(row.as_bytes()).expect("a row")
+            Host::read(row.as_bytes()).expect("a row")
         };
         let hosts: Vec<_> = (0..BACKENDS_MAX + 5).map(host).collect();
-        let drain = read::drain(b"10.0.0.1\t20\tdraining\t1\t100\t5").expect("a row");
+        let drain = DrainRow::read(b"10.0.0.1\t20\tdraining\t1\t100\t5").expect("a row");
         let mut out = Exposition::new(Format::OpenMetrics);
         write_metrics(&hosts, &[drain], &mut out);
         let text = out.finish();

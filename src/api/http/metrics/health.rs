@@ -1,26 +1,27 @@
 //! Health of backends: checks by backend and name, decisions by backend.
 
-use crate::documents::Health;
 use Kind::Gauge;
+use homing_core::ip_text::ip_text;
+use homing_wire::admin::HealthRow;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 
 /// Checks that have metrics of their own: two or three for each backend.
 const CHECKS_MAX: usize = 3 * BACKENDS_MAX;
 
 /// `rows`: each check of each backend, backend after backend.
-pub fn write_metrics(rows: &[Health], out: &mut Exposition) {
+pub fn write_metrics(rows: &[HealthRow], out: &mut Exposition) {
     checks(rows, out);
     decisions(rows, out);
 }
 
 /// What this director's own checks say.
-fn checks(rows: &[Health], out: &mut Exposition) {
+fn checks(rows: &[HealthRow], out: &mut Exposition) {
     let help = "1: the backend passes a check of this director, 0: it fails it. While too little is known, none.";
     out.family("homing_backend_check_up", Gauge, help);
     let known = rows.iter().filter(|row| row.state != "unknown");
     for row in known.take(CHECKS_MAX) {
         let labels = [
-            ("backend", row.address.as_str()),
+            ("backend", &*ip_text(row.ip)),
             ("tag", &row.tag),
             ("check", &row.check),
         ];
@@ -34,7 +35,7 @@ fn checks(rows: &[Health], out: &mut Exposition) {
     for (row, last, p99) in timed.take(CHECKS_MAX) {
         for (of, micros) in [("last", last), ("p99", p99)] {
             let labels = [
-                ("backend", row.address.as_str()),
+                ("backend", &*ip_text(row.ip)),
                 ("tag", &row.tag),
                 ("check", &row.check),
                 ("of", of),
@@ -51,15 +52,18 @@ fn checks(rows: &[Health], out: &mut Exposition) {
 }
 
 /// What the directors say and have decided. Nothing about backends without a check.
-fn decisions(rows: &[Health], out: &mut Exposition) {
+fn decisions(rows: &[HealthRow], out: &mut Exposition) {
     // A row for each check says the same of the backend.
-    let mut backends: Vec<&Health> = rows.iter().collect();
-    backends.dedup_by(|row, before| row.address == before.address);
+    let mut backends: Vec<&HealthRow> = rows.iter().collect();
+    backends.dedup_by(|row, before| row.ip == before.ip);
     backends.truncate(BACKENDS_MAX);
-    let mut each = |name, help, value: fn(&Health) -> u32| {
+    let mut each = |name, help, value: fn(&HealthRow) -> u32| {
         out.family(name, Gauge, help);
         for row in &backends {
-            out.sample(&[("backend", &row.address), ("tag", &row.tag)], value(row));
+            out.sample(
+                &[("backend", &ip_text(row.ip)), ("tag", &row.tag)],
+                value(row),
+            );
         }
     };
     let help = "Directors that say that the backend has failed.";
@@ -92,9 +96,9 @@ mod tests {
     use super::*;
     use homing_wire::metrics::Format;
 
-    fn row(number: usize, check: &str, state: &str, decision: &str) -> Health {
-        Health {
-            address: format!("10.0.{}.{}", number / 256, number % 256),
+    fn row(number: usize, check: &str, state: &str, decision: &str) -> HealthRow {
+        HealthRow {
+            ip: [10, 0, (number / 256) as u8, number as u8].into(),
             tag: "t".to_owned(),
             check: check.to_owned(),
             state: state.to_owned(),
@@ -118,7 +122,7 @@ mod tests {
         }
     }
 
-    fn text(rows: &[Health]) -> String {
+    fn text(rows: &[HealthRow]) -> String {
         let mut out = Exposition::new(Format::Prometheus);
         write_metrics(rows, &mut out);
         out.finish()

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use homing_core::ip_text::ip_text;
 use homing_core::snapshot::Snapshot;
-use homing_wire::admin::read::Peer;
+use homing_wire::admin::Peer;
 use homing_wire::metrics::{Exposition, Kind};
 
 /// Connections of the ring that have metrics of their own: far more than any ring has.
@@ -23,10 +23,7 @@ pub fn write_metrics(snapshot: &Snapshot, peers: &[Peer], out: &mut Exposition) 
     let help = "The last round of synchronisation.";
     out.gauge("homing_ring_sync_duration_seconds", help, sync);
     let members = peers.iter().filter(|it| it.kind != "removed");
-    let members: BTreeSet<_> = members
-        .filter_map(|it| it.director)
-        .map(|it| (it.ip, it.port))
-        .collect();
+    let members: BTreeSet<_> = members.filter_map(|it| it.address.zip(it.port)).collect();
     let help = "Directors in the list, this one included.";
     out.gauge("homing_ring_directors", help, members.len());
     let is_neighbour = |it: &&Peer| matches!(it.kind.as_str(), "left" | "right");
@@ -43,8 +40,12 @@ fn write_connections(peers: &[Peer], out: &mut Exposition) {
     // Two connections of one kind to one director would have the same labels.
     let mut known: BTreeMap<(String, &str), &Peer> = BTreeMap::new();
     for peer in peers.iter().filter(|it| it.bytes_in.is_some()) {
-        if let Some(director) = peer.director.filter(|_| known.len() < CONNECTIONS_MAX) {
-            let name = match (ip_text(director.ip), director.port) {
+        if let Some((ip, port)) = peer
+            .address
+            .zip(peer.port)
+            .filter(|_| known.len() < CONNECTIONS_MAX)
+        {
+            let name = match (ip_text(ip), port) {
                 (address, port) if address.contains(':') => format!("[{address}]:{port}"),
                 (address, port) => format!("{address}:{port}"),
             };

@@ -33,14 +33,22 @@ class Refused extends Error {
   }
 }
 
+// The token was changed or forgotten while the answer was on its way. It must not draw over the door, or open it.
+class Outdated extends Error {}
+
 async function ask(path, signal) {
   const headers = {};
   const token = sessionStorage.getItem("token");
   if (token) headers.Authorization = `Bearer ${token}`;
-  const answer = await fetch(path, { headers, cache: "no-store", signal });
-  const document = await answer.json();
-  if (!answer.ok) throw new Refused(answer.status, document.detail);
-  return document;
+  try {
+    const answer = await fetch(path, { headers, cache: "no-store", signal });
+    const document = await answer.json();
+    if (!answer.ok) throw new Refused(answer.status, document.detail);
+    if (token === sessionStorage.getItem("token")) return document;
+  } catch (error) {
+    if (token === sessionStorage.getItem("token")) throw error;
+  }
+  throw new Outdated();
 }
 
 // All items of a list that comes in parts.
@@ -63,6 +71,7 @@ async function look(isAgain = false) {
     hasDrawn = !drawing && !(isAgain && hasDrawn);
     if (hasDrawn) draw(status);
   } catch (error) {
+    if (error instanceof Outdated) return;
     if (error.status === 401) return openDoor(sessionStorage.getItem("token") ? error.message : "");
     showSilence(complain(error));
   }
@@ -90,7 +99,7 @@ async function draw(status) {
     showBackends(backends, drains);
   } catch (error) {
     // The next look opens the door.
-    if (error.status !== 401) complain(error);
+    if (error.status !== 401 && !(error instanceof Outdated)) complain(error);
   }
   drawing = false;
 }
@@ -454,6 +463,7 @@ byId("why-form").addEventListener("submit", async (event) => {
     ]);
     byId("why").replaceChildren(...found.items.map(whyOf), ...sessionsOf(sessions));
   } catch (error) {
+    if (error instanceof Outdated) return;
     if (error.status === 401) return openDoor(error.message);
     byId("why").replaceChildren(element("p", { className: "fault", textContent: error.message }));
   }

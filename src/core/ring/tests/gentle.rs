@@ -228,7 +228,7 @@ fn a_backend_is_drained_and_flushed_user_by_user() {
             .iter_mut()
             .for_each(|node| node.users.busy.clear());
         world.pass(10);
-        assert_eq!(left(&world, &users), []);
+        assert_eq!(left(&world, &users).len(), 0);
         assert_eq!(answers(&mut world, 0).len(), usize::from(is_flush));
     }
 }
@@ -242,7 +242,7 @@ fn a_drain_ends_with_its_time_though_its_rate_is_low() {
     world.pass(9);
     assert!(left(&world, &users).len() > users.len() / 2);
     world.pass(15);
-    assert_eq!(left(&world, &users), []);
+    assert_eq!(left(&world, &users).len(), 0);
 }
 
 #[test]

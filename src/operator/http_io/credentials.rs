@@ -1,73 +1,41 @@
-//! Tokens and certificates of the settings, and the settings themselves as they are shown.
+//! The tokens and the certificate of HTTP, read from the files that the configuration names.
 
-use std::fmt;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use rustls::ServerConfig;
 use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 
-use homing_api::http::documents::Setting;
 use homing_api::http::tokens::Tokens;
 use homing_director::director_tls::Unusable;
 use homing_director::director_tls::certificates::{certificates, certified_key, read};
 use homing_net::key_exchange::ServerConfigs;
-use homing_settings::mail::serves_mail;
-use homing_settings::{HttpTls, table};
+use homing_settings::{Config, HttpTls};
 
 const TOKENS: &str = "http_tokens";
 const CERT: &str = "http_tls_cert";
 const KEY: &str = "http_tls_key";
 
-/// What the HTTP interface needs of the settings.
-pub struct Config {
+/// The contents of the files of `http_tokens` and `http_tls_*`. A reload reads them again.
+pub struct HttpCredentials {
     /// Whose requests over TCP are answered.
     pub tokens: Tokens,
     /// For TCP; `None`: plain.
     pub tls: Option<ServerConfigs>,
-    /// `director_user_expire`, seconds.
-    pub stay: u64,
-    /// `user_table_limit`.
-    pub users_max: u64,
-    /// `auth_userdb_path`.
-    pub auth_userdb: PathBuf,
-    /// There are listeners for mail readers.
-    pub serves_mail: bool,
-    /// All settings, for people.
-    pub settings: Vec<Setting>,
 }
 
-/// Nothing of the key.
-impl fmt::Debug for Config {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Config({:?})", self.tokens)
-    }
-}
-
-impl Config {
-    /// Reads the files that the settings name.
+impl HttpCredentials {
+    /// Reads the files.
     ///
     /// # Errors
     /// One of them cannot be used.
-    pub fn load(settings: &homing_settings::Config) -> Result<Config, Unusable> {
-        let tokens = settings.http_tokens.as_deref();
-        let shown = |spec: &&table::Spec| Setting {
-            name: spec.name,
-            value: spec.show(settings),
-            default: spec.default,
-            reload: spec.reload().name(),
-            about: spec.about,
-        };
-        Ok(Config {
+    pub fn load(config: &Config) -> Result<HttpCredentials, Unusable> {
+        let tokens = config.http_tokens.as_deref();
+        Ok(HttpCredentials {
             tokens: tokens.map(tokens_of).transpose()?.unwrap_or_default(),
-            tls: settings.http_tls().as_ref().map(tls_of).transpose()?,
-            stay: settings.director_user_expire.into(),
-            users_max: settings.user_table_limit,
-            auth_userdb: settings.auth_userdb_path.clone(),
-            serves_mail: serves_mail(settings),
-            settings: table::TABLE.iter().map(shown).collect(),
+            tls: config.http_tls().as_ref().map(tls_of).transpose()?,
         })
     }
 }

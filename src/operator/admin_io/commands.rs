@@ -1,0 +1,205 @@
+//! The handler of each command. The admin socket and HTTP both end here.
+//!
+//! A handler answers at once, or hands a ticket to the ring thread or to a job. `id` names the caller.
+
+use std::net::IpAddr;
+
+use super::handlers::Handlers;
+use super::{AdminIo, SessionWatch};
+use homing_api::requests::{ApiRequest, ApiResult};
+use homing_api::session::log_words;
+use homing_api::{Context, Fault, Response, Whose, released, rows};
+use homing_core::failures::Kept;
+use homing_core::ring::{Request, Ticket, Whereabouts};
+use homing_core::{UserHash, Via};
+use homing_director::messages::{health, ring};
+use homing_mail::name::hashed;
+use homing_net::clock;
+use homing_wire::admin::{Command, Fact, Reply};
+
+impl AdminIo {
+    /// `words`: the command as the log shows it.
+    pub(super) fn begin(&mut self, id: u32, command: Command, words: &str) {
+        let response = match command {
+            Command::HostList => self.hosts(),
+            Command::HealthList => self.health(),
+            Command::HealthHold(ip) => self.tell_health(id, ip, health::Message::Hold, words),
+            Command::HealthRelease(ip) => self.tell_health(id, ip, health::Message::Release, words),
+            Command::MailTrust => Response::Trust(self.setup.mail.counts.trust_rows()),
+            Command::Failures(user) => {
+                let hash = user.map(|user| self.context().hash(&user));
+                Response::Failures(rows::failures(&self.failures_of(hash)))
+            }
+            Command::UserLookup {
+                user,
+                tag,
+                why: false,
+            } => self.look_up(self.context().hash(&user), &tag, Vec::new()),
+            Command::Request(_) => {
+                Response::Api(ApiRequest::of_command(&command).and_then(|request| {
+                    // Filters of the log know some requests by their released words.
+                    let words = log_words(&request.oldest_command().line());
+                    self.handle(id, request, &words)
+                }))
+            }
+            Command::Ban { .. }
+            | Command::BanEnd(_)
+            | Command::BanList
+            | Command::Leave(_)
+            | Command::Join => {
+                let request = ApiRequest::of_command(&command);
+                released::response(&request.and_then(|it| self.handle(id, it, words)))
+            }
+            Command::MailSessions { user, host } => {
+                return self.list_sessions(id, user.as_deref().filter(|it| !it.is_empty()), host);
+            }
+            Command::Sessions(whose) => {
+                if let Some(watch) = self.session_watch(id) {
+                    *watch = SessionWatch::default();
+                }
+                return self.count(id, Whose::of(whose, &self.context()));
+            }
+            Command::SessionsLeft { astray } => return self.count_left(id, astray),
+            command => return self.delegate(id, command, words),
+        };
+        self.respond(id, response);
+    }
+
+    /// Commands whose answers come from another thread.
+    fn delegate(&mut self, id: u32, command: Command, words: &str) {
+        let ticket = self.ticket(id);
+        let message = match command {
+            Command::HostListRemoved => return self.jobs.read_settings(ticket),
+            Command::UserList(host) => return self.jobs.list_users(ticket, host),
+            Command::Histograms(core) => {
+                return self.jobs.ask_cores(ticket, core.map(|it| it as usize));
+            }
+            Command::Logins => return self.jobs.look_out(ticket, &self.login_status),
+            Command::DirectorList { tls: false } => ring::Message::Report(ticket),
+            Command::DirectorList { tls: true } => ring::Message::ReportTls(ticket),
+            Command::DrainList => ring::Message::Drains(ticket),
+            Command::UserLookup { user, tag, .. } => {
+                ring::Message::Why(ticket, self.context().hash(&user), tag.to_vec())
+            }
+            command => {
+                let Some(request) = self.context().ring_request(&command) else {
+                    return self.refuse(ticket, Fault::NoUser);
+                };
+                if request != Request::Confirmations {
+                    self.log_change(id, words);
+                }
+                ring::Message::Request(ticket, request)
+            }
+        };
+        self.setup.ring.send(message);
+    }
+
+    /// A connection is closed once its earlier replies are sent.
+    fn refuse(&mut self, ticket: Ticket, fault: Fault) {
+        let Some(id) = self.redeem(ticket) else {
+            return;
+        };
+        match self.conns.get_mut(&id) {
+            Some(conn) => conn.session.refuse(fault),
+            None => self.close(id),
+        }
+    }
+
+    /// Calls the handler of a typed request.
+    pub(super) fn handle(&self, id: u32, request: ApiRequest, words: &str) -> ApiResult {
+        if request.is_change() {
+            self.log_change(id, words);
+        }
+        let (setup, operator) = (&self.setup, self.operator(id));
+        request.dispatch(&Handlers { setup, operator })
+    }
+
+    /// A reload may change the rules for names.
+    fn context(&self) -> Context {
+        Context {
+            names: self.setup.mail.names(),
+            ..self.setup.context.clone()
+        }
+    }
+
+    /// Who has sent the command that is under way.
+    fn operator(&self, id: u32) -> &str {
+        let peer = self.conns.get(&id).map(|conn| &conn.peer);
+        peer.or(self.calls.get(&id).map(|call| &call.operator))
+            .map_or("", String::as_str)
+    }
+
+    /// The log has every change, however many there are: the one that is left out may be the one that is looked for.
+    fn log_change(&self, id: u32, words: &str) {
+        let text = format!("{}: {words}", self.operator(id));
+        tracing::info!("admin client {text}");
+        self.setup.ring.send(ring::Message::Ordered(text));
+    }
+
+    fn hosts(&self) -> Response {
+        let user_table = &self.setup.user_table;
+        let snapshot = user_table.snapshot();
+        let users = user_table.users_per_backend(clock::wall(), &snapshot);
+        Response::Hosts(rows::hosts(&snapshot, &users))
+    }
+
+    fn health(&self) -> Response {
+        let (rows, logins) = (self.setup.health.rows(), self.setup.mail.counts.times());
+        Response::Health(rows::health(
+            &rows,
+            &logins,
+            &self.setup.ring_history.orders(),
+        ))
+    }
+
+    fn tell_health(
+        &self,
+        id: u32,
+        ip: IpAddr,
+        message: fn(IpAddr) -> health::Message,
+        words: &str,
+    ) -> Response {
+        self.log_change(id, words);
+        let snapshot = self.setup.user_table.snapshot();
+        if !snapshot.backends.iter().flatten().any(|it| it.ip == ip) {
+            return Response::Status(Reply::NotFound);
+        }
+        self.setup.health.send(message(ip));
+        Response::OK
+    }
+
+    fn look_up(&self, hash: UserHash, tag: &[u8], facts: Vec<Fact>) -> Response {
+        let user_table = &self.setup.user_table;
+        let snapshot = user_table.snapshot();
+        let peek = |key| user_table.peek(key, clock::wall(), &snapshot);
+        let row = rows::lookup((hash, tag), &snapshot, &self.setup.initial, peek);
+        Response::Lookup(row, facts)
+    }
+
+    /// A lookup, with what the ring knows of the user.
+    pub(super) fn explain(
+        &self,
+        hash: UserHash,
+        tag: &[u8],
+        known: Option<&Whereabouts>,
+    ) -> Response {
+        let failed = self.failures_of(Some(hash)).iter().map(|it| it.count).sum();
+        self.look_up(hash, tag, rows::facts(hash, known, failed))
+    }
+
+    /// The last failed logins of a user, or of all.
+    fn failures_of(&self, whose: Option<UserHash>) -> Vec<Kept> {
+        let failures = &self.setup.user_table.failures;
+        let mut all: Vec<Kept> = failures.lock().last().cloned().collect();
+        if let Some(hash) = whose {
+            let (template, mut scratch) = (&self.setup.context.username_hash, Vec::new());
+            let names = self.setup.mail.names();
+            all.retain(|it| {
+                // Lookups have told the name as it is placed.
+                let rules = names.as_ref().filter(|_| it.failure.via == Via::Proxy);
+                template.hash(&hashed(rules, it.failure.user.as_bytes()), &mut scratch) == hash
+            });
+        }
+        all
+    }
+}

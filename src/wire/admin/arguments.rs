@@ -1,0 +1,301 @@
+//! The arguments of commands, and how each kind is read and written.
+
+use std::net::IpAddr;
+use std::num::{NonZeroU16, NonZeroU32};
+use std::ops::Deref;
+use std::str::FromStr;
+
+use memchr::memchr;
+
+use super::error::shown;
+use super::field::{address, number};
+use super::{AdminError, Command, Network, parse};
+use crate::ip_text::ip_text;
+use crate::line::{escape_into, unescape};
+
+/// In HOST-SET and HOST-UPDATE this weight is none.
+const NOT_GIVEN: u32 = u32::MAX;
+
+/// A name, tag or other text, without escapes. It ends before its first NUL byte, as it does for Dovecot's directors.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TextArg(Vec<u8>);
+
+impl<T: AsRef<[u8]> + ?Sized> From<&T> for TextArg {
+    fn from(text: &T) -> TextArg {
+        let text = text.as_ref();
+        TextArg(text[..memchr(0, text).unwrap_or(text.len())].to_vec())
+    }
+}
+
+impl Deref for TextArg {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+/// Whom an operator means.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum User {
+    /// A number is a user hash, even 0, which no user has; nobody can be called by one.
+    Hash(u32),
+    /// A name, to be hashed.
+    Name(TextArg),
+}
+
+/// Whose sessions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Whose {
+    /// Of all with the user's hash.
+    User {
+        /// The user.
+        user: User,
+        /// Sessions at this backend do not count.
+        except: Option<IpAddr>,
+    },
+    /// Of this login name.
+    Name(TextArg),
+    /// At this backend, or all.
+    Backend(Option<IpAddr>),
+}
+
+/// A backend and its weight.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Weight {
+    /// Its address.
+    pub ip: IpAddr,
+    /// Its tag; `None`: not said. Never empty.
+    pub tag: Option<TextArg>,
+    /// Its weight, however large; `None`: the one that it has, or the default.
+    pub vhosts: Option<u32>,
+}
+
+impl User {
+    fn of(text: TextArg) -> User {
+        number(&text).map_or(User::Name(text), User::Hash)
+    }
+}
+
+type Read<T> = Result<T, AdminError>;
+
+/// The arguments that are left of a line.
+pub(super) struct ArgumentReader<'a> {
+    /// For errors.
+    pub(super) command: &'static str,
+    /// `None`: no argument; empty: one empty argument.
+    rest: Option<&'a [u8]>,
+}
+
+impl<'a> ArgumentReader<'a> {
+    /// The first word of a line, and its arguments.
+    pub(super) fn after_word(line: &'a [u8]) -> (&'a [u8], ArgumentReader<'a>) {
+        let ((word, rest), command) = (split(line), "");
+        (word, ArgumentReader { command, rest })
+    }
+
+    fn next(&mut self) -> Option<TextArg> {
+        let (field, rest) = split(self.rest?);
+        self.rest = rest;
+        Some(TextArg::from(&unescape(field)))
+    }
+
+    fn bad(&self, argument: &'static str, value: &[u8]) -> AdminError {
+        AdminError::BadArgument {
+            command: self.command,
+            argument,
+            value: shown(value),
+        }
+    }
+
+    pub(super) fn text(&mut self, argument: &'static str) -> Read<TextArg> {
+        let command = self.command;
+        self.next().ok_or(AdminError::Missing { command, argument })
+    }
+
+    pub(super) fn text_or_empty(&mut self) -> Read<TextArg> {
+        Ok(self.next().unwrap_or_default())
+    }
+
+    /// An empty text is none.
+    pub(super) fn optional_text(&mut self) -> Read<Option<TextArg>> {
+        Ok(self.next().filter(|text| !text.is_empty()))
+    }
+
+    fn parsed<T>(&mut self, argument: &'static str, parse: fn(&[u8]) -> Option<T>) -> Read<T> {
+        let value = self.text(argument)?;
+        parse(&value).ok_or_else(|| self.bad(argument, &value))
+    }
+
+    pub(super) fn number<T: FromStr>(&mut self, argument: &'static str) -> Read<T> {
+        self.parsed(argument, number)
+    }
+
+    /// It may be absent, but not empty.
+    pub(super) fn optional_number<T: FromStr>(&mut self, name: &'static str) -> Read<Option<T>> {
+        self.rest.map(|_| self.number(name)).transpose()
+    }
+
+    pub(super) fn port(&mut self) -> Read<Option<u16>> {
+        Ok(self.optional_number("port")?.map(NonZeroU16::get))
+    }
+
+    pub(super) fn host(&mut self) -> Read<IpAddr> {
+        self.parsed("address", address)
+    }
+
+    /// An address that may be absent or empty.
+    pub(super) fn host_or_all(&mut self) -> Read<Option<IpAddr>> {
+        let value = self.optional_text()?;
+        let host = value.map(|value| address(&value).ok_or_else(|| self.bad("address", &value)));
+        host.transpose()
+    }
+
+    pub(super) fn network(&mut self) -> Read<Network> {
+        self.parsed("network", |text| str::from_utf8(text).ok()?.parse().ok())
+    }
+
+    /// Any other word switches it off.
+    pub(super) fn flag(&mut self, word: &str) -> Read<bool> {
+        Ok(self.next().is_some_and(|value| *value == *word.as_bytes()))
+    }
+
+    /// A flag that counts only as the last argument.
+    pub(super) fn sole_flag(&self, word: &str) -> Read<bool> {
+        Ok(self.rest == Some(word.as_bytes()))
+    }
+
+    pub(super) fn user(&mut self) -> Read<User> {
+        self.text("user").map(User::of)
+    }
+
+    pub(super) fn user_or_empty(&mut self) -> Read<User> {
+        self.text_or_empty().map(User::of)
+    }
+
+    pub(super) fn optional_user(&mut self) -> Read<Option<User>> {
+        Ok(self.optional_text()?.map(User::of))
+    }
+
+    pub(super) fn weight(&mut self, is_needed: bool) -> Read<Weight> {
+        let host = self.text("address")?;
+        let at = memchr(b'@', &host).unwrap_or(host.len());
+        let tag = host.get(at + 1..).filter(|tag| !tag.is_empty());
+        let ip = address(&host[..at]).ok_or_else(|| self.bad("address", &host))?;
+        let vhosts = match is_needed {
+            true => Some(self.number("weight")?),
+            false => self.optional_number("weight")?,
+        };
+        Ok(Weight {
+            ip,
+            tag: tag.map(TextArg::from),
+            vhosts: vhosts.filter(|vhosts| *vhosts != NOT_GIVEN),
+        })
+    }
+
+    pub(super) fn whose(&mut self) -> Read<Whose> {
+        let kind = self.text("kind")?;
+        Ok(match &*kind {
+            b"user" => Whose::User {
+                user: self.user()?,
+                except: self.host_or_all()?,
+            },
+            b"name" => Whose::Name(self.text("name")?),
+            b"backend" => Whose::Backend(self.host_or_all()?),
+            _ => return Err(self.bad("kind", &kind)),
+        })
+    }
+
+    /// The rest of the line.
+    pub(super) fn gentle_command(&self) -> Read<Box<Command>> {
+        let line = self.rest.unwrap_or_default();
+        let command = Some(Box::new(parse(line)?)).filter(|it| it.can_be_gentle());
+        command.ok_or_else(|| self.bad("order", line))
+    }
+}
+
+/// The first field of a line, and those behind it.
+fn split(line: &[u8]) -> (&[u8], Option<&[u8]>) {
+    match memchr(b'\t', line) {
+        Some(end) => (&line[..end], Some(&line[end + 1..])),
+        None => (line, None),
+    }
+}
+
+/// A line that is being written. Absent arguments are empty, and are left out at its end.
+pub(super) struct ArgumentWriter {
+    line: Vec<u8>,
+    absent: usize,
+}
+
+impl ArgumentWriter {
+    pub(super) fn new(word: &str) -> ArgumentWriter {
+        let (line, absent) = (word.into(), 0);
+        ArgumentWriter { line, absent }
+    }
+
+    fn push(&mut self, value: &[u8]) {
+        let tabs = std::mem::take(&mut self.absent) + 1;
+        self.line.resize(self.line.len() + tabs, b'\t');
+        escape_into(value, &mut self.line);
+    }
+
+    pub(super) fn finish(self) -> Vec<u8> {
+        self.line
+    }
+}
+
+/// A value that a command's line can hold.
+pub(super) trait Argument {
+    /// `name` is that of its field. It is also the word of a flag.
+    fn write(&self, name: &str, line: &mut ArgumentWriter);
+}
+
+macro_rules! arguments {
+    ($($($type:ty),+ => |$it:ident, $name:pat_param, $line:ident| $write:expr;)*) => {$($(
+        impl Argument for $type {
+            fn write(&self, $name: &str, $line: &mut ArgumentWriter) {
+                let $it = self;
+                $write
+            }
+        }
+    )+)*};
+}
+
+arguments! {
+    u16, u32, NonZeroU32, Network => |it, _, line| line.push(it.to_string().as_bytes());
+    IpAddr => |ip, _, line| line.push(ip_text(*ip).as_bytes());
+    TextArg => |text, _, line| line.push(text);
+    bool => |is_set, name, line| is_set.then(|| TextArg::from(name)).write(name, line);
+    Box<Command> => |command, _, line| line.line.extend([&b"\t"[..], &command.line()].concat());
+    User => |user, name, line| match user {
+        User::Hash(hash) => hash.write(name, line),
+        User::Name(text) => line.push(text),
+    };
+    Weight => |weight, name, line| {
+        let tag = weight.tag.as_deref().map(|tag| [b"@", tag].concat());
+        line.push(&[ip_text(weight.ip).into_bytes(), tag.unwrap_or_default()].concat());
+        weight.vhosts.write(name, line);
+    };
+    Whose => |whose, name, line| match whose {
+        Whose::User { user, except } => {
+            line.push(b"user");
+            user.write(name, line);
+            except.write(name, line);
+        }
+        Whose::Name(text) => [&b"name"[..], text].into_iter().for_each(|it| line.push(it)),
+        Whose::Backend(backend) => {
+            line.push(b"backend");
+            line.push(backend.map(ip_text).unwrap_or_default().as_bytes());
+        }
+    };
+}
+
+impl<T: Argument> Argument for Option<T> {
+    fn write(&self, name: &str, line: &mut ArgumentWriter) {
+        match self {
+            Some(value) => value.write(name, line),
+            None => line.absent += 1,
+        }
+    }
+}

@@ -1,0 +1,373 @@
+//! The commands of the admin socket. One table gives their type, their parser and their writer.
+//!
+//! The table is closed: a new request travels in [`Command::Request`].
+
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+
+use memchr::memchr;
+
+use super::arguments::{Argument, ArgumentReader, ArgumentWriter, TextArg, User, Weight, Whose};
+use super::error::shown;
+use super::field::number;
+use super::{AdminError, Network};
+
+/// A row has the first word of the line, the variant, and for each argument the method of [`ArgumentReader`] that
+/// reads it. The type of an argument says how it is written.
+macro_rules! commands {
+    ($(
+        $(#[$doc:meta])* $word:literal $name:ident
+        $(($only:ident: $only_type:ty = $read_only:ident $only_args:tt))?
+        $({ $($(#[$field_doc:meta])* $field:ident: $type:ty = $read:ident $args:tt,)* })?
+    )*) => {
+        /// One command, from the admin socket or from inside the process.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub enum Command {
+            $($(#[$doc])* $name $(($only_type))? $({ $($(#[$field_doc])* $field: $type,)* })?,)*
+        }
+
+        impl Command {
+            /// The first word of its line.
+            pub fn word(&self) -> &'static str {
+                match self {
+                    $(Command::$name { .. } => $word,)*
+                }
+            }
+
+            /// Its line, without LF. The caller keeps it below [`super::MAX_LINE`].
+            pub fn line(&self) -> Vec<u8> {
+                let mut line = ArgumentWriter::new(self.word());
+                match self {
+                    $(Command::$name $(($only))? $({ $($field,)* })? => {
+                        $($only.write(stringify!($only), &mut line);)?
+                        $($($field.write(stringify!($field), &mut line);)*)?
+                    })*
+                }
+                line.finish()
+            }
+
+            fn read(word: &[u8], mut reader: ArgumentReader<'_>) -> Result<Command, AdminError> {
+                $(if word == $word.as_bytes() {
+                    reader.command = $word;
+                    return Ok(Command::$name $((reader.$read_only $only_args?))? $({ $($field: reader.$read $args?,)* })?);
+                })*
+                Err(AdminError::Unknown(shown(word)))
+            }
+        }
+    };
+}
+
+commands! {
+    /// The backends: [`super::Host`]s, in the order of addresses.
+    "HOST-LIST" HostList
+    /// Backends of the settings that are not in the list.
+    "HOST-LIST-REMOVED" HostListRemoved
+    /// The directors: [`super::Peer`]s.
+    "DIRECTOR-LIST" DirectorList {
+        /// The rows also say what is encrypted. Dovecot ignores the argument.
+        tls: bool = sole_flag("tls"),
+    }
+    /// Adds a director.
+    "DIRECTOR-ADD" DirectorAdd {
+        /// Its address.
+        ip: IpAddr = host(),
+        /// Its port; `None`: the same as ours.
+        port: Option<u16> = port(),
+    }
+    /// Removes a director.
+    "DIRECTOR-REMOVE" DirectorRemove {
+        /// Its address.
+        ip: IpAddr = host(),
+        /// Its port; `None`: the first with that address.
+        port: Option<u16> = port(),
+    }
+    /// Adds a backend, or changes its weight.
+    "HOST-SET" HostSet(weight: Weight = weight(false))
+    /// Changes the weight of a known backend.
+    "HOST-UPDATE" HostUpdate(weight: Weight = weight(true))
+    /// A backend gets new users again.
+    "HOST-UP" HostUp(ip: IpAddr = host())
+    /// A backend gets no new users.
+    "HOST-DOWN" HostDown(ip: IpAddr = host())
+    /// Removes a backend.
+    "HOST-REMOVE" HostRemove(ip: IpAddr = host())
+    /// Forgets the users of a backend; `None`: those of all.
+    "HOST-FLUSH" HostFlush(ip: Option<IpAddr> = host_or_all())
+    /// Moves users to where they belong.
+    "HOST-RESET-USERS" HostResetUsers {
+        /// Those of this backend; `None`: of all.
+        host: Option<IpAddr> = host_or_all(),
+        /// Most users that move at a time; `None`: `director_max_parallel_moves`.
+        max_parallel: Option<NonZeroU32> = optional_number("number of parallel moves"),
+    }
+    /// Where a user is: a [`super::LookupRow`].
+    "USER-LOOKUP" UserLookup {
+        /// The user.
+        user: User = user_or_empty(),
+        /// Its tag, empty for none.
+        tag: TextArg = text_or_empty(),
+        /// Homing only: [`super::Fact`]s follow in the row. Dovecot ignores the argument.
+        why: bool = flag("why"),
+    }
+    /// The users of a backend, or of all: [`super::UserRow`]s.
+    "USER-LIST" UserList(ip: Option<IpAddr> = host_or_all())
+    /// Moves a user.
+    "USER-MOVE" UserMove {
+        /// The user, under the backend's tag.
+        user: User = user(),
+        /// The new backend.
+        host: IpAddr = host(),
+    }
+    /// Ends a user's sessions at all directors.
+    "USER-KICK" UserKick {
+        /// The login name.
+        user: TextArg = text("user"),
+        /// Do not wait for other kicks: [`super::Reply::TryAgain`].
+        nowait: bool = flag("nowait"),
+    }
+    /// The same for users whose passdb field has a value.
+    "USER-KICK-ALT" UserKickAlt {
+        /// The field.
+        field: TextArg = text("field"),
+        /// Its value.
+        value: TextArg = text("value"),
+        /// Do not wait for other kicks.
+        nowait: bool = flag("nowait"),
+    }
+
+    // Only Homing knows the rest.
+
+    /// A backend's users leave it gradually.
+    "HOMING-DRAIN" DrainBegin {
+        /// The backend.
+        ip: IpAddr = host(),
+        /// Users a second.
+        rate: NonZeroU32 = number("number of users a second"),
+    }
+    /// They stay, and the backend gets its weight back.
+    "HOMING-DRAIN-CANCEL" DrainCancel(ip: IpAddr = host())
+    /// The drains: [`super::DrainRow`]s.
+    "HOMING-DRAIN-LIST" DrainList
+    /// A command that ends sessions waits until nothing is under way in them.
+    "HOMING-GENTLY" Gently {
+        /// The longest wait.
+        seconds: u32 = number("number of seconds"),
+        /// One of those that [`Command::can_be_gentle`].
+        command: Box<Command> = gentle_command(),
+    }
+    /// Which directors have not confirmed that the sessions of earlier commands are gone.
+    "HOMING-CONFIRMED" Confirmations
+    /// Counts somebody's sessions, and remembers them.
+    "HOMING-SESSIONS" Sessions(whose: Whose = whose())
+    /// How many of the sessions that were remembered last are still there.
+    "HOMING-SESSIONS-LEFT" SessionsLeft {
+        /// Counts only those that should have ended: an [`super::Astray`].
+        astray: bool = sole_flag("astray"),
+    }
+    /// The sessions of the mail proxy: [`super::MailSessionRow`]s.
+    "HOMING-MAIL-SESSIONS" MailSessions {
+        /// Of this login name; `None`: of all.
+        user: Option<TextArg> = optional_text(),
+        /// At this backend; `None`: at any.
+        host: Option<IpAddr> = host_or_all(),
+    }
+    /// Whether backends take clients' addresses from the mail proxy: [`super::TrustRow`]s.
+    "HOMING-MAIL-TRUST" MailTrust
+    /// Whether everybody can log in: [`super::LoginsRow`]s.
+    "HOMING-LOGINS" Logins
+    /// The last failed logins, of this user or of all: [`super::FailureRow`]s.
+    "HOMING-FAILURES" Failures(user: Option<User> = optional_user())
+    /// The checks of backends: [`super::HealthRow`]s.
+    "HOMING-HEALTH" HealthList
+    /// A backend stays as it is, whatever its health.
+    "HOMING-HEALTH-HOLD" HealthHold(ip: IpAddr = host())
+    /// It is left to health again.
+    "HOMING-HEALTH-RELEASE" HealthRelease(ip: IpAddr = host())
+    /// How long lookups took at this serving core, or at all: [`super::histograms::HistogramRow`]s.
+    "HOMING-HISTOGRAMS" Histograms(core: Option<u32> = optional_number("number of a core"))
+    /// The mail proxy turns clients away.
+    "HOMING-BAN" Ban {
+        /// Their network.
+        network: Network = network(),
+        /// For how long.
+        seconds: u32 = number("number of seconds"),
+        /// The reason, for the list of bans.
+        why: TextArg = text_or_empty(),
+    }
+    /// Ends a ban.
+    "HOMING-BAN-END" BanEnd(network: Network = network())
+    /// The bans: [`super::BanRow`]s.
+    "HOMING-BAN-LIST" BanList
+    /// Closes the mail listeners. Sessions end within this many seconds; `None`: they go on.
+    "HOMING-LEAVE" Leave(within: Option<u32> = optional_number("number of seconds"))
+    /// Opens the mail listeners again.
+    "HOMING-JOIN" Join
+    /// A typed request as JSON. The reply is one line of JSON.
+    "HOMING-REQUEST" Request(json: TextArg = text("request"))
+}
+
+impl Command {
+    /// The same command. With `seconds` it waits for quiet sessions, that long at most.
+    #[must_use]
+    pub fn gently(self, seconds: Option<u32>) -> Command {
+        match seconds {
+            None => self,
+            Some(seconds) => {
+                let command = Box::new(self);
+                Command::Gently { seconds, command }
+            }
+        }
+    }
+
+    /// Whether it can stand in [`Command::Gently`].
+    pub fn can_be_gentle(&self) -> bool {
+        matches!(
+            self,
+            Command::UserMove { .. }
+                | Command::UserKick { .. }
+                | Command::DrainBegin { .. }
+                | Command::HostResetUsers { .. }
+        )
+    }
+}
+
+/// The client's first line, without LF and CR. Any minor version will do; it is not used.
+///
+/// # Errors
+/// [`AdminError::WrongProtocol`].
+pub fn handshake(line: &[u8]) -> Result<(), AdminError> {
+    let minor = line.strip_prefix(b"VERSION\tdirector-doveadm\t1\t");
+    match minor {
+        Some(minor) if number::<u32>(minor).is_some() => Ok(()),
+        _ => Err(AdminError::WrongProtocol(shown(line))),
+    }
+}
+
+/// A line after the first, without LF and CR. Further arguments are ignored. A NUL byte ends the line, as it does in C.
+///
+/// # Errors
+/// `Empty`, `Unknown`, `Missing`, `BadArgument`.
+pub fn parse(line: &[u8]) -> Result<Command, AdminError> {
+    let line = &line[..memchr(0, line).unwrap_or(line.len())];
+    if line.is_empty() {
+        return Err(AdminError::Empty);
+    }
+    let (word, reader) = ArgumentReader::after_word(line);
+    Command::read(word, reader)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn weight(needed: bool) -> impl Strategy<Value = Weight> {
+        let tag = prop::option::of("[a-z@\t]{1,5}".prop_map(|t| TextArg::from(&*t)));
+        let vhosts = prop_oneof![Just(None), (0..u32::MAX).prop_map(Some)];
+        (any::<IpAddr>(), tag, vhosts).prop_map(move |(ip, tag, vhosts)| {
+            let vhosts = if needed { vhosts.or(Some(7)) } else { vhosts };
+            Weight { ip, tag, vhosts }
+        })
+    }
+
+    fn any_ban() -> impl Strategy<Value = Command> {
+        let why = "[a-z\t]{0,9}".prop_map(|why| TextArg::from(&*why));
+        let add = (any::<IpAddr>(), any::<u32>(), why);
+        prop_oneof![
+            add.prop_map(|(ip, seconds, why)| Command::Ban {
+                network: Network(ip.into()),
+                seconds,
+                why,
+            }),
+            any::<IpAddr>().prop_map(|ip| Command::BanEnd(Network(ip.into()))),
+            Just(Command::BanList),
+        ]
+    }
+
+    fn any_command() -> impl Strategy<Value = Command> {
+        (any::<Option<u32>>(), any_plain_command()).prop_map(|(seconds, command)| match seconds {
+            Some(seconds) if command.can_be_gentle() => Command::Gently {
+                seconds,
+                command: Box::new(command),
+            },
+            _ => command,
+        })
+    }
+
+    fn any_plain_command() -> impl Strategy<Value = Command> {
+        let bytes = || prop::collection::vec(1..=u8::MAX, 0..20).prop_map(|it| TextArg::from(&*it));
+        let user = || {
+            let name = "[a-z@\t.]{1,12}".prop_map(|name| User::Name(TextArg::from(&*name)));
+            prop_oneof![any::<u32>().prop_map(User::Hash), name]
+        };
+        let port = || prop::option::of(1..=u16::MAX);
+        let max = prop::option::of(1..=u32::MAX).prop_map(|max| max.and_then(NonZeroU32::new));
+        prop_oneof![
+            Just(Command::HostList),
+            Just(Command::HostListRemoved),
+            any::<bool>().prop_map(|tls| Command::DirectorList { tls }),
+            (any::<IpAddr>(), port()).prop_map(|(ip, port)| Command::DirectorAdd { ip, port }),
+            (any::<IpAddr>(), port()).prop_map(|(ip, port)| Command::DirectorRemove { ip, port }),
+            weight(false).prop_map(Command::HostSet),
+            weight(true).prop_map(Command::HostUpdate),
+            any::<IpAddr>().prop_map(Command::HostUp),
+            any::<IpAddr>().prop_map(Command::HostDown),
+            any::<IpAddr>().prop_map(Command::HostRemove),
+            any::<Option<IpAddr>>().prop_map(Command::HostFlush),
+            (any::<Option<IpAddr>>(), max)
+                .prop_map(|(host, max_parallel)| Command::HostResetUsers { host, max_parallel }),
+            (user(), bytes(), any::<bool>()).prop_map(|(user, tag, why)| Command::UserLookup {
+                user,
+                tag,
+                why
+            }),
+            (any::<IpAddr>(), 1..=u32::MAX).prop_map(|(ip, rate)| {
+                let rate = NonZeroU32::new(rate).expect("from 1 on");
+                Command::DrainBegin { ip, rate }
+            }),
+            any::<IpAddr>().prop_map(Command::DrainCancel),
+            Just(Command::DrainList),
+            Just(Command::Logins),
+            prop::option::of(user()).prop_map(Command::Failures),
+            Just(Command::HealthList),
+            Just(Command::MailTrust),
+            Just(Command::Confirmations),
+            (
+                prop::option::of("[a-z@	]{1,9}".prop_map(|name| TextArg::from(&*name))),
+                any::<Option<IpAddr>>()
+            )
+                .prop_map(|(user, host)| Command::MailSessions { user, host }),
+            any_ban(),
+            any::<Option<u32>>().prop_map(Command::Leave),
+            Just(Command::Join),
+            any::<IpAddr>().prop_map(Command::HealthHold),
+            any::<IpAddr>().prop_map(Command::HealthRelease),
+            any::<Option<u32>>().prop_map(Command::Histograms),
+            (user(), any::<Option<IpAddr>>())
+                .prop_map(|(user, except)| Command::Sessions(Whose::User { user, except })),
+            bytes().prop_map(|name| Command::Sessions(Whose::Name(name))),
+            any::<Option<IpAddr>>().prop_map(|host| Command::Sessions(Whose::Backend(host))),
+            any::<bool>().prop_map(|astray| Command::SessionsLeft { astray }),
+            bytes().prop_map(Command::Request),
+            any::<Option<IpAddr>>().prop_map(Command::UserList),
+            (user(), any::<IpAddr>()).prop_map(|(user, host)| Command::UserMove { user, host }),
+            (bytes(), any::<bool>()).prop_map(|(user, nowait)| Command::UserKick { user, nowait }),
+            (bytes(), bytes(), any::<bool>()).prop_map(|(field, value, nowait)| {
+                Command::UserKickAlt {
+                    field,
+                    value,
+                    nowait,
+                }
+            }),
+        ]
+    }
+
+    proptest! {
+        #[test]
+        fn a_director_reads_what_was_written(command in any_command()) {
+            let line = command.line();
+            prop_assert!(!line.contains(&b'\n') && !line.contains(&b'\r'));
+            prop_assert_eq!(parse(&line), Ok(command));
+        }
+    }
+}

@@ -1,0 +1,330 @@
+//! The rows of lists. A row that operators also see as JSON is that document too.
+
+use std::net::{IpAddr, SocketAddr};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::field::{FieldCodec, Flag, ZeroIsNone, ip_json, row_codec};
+use super::{Network, Unexpected};
+
+/// A backend: a row of HOST-LIST.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Host {
+    /// Its address.
+    pub ip: IpAddr,
+    /// Its weight.
+    pub vhosts: u32,
+    /// Users on it now.
+    pub users: u64,
+    /// Its tag, empty for none.
+    pub tag: Vec<u8>,
+    /// It gets no new users.
+    pub down: bool,
+    /// When that last changed, seconds since 1970; 0: never.
+    pub last_updown_change: u64,
+}
+
+row_codec!(Host, "HOST-LIST": ip, vhosts, users, tag, down = Flag("U", "D"), last_updown_change);
+
+/// A backend of the settings that is not in the list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RemovedHost {
+    /// Its address.
+    pub ip: IpAddr,
+}
+
+row_codec!(RemovedHost, "HOST-LIST-REMOVED": ip);
+
+/// A row of USER-LIST.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UserRow {
+    /// User hash.
+    pub hash: u32,
+    /// When it will be forgotten, seconds since 1970.
+    pub expires: u64,
+    /// Its backend.
+    pub ip: IpAddr,
+}
+
+row_codec!(UserRow, "USER-LIST": hash, expires, ip);
+
+/// A row of HOMING-DRAIN-LIST.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DrainRow {
+    /// The backend.
+    pub ip: IpAddr,
+    /// Users a second.
+    pub rate: u32,
+    /// How it is, a word of docs/protocol/admin.md, drains.
+    pub state: String,
+    /// Users that have left, or are leaving.
+    pub moved: u64,
+    /// The backend's weight before; `None`: it had none.
+    pub vhosts: Option<u32>,
+    /// When it began, seconds since 1970.
+    pub begun: u64,
+    /// The director that does it; `None`: the one that was asked, of the first release.
+    pub director: Option<SocketAddr>,
+    /// Users leave when their sessions are quiet, and then in any case, seconds since 1970; `None`: they do not wait.
+    pub until: Option<u64>,
+}
+
+row_codec!(DrainRow, "HOMING-DRAIN-LIST": ip, rate, state, moved, vhosts, begun; director, until);
+
+/// A check of a backend, as the asked director sees it, and what was decided about the backend.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(rename = "Health")]
+pub struct HealthRow {
+    /// The backend.
+    #[serde(rename = "address", serialize_with = "ip_json")]
+    pub ip: IpAddr,
+    /// Its tag, empty for none.
+    pub tag: String,
+    /// Name of the check; empty for a backend that health has taken down and that no check concerns any more.
+    pub check: String,
+    /// What the check says here: `up`, `down`, or `unknown`.
+    pub state: String,
+    /// Since when.
+    pub since: u64,
+    /// Directors that say that the backend has failed, by all of their checks.
+    pub votes_failed: u32,
+    /// Directors that say that it is good.
+    pub votes_good: u32,
+    /// Directors that must agree.
+    pub quorum: u32,
+    /// `in-service`, `kept`, `floor`, `falling`, `down`, `rising`, `held` or `down-by-hand`.
+    pub decision: String,
+    /// The same in words.
+    pub reason: String,
+    /// Who decides about the backend's state: `auto`, `health` or `hand`.
+    pub set_by: String,
+    /// Its weight now.
+    pub vhosts: u32,
+    /// The weight that an operator has given it.
+    pub weight: u32,
+    /// Why the last probe failed.
+    pub error: Option<String>,
+    /// How long the last probe took, in microseconds; null: there was none, or an older director was asked.
+    pub took_us: Option<u64>,
+    /// 99 of a hundred took at most so long.
+    pub took_p99_us: Option<u64>,
+    /// How long the last login at the backend took through Homing's own proxy; null: there was none.
+    pub login_us: Option<u64>,
+    /// 99 of a hundred took at most so long.
+    pub login_p99_us: Option<u64>,
+    /// The last change of the backend by an operator, as a line of the admin protocol; null: none since the asked
+    /// director's start.
+    pub order: Option<String>,
+    /// Who sent that command.
+    pub ordered_by: Option<String>,
+    /// When.
+    pub ordered_at: Option<u64>,
+}
+
+row_codec!(HealthRow, "HOMING-HEALTH":
+    ip, tag, check, state, since, votes_failed, votes_good, quorum, decision, reason, set_by, vhosts, weight, error;
+    took_us, took_p99_us, login_us, login_p99_us, order, ordered_by, ordered_at = ZeroIsNone);
+
+/// A row of HOMING-MAIL-SESSIONS: a session of Homing's own proxy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct MailSessionRow {
+    /// The login name, as it was typed.
+    pub user: String,
+    /// As in settings.
+    pub protocol: String,
+    /// The client's address.
+    #[serde(serialize_with = "ip_json")]
+    pub client: IpAddr,
+    /// The backend.
+    #[serde(serialize_with = "ip_json")]
+    pub backend: IpAddr,
+    /// Since when it lives, seconds since 1970.
+    pub since: u64,
+    /// Seconds since the last byte.
+    #[serde(rename = "idle_seconds")]
+    pub idle: u64,
+    /// Bytes sent to the backend.
+    #[serde(rename = "bytes_to_backend")]
+    pub to_backend: u64,
+    /// Bytes sent to the client.
+    #[serde(rename = "bytes_to_client")]
+    pub to_client: u64,
+    /// Whether the client speaks TLS.
+    pub tls: bool,
+    /// Its name in the logs.
+    pub session: String,
+    /// The auth service has named its backend, and moves leave it alone.
+    #[serde(skip)]
+    pub is_fixed: bool,
+}
+
+row_codec!(MailSessionRow, "HOMING-MAIL-SESSIONS":
+    user, protocol, client, backend, since, idle, to_backend, to_client, tls = Flag("", "tls"), session;
+    is_fixed = Flag("", "fixed"));
+
+/// A row of HOMING-MAIL-TRUST: whether a backend takes clients' addresses from Homing's own proxy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrustRow {
+    /// The backend.
+    pub backend: IpAddr,
+    /// `yes`, `no` or `unknown`.
+    pub trust: String,
+    /// The proxy's address, as the backend sees it; `None`: not known.
+    pub own: Option<IpAddr>,
+}
+
+row_codec!(TrustRow, "HOMING-MAIL-TRUST": backend, trust, own);
+
+/// A row of HOMING-LOGINS. The first one is the answer, `yes`, `partly` or `no`, and one line of text. Each other one says
+/// what speaks against it, the worst first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LoginsRow {
+    /// `yes`, `partly` or `no`: how bad it is.
+    pub everybody: String,
+    /// In words.
+    pub text: String,
+    /// The command that tells more; empty: none.
+    pub look: String,
+}
+
+row_codec!(LoginsRow, "HOMING-LOGINS": everybody, text, look);
+
+/// A login that has failed at the asked director, once or several times for the same reason.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(rename = "FailedLogin")]
+pub struct FailureRow {
+    /// The login name.
+    pub user: String,
+    /// Its tag, empty for none.
+    pub tag: String,
+    /// Why, in one word.
+    pub reason: String,
+    /// The same in words.
+    pub text: String,
+    /// The words of the log.
+    pub detail: String,
+    /// How often.
+    pub count: u64,
+    /// The first time.
+    pub first: u64,
+    /// The last time.
+    pub last: u64,
+    /// `imap` and so on; empty where it is not known.
+    pub protocol: String,
+    /// Where the user connected from.
+    #[serde(serialize_with = "ip_json")]
+    pub client: Option<IpAddr>,
+    /// The address that it has connected to: which proxy it was.
+    #[serde(serialize_with = "ip_json")]
+    pub proxy: Option<IpAddr>,
+    /// The backend that was tried last.
+    #[serde(serialize_with = "ip_json")]
+    pub backend: Option<IpAddr>,
+    /// Who served the client: `dovecot` or `proxy`, which is Homing's own.
+    pub via: String,
+}
+
+row_codec!(FailureRow, "HOMING-FAILURES":
+    user, tag, reason, text, detail, count, first, last, protocol, client, proxy, backend, via);
+
+/// Clients that Homing's own proxy turns away.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Ban")]
+pub struct BanRow {
+    /// Their network.
+    #[schemars(with = "String")]
+    pub network: Network,
+    /// Since when, seconds since 1970.
+    pub since: u64,
+    /// For how many seconds more.
+    pub seconds_left: u64,
+    /// Why, in the operator's words.
+    pub why: String,
+    /// The operator.
+    pub by: String,
+}
+
+row_codec!(BanRow, "HOMING-BAN-LIST": network, since, seconds_left, why, by);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_are_read_as_they_were_written() {
+        let row = LoginsRow {
+            everybody: "partly".to_owned(),
+            text: "2 of 3\tdirectors".to_owned(),
+            look: String::new(),
+        };
+        let mut line = Vec::new();
+        row.write(&mut line);
+        assert_eq!(line.pop(), Some(b'\n'));
+        assert_eq!(LoginsRow::read(&line), Ok(row));
+        assert!(LoginsRow::read(b"yes").is_err());
+        let row = FailureRow {
+            user: "a\tb".to_owned(),
+            count: 3,
+            client: Some([192, 0, 2, 7].into()),
+            via: "proxy".to_owned(),
+            ..FailureRow::default()
+        };
+        line.clear();
+        row.write(&mut line);
+        assert_eq!(line.pop(), Some(b'\n'));
+        assert_eq!(FailureRow::read(&line), Ok(row));
+        let row = TrustRow {
+            backend: [10, 0, 0, 1].into(),
+            trust: "no".to_owned(),
+            own: None,
+        };
+        line.clear();
+        row.write(&mut line);
+        assert_eq!(line, b"10.0.0.1\tno\t\n");
+        assert_eq!(TrustRow::read(&line[..line.len() - 1]), Ok(row));
+    }
+
+    #[test]
+    fn a_ban_comes_back() {
+        let row = BanRow {
+            network: "2001:db8::7/64".parse().unwrap(),
+            since: 5,
+            seconds_left: 600,
+            why: "guesses\tnames".to_owned(),
+            by: "pid 7 uid 0 (root)".to_owned(),
+        };
+        let mut line = Vec::new();
+        row.write(&mut line);
+        assert!(line.starts_with(b"2001:db8::/64\t5\t600\t"));
+        assert_eq!(BanRow::read(line.trim_ascii_end()), Ok(row));
+        assert!(BanRow::read(b"10.0.0.1/8").is_err());
+    }
+
+    #[test]
+    fn only_empty_later_fields_at_the_end_are_left_out() {
+        let again = |line: &str| {
+            let mut out = Vec::new();
+            match line.starts_with("ann") {
+                true => MailSessionRow::read(line.as_bytes())
+                    .unwrap()
+                    .write(&mut out),
+                false => DrainRow::read(line.as_bytes()).unwrap().write(&mut out),
+            }
+            assert_eq!(out, format!("{line}\n").as_bytes());
+        };
+        again("10.0.0.1\t20\tdraining\t1\t\t5");
+        again("10.0.0.1\t20\tdraining\t1\t100\t5\t10.0.0.9:9090");
+        again("10.0.0.1\t20\tdraining\t1\t100\t5\t\t77");
+        again("ann\timap\t192.0.2.7\t10.0.0.1\t1\t2\t3\t4\t\t");
+        again("ann\timap\t192.0.2.7\t10.0.0.1\t1\t2\t3\t4\ttls\tid\tfixed");
+    }
+
+    #[test]
+    fn a_health_row_of_the_first_release_is_read() {
+        let line = "10.0.0.1\t\timap\tup\t1\t0\t1\t1\tin-service\tgood\tauto\t100\t100\t";
+        let mut out = Vec::new();
+        HealthRow::read(line.as_bytes()).unwrap().write(&mut out);
+        assert_eq!(out, format!("{line}\t\t\t\t\t\t\t0\n").as_bytes());
+    }
+}
