@@ -1,4 +1,4 @@
-//! Text that servers and readers send: its parts, and how it goes on to others and to logs.
+//! Text that servers and clients send: its parts, and how it goes on to others and to logs.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -55,6 +55,11 @@ pub(crate) fn split_word(text: &[u8]) -> (&[u8], Option<&[u8]>) {
 pub(crate) fn strip_prefix_ignore_case<'a>(text: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
     let (start, rest) = text.split_at_checked(prefix.len())?;
     start.eq_ignore_ascii_case(prefix).then_some(rest)
+}
+
+/// Whether `text` begins with `prefix`, in any letter case.
+pub(crate) fn begins(text: &[u8], prefix: &str) -> bool {
+    strip_prefix_ignore_case(text, prefix.as_bytes()).is_some()
 }
 
 /// Whether `word` is one of `words`, in any letter case.

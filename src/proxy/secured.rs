@@ -30,7 +30,7 @@ const LAST_SAVE_LIMIT: Duration = Duration::from_secs(2);
 /// Its name in a directory of the service. The packages keep the state beside it, as `state`.
 const NAME: &str = "state.tls";
 
-/// See the module.
+/// The backends that have had TLS, and so get no password without it.
 #[derive(Debug, Default)]
 pub(super) struct Secured {
     seen: ArcSwap<BTreeSet<SocketAddr>>,
@@ -76,8 +76,7 @@ impl Secured {
     pub fn starttls(&self, backend: SocketAddr) -> StartTls {
         let config = self.config.load();
         let is_exempt = || config.mail_backends_without_tls.contains(&backend.ip());
-        let verifies = config.ssl_client_ca_file.is_some() || config.ssl_client_ca_dir.is_some();
-        let is_needed = verifies || self.has_had_tls(backend.ip());
+        let is_needed = config.verifies_backends() || self.has_had_tls(backend.ip());
         match is_needed && !is_exempt() {
             true => StartTls::Required,
             false => StartTls::IfOffered,

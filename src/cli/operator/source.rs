@@ -158,7 +158,7 @@ impl<'a> Source<'a> {
         }
         let settings = self.settings()?.filter(|settings| serves_mail(settings));
         let rules = settings.map(proxy::config::names).transpose();
-        rules.map_err(|text| Failure::new(Code::Settings, text))
+        rules.map_err(|error| Failure::new(Code::Settings, error))
     }
 
     /// How user names are hashed.

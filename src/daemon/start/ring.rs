@@ -3,14 +3,13 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use super::refused::Refused;
+use crate::preflight::Refused;
 use homing_core::host_names::HostNames;
 use homing_core::ring::{Now, Ring};
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::state::SavedBackend;
-use homing_core::user_hash::Template;
 use homing_core::{Mono, Wall};
-use homing_director::director_tls::{Certificates, Unusable};
+use homing_director::director_tls::Certificates;
 use homing_director::ring_io::limits;
 use homing_net::clock;
 use homing_net::random;
@@ -20,25 +19,19 @@ use homing_wire::ring::{DirectorId, Drain};
 const NOBODY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// What the ring begins with after a restart.
-#[derive(Clone, Copy, Default)]
-pub struct SavedRing<'a> {
-    /// Backends; empty: there are none.
-    pub backends: &'a [SavedBackend],
+#[derive(Default)]
+pub struct SavedRing {
+    /// Backends to begin with instead of those of the configuration; empty: there are none.
+    pub backends: Vec<SavedBackend>,
     /// Backends that had been removed, and when.
-    pub gone: &'a [(IpAddr, Wall)],
+    pub gone: Vec<(IpAddr, Wall)>,
     /// Backends that were being drained.
-    pub drains: &'a [Drain],
+    pub drains: Vec<Drain>,
 }
 
 /// The director of these settings, with its place among the others or alone.
-///
-/// `before`: backends to begin with instead of those of the settings.
-pub fn build(settings: &homing_settings::Config, before: SavedRing<'_>) -> Result<Ring, Refused> {
-    let SavedRing {
-        backends: saved,
-        gone: removed,
-        drains,
-    } = before;
+pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ring, Refused> {
+    let (saved, removed) = (&before.backends, &before.gone);
     let me = settings.director_self.unwrap_or(NOBODY);
     let others = settings.director_servers.iter().filter(|&&it| it != me);
     let now = Now {
@@ -65,8 +58,8 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing<'_>) -> Resul
         ring.enable_fencing();
     }
     if let Some(gone) = gone {
-        ring.recall_backends(saved.to_vec(), gone);
-        ring.recall_drains(drains);
+        ring.recall_backends(before.backends, gone);
+        ring.recall_drains(&before.drains);
     }
     Ok(ring)
 }
@@ -79,11 +72,8 @@ fn id(address: SocketAddr) -> DirectorId {
 }
 
 fn director(settings: &homing_settings::Config) -> Result<SnapshotBuilder, Refused> {
-    let environment = |name: &str| {
-        use std::os::unix::ffi::OsStringExt;
-        std::env::var_os(name).map(OsStringExt::into_vec)
-    };
-    let template = Template::parse(&settings.director_username_hash, &environment)
+    let template = settings
+        .username_template()
         .map_err(|error| Refused::config(format!("director_username_hash: {error}")))?;
     let config = Config {
         expire_secs: settings.director_user_expire,
@@ -114,12 +104,11 @@ pub fn names(settings: &homing_settings::Config) -> HostNames {
 /// The certificates of these settings, if there are any, and what an operator should know of them.
 pub fn certificates(
     settings: &homing_settings::Config,
-    me: Option<SocketAddr>,
-) -> Result<(Option<Arc<Certificates>>, Vec<String>), Unusable> {
+) -> Result<(Option<Arc<Certificates>>, Vec<String>), Refused> {
     let Some(files) = &settings.ring_tls() else {
         return Ok((None, Vec::new()));
     };
-    let own = me.map(|me| me.ip());
-    let loaded = Certificates::load(files, own, clock::real())?;
+    let own = settings.director_self.map(|me| me.ip());
+    let loaded = Certificates::load(files, own, clock::real()).map_err(Refused::config)?;
     Ok((Some(loaded.certificates), loaded.warnings))
 }

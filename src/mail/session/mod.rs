@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::back::Back;
+use super::back::BackendLogin;
 use super::check::{Grant, Request, Verdict};
 use super::denial::full;
 use super::dialogue::Welcome;
@@ -152,14 +152,14 @@ struct Login {
     challenges: u8,
 }
 
-/// See the module.
+/// One client's connection before its relay: inputs carry the time, and [`Action`]s come out.
 #[derive(Debug)]
 pub struct Session {
     policy: Arc<Policy>,
     origin: Arc<Origin>,
     begin: Duration,
     front: Front,
-    back: Option<Back>,
+    back: Option<BackendLogin>,
     stage: Stage,
     login: Option<Login>,
     /// Logins that were tried, and those of them that were refused.
@@ -271,16 +271,16 @@ impl Session {
             Some(grant) => &grant.credentials,
             None => &login.credentials,
         };
-        let back = Back::new(
+        let back = BackendLogin::new(
             self.policy.protocol,
             credentials.clone(),
             self.origin.clone(),
             starttls,
         );
         self.back = Some(match &login.grant {
-            Some(grant) => back.granted(grant),
+            Some(grant) => back.with(grant.quirks, &grant.forward),
             // Nobody here knows more than the proxy in front.
-            None => back.forwarding(&self.origin.forward),
+            None => back.with(Default::default(), &self.origin.forward),
         });
         self.stage = Stage::LoggingIn;
     }
@@ -407,7 +407,7 @@ impl Session {
 
     /// Bytes for the backend.
     pub fn backend_out(&mut self) -> Option<&mut Secret> {
-        self.back.as_mut().map(Back::out)
+        self.back.as_mut().map(BackendLogin::out)
     }
 
     /// Whether the driver goes on reading from the client.

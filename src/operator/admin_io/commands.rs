@@ -148,7 +148,7 @@ impl AdminIo {
         Response::Health(rows::health(
             &rows,
             &logins,
-            &self.setup.ring_history.orders(),
+            &self.setup.ring_history.lock().orders(),
         ))
     }
 

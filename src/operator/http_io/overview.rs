@@ -54,11 +54,11 @@ pub(super) async fn status(call: Call) -> Answer {
         backends: backends().count(),
         backends_down: backends().filter(|it| it.shown.down).count(),
         connections: call.app.cores.connections(),
-        mail_sessions: serves_mail.then(|| call.app.mail.len()),
+        mail_sessions: serves_mail.then(|| call.app.mail.sessions.len()),
         mail_accepts: serves_mail
             .then(|| call.app.mail.presence.is_open())
             .flatten(),
-        last_event: call.app.ring_history.events(u64::MAX).1,
+        last_event: call.app.ring_history.lock().events(u64::MAX).1,
     })
 }
 
@@ -92,7 +92,7 @@ pub(super) async fn settings(call: Call) -> Answer {
 
 pub(super) async fn events(call: Call) -> Answer {
     let after = call.number("after")?.unwrap_or(0);
-    let (items, last) = call.app.ring_history.events(after);
+    let (items, last) = call.app.ring_history.lock().events(after);
     json(&doc::Happened { items, last })
 }
 
