@@ -6,12 +6,14 @@
 //! | [`http_io`] | the thread of the HTTP listeners |
 //! | `lazy_thread` | how either thread starts with its first listener |
 //! | [`peer`] | the client of either, for the log |
-//! | [`login_status`] | whether everybody can log in |
+//! | `daemon_handles` | the parts of the daemon that both look at |
 //! | [`auth_users`] | the users that Dovecot's auth lists |
 
 pub mod admin_io;
 pub mod auth_users;
+mod daemon_handles;
 pub mod http_io;
 mod lazy_thread;
-pub mod login_status;
 pub mod peer;
+
+pub use daemon_handles::DaemonHandles;

@@ -137,5 +137,7 @@ fn a_name_ends_at_a_nul_as_on_the_admin_socket() {
     let stage = Stage::start();
     let kick = stage.admin("POST", "/api/v1/users/ann%00x/kick?count=false", "");
     kick.expect(200);
-    stage.director.wait_log(": USER-KICK ann\n");
+    wait_until("ann is kicked", PATIENCE, || {
+        stage.log().contains(": USER-KICK ann\n")
+    });
 }

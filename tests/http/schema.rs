@@ -87,6 +87,14 @@ impl Described {
                         self.valid(schema, value, at);
                     }
                 }
+                // The description has only these two choices: a schema or null, and a single schema.
+                "anyOf" | "oneOf" => match wanted.as_array().expect("schemas").as_slice() {
+                    [_, null] if null["type"] == "null" && value.is_null() => {}
+                    [schema, null] if null["type"] == "null" => self.valid(schema, value, at),
+                    [schema] => self.valid(schema, value, at),
+                    _ => panic!("{at}: the choice {wanted} is not known to the test"),
+                },
+                "const" => assert_eq!(value, wanted, "{at}"),
                 "enum" => assert!(
                     wanted.as_array().expect("values").contains(value),
                     "{at}: {value}"

@@ -1,6 +1,6 @@
 //! One request on a connection of its own, without any library between the test and the bytes.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -95,6 +95,9 @@ impl Request {
         // it is asked for.
         while !is_whole(&bytes) {
             match stream.read(&mut buffer) {
+                // A read with a time limit is not restarted after a signal.
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if bytes.is_empty() => panic!("no answer: {error}"),
                 Ok(0) | Err(_) => break,
                 Ok(count) => bytes.extend_from_slice(&buffer[..count]),
             }

@@ -63,6 +63,7 @@ use homing_director::ring_io::{self, Driver};
 use homing_director::sessions;
 use homing_director::state::{self, SavedUsers, StateThread};
 use homing_net::{clock, threads};
+use homing_operator::DaemonHandles;
 use homing_operator::admin_io;
 use homing_operator::admin_io::Configured;
 use homing_operator::admin_io::admin_thread::AdminThread;
@@ -209,9 +210,9 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         lookups,
         &handles,
     )?;
-    let admin = prepare_admin(
+    let (admin, http) = prepare_operator(
         (initial, configured(&control.reload)),
-        context,
+        (context, control.http),
         lookups,
         &ring,
         &handles,
@@ -232,7 +233,6 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         ring_history: Arc::clone(&handles.ring_history),
     })?;
     let keep = StateThread::start(control.state, lookups.user_table(), &handles.health);
-    let http = prepare_http(control.http, lookups, &admin, &handles, &ring);
     let tasks = Tasks::new(threads::cpu_of_ring())?;
     let shared = Shared {
         mail: start_mail(control.mail, lookups, &handles)?,
@@ -303,7 +303,7 @@ fn context(driver: &Driver, initial: &Snapshot) -> Context {
     Context {
         ring_port: driver.ring().members().me().port,
         username_hash: Arc::clone(&initial.username_hash),
-        // Each connection of an operator has those of its time.
+        // Each command takes those of its time.
         names: None,
     }
 }
@@ -328,46 +328,32 @@ fn start_ring(
     RingThread::start(setup)
 }
 
-fn prepare_admin(
+/// The admin thread and the HTTP thread. Each starts with its first listener.
+fn prepare_operator(
     (initial, configured): (Arc<Snapshot>, Configured),
-    context: Context,
+    (context, credentials): (Context, Arc<ArcSwap<http_io::HttpCredentials>>),
     lookups: &LookupService,
     ring: &RingThread,
     handles: &SharedHandles,
-) -> std::io::Result<AdminThread> {
-    let (own, user_table) = (Arc::clone(&handles.own), Arc::clone(lookups.user_table()));
-    AdminThread::new(admin_io::Setup {
-        mail: Arc::clone(&own),
+) -> std::io::Result<(AdminThread, HttpThread)> {
+    let daemon = Arc::new(DaemonHandles {
         user_table: Arc::clone(lookups.user_table()),
+        cores: Arc::clone(lookups.cores()),
+        ring: ring.mailbox(),
+        ring_history: Arc::clone(&handles.ring_history),
+        health: Arc::clone(&handles.health),
+        mail: Arc::clone(&handles.own),
+    });
+    let admin = AdminThread::new(admin_io::Setup {
+        daemon: Arc::clone(&daemon),
         initial,
         configured,
-        cores: Arc::clone(lookups.cores()),
-        count: admin_io::counter(own, user_table, Arc::clone(&handles.ring_history)),
+        count: admin_io::counter(Arc::clone(&daemon)),
         context,
-        ring: ring.mailbox(),
         replies: Arc::clone(&handles.replies),
-        health: Arc::clone(&handles.health),
-        ring_history: Arc::clone(&handles.ring_history),
-    })
-}
-
-fn prepare_http(
-    credentials: Arc<ArcSwap<http_io::HttpCredentials>>,
-    lookups: &LookupService,
-    admin: &AdminThread,
-    handles: &SharedHandles,
-    ring: &RingThread,
-) -> HttpThread {
-    HttpThread::new(http_io::Setup {
-        mail: Arc::clone(&handles.own),
-        credentials,
-        user_table: Arc::clone(lookups.user_table()),
-        cores: Arc::clone(lookups.cores()),
-        admin: admin.handle(),
-        ring: ring.mailbox(),
-        ring_history: Arc::clone(&handles.ring_history),
-        health: Arc::clone(&handles.health),
-    })
+    })?;
+    let http = HttpThread::new(daemon, admin.handle(), credentials);
+    Ok((admin, http))
 }
 
 /// Reads the backends of the settings as they are now.

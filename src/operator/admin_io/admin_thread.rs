@@ -184,7 +184,7 @@ impl AdminIo {
                 }
                 Message::Counted(ticket, counted) => {
                     self.jobs.cores_have_answered();
-                    let rows = rows::histograms(self.setup.cores.count() as u64, &counted);
+                    let rows = rows::histograms(self.setup.daemon.cores.count() as u64, &counted);
                     self.complete(ticket, Response::Histograms(rows));
                 }
                 Message::Availability(ticket, availability) => {

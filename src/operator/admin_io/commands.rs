@@ -25,7 +25,7 @@ impl AdminIo {
             Command::HealthList => self.health(),
             Command::HealthHold(ip) => self.tell_health(id, ip, health::Message::Hold, words),
             Command::HealthRelease(ip) => self.tell_health(id, ip, health::Message::Release, words),
-            Command::MailTrust => Response::Trust(self.setup.mail.counts.trust_rows()),
+            Command::MailTrust => Response::Trust(self.setup.daemon.mail.counts.trust_rows()),
             Command::Failures(user) => {
                 let hash = user.map(|user| self.context().hash(&user));
                 Response::Failures(rows::failures(&self.failures_of(hash)))
@@ -74,7 +74,7 @@ impl AdminIo {
             Command::Histograms(core) => {
                 return self.jobs.ask_cores(ticket, core.map(|it| it as usize));
             }
-            Command::Logins => return self.jobs.look_out(ticket, &self.login_status),
+            Command::Logins => return self.jobs.ask_login_status(ticket),
             Command::DirectorList { tls: false } => ring::Message::Report(ticket),
             Command::DirectorList { tls: true } => ring::Message::ReportTls(ticket),
             Command::DrainList => ring::Message::Drains(ticket),
@@ -91,7 +91,7 @@ impl AdminIo {
                 ring::Message::Request(ticket, request)
             }
         };
-        self.setup.ring.send(message);
+        self.setup.daemon.ring.send(message);
     }
 
     /// A connection is closed once its earlier replies are sent.
@@ -117,7 +117,7 @@ impl AdminIo {
     /// A reload may change the rules for names.
     fn context(&self) -> Context {
         Context {
-            names: self.setup.mail.names(),
+            names: self.setup.daemon.mail.names(),
             ..self.setup.context.clone()
         }
     }
@@ -133,22 +133,25 @@ impl AdminIo {
     fn log_change(&self, id: u32, words: &str) {
         let text = format!("{}: {words}", self.operator(id));
         tracing::info!("admin client {text}");
-        self.setup.ring.send(ring::Message::Ordered(text));
+        self.setup.daemon.ring.send(ring::Message::Ordered(text));
     }
 
     fn hosts(&self) -> Response {
-        let user_table = &self.setup.user_table;
+        let user_table = &self.setup.daemon.user_table;
         let snapshot = user_table.snapshot();
         let users = user_table.users_per_backend(clock::wall(), &snapshot);
         Response::Hosts(rows::hosts(&snapshot, &users))
     }
 
     fn health(&self) -> Response {
-        let (rows, logins) = (self.setup.health.rows(), self.setup.mail.counts.times());
+        let (rows, logins) = (
+            self.setup.daemon.health.rows(),
+            self.setup.daemon.mail.counts.times(),
+        );
         Response::Health(rows::health(
             &rows,
             &logins,
-            &self.setup.ring_history.lock().orders(),
+            &self.setup.daemon.ring_history.lock().orders(),
         ))
     }
 
@@ -160,16 +163,16 @@ impl AdminIo {
         words: &str,
     ) -> Response {
         self.log_change(id, words);
-        let snapshot = self.setup.user_table.snapshot();
+        let snapshot = self.setup.daemon.user_table.snapshot();
         if !snapshot.backends.iter().flatten().any(|it| it.ip == ip) {
             return Response::Status(Reply::NotFound);
         }
-        self.setup.health.send(message(ip));
+        self.setup.daemon.health.send(message(ip));
         Response::OK
     }
 
     fn look_up(&self, hash: UserHash, tag: &[u8], facts: Vec<Fact>) -> Response {
-        let user_table = &self.setup.user_table;
+        let user_table = &self.setup.daemon.user_table;
         let snapshot = user_table.snapshot();
         let peek = |key| user_table.peek(key, clock::wall(), &snapshot);
         let row = rows::lookup((hash, tag), &snapshot, &self.setup.initial, peek);
@@ -189,11 +192,11 @@ impl AdminIo {
 
     /// The last failed logins of a user, or of all.
     fn failures_of(&self, whose: Option<UserHash>) -> Vec<Kept> {
-        let failures = &self.setup.user_table.failures;
+        let failures = &self.setup.daemon.user_table.failures;
         let mut all: Vec<Kept> = failures.lock().last().cloned().collect();
         if let Some(hash) = whose {
             let (template, mut scratch) = (&self.setup.context.username_hash, Vec::new());
-            let names = self.setup.mail.names();
+            let names = self.setup.daemon.mail.names();
             all.retain(|it| {
                 // Lookups have told the name as it is placed.
                 let rules = names.as_ref().filter(|_| it.failure.via == Via::Proxy);

@@ -15,7 +15,7 @@ pub(super) struct Handlers<'a> {
 
 impl Handle<ListBans> for Handlers<'_> {
     fn handle(&self, request: ListBans) -> Result<Bans, ApiError> {
-        let all = self.setup.mail.banned.rows().into_iter();
+        let all = self.setup.daemon.mail.banned.rows().into_iter();
         let mut rest = all.filter(|ban| Some(ban.network) > request.cursor);
         let limit = request.limit.unwrap_or(usize::MAX);
         let items: Vec<_> = rest.by_ref().take(limit).collect();
@@ -26,7 +26,7 @@ impl Handle<ListBans> for Handlers<'_> {
 
 impl Handle<AddBan> for Handlers<'_> {
     fn handle(&self, ban: AddBan) -> Result<Completed, ApiError> {
-        let (banned, network) = (&self.setup.mail.banned, ban.network.0);
+        let (banned, network) = (&self.setup.daemon.mail.banned, ban.network.0);
         match banned.add(network, ban.seconds, &ban.why, self.operator) {
             Reply::Ok => Ok(Completed::Done),
             _ => Err(ApiError::Refused(format!(
@@ -40,7 +40,7 @@ impl Handle<AddBan> for Handlers<'_> {
 impl Handle<EndBan> for Handlers<'_> {
     fn handle(&self, ban: EndBan) -> Result<Completed, ApiError> {
         let network = ban.network.0;
-        match self.setup.mail.banned.end(network) {
+        match self.setup.daemon.mail.banned.end(network) {
             Reply::Ok => Ok(Completed::Done),
             _ => Err(ApiError::NotFound(format!("{network} is not banned"))),
         }
@@ -65,7 +65,7 @@ impl Handlers<'_> {
             "this Homing has no mail listener",
             "not all listeners could be changed; see the log",
         );
-        match self.setup.mail.presence.change(presence) {
+        match self.setup.daemon.mail.presence.change(presence) {
             Reply::Ok => Ok(Completed::Done),
             Reply::NotFound => Err(ApiError::NotFound(none.to_owned())),
             _ => Err(ApiError::TryAgain(failed.to_owned())),

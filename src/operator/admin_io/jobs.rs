@@ -6,11 +6,11 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::Setup;
 use super::admin_thread::Message;
-use crate::login_status::LoginStatus;
+use crate::DaemonHandles;
 use homing_api::{SessionCount, Uncounted, UserList, Whose};
 use homing_core::ring::Ticket;
-use homing_director::cores::Cores;
 use homing_net::clock;
 use homing_net::mailbox::Mailbox;
 use homing_net::threads::{self, Cpus};
@@ -33,7 +33,7 @@ const LISTED_MAX: usize = 4 << 20;
 
 /// What is under way, and what waits for its turn.
 pub(super) struct Jobs {
-    user_table: Arc<UserTable>,
+    daemon: Arc<DaemonHandles>,
     configured: Configured,
     mailbox: Arc<Mailbox<Message>>,
     /// Users in lists under way.
@@ -45,31 +45,23 @@ pub(super) struct Jobs {
     readers_waiting: Vec<Ticket>,
     count: Count,
     counts: usize,
-    cores: Arc<Cores>,
     asks: usize,
     asks_waiting: VecDeque<(Ticket, Option<usize>)>,
 }
 
 impl Jobs {
-    pub(super) fn new(
-        user_table: Arc<UserTable>,
-        configured: Configured,
-        count: Count,
-        cores: Arc<Cores>,
-        mailbox: Arc<Mailbox<Message>>,
-    ) -> Jobs {
+    pub(super) fn new(setup: &Setup, mailbox: Arc<Mailbox<Message>>) -> Jobs {
         Jobs {
-            user_table,
-            configured,
+            daemon: Arc::clone(&setup.daemon),
+            configured: Arc::clone(&setup.configured),
             mailbox,
             listed: 0,
             lists: 0,
             lists_waiting: VecDeque::new(),
             reading: Vec::new(),
             readers_waiting: Vec::new(),
-            count,
+            count: Arc::clone(&setup.count),
             counts: 0,
-            cores,
             asks: 0,
             asks_waiting: VecDeque::new(),
         }
@@ -95,14 +87,14 @@ impl Jobs {
     }
 
     fn begin_lists(&mut self) {
-        let about = usize::try_from(self.user_table.users()).unwrap_or(usize::MAX);
+        let about = usize::try_from(self.daemon.user_table.users()).unwrap_or(usize::MAX);
         while self.lists == 0 || self.listed.saturating_add(about) <= LISTED_MAX {
             let Some((ticket, host)) = self.lists_waiting.pop_front() else {
                 return;
             };
             self.lists += 1;
             self.listed = self.listed.saturating_add(about);
-            let user_table = Arc::clone(&self.user_table);
+            let user_table = Arc::clone(&self.daemon.user_table);
             let begun = self.begin("admin-users", Message::Failed(ticket), move || {
                 Message::Users(ticket, make_list(&user_table, host, about), about)
             });
@@ -148,7 +140,7 @@ impl Jobs {
         while self.asks < ASKS_MAX
             && let Some((ticket, core)) = self.asks_waiting.pop_front()
         {
-            let cores = Arc::clone(&self.cores);
+            let cores = Arc::clone(&self.daemon.cores);
             let begun = self.begin("admin-counted", Message::Failed(ticket), move || {
                 let counted = match core {
                     Some(core) => cores.counted_by(core),
@@ -161,10 +153,10 @@ impl Jobs {
     }
 
     /// [`Message::Availability`] follows, or [`Message::Failed`]. Takes two seconds at most, once for each connection.
-    pub(super) fn look_out(&self, ticket: Ticket, login_status: &Arc<LoginStatus>) {
-        let login_status = Arc::clone(login_status);
+    pub(super) fn ask_login_status(&self, ticket: Ticket) {
+        let daemon = Arc::clone(&self.daemon);
         self.begin("admin-logins", Message::Failed(ticket), move || {
-            Message::Availability(ticket, login_status.look().1)
+            Message::Availability(ticket, daemon.login_status().1)
         });
     }
 

@@ -36,22 +36,17 @@ use client::Conn;
 use homing_director::listener::Gate;
 use jobs::Jobs;
 
-use super::login_status::LoginStatus;
+use crate::DaemonHandles;
 use homing_api::{Context, Response, UserList, rows};
 use homing_core::Mono;
 use homing_core::log_limit::{LogLimit, left_out};
 use homing_core::ring::Ticket;
 use homing_core::snapshot::Snapshot;
-use homing_director::cores::Cores;
-use homing_director::messages::health::HealthHandle;
 use homing_director::messages::ring::{self, Replies};
-use homing_director::ring_history::RingHistory;
 use homing_net::acceptor::Early;
 use homing_net::clock;
 use homing_net::driver::{self, Event, Sock};
 use homing_net::mailbox::Mailbox;
-use homing_proxy::registry::Registry;
-use homing_user_table::UserTable;
 
 /// Commands of one connection that are begun in a turn, before others have theirs.
 const COMMANDS_PER_TURN: usize = 64;
@@ -73,28 +68,18 @@ const REPLIES: u32 = 0;
 
 /// What the thread needs.
 pub struct Setup {
-    /// The snapshot and the user table.
-    pub user_table: Arc<UserTable>,
+    /// The other threads, and what they share.
+    pub daemon: Arc<DaemonHandles>,
     /// The first snapshot, with the backends of the settings.
     pub initial: Arc<Snapshot>,
     /// Reads the settings' backends again; called on a thread of its own.
     pub configured: Configured,
     /// Counts sessions.
     pub count: Count,
-    /// The serving cores, which tell how long lookups took.
-    pub cores: Arc<Cores>,
     /// How commands are understood.
     pub context: Context,
-    /// Of the ring thread, which carries requests out.
-    pub ring: Arc<Mailbox<ring::Message>>,
-    /// Where that replies to.
+    /// Where the ring thread replies to.
     pub replies: Arc<Replies>,
-    /// What is known of the health of backends.
-    pub health: Arc<HealthHandle>,
-    /// Sessions of mail clients that are connected to Homing itself.
-    pub mail: Arc<Registry>,
-    /// What operators have ordered.
-    pub ring_history: Arc<RingHistory>,
 }
 
 /// All connections. For one thread.
@@ -116,7 +101,6 @@ pub struct AdminIo {
     /// Connections that have more to do than a turn's share.
     again: VecDeque<u32>,
     jobs: Jobs,
-    login_status: Arc<LoginStatus>,
     left: bool,
     looked: Mono,
     now: Mono,
@@ -132,19 +116,7 @@ impl AdminIo {
     pub fn new(setup: Setup, mailbox: Arc<Mailbox<Message>>) -> io::Result<AdminIo> {
         let mut io = driver::new(mailbox.as_fd())?;
         let watch = io.watch(setup.replies.as_fd().try_clone_to_owned()?, REPLIES)?;
-        let jobs = Jobs::new(
-            Arc::clone(&setup.user_table),
-            Arc::clone(&setup.configured),
-            Arc::clone(&setup.count),
-            Arc::clone(&setup.cores),
-            Arc::clone(&mailbox),
-        );
-        let login_status = LoginStatus::new(
-            Arc::clone(&setup.user_table),
-            Arc::clone(&setup.health),
-            Arc::clone(&setup.ring),
-            Arc::clone(&setup.mail),
-        );
+        let jobs = Jobs::new(&setup, Arc::clone(&mailbox));
         let now = clock::mono();
         Ok(AdminIo {
             setup,
@@ -160,7 +132,6 @@ impl AdminIo {
             last_ticket: 0,
             again: VecDeque::new(),
             jobs,
-            login_status: Arc::new(login_status),
             left: false,
             looked: now,
             now,
@@ -346,7 +317,7 @@ impl AdminIo {
     fn removed_hosts(&mut self, ticket: Ticket, configured: Option<&[std::net::IpAddr]>) {
         let initial = self.setup.initial.backends.iter().flatten();
         let initial: Vec<_> = initial.map(|it| it.ip).collect();
-        let snapshot = self.setup.user_table.snapshot();
+        let snapshot = self.setup.daemon.user_table.snapshot();
         let removed = rows::removed_hosts(configured.unwrap_or(&initial), &snapshot);
         self.complete(ticket, Response::RemovedHosts(removed));
     }

@@ -5,16 +5,15 @@ use std::sync::Arc;
 
 use super::AdminIo;
 use super::jobs::Count;
+use crate::DaemonHandles;
 use homing_api::{Response, SessionCount, Uncounted, Whose, session_count};
 use homing_core::ring::Ticket;
 use homing_core::user_hash::cut_master_user;
 use homing_core::{Mono, UserHash};
-use homing_director::ring_history::RingHistory;
 use homing_director::sessions::{self, Listed, Unlisted};
 use homing_net::clock;
 use homing_proxy::registry::Registry;
 use homing_settings::mail::serves_mail;
-use homing_user_table::UserTable;
 use homing_wire::admin::{Astray, Reply};
 
 /// How long Dovecot may take to list its sessions.
@@ -23,7 +22,7 @@ const LIST_LIMIT: u64 = 10 * Mono::SECOND;
 impl AdminIo {
     /// Sessions of Homing's own proxy.
     pub(super) fn list_sessions(&mut self, id: u32, user: Option<&[u8]>, host: Option<IpAddr>) {
-        let sessions = self.setup.mail.sessions.find_for(user, host);
+        let sessions = self.setup.daemon.mail.sessions.find_for(user, host);
         self.respond(
             id,
             Response::MailSessions(sessions.iter().map(|it| it.row()).collect()),
@@ -31,13 +30,10 @@ impl AdminIo {
     }
 }
 
-/// Counts the sessions that Dovecot lists, and those of Homing's own `proxy`.
-pub fn counter(
-    proxy: Arc<Registry>,
-    user_table: Arc<UserTable>,
-    ring_history: Arc<RingHistory>,
-) -> Count {
+/// Counts the sessions that Dovecot lists, and those of Homing's own proxy.
+pub fn counter(daemon: Arc<DaemonHandles>) -> Count {
     Arc::new(move |whose| {
+        let user_table = &daemon.user_table;
         let (snapshot, wall) = (user_table.snapshot(), clock::wall());
         let (mut scratch, mut session_count) = (Vec::new(), SessionCount::default());
         let mut each = |listed: Listed<'_>| {
@@ -63,10 +59,10 @@ pub fn counter(
         };
         let config = user_table.config().current();
         let listed = sessions::list(&config, LIST_LIMIT, &mut each);
-        count_own(&proxy, whose, &mut session_count, |hash, backend| {
+        count_own(&daemon.mail, whose, &mut session_count, |hash, backend| {
             user_table.is_elsewhere(hash, backend, wall, &snapshot)
         });
-        (session_count.failures, session_count.why) = ring_history.lock().unended();
+        (session_count.failures, session_count.why) = daemon.ring_history.lock().unended();
         let unknown = |why| format!("sessions are not known: {why}");
         match listed {
             Ok(()) => Ok(session_count),

@@ -19,10 +19,12 @@ use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::user_hash::Template;
 use homing_core::users::{RemoteUpdate, shard_of};
 use homing_core::{BackendSlot, TagId, UserHash, UserKey};
+use homing_director::cores::Cores;
 use homing_director::listener::{BoundListener, Service};
 use homing_director::messages::ring;
 use homing_settings::ListenerKind;
 use homing_settings::SharedConfig;
+use homing_user_table::UserTable;
 use homing_wire::admin::GREETING;
 
 const LIMIT: Duration = Duration::from_secs(20);
@@ -75,17 +77,20 @@ impl Stage {
         let replies = Arc::new(Replies::new().unwrap());
         let (settings, read) = mpsc::channel();
         let read = parking_lot::Mutex::new(read);
-        let thread = AdminThread::new(Setup {
+        let daemon = DaemonHandles {
             mail: Arc::default(),
             ring_history: Arc::default(),
             health: Arc::new(homing_director::messages::health::HealthHandle::new().unwrap()),
             user_table: Arc::clone(&user_table),
+            cores: Arc::new(Cores::new(0, 1).unwrap()),
+            ring: Arc::clone(&asked),
+        };
+        let thread = AdminThread::new(Setup {
+            daemon: Arc::new(daemon),
             initial,
             configured: Arc::new(move || read.lock().recv_timeout(LIMIT).unwrap()),
             count: Arc::new(|_| Err(Uncounted::Unknown("nobody tells".to_owned()))),
-            cores: Arc::new(Cores::new(0, 1).unwrap()),
             context,
-            ring: Arc::clone(&asked),
             replies: Arc::clone(&replies),
         })
         .unwrap();

@@ -63,9 +63,9 @@ impl<'a> Details<'a> {
     ) -> Result<Details<'a>, Problem> {
         Ok(Details {
             shares: Shares::of(all),
-            snapshot: call.app.user_table.snapshot(),
+            snapshot: call.app.daemon.user_table.snapshot(),
             health: director.rows::<HealthRow>(&Command::HealthList).await?,
-            logins: call.app.mail.counts.times(),
+            logins: call.app.daemon.mail.counts.times(),
         })
     }
 

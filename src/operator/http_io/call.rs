@@ -121,7 +121,8 @@ impl Call {
 
     /// A backend, by its address or the host name that it was configured by.
     pub(super) fn known_backend(&self, text: &str) -> Result<IpAddr, Problem> {
-        named(&self.app.user_table.snapshot().backends, text).unwrap_or_else(|| address(text))
+        named(&self.app.daemon.user_table.snapshot().backends, text)
+            .unwrap_or_else(|| address(text))
     }
 
     /// The user in the path.

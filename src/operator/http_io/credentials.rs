@@ -12,7 +12,7 @@ use homing_api::http::tokens::Tokens;
 use homing_director::director_tls::Unusable;
 use homing_director::director_tls::certificates::{certificates, certified_key, read};
 use homing_net::key_exchange::ServerConfigs;
-use homing_settings::{Config, Certificate};
+use homing_settings::{Certificate, Config};
 
 const TOKENS: &str = "http_tokens";
 const CERT: &str = "http_tls_cert";

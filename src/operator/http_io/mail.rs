@@ -29,7 +29,7 @@ pub(super) async fn sessions(call: Call) -> Answer {
     let after = call.query("cursor").map(position).transpose()?;
     let host = call.query("backend").map(|it| call.known_backend(it));
     let whose = (call.query("user").map(str::as_bytes), host.transpose()?);
-    let sessions = &call.app.mail.sessions;
+    let sessions = &call.app.daemon.mail.sessions;
     let page = sessions.page(whose, &after.unwrap_or_default(), limit + 1);
     let rows: Vec<_> = page.iter().take(limit).map(|it| it.row()).collect();
     let last = rows.last().filter(|_| page.len() > limit);

@@ -49,55 +49,24 @@ pub use credentials::HttpCredentials;
 
 use super::admin_io::admin_thread::AdminHandle;
 use super::lazy_thread::LazyThread;
-use super::login_status::LoginStatus;
+use crate::DaemonHandles;
 use director::AdminLink;
 use homing_api::http::history::History;
 use homing_api::http::rate::Rates;
 use homing_core::Wall;
 use homing_core::log_limit::LogLimit;
 use homing_core::stats::Stats;
-use homing_director::cores::Cores;
 use homing_director::listener::{BoundListener, Gate, Service};
-use homing_director::messages::health::HealthHandle;
-use homing_director::ring_history::RingHistory;
 use homing_net::clock;
-use homing_net::mailbox::Mailbox;
 use homing_net::threads::{self, Cpus};
-use homing_proxy::registry::Registry;
-use homing_user_table::UserTable;
 
 /// Threads for what waits or takes long: counts of cores, walks through the user table.
 const BLOCKING_THREADS: usize = 4;
 
-/// What the thread needs.
-pub struct Setup {
-    /// Tokens and certificates; a reload replaces them.
-    pub credentials: Arc<ArcSwap<HttpCredentials>>,
-    /// The snapshot and the user table.
-    pub user_table: Arc<UserTable>,
-    /// The serving cores.
-    pub cores: Arc<Cores>,
-    /// The thread of the admin listeners.
-    pub admin: AdminHandle,
-    /// What the ring did.
-    pub ring_history: Arc<RingHistory>,
-    /// Who has set which backend's state.
-    pub health: Arc<HealthHandle>,
-    /// Sessions of mail clients that are connected to Homing itself.
-    pub mail: Arc<Registry>,
-    /// Of the ring thread, which is asked how the ring is.
-    pub ring: Arc<Mailbox<homing_director::messages::ring::Message>>,
-}
-
 /// What all requests share.
 struct App {
+    daemon: Arc<DaemonHandles>,
     credentials: Arc<ArcSwap<HttpCredentials>>,
-    user_table: Arc<UserTable>,
-    cores: Arc<Cores>,
-    ring_history: Arc<RingHistory>,
-    health: Arc<HealthHandle>,
-    mail: Arc<Registry>,
-    login_status: Arc<LoginStatus>,
     admin: AdminLink,
     started: Wall,
     history: Mutex<History>,
@@ -116,7 +85,7 @@ struct App {
 impl App {
     /// Mail sessions, and connections of login processes.
     fn connections(&self) -> usize {
-        self.mail.sessions.len() + self.cores.connections()
+        self.daemon.mail.sessions.len() + self.daemon.cores.connections()
     }
 }
 
@@ -133,24 +102,17 @@ pub struct HttpThread {
 }
 
 impl HttpThread {
-    /// The thread starts with its first listener.
-    pub fn new(setup: Setup) -> HttpThread {
+    /// The thread starts with its first listener. A reload replaces the `credentials`.
+    pub fn new(
+        daemon: Arc<DaemonHandles>,
+        admin: AdminHandle,
+        credentials: Arc<ArcSwap<HttpCredentials>>,
+    ) -> HttpThread {
         let (messages, receiver) = unbounded_channel();
-        let login_status = LoginStatus::new(
-            Arc::clone(&setup.user_table),
-            Arc::clone(&setup.health),
-            setup.ring,
-            Arc::clone(&setup.mail),
-        );
         let app = Arc::new(App {
-            credentials: setup.credentials,
-            user_table: setup.user_table,
-            cores: setup.cores,
-            ring_history: setup.ring_history,
-            health: setup.health,
-            mail: setup.mail,
-            login_status: Arc::new(login_status),
-            admin: AdminLink::new(setup.admin),
+            daemon,
+            credentials,
+            admin: AdminLink::new(admin),
             started: clock::wall(),
             history: Mutex::default(),
             rates: Mutex::default(),

@@ -38,9 +38,9 @@ pub(super) async fn metrics(call: Call) -> Answer {
 
 pub(super) async fn status(call: Call) -> Answer {
     let logins = scrape::logins(&call.app).await?;
-    let snapshot = call.app.user_table.snapshot();
+    let snapshot = call.app.daemon.user_table.snapshot();
     let backends = || snapshot.backends.iter().flatten();
-    let serves_mail = serves_mail(&call.app.user_table.config().load());
+    let serves_mail = serves_mail(&call.app.daemon.user_table.config().load());
     json(&doc::Status {
         logins,
         version: env!("CARGO_PKG_VERSION"),
@@ -50,15 +50,15 @@ pub(super) async fn status(call: Call) -> Answer {
         synced: snapshot.is_whole(),
         sync_since: snapshot.sync_since.map(|at| at.0),
         alone: snapshot.alone,
-        users: call.app.user_table.users(),
+        users: call.app.daemon.user_table.users(),
         backends: backends().count(),
         backends_down: backends().filter(|it| it.shown.down).count(),
-        connections: call.app.cores.connections(),
-        mail_sessions: serves_mail.then(|| call.app.mail.sessions.len()),
+        connections: call.app.daemon.cores.connections(),
+        mail_sessions: serves_mail.then(|| call.app.daemon.mail.sessions.len()),
         mail_accepts: serves_mail
-            .then(|| call.app.mail.presence.is_open())
+            .then(|| call.app.daemon.mail.presence.is_open())
             .flatten(),
-        last_event: call.app.ring_history.lock().events(u64::MAX).1,
+        last_event: call.app.daemon.ring_history.lock().events(u64::MAX).1,
     })
 }
 
@@ -78,7 +78,7 @@ pub(super) async fn histograms(call: Call) -> Answer {
 }
 
 pub(super) async fn settings(call: Call) -> Answer {
-    let config = call.app.user_table.config().current();
+    let config = call.app.daemon.user_table.config().current();
     let shown = |spec: &&table::Spec| doc::Setting {
         name: spec.name,
         value: spec.show(&config),
@@ -92,7 +92,7 @@ pub(super) async fn settings(call: Call) -> Answer {
 
 pub(super) async fn events(call: Call) -> Answer {
     let after = call.number("after")?.unwrap_or(0);
-    let (items, last) = call.app.ring_history.lock().events(after);
+    let (items, last) = call.app.daemon.ring_history.lock().events(after);
     json(&doc::Happened { items, last })
 }
 

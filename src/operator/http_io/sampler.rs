@@ -27,19 +27,23 @@ pub(super) async fn count_descriptors(app: Arc<App>) {
 pub(super) async fn run(app: Arc<App>) {
     let mut tick = interval(Duration::from_secs(STEP));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut before = app.user_table.snapshot();
+    let mut before = app.daemon.user_table.snapshot();
     loop {
         tick.tick().await;
         if let Ok(counted) = scrape::counted(&app).await {
             let totals = Totals::of(&counted.sum);
             app.history.lock().add(clock::wall(), totals);
         }
-        let now = app.user_table.snapshot();
+        let now = app.daemon.user_table.snapshot();
         if now.generation != before.generation {
-            for (level, text) in changes(&before, &now, &app.health.marks()) {
-                app.ring_history
-                    .lock()
-                    .add(clock::wall(), clock::mono(), level, "backend", text);
+            for (level, text) in changes(&before, &now, &app.daemon.health.marks()) {
+                app.daemon.ring_history.lock().add(
+                    clock::wall(),
+                    clock::mono(),
+                    level,
+                    "backend",
+                    text,
+                );
             }
             before = now;
         }

@@ -18,7 +18,7 @@ use homing_wire::metrics::{Exposition, Format, Kind};
 /// What the cores counted. Waits for them, on another thread. One that does not answer in time is told as it was
 /// the last time: a counter that goes back looks to Prometheus like a new process, and its return like news.
 pub(super) async fn counted(app: &Arc<App>) -> Result<Counted, Problem> {
-    let cores = Arc::clone(&app.cores);
+    let cores = Arc::clone(&app.daemon.cores);
     let counted = blocking(move || cores.counted()).await?;
     Ok(completed(&mut app.counted.lock(), counted))
 }
@@ -31,8 +31,8 @@ fn completed(last: &mut BTreeMap<usize, Stats>, counted: Counted) -> Counted {
 
 /// Whether everybody can log in. Waits for the ring thread, on another thread.
 pub(super) async fn logins(app: &Arc<App>) -> Result<Logins, Problem> {
-    let login_status = Arc::clone(&app.login_status);
-    let (facts, availability) = blocking(move || login_status.look()).await?;
+    let daemon = Arc::clone(&app.daemon);
+    let (facts, availability) = blocking(move || daemon.login_status()).await?;
     Ok(Logins::of(&facts, &availability, clock::wall()))
 }
 
@@ -49,16 +49,19 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
         let out = &mut text;
         out.family("homing_build_info", Kind::Gauge, "The running version.");
         out.sample(&[("version", env!("CARGO_PKG_VERSION"))], true);
-        let snapshot = app.user_table.snapshot();
-        let users = app.user_table.counted_per_backend(snapshot.backends.len());
+        let snapshot = app.daemon.user_table.snapshot();
+        let users = app
+            .daemon
+            .user_table
+            .counted_per_backend(snapshot.backends.len());
         metrics::logins::write_metrics(&logins, out);
         counted.write_metrics(out);
         write_user_table(&app, out);
         metrics::backends::write_metrics(&rows::hosts(&snapshot, &users), &drains, out);
         metrics::health::write_metrics(&health, out);
         metrics::ring::write_metrics(&snapshot, &peers, out);
-        app.ring_history.lock().counts().write_metrics(out);
-        app.mail.write_metrics(out);
+        app.daemon.ring_history.lock().counts().write_metrics(out);
+        app.daemon.mail.write_metrics(out);
         app.write_metrics(out);
         homing_net::metrics::write_metrics(out);
         let cores = counted.by_core.iter().map(|it| it.0);
@@ -75,15 +78,19 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
 
 fn write_user_table(app: &App, out: &mut Exposition) {
     let help = "Users that are known, those included that expire within seconds.";
-    out.gauge("homing_users", help, app.user_table.users());
+    out.gauge("homing_users", help, app.daemon.user_table.users());
     let help = "Most users that are remembered (user_table_limit).";
     out.gauge(
         "homing_users_limit",
         help,
-        app.user_table.config().load().user_table_limit,
+        app.daemon.user_table.config().load().user_table_limit,
     );
     let help = "Memory of the user table.";
-    out.gauge("homing_user_table_bytes", help, app.user_table.memory());
+    out.gauge(
+        "homing_user_table_bytes",
+        help,
+        app.daemon.user_table.memory(),
+    );
 }
 
 #[cfg(test)]

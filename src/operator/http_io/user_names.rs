@@ -31,9 +31,16 @@ pub(super) async fn listed(
         let what = "auth is listing its users for somebody else; try again in a while";
         return Err(Problem::new(409, Fault::State, what));
     };
-    let socket = call.app.user_table.config().load().auth_userdb_path.clone();
-    let snapshot = call.app.user_table.snapshot();
-    let rules = call.app.mail.names();
+    let socket = call
+        .app
+        .daemon
+        .user_table
+        .config()
+        .load()
+        .auth_userdb_path
+        .clone();
+    let snapshot = call.app.daemon.user_table.snapshot();
+    let rules = call.app.daemon.mail.names();
     let list = move || {
         let _turn = turn;
         let mut found: HashMap<u32, (usize, Vec<String>)> = HashMap::new();

@@ -40,7 +40,7 @@ pub(super) async fn list(call: Call) -> Answer {
     let after = call.query("cursor").map(cursor).transpose()?;
     let backend = call.query("backend");
     let backend = backend.map(|it| call.known_backend(it)).transpose()?;
-    let user_table = Arc::clone(&call.app.user_table);
+    let user_table = Arc::clone(&call.app.daemon.user_table);
     let mut found = blocking(move || part(&user_table, backend, after, limit)).await?;
     if call.flag("names")? {
         let wanted = found.items.iter().map(|it| it.hash).collect();
@@ -138,9 +138,9 @@ fn part(
 
 /// The hash of a login name: that of its mailbox where mail clients are served, or else as lookups compute it.
 fn hash_of(call: &Call, user: &str) -> UserHash {
-    let snapshot = call.app.user_table.snapshot();
+    let snapshot = call.app.daemon.user_table.snapshot();
     let name = cut_master_user(user.as_bytes(), snapshot.master_user_separator);
-    let rules = call.app.mail.names();
+    let rules = call.app.daemon.mail.names();
     let name = hashed(rules.as_ref(), name);
     snapshot.username_hash.hash(&name, &mut Vec::new())
 }
@@ -170,6 +170,7 @@ pub(super) async fn why(call: Call) -> Answer {
     let whom = (user, hash_of(&call, user).0);
     let stay = call
         .app
+        .daemon
         .user_table
         .config()
         .load()

@@ -1,4 +1,4 @@
-//! What is known of logins, gathered for operators: on the command line, over HTTP, in metrics.
+//! The parts of the daemon that the admin thread and HTTP look at.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use homing_core::availability::{Availability, Facts, Ring, Tag, UnreachableBacke
 use homing_core::ring::Now;
 use homing_director::messages::health::HealthHandle;
 use homing_director::messages::ring::Message;
+use homing_director::{cores::Cores, ring_history::RingHistory};
 use homing_net::clock;
 use homing_net::mailbox::Mailbox;
 use homing_proxy::registry::Registry;
@@ -17,32 +18,25 @@ use homing_user_table::UserTable;
 /// How long the ring thread may take to answer: it works for milliseconds at a time.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
-/// Gathers what the ring, the health checks and the mail proxy know about logins.
-pub struct LoginStatus {
-    user_table: Arc<UserTable>,
-    health: Arc<HealthHandle>,
-    ring: Arc<Mailbox<Message>>,
-    mail: Arc<Registry>,
+/// Handles of the other threads, and of what they share.
+pub struct DaemonHandles {
+    /// The snapshot, the user table and the configuration.
+    pub user_table: Arc<UserTable>,
+    /// The serving cores, which tell how long lookups took.
+    pub cores: Arc<Cores>,
+    /// The mailbox of the ring thread.
+    pub ring: Arc<Mailbox<Message>>,
+    /// What the ring did, and what operators have changed.
+    pub ring_history: Arc<RingHistory>,
+    /// The health of backends.
+    pub health: Arc<HealthHandle>,
+    /// The mail proxy's sessions and counters.
+    pub mail: Arc<Registry>,
 }
 
-impl LoginStatus {
-    /// Looks at these.
-    pub fn new(
-        user_table: Arc<UserTable>,
-        health: Arc<HealthHandle>,
-        ring: Arc<Mailbox<Message>>,
-        mail: Arc<Registry>,
-    ) -> LoginStatus {
-        LoginStatus {
-            user_table,
-            health,
-            ring,
-            mail,
-        }
-    }
-
-    /// How things are now, and what that means. Waits for the ring thread, two seconds at most.
-    pub fn look(&self) -> (Facts, Availability) {
+impl DaemonHandles {
+    /// Whether everybody can log in, and the facts behind that. Waits for the ring thread, two seconds at most.
+    pub fn login_status(&self) -> (Facts, Availability) {
         let (sender, receiver) = bounded(1);
         self.ring.send(Message::RingView(sender));
         let view = receiver.recv_timeout(ANSWER_LIMIT).ok();
