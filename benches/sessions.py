@@ -58,14 +58,13 @@ class Proxy:
         self.kicked = 0
         self.flushed = 0
 
-    def ask(self, path: str, body: dict[str, object] | None = None) -> bytes:
+    def ask(self, path: str, method: str = "GET") -> bytes:
         connection = http.client.HTTPConnection("homing")
         connection.sock = socket.socket(socket.AF_UNIX)
         with contextlib.closing(connection):
             connection.sock.settimeout(LIMIT_SECONDS)
             connection.sock.connect(str(self.folder / "http"))
-            method, text = ("GET", None) if body is None else ("POST", json.dumps(body))
-            connection.request(method, path, text, {"Content-Type": "application/json"})
+            connection.request(method, path)
             response = connection.getresponse()
             answer = response.read()
         if response.status >= 300:
@@ -100,15 +99,15 @@ class Proxy:
 
     def kick(self) -> None:
         self.kicked += 1
-        self.ask(f"/api/v1/users/user{self.kicked}@example.org/kick", {})
+        self.ask(f"/api/v1/users/user{self.kicked}@example.org/kick", "POST")
 
     def flush(self) -> float:
         """Takes the next backend down and moves its users. Returns microseconds of CPU time for each session."""
         backend = BACKENDS[self.flushed]
         self.flushed += 1
         before, began = self.count(), proxy_rig.cpu(self.process.pid)
-        self.ask(f"/api/v1/backends/{backend}/down", {})
-        self.ask(f"/api/v1/backends/{backend}/flush", {})
+        self.ask(f"/api/v1/backends/{backend}/down", "POST")
+        self.ask(f"/api/v1/backends/{backend}/flush", "POST")
         page = f"/api/v1/sessions?limit=1&backend={backend}"
         self.wait("the flush", lambda: not json.loads(self.ask(page))["items"], 0.1)
         return (proxy_rig.cpu(self.process.pid) - began) * 1e6 / (before - self.count())
@@ -118,6 +117,7 @@ class Proxy:
 def filled(program: pathlib.Path, sessions: int, number: int) -> Iterator[Proxy]:
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
         folder = pathlib.Path(name)
+        folder.chmod(0o755)
         config = CONFIG.format(backends=" ".join(BACKENDS), address=f"{proxy_rig.NET}.1.{number}", folder=folder)
         (folder / "homing.toml").write_text(config)
         command = [str(program), "run", "--config", str(folder / "homing.toml")]

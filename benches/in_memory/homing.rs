@@ -15,18 +15,18 @@ use homing::net::wiping_allocator::Wiping;
 #[global_allocator]
 static ALLOCATOR: Wiping = Wiping(System);
 
+fn report_turns() {
+    for _ in std::io::stdin().lines().map_while(Result::ok) {
+        println!("{}", driver::LONGEST_TURN.swap(0, Ordering::Relaxed));
+    }
+}
+
 fn main() -> ExitCode {
     homing::proxy::use_memory_driver(|wake| {
         let sessions = std::env::var("SESSIONS").expect("SESSIONS is set");
         let sessions = sessions.parse().expect("SESSIONS is a number");
+        std::thread::spawn(report_turns);
         Ok(Box::new(driver::MemoryDriver::new(wake, sessions)?))
-    });
-    std::thread::spawn(|| {
-        // Signals are for the thread that waits for them.
-        let _ = nix::sys::signal::SigSet::all().thread_block();
-        for _ in std::io::stdin().lines().map_while(Result::ok) {
-            println!("{}", driver::LONGEST_TURN.swap(0, Ordering::Relaxed));
-        }
     });
     homing::cli::main()
 }
