@@ -26,7 +26,8 @@ use crate::text::{names_dovecot, shown};
 
 /// Longest line of a backend. Some have long lists of capabilities.
 pub(crate) const MAX_LINE: usize = 8192;
-/// Most bytes of a backend in one dialogue. What a login passes on to its client is a part of them.
+/// Most bytes of a backend in one dialogue, or in one response to a health check. What a login passes on to its client
+/// is a part of them.
 pub(crate) const MAX_DIALOGUE: usize = 64 * 1024;
 
 /// Why a dialogue with a backend cannot go on.
@@ -52,8 +53,8 @@ pub enum DialogueError {
     #[error("it goes on in plain after its answer to STARTTLS")]
     ClearText,
     /// A line exceeds the limit.
-    #[error("a line of more than {MAX_LINE} bytes")]
-    LineTooLong,
+    #[error("a line of more than {0} bytes")]
+    LineTooLong(usize),
     /// All lines together exceed the limit.
     #[error("more than {MAX_DIALOGUE} bytes")]
     Flood,
@@ -73,11 +74,21 @@ pub trait Inquiry {
     /// The backend does not speak as it should. The inquiry is over.
     fn receive(&mut self, bytes: &[u8]) -> Result<Progress<Self::Answer>, DialogueError>;
 
+    /// `None`: it says nothing, since a connection is enough.
+    fn dialogue(&mut self) -> Option<&mut BackendDialogue>;
+
     /// The TLS handshake is done.
-    fn secured(&mut self);
+    fn secured(&mut self) {
+        self.dialogue()
+            .into_iter()
+            .for_each(BackendDialogue::secured);
+    }
 
     /// Bytes for the backend. They may hold a password.
-    fn take_output(&mut self) -> Secret;
+    fn take_output(&mut self) -> Secret {
+        let output = self.dialogue().map(|it| std::mem::take(&mut it.output));
+        output.unwrap_or_default()
+    }
 }
 
 /// What the driver of an [`Inquiry`] does, after it has sent the output.
@@ -127,13 +138,13 @@ enum Phase {
 
 /// Our side of a connection to a backend: bytes in, [`Step`]s and bytes out.
 #[derive(Debug)]
-pub(crate) struct BackendDialogue {
-    pub syntax: &'static BackendSyntax,
-    pub capabilities: Capabilities,
+pub struct BackendDialogue {
+    pub(crate) syntax: &'static BackendSyntax,
+    pub(crate) capabilities: Capabilities,
     /// Bytes for the backend. The driver empties and wipes it.
-    pub output: Secret,
+    pub(crate) output: Secret,
     /// What the backend has sent beyond the last step.
-    pub input: Input,
+    pub(crate) input: Input,
     purpose: Purpose,
     starttls: StartTls,
     phase: Phase,
@@ -147,7 +158,7 @@ pub(crate) struct BackendDialogue {
 
 impl BackendDialogue {
     /// Waits for the greeting.
-    pub fn new(
+    pub(crate) fn new(
         syntax: &'static BackendSyntax,
         purpose: Purpose,
         starttls: StartTls,
@@ -170,15 +181,13 @@ impl BackendDialogue {
     ///
     /// # Errors
     /// The connection is of no use.
-    pub fn next_step(&mut self) -> Result<Option<Step>, DialogueError> {
+    pub(crate) fn next_step(&mut self) -> Result<Option<Step>, DialogueError> {
         loop {
             self.unsafe_line.map_or(Ok(()), Err)?;
             if self.phase == Phase::Listed && !self.ask_for_tls()? {
                 return Ok(Some(self.enter(Phase::Open, Step::Ready)));
             }
-            if self.input.exceeds(0, MAX_LINE) {
-                return Err(DialogueError::LineTooLong);
-            }
+            self.check_line_length()?;
             let Some((line, length)) = self.input.peek_line() else {
                 return Ok(None);
             };
@@ -194,12 +203,13 @@ impl BackendDialogue {
             };
             self.capabilities.greets_as_dovecot |=
                 awaited == Awaited::Greeting && names_dovecot(line);
-            let response = (self.syntax.parse)(awaited, line, &mut self.capabilities);
+            let response = match self.purpose {
+                Purpose::HealthCheck => (self.syntax.parse_check)(awaited, line),
+                _ => (self.syntax.parse)(awaited, line, &mut self.capabilities),
+            };
             let is_complete = match (response, &self.purpose) {
-                (Response::Ok, _) | (Response::Preauthenticated, Purpose::HealthCheck) => true,
-                (Response::Pending, _)
-                | (Response::Unknown, Purpose::Login(_))
-                | (Response::Bye, Purpose::Login(_) | Purpose::CapabilityProbe) => false,
+                (Response::Ok, _) => true,
+                (Response::Pending, _) | (Response::Unknown, Purpose::Login(_)) => false,
                 _ => {
                     let line = Secret::new(line.to_vec());
                     return Err(DialogueError::Response {
@@ -217,7 +227,7 @@ impl BackendDialogue {
     }
 
     /// The TLS handshake is done. Nothing follows from it unless it was begun by [`Step::StartTls`].
-    pub fn secured(&mut self) {
+    pub(crate) fn secured(&mut self) {
         if self.phase != Phase::Handshake {
             return;
         }
@@ -230,12 +240,12 @@ impl BackendDialogue {
     }
 
     /// Whether STARTTLS has succeeded.
-    pub fn is_secured(&self) -> bool {
+    pub(crate) fn is_secured(&self) -> bool {
         self.is_secured
     }
 
     /// The response that is due. `None`: TLS is, or the owner reads the lines.
-    pub fn awaited(&self) -> Option<Awaited> {
+    pub(crate) fn awaited(&self) -> Option<Awaited> {
         match self.phase {
             Phase::Awaiting(awaited) => Some(awaited),
             _ => None,
@@ -243,16 +253,16 @@ impl BackendDialogue {
     }
 
     /// After [`Step::Listed`]: gives all lines to the owner, and puts off STARTTLS until [`BackendDialogue::resume`].
-    pub fn pause(&mut self) {
+    pub(crate) fn pause(&mut self) {
         self.phase = Phase::Open;
     }
 
-    pub fn resume(&mut self) {
+    pub(crate) fn resume(&mut self) {
         self.phase = Phase::Listed;
     }
 
     /// Forgets the list and reads a new one. [`Step::Listed`] follows.
-    pub fn ask_for_capabilities(&mut self) {
+    pub(crate) fn ask_for_capabilities(&mut self) {
         self.capabilities.clear();
         self.phase = Phase::Awaiting(Awaited::Capabilities);
         match self.syntax.capabilities {
@@ -272,30 +282,56 @@ impl BackendDialogue {
     }
 
     /// Sends a command of a health check. [`Step::Ready`] follows its positive response.
-    pub fn command(&mut self, command: &CheckCommand) {
+    pub(crate) fn command(&mut self, command: &CheckCommand) {
         self.say(&[&command.line]);
         self.phase = Phase::Awaiting(command.awaits);
     }
 
     /// Writes a line. One with CR, LF or NUL in it fails the next step.
-    pub fn say(&mut self, parts: &[&[u8]]) {
+    pub(crate) fn say(&mut self, parts: &[&[u8]]) {
         if self.unsafe_line.is_none() {
             self.unsafe_line = write_line(&mut self.output, parts, LineEnd::CrLf).err();
         }
     }
 
     /// Says goodbye. Nobody waits for the answer.
-    pub fn log_out(&mut self) {
-        self.say(&[self.syntax.logout.as_bytes()]);
+    pub(crate) fn log_out(&mut self) {
+        self.say_tagged(self.syntax.logout);
     }
 
-    /// The name of the command that begins TLS, which is also that of its capability.
-    pub fn starttls_name(&self) -> &'static str {
-        let command = self.syntax.starttls;
-        command.split_once(' ').map_or(command, |(_, name)| name)
+    /// Sends a command of the syntax. A health check has one tag for all of its commands.
+    fn say_tagged(&mut self, command: &'static str) {
+        match self.purpose {
+            Purpose::HealthCheck => self.say(&[
+                self.syntax.check_tag.as_bytes(),
+                split_tag(command).1.as_bytes(),
+            ]),
+            _ => self.say(&[command.as_bytes()]),
+        }
+    }
+
+    fn check_line_length(&mut self) -> Result<(), DialogueError> {
+        let limit = match self.purpose {
+            Purpose::Login(_) => MAX_LINE,
+            // A check refuses only to wait for more of a long line.
+            Purpose::HealthCheck if self.input.line_end(0).is_none() => MAX_LINE,
+            _ => MAX_DIALOGUE,
+        };
+        match self.input.exceeds(0, limit) {
+            true => Err(DialogueError::LineTooLong(limit)),
+            false => Ok(()),
+        }
     }
 
     fn answered(&mut self, awaited: Awaited) -> Result<Option<Step>, DialogueError> {
+        match self.purpose {
+            Purpose::HealthCheck => self.consumed = 0,
+            // A probe has no secret to lose, and must learn that the backend has TLS.
+            Purpose::CapabilityProbe if awaited == Awaited::StartTls => {
+                self.input = Input::default()
+            }
+            _ => {}
+        }
         Ok(Some(match awaited {
             Awaited::Greeting if self.needs_list() => {
                 self.ask_for_capabilities();
@@ -331,13 +367,18 @@ impl BackendDialogue {
             return Ok(false);
         }
         let asks = matches!(self.purpose, Purpose::HealthCheck)
-            || self.capabilities.has(self.starttls_name());
+            || self.capabilities.has(split_tag(self.syntax.starttls).1);
         if asks {
-            self.say(&[self.syntax.starttls.as_bytes()]);
+            self.say_tagged(self.syntax.starttls);
             self.phase = Phase::Awaiting(Awaited::StartTls);
         } else if self.starttls == StartTls::Required {
             return Err(DialogueError::NoTls);
         }
         Ok(asks)
     }
+}
+
+/// The tag of a command without arguments, with its blank, and the command's name. Only IMAP has tags.
+pub(crate) fn split_tag(command: &str) -> (&str, &str) {
+    command.split_at(command.find(' ').map_or(0, |blank| blank + 1))
 }
