@@ -200,15 +200,17 @@ def main() -> None:
     options = parser.parse_args()
     if options.rounds < 1 or options.sessions < 1000 * options.rounds:
         parser.error("--rounds must be at least 1, and each round needs 1,000 --sessions")
-    with filled(options.program, options.sessions // 10, 1) as few, filled(options.program, options.sessions, 2) as many:
+    with (filled(options.program, options.sessions // 10, 1) as few,
+          filled(options.program, options.sessions, 2) as many):
         print(text := measure([few, many], options.rounds))
     if all(getattr(options, name) == parser.get_default(name) for name in ("sessions", "program")):
         proxy_rig.write(HEADING, [
-            (f"Written by `make bench-sessions`, {options.rounds} rounds in turns, and {FLUSHES} for the flush. Two whole "
-             f"processes run side by side, each with one mail thread and {len(BACKENDS)} backends. Each session has its "
-             "own user. Clients and backends are in memory, so the kernel's part is missing."),
-            ("Requests go by HTTP and are timed at the client. Idle time is that of the whole process. A turn is the CPU "
-             "time of the mail thread between two waits."),
+            (f"Written by `make bench-sessions`, {options.rounds} rounds in turns, and {FLUSHES} for the flush. Two "
+             f"whole processes run side by side, each with one mail thread and {len(BACKENDS)} backends. Each session "
+             "has its own user. Clients and backends are in memory, so the kernel's part is missing."),
+            ("Requests go by HTTP and are timed at the client. Idle time is that of the whole process, before the "
+             "first refresh of a user. A turn is the CPU time of the mail thread between two waits. A virtual machine "
+             "may count the pauses of its host as CPU time."),
         ], text)
 
 

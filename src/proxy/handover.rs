@@ -265,7 +265,8 @@ impl InheritedSessions {
             user: session.user.into(),
             follows_rules: session.follows_rules,
             client: session.client,
-            backend: session.backend,
+            backend: session.backend.ip(),
+            port: session.backend.port(),
             tls: session.tls,
         };
         let entered = self
@@ -326,7 +327,8 @@ mod tests {
                 user: (*b"ann").into(),
                 follows_rules: true,
                 client: [192, 0, 2, 7].into(),
-                backend: ([10, 0, 0, 1], 587).into(),
+                backend: [10, 0, 0, 1].into(),
+                port: 587,
                 tls: true,
             };
             registry.enter((0, 1), about, "SID", Mono(5))

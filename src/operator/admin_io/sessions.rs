@@ -97,7 +97,7 @@ fn count_own(
     own.retain(|live| live.about.tag.is_some() || matches!(whose, Whose::Name(_)));
     for live in own {
         let about = &live.about;
-        let (backend, is_kicked) = (about.backend.ip(), matches!(whose, Whose::Name(_)));
+        let (backend, is_kicked) = (about.backend, matches!(whose, Whose::Name(_)));
         let session = session_count::Session {
             hash: about.hash,
             name: match whose {

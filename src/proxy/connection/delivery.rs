@@ -95,7 +95,7 @@ impl Conn {
                 .link
                 .registry
                 .unreachable
-                .suspect(live.about.backend);
+                .suspect(live.about.address());
         }
     }
 }

@@ -76,7 +76,7 @@ impl Relay {
             tls: about.tls,
             session: &self.entered.live().position.id,
         };
-        who.at(about.backend, event)
+        who.at(about.address(), event)
     }
 }
 
@@ -183,7 +183,7 @@ pub(super) fn enter(
     key: u32,
     context: &mut SessionContext<'_>,
 ) -> Option<SessionGuard> {
-    let origin = session.origin();
+    let (origin, backend) = (session.origin(), session.backend()?);
     let about = SessionInfo {
         protocol: service.policy.protocol,
         hash: context.placement.key(session.mailbox()).hash,
@@ -192,7 +192,8 @@ pub(super) fn enter(
         user: session.credentials()?.mailbox().into(),
         follows_rules: session.follows_rules(),
         client: origin.client.ip().to_canonical(),
-        backend: session.backend()?,
+        backend: backend.ip(),
+        port: backend.port(),
         tls: origin.tls,
     };
     let (id, now) = (&origin.session, context.now);

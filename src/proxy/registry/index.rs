@@ -132,7 +132,7 @@ impl SessionIndex {
         let mut shard = self.shard(about.hash);
         shard.by_user.insert(live.key(), Arc::clone(live));
         shard.by_protocol[about.protocol as usize] += 1;
-        let backend = shard.by_backend.entry(about.backend.ip()).or_default();
+        let backend = shard.by_backend.entry(about.backend).or_default();
         backend.insert(Listed(Arc::clone(live)));
         // New rules are stored before their shards are read: either this sees the rules, or they see the session.
         let newest = self.naming();
@@ -148,10 +148,10 @@ impl SessionIndex {
         shard.set_name(live, about.hash);
         shard.by_user.remove(&live.key());
         shard.by_protocol[about.protocol as usize] -= 1;
-        if let Some(backend) = shard.by_backend.get_mut(&about.backend.ip()) {
+        if let Some(backend) = shard.by_backend.get_mut(&about.backend) {
             backend.remove(&live.position);
             if backend.is_empty() {
-                shard.by_backend.remove(&about.backend.ip());
+                shard.by_backend.remove(&about.backend);
             }
         }
     }
@@ -249,7 +249,7 @@ impl SessionIndex {
     /// The sessions of a mailbox, or of all, at one backend, or at any. The oldest comes first.
     pub fn find_for(&self, user: Option<&[u8]>, host: Option<IpAddr>) -> Vec<Arc<LiveSession>> {
         let mut found = user.map_or_else(|| self.at_backend(host), |user| self.of_name(user));
-        found.retain(|it| host.is_none_or(|host| it.about.backend.ip() == host));
+        found.retain(|it| host.is_none_or(|host| it.about.backend == host));
         found.sort_by_cached_key(|it| it.position.number);
         found
     }

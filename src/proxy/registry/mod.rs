@@ -149,7 +149,7 @@ impl Registry {
         // A move does not mean sessions whose backend the ring has not chosen.
         let placed = |hash, home| {
             let mut all = self.sessions.of_hash(hash);
-            all.retain(|it| it.about.tag.is_some() && Some(it.about.backend.ip()) != home);
+            all.retain(|it| it.about.tag.is_some() && Some(it.about.backend) != home);
             all
         };
         let meant = match kick {

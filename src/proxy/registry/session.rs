@@ -36,10 +36,18 @@ pub struct SessionInfo {
     pub follows_rules: bool,
     /// Where the client is.
     pub client: IpAddr,
-    /// Where its backend is.
-    pub backend: SocketAddr,
+    /// Its backend. With the port apart it takes half the room of a `SocketAddr`.
+    pub backend: IpAddr,
+    /// The backend's port.
+    pub port: u16,
     /// Whether the client speaks TLS.
     pub tls: bool,
+}
+
+impl SessionInfo {
+    pub(crate) fn address(&self) -> SocketAddr {
+        (self.backend, self.port).into()
+    }
 }
 
 /// Where a session stands in lists. Sessions that begin or end move no other one. The default is before all.
@@ -155,7 +163,7 @@ impl LiveSession {
             user: format!("{}{cut}", String::from_utf8_lossy(name)),
             protocol: about.protocol.name().to_owned(),
             client: about.client,
-            backend: about.backend.ip(),
+            backend: about.backend,
             since: self.position.began,
             idle: clock::mono().since(self.active()) / Mono::SECOND,
             to_backend,
@@ -176,7 +184,7 @@ impl LiveSession {
             user: about.user.to_vec(),
             follows_rules: about.follows_rules,
             client: about.client,
-            backend: about.backend,
+            backend: about.address(),
             tls: about.tls,
             id: self.position.id.to_string(),
             since: self.since.0,
@@ -205,7 +213,7 @@ impl SessionGuard {
 
     /// Where it is.
     pub fn backend(&self) -> IpAddr {
-        self.live.about.backend.ip()
+        self.live.about.backend
     }
 
     /// Bytes went either way: this many were sent to the backend, and to the client, since they are connected.

@@ -1,4 +1,4 @@
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use homing_core::user_hash::Template;
 use homing_mail::{LastWord, Protocol};
@@ -53,7 +53,8 @@ fn about(user: &str, hash: u32, backend: u8) -> SessionInfo {
         user: user.as_bytes().into(),
         follows_rules: true,
         client: IpAddr::from([192, 0, 2, 7]),
-        backend: SocketAddr::from(([10, 0, 0, backend], 143)),
+        backend: [10, 0, 0, backend].into(),
+        port: 143,
         tls: true,
     }
 }
