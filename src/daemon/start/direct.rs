@@ -195,7 +195,7 @@ pub(super) fn read_again(args: &RunOptions, sockets: Sockets) -> ReadAgain {
 /// file's settings what they are in this process, as was done at the start.
 fn apply(
     level: Level,
-    http: Arc<ArcSwap<http_io::Config>>,
+    http: Arc<ArcSwap<http_io::HttpCredentials>>,
     adjust: impl Fn(&mut Config),
 ) -> impl FnMut(Read, &Config) -> Option<Reloaded> {
     move |read, current| {

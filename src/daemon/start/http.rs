@@ -2,12 +2,12 @@
 
 use crate::dovecot_master::Inherited;
 use crate::preflight::Refused;
-use homing_operator::http_io::Config;
+use homing_operator::http_io::HttpCredentials;
 use homing_settings::ListenerKind;
 
 /// Tokens and certificates.
-pub fn config(settings: &homing_settings::Config) -> Result<Config, Refused> {
-    Config::load(settings).map_err(Refused::config)
+pub fn config(settings: &homing_settings::Config) -> Result<HttpCredentials, Refused> {
+    HttpCredentials::load(settings).map_err(Refused::config)
 }
 
 /// Dovecot's master may hand over sockets that the settings do not know; they need no less.

@@ -4,11 +4,12 @@
 //! |---|---|
 //! | `accept` | who may connect, how many, TLS, and how slow a client may be |
 //! | `write_timeout` | a connection whose client must take what it is sent |
-//! | [`config`] | tokens and certificates of the settings |
+//! | `credentials` | tokens and the certificate |
 //! | `router` | from a request to its answer: rate, token, body |
+//! | `endpoints` | the table of routes, each with its function |
 //! | `call` | what an endpoint is given, and what it gives back |
 //! | `director` | commands for the admin thread, and their responses |
-//! | `backends`, `health`, `users`, `mail`, `ring`, `overview` | the endpoints |
+//! | `backends`, `users`, `mail`, `ring`, `overview` | the endpoints |
 //! | `user_names` | names of users, which auth lists |
 //! | `scrape`, `process` | a scrape of all metrics; those that the kernel gives |
 //! | `sampler` | what the page draws |
@@ -19,9 +20,9 @@
 mod accept;
 mod backends;
 mod call;
-pub mod config;
+mod credentials;
 mod director;
-mod health;
+mod endpoints;
 mod mail;
 mod overview;
 mod process;
@@ -33,72 +34,39 @@ mod user_names;
 mod users;
 mod write_timeout;
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::thread::JoinHandle;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-pub use config::Config;
+pub use credentials::HttpCredentials;
 
 use super::admin_io::admin_thread::AdminHandle;
-use super::login_status::LoginStatus;
+use super::lazy_thread::LazyThread;
+use crate::DaemonHandles;
 use director::AdminLink;
 use homing_api::http::history::History;
 use homing_api::http::rate::Rates;
 use homing_core::Wall;
 use homing_core::log_limit::LogLimit;
 use homing_core::stats::Stats;
-use homing_director::cores::Cores;
 use homing_director::listener::{BoundListener, Gate, Service};
-use homing_director::messages::health::HealthHandle;
-use homing_director::ring_history::RingHistory;
 use homing_net::clock;
-use homing_net::mailbox::Mailbox;
 use homing_net::threads::{self, Cpus};
-use homing_proxy::registry::Registry;
-use homing_user_table::UserTable;
 
 /// Threads for what waits or takes long: counts of cores, walks through the user table.
 const BLOCKING_THREADS: usize = 4;
 
-/// What the thread needs.
-pub struct Setup {
-    /// Tokens and certificates; a reload replaces them.
-    pub config: Arc<ArcSwap<Config>>,
-    /// The snapshot and the user table.
-    pub user_table: Arc<UserTable>,
-    /// The serving cores.
-    pub cores: Arc<Cores>,
-    /// The thread of the admin listeners.
-    pub admin: AdminHandle,
-    /// What the ring did.
-    pub ring_history: Arc<RingHistory>,
-    /// Who has set which backend's state.
-    pub health: Arc<HealthHandle>,
-    /// Sessions of mail readers that are connected to Homing itself.
-    pub mail: Arc<Registry>,
-    /// Of the ring thread, which is asked how the ring is.
-    pub ring: Arc<Mailbox<homing_director::messages::ring::Message>>,
-}
-
 /// What all requests share.
 struct App {
-    config: Arc<ArcSwap<Config>>,
-    user_table: Arc<UserTable>,
-    cores: Arc<Cores>,
-    ring_history: Arc<RingHistory>,
-    health: Arc<HealthHandle>,
-    mail: Arc<Registry>,
-    login_status: Arc<LoginStatus>,
+    daemon: Arc<DaemonHandles>,
+    credentials: Arc<ArcSwap<HttpCredentials>>,
     admin: AdminLink,
     started: Wall,
     history: Mutex<History>,
@@ -117,7 +85,7 @@ struct App {
 impl App {
     /// Mail sessions, and connections of login processes.
     fn connections(&self) -> usize {
-        self.mail.sessions.len() + self.cores.connections()
+        self.daemon.mail.sessions.len() + self.daemon.cores.connections()
     }
 }
 
@@ -127,35 +95,24 @@ enum Message {
     Leave,
 }
 
-type Work = Box<dyn FnOnce(Runtime) + Send>;
-
 /// The thread, as seen by control.
 pub struct HttpThread {
     messages: UnboundedSender<Message>,
-    /// What the thread does, until it is started.
-    work: RefCell<Option<Work>>,
-    thread: RefCell<Option<JoinHandle<()>>>,
+    thread: LazyThread,
 }
 
 impl HttpThread {
-    /// The thread starts with its first listener.
-    pub fn new(setup: Setup) -> HttpThread {
+    /// The thread starts with its first listener. A reload replaces the `credentials`.
+    pub fn new(
+        daemon: Arc<DaemonHandles>,
+        admin: AdminHandle,
+        credentials: Arc<ArcSwap<HttpCredentials>>,
+    ) -> HttpThread {
         let (messages, receiver) = unbounded_channel();
-        let login_status = LoginStatus::new(
-            Arc::clone(&setup.user_table),
-            Arc::clone(&setup.health),
-            setup.ring,
-            Arc::clone(&setup.mail),
-        );
         let app = Arc::new(App {
-            config: setup.config,
-            user_table: setup.user_table,
-            cores: setup.cores,
-            ring_history: setup.ring_history,
-            health: setup.health,
-            mail: setup.mail,
-            login_status: Arc::new(login_status),
-            admin: AdminLink::new(setup.admin),
+            daemon,
+            credentials,
+            admin: AdminLink::new(admin),
             started: clock::wall(),
             history: Mutex::default(),
             rates: Mutex::default(),
@@ -166,24 +123,27 @@ impl HttpThread {
             descriptors: process::DescriptorCount::default(),
             counted: Mutex::default(),
         });
-        let work = move |runtime: Runtime| {
-            runtime.block_on(serve(app, receiver));
-            // Requests that still wait for a core or a client are cut off.
-            runtime.shutdown_background();
+        let spawn = move || {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_io()
+                .enable_time()
+                .max_blocking_threads(BLOCKING_THREADS)
+                .thread_name("http-work")
+                .build()?;
+            threads::spawn("http", Cpus::All, move || {
+                runtime.block_on(serve(app, receiver));
+                // Requests that still wait for a core or a client are cut off.
+                runtime.shutdown_background();
+            })
         };
-        HttpThread {
-            messages,
-            work: RefCell::new(Some(Box::new(work))),
-            thread: RefCell::default(),
-        }
+        let thread = LazyThread::new("HTTP", Box::new(spawn));
+        HttpThread { messages, thread }
     }
 
     /// The process ends: everything is closed, and the thread ends. Waits for that.
     pub fn leave(&self) {
         self.send(Message::Leave);
-        if let Some(Err(_)) = self.thread.borrow_mut().take().map(JoinHandle::join) {
-            tracing::error!("the thread of the HTTP listeners ended with an error");
-        }
+        self.thread.join();
     }
 
     fn send(&self, message: Message) {
@@ -196,21 +156,7 @@ impl HttpThread {
 impl Service for HttpThread {
     fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
         let BoundListener { fd, gate, .. } = listener;
-        if let Some(work) = self.work.take() {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_io()
-                .enable_time()
-                .max_blocking_threads(BLOCKING_THREADS)
-                .thread_name("http-work")
-                .build()?;
-            let thread = threads::spawn("http", Cpus::All, move || work(runtime))?;
-            *self.thread.borrow_mut() = Some(thread);
-        }
-        if self.thread.borrow().is_none() {
-            return Err(io::Error::other(
-                "its thread could not start; restart Homing",
-            ));
-        }
+        self.thread.start()?;
         self.send(Message::Listen(number, fd, gate));
         Ok(())
     }

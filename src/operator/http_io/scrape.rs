@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::call::Call;
+use super::call::{Call, blocking};
 use super::{App, process};
-use homing_api::documents::Health;
 use homing_api::http::logins::Logins;
 use homing_api::http::metrics;
 use homing_api::http::problem::Problem;
@@ -19,9 +18,8 @@ use homing_wire::metrics::{Exposition, Format, Kind};
 /// What the cores counted. Waits for them, on another thread. One that does not answer in time is told as it was
 /// the last time: a counter that goes back looks to Prometheus like a new process, and its return like news.
 pub(super) async fn counted(app: &Arc<App>) -> Result<Counted, Problem> {
-    let cores = Arc::clone(&app.cores);
-    let counted = tokio::task::spawn_blocking(move || cores.counted()).await;
-    let counted = counted.map_err(|error| Problem::director(error.to_string()))?;
+    let cores = Arc::clone(&app.daemon.cores);
+    let counted = blocking(move || cores.counted()).await?;
     Ok(completed(&mut app.counted.lock(), counted))
 }
 
@@ -33,9 +31,8 @@ fn completed(last: &mut BTreeMap<usize, Stats>, counted: Counted) -> Counted {
 
 /// Whether everybody can log in. Waits for the ring thread, on another thread.
 pub(super) async fn logins(app: &Arc<App>) -> Result<Logins, Problem> {
-    let login_status = Arc::clone(&app.login_status);
-    let looked = tokio::task::spawn_blocking(move || login_status.look()).await;
-    let (facts, availability) = looked.map_err(|error| Problem::director(error.to_string()))?;
+    let daemon = Arc::clone(&app.daemon);
+    let (facts, availability) = blocking(move || daemon.login_status()).await?;
     Ok(Logins::of(&facts, &availability, clock::wall()))
 }
 
@@ -44,7 +41,7 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
     let app = Arc::clone(&call.app);
     let (counted, logins) = (counted(&app).await?, logins(&app).await?);
     let mut director = call.director().await?;
-    let peers = director.rows(&Command::DirectorListTls).await?;
+    let peers = director.rows(&Command::DirectorList { tls: true }).await?;
     let drains = director.rows(&Command::DrainList).await?;
     let health = director.rows(&Command::HealthList).await?;
     let write = move || {
@@ -52,17 +49,19 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
         let out = &mut text;
         out.family("homing_build_info", Kind::Gauge, "The running version.");
         out.sample(&[("version", env!("CARGO_PKG_VERSION"))], true);
-        let snapshot = app.user_table.snapshot();
-        let users = app.user_table.counted_per_backend(snapshot.backends.len());
-        let health: Vec<_> = health.iter().map(Health::of).collect();
+        let snapshot = app.daemon.user_table.snapshot();
+        let users = app
+            .daemon
+            .user_table
+            .counted_per_backend(snapshot.backends.len());
         metrics::logins::write_metrics(&logins, out);
         counted.write_metrics(out);
         write_user_table(&app, out);
         metrics::backends::write_metrics(&rows::hosts(&snapshot, &users), &drains, out);
         metrics::health::write_metrics(&health, out);
         metrics::ring::write_metrics(&snapshot, &peers, out);
-        app.ring_history.lock().counts().write_metrics(out);
-        app.mail.write_metrics(out);
+        app.daemon.ring_history.lock().counts().write_metrics(out);
+        app.daemon.mail.write_metrics(out);
         app.write_metrics(out);
         homing_net::metrics::write_metrics(out);
         let cores = counted.by_core.iter().map(|it| it.0);
@@ -74,17 +73,24 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
         );
         text.finish()
     };
-    let text = tokio::task::spawn_blocking(write).await;
-    text.map_err(|error| Problem::director(error.to_string()))
+    blocking(write).await
 }
 
 fn write_user_table(app: &App, out: &mut Exposition) {
     let help = "Users that are known, those included that expire within seconds.";
-    out.gauge("homing_users", help, app.user_table.users());
+    out.gauge("homing_users", help, app.daemon.user_table.users());
     let help = "Most users that are remembered (user_table_limit).";
-    out.gauge("homing_users_limit", help, app.config.load().users_max);
+    out.gauge(
+        "homing_users_limit",
+        help,
+        app.daemon.user_table.config().load().user_table_limit,
+    );
     let help = "Memory of the user table.";
-    out.gauge("homing_user_table_bytes", help, app.user_table.memory());
+    out.gauge(
+        "homing_user_table_bytes",
+        help,
+        app.daemon.user_table.memory(),
+    );
 }
 
 #[cfg(test)]
