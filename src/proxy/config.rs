@@ -1,4 +1,4 @@
-//! From the configuration and the files that it names to the [`Service`] of each listener.
+//! From the configuration and the files that it names to the `Service` of each listener.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -65,7 +65,7 @@ impl SetupError {
     }
 }
 
-/// Makes the [`Service`] of each listener, again whenever a reload or a backend changes what is served.
+/// Makes the `Service` of each listener, again whenever a reload or a backend changes what is served.
 pub struct ServiceBuilder {
     /// The version that `link`, `password_check` and `names` were read for.
     config: Arc<Config>,

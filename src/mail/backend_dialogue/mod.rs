@@ -136,7 +136,7 @@ enum Phase {
     Open,
 }
 
-/// Our side of a connection to a backend: bytes in, [`Step`]s and bytes out.
+/// Our side of a connection to a backend: bytes in, steps and bytes out.
 #[derive(Debug)]
 pub struct BackendDialogue {
     pub(crate) syntax: &'static BackendSyntax,

@@ -61,12 +61,16 @@ fn run(session: &mut Session, head: u8) -> usize {
         assert!(session.is_busy() && session.next_command().is_none());
         assert!(session.log_words().is_ascii());
         match (CONTEXT.ring_request(&command), command) {
-            (Some(_), _) => session.respond(&Response::from(&answer(head.wrapping_add(works as u8)))),
+            (Some(_), _) => {
+                session.respond(&Response::from(&answer(head.wrapping_add(works as u8))))
+            }
             (None, Command::UserMove { .. }) => {
                 session.refuse(Fault::NoUser);
                 continue;
             }
-            (None, Command::UserLookup { .. }) => session.respond(&Response::Status(Reply::TryAgain)),
+            (None, Command::UserLookup { .. }) => {
+                session.respond(&Response::Status(Reply::TryAgain))
+            }
             _ => session.end_list(),
         }
         works += 1;

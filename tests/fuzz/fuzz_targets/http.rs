@@ -8,16 +8,16 @@
 use std::net::IpAddr;
 
 use homing::api::dump::Dump;
-use homing::core::Mono;
+use homing::api::http::rate::Rates;
+use homing::api::http::tokens::{Tokens, bearer};
 use homing::api::operator::backends::{NewBackend, NewWeight};
 use homing::api::operator::drain::DrainRequest;
 use homing::api::operator::flush::FlushRequest;
 use homing::api::operator::users::{KickRequest, MoveRequest};
 use homing::api::requests::ApiRequest;
-use homing::wire::metrics::{Exposition, Format, Kind};
-use homing::api::http::rate::Rates;
-use homing::api::http::tokens::{Tokens, bearer};
+use homing::core::Mono;
 use homing::wire::admin::Host;
+use homing::wire::metrics::{Exposition, Format, Kind};
 use libfuzzer_sys::fuzz_target;
 use serde::de::DeserializeOwned;
 
