@@ -282,8 +282,15 @@ fn silent_logins_from_an_unlimited_network_make_room_when_memory_is_short() {
         let _ = socket.write_all(line.as_bytes());
         socket
     };
-    let _silent: Vec<TcpStream> = (0..1500).map(begin).collect();
-    wait_until("some make room", || homing.log().contains("no_room"));
+    let mut silent: Vec<TcpStream> = (0..1500).map(begin).collect();
+    wait_until("some make room", || {
+        // Room is only made for a client that waits, and all may have been greeted before their bytes were read. The
+        // number stays below the limit of connections, which makes room too.
+        if silent.len() < 2400 {
+            silent.push(begin(0));
+        }
+        homing.log().contains("no_room")
+    });
     let (mut client, _) = Client::over(connect(1, imap));
     assert!(client.ask("a LOGIN ann secret").starts_with("a OK"));
 }
