@@ -460,11 +460,15 @@ impl Driver for EpollDriver {
 
     fn detach(&mut self, sock: Sock) -> Option<Detached> {
         let unsent = self.unsent(sock);
-        let fd = self.slots.remove(sock.at()).fd;
+        let slot = self.slots.remove(sock.at());
         // It fails only for a descriptor that is not watched.
-        let _ = self.epoll.delete(&fd);
-        let unread = Secret::default();
-        Some(Detached { fd, unread, unsent })
+        let _ = self.epoll.delete(&slot.fd);
+        Some(Detached {
+            fd: slot.fd,
+            unread: Secret::default(),
+            unsent,
+            is_broken: slot.write_closed,
+        })
     }
 
     fn gather(&mut self, _: Duration) {}

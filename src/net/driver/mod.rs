@@ -89,6 +89,8 @@ pub struct Detached {
     pub unread: Secret,
     /// Given to the driver, and not to the kernel.
     pub unsent: Secret,
+    /// The connection has failed, and bytes may be lost. The kernel will not report that again.
+    pub is_broken: bool,
 }
 
 /// The sockets of one thread, and their events.

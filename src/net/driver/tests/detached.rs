@@ -13,6 +13,8 @@ fn detach(rig: &mut Rig, sock: Sock) -> Detached {
         if let Some(detached) = rig.io.detach(sock) {
             return detached;
         }
+        // An owner may ask for more at any time.
+        rig.read(sock);
         rig.io.wait(Duration::from_millis(10)).unwrap();
         let event = rig.io.next();
         assert!(event.is_none(), "{}: {event:?}", rig.name);
@@ -22,6 +24,7 @@ fn detach(rig: &mut Rig, sock: Sock) -> Detached {
 
 /// Finishes the transfer without the driver. Returns what each side has got.
 fn finish(detached: Detached, mut peer: TcpStream) -> (Vec<u8>, Vec<u8>) {
+    assert!(!detached.is_broken);
     let mut ours = TcpStream::from(detached.fd);
     ours.set_nonblocking(false).unwrap();
     let theirs = std::thread::spawn(move || {

@@ -40,9 +40,13 @@ impl UringDriver {
             }
             return None;
         }
-        let (slot, unread) = (self.slots.remove(sock.at()), self.take_early(sock));
-        let (unsent, fd) = (slot.unsent(), slot.fd);
-        Some(Detached { fd, unread, unsent })
+        let (slot, (unread, has_failed)) = (self.slots.remove(sock.at()), self.take_early(sock));
+        Some(Detached {
+            unread,
+            unsent: slot.unsent(),
+            is_broken: has_failed || slot.write_closed,
+            fd: slot.fd,
+        })
     }
 
     /// Operations are cancelled, and their completions say how far they came. Bytes that came by then are reported as

@@ -33,7 +33,7 @@ impl UringDriver {
     /// Its owner wants the next piece.
     pub(super) fn ask(&mut self, sock: Sock) {
         let slot = &mut self.slots[sock.at()];
-        if slot.asked || slot.ended || slot.dialling {
+        if slot.asked || slot.ended || slot.dialling || slot.detaching {
             return;
         }
         slot.asked = true;
@@ -215,15 +215,16 @@ impl UringDriver {
         self.ready = all.collect();
     }
 
-    /// The bytes that came early. The kernel reports an end again to whatever reads next.
-    pub(super) fn take_early(&mut self, sock: Sock) -> Secret {
-        let mut all = Secret::default();
+    /// The bytes that came early, and whether an error followed them. The kernel reports an error only once.
+    pub(super) fn take_early(&mut self, sock: Sock) -> (Secret, bool) {
+        let (mut all, mut has_failed) = (Secret::default(), false);
         for early in self.early.remove(&sock).into_iter().flatten() {
-            if let Early::Bytes(bytes) = early {
-                append(&mut all, &bytes);
+            match early {
+                Early::Bytes(bytes) => append(&mut all, &bytes),
+                Early::End(error) => has_failed |= error.is_some(),
             }
         }
-        all
+        (all, has_failed)
     }
 
     /// Its owner wants nothing more from it.
