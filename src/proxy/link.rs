@@ -53,6 +53,8 @@ pub(crate) enum ThreadCommand {
     Pause(Sender<()>),
     /// End a session.
     Kick(KickCommand),
+    /// Check whether the session with this key is where its user lives. `None`: all sessions.
+    CheckPlace(Option<usize>),
     /// End a connection before its login: another thread needs room for a client that has arrived at this time.
     MakeRoom(Mono),
     /// This connection's turn at the password check may have come.

@@ -56,7 +56,7 @@ pub(super) enum PlaceCheck {
     Here,
     /// The user has moved.
     Elsewhere,
-    /// The user is forgotten, and cannot be entered again before the ring is synced.
+    /// The user is forgotten, and cannot be entered again yet.
     Undecided,
 }
 
@@ -165,8 +165,8 @@ impl Placement {
             // Forgotten while the session lives: it is entered again, here if that is still right.
             return match self.claim(key, backend, 0, now) {
                 Claimed::Now(Claim::Elsewhere(_)) => PlaceCheck::Elsewhere,
-                Claimed::Later => PlaceCheck::Undecided,
-                _ => PlaceCheck::Here,
+                Claimed::Now(Claim::Granted) => PlaceCheck::Here,
+                _ => PlaceCheck::Undecided,
             };
         };
         if let Some(home) = snapshot.backend(entry.backend())
@@ -226,8 +226,9 @@ impl Placement {
         failures.add(failure, clock::wall(), now);
     }
 
-    /// How often a session refreshes its user, in nanoseconds.
+    /// The age at which a session refreshes its user, in nanoseconds. The sweep comes up to an eighth of the expiry later,
+    /// and the ring takes a user for recent only during the first half.
     pub fn refresh_every(&mut self) -> u64 {
-        self.snapshot.load().expiry.seconds() * Mono::SECOND / 2
+        self.snapshot.load().expiry.seconds() * Mono::SECOND / 8 * 3
     }
 }

@@ -171,6 +171,7 @@ impl Ring {
         for shard in 0..SHARDS {
             table.with(shard, |shard| shard.forget_emptied(&snapshot));
         }
+        table.displaced(None);
     }
 
     /// Backends that are being flushed are in the snapshot, for anyone who saves it: the next process says that they

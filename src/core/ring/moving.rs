@@ -119,12 +119,15 @@ impl Ring {
             kick: started.kick,
             alone: false,
         };
+        // Sessions may be elsewhere than the table says, and a move that joins another one ends none.
+        let ends_none = !started.kick || self.moves.state(key).is_some();
         if self.lease.is_some() {
             self.hold_move(key);
-            // Sessions may be elsewhere than the table says, and a move that joins another one ends none.
-            if !started.kick || self.moves.state(key).is_some() {
+            if ends_none {
                 self.begin_kick(Kick::Hash(key.hash, new));
             }
+        } else if ends_none {
+            table.displaced(Some(key.hash));
         }
         self.begin_move(begin, table);
     }

@@ -73,6 +73,7 @@ impl Ring {
         for shard in 0..SHARDS {
             table.with(shard, Shard::forget_remembered);
         }
+        table.displaced(None);
     }
 
     /// We are in a complete ring, or alone.

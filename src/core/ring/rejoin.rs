@@ -133,6 +133,7 @@ impl Ring {
                 }
             });
         }
+        table.displaced(None);
         for entry in unknown {
             self.tell_user(&entry, None);
         }

@@ -38,6 +38,10 @@ pub trait Table {
     /// Ends every session that this process relays.
     fn end_all_sessions(&mut self) {}
 
+    /// The table has forgotten or relocated a user, and no kick follows. `None`: any number of users. Sessions that this
+    /// process relays may be at another backend than their users now.
+    fn displaced(&mut self, _user: Option<UserHash>) {}
+
     /// Whether a user that others tell of may be taken in.
     ///
     /// # Errors

@@ -400,6 +400,9 @@ impl Ring {
         if hearing.created {
             source.room = table.room();
         }
+        if hearing.relocated && hearing.kick.is_none() {
+            table.displaced(Some(key.hash));
+        }
         self.follow_hearing(source.conn, placed, &hearing);
         hearing
     }

@@ -154,6 +154,10 @@ impl Table for SharedTable {
         self.mail.ending()
     }
 
+    fn displaced(&mut self, user: Option<UserHash>) {
+        self.mail.check_places(user);
+    }
+
     fn end_all_sessions(&mut self) {
         self.mail.end(&self.mail.sessions.all());
     }

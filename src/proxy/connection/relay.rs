@@ -10,6 +10,7 @@ use homing_mail::log::Who;
 use homing_mail::sasl::Mechanism;
 use homing_mail::scanner::{Scanner, Violation};
 use homing_mail::session::Session;
+use homing_net::clock;
 
 use super::ending::ClientFlow;
 use super::timer::PlaceState;
@@ -28,7 +29,7 @@ pub(super) struct Relay {
     pub mechanism: Mechanism,
     /// Where the client has connected to.
     pub local: IpAddr,
-    /// When its user was last refreshed, in seconds of the monotonic clock.
+    /// When its user was last refreshed, in seconds of the system clock, by which users expire.
     refreshed: u32,
     pub place: PlaceState,
     /// The version of the rules for names that it was last checked against.
@@ -46,10 +47,6 @@ pub(super) struct Relay {
     pub entered: SessionGuard,
 }
 
-fn seconds(time: Mono) -> u32 {
-    (time.0 / Mono::SECOND) as u32
-}
-
 impl Relay {
     /// Asks the user table where its user lives, and refreshes the user when that is due.
     pub fn find_place(&mut self, context: &mut SessionContext<'_>) -> PlaceCheck {
@@ -57,10 +54,11 @@ impl Relay {
             return PlaceCheck::Here;
         };
         let (placement, now) = (&mut *context.placement, context.now);
-        let age = u64::from(seconds(now).saturating_sub(self.refreshed)) * Mono::SECOND;
+        let wall = clock::wall().0 as u32;
+        let age = u64::from(wall.abs_diff(self.refreshed)) * Mono::SECOND;
         let refresh = age >= placement.refresh_every();
         if refresh {
-            self.refreshed = seconds(now);
+            self.refreshed = wall;
         }
         placement.look_after(key, self.entered.backend(), refresh, now)
     }
@@ -162,7 +160,7 @@ impl Conn {
             typed,
             mechanism,
             local,
-            refreshed: seconds(context.now),
+            refreshed: clock::wall().0 as u32,
             place: PlaceState::Settled,
             names_seen: 0,
         };

@@ -53,7 +53,7 @@ impl Conn {
                     }
                 }
             }
-            Stage::Closing(closing) => Some(closing.due),
+            Stage::Closing(closing) => Some(closing.due.min(round)),
             Stage::Over => None,
         }
     }
@@ -89,7 +89,7 @@ impl Conn {
     }
 
     /// Ends a session whose user lives elsewhere, unless it may finish its command.
-    pub fn check_place(&mut self, context: &mut SessionContext<'_>) {
+    fn check_place(&mut self, context: &mut SessionContext<'_>) {
         if self.end_if_renamed(context) {
             return;
         }
@@ -118,6 +118,14 @@ impl Conn {
                 self.kick(context);
             }
         }
+    }
+
+    /// An event may have displaced its user. What is found now is no find of the sweep.
+    pub fn check_for_event(&mut self, context: &mut SessionContext<'_>) {
+        if let Stage::Relay(relay) = &mut self.stage {
+            relay.place = PlaceState::Open;
+        }
+        self.check_place(context);
     }
 
     /// The visit of the slow sweep. True: the connection has changed.

@@ -182,6 +182,20 @@ impl Registry {
         }
     }
 
+    /// Has the threads check the sessions of a user, or of all, against the user table. Those elsewhere end.
+    pub fn check_places(&self, user: Option<UserHash>) {
+        let threads = self.threads.get().map_or(&[][..], Vec::as_slice);
+        let Some(user) = user else {
+            // The last queue is that of inherited sessions, which are checked every second.
+            let own = threads.iter().rev().skip(1);
+            return own.for_each(|it| it.send(ThreadCommand::CheckPlace(None)));
+        };
+        for live in self.sessions.of_hash(user) {
+            let (thread, key) = live.owner;
+            threads[thread].send(ThreadCommand::CheckPlace(Some(key as usize)));
+        }
+    }
+
     /// Ends these sessions. They are gone a moment later.
     pub fn end(&self, sessions: &[Arc<LiveSession>]) {
         self.send_kicks(sessions, false);

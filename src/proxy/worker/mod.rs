@@ -178,8 +178,8 @@ impl Worker {
             || self.next_queue().is_some();
         let longest = match self.connections() == 0 && self.arrivals.is_empty() {
             _ if has_work || self.left => 0,
-            true => Mono::SECOND,
-            false => self.next_tick.since(start),
+            true if self.retiring.is_none() => Mono::SECOND,
+            _ => self.next_tick.since(start),
         };
         let (mut now, mut had_events) = self.poll(longest)?;
         let end = now.after(EVENTS_FIRST);
@@ -279,14 +279,14 @@ impl Worker {
         });
     }
 
-    /// Kicks come first, then timers, then checks of places, then the end of service.
+    /// Kicks, timers, checks of places and the end of service take turns, so that none starves in a storm.
     fn do_chores(&mut self, mut now: Mono) {
         let end = now.after(CHORE_TIME);
         while self.kick_next(Conn::kick, now)
-            || self.expire_next(now)
-            || self.check_next(now)
-            || self.retire_next(now)
-            || self.empty_next(now)
+            | self.expire_next(now)
+            | self.check_next(now)
+            | self.retire_next(now)
+            | self.empty_next(now)
         {
             now = clock::mono();
             if now >= end {
@@ -428,6 +428,7 @@ impl Worker {
                 ThreadCommand::Reopen => self.emptying = None,
                 ThreadCommand::Pause(pausing) => self.pause(pausing),
                 ThreadCommand::Kick(kick) => self.kicks.push_back(kick),
+                ThreadCommand::CheckPlace(key) => self.plan_check(key),
                 ThreadCommand::MakeRoom(arrived) => self.newcomers.owe(arrived),
                 ThreadCommand::Wake(key) => self.woken.push(key),
                 ThreadCommand::Retire(how, done) => {

@@ -1,8 +1,8 @@
 //! Finds the sessions that are not where their user lives.
 //!
-//! A move reaches its sessions as a kick. Three changes come without one, and are handled here: a backend's users are
-//! forgotten, the ring closes again, and the rules for names change. The slow sweep is the safety net behind all of
-//! that. It also refreshes the users of idle sessions.
+//! A move reaches its sessions as a kick, and the ring names users that it has displaced without one. Four more changes
+//! are noticed here: a backend's users are forgotten, the ring closes again, the clock is set, and the rules for names
+//! change. The slow sweep is the safety net behind all of that. It also refreshes the users of idle sessions.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use homing_core::Mono;
 use homing_core::snapshot::Snapshot;
+use homing_net::clock;
 
 use super::Worker;
 use crate::connection::Conn;
@@ -20,6 +21,8 @@ use crate::timers::TICK;
 const RATE: u64 = 5000;
 /// Sessions of a backend that are fetched from the index at a time.
 const PAGE: usize = 256;
+/// A larger change of the system clock, in seconds, is a step.
+const CLOCK_STEP: u64 = 2;
 /// A sweep takes at most this part of `director_user_expire`, so that no user's refresh is late.
 const PARTS_OF_EXPIRY: u64 = 8;
 
@@ -34,11 +37,17 @@ pub(super) struct Sweep {
     touched: Vec<usize>,
     /// A change has touched all sessions. Those below this key are still to be checked.
     all_below: usize,
+    /// The same for new rules for names. That pass pauses while too many sessions end for it.
+    renamed_below: usize,
+    /// The system clock minus the monotonic one, in seconds. Users expire by the first.
+    clock_offset: u64,
     /// Where the slow sweep stands, and how far it is to go in this tick.
     next: usize,
     end: usize,
     /// It begins again no sooner than this.
     restart: Mono,
+    /// When it last got its share.
+    advanced: Mono,
 }
 
 impl Sweep {
@@ -49,21 +58,30 @@ impl Sweep {
             forgotten: Vec::new(),
             touched: Vec::new(),
             all_below: 0,
+            renamed_below: 0,
+            clock_offset: clock_offset(clock::mono()),
             next: 0,
             end: 0,
             restart: Mono::default(),
+            advanced: Mono::default(),
         }
     }
 
-    /// Gives the slow sweep its share of one tick. `keys`: the size of the table; `expiry`: in nanoseconds.
+    /// Gives the slow sweep its share of the ticks since the last call. `keys`: the size of the table; `expiry`: in nanoseconds.
     fn advance(&mut self, keys: usize, expiry: u64, now: Mono) {
+        let mut passed = now.since(std::mem::replace(&mut self.advanced, now)) / TICK;
         if self.next >= keys && now >= self.restart {
-            (self.next, self.restart) = (0, now.after(Mono::SECOND));
+            (self.next, self.end, passed) = (0, 0, 1);
+            self.restart = now.after(Mono::SECOND);
         }
         let ticks = (expiry / PARTS_OF_EXPIRY / TICK).max(1);
         let share = (RATE * TICK / Mono::SECOND).max((keys as u64).div_ceil(ticks));
-        self.end = keys.min(self.next + share as usize);
+        self.end = keys.min(self.end + (share * passed.max(1)) as usize);
     }
+}
+
+fn clock_offset(now: Mono) -> u64 {
+    clock::wall().0.wrapping_sub(now.0 / Mono::SECOND)
 }
 
 /// Backends whose users the table has forgotten between two snapshots, as after `homing remove`.
@@ -86,8 +104,12 @@ impl Worker {
         let renames = self.thread.link.registry.sessions.naming().version;
         let old = std::mem::replace(&mut sweep.snapshot, Arc::clone(&new));
         let has_closed = old.open && !new.open || !old.handshaked && new.handshaked;
-        if std::mem::replace(&mut sweep.renames, renames) != renames || has_closed {
+        let offset = std::mem::replace(&mut sweep.clock_offset, clock_offset(now));
+        if has_closed || offset.abs_diff(sweep.clock_offset) > CLOCK_STEP {
             sweep.all_below = self.keys_used;
+        }
+        if std::mem::replace(&mut sweep.renames, renames) != renames {
+            sweep.renamed_below = self.keys_used;
         }
         if !Arc::ptr_eq(&old.backends, &new.backends) {
             let from_start = |backend| (backend, ListPosition::default());
@@ -98,11 +120,24 @@ impl Worker {
         sweep.advance(self.keys_used, new.expiry.seconds() * Mono::SECOND, now);
     }
 
+    /// Plans the check of one session, or of all.
+    pub(super) fn plan_check(&mut self, key: Option<usize>) {
+        match key {
+            _ if !self.knows_homes() => {}
+            Some(key) => self.sweep.touched.push(key),
+            None => self.sweep.all_below = self.keys_used,
+        }
+    }
+
+    fn may_rename(&self) -> bool {
+        self.sweep.renamed_below > 0 && self.thread.placement.may_rename()
+    }
+
     pub(super) fn has_checks(&self) -> bool {
         let sweep = &self.sweep;
-        let has_all = sweep.all_below > 0 && self.thread.placement.may_rename();
         let has_some = !sweep.touched.is_empty() || !sweep.forgotten.is_empty();
-        self.knows_homes() && (has_all || has_some || sweep.next < sweep.end)
+        let has_pass = sweep.all_below > 0 || sweep.next < sweep.end || self.may_rename();
+        self.knows_homes() && (has_some || has_pass)
     }
 
     /// Does the next planned check. False: there is none.
@@ -110,9 +145,9 @@ impl Worker {
         if !self.has_checks() {
             return false;
         }
-        let sweep = &mut self.sweep;
+        let (may_rename, sweep) = (self.may_rename(), &mut self.sweep);
         if let Some(key) = sweep.touched.pop() {
-            self.with_conn(key, now, Conn::check_place);
+            self.with_conn(key, now, Conn::check_for_event);
         } else if let Some((backend, after)) = sweep.forgotten.pop() {
             let link = &self.thread.link;
             let page = link
@@ -124,10 +159,12 @@ impl Worker {
             sweep
                 .forgotten
                 .extend(page.last().map(|last| (backend, last.position.clone())));
-        } else if sweep.all_below > 0 && self.thread.placement.may_rename() {
+        } else if sweep.all_below > 0 {
             sweep.all_below -= 1;
-            let key = sweep.all_below;
-            self.with_conn(key, now, Conn::check_place);
+            sweep.touched.push(sweep.all_below);
+        } else if may_rename {
+            sweep.renamed_below -= 1;
+            sweep.touched.push(sweep.renamed_below);
         } else {
             let key = sweep.next;
             sweep.next += 1;
@@ -162,5 +199,14 @@ mod tests {
         assert_eq!(one_sweep(300, 900), (1, 300));
         assert_eq!(one_sweep(100_000, 900), (200, 500));
         assert_eq!(one_sweep(1_000_000, 900), (1125, 889));
+    }
+
+    #[test]
+    fn the_sweep_makes_up_for_late_ticks_and_unfinished_shares() {
+        let mut sweep = Sweep::new(homing_kit::user_table::with_backends(1).snapshot(), 0);
+        for tick in [0, 1, 10] {
+            sweep.advance(100_000, 900 * Mono::SECOND, Mono(tick * TICK));
+        }
+        assert_eq!((sweep.next, sweep.end), (0, 11 * 500));
     }
 }

@@ -165,6 +165,18 @@ fn the_sweep_ends_and_counts_only_a_session_that_no_kick_has_reached() {
 }
 
 #[test]
+fn the_sessions_of_displaced_users_end_without_the_sweep() {
+    for is_named in [true, false] {
+        let rig = Rig::start();
+        let (client, key) = rig.log_in();
+        rig.move_user(key);
+        rig.registry.check_places(is_named.then_some(key.hash));
+        assert_closed(client);
+        assert_eq!(FOUND_BY_SWEEP.get(), 0);
+    }
+}
+
+#[test]
 fn the_sessions_of_a_removed_backend_end_without_the_sweep() {
     let mut rig = Rig::start();
     let (client, _) = rig.log_in();

@@ -38,6 +38,8 @@ pub(super) struct Users {
     pub(super) busy: BTreeSet<UserHash>,
     /// How often all sessions were ended.
     pub(super) fenced: u32,
+    /// The arguments of [`Table::displaced`].
+    pub(super) displaced: Vec<Option<UserHash>>,
 }
 
 impl Table for Users {
@@ -56,6 +58,10 @@ impl Table for Users {
 
     fn is_quiet(&mut self, user: UserHash, _ends: bool) -> bool {
         !self.busy.contains(&user)
+    }
+
+    fn displaced(&mut self, user: Option<UserHash>) {
+        self.displaced.push(user);
     }
 
     fn end_all_sessions(&mut self) {
@@ -157,6 +163,7 @@ impl World {
                     behind: false,
                     busy: BTreeSet::new(),
                     fenced: 0,
+                    displaced: Vec::new(),
                 },
                 ends: BTreeMap::new(),
                 up: false,
@@ -197,6 +204,7 @@ impl World {
             behind: false,
             busy: BTreeSet::new(),
             fenced: 0,
+            displaced: Vec::new(),
         };
     }
 

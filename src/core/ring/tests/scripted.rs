@@ -108,6 +108,7 @@ impl Scripted {
             ring: Ring::new(director, d(setup.us), others, setup.limits, now).unwrap(),
             users: Users {
                 fenced: 0,
+                displaced: Vec::new(),
                 shards: (0..SHARDS).map(|_| Shard::new(1)).collect(),
                 published: 1,
                 behind: false,

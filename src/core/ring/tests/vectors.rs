@@ -89,8 +89,22 @@ fn a_user_near_its_end_takes_another_host_without_a_kick() {
     let old = b.s.user(300, 1, 55);
     b.left(&old);
     let new = b.s.user(300, 3, 0);
+    b.s.users.displaced.clear();
     assert_eq!(b.right(&new), to_left(&new));
     assert_eq!(b.s.kicks, []);
+    assert_eq!(b.s.users.displaced, [Some(UserHash(300))]);
+}
+
+#[test]
+fn a_move_that_joins_another_one_has_the_own_sessions_checked() {
+    let mut b = Between::new();
+    let placed = b.s.user(300, 1, 0);
+    b.left(&placed);
+    b.s.users.displaced.clear();
+    b.left(&from("USER-MOVE", 31, 1, "300\t10.0.0.2"));
+    assert!(b.s.users.displaced.is_empty(), "its kick is enough");
+    b.left(&from("USER-MOVE", 31, 2, "300\t10.0.0.3"));
+    assert_eq!(b.s.users.displaced, [Some(UserHash(300))]);
 }
 
 #[test]
