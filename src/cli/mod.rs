@@ -34,7 +34,10 @@ use homing_settings::{self as settings, ListenAddress};
 
 /// Keeps all mail connections of one user on one backend.
 #[derive(Parser)]
-#[command(name = "homing", version, about)]
+#[command(name = "homing", version)]
+#[command(
+    about = "A mail director: keeps all connections of one user on one backend, for Dovecot 2.3 and 2.4"
+)]
 struct Cli {
     #[command(subcommand)]
     command: Command,

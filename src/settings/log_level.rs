@@ -26,6 +26,8 @@ const WORDS: [(&str, &[&str]); 6] = [
 const OURS: &str = "homing";
 /// The crates that have the modules of `homing::shell`, which released configurations name.
 const SHELL: [&str; 4] = ["daemon", "director", "operator", "relay"];
+/// The modules of the daemon that log, without `start`, which `homing::cli` names.
+const DAEMON: [&str; 5] = ["control", "log_queue", "preflight", "takeover", "watchdog"];
 
 /// The text as a filter understands it, and the words in it that nobody understands, which count as `info`. A filter by
 /// itself would take such a word for a module, and log nothing else.
@@ -69,6 +71,11 @@ fn targets(name: &str) -> Vec<String> {
     let (layer, below) = inner.split_at(inner.find("::").unwrap_or(inner.len()));
     match (layer, below.strip_prefix("::relay")) {
         ("shell", Some(below)) => vec![format!("{OURS}_relay{below}")],
+        ("shell", None) if below.is_empty() => {
+            let daemon = DAEMON.iter().map(|it| format!("{OURS}_daemon::{it}"));
+            let others = SHELL[1..].iter().map(|it| format!("{OURS}_{it}"));
+            daemon.chain(others).collect()
+        }
         ("shell", None) => SHELL.map(|it| format!("{OURS}_{it}{below}")).into(),
         ("cli", _) => vec![
             format!("{OURS}_cli{below}"),
@@ -108,7 +115,9 @@ mod tests {
             ("info, homing::proxy::worker", "info,homing_proxy::worker"),
             (
                 "info,homing::shell=debug",
-                "info,homing_daemon=debug,homing_director=debug,homing_operator=debug,homing_relay=debug",
+                "info,homing_daemon::control=debug,homing_daemon::log_queue=debug,homing_daemon::preflight=debug,\
+                 homing_daemon::takeover=debug,homing_daemon::watchdog=debug,\
+                 homing_director=debug,homing_operator=debug,homing_relay=debug",
             ),
             (
                 "homing::shell::relay::report=debug",

@@ -192,6 +192,12 @@ fn help_may_stand_behind_options() {
 }
 
 #[test]
+fn help_begins_with_the_description_of_the_package() {
+    let help = homing(&["--help"], "").ok();
+    assert!(help.starts_with(env!("CARGO_PKG_DESCRIPTION")), "{help}");
+}
+
+#[test]
 fn a_missing_command_is_named() {
     for (words, usage) in [
         (&["-c", "homing.toml"][..], "homing <COMMAND>"),

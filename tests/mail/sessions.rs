@@ -125,6 +125,10 @@ fn http_tells_the_same_as_the_command() {
     let of_command = sessions(&stage, &["ann"]);
     assert_eq!(items.len(), 1);
     assert_eq!(shape(&items[0]), shape(&of_command[0]));
+    for (user, count) in [("", 2), ("%00", 2), ("ann%00x", 1)] {
+        let found = of_http(&format!("/api/v1/sessions?user={user}"));
+        assert_eq!(found["items"].as_array().unwrap().len(), count, "{user}");
+    }
     let first = of_http("/api/v1/sessions?limit=1");
     let next = first["next"].as_str().expect("there is another one");
     let second = of_http(&format!("/api/v1/sessions?limit=1&cursor={next}"));

@@ -84,6 +84,7 @@ impl Shared {
             .mailbox()
             .send(ring::Message::Reloaded(config.clone(), certificates));
         self.mail.reloaded(config, proxy_files);
-        tracing::info!("reload: done, {changes} differences");
+        // A `log_level` that names `homing::cli` means this line too.
+        tracing::info!(target: "homing_daemon::start::direct", "reload: done, {changes} differences");
     }
 }

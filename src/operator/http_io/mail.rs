@@ -5,7 +5,7 @@ use homing_api::documents::MailSession;
 use homing_api::http::documents::MailSessions;
 use homing_api::http::problem::Problem;
 use homing_proxy::registry::ListPosition;
-use homing_wire::admin::MailSessionRow;
+use homing_wire::admin::{MailSessionRow, TextArg};
 
 /// The cursor behind a session. A plus in a URL would be read as a blank, and names of sessions have no underscore.
 fn cursor_behind(row: &MailSessionRow) -> String {
@@ -28,7 +28,12 @@ pub(super) async fn sessions(call: Call) -> Answer {
     let limit = call.limit()?;
     let after = call.query("cursor").map(position).transpose()?;
     let host = call.query("backend").map(|it| call.known_backend(it));
-    let whose = (call.query("user").map(str::as_bytes), host.transpose()?);
+    // An empty name means all users, as on the admin socket.
+    let user = call.query("user").map(TextArg::from);
+    let whose = (
+        user.as_deref().filter(|it| !it.is_empty()),
+        host.transpose()?,
+    );
     let sessions = &call.app.daemon.mail.sessions;
     let page = sessions.page(whose, &after.unwrap_or_default(), limit + 1);
     let rows: Vec<_> = page.iter().take(limit).map(|it| it.row()).collect();
