@@ -218,6 +218,7 @@ def measure(wanted: list[str], rounds: int, targets: list[Target], program: path
 
 def tables(found: Measured, targets: list[Target]) -> str:
     names = [target.name for target in targets]
+    other = [name for name in names if name == "other build" and "homing" in names]
     rows = []
     for case in CASES:
         if (case.name, names[0]) not in found:
@@ -230,8 +231,10 @@ def tables(found: Measured, targets: list[Target]) -> str:
         reached = ""
         if "homing" in ratio:
             reached = figures.verdict(ratio["homing"], case.limit, ratio.get(RELAY))
-        rows.append([case.name, *cells, *spread, case.limit, reached])
-    text = figures.table(["CPU time", *names, f"{RELAY} / nginx", "Homing / nginx", "at most", "reached"], rows) + "\n"
+        beside = [figures.spread(figures.ratios(found[case.name, "homing"], found[case.name, name])) for name in other]
+        rows.append([case.name, *cells, *beside, *spread, case.limit, reached])
+    ratios = [*(f"Homing / {name}" for name in other), f"{RELAY} / nginx", "Homing / nginx"]
+    text = figures.table(["CPU time", *names, *ratios, "at most", "reached"], rows) + "\n"
     rows = []
     for tls, limit in IDLE.items():
         if (f"idle{tls}", names[0]) not in found:
