@@ -187,10 +187,11 @@ fn fenced_seeds() {
 }
 
 /// Rare orders of events. No backend can take the users of a flush. All leases expire during a move. A USER line crosses
-/// a move at a joining director. A left gets its lease in the middle of its handshake.
+/// a move at a joining director. A left gets its lease in the middle of its handshake. A move is made before a new
+/// left has sent VERSION.
 #[test]
 fn the_promise_holds_in_seeds_with_rare_races() {
-    for seed in [2190, 5732, 8266, 2988, 6601, 9235, 6344, 11572] {
+    for seed in [2190, 5732, 8266, 2988, 6601, 9235, 6344, 11572, 1776] {
         assert_eq!(run(seed, None, false).violation, None, "seed {seed}");
     }
 }

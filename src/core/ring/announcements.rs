@@ -158,7 +158,7 @@ mod tests {
     use crate::Mono;
     use crate::ring::ConnId;
     use crate::ring::connections::Conns;
-    use homing_wire::ring::{HOMING_USERS, MINOR, Role};
+    use homing_wire::ring::{HOMING_USERS, MINOR, Role, Stage};
 
     const TIME: u64 = 1_790_000_000;
 
@@ -180,6 +180,7 @@ mod tests {
         let mut conns = Conns::default();
         let mut conn = Conn::new(Role::Acceptor, host(99), None, Mono(0));
         (conn.greeted, conn.peer_minor, conn.homing) = (true, MINOR, HOMING_USERS);
+        conn.stage = Stage::Me;
         conns.map.insert(ConnId(1), conn);
         for &news in all {
             conns.tell(news, MINOR);

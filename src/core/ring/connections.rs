@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::ConnId;
 use super::announcements::{Announcements, News, is_for};
 use super::connection::Conn;
-use homing_wire::ring::{Command, DirectorId, HOMING_USERS, Versions};
+use homing_wire::ring::{Command, DirectorId, HOMING_USERS, Stage, Versions};
 
 /// All connections.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ impl Conns {
         }
     }
 
-    /// Writes a line to every connection, whatever its stage, but those of one director. One whose
+    /// Writes a line to every connection but those of one director. One whose
     /// peer has not said ME belongs to nobody yet. A line that does not fit is left out.
     pub(super) fn broadcast(
         &mut self,
@@ -60,6 +60,9 @@ impl Conns {
     }
 
     /// Writes a line to all that are wanted and understand it.
+    ///
+    /// A peer gets none before its VERSION, as if it had connected a moment later. The line would lack its time or
+    /// stamp, and the peer would drop the complete copy from its other neighbour as a duplicate.
     pub(super) fn write_to(
         &mut self,
         wanted: impl Fn(&Conn) -> bool,
@@ -70,7 +73,7 @@ impl Conns {
         // Nearly always all peers have the same version, and so the same line.
         let mut written_for: Option<(u32, u32)> = None;
         for conn in self.map.values_mut() {
-            if !conn.takes(min_minor, min_homing) || !wanted(conn) {
+            if conn.stage == Stage::Version || !conn.takes(min_minor, min_homing) || !wanted(conn) {
                 continue;
             }
             let kind = (conn.peer_minor, conn.homing);
@@ -120,10 +123,7 @@ impl Conns {
                     host: news.host,
                     time: Some(news.time.0),
                 };
-                // Before the peer's VERSION the line would have no time, which means a login of now. Such a peer
-                // learns of the user in a handshake, as if it had connected a moment later.
-                let wanted =
-                    |conn: &Conn| conn.peer_minor > 0 && !takes_many(conn) && news.is_for(conn);
+                let wanted = |conn: &Conn| !takes_many(conn) && news.is_for(conn);
                 self.write_to(wanted, &command, ring);
             }
         }

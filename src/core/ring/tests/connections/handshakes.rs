@@ -152,14 +152,19 @@ fn done_is_answered_and_the_others_hear_of_the_director() {
 }
 
 #[test]
-fn what_everybody_is_told_also_goes_to_those_that_have_said_nothing() {
+fn no_command_goes_to_a_peer_whose_version_is_not_known_yet() {
     let (mut s, left, right) = between();
     let silent = s.accept(31);
     s.forget();
     let order = from("HOST-FLUSH", 33, 1, "10.0.0.1");
     s.say(left, &order);
-    assert_eq!(s.sent(right), std::slice::from_ref(&order));
-    assert_eq!(s.sent(silent), [order], "of no version yet");
+    assert_eq!(s.sent(right), [order]);
+    assert_eq!(s.sent(silent), [""; 0], "it would lack its stamp");
+    s.say(silent, VERSION);
+    s.forget();
+    let order = from("HOST-FLUSH", 33, 2, "10.0.0.1");
+    s.say(left, &order);
+    assert_eq!(s.sent(silent), [order], "ME is not needed");
 }
 
 /// Before VERSION the line would have no time, and an old entry would count as a login of now.
