@@ -58,7 +58,7 @@ pub use super::snapshot::RingState;
 use super::snapshot::Snapshot;
 use super::snapshot_builder::SnapshotBuilder;
 use super::{BackendSlot, Mono, UserKey, Wall};
-use homing_wire::ring::{Command, DirectorId, Origin, Segment};
+use homing_wire::ring::{Command, DirectorId, Hash, Origin, Segment};
 
 mod after_outage;
 mod announcements;
@@ -210,6 +210,8 @@ pub struct Ring {
     has_idle_backend: bool,
     /// Moves that wait for a roll call.
     held: BTreeMap<UserKey, Hold>,
+    /// Moves that began while a director was joining us, and whether their USER-KILLED waits for it.
+    joiner_moves: BTreeMap<Hash, bool>,
     rolls: RollCalls,
     /// `None`: fencing is off.
     lease: Option<Lease>,
@@ -298,6 +300,7 @@ impl Ring {
             move_log: MoveLog::default(),
             has_idle_backend: false,
             held: BTreeMap::new(),
+            joiner_moves: BTreeMap::new(),
             rolls: RollCalls::new((limits.jitter ^ now.wall.0) as u32),
             lease: None,
             receipts: Vec::new(),
@@ -463,6 +466,7 @@ impl Ring {
         self.finish_rejoining(table);
         self.watch_informant(table);
         self.try_direct_way();
+        self.release_joiner_moves();
         self.hold_moves_at_gap(table);
         self.answer_receipts(table);
         self.tell_open();

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use super::{ConnId, Event, Flush, FlushResult, Kick, Output, Ring, Table};
+use super::{Conn, ConnId, Event, Flush, FlushResult, Kick, Output, Ring, Table};
 use crate::moves::{Begin, Context, Effect, Old};
 use crate::users::{Entry, Started, shard_of};
 use crate::{BackendSlot, Mono, UserHash, UserKey};
@@ -94,6 +94,9 @@ impl Ring {
         });
         let order = Order::UserMove { hash, host, stamp };
         self.broadcast(&Command::Order(origin, order), sender);
+        if self.has_serving_joiner() {
+            self.joiner_moves.entry(hash).or_insert(false);
+        }
         // Without room for the user there is nothing to end here, but the others count on us.
         let started = started.unwrap_or(Started {
             kick: false,
@@ -239,8 +242,8 @@ impl Ring {
                 Effect::AbortKick(key) => self.outputs.push(Output::AbortKick(key)),
                 Effect::AbortFlush(key) => self.outputs.push(Output::AbortFlush(key)),
                 Effect::Killed(hash) => {
-                    if let (Some(right), Some(hash)) = (self.right, Hash::new(hash.0)) {
-                        self.send(right, &Command::UserKilled(hash));
+                    if let Some(hash) = Hash::new(hash.0) {
+                        self.pass_on_killed(hash);
                     }
                 }
                 Effect::KilledEverywhere(hash) => {
@@ -277,6 +280,34 @@ impl Ring {
                         self.let_user_in(key, table);
                     }
                 }
+            }
+        }
+    }
+
+    /// Sends USER-KILLED to the right. A joining director serves the users that it has read, while USER-MOVE may still
+    /// be queued behind the others. So the line waits until that director is the right.
+    fn pass_on_killed(&mut self, hash: Hash) {
+        match (self.joiner_moves.get_mut(&hash), self.right) {
+            (Some(waits), _) => *waits = true,
+            (None, Some(right)) => self.send(right, &Command::UserKilled(hash)),
+            (None, None) => {}
+        }
+    }
+
+    /// Whether a director may serve by our handshake before its end. With fencing it has no lease yet.
+    fn has_serving_joiner(&self) -> bool {
+        let joins = |conn: &Conn| conn.joining && conn.offered && conn.established.is_none();
+        self.lease.is_none() && self.standing.handshaked && self.conns.map.values().any(joins)
+    }
+
+    /// The end of every input.
+    pub(super) fn release_joiner_moves(&mut self) {
+        if self.joiner_moves.is_empty() || self.has_serving_joiner() {
+            return;
+        }
+        for (hash, waits) in std::mem::take(&mut self.joiner_moves) {
+            if waits {
+                self.pass_on_killed(hash);
             }
         }
     }

@@ -37,6 +37,23 @@ fn the_right_stays_until_the_better_one_is_done() {
     assert!(s.is_closed(right) && !s.is_closed(better));
 }
 
+/// A joining director serves before its handshake ends, so a move must not complete without it.
+#[test]
+fn a_move_waits_for_the_director_that_joins() {
+    let (mut s, left, right) = without_the_best();
+    s.say(right, &naming("CONNECT", 34));
+    s.pass(2);
+    let (joiner, me) = (s.reached(34), s.me(34));
+    s.batch(joiner, &[&format!("{HOMING}\tjoining"), &me]);
+    s.forget();
+    let moved = from("USER-MOVE", 31, 1, "5\t10.0.0.2");
+    s.batch(left, &[&moved, "USER-KILLED\t5"]);
+    assert_eq!(s.sent(right), [moved.as_str()]);
+    assert_eq!(s.sent(joiner), [moved]);
+    s.say(joiner, "DONE");
+    assert!(s.sent(joiner).contains(&"USER-KILLED\t5".to_owned()));
+}
+
 #[test]
 fn who_sends_us_away_is_not_waited_for() {
     let mut s = Scripted::started(&five(33));
