@@ -25,17 +25,20 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-all test-released test-newest test-other-servers test-imaptest test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-imaptest test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
 
+# The simulator only computes, and most other tests wait. So it runs beside them, on what they leave of the cores.
 test:
 	sh tests/setup.sh
+	sh tests/with_idle_job.sh "$(CARGO) test --profile sim -p homing-core --test sim" $(MAKE) test-real-time
+
+test-real-time:
 	CARGO="$(CARGO)" sh tests/run.sh --profile $(TESTS)
 	CARGO="$(CARGO)" tests/without_io_uring.py sh tests/run.sh --profile $(TESTS) -E '$(PROXY_SUITES)'
 	$(CARGO) test --workspace --doc
-	$(CARGO) nextest run --cargo-profile sim -p homing-core --test sim
 
 # What CI has no time for: the controls with Dovecot's own director, fuzzing, and what the README promises.
 test-all: lint deny
@@ -82,7 +85,7 @@ lint:
 	$(CARGO) clippy --workspace --test sim -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps
 	$(CARGO) fmt --manifest-path tests/fuzz/Cargo.toml --check
-	$(CARGO) clippy --manifest-path tests/fuzz/Cargo.toml --target-dir target -- -D warnings
+	$(CARGO) clippy --manifest-path tests/fuzz/Cargo.toml --target-dir $(or $(CARGO_TARGET_DIR),target) -- -D warnings
 	$(MAKE) lint-scripts
 
 # shellcheck, ruff and mypy, on all scripts but those of tests/lint/exempt.txt.
