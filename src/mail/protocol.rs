@@ -71,6 +71,8 @@ protocols! {
 
 /// What the proxy needs to serve the clients of one protocol.
 pub(crate) struct Descriptor {
+    /// See [`Protocol::title`].
+    pub title: &'static str,
     /// As Dovecot's auth calls the protocol.
     pub service: &'static str,
     /// As Dovecot calls its login processes.
@@ -108,6 +110,11 @@ impl Protocol {
     /// As in settings, logs and metrics.
     pub fn name(self) -> &'static str {
         self.syntax().name
+    }
+
+    /// As it is written in a sentence.
+    pub fn title(self) -> &'static str {
+        self.descriptor().title
     }
 
     /// As Dovecot's auth calls it.

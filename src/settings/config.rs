@@ -21,7 +21,7 @@ use ipnet::IpNet;
 use super::kinds::Kind;
 use super::mail_auth::MailAuth;
 use super::table::{Reload, Spec, declare_settings};
-use super::value::SettingType;
+use super::value::{ProtocolPorts, SettingType};
 use super::{FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat, MailServer};
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
@@ -163,17 +163,8 @@ declare_settings! {
     /// anyone who reads them there can use them.
     mail_auth_tls_required: bool = "yes", Live;
 
-    /// Where backends listen for the IMAP sessions of Homing's own proxy.
-    imap_backend_port: u16 = "143", Restart, range(1, 65_535);
-
-    /// Where backends listen for the POP3 sessions of Homing's own proxy.
-    pop3_backend_port: u16 = "110", Restart, range(1, 65_535);
-
-    /// Where backends listen for the ManageSieve sessions of Homing's own proxy.
-    managesieve_backend_port: u16 = "4190", Restart, range(1, 65_535);
-
-    /// Where backends listen for the submission sessions of Homing's own proxy.
-    submission_backend_port: u16 = "587", Restart, range(1, 65_535);
+    /// Where backends listen for the PROTOCOL sessions of Homing's own proxy.
+    backend_port: ProtocolPorts = "", Restart, range(1, 65_535), port_per_protocol();
 
     /// The name that listeners of type submission have for mail programs and backends. Empty: that of the machine.
     hostname: String = "", Restart;

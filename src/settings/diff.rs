@@ -60,7 +60,7 @@ pub fn diff(old: &Config, new: &Config) -> Vec<Change> {
     let mut add = |key, reload, lines: Vec<String>| {
         changes.extend(lines.into_iter().map(|text| Change { key, reload, text }));
     };
-    for spec in TABLE {
+    for spec in TABLE.iter() {
         let lines = match spec.reload() {
             Reload::Live => setting(spec, old, &live),
             Reload::Restart => setting(spec, old, new),

@@ -104,7 +104,7 @@ pub(super) fn follow_logins(s: &mut Config) {
 fn read_table(table: &DeTable<'_>, at: usize, problems: &mut Problems<'_>) -> Option<HealthCheck> {
     let before = problems.errors.len();
     let mut check = new(Protocol::Tcp, 0);
-    keys::read_keys((KEY, table), HEALTH_KEYS, problems, |name, value, _| {
+    keys::read_keys((KEY, table), &HEALTH_KEYS, problems, |name, value, _| {
         read_key(name, value, &mut check)
     });
     if problems.errors.len() > before {

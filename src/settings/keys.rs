@@ -1,9 +1,12 @@
 //! The keys of the tables in a settings file: `[[listener]]` and `[[health_check]]`.
 
-use super::listener_kinds;
+use std::sync::LazyLock;
 
+use homing_mail::Protocol;
+use homing_mail::health_check::Protocol as CheckProtocol;
 use toml::de::{DeTable, DeValue};
 
+use super::ListenerKind;
 use super::problem::Problems;
 use super::unknown::unknown_in;
 use super::value::InvalidValue;
@@ -26,178 +29,195 @@ const fn key(name: &'static str, accepts: &'static str, about: &'static str) -> 
     }
 }
 
-/// Every kind of listener, as the reference names them.
-macro_rules! names {
-    ($($(#[$doc:meta])* $kind:ident: $name:literal, $clients:ident, $words:expr, $service:ident;)*) => {
-        concat!($($name, ", ",)* "imap, pop3, managesieve or submission")
-    };
+/// Joins items as in "a, b or c". The tables of keys are built once, so their texts may leak.
+fn enumeration(items: impl Iterator<Item = impl Into<String>>, conjunction: &str) -> &'static str {
+    let mut items: Vec<String> = items.map(Into::into).collect();
+    let last = items.pop().unwrap_or_default();
+    format!("{} {conjunction} {last}", items.join(", ")).leak()
+}
+
+fn about_address() -> &'static str {
+    let port = |it: &Protocol| Some(format!("{} ({})", it.tls_port()?, it.name()));
+    let ports = enumeration(Protocol::ALL.iter().filter_map(port), "and");
+    format!(
+        "TCP. For mail readers without it: the protocol's usual ports, on IPv4 and IPv6. TLS begins with the first byte \
+         on ports {ports}, and by STARTTLS on others; ssl changes that."
+    )
+    .leak()
 }
 
 /// Every key of a `[[listener]]` table. A change of listeners needs a restart.
-pub static LISTENER_KEYS: &[ListenerKey] = &[
-    key("type", listener_kinds!(names), "What it speaks. Required."),
-    key(
-        "path",
-        "an absolute path of at most 107 bytes, not directly in base_dir's login directory",
-        "Unix socket or FIFO. A listener has either a path or an address.",
-    ),
-    key(
-        "address",
-        "IP:PORT, [IPv6]:PORT or *:PORT, the port 1 to 65535",
-        "TCP. For mail readers without it: the protocol's usual ports, on IPv4 and IPv6. TLS begins with the first byte \
-         on ports 993 (imap), 995 (pop3) and 465 (submission), and by STARTTLS on others; ssl changes that.",
-    ),
-    key(
-        "mode",
-        "permission bits as an octal string of \"0001\" to \"0777\"",
-        "Who may connect, for a path. Default \"0600\".",
-    ),
-    key(
-        "owner",
-        "a user name or number",
-        "Owner of the path. Default: who makes it.",
-    ),
-    key(
-        "group",
-        "a group name or number",
-        "Group of the path. Default: who makes it.",
-    ),
-    key(
-        "fifo",
-        "true or false",
-        "For a path of type notify: a FIFO (the default) or a socket.",
-    ),
-    key(
-        "allow",
-        "an array of networks, e.g. [\"10.0.0.0/8\", \"::1\"], or one string with items separated by blanks",
-        "Networks whose clients may connect over TCP. Required for admin and http on an address.",
-    ),
-    key(
-        "haproxy",
-        "true or false",
-        "For mail readers: connections from haproxy_trusted_networks begin with a PROXY header of version 1 or 2, which \
+pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
+    vec![
+        key(
+            "type",
+            enumeration(ListenerKind::all().map(ListenerKind::name), "or"),
+            "What it speaks. Required.",
+        ),
+        key(
+            "path",
+            "an absolute path of at most 107 bytes, not directly in base_dir's login directory",
+            "Unix socket or FIFO. A listener has either a path or an address.",
+        ),
+        key(
+            "address",
+            "IP:PORT, [IPv6]:PORT or *:PORT, the port 1 to 65535",
+            about_address(),
+        ),
+        key(
+            "mode",
+            "permission bits as an octal string of \"0001\" to \"0777\"",
+            "Who may connect, for a path. Default \"0600\".",
+        ),
+        key(
+            "owner",
+            "a user name or number",
+            "Owner of the path. Default: who makes it.",
+        ),
+        key(
+            "group",
+            "a group name or number",
+            "Group of the path. Default: who makes it.",
+        ),
+        key(
+            "fifo",
+            "true or false",
+            "For a path of type notify: a FIFO (the default) or a socket.",
+        ),
+        key(
+            "allow",
+            "an array of networks, e.g. [\"10.0.0.0/8\", \"::1\"], or one string with items separated by blanks",
+            "Networks whose clients may connect over TCP. Required for admin and http on an address.",
+        ),
+        key(
+            "haproxy",
+            "true or false",
+            "For mail readers: connections from haproxy_trusted_networks begin with a PROXY header of version 1 or 2, which \
          names the client. Others have none. Default false.",
-    ),
-    key(
-        "haproxy_secured",
-        "true or false",
-        "Connections with such a header count as secured, so that passwords may come in clear text: for a load balancer \
+        ),
+        key(
+            "haproxy_secured",
+            "true or false",
+            "Connections with such a header count as secured, so that passwords may come in clear text: for a load balancer \
          that ends TLS and does not say so (HAProxy says so with send-proxy-v2-ssl). Default false.",
-    ),
-    key(
-        "ssl",
-        "true or false",
-        "For mail readers: true if TLS begins with the first byte, false if readers ask for it by STARTTLS. Default: by \
+        ),
+        key(
+            "ssl",
+            "true or false",
+            "For mail readers: true if TLS begins with the first byte, false if readers ask for it by STARTTLS. Default: by \
          the port, as address says.",
-    ),
-    key(
-        "backends",
-        "host, host:port, IPv6 or [IPv6]:port; an array of strings, or one string with items separated by blanks",
-        "Only for submission: where its logins go instead of director_mail_servers, as relays that have no mailboxes. \
+        ),
+        key(
+            "backends",
+            "host, host:port, IPv6 or [IPv6]:port; an array of strings, or one string with items separated by blanks",
+            "Only for submission: where its logins go instead of director_mail_servers, as relays that have no mailboxes. \
          Those that answer take turns, and users get no place by it.",
-    ),
-];
+        ),
+    ]
+});
 
 /// Every key of a `[[health_check]]` table. A change takes effect at a reload.
-pub static HEALTH_KEYS: &[ListenerKey] = &[
-    key(
-        "name",
-        "a word",
-        "Its name in logs and tables. Default: protocol and port, e.g. imap-143.",
-    ),
-    key(
-        "protocol",
-        "tcp, imap, pop3, lmtp, managesieve or submission",
-        "What is spoken: tcp only connects, the others want a greeting and an answer. Required.",
-    ),
-    key(
-        "port",
-        "1 to 65535",
-        "Default: the protocol's, with tls = \"yes\" that of the protocol over TLS. Required for tcp.",
-    ),
-    key(
-        "tls",
-        "no, yes or starttls",
-        "TLS not at all, from the first byte on, or after STARTTLS. Default no.",
-    ),
-    key(
-        "tls_verify",
-        "true or false",
-        "A wrong certificate is a failure. Default true.",
-    ),
-    key(
-        "tls_ca",
-        "an absolute path",
-        "PEM file with the authorities of the backends' certificates. Required to verify them.",
-    ),
-    key(
-        "tls_name",
-        "a host name or an address",
-        "The name that certificates must have. Default: the backend's host name, or its address.",
-    ),
-    key(
-        "user",
-        "a user name",
-        "Whom to log in. Only imap and pop3, with password_file. Over imap INBOX is opened as well.",
-    ),
-    key(
-        "password_file",
-        "an absolute path",
-        "File whose first line is the password. The user of the process must be able to read it.",
-    ),
-    key(
-        "mechanism",
-        "plain or login",
-        "AUTH PLAIN, or the protocol's own login command. Default plain.",
-    ),
-    key(
-        "interval",
-        "a time of 1 s to 1 hour",
-        "From one probe of a backend to the next, a tenth more or less. Default 10 s.",
-    ),
-    key(
-        "timeout",
-        "a time of 1 s to interval",
-        "How long a probe may take. Default 5 s, or interval if that is less.",
-    ),
-    key(
-        "rise",
-        "1 to 100",
-        "Successes in a row that make a backend good that was bad. Default 2.",
-    ),
-    key(
-        "fall",
-        "1 to 100",
-        "Failures in a row that make a backend bad. Default 3.",
-    ),
-    key(
-        "fall_share",
-        "1 to 100",
-        "This many of a hundred probes of the last minute that fail make a backend bad too, in whatever order. 100: \
+pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
+    vec![
+        key(
+            "name",
+            "a word",
+            "Its name in logs and tables. Default: protocol and port, e.g. imap-143.",
+        ),
+        key(
+            "protocol",
+            enumeration(CheckProtocol::ALL.iter().map(|it| it.name()), "or"),
+            "What is spoken: tcp only connects, the others want a greeting and an answer. Required.",
+        ),
+        key(
+            "port",
+            "1 to 65535",
+            "Default: the protocol's, with tls = \"yes\" that of the protocol over TLS. Required for tcp.",
+        ),
+        key(
+            "tls",
+            "no, yes or starttls",
+            "TLS not at all, from the first byte on, or after STARTTLS. Default no.",
+        ),
+        key(
+            "tls_verify",
+            "true or false",
+            "A wrong certificate is a failure. Default true.",
+        ),
+        key(
+            "tls_ca",
+            "an absolute path",
+            "PEM file with the authorities of the backends' certificates. Required to verify them.",
+        ),
+        key(
+            "tls_name",
+            "a host name or an address",
+            "The name that certificates must have. Default: the backend's host name, or its address.",
+        ),
+        key(
+            "user",
+            "a user name",
+            "Whom to log in. Only imap and pop3, with password_file. Over imap INBOX is opened as well.",
+        ),
+        key(
+            "password_file",
+            "an absolute path",
+            "File whose first line is the password. The user of the process must be able to read it.",
+        ),
+        key(
+            "mechanism",
+            "plain or login",
+            "AUTH PLAIN, or the protocol's own login command. Default plain.",
+        ),
+        key(
+            "interval",
+            "a time of 1 s to 1 hour",
+            "From one probe of a backend to the next, a tenth more or less. Default 10 s.",
+        ),
+        key(
+            "timeout",
+            "a time of 1 s to interval",
+            "How long a probe may take. Default 5 s, or interval if that is less.",
+        ),
+        key(
+            "rise",
+            "1 to 100",
+            "Successes in a row that make a backend good that was bad. Default 2.",
+        ),
+        key(
+            "fall",
+            "1 to 100",
+            "Failures in a row that make a backend bad. Default 3.",
+        ),
+        key(
+            "fall_share",
+            "1 to 100",
+            "This many of a hundred probes of the last minute that fail make a backend bad too, in whatever order. 100: \
          only fall counts. Default 60.",
-    ),
-    key(
-        "tag",
-        "a director tag, or \"\" for none",
-        "Only backends of this tag. Default: all.",
-    ),
-    key(
-        "backends",
-        "addresses, as an array or separated by blanks",
-        "Only these backends. Default: all.",
-    ),
-    key(
-        "haproxy",
-        "true or false",
-        "Probes begin with a PROXY header that names no client. Default: as mail_backend_haproxy at ports where mail readers \
+        ),
+        key(
+            "tag",
+            "a director tag, or \"\" for none",
+            "Only backends of this tag. Default: all.",
+        ),
+        key(
+            "backends",
+            "addresses, as an array or separated by blanks",
+            "Only these backends. Default: all.",
+        ),
+        key(
+            "haproxy",
+            "true or false",
+            "Probes begin with a PROXY header that names no client. Default: as mail_backend_haproxy at ports where mail readers \
          are logged in, else false.",
-    ),
-    key(
-        "source",
-        "an address of this machine",
-        "Where probes come from. Default: the system chooses.",
-    ),
-];
+        ),
+        key(
+            "source",
+            "an address of this machine",
+            "Where probes come from. Default: the system chooses.",
+        ),
+    ]
+});
 
 /// Gives `each` every table of the array `name`, with the table's byte offset. Anything else there is an error.
 pub(crate) fn each_table<'p>(

@@ -82,7 +82,7 @@ pub(crate) fn read(value: &DeValue<'_>, at: usize, problems: &mut Problems<'_>) 
 fn read_table(written: &DeTable<'_>, start: usize, problems: &mut Problems<'_>) -> Vec<Listed> {
     let mut table = Table::default();
     let read = |name, value: &DeValue<'_>, at| table.read_key(name, value, at);
-    let is_valid = keys::read_keys((KEY, written), LISTENER_KEYS, problems, read);
+    let is_valid = keys::read_keys((KEY, written), &LISTENER_KEYS, problems, read);
     if table.kind != Some(ListenerKind::Mail(Protocol::Submission)) {
         let what = "Only submission goes to backends where users have no place of their own";
         table.refuse("backends", what, "nothing", problems);

@@ -96,10 +96,14 @@ impl ListenerKind {
         self.facts().1
     }
 
+    /// Every kind, in the order of the settings reference.
+    pub(crate) fn all() -> impl Iterator<Item = ListenerKind> {
+        IN_SERVICE.into_iter().chain(MailProtocol::ALL.map(Mail))
+    }
+
     /// The kind of this name, in any letter case.
     pub fn of(name: &str) -> Option<ListenerKind> {
-        let mut all = IN_SERVICE.into_iter().chain(MailProtocol::ALL.map(Mail));
-        all.find(|kind| kind.name().eq_ignore_ascii_case(name))
+        ListenerKind::all().find(|kind| kind.name().eq_ignore_ascii_case(name))
     }
 
     /// The kind of a listener of Dovecot's director service (docs/protocol/configuration.md, listener classification).

@@ -319,12 +319,7 @@ pub struct RingTls {
 impl Config {
     /// Where backends listen for a protocol.
     pub fn backend_port(&self, protocol: MailProtocol) -> u16 {
-        match protocol {
-            MailProtocol::Imap => self.imap_backend_port,
-            MailProtocol::Pop3 => self.pop3_backend_port,
-            MailProtocol::ManageSieve => self.managesieve_backend_port,
-            MailProtocol::Submission => self.submission_backend_port,
-        }
+        self.backend_port[protocol as usize]
     }
 
     /// `director_username_hash`, with the variables of this process's environment.

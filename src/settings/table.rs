@@ -3,6 +3,8 @@
 
 use std::fmt::Write;
 
+use homing_mail::Protocol;
+
 use super::Config;
 pub use super::config::TABLE;
 pub use super::keys::{HEALTH_KEYS, LISTENER_KEYS, ListenerKey};
@@ -45,13 +47,14 @@ macro_rules! declare_settings {
                     Reload::$reload,
                     concat!($($text),+).trim_ascii_start(),
                     declare_settings!(@set $name $($resolver)?),
-                    |config, spec| config.$name.show(spec.kind),
+                    |config, spec| config.$name.show(spec),
                 )$(.$method($($argument),*))*;
             )*
         }
 
         /// Every setting, in the order of the reference.
-        pub static TABLE: &[&Spec] = &[$(key::$name),*];
+        pub static TABLE: std::sync::LazyLock<Vec<Spec>> =
+            std::sync::LazyLock::new(|| [$(key::$name),*].into_iter().flat_map(Spec::rows).collect());
 
         impl Config {
             /// Every default as it is written: paths are still relative to `base_dir`.
@@ -111,6 +114,7 @@ impl Reload {
 }
 
 /// One setting.
+#[derive(Clone, Copy)]
 pub struct Spec {
     /// Its key in the file.
     pub name: &'static str,
@@ -127,6 +131,9 @@ pub struct Spec {
     reload: Reload,
     /// What is accepted, where the kind does not say enough. For a list: its items.
     accepted: Option<&'static str>,
+    is_per_protocol: bool,
+    /// The protocol of a row that [`Spec::port_per_protocol`] has made.
+    pub(crate) protocol: Option<Protocol>,
     set: Setter,
     show: fn(&Config, &Spec) -> String,
 }
@@ -154,6 +161,8 @@ impl Spec {
             about,
             reload,
             accepted: T::ACCEPTED,
+            is_per_protocol: false,
+            protocol: None,
             set,
             show,
         }
@@ -178,6 +187,28 @@ impl Spec {
     pub(crate) const fn accepting(mut self, accepted: &'static str) -> Spec {
         self.accepted = Some(accepted);
         self
+    }
+
+    /// Declares one setting for each mail protocol, such as `imap_NAME`. Its default is the protocol's usual port.
+    /// The protocol's title replaces `PROTOCOL` in the text.
+    pub(crate) const fn port_per_protocol(mut self) -> Spec {
+        self.is_per_protocol = true;
+        self
+    }
+
+    /// The rows of [`TABLE`] for this declaration. It runs once, so the texts may leak.
+    pub(crate) fn rows(&self) -> Vec<Spec> {
+        let row = |protocol: Protocol| Spec {
+            name: format!("{}_{}", protocol.name(), self.name).leak(),
+            default: protocol.port().to_string().leak(),
+            about: self.about.replace("PROTOCOL", protocol.title()).leak(),
+            protocol: Some(protocol),
+            ..*self
+        };
+        match self.is_per_protocol {
+            true => Protocol::ALL.map(row).into(),
+            false => vec![*self],
+        }
     }
 
     /// When a change takes effect.
@@ -249,7 +280,7 @@ impl Spec {
 
 /// The row for a name that was read from a file. Code names a setting by [`key`](crate::key).
 pub fn find(name: &str) -> Option<&'static Spec> {
-    TABLE.iter().copied().find(|spec| spec.name == name)
+    TABLE.iter().find(|spec| spec.name == name)
 }
 
 /// The settings reference, as Markdown.
@@ -259,7 +290,7 @@ pub fn reference() -> String {
          | setting | type | default | range | a change takes effect | what it governs |\n\
          |---|---|---|---|---|---|\n",
     );
-    for s in TABLE {
+    for s in TABLE.iter() {
         let default = match s.default {
             "" => "none".to_owned(),
             default => format!("`{default}`"),
@@ -280,12 +311,12 @@ pub fn reference() -> String {
         "\n## Listeners\n\nEach `[[listener]]` table is one socket. A change needs a restart.\n\n\
          | key | accepted | what it governs |\n|---|---|---|\n",
     );
-    keys(LISTENER_KEYS, &mut out);
+    keys(&LISTENER_KEYS, &mut out);
     out.push_str(
         "\n## Health checks\n\nEach `[[health_check]]` table is one check of backends. A change takes \
          effect at a reload.\n\n| key | accepted | what it governs |\n|---|---|---|\n",
     );
-    keys(HEALTH_KEYS, &mut out);
+    keys(&HEALTH_KEYS, &mut out);
     out
 }
 

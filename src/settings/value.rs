@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use homing_mail::Protocol;
 use ipnet::IpNet;
 
 use super::kinds::{self, Kind, show_size, show_time};
@@ -36,7 +37,7 @@ pub(crate) trait SettingType {
     const ACCEPTED: Option<&'static str> = None;
 
     /// The value as it would be written.
-    fn show(&self, kind: Kind) -> String;
+    fn show(&self, spec: &Spec) -> String;
 }
 
 /// A type whose value follows from its own text. Settings of other types are declared `by resolve`.
@@ -51,8 +52,8 @@ macro_rules! numbers {
             const KIND: Kind = Kind::Uint;
             const MAX: u64 = <$type>::MAX as u64;
 
-            fn show(&self, kind: Kind) -> String {
-                match kind {
+            fn show(&self, spec: &Spec) -> String {
+                match spec.kind {
                     Kind::Time => show_time(*self as u64),
                     Kind::Size => show_size(*self as u64),
                     _ => self.to_string(),
@@ -69,6 +70,28 @@ macro_rules! numbers {
     )*};
 }
 numbers!(u16, u32, u64, usize);
+
+/// A port for each protocol of [`Protocol::ALL`].
+pub(crate) type ProtocolPorts = [u16; Protocol::ALL.len()];
+
+fn protocol_index(spec: &Spec) -> usize {
+    spec.protocol.expect("declared with port_per_protocol") as usize
+}
+
+impl SettingType for ProtocolPorts {
+    const KIND: Kind = u16::KIND;
+    const MAX: u64 = <u16 as SettingType>::MAX;
+
+    fn show(&self, spec: &Spec) -> String {
+        self[protocol_index(spec)].show(spec)
+    }
+}
+
+impl FromText for ProtocolPorts {
+    fn set(&mut self, spec: &Spec, text: &str) -> Result<(), InvalidValue> {
+        self[protocol_index(spec)].set(spec, text)
+    }
+}
 
 /// Declares an enum whose variants a file names by a word, in any case. The first variant is its `Default`.
 macro_rules! choice {
@@ -98,7 +121,7 @@ macro_rules! choice {
         impl value::SettingType for $type {
             const ACCEPTED: Option<&'static str> = Some($accepted);
 
-            fn show(&self, _: kinds::Kind) -> String {
+            fn show(&self, _: &table::Spec) -> String {
                 self.name().to_owned()
             }
         }
@@ -122,7 +145,7 @@ macro_rules! shown {
             const KIND: Kind = Kind::$kind;
             $(const ACCEPTED: Option<&'static str> = Some($accepted);)?
 
-            fn show(&self, _: Kind) -> String {
+            fn show(&self, _: &Spec) -> String {
                 let $value = self;
                 $text
             }

@@ -374,7 +374,7 @@ fn every_warning() {
 #[test]
 fn the_reference_has_every_setting() {
     let text = reference();
-    for spec in TABLE {
+    for spec in TABLE.iter() {
         assert!(text.contains(&format!("| `{}` | {} |", spec.name, spec.kind.name())));
         assert!(
             spec.about.ends_with('.') || spec.about.ends_with(":."),
@@ -382,7 +382,7 @@ fn the_reference_has_every_setting() {
             spec.name
         );
     }
-    for key in LISTENER_KEYS {
+    for key in LISTENER_KEYS.iter() {
         assert!(text.contains(&format!("| `{}` |", key.name)));
     }
     assert!(

@@ -124,7 +124,7 @@ fn everything_can_be_set() {
     assert_eq!(all.source, Some("10.1.0.2".parse().unwrap()));
     let keys = HEALTH_KEYS.len();
     assert_eq!(keys, 19, "the table above has them all");
-    for key in HEALTH_KEYS {
+    for key in HEALTH_KEYS.iter() {
         assert!(reference().contains(&format!("| `{}` | {} |", key.name, key.accepts)));
     }
 }

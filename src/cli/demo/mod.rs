@@ -190,7 +190,7 @@ fn settings(dir: &Path) -> Result<(Config, Bound), Refused> {
         ..Config::default()
     };
     settings.director_mail_servers = addresses.into_iter().map(backend).collect();
-    settings.imap_backend_port = port;
+    settings.backend_port[Protocol::Imap as usize] = port;
     settings.client_limit = 200;
     let anywhere = ListenAddress::Tcp((Ipv4Addr::LOCALHOST, 0).into());
     let mut imap = make(&listener(ListenerKind::Mail(Protocol::Imap), anywhere))?;

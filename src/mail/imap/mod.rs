@@ -21,6 +21,7 @@ use crate::text::{
 use crate::{LastWord, Protocol};
 
 pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
+    title: "IMAP",
     service: "imap",
     process: "imap-login",
     greet: |talk| Box::new(front::Imap::greet(talk)),

@@ -22,6 +22,7 @@ regex imap4flags copy include body variables enotify environment mailbox date in
 extracttext";
 
 pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
+    title: "ManageSieve",
     service: "sieve",
     process: "managesieve-login",
     greet: |talk| Box::new(front::ManageSieve::greet(talk)),

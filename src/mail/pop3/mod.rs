@@ -16,6 +16,7 @@ use crate::text::{begins, code_and_text, split_word};
 use crate::{LastWord, Protocol};
 
 pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
+    title: "POP3",
     service: "pop3",
     process: "pop3-login",
     greet: |talk| Box::new(front::Pop3::greet(talk)),

@@ -15,6 +15,7 @@ use crate::scanner::Framing;
 use crate::text::{is_one_of, split_word};
 
 pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
+    title: "submission",
     service: "submission",
     process: "submission-login",
     greet: |talk| Box::new(front::Submission::greet(talk)),

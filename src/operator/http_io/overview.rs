@@ -79,7 +79,7 @@ pub(super) async fn histograms(call: Call) -> Answer {
 
 pub(super) async fn settings(call: Call) -> Answer {
     let config = call.app.daemon.user_table.config().current();
-    let shown = |spec: &&table::Spec| doc::Setting {
+    let shown = |spec: &table::Spec| doc::Setting {
         name: spec.name,
         value: spec.show(&config),
         default: spec.default,

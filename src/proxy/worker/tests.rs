@@ -64,7 +64,7 @@ impl Rig {
                 address,
                 0,
             )],
-            imap_backend_port: backend.local_addr().unwrap().port(),
+            backend_port: Protocol::ALL.map(|_| backend.local_addr().unwrap().port()),
             ..Default::default()
         });
         serve(backend);

@@ -14,7 +14,7 @@ pub(super) fn import(
 ) -> Result<(), ImportError> {
     consistent_hashing(import, name, version)?;
     username_hash(import.root)?;
-    for spec in TABLE {
+    for spec in TABLE.iter() {
         if spec.name == key::auth_master_user_separator.name {
             separator(import);
         } else if spec.name == key::client_limit.name {
