@@ -26,32 +26,41 @@ pub(super) struct StateArgs {
     json: bool,
 }
 
+/// Why there is no state to show. Each variant names the file at fault.
+#[derive(Debug, thiserror::Error)]
+enum ShowStateError {
+    #[error("{} is not right (homing check), or name the file", .0.display())]
+    InvalidConfig(PathBuf),
+    #[error("{} has no state_path: name the file", .0.display())]
+    NoStatePath(PathBuf),
+    #[error("{}: {}", .0.display(), .1)]
+    Unreadable(PathBuf, state::Unread),
+}
+
 /// Shows a file.
 pub(super) fn show(args: &StateArgs) -> ExitCode {
-    match find(args).and_then(|path| {
-        let read = state::read(&path);
-        read.map_err(|error| format!("{}: {error}", path.display()))
-    }) {
+    let read =
+        |path: PathBuf| state::read(&path).map_err(|error| ShowStateError::Unreadable(path, error));
+    match find(args).and_then(read) {
         Ok(saved) => {
             print(&saved, args.json);
             ExitCode::SUCCESS
         }
-        Err(sentence) => {
-            eprintln!("homing: {sentence}");
+        Err(error) => {
+            eprintln!("homing: {error}");
             ExitCode::from(Exit::Config.code())
         }
     }
 }
 
-fn find(args: &StateArgs) -> Result<PathBuf, String> {
+fn find(args: &StateArgs) -> Result<PathBuf, ShowStateError> {
     if let Some(file) = &args.file {
         return Ok(file.clone());
     }
-    let config = args.config.display();
     let loaded = settings::load(&args.config)
-        .map_err(|_| format!("{config} is not right (homing check), or name the file"))?;
+        .map_err(|_| ShowStateError::InvalidConfig(args.config.clone()))?;
     let path = loaded.settings.state_path;
-    path.ok_or_else(|| format!("{config} has no state_path: name the file"))
+    path.ok_or_else(|| ShowStateError::NoStatePath(args.config.clone()))
 }
 
 fn print(saved: &Saved, json: bool) {

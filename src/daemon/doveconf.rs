@@ -7,14 +7,15 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use homing_net::threads::{self, Cpus};
+use homing_settings::import::DoveconfError;
 
 /// Longest output in bytes.
 const MAX_OUTPUT: u64 = 16 << 20;
 /// How long it may take: it looks up the names of hosts.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Runs `doveconf -n` on a file. `None`: there is no such program. Errors: why it refuses the file, in its words.
-pub fn print(file: &Path) -> Option<Result<String, String>> {
+/// Runs `doveconf -n` on a file. `None`: there is no such program.
+pub fn print(file: &Path) -> Option<Result<String, DoveconfError>> {
     // Not what could be taken for an option.
     let file = std::path::absolute(file).ok()?;
     let child = Command::new("doveconf")
@@ -27,11 +28,11 @@ pub fn print(file: &Path) -> Option<Result<String, String>> {
     match child {
         Ok(child) => Some(wait(child)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(error) => Some(Err(error.to_string())),
+        Err(error) => Some(Err(error.into())),
     }
 }
 
-fn wait(mut child: Child) -> Result<String, String> {
+fn wait(mut child: Child) -> Result<String, DoveconfError> {
     let (sender, receiver) = mpsc::channel();
     let pipes: [(bool, Option<Box<dyn Read + Send>>); 2] = [
         (true, child.stdout.take().map(|pipe| Box::new(pipe) as _)),
@@ -52,12 +53,12 @@ fn wait(mut child: Child) -> Result<String, String> {
     for _ in 0..2 {
         match receiver.recv_timeout(LIMIT) {
             Ok((_, Ok(bytes))) if bytes.len() as u64 > MAX_OUTPUT => {
-                fault = Some(format!("it prints more than {MAX_OUTPUT} bytes"));
+                fault = Some(DoveconfError::TooLong(MAX_OUTPUT));
             }
             Ok((true, Ok(bytes))) => output = String::from_utf8_lossy(&bytes).into_owned(),
             Ok((false, Ok(bytes))) => errors = String::from_utf8_lossy(&bytes).into_owned(),
-            Ok((_, Err(error))) => fault = Some(error.to_string()),
-            Err(_) => fault = Some(format!("no answer in {} s", LIMIT.as_secs())),
+            Ok((_, Err(error))) => fault = Some(error.into()),
+            Err(_) => fault = Some(DoveconfError::TimedOut(LIMIT)),
         }
         if fault.is_some() {
             // It may have ended by itself.
@@ -65,11 +66,11 @@ fn wait(mut child: Child) -> Result<String, String> {
             break;
         }
     }
-    let status = child.wait().map_err(|error| error.to_string())?;
+    let status = child.wait()?;
     match fault {
         Some(fault) => Err(fault),
         None if status.success() => Ok(output),
-        None => Err(reason(&errors)),
+        None => Err(DoveconfError::Refused(reason(&errors))),
     }
 }
 

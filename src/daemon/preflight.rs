@@ -1,9 +1,11 @@
 //! What the machine must allow, checked before anything listens. Every failure is one sentence
 //! with the fix, and says with which status to exit.
 
+use std::fmt::Display;
 use std::fs;
+use std::io;
 use std::os::unix::fs::FileTypeExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -54,6 +56,57 @@ impl Refused {
     }
 }
 
+/// Why this process cannot use io_uring. Each message says what would allow it.
+#[derive(Debug, thiserror::Error)]
+pub enum IoUringError {
+    /// The list of CPUs is missing.
+    #[error("cannot read {}: {}: in a chroot or container, mount sysfs on /sys (read-only will do)", .0.display(), .1)]
+    NoSysfs(PathBuf, io::Error),
+    /// The limit of locked memory cannot be read.
+    #[error(transparent)]
+    UnknownLimit(#[from] Refused),
+    /// The limit of locked memory, in bytes, is too low.
+    #[error(
+        "only {} KiB of memory may be locked and io_uring needs {} KiB: set LimitMEMLOCK=8M in the systemd unit, \
+         --ulimit memlock=8388608 in Docker, or ulimit -l 8192",
+        .0 / 1024,
+        MEMLOCK_FLOOR / 1024
+    )]
+    LowLimit(u64),
+    /// The system call does not exist. Podman's own profile answers so to all that it does not allow.
+    #[error(
+        "this kernel has no io_uring, or a container's seccomp profile hides it: use Linux 6.1 or newer, built with \
+         CONFIG_IO_URING, and allow io_uring_setup, io_uring_enter and io_uring_register by --security-opt \
+         seccomp=PROFILE.json; in a sandbox such as gVisor it is not available"
+    )]
+    Missing,
+    /// `kernel.io_uring_disabled` has this value.
+    #[error(
+        "io_uring is switched off by kernel.io_uring_disabled = {0}: run sysctl -w kernel.io_uring_disabled=0 and set \
+         it in /etc/sysctl.d"
+    )]
+    Disabled(String),
+    /// A security policy denies it.
+    #[error(
+        "io_uring is forbidden by a seccomp filter or security policy: in Docker or containerd allow io_uring_setup, \
+         io_uring_enter and io_uring_register by --security-opt seccomp=PROFILE.json; in a systemd unit allow @aio in \
+         SystemCallFilter="
+    )]
+    Forbidden,
+    /// A feature is missing. The version says little: distributions give older kernels what newer ones have.
+    #[error("io_uring of this kernel lacks what that of Linux 6.1 has")]
+    TooOld,
+    /// The user's locked memory is used up.
+    #[error(
+        "no locked memory is left for io_uring, all processes of a user share it: raise LimitMEMLOCK= or run Homing as \
+         a user of its own"
+    )]
+    NoMemory,
+    /// The kernel gives another reason.
+    #[error("io_uring does not work here: {0}")]
+    Other(Errno),
+}
+
 /// Locked memory in bytes without which glommio makes no executor.
 const MEMLOCK_FLOOR: u64 = 512 * 1024;
 
@@ -96,19 +149,20 @@ fn paths(settings: &Config) -> Result<(), Refused> {
 ///
 /// # Errors
 /// The setting demands it, and it is denied: says by whom.
-pub fn choose_driver(driver: IoDriver) -> Result<(), String> {
-    let denied = match driver {
-        IoDriver::Epoll => Some("io_driver = \"epoll\"".to_owned()),
-        IoDriver::Auto | IoDriver::IoUring => io_uring().err(),
-    };
-    match &denied {
-        Some(why) if driver == IoDriver::IoUring => {
-            return Err(format!("io_driver = \"io_uring\", and {why}"));
+pub fn choose_driver(driver: IoDriver) -> Result<(), Refused> {
+    let by_epoll = |why: &dyn Display| tracing::info!("serving by epoll, without io_uring: {why}");
+    let available = (driver != IoDriver::Epoll).then(io_uring);
+    match &available {
+        None => by_epoll(&"io_driver = \"epoll\""),
+        Some(Err(why)) if driver == IoDriver::IoUring => {
+            return Err(Refused::environment(format!(
+                "io_driver = \"io_uring\", and {why}"
+            )));
         }
-        Some(why) => tracing::info!("serving by epoll, without io_uring: {why}"),
-        None => {}
+        Some(Err(why)) => by_epoll(why),
+        Some(Ok(())) => {}
     }
-    use_io_uring(denied.is_none());
+    use_io_uring(matches!(available, Some(Ok(()))));
     Ok(())
 }
 
@@ -116,34 +170,19 @@ pub fn choose_driver(driver: IoDriver) -> Result<(), String> {
 ///
 /// # Errors
 /// Who denies it, and what would allow it.
-pub fn io_uring() -> Result<(), String> {
+pub fn io_uring() -> Result<(), IoUringError> {
     topology(Path::new("/sys/devices/system/cpu/online"))?;
-    let memory = raise(Resource::RLIMIT_MEMLOCK).map_err(|failure| failure.sentence)?;
-    locked_memory(memory)?;
+    let limit = raise(Resource::RLIMIT_MEMLOCK)?;
+    if limit < MEMLOCK_FLOOR {
+        return Err(IoUringError::LowLimit(limit));
+    }
     make_ring()
 }
 
 /// glommio reads from sysfs which CPUs there are, and panics without it.
-fn topology(online: &Path) -> Result<(), String> {
+fn topology(online: &Path) -> Result<(), IoUringError> {
     let read = fs::read_to_string(online).map(drop);
-    read.map_err(|error| {
-        format!(
-            "cannot read {}: {error}: in a chroot or container, mount sysfs on /sys (read-only will do)",
-            online.display()
-        )
-    })
-}
-
-fn locked_memory(limit: u64) -> Result<(), String> {
-    if limit < MEMLOCK_FLOOR {
-        return Err(format!(
-            "only {} KiB of memory may be locked and io_uring needs {} KiB: set LimitMEMLOCK=8M \
-             in the systemd unit, --ulimit memlock=8388608 in Docker, or ulimit -l 8192",
-            limit / 1024,
-            MEMLOCK_FLOOR / 1024
-        ));
-    }
-    Ok(())
+    read.map_err(|error| IoUringError::NoSysfs(online.to_owned(), error))
 }
 
 /// How many of `client_limit` connections there are descriptors for, with a warning if that is not all. For a service of
@@ -241,7 +280,7 @@ fn raise(resource: Resource) -> Result<u64, Refused> {
     Ok(soft)
 }
 
-fn make_ring() -> Result<(), String> {
+fn make_ring() -> Result<(), IoUringError> {
     let Err(error) = try_io_uring() else {
         return Ok(());
     };
@@ -251,31 +290,14 @@ fn make_ring() -> Result<(), String> {
 }
 
 /// `disabled`: the value of `kernel.io_uring_disabled`, empty where there is none.
-fn io_uring_refused(errno: Errno, disabled: &str) -> String {
+fn io_uring_refused(errno: Errno, disabled: &str) -> IoUringError {
     match (errno, disabled) {
-        // Podman's own profile answers so to all that it does not allow.
-        (Errno::ENOSYS, _) => "this kernel has no io_uring, or a container's seccomp profile hides it: use \
-                               Linux 6.1 or newer, built with CONFIG_IO_URING, and allow io_uring_setup, \
-                               io_uring_enter and io_uring_register by --security-opt \
-                               seccomp=PROFILE.json; in a sandbox such as gVisor it is not available"
-            .to_owned(),
-        (Errno::EPERM, "1" | "2") => format!(
-            "io_uring is switched off by kernel.io_uring_disabled = {disabled}: run sysctl -w \
-             kernel.io_uring_disabled=0 and set it in /etc/sysctl.d"
-        ),
-        (Errno::EPERM | Errno::EACCES, _) => {
-            "io_uring is forbidden by a seccomp filter or security policy: in Docker or containerd \
-             allow io_uring_setup, io_uring_enter and io_uring_register by --security-opt \
-             seccomp=PROFILE.json; in a systemd unit allow @aio in \
-             SystemCallFilter="
-                .to_owned()
-        }
-        // The version says little: distributions give older kernels what newer ones have.
-        (Errno::EINVAL, _) => "io_uring of this kernel lacks what that of Linux 6.1 has".to_owned(),
-        (Errno::ENOMEM, _) => "no locked memory is left for io_uring, all processes of a user \
-                               share it: raise LimitMEMLOCK= or run Homing as a user of its own"
-            .to_owned(),
-        (errno, _) => format!("io_uring does not work here: {errno}"),
+        (Errno::ENOSYS, _) => IoUringError::Missing,
+        (Errno::EPERM, "1" | "2") => IoUringError::Disabled(disabled.to_owned()),
+        (Errno::EPERM | Errno::EACCES, _) => IoUringError::Forbidden,
+        (Errno::EINVAL, _) => IoUringError::TooOld,
+        (Errno::ENOMEM, _) => IoUringError::NoMemory,
+        (errno, _) => IoUringError::Other(errno),
     }
 }
 
@@ -301,7 +323,7 @@ mod tests {
     #[test]
     fn refusals_of_io_uring_name_who_refuses() {
         let says = |errno, disabled, text: &str| {
-            let why = io_uring_refused(errno, disabled);
+            let why = io_uring_refused(errno, disabled).to_string();
             assert!(why.contains(text), "{why}");
         };
         says(Errno::ENOSYS, "", "no io_uring");
@@ -326,7 +348,7 @@ mod tests {
     #[test]
     fn a_missing_sysfs_is_named() {
         let why = topology(Path::new("/nowhere/cpu/online")).unwrap_err();
-        assert!(why.contains("mount sysfs"), "{why}");
+        assert!(why.to_string().contains("mount sysfs"), "{why}");
     }
 
     #[test]

@@ -21,42 +21,58 @@ use homing_wire::text;
 /// Longest file in PEM. A bundle of every public authority has some 200 KB.
 pub const MAX_PEM: usize = 1 << 20;
 
+/// Why a file with a secret or with certificates cannot be used. The messages leave out its name.
+#[derive(Debug, thiserror::Error)]
+pub enum TrustFileError {
+    /// It cannot be opened or read.
+    #[error("cannot be read: {0}")]
+    Io(#[from] io::Error),
+    /// It has more than this many bytes.
+    #[error("longer than {0} bytes")]
+    TooLong(usize),
+    /// Its encoding is broken.
+    #[error(transparent)]
+    Encoding(#[from] text::BrokenUtf16),
+    /// Its PEM is malformed.
+    #[error("no PEM: {0}")]
+    Pem(rustls::pki_types::pem::Error),
+    /// It holds no certificate.
+    #[error("no PEM certificate in it")]
+    NoCertificate,
+}
+
 /// Reads a text of at most `limit` bytes that may be a secret, whatever editor has saved it. What was read is wiped.
 ///
 /// # Errors
-/// Why it cannot be used; without its name.
-pub fn read_secret(file: &Path, limit: usize) -> Result<Secret, String> {
-    let read = || {
-        let file = File::open(file)?;
-        let about = file.metadata()?;
-        let size = match about.is_file() {
-            true => about.len().min(limit as u64) as usize,
-            // A FIFO does not say it.
-            false => limit,
-        };
-        // With room for all of it at once: a vector that grows leaves copies of a key behind.
-        let mut bytes = Secret::new(Vec::with_capacity(size + 1024));
-        file.take(limit as u64 + 1).read_to_end(&mut bytes)?;
-        Ok(bytes)
+/// The file cannot be read, is too long, or is no text.
+pub fn read_secret(file: &Path, limit: usize) -> Result<Secret, TrustFileError> {
+    let file = File::open(file)?;
+    let about = file.metadata()?;
+    let size = match about.is_file() {
+        true => about.len().min(limit as u64) as usize,
+        // A FIFO does not say it.
+        false => limit,
     };
-    let bytes = read().map_err(|error: io::Error| format!("cannot be read: {error}"))?;
+    // With room for all of it at once: a vector that grows leaves copies of a key behind.
+    let mut bytes = Secret::new(Vec::with_capacity(size + 1024));
+    file.take(limit as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > limit {
-        return Err(format!("longer than {limit} bytes"));
+        return Err(TrustFileError::TooLong(limit));
     }
-    text::utf8_secret(bytes).map_err(|what| what.to_string())
+    Ok(text::utf8_secret(bytes)?)
 }
 
 /// The certificates of a file in PEM.
 ///
 /// # Errors
 /// As [`read_secret`], or there is none.
-pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TrustFileError> {
     let bytes = read_secret(file, MAX_PEM)?;
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     match all {
-        Ok(all) if all.is_empty() => Err("no PEM certificate in it".to_owned()),
+        Ok(all) if all.is_empty() => Err(TrustFileError::NoCertificate),
         Ok(all) => Ok(all),
-        Err(error) => Err(format!("no PEM: {error}")),
+        Err(error) => Err(TrustFileError::Pem(error)),
     }
 }
 

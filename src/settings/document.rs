@@ -87,7 +87,8 @@ fn written(
     }
     let at = span.start;
     let text = as_text(spec.kind, value);
-    let text = text.map_err(|what| problems.error(Some(at), spec.name, what, spec.accepts()));
+    let text = text
+        .map_err(|error| problems.error(Some(at), spec.name, error.to_string(), spec.accepts()));
     text.into_iter().map(|text| Item { text, at }).collect()
 }
 
@@ -103,14 +104,23 @@ fn store(spec: &Spec, item: &Item, config: &mut Config, problems: &mut Problems<
     false
 }
 
+/// A value of another TOML type than the setting takes. Holds the name of that type, with its article.
+#[derive(Debug, thiserror::Error)]
+enum WrongType {
+    #[error("{0} is not a boolean")]
+    NotBoolean(String),
+    #[error("{0} is not a string")]
+    NotString(String),
+}
+
 /// The text of a string; of an integer too, where numbers are accepted.
-fn as_text(kind: Kind, value: &DeValue<'_>) -> Result<String, String> {
+fn as_text(kind: Kind, value: &DeValue<'_>) -> Result<String, WrongType> {
     match (kind, value) {
         (_, DeValue::String(text)) => Ok(text.to_string()),
         (Kind::Bool, DeValue::Boolean(yes)) => Ok(yes.to_string()),
         (Kind::Time | Kind::Uint | Kind::Size, DeValue::Integer(number)) => Ok(integer(number)),
-        (Kind::Bool, other) => Err(format!("{} is not a boolean", article(other))),
-        (_, other) => Err(format!("{} is not a string", article(other))),
+        (Kind::Bool, other) => Err(WrongType::NotBoolean(article(other))),
+        (_, other) => Err(WrongType::NotString(article(other))),
     }
 }
 

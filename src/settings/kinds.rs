@@ -178,11 +178,22 @@ pub fn size(text: &str) -> Result<u64, String> {
         .ok_or_else(|| format!("Size is too large: {text}"))
 }
 
+/// A text that is no port number.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Invalid port number {0}")]
+pub struct InvalidPort(String);
+
+impl From<InvalidPort> for String {
+    fn from(error: InvalidPort) -> String {
+        error.to_string()
+    }
+}
+
 /// A TCP port of 1 to 65535.
-pub fn port(text: &str) -> Result<u16, String> {
+pub fn port(text: &str) -> Result<u16, InvalidPort> {
     match text.parse::<u16>() {
         Ok(port) if port > 0 && text.bytes().all(|b| b.is_ascii_digit()) => Ok(port),
-        _ => Err(format!("Invalid port number {text}")),
+        _ => Err(InvalidPort(text.to_owned())),
     }
 }
 
@@ -295,7 +306,10 @@ mod tests {
         );
         assert_eq!(port("9090"), Ok(9090));
         for text in ["0", "65536", "+1", ""] {
-            assert_eq!(port(text), Err(format!("Invalid port number {text}")));
+            assert_eq!(
+                port(text).unwrap_err().to_string(),
+                format!("Invalid port number {text}")
+            );
         }
     }
 

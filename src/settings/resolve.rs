@@ -18,7 +18,7 @@ use super::own_backends;
 use super::problem::Problems;
 use super::table::Spec;
 use super::{Config, FlushUri, Haproxy, Listener, ListenerKind, key, listener, log_level, servers};
-use homing_core::user_hash::Template;
+use homing_core::user_hash::{Template, TemplateError};
 use tracing_subscriber::filter::Targets;
 
 /// Longest lookup timeout in seconds that mail clients wait for: they give up near 60 s, and the login at the backend
@@ -248,7 +248,7 @@ impl Check<'_, '_> {
         }
         let is_script = first.name == key::director_flush_script.name;
         flush_uri(self.document.text(first), &s.base_dir, is_script)
-            .map_err(|what| self.error(first, what, &first.accepts()))
+            .map_err(|error| self.error(first, error.to_string(), &first.accepts()))
             .ok()
     }
 
@@ -321,16 +321,22 @@ impl Check<'_, '_> {
     }
 }
 
-/// Checks the syntax of `director_username_hash`. Errors: one sentence.
-pub fn check_username_hash(template: &str) -> Result<(), String> {
-    Template::parse(template, &|_| None)
-        .map(drop)
-        .map_err(|error| error.to_string())
+/// Checks the syntax of `director_username_hash`.
+pub fn check_username_hash(template: &str) -> Result<(), TemplateError> {
+    Template::parse(template, &|_| None).map(drop)
 }
 
-/// Reads `unix:PATH`, `tcp:HOST:PORT` or `exec:PROGRAM`; a plain absolute path where `script` says
-/// so. Errors: one sentence.
-fn flush_uri(text: &str, base_dir: &Path, script: bool) -> Result<FlushUri, String> {
+/// Why a text names no target for flush requests.
+#[derive(Debug, thiserror::Error)]
+enum FlushUriError {
+    #[error("Invalid flush address '{0}'")]
+    Syntax(String),
+    #[error(transparent)]
+    Port(#[from] kinds::InvalidPort),
+}
+
+/// Reads `unix:PATH`, `tcp:HOST:PORT` or `exec:PROGRAM`; a plain absolute path where `script` says so.
+fn flush_uri(text: &str, base_dir: &Path, script: bool) -> Result<FlushUri, FlushUriError> {
     let absolute = |path: &str| match path.starts_with('/') {
         true => path.to_owned(),
         false => base_dir.join(path).display().to_string(),
@@ -338,7 +344,7 @@ fn flush_uri(text: &str, base_dir: &Path, script: bool) -> Result<FlushUri, Stri
     if script && text.starts_with('/') {
         return Ok(FlushUri::Exec(text.to_owned()));
     }
-    let invalid = || format!("Invalid flush address '{text}'");
+    let invalid = || FlushUriError::Syntax(text.to_owned());
     match text.split_once(':') {
         Some((_, "")) => Err(invalid()),
         Some(("unix", path)) => Ok(FlushUri::Unix(absolute(path))),

@@ -38,12 +38,17 @@ pub fn request(arguments: &Arguments, dots: bool) -> Vec<u8> {
     out
 }
 
+/// A backend's name has a slash, and would lead out of a script's path.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the backend's name {0} cannot be part of a path")]
+pub struct UnsafeBackendName(String);
+
 /// Fills in the variables of a script's place: address and name of the user's new backend. Unknown variables stay as
 /// they are.
 ///
 /// # Errors
-/// The name would lead out of the path, in words.
-pub fn expand(text: &str, ip: &str, name: Option<&str>) -> Result<String, String> {
+/// The name would lead out of the path.
+pub fn expand(text: &str, ip: &str, name: Option<&str>) -> Result<String, UnsafeBackendName> {
     let name = name.unwrap_or_default();
     let mut out = String::new();
     let mut rest = text;
@@ -61,9 +66,7 @@ pub fn expand(text: &str, ip: &str, name: Option<&str>) -> Result<String, String
             .find_map(|(word, value)| Some((*value, after.strip_prefix(word)?)));
         let (value, left) = found.unwrap_or(("%", after));
         if value.contains('/') {
-            return Err(format!(
-                "the backend's name {value} cannot be part of a path"
-            ));
+            return Err(UnsafeBackendName(value.to_owned()));
         }
         out.push_str(value);
         rest = left;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use homing::settings::import::{
-    ImportError, Imported, NoteKind, Way, import_dovecot, import_text, import_with,
+    DoveconfError, ImportError, Imported, NoteKind, Way, import_dovecot, import_text, import_with,
 };
 use homing::settings::network::Network;
 use homing::settings::{Config, ListenAddress, ListenerKind, Sockets, diff, parse};
@@ -436,7 +436,10 @@ fn doveconf_gives_the_values_and_the_file_their_places() {
     // A variable, which doveconf -n leaves as it is.
     assert!(imported.toml.contains("owner = \"nobody\""));
     assert!(changes(&imported).contains("full.conf:54: an inet_listener without a name"));
-    let refused = import_with(file, Way::Alone, &|_| Some(Err("a reason".to_owned()))).unwrap();
+    let refused = import_with(file, Way::Alone, &|_| {
+        Some(Err(DoveconfError::Refused("a reason".into())))
+    })
+    .unwrap();
     let notes = refused.notes.iter();
     assert!(
         notes

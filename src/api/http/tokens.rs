@@ -68,8 +68,44 @@ impl fmt::Debug for Tokens {
 pub struct TokenFault {
     /// Which line, from 1.
     pub line: usize,
-    /// What is wrong with it, and what would be right.
-    pub what: String,
+    /// What is wrong with it.
+    pub what: TokenLineError,
+}
+
+/// What is wrong with a line of the file, and what would be right.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TokenLineError {
+    /// It has too few words, or too many.
+    #[error("not three words: a name, read or admin, and a token")]
+    WordCount,
+    /// The name is not fit for log lines.
+    #[error(
+        "the name has other characters than letters, digits, '.', '_', '@' and '-', or more than {NAME_MAX}"
+    )]
+    InvalidName,
+    /// There is no such role.
+    #[error("the second word is neither read nor admin")]
+    UnknownRole,
+    /// The digest is malformed.
+    #[error("sha256: needs 64 hexadecimal digits behind it")]
+    InvalidDigest,
+    /// The token is too short or too long.
+    #[error(
+        "the token has not {TOKEN_MIN} to {TOKEN_MAX} characters: `openssl rand -hex 32` makes one"
+    )]
+    TokenLength,
+    /// No Authorization header can hold the token.
+    #[error("the token has characters other than those of ASCII")]
+    NotAscii,
+    /// An earlier line has the same name.
+    #[error("the name is there twice")]
+    DuplicateName,
+    /// An earlier line has the same token.
+    #[error("the token is there twice: nobody could tell who it was")]
+    DuplicateToken,
+    /// The earlier lines have reached the limit.
+    #[error("more than {TOKENS_MAX} tokens")]
+    TooMany,
 }
 
 impl Tokens {
@@ -80,23 +116,18 @@ impl Tokens {
     pub fn parse(text: &[u8]) -> Result<Tokens, TokenFault> {
         let mut tokens: Vec<Token> = Vec::new();
         for (line, text) in (1..).zip(text.split(|&byte| byte == b'\n')) {
-            let fault = |what: &str| TokenFault {
-                line,
-                what: what.to_owned(),
-            };
-            let Some(token) = read_line(text).map_err(|what| fault(&what))? else {
+            let fault = |what| TokenFault { line, what };
+            let Some(token) = read_line(text).map_err(fault)? else {
                 continue;
             };
             if tokens.iter().any(|other| other.name == token.name) {
-                return Err(fault("the name is there twice"));
+                return Err(fault(TokenLineError::DuplicateName));
             }
             if tokens.iter().any(|other| other.digest == token.digest) {
-                return Err(fault(
-                    "the token is there twice: nobody could tell who it was",
-                ));
+                return Err(fault(TokenLineError::DuplicateToken));
             }
             if tokens.len() == TOKENS_MAX {
-                return Err(fault(&format!("more than {TOKENS_MAX} tokens")));
+                return Err(fault(TokenLineError::TooMany));
             }
             tokens.push(token);
         }
@@ -130,7 +161,7 @@ impl Tokens {
 }
 
 /// `None`: a line without a token.
-fn read_line(line: &[u8]) -> Result<Option<Token>, String> {
+fn read_line(line: &[u8]) -> Result<Option<Token>, TokenLineError> {
     let line = line.trim_ascii();
     if line.is_empty() || line[0] == b'#' {
         return Ok(None);
@@ -141,34 +172,26 @@ fn read_line(line: &[u8]) -> Result<Option<Token>, String> {
     let (Some(name), Some(role), Some(token), None) =
         (words.next(), words.next(), words.next(), words.next())
     else {
-        return Err("not three words: a name, read or admin, and a token".to_owned());
+        return Err(TokenLineError::WordCount);
     };
     let plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"._@-".contains(byte);
     if name.len() > NAME_MAX || !name.iter().all(plain) {
-        return Err(format!(
-            "the name has other characters than letters, digits, '.', '_', '@' and '-', or more than \
-             {NAME_MAX}"
-        ));
+        return Err(TokenLineError::InvalidName);
     }
     // As in a table: quotes belong to no token.
     let token = unquoted(token);
     let role = match role {
         b"read" => Role::Read,
         b"admin" => Role::Admin,
-        _ => return Err("the second word is neither read nor admin".to_owned()),
+        _ => return Err(TokenLineError::UnknownRole),
     };
     let digest = match token.strip_prefix(b"sha256:") {
-        Some(hex) => {
-            digest_of(hex).ok_or("sha256: needs 64 hexadecimal digits behind it".to_owned())?
-        }
+        Some(hex) => digest_of(hex).ok_or(TokenLineError::InvalidDigest)?,
         None if token.len() < TOKEN_MIN || token.len() > TOKEN_MAX => {
-            return Err(format!(
-                "the token has not {TOKEN_MIN} to {TOKEN_MAX} characters: `openssl rand -hex 32` makes one"
-            ));
+            return Err(TokenLineError::TokenLength);
         }
-        // What an Authorization header can hold.
         None if !token.iter().all(u8::is_ascii_graphic) => {
-            return Err("the token has characters other than those of ASCII".to_owned());
+            return Err(TokenLineError::NotAscii);
         }
         None => Sha256::digest(token).into(),
     };

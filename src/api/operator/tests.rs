@@ -20,6 +20,14 @@ const UP: &str = "10.0.0.1\t100\t3\tt\tU\t0\n";
 const DOWN: &str = "10.0.0.1\t100\t3\tt\tD\t5\n";
 const DRAIN: &str = "10.0.0.1\t20\tdraining\t1\t100\t5\n";
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum ScriptError {
+    #[error("hung up on {0}")]
+    HungUp(&'static str),
+    #[error("unexpected reply: {0}")]
+    Unexpected(String),
+}
+
 /// A director with a script: from all commands so far to its lines. Without any it hangs up.
 struct Scripted<S> {
     script: S,
@@ -41,11 +49,11 @@ impl<S> Scripted<S> {
 }
 
 impl<S: Fn(&[String]) -> Option<&'static str> + Send> Conversation for Scripted<S> {
-    type Fault = String;
+    type Fault = ScriptError;
     const COUNTS_BEFORE: u32 = 1;
     const RESTORES_BY: usize = 2;
 
-    async fn say(&mut self, command: &Command) -> Result<(), String> {
+    async fn say(&mut self, command: &Command) -> Result<(), ScriptError> {
         self.said.push(command.word().to_owned());
         self.sent.extend(command.line());
         self.sent.push(b'\n');
@@ -54,27 +62,31 @@ impl<S: Fn(&[String]) -> Option<&'static str> + Send> Conversation for Scripted<
         Ok(())
     }
 
-    async fn reply(&mut self, command: &Command) -> Result<Response, String> {
-        let hung_up = || format!("hung up on {}", command.word());
+    async fn reply(&mut self, command: &Command) -> Result<Response, ScriptError> {
+        let hung_up = || ScriptError::HungUp(command.word());
         let next_line = || self.lines.pop_front().map(Vec::from).ok_or_else(hung_up);
         Response::read(command, next_line).map_err(|error| match error {
-            ReadError::Connection(text) => text,
+            ReadError::Connection(error) => error,
             other => panic!("{other:?}"),
         })
     }
 
-    async fn long_command(&mut self, command: Command, _: Option<u32>) -> Result<Response, String> {
+    async fn long_command(
+        &mut self,
+        command: Command,
+        _: Option<u32>,
+    ) -> Result<Response, ScriptError> {
         self.ask(&command).await
     }
 
-    async fn is_homing(&mut self) -> Result<bool, String> {
+    async fn is_homing(&mut self) -> Result<bool, ScriptError> {
         Ok(true)
     }
 
     async fn pause(&mut self, _: Duration) {}
 
-    fn unexpected(&self, what: &dyn Display) -> String {
-        what.to_string()
+    fn unexpected(&self, what: &dyn Display) -> ScriptError {
+        ScriptError::Unexpected(what.to_string())
     }
 }
 

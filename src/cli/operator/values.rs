@@ -1,20 +1,33 @@
 //! How the options of commands are read: times and rates.
 
-use std::error::Error;
 use std::num::NonZeroU32;
 
 use homing_core::ring::MAX_RATE;
 use homing_settings::kinds;
 
+/// A duration is 0, too long, or no time.
+#[derive(Debug, thiserror::Error)]
+#[error("a time is needed, as \"1 hour\"; a number alone is seconds")]
+pub(super) struct InvalidDuration;
+
+/// Why a time of day is refused.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TimeOfDayError {
+    #[error("a time of day is needed, from 00:00 to 23:59")]
+    Syntax,
+    #[error(transparent)]
+    Calendar(#[from] jiff::Error),
+}
+
 /// The `--for` of a command line: seconds, or a time with its unit.
-pub(super) fn seconds(text: &str) -> Result<NonZeroU32, &'static str> {
+pub(super) fn seconds(text: &str) -> Result<NonZeroU32, InvalidDuration> {
     let with_unit = || NonZeroU32::new(kinds::time(text).ok()?);
     let seconds = text.parse().ok().or_else(with_unit);
-    seconds.ok_or("a time is needed, as \"1 hour\"; a number alone is seconds")
+    seconds.ok_or(InvalidDuration)
 }
 
 /// The time of a ban. fail2ban says -1 for one that does not end by itself: here it lasts a hundred years.
-pub(super) fn ban_seconds(text: &str) -> Result<u32, &'static str> {
+pub(super) fn ban_seconds(text: &str) -> Result<u32, InvalidDuration> {
     match text.trim() {
         "-1" => Ok(100 * 365 * 24 * 60 * 60),
         text => seconds(text).map(u32::from),
@@ -22,9 +35,9 @@ pub(super) fn ban_seconds(text: &str) -> Result<u32, &'static str> {
 }
 
 /// The `--by` of a command line: a local time, as seconds from now.
-pub(super) fn seconds_until(text: &str) -> Result<u64, Box<dyn Error + Send + Sync>> {
+pub(super) fn seconds_until(text: &str) -> Result<u64, TimeOfDayError> {
     let time = jiff::civil::Time::strptime("%H:%M", text);
-    let time = time.map_err(|_| "a time of day is needed, from 00:00 to 23:59")?;
+    let time = time.map_err(|_| TimeOfDayError::Syntax)?;
     Ok(until(&jiff::Zoned::now(), time)?)
 }
 

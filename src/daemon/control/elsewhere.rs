@@ -1,5 +1,6 @@
 //! Work that blocks, on a thread of its own. Control still hears meanwhile what it is told.
 
+use std::io;
 use std::time::Duration;
 
 use crossbeam::channel::{TryRecvError, bounded};
@@ -10,27 +11,38 @@ use homing_net::threads::{self, Cpus};
 /// How often control looks whether the work is done.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Has a thread of this name do `work`. `heed` is called again and again meanwhile.
+/// Why work on another thread has no result.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BlockingError {
+    #[error("there is no thread to be had: {0}")]
+    Spawn(io::Error),
+    #[error("a thread panicked")]
+    Panicked,
+    #[error("this process was told to end")]
+    Cancelled,
+}
+
+/// Has a thread of this name do `work`. `is_cancelled` is called again and again meanwhile.
 ///
 /// # Errors
-/// `heed` gives up, or there is no thread to be had. What the work still brings is dropped.
+/// The work has no result. What it still brings after a cancellation is dropped.
 pub(super) async fn elsewhere<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
-    mut heed: impl FnMut() -> Result<(), String>,
-) -> Result<T, String> {
+    mut is_cancelled: impl FnMut() -> bool,
+) -> Result<T, BlockingError> {
     let (sender, receiver) = bounded(1);
     let run = move || {
         // Nobody may wait any more.
         let _ = sender.send(work());
     };
-    let cannot = |error| format!("there is no thread to be had: {error}");
-    threads::spawn(name, Cpus::All, run).map_err(cannot)?;
+    threads::spawn(name, Cpus::All, run).map_err(BlockingError::Spawn)?;
     loop {
         match receiver.try_recv() {
             Ok(done) => return Ok(done),
-            Err(TryRecvError::Empty) => heed()?,
-            Err(TryRecvError::Disconnected) => return Err("a thread panicked".to_owned()),
+            Err(TryRecvError::Empty) if is_cancelled() => return Err(BlockingError::Cancelled),
+            Err(TryRecvError::Empty) => {}
+            Err(TryRecvError::Disconnected) => return Err(BlockingError::Panicked),
         }
         sleep(PAUSE).await;
     }
@@ -48,16 +60,16 @@ mod tests {
         let (end, endless) = channel::<()>();
         let tasks = Tasks::new(threads::cpu_of_ring()).unwrap();
         let ended = tasks.run(async {
-            let quick = elsewhere("quick", || 7, || Ok(())).await;
-            assert_eq!(quick, Ok(7));
+            let quick = elsewhere("quick", || 7, || false).await;
+            assert_eq!(quick.unwrap(), 7);
             let mut left = 3;
-            let heed = || {
+            let is_cancelled = || {
                 left -= 1;
-                (left > 0).then_some(()).ok_or("enough".to_owned())
+                left == 0
             };
-            elsewhere("endless", move || endless.recv().is_ok(), heed).await
+            elsewhere("endless", move || endless.recv().is_ok(), is_cancelled).await
         });
-        assert_eq!(ended, Err("enough".to_owned()));
+        assert!(matches!(ended, Err(BlockingError::Cancelled)));
         drop(end);
     }
 }

@@ -40,11 +40,8 @@ impl Shared {
     pub(super) async fn reload(&self, reload: &mut Reload, source: &mut ControlSource) {
         let read = Arc::clone(&reload.read);
         let ends = [Notice::Terminate, Notice::MasterGone];
-        let heed = || match self.put_off_notices(source, ends) {
-            true => Err("this process was told to end".to_owned()),
-            false => Ok(()),
-        };
-        let read = match elsewhere("reload", move || read(), heed).await {
+        let is_cancelled = || self.put_off_notices(source, ends);
+        let read = match elsewhere("reload", move || read(), is_cancelled).await {
             Ok(read) => read,
             Err(why) => return tracing::error!("the settings are not read: {why}"),
         };

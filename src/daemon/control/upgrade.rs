@@ -4,12 +4,12 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use super::Shared;
-use super::elsewhere::elsewhere;
+use super::elsewhere::{BlockingError, elsewhere};
 use super::listening::Which;
-use crate::keeper::{Keeper, messages};
+use crate::keeper::{Keeper, KeeperError, messages};
 use crate::signals::{ControlSource, Notice};
 use crate::systemd;
-use crate::takeover::give::{HandoverState, NewProcess, Program};
+use crate::takeover::give::{HandoverError, HandoverState, NewProcess, Program};
 use crate::tasks::sleep;
 use homing_core::ring::Input;
 use homing_core::state::Head;
@@ -33,6 +33,34 @@ pub struct Succession {
     pub head: Head,
 }
 
+/// Why an upgrade is given up.
+#[derive(Debug, thiserror::Error)]
+enum UpgradeError {
+    #[error("its end would be that of the container, whose first process it is")]
+    InitProcess,
+    #[error(
+        "only a director that homing run has started can be taken over; Dovecot's master starts its own again when it \
+         is reloaded"
+    )]
+    DovecotService,
+    #[error("it was told to end")]
+    Terminated,
+    #[error("the thread of the admin listeners is busy")]
+    AdminBusy,
+    #[error("the thread of the ring is busy")]
+    RingBusy,
+    #[error("the state is being written for too long")]
+    StateBusy,
+    #[error("{0} users are being moved: upgrade when that is over")]
+    UsersMoving(usize),
+    #[error(transparent)]
+    Listeners(#[from] KeeperError),
+    #[error(transparent)]
+    Thread(BlockingError),
+    #[error(transparent)]
+    Handover(#[from] HandoverError),
+}
+
 /// Another process serves now.
 pub(super) struct Successor {
     next: NewProcess,
@@ -48,15 +76,9 @@ impl Shared {
         source: &mut ControlSource,
     ) -> Option<Successor> {
         let done = match how {
-            Some(_) if std::process::id() == 1 => {
-                Err("its end would be that of the container, whose first process it is".to_owned())
-            }
+            Some(_) if std::process::id() == 1 => Err(UpgradeError::InitProcess),
             Some(how) => self.try_upgrade(how, source).await,
-            None => Err(
-                "only a director that homing run has started can be taken over; Dovecot's master \
-                 starts its own again when it is reloaded"
-                    .to_owned(),
-            ),
+            None => Err(UpgradeError::DovecotService),
         };
         done.inspect_err(|why| {
             tracing::error!("upgrade: given up, this process goes on: {why}");
@@ -70,7 +92,7 @@ impl Shared {
         &self,
         how: &Succession,
         source: &mut ControlSource,
-    ) -> Result<Successor, String> {
+    ) -> Result<Successor, UpgradeError> {
         tracing::info!("upgrade: starting the new process");
         // Nothing can be done when systemd does not listen.
         let _ = systemd::notify("STATUS=upgrade: starting the new process");
@@ -106,46 +128,42 @@ impl Shared {
         &self,
         how: &Succession,
         source: &mut ControlSource,
-    ) -> Result<NewProcess, String> {
+    ) -> Result<NewProcess, UpgradeError> {
         let offer = self.offer()?;
         let program = how.program.clone();
         // It is ended if nobody wants it any more.
         let start = move || NewProcess::start(&program, &offer);
-        elsewhere("upgrade", start, || self.heed(source)).await?
+        match elsewhere("upgrade", start, || self.is_told_to_end(source)).await {
+            Ok(started) => Ok(started?),
+            Err(BlockingError::Cancelled) => Err(UpgradeError::Terminated),
+            Err(error) => Err(UpgradeError::Thread(error)),
+        }
     }
 
-    /// Keeps what this process is told meanwhile for later, and goes on unless it is to end.
-    fn heed(&self, source: &mut ControlSource) -> Result<(), String> {
+    /// Keeps what this process is told meanwhile for later. Returns whether it is to end.
+    fn is_told_to_end(&self, source: &mut ControlSource) -> bool {
         let ends = self.put_off_notices(source, [Notice::Terminate, Notice::Interrupt]);
         // One at a time.
         let is_other = |notice: &Notice| *notice != Notice::Upgrade;
         self.put_off.borrow_mut().retain(is_other);
-        if ends {
-            return Err("it was told to end".to_owned());
-        }
-        Ok(())
+        ends
     }
 
     /// Nobody changes what is shown from here on, or writes where the next process will.
-    fn rest(&self) -> Result<[Option<Paused>; 2], String> {
+    fn rest(&self) -> Result<[Option<Paused>; 2], UpgradeError> {
         let operators = self.admin.rest(REST_LIMIT);
-        let operators = operators.ok_or("the thread of the admin listeners is busy")?;
+        let operators = operators.ok_or(UpgradeError::AdminBusy)?;
         // When the ring has answered this, all earlier orders are carried out.
-        self.ring
-            .summary()
-            .ok_or("the thread of the ring is busy")?;
+        self.ring.summary().ok_or(UpgradeError::RingBusy)?;
         let state = match &self.keep {
-            Some(keep) => Some(
-                keep.rest()
-                    .ok_or("the state is being written for too long")?,
-            ),
+            Some(keep) => Some(keep.rest().ok_or(UpgradeError::StateBusy)?),
             None => None,
         };
         Ok([Some(operators), state])
     }
 
-    fn offer(&self) -> Result<Offer, String> {
-        let kept = messages::encode_listeners(&self.kept).map_err(|error| error.to_string())?;
+    fn offer(&self) -> Result<Offer, UpgradeError> {
+        let kept = messages::encode_listeners(&self.kept)?;
         let kinds = self.kept.iter().map(|it| it.kind.name().to_owned());
         Ok(Offer {
             kept,
@@ -154,7 +172,7 @@ impl Shared {
         })
     }
 
-    async fn wait_for_moves(&self, source: &mut ControlSource) -> Result<(), String> {
+    async fn wait_for_moves(&self, source: &mut ControlSource) -> Result<(), UpgradeError> {
         let nanos = clock::nanos(MOVES_LIMIT);
         let end = clock::mono().after(nanos);
         let user_table = self.lookups.user_table();
@@ -167,11 +185,11 @@ impl Shared {
                 return Ok(());
             }
             if clock::mono() >= end {
-                return Err(format!(
-                    "{moving} users are being moved: upgrade when that is over"
-                ));
+                return Err(UpgradeError::UsersMoving(moving));
             }
-            self.heed(source)?;
+            if self.is_told_to_end(source) {
+                return Err(UpgradeError::Terminated);
+            }
             sleep(MOVES_PAUSE).await;
         }
     }
@@ -180,7 +198,7 @@ impl Shared {
         &self,
         next: &mut NewProcess,
         head: &Head,
-    ) -> Result<homing_wire::takeover::End, String> {
+    ) -> Result<homing_wire::takeover::End, HandoverError> {
         let keeper = self.keeper.borrow();
         let held = self.held.borrow();
         let marks = self.handle.marks();

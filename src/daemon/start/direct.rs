@@ -168,7 +168,7 @@ pub fn start_tier(
     // Read as whom a reload will read them.
     let (certificates, warnings) = ring::certificates(settings)?;
     warn(warnings);
-    preflight::choose_driver(settings.io_driver).map_err(Refused::environment)?;
+    preflight::choose_driver(settings.io_driver)?;
     let lookups = LookupService::start(
         config,
         Arc::clone(ring.snapshot()),

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,6 +38,26 @@ const END_PAUSE: u64 = 10_000_000;
 
 /// The option that tells a process to take over from the one at its standard input.
 pub const OPTION: &str = "--take-over";
+
+/// Why the new process has not taken over.
+#[derive(Debug, thiserror::Error)]
+pub enum HandoverError {
+    /// The program at this path does not start.
+    #[error("{} cannot be started: {}", .0.display(), .1)]
+    Spawn(PathBuf, io::Error),
+    /// The exchange with it has failed, or it has refused.
+    #[error(transparent)]
+    Channel(#[from] ChannelError),
+    /// It has ended.
+    #[error("the new process has ended ({0}); its own lines say why")]
+    Exited(ExitStatus),
+    /// It has closed the channel, and still runs.
+    #[error("the new process has hung up")]
+    HungUp,
+    /// This core of the old process does not stop.
+    #[error("core {0} does not stop within {FREEZE_LIMIT:?}")]
+    CoreBusy(usize),
+}
 
 /// What the next process is: this program, as it is on the disk by then, with the same command line.
 #[derive(Clone, Debug)]
@@ -86,11 +106,8 @@ impl NewProcess {
     ///
     /// # Errors
     /// It will not. Nothing has changed.
-    pub fn start(program: &Program, offer: &Offer) -> Result<NewProcess, String> {
-        let cannot = |error: io::Error| {
-            let path = program.path.display();
-            format!("{path} cannot be started: {error}")
-        };
+    pub fn start(program: &Program, offer: &Offer) -> Result<NewProcess, HandoverError> {
+        let cannot = |error| HandoverError::Spawn(program.path.clone(), error);
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let (ours, theirs) = socketpair(AddressFamily::Unix, SockType::Stream, None, flags)
             .map_err(|errno| cannot(errno.into()))?;
@@ -102,7 +119,7 @@ impl NewProcess {
             channel: Arc::new(Mutex::new(channel)),
         };
         let met = next.meet(offer);
-        met.map_err(|error| next.explain(&error))?;
+        met.map_err(|error| next.explain(error))?;
         Ok(next)
     }
 
@@ -120,22 +137,22 @@ impl NewProcess {
     }
 
     /// An error, with how the new process has ended, if it has.
-    fn explain(&mut self, error: &ChannelError) -> String {
-        let (ChannelError::Ended, Some(child)) = (error, &mut self.child) else {
-            return error.to_string();
+    fn explain(&mut self, error: ChannelError) -> HandoverError {
+        let (ChannelError::Ended, Some(child)) = (&error, &mut self.child) else {
+            return error.into();
         };
         // If it hung up while we were writing, its last message was not read yet.
         if let Err(refused @ ChannelError::Refused(_)) = self.channel.lock().receive() {
-            return refused.to_string();
+            return refused.into();
         }
         let end = clock::mono().after(END_LIMIT);
         while clock::mono() < end {
             if let Ok(Some(status)) = child.try_wait() {
-                return format!("the new process has ended ({status}); its own lines say why");
+                return HandoverError::Exited(status);
             }
             clock::sleep_until(clock::mono().after(END_PAUSE));
         }
-        "the new process has hung up".to_owned()
+        HandoverError::HungUp
     }
 
     /// Shows it everything, while no core does anything. It has everything when this returns, and has to be
@@ -143,15 +160,15 @@ impl NewProcess {
     ///
     /// # Errors
     /// It has not. The cores go on.
-    pub fn show_all(&mut self, shown: &HandoverState<'_>) -> Result<End, String> {
+    pub fn show_all(&mut self, shown: &HandoverState<'_>) -> Result<End, HandoverError> {
         if let Some(core) = shown.cores.freeze(FREEZE_LIMIT) {
             shown.cores.thaw();
-            return Err(format!("core {core} does not stop within {FREEZE_LIMIT:?}"));
+            return Err(HandoverError::CoreBusy(core));
         }
         self.channel.lock().allow(STILL_LIMIT);
         self.show(shown).map_err(|error| {
             shown.cores.thaw();
-            self.explain(&error)
+            self.explain(error)
         })
     }
 
@@ -192,12 +209,10 @@ impl NewProcess {
     ///
     /// # Errors
     /// It has ended before it could hear that, and has served nobody.
-    pub fn go(&mut self) -> Result<(), String> {
+    pub fn go(&mut self) -> Result<(), HandoverError> {
         let mut channel = self.channel.lock();
         channel.allow(WORD_LIMIT);
-        channel
-            .send(Kind::Go, &[], &[])
-            .map_err(|error| error.to_string())?;
+        channel.send(Kind::Go, &[], &[])?;
         // Not ours to end any more.
         self.child = None;
         Ok(())

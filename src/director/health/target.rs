@@ -107,7 +107,7 @@ fn client(check: &HealthCheck) -> Result<Arc<ClientConfig>, SetupError> {
 /// The first line of a file.
 fn password(file: &Path) -> Result<Secret, SetupError> {
     let fault = |what: &str| SetupError::file("password_file", file, what);
-    let bytes = read_secret(file, MAX_PASSWORD).map_err(|what| fault(&what))?;
+    let bytes = read_secret(file, MAX_PASSWORD).map_err(|error| fault(&error.to_string()))?;
     let end = memchr::memchr2(b'\n', b'\r', &bytes).unwrap_or(bytes.len());
     let line = Secret::new(bytes[..end].to_vec());
     if line.is_empty() {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Write};
 use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,18 +20,47 @@ use homing_net::clock;
 use homing_net::io::read_until;
 use homing_net::threads::{self, Cpus};
 use homing_settings::FlushUri;
-use homing_wire::script::{Arguments, arguments, expand, request};
+use homing_wire::script::{Arguments, UnsafeBackendName, arguments, expand, request};
 
 /// Scripts that run at a time. Each costs a thread, and perhaps a program.
 const RUNNING_MAX: usize = 32;
 /// How long connecting may take.
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 
+/// Why a flush script has not succeeded. `output` is the beginning of what it has printed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FlushError {
+    #[error("a reload has taken it away")]
+    Unconfigured,
+    #[error(transparent)]
+    BackendName(#[from] UnsafeBackendName),
+    #[error("connect({0}): {1}")]
+    Connect(String, io::Error),
+    #[error("{0}: {1}")]
+    Io(String, io::Error),
+    #[error("failed: {output}")]
+    Failed { output: String },
+    #[error("it did not say whether it succeeded: {output}")]
+    NoResult { output: String },
+    #[error("cannot run {0}: {1}")]
+    Spawn(String, io::Error),
+    #[error("{path}: {status}: {output}")]
+    Exited {
+        path: String,
+        status: ExitStatus,
+        output: String,
+    },
+    #[error("{path}: ended, the move has taken too long: {output}")]
+    TimedOut { path: String, output: String },
+    #[error("aborted")]
+    Aborted,
+}
+
 struct Job {
     ticket: Ticket,
     flush: Flush,
     /// With the variables replaced.
-    place: Result<FlushUri, String>,
+    place: Result<FlushUri, FlushError>,
     /// How long it may run if nobody aborts it, since its user was forgotten: as long as a move, nanoseconds.
     limit: u64,
 }
@@ -59,7 +89,7 @@ impl Flushes {
     pub fn begin(&self, ticket: Ticket, flush: Flush, script: Option<&FlushUri>, limit: u64) {
         let place = match script {
             Some(script) => place(script, &flush),
-            None => Err("a reload has taken it away".to_owned()),
+            None => Err(FlushError::Unconfigured),
         };
         let job = Job {
             ticket,
@@ -94,9 +124,9 @@ fn start(queue: &Arc<Mutex<FlushQueue>>, answers: &Answers) {
         locked.running.insert(ticket, Arc::clone(&handle));
         let (theirs, answer) = (Arc::clone(queue), Arc::clone(answers));
         let spawned = threads::spawn("flush", Cpus::All, move || {
-            let result = run(&job, &handle);
-            theirs.lock().running.remove(&job.ticket);
-            answer(Answer::Flush(job.ticket, job.flush.key, result));
+            let result = run(job, &handle);
+            theirs.lock().running.remove(&ticket);
+            answer(Answer::Flush(ticket, key, result));
             start(&theirs, &answer);
         });
         if let Err(error) = spawned {
@@ -108,10 +138,10 @@ fn start(queue: &Arc<Mutex<FlushQueue>>, answers: &Answers) {
 }
 
 /// Runs it and says in the log why it failed.
-fn run(job: &Job, handle: &Handle) -> FlushResult {
+fn run(job: Job, handle: &Handle) -> FlushResult {
     let flush = &job.flush;
     let hash = flush.key.hash.0;
-    let done = job.place.clone().and_then(|place| {
+    let done = job.place.and_then(|place| {
         let arguments = arguments(hash, flush.old, flush.new, flush.old_down, flush.old_vhosts);
         let until = clock::mono().after(job.limit);
         carry_out(&place, &arguments, handle, until)
@@ -129,30 +159,27 @@ fn run(job: &Job, handle: &Handle) -> FlushResult {
     }
 }
 
-/// Errors: in words.
 fn carry_out(
     place: &FlushUri,
     arguments: &Arguments,
     handle: &Handle,
     until: Mono,
-) -> Result<(), String> {
+) -> Result<(), FlushError> {
     let (name, stream) = match place {
         FlushUri::Exec(path) => return super::program::run(path, arguments, handle, until),
         FlushUri::Unix(path) => (path.clone(), connect_unix(path)),
         FlushUri::Tcp(host, port) => (format!("{host}:{port}"), connect_tcp(host, *port)),
     };
-    let stream = stream.map_err(|error| format!("connect({name}): {error}"))?;
-    let fault = |error: io::Error| format!("{name}: {error}");
+    let stream = stream.map_err(|error| FlushError::Connect(name.clone(), error))?;
+    let fault = |error| FlushError::Io(name.clone(), error);
     register(handle, Running::Stream(stream.try_clone().map_err(fault)?))?;
     let dots = matches!(place, FlushUri::Tcp(..));
     let answer = ask(stream, arguments, dots, until).map_err(fault)?;
+    let output = answer.text();
     match answer.result(dots) {
         Some(true) => Ok(()),
-        Some(false) => Err(format!("failed: {}", answer.text())),
-        None => Err(format!(
-            "it did not say whether it succeeded: {}",
-            answer.text()
-        )),
+        Some(false) => Err(FlushError::Failed { output }),
+        None => Err(FlushError::NoResult { output }),
     }
 }
 
@@ -191,8 +218,8 @@ fn ask(
     Ok(answer)
 }
 
-/// Replaces the variables. Errors: in words.
-fn place(uri: &FlushUri, flush: &Flush) -> Result<FlushUri, String> {
+/// Replaces the variables.
+fn place(uri: &FlushUri, flush: &Flush) -> Result<FlushUri, FlushError> {
     let fill = |text: &str| expand(text, &ip_text(flush.new), flush.new_name.as_deref());
     Ok(match uri {
         FlushUri::Unix(path) => FlushUri::Unix(fill(path)?),

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use nix::poll::PollFlags;
 use nix::sys::signal::SigSet;
 
+use super::flush::FlushError;
 use super::running::{Handle, Program, Running, register};
 use homing_core::Mono;
 use homing_net::clock;
@@ -17,14 +18,14 @@ use homing_wire::script::{Answer, Arguments};
 /// children keep it open.
 const LOOK_MS: u16 = 20;
 
-/// Runs a program. Errors: in words.
+/// Runs a program.
 pub(super) fn run(
     path: &str,
     arguments: &Arguments,
     handle: &Handle,
     until: Mono,
-) -> Result<(), String> {
-    let fault = |error: std::io::Error| format!("cannot run {path}: {error}");
+) -> Result<(), FlushError> {
+    let fault = |error| FlushError::Spawn(path.to_owned(), error);
     let (mut output, input) = std::io::pipe().map_err(fault)?;
     let mut command = Command::new(path);
     command
@@ -61,7 +62,7 @@ pub(super) fn run(
         }
         let mut state = handle.lock();
         let Running::Program(program) = &mut *state else {
-            return Err("aborted".to_owned());
+            return Err(FlushError::Aborted);
         };
         if !ready && let Some(status) = program.status() {
             let killed = program.killed;
@@ -75,9 +76,13 @@ pub(super) fn run(
     if status.success() {
         return Ok(());
     }
-    let why = match killed {
-        true => "ended, the move has taken too long".to_owned(),
-        false => status.to_string(),
-    };
-    Err(format!("{path}: {why}: {}", answer.text()))
+    let (path, output) = (path.to_owned(), answer.text());
+    Err(match killed {
+        true => FlushError::TimedOut { path, output },
+        false => FlushError::Exited {
+            path,
+            status,
+            output,
+        },
+    })
 }

@@ -9,6 +9,8 @@ use nix::unistd::Pid;
 use parking_lot::Mutex;
 use socket2::Socket;
 
+use super::flush::FlushError;
+
 /// What ends a script early.
 pub(super) enum Running {
     /// Nothing can be ended yet, or any more.
@@ -37,10 +39,10 @@ impl Running {
 }
 
 /// Lets the script be ended from now on, unless it has been already.
-pub(super) fn register(handle: &Handle, running: Running) -> Result<(), String> {
+pub(super) fn register(handle: &Handle, running: Running) -> Result<(), FlushError> {
     let mut state = handle.lock();
     if matches!(*state, Running::Aborted) {
-        return Err("aborted".to_owned());
+        return Err(FlushError::Aborted);
     }
     *state = running;
     Ok(())

@@ -7,10 +7,8 @@ fn login(mechanism: Mechanism) -> Option<Credentials> {
 }
 
 /// What a driver does after these bytes, or why the check has failed.
-fn answer(dialogue: &mut Dialogue, bytes: &[u8]) -> Result<String, String> {
-    let progress = dialogue
-        .receive(bytes)
-        .map_err(|it| dialogue.explain(&it))?;
+fn answer(dialogue: &mut Dialogue, bytes: &[u8]) -> Result<String, DialogueError> {
+    let progress = dialogue.receive(bytes)?;
     let sent = String::from_utf8_lossy(&dialogue.take_output()).replace("\r\n", "|");
     Ok(match progress {
         Progress::Pending => sent,
@@ -33,7 +31,8 @@ fn talk(mut dialogue: Dialogue, script: &[(&str, &str)]) {
 
 fn fails(mut dialogue: Dialogue, said: &[&str]) -> String {
     let failure = |line| answer(&mut dialogue, format!("{line}\r\n").as_bytes()).err();
-    said.iter().find_map(failure).expect("a failure")
+    let error = said.iter().find_map(failure).expect("a failure");
+    dialogue.explain(&error)
 }
 
 #[test]
@@ -235,7 +234,7 @@ fn plain_words_behind_the_answer_to_starttls_are_refused() {
     let mut dialogue = Dialogue::new(Protocol::Imap, true, None);
     answer(&mut dialogue, b"* OK\r\n").unwrap();
     let why = answer(&mut dialogue, b"h OK go\r\n* OK injected\r\n");
-    assert!(why.unwrap_err().contains("in plain"));
+    assert!(dialogue.explain(&why.unwrap_err()).contains("in plain"));
 }
 
 #[test]
@@ -296,10 +295,13 @@ fn what_is_missing_is_named() {
 fn a_backend_that_talks_for_ever_is_cut() {
     let mut dialogue = Dialogue::new(Protocol::Imap, false, None);
     let why = (0..100).find_map(|_| answer(&mut dialogue, &[b'x'; 1000]).err());
-    assert_eq!(why.as_deref(), Some("a line of more than 8192 bytes"));
+    assert_eq!(
+        dialogue.explain(&why.unwrap()),
+        "a line of more than 8192 bytes"
+    );
     let mut dialogue = Dialogue::new(Protocol::Lmtp, false, None);
     let why = (0..10_000).find_map(|_| answer(&mut dialogue, b"220-again\r\n").err());
-    assert!(why.unwrap().contains("65536"));
+    assert!(dialogue.explain(&why.unwrap()).contains("65536"));
 }
 
 proptest! {

@@ -132,7 +132,7 @@ pub enum ImportError {
         /// The setting.
         value: String,
         /// What is wrong with it.
-        what: String,
+        what: homing_core::user_hash::TemplateError,
     },
     /// Neither a setting nor a listener of a director.
     #[error(
@@ -170,8 +170,25 @@ pub enum Way {
     Proxy,
 }
 
-/// What `doveconf -n` says of a file; `None` where there is no doveconf. Errors: why it refuses the file.
-pub type Doveconf<'d> = &'d dyn Fn(&Path) -> Option<Result<String, String>>;
+/// Why `doveconf -n` has printed no configuration.
+#[derive(Debug, thiserror::Error)]
+pub enum DoveconfError {
+    /// It cannot be started, read or waited for.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    /// Its output is longer than this many bytes.
+    #[error("it prints more than {0} bytes")]
+    TooLong(u64),
+    /// It has not ended within this time.
+    #[error("no answer in {} s", .0.as_secs())]
+    TimedOut(std::time::Duration),
+    /// It refuses the file, in these words of its own.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// What `doveconf -n` says of a file; `None` where there is no doveconf.
+pub type Doveconf<'d> = &'d dyn Fn(&Path) -> Option<Result<String, DoveconfError>>;
 
 /// Imports a file: the output of `doveconf -n`, or a configuration with all that it includes.
 pub fn import_dovecot(path: &Path) -> Result<Imported, ImportError> {
@@ -186,7 +203,7 @@ pub fn import_with(path: &Path, way: Way, doveconf: Doveconf<'_>) -> Result<Impo
     let is_output = read.as_ref().is_ok_and(|conf| conf.version.is_some());
     match doveconf(path).filter(|_| !is_output) {
         None => import(&name, &read?, way, None),
-        Some(Err(reason)) => import(&name, &read?, way, Some(&reason)),
+        Some(Err(reason)) => import(&name, &read?, way, Some(&reason.to_string())),
         Some(Ok(said)) => {
             let Ok(read) = read else {
                 return import(&name, &conf::read_text(path, &said)?, way, None);
