@@ -416,34 +416,17 @@ mod tests {
 
     #[test]
     fn a_slow_start_does_not_show() {
-        let row = |ip: &str, vhosts, weight| HealthRow {
-            ip: ip.parse().expect("an address"),
-            tag: String::new(),
-            check: "imap".to_owned(),
-            state: "up".to_owned(),
-            since: 0,
-            votes_failed: 0,
-            votes_good: 1,
-            quorum: 1,
+        let row = |number, vhosts, weight| HealthRow {
             decision: "rising".to_owned(),
-            reason: String::new(),
-            set_by: "health".to_owned(),
             vhosts,
             weight,
-            error: None,
-            took_us: None,
-            took_p99_us: None,
-            login_us: None,
-            login_p99_us: None,
-            order: None,
-            ordered_by: None,
-            ordered_at: None,
+            ..crate::documents::health::tests::health_row(number, "imap", "up")
         };
         let health = [
-            row("10.0.0.1", 20, 100),
-            row("10.0.0.2", 20, 100),
-            row("10.0.0.3", 20, 100),
-            row("10.0.0.4", 70, 70),
+            row(1, 20, 100),
+            row(2, 20, 100),
+            row(3, 20, 100),
+            row(4, 70, 70),
         ];
         // At the next step already; given another weight; drained; given one where nothing is slow; unchecked.
         let now = [(1, 40), (2, 55), (3, 0), (4, 14), (5, 30)];

@@ -8,6 +8,7 @@
 //! | [`session`] | one client: its lines in order, one command at a time |
 //! | [`requests`] | the typed requests, each with its reply and its route |
 //! | [`released`] | the admin lines that some of these requests had before |
+//! | [`json_command`] | any released command, and its response, as JSON |
 //! | [`context`] | from a command to what the ring is asked |
 //! | [`response`] | what a director answers, as a value and as lines |
 //! | [`rows`] | the rows of lists |
@@ -30,6 +31,7 @@ pub mod documents;
 pub mod dump;
 pub mod http;
 pub mod in_service;
+pub mod json_command;
 pub mod last_order;
 pub mod operator;
 pub mod plan;

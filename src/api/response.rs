@@ -1,6 +1,8 @@
-//! What a director answers to a command, as a value. Only the admin socket turns it into lines, and back.
+//! What a director answers to a command, as a value. Only the admin socket turns it into lines or JSON, and back.
 
 use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
 
 use crate::requests::ApiResult;
 use homing_core::backends::BackendError;
@@ -40,9 +42,10 @@ pub trait Row: Sized + Send {
 
 /// Declares the lists: the variant, its row, and the command that it answers.
 macro_rules! responses {
-    ($($variant:ident($row:ty): $commands:pat,)*) => {
+    ($($(#[$serde:meta])* $variant:ident($row:ty): $commands:pat,)*) => {
         /// The whole answer to one command.
-        #[derive(Clone, Debug, PartialEq, Eq)]
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(rename_all = "snake_case")]
         pub enum Response {
             /// A reply of the protocol.
             Status(Reply),
@@ -60,7 +63,7 @@ macro_rules! responses {
             Unconfirmed(Vec<String>),
             /// The result of a typed request.
             Api(ApiResult),
-            $(#[doc = concat!("The rows of `", stringify!($commands), "`.")] $variant(Vec<$row>),)*
+            $(#[doc = concat!("The rows of `", stringify!($commands), "`.")] $(#[$serde])* $variant(Vec<$row>),)*
         }
 
         $(impl Row for $row {
@@ -110,6 +113,7 @@ macro_rules! responses {
 responses! {
     Hosts(Host): Command::HostList,
     RemovedHosts(RemovedHost): Command::HostListRemoved,
+    #[serde(deserialize_with = "Peer::deserialize_rows")]
     Directors(Peer): Command::DirectorList { .. },
     Users(UserRow): Command::UserList(_),
     Drains(DrainRow): Command::DrainList,

@@ -108,6 +108,7 @@ fn a_wrong_request_is_a_problem_with_a_cause() {
     let stage = Stage::start();
     let ban = "/api/v1/bans/192.0.2.7";
     let long = json!({ "seconds": 1, "why": "x".repeat(2000) }).to_string();
+    let too_long = "'why' is too long: the ban would have 2027 bytes, and the limit is 1024";
     for (method, path, body, status, cause) in [
         ("POST", "/api/v1/leave", "", 404, "no mail listener"),
         ("POST", "/api/v1/join", "", 404, "no mail listener"),
@@ -121,7 +122,7 @@ fn a_wrong_request_is_a_problem_with_a_cause() {
         ("PUT", ban, "", 400, "seconds"),
         ("PUT", ban, r#"{"seconds": -1}"#, 400, "-1"),
         ("PUT", ban, r#"{"network": "::/0"}"#, 400, "twice"),
-        ("PUT", ban, &long, 422, "too long"),
+        ("PUT", ban, &long, 422, too_long),
         ("DELETE", "/api/v1/bans/ann", "", 400, "a network is needed"),
         ("GET", "/api/v1/bans?limit=0", "", 400, "1 to 1000"),
     ] {

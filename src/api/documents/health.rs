@@ -65,13 +65,14 @@ impl BackendHealth {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn row(last: u8, check: &str, state: &str, error: &str) -> HealthRow {
+    /// A check of backend 10.0.0.0 plus `number`. All tests of the crate start from this row.
+    pub(crate) fn health_row(number: usize, check: &str, state: &str) -> HealthRow {
         HealthRow {
-            ip: [10, 0, 0, last].into(),
-            tag: String::new(),
+            ip: [10, 0, (number / 256) as u8, number as u8].into(),
+            tag: "t".to_owned(),
             check: check.to_owned(),
             state: state.to_owned(),
             since: 1,
@@ -81,11 +82,11 @@ mod tests {
             decision: "down".to_owned(),
             reason: "down by health".to_owned(),
             set_by: "health".to_owned(),
-            vhosts: 100,
+            vhosts: 40,
             weight: 100,
-            error: Some(error.to_owned()).filter(|it| !it.is_empty()),
-            took_us: Some(last.into()),
-            took_p99_us: Some(9),
+            error: None,
+            took_us: Some(2000),
+            took_p99_us: Some(30_000),
             login_us: None,
             login_p99_us: None,
             order: None,
@@ -96,6 +97,11 @@ mod tests {
 
     #[test]
     fn one_failed_check_is_enough_and_nothing_is_good_before_it_is_known() {
+        let row = |number, check, state, error: &str| HealthRow {
+            error: Some(error.to_owned()).filter(|it| !it.is_empty()),
+            took_us: Some(number as u64),
+            ..health_row(number, check, state)
+        };
         let rows = [
             row(1, "imap", "up", ""),
             row(1, "login", "down", "refused"),
@@ -107,7 +113,7 @@ mod tests {
         let of = |last| BackendHealth::of([10, 0, 0, last].into(), &rows);
         let bad = of(1).expect("checks");
         assert_eq!(bad.state, "down");
-        assert_eq!((bad.took_us, bad.took_p99_us), (Some(1), Some(9)));
+        assert_eq!((bad.took_us, bad.took_p99_us), (Some(1), Some(30_000)));
         assert_eq!(bad.failing, ["login: refused", "tcp"]);
         let unknown = of(2).expect("checks");
         assert_eq!(unknown.state, "unknown");

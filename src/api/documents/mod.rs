@@ -11,7 +11,7 @@ use super::shares::Shares;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{DrainRow, Fact, FailureRow, Host, LookupRow, MailSessionRow, UserRow};
 
-mod health;
+pub(crate) mod health;
 
 pub use health::BackendHealth;
 
@@ -165,7 +165,9 @@ pub struct MailSession {
 
 impl MailSession {
     /// From a row of HOMING-MAIL-SESSIONS.
-    pub fn of(row: MailSessionRow, proxy: Option<&str>) -> MailSession {
+    pub fn of(mut row: MailSessionRow, proxy: Option<&str>) -> MailSession {
+        // The document has no such field, and JSON leaves it out while it is false.
+        row.is_fixed = false;
         let proxy = proxy.map(str::to_owned);
         MailSession { proxy, row }
     }

@@ -365,10 +365,10 @@ impl UserList {
         })
     }
 
-    /// Appends the next rows, at most `most`. False: there are no more.
-    pub fn write(&mut self, most: usize, out: &mut Vec<u8>) -> bool {
+    /// Gives out the next rows, at most `most`. False: there are no more.
+    pub fn next_rows(&mut self, most: usize, each: impl FnMut(UserRow)) -> bool {
         let end = self.users.len().min(self.written + most);
-        self.rows(self.written..end).for_each(|row| row.write(out));
+        self.rows(self.written..end).for_each(each);
         self.written = end;
         end < self.users.len()
     }

@@ -127,7 +127,7 @@ fn users_are_listed_by_tag_and_age() {
         let mut list = UserList::new(Arc::clone(&snapshot), host, 0);
         list.add(&users);
         list.sort();
-        text(|out| while list.write(most, out) {})
+        text(|out| while list.next_rows(most, |row| row.write(out)) {})
     };
     let row = |hash, stamp: u64, n: u8| format!("{hash}\t{}\t10.0.0.{n}\n", stamp + 900);
     let all = [

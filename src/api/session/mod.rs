@@ -6,7 +6,8 @@
 
 use memchr::memchr;
 
-use super::Response;
+use super::json_command::JsonReply;
+use super::{Response, UserList};
 use homing_wire::admin::{AdminError, Command, END_OF_LIST, GREETING, MAX_LINE, handshake, parse};
 use homing_wire::line::{TooLong, strip_cr};
 
@@ -39,6 +40,8 @@ pub struct Session {
     line: Vec<u8>,
     /// Something is under way.
     busy: bool,
+    /// The command under way came as JSON.
+    json_reply: Option<JsonReply>,
     ended: bool,
     fault: Option<Fault>,
     /// For the client.
@@ -54,6 +57,7 @@ impl Default for Session {
             greeted: false,
             line: Vec::new(),
             busy: false,
+            json_reply: None,
             ended: false,
             fault: None,
             out: GREETING.to_vec(),
@@ -132,15 +136,34 @@ impl Session {
         }
     }
 
+    /// The command under way is answered in JSON. The next one is answered in lines again.
+    pub fn reply_in_json(&mut self) {
+        self.json_reply = Some(JsonReply::default());
+    }
+
     /// Answers the command that is under way.
     pub fn respond(&mut self, response: &Response) {
-        response.write(&mut self.out);
+        match self.json_reply.take() {
+            Some(reply) => reply.write(response, &mut self.out),
+            None => response.write(&mut self.out),
+        }
         self.busy = false;
+    }
+
+    /// Answers with the next rows of a list, at most `most`. False: there are no more.
+    pub fn write_users(&mut self, list: &mut UserList, most: usize) -> bool {
+        list.next_rows(most, |row| match &mut self.json_reply {
+            Some(reply) => reply.write_user(&row, &mut self.out),
+            None => row.write(&mut self.out),
+        })
     }
 
     /// All rows of a list were put into [`Session::out`].
     pub fn end_list(&mut self) {
-        self.out.push(END_OF_LIST);
+        match self.json_reply.take() {
+            Some(reply) => reply.end_users(&mut self.out),
+            None => self.out.push(END_OF_LIST),
+        }
         self.busy = false;
     }
 

@@ -8,7 +8,7 @@ use super::handlers::Handlers;
 use super::{AdminIo, SessionWatch};
 use homing_api::requests::{ApiRequest, ApiResult};
 use homing_api::session::log_words;
-use homing_api::{Context, Fault, Response, Whose, released, rows};
+use homing_api::{Context, Fault, Response, Whose, json_command, released, rows};
 use homing_core::failures::Kept;
 use homing_core::ring::{Request, Ticket, Whereabouts};
 use homing_core::{UserHash, Via};
@@ -35,13 +35,15 @@ impl AdminIo {
                 tag,
                 why: false,
             } => self.look_up(self.context().hash(&user), &tag, Vec::new()),
-            Command::Request(_) => {
-                Response::Api(ApiRequest::of_command(&command).and_then(|request| {
+            Command::Request(ref json) => match json_command::read(json) {
+                Ok(Some(carried)) => return self.begin_carried(id, carried),
+                Ok(None) => Response::Api(ApiRequest::of_command(&command).and_then(|request| {
                     // Filters of the log know some requests by their released words.
                     let words = log_words(&request.oldest_command().line());
                     self.handle(id, request, &words)
-                }))
-            }
+                })),
+                Err(error) => Response::Api(Err(error)),
+            },
             Command::Ban { .. }
             | Command::BanEnd(_)
             | Command::BanList
@@ -63,6 +65,15 @@ impl AdminIo {
             command => return self.delegate(id, command, words),
         };
         self.respond(id, response);
+    }
+
+    /// A command that came as JSON differs from its released line only in the form of the reply.
+    fn begin_carried(&mut self, id: u32, command: Command) {
+        if let Some(conn) = self.conns.get_mut(&id) {
+            conn.session.reply_in_json();
+        }
+        let words = log_words(&command.line());
+        self.begin(id, command, &words);
     }
 
     /// Commands whose answers come from another thread.

@@ -273,7 +273,7 @@ impl AdminIo {
             return;
         };
         // A client that is gone reads none of them.
-        if !self.io.is_write_closed(conn.sock) && list.write(ROWS_PER_STEP, conn.session.out()) {
+        if !self.io.is_write_closed(conn.sock) && conn.session.write_users(list, ROWS_PER_STEP) {
             return;
         }
         conn.session.end_list();

@@ -130,7 +130,12 @@ impl AdminCalls {
         let line = command.line();
         if line.len() >= MAX_LINE {
             let bytes = line.len() + 1;
-            let what = format!("a name is too long: the order would have {bytes} bytes");
+            let what = match command {
+                Command::Ban { .. } => format!(
+                    "'why' is too long: the ban would have {bytes} bytes, and the limit is {MAX_LINE}"
+                ),
+                _ => format!("a name is too long: the order would have {bytes} bytes"),
+            };
             return Err(Problem::new(422, Fault::Client, what));
         }
         let (respond_to, pending) = oneshot::channel();

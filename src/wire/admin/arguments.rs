@@ -6,9 +6,10 @@ use std::ops::Deref;
 use std::str::FromStr;
 
 use memchr::memchr;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::error::shown;
-use super::field::{address, number};
+use super::field::{address, bytes_json, number};
 use super::{AdminError, Command, Network, parse};
 use crate::ip_text::ip_text;
 use crate::line::{escape_into, unescape};
@@ -17,8 +18,14 @@ use crate::line::{escape_into, unescape};
 const NOT_GIVEN: u32 = u32::MAX;
 
 /// A name, tag or other text, without escapes. It ends before its first NUL byte, as it does for Dovecot's directors.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TextArg(Vec<u8>);
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct TextArg(#[serde(with = "bytes_json")] Vec<u8>);
+
+impl<'de> Deserialize<'de> for TextArg {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<TextArg, D::Error> {
+        bytes_json::deserialize(deserializer).map(|bytes| TextArg::from(&bytes))
+    }
+}
 
 impl<T: AsRef<[u8]> + ?Sized> From<&T> for TextArg {
     fn from(text: &T) -> TextArg {
@@ -36,7 +43,8 @@ impl Deref for TextArg {
 }
 
 /// Whom an operator means.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
 pub enum User {
     /// A number is a user hash, even 0, which no user has; nobody can be called by one.
     Hash(u32),
@@ -45,7 +53,8 @@ pub enum User {
 }
 
 /// Whose sessions.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Whose {
     /// Of all with the user's hash.
     User {
@@ -61,7 +70,8 @@ pub enum Whose {
 }
 
 /// A backend and its weight.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Weight {
     /// Its address.
     pub ip: IpAddr,

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use memchr::memchr;
+use serde::{Deserialize, Serialize};
 
 use super::arguments::{Argument, ArgumentReader, ArgumentWriter, TextArg, User, Weight, Whose};
 use super::error::shown;
@@ -20,10 +21,11 @@ macro_rules! commands {
         $(($only:ident: $only_type:ty = $read_only:ident $only_args:tt))?
         $({ $($(#[$field_doc:meta])* $field:ident: $type:ty = $read:ident $args:tt,)* })?
     )*) => {
-        /// One command, from the admin socket or from inside the process.
-        #[derive(Clone, Debug, PartialEq, Eq)]
+        /// One command, from the admin socket or from inside the process. In JSON its name is the first word of its line.
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(deny_unknown_fields)]
         pub enum Command {
-            $($(#[$doc])* $name $(($only_type))? $({ $($(#[$field_doc])* $field: $type,)* })?,)*
+            $($(#[$doc])* #[serde(rename = $word)] $name $(($only_type))? $({ $($(#[$field_doc])* $field: $type,)* })?,)*
         }
 
         impl Command {
@@ -65,6 +67,7 @@ commands! {
     /// The directors: [`super::Peer`]s.
     "DIRECTOR-LIST" DirectorList {
         /// The rows also say what is encrypted. Dovecot ignores the argument.
+        #[serde(default)]
         tls: bool = sole_flag("tls"),
     }
     /// Adds a director.
@@ -105,8 +108,10 @@ commands! {
         /// The user.
         user: User = user_or_empty(),
         /// Its tag, empty for none.
+        #[serde(default)]
         tag: TextArg = text_or_empty(),
         /// Homing only: [`super::Fact`]s follow in the row. Dovecot ignores the argument.
+        #[serde(default)]
         why: bool = flag("why"),
     }
     /// The users of a backend, or of all: [`super::UserRow`]s.
@@ -123,6 +128,7 @@ commands! {
         /// The login name.
         user: TextArg = text("user"),
         /// Do not wait for other kicks: [`super::Reply::TryAgain`].
+        #[serde(default)]
         nowait: bool = flag("nowait"),
     }
     /// The same for users whose passdb field has a value.
@@ -132,6 +138,7 @@ commands! {
         /// Its value.
         value: TextArg = text("value"),
         /// Do not wait for other kicks.
+        #[serde(default)]
         nowait: bool = flag("nowait"),
     }
 
@@ -162,6 +169,7 @@ commands! {
     /// How many of the sessions that were remembered last are still there.
     "HOMING-SESSIONS-LEFT" SessionsLeft {
         /// Counts only those that should have ended: an [`super::Astray`].
+        #[serde(default)]
         astray: bool = sole_flag("astray"),
     }
     /// The sessions of the mail proxy: [`super::MailSessionRow`]s.
@@ -192,6 +200,7 @@ commands! {
         /// For how long.
         seconds: u32 = number("number of seconds"),
         /// The reason, for the list of bans.
+        #[serde(default)]
         why: TextArg = text_or_empty(),
     }
     /// Ends a ban.
@@ -202,7 +211,7 @@ commands! {
     "HOMING-LEAVE" Leave(within: Option<u32> = optional_number("number of seconds"))
     /// Opens the mail listeners again.
     "HOMING-JOIN" Join
-    /// A typed request as JSON. The reply is one line of JSON.
+    /// A typed request, or any other command, as JSON. The reply is one line of JSON.
     "HOMING-REQUEST" Request(json: TextArg = text("request"))
 }
 

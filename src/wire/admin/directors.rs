@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use schemars::JsonSchema;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Unexpected;
 use super::field::{address, ip_json, number, text};
@@ -13,7 +13,7 @@ use crate::line::fields;
 use crate::ring::DirectorId;
 
 /// A connection of the ring, or a director without one.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Director")]
 pub struct Peer {
     /// Its address; null: it has not said who it is.
@@ -266,6 +266,20 @@ impl Traffic {
 }
 
 impl Peer {
+    /// Reads rows from JSON. A time that is null there becomes 0 again, if the row's form has that time.
+    ///
+    /// # Errors
+    /// Those of the deserializer.
+    pub fn deserialize_rows<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<Peer>, D::Error> {
+        let mut peers = Vec::<Peer>::deserialize(json)?;
+        for peer in &mut peers {
+            peer.last_failed = peer.last_failed.or(peer.address.and(Some(0)));
+            peer.last_read = peer.last_read.or(peer.bytes_in.and(Some(0)));
+            peer.last_write = peer.last_write.or(peer.bytes_out.and(Some(0)));
+        }
+        Ok(peers)
+    }
+
     /// Appends the row. Fields that are `None` are left out.
     pub fn write(&self, out: &mut Vec<u8>) {
         if let Some((ip, port)) = self.address.zip(self.port) {

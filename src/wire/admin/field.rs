@@ -153,3 +153,28 @@ pub fn ip_json<S: Serializer>(
 ) -> Result<S::Ok, S::Error> {
     (*ip).into().map(ip_text).serialize(serializer)
 }
+
+/// Names and tags in JSON: a string if they are UTF-8, else an array of their bytes.
+pub(super) mod bytes_json {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+        match str::from_utf8(bytes) {
+            Ok(text) => text.serialize(serializer),
+            Err(_) => bytes.serialize(serializer),
+        }
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+        #[derive(Deserialize)]
+        #[serde(untagged, expecting = "a string or an array of bytes is needed")]
+        enum TextOrBytes {
+            Text(String),
+            Bytes(Vec<u8>),
+        }
+        Ok(match TextOrBytes::deserialize(deserializer)? {
+            TextOrBytes::Text(text) => text.into_bytes(),
+            TextOrBytes::Bytes(bytes) => bytes,
+        })
+    }
+}

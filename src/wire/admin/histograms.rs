@@ -1,5 +1,7 @@
 //! Rows of HOMING-HISTOGRAMS: how long lookups took (docs/protocol/admin.md, histograms).
 
+use serde::{Deserialize, Serialize};
+
 use super::Unexpected;
 use super::field::{number as digits, text};
 use crate::line::{escape_into, fields, push_number};
@@ -8,7 +10,8 @@ use crate::line::{escape_into, fields, push_number};
 const VALUES_PER_ROW: usize = 128;
 
 /// One row.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum HistogramRow {
     /// The first row.
     Cores {
@@ -22,7 +25,7 @@ pub enum HistogramRow {
 }
 
 /// How often values were counted.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
     /// `socket` or `delay`; there may be more one day.
     pub kind: String,

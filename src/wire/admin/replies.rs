@@ -2,12 +2,15 @@
 
 use std::net::IpAddr;
 
+use serde::{Deserialize, Serialize};
+
 use super::field::{FieldCodec, Plain, number, text};
 use crate::ip_text::ip_text;
 use crate::line::{escape_into, fields};
 
 /// The outcome of a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Reply {
     /// Done, or begun.
     Ok,
@@ -67,7 +70,7 @@ impl Reply {
 }
 
 /// The answer to USER-LOOKUP.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LookupRow {
     /// Where the user is, and when it will be forgotten; `None`: it is unknown.
     pub current: Option<(IpAddr, u64)>,
@@ -114,7 +117,7 @@ impl LookupRow {
 }
 
 /// Sessions that should have ended and have not.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Astray {
     /// How many; `None`: nobody can list them, and nobody can end any.
     pub count: Option<u64>,

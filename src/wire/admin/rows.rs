@@ -5,11 +5,11 @@ use std::net::{IpAddr, SocketAddr};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::field::{FieldCodec, Flag, ZeroIsNone, ip_json, row_codec};
+use super::field::{FieldCodec, Flag, ZeroIsNone, bytes_json, ip_json, row_codec};
 use super::{Network, Unexpected};
 
 /// A backend: a row of HOST-LIST.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Host {
     /// Its address.
     pub ip: IpAddr,
@@ -18,6 +18,7 @@ pub struct Host {
     /// Users on it now.
     pub users: u64,
     /// Its tag, empty for none.
+    #[serde(with = "bytes_json")]
     pub tag: Vec<u8>,
     /// It gets no new users.
     pub down: bool,
@@ -28,7 +29,7 @@ pub struct Host {
 row_codec!(Host, "HOST-LIST": ip, vhosts, users, tag, down = Flag("U", "D"), last_updown_change);
 
 /// A backend of the settings that is not in the list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedHost {
     /// Its address.
     pub ip: IpAddr,
@@ -37,7 +38,7 @@ pub struct RemovedHost {
 row_codec!(RemovedHost, "HOST-LIST-REMOVED": ip);
 
 /// A row of USER-LIST.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserRow {
     /// User hash.
     pub hash: u32,
@@ -50,7 +51,7 @@ pub struct UserRow {
 row_codec!(UserRow, "USER-LIST": hash, expires, ip);
 
 /// A row of HOMING-DRAIN-LIST.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainRow {
     /// The backend.
     pub ip: IpAddr,
@@ -73,7 +74,7 @@ pub struct DrainRow {
 row_codec!(DrainRow, "HOMING-DRAIN-LIST": ip, rate, state, moved, vhosts, begun; director, until);
 
 /// A check of a backend, as the asked director sees it, and what was decided about the backend.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Health")]
 pub struct HealthRow {
     /// The backend.
@@ -127,7 +128,7 @@ row_codec!(HealthRow, "HOMING-HEALTH":
     took_us, took_p99_us, login_us, login_p99_us, order, ordered_by, ordered_at = ZeroIsNone);
 
 /// A row of HOMING-MAIL-SESSIONS: a session of Homing's own proxy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MailSessionRow {
     /// The login name, as it was typed.
     pub user: String,
@@ -155,7 +156,8 @@ pub struct MailSessionRow {
     /// Its name in the logs.
     pub session: String,
     /// The auth service has named its backend, and moves leave it alone.
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(skip)]
     pub is_fixed: bool,
 }
 
@@ -164,7 +166,7 @@ row_codec!(MailSessionRow, "HOMING-MAIL-SESSIONS":
     is_fixed = Flag("", "fixed"));
 
 /// A row of HOMING-MAIL-TRUST: whether a backend takes clients' addresses from Homing's own proxy.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrustRow {
     /// The backend.
     pub backend: IpAddr,
@@ -178,7 +180,7 @@ row_codec!(TrustRow, "HOMING-MAIL-TRUST": backend, trust, own);
 
 /// A row of HOMING-LOGINS. The first one is the answer, `yes`, `partly` or `no`, and one line of text. Each other one says
 /// what speaks against it, the worst first.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoginsRow {
     /// `yes`, `partly` or `no`: how bad it is.
     pub everybody: String,
@@ -191,7 +193,7 @@ pub struct LoginsRow {
 row_codec!(LoginsRow, "HOMING-LOGINS": everybody, text, look);
 
 /// A login that has failed at the asked director, once or several times for the same reason.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "FailedLogin")]
 pub struct FailureRow {
     /// The login name.

@@ -94,31 +94,13 @@ fn decisions(rows: &[HealthRow], out: &mut Exposition) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::documents::health::tests::health_row;
     use homing_wire::metrics::Format;
 
     fn row(number: usize, check: &str, state: &str, decision: &str) -> HealthRow {
         HealthRow {
-            ip: [10, 0, (number / 256) as u8, number as u8].into(),
-            tag: "t".to_owned(),
-            check: check.to_owned(),
-            state: state.to_owned(),
-            since: 1,
-            votes_failed: 2,
-            votes_good: 1,
-            quorum: 2,
             decision: decision.to_owned(),
-            reason: String::new(),
-            set_by: "health".to_owned(),
-            vhosts: 40,
-            weight: 100,
-            error: None,
-            took_us: Some(2000),
-            took_p99_us: Some(30_000),
-            login_us: None,
-            login_p99_us: None,
-            order: None,
-            ordered_by: None,
-            ordered_at: None,
+            ..health_row(number, check, state)
         }
     }
 
