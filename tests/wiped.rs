@@ -28,7 +28,7 @@ use homing::wire::line::Splitter;
 use homing_mail::Secret;
 use homing_mail::check::{About, Verdict};
 use homing_mail::dialogue::backend::StartTls;
-use homing_mail::dialogue::reader::{Offer, Protection};
+use homing_mail::dialogue::client::{Offer, Protection};
 use homing_mail::dovecot::Client;
 use homing_mail::features::Features;
 use homing_mail::name::Rules;

@@ -84,7 +84,7 @@ pub fn with_operators_weights(mut hosts: Vec<Host>, health: &[HealthRow]) -> Vec
     let slow = health.iter().filter(|row| row.weight != row.vhosts);
     let weights: BTreeMap<IpAddr, u32> = slow.map(|row| (row.ip, row.weight)).collect();
     for host in &mut hosts {
-        // The rows may be a moment older than what an operator has just ordered.
+        // The rows may be a moment older than what an operator has just changed.
         let weight = weights.get(&host.ip);
         host.vhosts = match weight {
             Some(&weight) if is_step(weight, host.vhosts) => weight,

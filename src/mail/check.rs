@@ -126,14 +126,14 @@ pub struct Denial {
     /// For the log.
     pub words: String,
     /// When the reader is answered.
-    pub manner: Manner,
+    pub manner: RefusalPolicy,
     /// The service's last message to the reader, in base64.
     pub last: Option<Vec<u8>>,
 }
 
 /// When a reader reads of a refusal, and what follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Manner {
+pub enum RefusalPolicy {
     /// After this time. The reader may try again.
     After(Duration),
     /// As late as backends' refusals, and the connection ends with it.

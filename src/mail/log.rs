@@ -33,7 +33,7 @@ pub enum Ended {
 
 /// What is wrong when a login fails that the backend has not refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum BackendFailureKind {
     /// The backend's certificate is not right.
     Certificate,
     /// The backend offers no TLS where it must, or does not begin it.
@@ -63,7 +63,7 @@ pub enum Event {
         /// Where the last one failed.
         backend: Option<SocketAddr>,
         /// Why.
-        trouble: Trouble,
+        trouble: BackendFailureKind,
         /// The same in words.
         why: String,
         /// The number of the next one, from 1 on.
@@ -74,7 +74,7 @@ pub enum Event {
         /// Where.
         backend: Option<SocketAddr>,
         /// Why.
-        trouble: Trouble,
+        trouble: BackendFailureKind,
         /// The same in words.
         why: String,
     },

@@ -1,4 +1,4 @@
-//! The dialogues of a mail proxy, without sockets: a mail reader before its login, the login at a backend, and
+//! The dialogues of a mail proxy, without sockets: a mail client before its login, the login at a backend, and
 //! what lies between.
 //!
 //! Pure: no socket, clock, random number, thread, lock, async or unsafe code. Bytes and times come in as values; bytes
@@ -6,8 +6,8 @@
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | [`session`] | one connection of a mail reader, from the greeting to the relay |
-//! | [`front`] | what a mail reader is told before its login |
+//! | [`session`] | one connection of a mail client, from the greeting to the relay |
+//! | [`front`] | what a mail client is told before its login |
 //! | [`back`] | how a backend is logged in to |
 //! | [`backend_dialogue`] | greeting, capabilities and STARTTLS at a backend, for logins, probes and health checks |
 //! | `protocol` | the list of protocols, and what each must supply |
@@ -21,13 +21,13 @@
 //! | [`check`] | who checks the password, if not the backend |
 //! | [`dovecot`] | a client of Dovecot's auth |
 //! | [`nginx`] | the protocol of nginx's auth servers |
-//! | `last_word` | whether a backend has answered, for sessions that are to end when they are quiet |
-//! | `denial` | what readers read whom Dovecot's auth refuses |
+//! | `response_state` | whether a backend has answered, for sessions that are to end when they are quiet |
+//! | `denial` | what clients read whom Dovecot's auth refuses |
 //! | [`sasl`] | mechanisms, and the credentials that they carry |
 //! | [`capability_probe`], [`features`] | what a backend offers |
 //! | [`health_check`] | how a backend is tried |
 //! | [`name`] | the name by which a mailbox is placed |
-//! | [`hello`] | which versions of TLS a reader knows |
+//! | [`hello`] | which versions of TLS a client knows |
 //! | [`unnamed_proxy`] | a load balancer that hides all clients |
 //! | [`login_slots`] | who has to go when there are too many connections before their login |
 //! | [`bans`] | whom operators have had turned away |
@@ -65,24 +65,24 @@ pub mod unnamed_proxy;
 
 mod imap;
 mod input;
-mod last_word;
 mod lmtp;
 mod managesieve;
 mod pop3;
 mod protocol;
+mod response_state;
 mod submission;
 mod text;
 
 pub use homing_wire::wiping::Secret;
-pub use last_word::LastWord;
 pub use protocol::Protocol;
+pub use response_state::ResponseState;
 
 /// How a login was answered. The text has no line end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// Name or password are wrong. The reader gets one text that does not say which.
+    /// Name or password are wrong. The client gets one text that does not say which.
     Credentials,
-    /// Something fails that another try may find working. The reader must not ask for a new password.
+    /// Something fails that another try may find working. The client must not ask for a new password.
     Temporary(Option<Vec<u8>>),
     /// The backend's own reason, with its code: a limit, an expired password, a locked mailbox.
     Other {
@@ -91,7 +91,7 @@ pub enum Refusal {
         /// Words for a person.
         text: Vec<u8>,
     },
-    /// What the reader has sent is no login at all: why.
+    /// What the client has sent is no login at all: why.
     Malformed(Vec<u8>),
     /// The configuration is at fault, and no other try will help.
     Broken,

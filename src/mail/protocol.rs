@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crate::backend_dialogue::BackendSyntax;
-use crate::dialogue::{BackendExtensions, backend, reader};
+use crate::dialogue::{BackendExtensions, backend, client};
 use crate::scanner::Framing;
-use crate::{LastWord, Refusal};
+use crate::{Refusal, ResponseState};
 
 /// Makes both enums from one list. A served protocol's folder has a `DESCRIPTOR`, and every folder has a `SYNTAX`.
 macro_rules! protocols {
@@ -78,7 +78,7 @@ pub(crate) struct Descriptor {
     /// As Dovecot calls its login processes.
     pub process: &'static str,
     /// Greets a client, and returns the dialogue up to its login.
-    pub greet: fn(&mut reader::Talk) -> Box<dyn reader::Dialogue>,
+    pub greet: fn(&mut client::ClientContext) -> Box<dyn client::Dialogue>,
     /// The login at a backend.
     pub login: fn() -> Box<dyn backend::LoginDialogue>,
     /// The backends' capabilities that clients are told before their login.
@@ -98,7 +98,7 @@ pub(crate) struct Descriptor {
     /// Commands that end a session, for [`Framing::Commands`]. A backend that starts TLS would hide all later commands.
     pub forbidden: &'static [&'static str],
     /// What a whole line of a backend means for the command that is under way.
-    pub last_word: fn(&[u8]) -> LastWord,
+    pub response_state: fn(&[u8]) -> ResponseState,
     /// See [`Protocol::pause`].
     pub pause: Duration,
 }

@@ -17,8 +17,8 @@ use homing_wire::admin::{BanRow, Network, Reply};
 #[derive(Debug, Default)]
 pub struct Banned {
     bans: ArcSwap<Bans>,
-    /// How many bans were ordered.
-    ordered: AtomicU64,
+    /// How many bans were added.
+    added: AtomicU64,
     config: SharedConfig,
 }
 
@@ -58,7 +58,7 @@ impl Banned {
             bans.add(network, ban.clone(), now);
             bans
         });
-        self.ordered.fetch_add(1, Ordering::Release);
+        self.added.fetch_add(1, Ordering::Release);
         Reply::Ok
     }
 
@@ -78,7 +78,7 @@ impl Banned {
 
     /// The number of the last ban: with a new one, clients may be turned away who are connected.
     pub(super) fn last(&self) -> u64 {
-        self.ordered.load(Ordering::Acquire)
+        self.added.load(Ordering::Acquire)
     }
 
     /// Whether this client is turned away.

@@ -31,14 +31,14 @@ use homing_net::{TlsError, TlsErrorKind, clock};
 use homing_user_table::{SnapshotCache, UserTable};
 
 /// How often the list of backends is looked at.
-const LOOK: Duration = Duration::from_secs(2);
-/// A backend that has answered is asked again after this time, one that has not after [`AGAIN`].
-const RECHECK: u64 = 600 * Mono::SECOND;
-const AGAIN: u64 = 30 * Mono::SECOND;
+const BACKEND_SCAN_INTERVAL: Duration = Duration::from_secs(2);
+/// A backend that has answered is asked again after this time, one that has not after [`RETRY_INTERVAL`].
+const RECHECK_INTERVAL: u64 = 600 * Mono::SECOND;
+const RETRY_INTERVAL: u64 = 30 * Mono::SECOND;
 /// How long a backend may take.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Backends asked at a time.
-const AT_ONCE: usize = 8;
+const MAX_CONCURRENT_PROBES: usize = 8;
 
 /// The thread. It ends soon after this is dropped.
 pub(super) struct CapabilityProbes {
@@ -78,7 +78,7 @@ impl CapabilityProbes {
 }
 
 /// What a backend said last, and when it is asked again.
-struct Known {
+struct ProbedBackend {
     offered: Option<Offered>,
     /// Our address, as the backend sees it.
     own: Option<IpAddr>,
@@ -94,7 +94,7 @@ struct Worker {
     user_table: Arc<UserTable>,
     listeners: Arc<Listeners>,
     secured: Arc<Secured>,
-    known: BTreeMap<(IpAddr, u16), Known>,
+    known: BTreeMap<(IpAddr, u16), ProbedBackend>,
     /// Files of authorities that cannot be used, as they were then.
     refused: Vec<Mark>,
     registry: Arc<Registry>,
@@ -111,7 +111,7 @@ impl Worker {
             self.unreachable.probe(&self.listeners.link());
             self.look(stopped);
             self.secured.save(clock::mono());
-            if stopped.recv_timeout(LOOK) != Err(RecvTimeoutError::Timeout) {
+            if stopped.recv_timeout(BACKEND_SCAN_INTERVAL) != Err(RecvTimeoutError::Timeout) {
                 return;
             }
         }
@@ -162,7 +162,7 @@ impl Worker {
             known.is_none_or(|known| now >= known.next)
         };
         let due: Vec<Target> = targets.iter().filter(is_due).copied().collect();
-        for (index, some) in due.chunks(AT_ONCE).enumerate() {
+        for (index, some) in due.chunks(MAX_CONCURRENT_PROBES).enumerate() {
             // Anyone who stops the process does not wait for all.
             if stopped.try_recv() != Err(TryRecvError::Empty) {
                 return;
@@ -266,13 +266,20 @@ impl Worker {
         self.settle_trust(some, &mut answers);
         let now = clock::mono();
         for ((protocol, to), answer) in some.iter().zip(answers) {
-            let next = now.after(if answer.is_ok() { RECHECK } else { AGAIN });
-            let known = self.known.entry((to.ip(), to.port())).or_insert(Known {
-                offered: None,
-                own: None,
-                is_distrusted: false,
-                next,
+            let next = now.after(if answer.is_ok() {
+                RECHECK_INTERVAL
+            } else {
+                RETRY_INTERVAL
             });
+            let known = self
+                .known
+                .entry((to.ip(), to.port()))
+                .or_insert(ProbedBackend {
+                    offered: None,
+                    own: None,
+                    is_distrusted: false,
+                    next,
+                });
             known.next = next;
             let why = match &answer {
                 Err(UpstreamError::Tls(error @ TlsError::Protocol(why)))
@@ -322,12 +329,12 @@ impl Worker {
                 && was != Some(Trust::No)
             {
                 tracing::warn!(
-                    "backend {ip} does not trust this proxy: all readers share one address there, and who guesses \
+                    "backend {ip} does not trust this proxy: all clients share one address there, and who guesses \
                      passwords delays everybody. Add to its Dovecot: login_trusted_networks = {own}"
                 );
             }
         }
-        let own = |((ip, _), known): (&(IpAddr, u16), &Known)| Some((*ip, known.own?));
+        let own = |((ip, _), known): (&(IpAddr, u16), &ProbedBackend)| Some((*ip, known.own?));
         let own = self.known.iter().filter_map(own).collect();
         if trust != self.registry.counts.trust() {
             let count = |is: Trust| trust.values().filter(|it| **it == is).count();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_mail::Protocol;
-use homing_mail::dialogue::reader::Offer;
+use homing_mail::dialogue::client::Offer;
 use homing_mail::features::Features;
 use homing_mail::name::{Aliases, Rules};
 use homing_mail::sasl::Mechanism;
@@ -263,7 +263,7 @@ impl ServiceBuilder {
         }
         if settings.ssl_server_cert_file.is_empty() {
             tracing::warn!(
-                "mail readers see a certificate that Homing has signed itself: set ssl_server_cert_file and \
+                "mail clients see a certificate that Homing has signed itself: set ssl_server_cert_file and \
                  ssl_server_key_file"
             );
         }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crossbeam::utils::CachePadded;
 use homing_mail::Protocol;
 use homing_mail::capability_probe::Trust;
-use homing_mail::log::{Cause, Event, Trouble};
+use homing_mail::log::{BackendFailureKind, Cause, Event};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::registry::Registry;
@@ -32,7 +32,7 @@ pub type Logins = BTreeMap<(&'static str, &'static str), u64>;
 pub type Failures = BTreeMap<(&'static str, &'static str), u64>;
 /// Protocol, and why a login was refused.
 pub type Refusals = BTreeMap<(&'static str, &'static str), u64>;
-/// Protocol, the newest version that the reader offered, and the reason.
+/// Protocol, the newest version that the client offered, and the reason.
 pub type Handshakes = BTreeMap<(&'static str, &'static str, &'static str), u64>;
 
 /// Why a client was refused or closed for lack of room.
@@ -127,7 +127,7 @@ impl Counts {
             .or_default() += 1;
     }
 
-    /// TLS with a reader has failed, for one of [`REASONS`].
+    /// TLS with a client has failed, for one of [`REASONS`].
     pub fn handshake(
         &self,
         protocol: Protocol,
@@ -211,14 +211,14 @@ impl Registry {
     /// Writes the metrics of the mail proxy. The cost does not depend on the number of sessions.
     pub fn write_metrics(&self, out: &mut Exposition) {
         if let Some(accepts) = self.presence.is_open() {
-            let help = "1 if mail readers are accepted, 0 after `homing leave`.";
+            let help = "1 if mail clients are accepted, 0 after `homing leave`.";
             out.gauge("homing_mail_accepts", help, accepts);
         }
         let end = self.certificate_end().map(|end| end.0);
-        let help = "When the first certificate for mail readers ends, seconds since 1970.";
+        let help = "When the first certificate for mail clients ends, seconds since 1970.";
         out.gauge("homing_mail_certificate_expiry_seconds", help, end);
         let sessions = Protocol::ALL.map(|it| (it.name(), self.sessions.count_of(it)));
-        let help = "Mail readers that are logged in through this proxy.";
+        let help = "Mail clients that are logged in through this proxy.";
         out.family("homing_mail_sessions", Kind::Gauge, help);
         out.samples("protocol", sessions);
         self.counts.write_logins(out);
@@ -243,10 +243,10 @@ impl Counts {
                 }
             };
         let help =
-            "Logins of mail readers: ok, refused by the backend, or failed since the backend did.";
+            "Logins of mail clients: ok, refused by the backend, or failed since the backend did.";
         let logins = self.sum(|it| &it.logins);
         by_protocol("homing_mail_logins", help, ("result", &RESULTS), logins);
-        let help = "Logins of mail readers that were refused: for their credentials, a limit, or another reason.";
+        let help = "Logins of mail clients that were refused: for their credentials, a limit, or another reason.";
         let refusals = self.sum(|it| &it.refusals);
         by_protocol(
             "homing_mail_refusals",
@@ -254,7 +254,7 @@ impl Counts {
             ("reason", &REFUSALS),
             refusals,
         );
-        let help = "Tries to log a mail reader in that have failed since the backend did.";
+        let help = "Tries to log a mail client in that have failed since the backend did.";
         let failures = self.sum(|it| &it.failures);
         by_protocol(
             "homing_mail_backend_failures",
@@ -263,7 +263,7 @@ impl Counts {
             failures,
         );
         let help =
-            "Mail readers with whom TLS has failed, by the newest version that they offered.";
+            "Mail clients with whom TLS has failed, by the newest version that they offered.";
         out.family("homing_mail_tls_failures", Kind::Counter, help);
         for ((protocol, version, reason), count) in self.sum(|it| &it.handshakes) {
             out.sample(
@@ -306,7 +306,7 @@ impl Counts {
     }
 
     fn write_backends(&self, out: &mut Exposition) {
-        let help = "1 for each backend, with whether it takes readers' addresses from this proxy.";
+        let help = "1 for each backend, with whether it takes clients' addresses from this proxy.";
         out.family("homing_mail_backend_trust", Kind::Gauge, help);
         for (ip, trust) in self.trust() {
             out.sample(&[("backend", &ip_text(ip)), ("trust", trust.name())], true);
@@ -326,11 +326,11 @@ impl Counts {
 }
 
 /// One of [`FAILURES`].
-fn failure(trouble: Trouble) -> &'static str {
-    match trouble {
-        Trouble::Certificate => FAILURES[0],
-        Trouble::NoTls => FAILURES[1],
-        Trouble::Connection => FAILURES[2],
-        Trouble::Placement | Trouble::Other => FAILURES[3],
+fn failure(kind: BackendFailureKind) -> &'static str {
+    match kind {
+        BackendFailureKind::Certificate => FAILURES[0],
+        BackendFailureKind::NoTls => FAILURES[1],
+        BackendFailureKind::Connection => FAILURES[2],
+        BackendFailureKind::Placement | BackendFailureKind::Other => FAILURES[3],
     }
 }

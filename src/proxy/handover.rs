@@ -180,7 +180,7 @@ impl InheritedSessions {
                 Err(ChannelError::Ended) => return,
                 Err(error) => {
                     // It ends them all when it finds that nobody listens.
-                    return tracing::error!("upgrade: mail readers of the old process: {error}");
+                    return tracing::error!("upgrade: mail clients of the old process: {error}");
                 }
             }
         }

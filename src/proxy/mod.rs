@@ -323,7 +323,7 @@ impl MailThreads {
     pub fn resume(&self) {
         let resumed = self.listeners.as_ref().map(|it| it.resume());
         if let Some(Err(error)) = resumed {
-            tracing::error!("cannot accept mail readers any more: {error}");
+            tracing::error!("cannot accept mail clients any more: {error}");
         }
     }
 
@@ -374,7 +374,7 @@ impl MailThreads {
     pub fn hand_over(&self, channel: &Mutex<Channel>, user_table: &UserTable) {
         let is_over = || self.have_ended();
         if let Err(error) = handover::tell(&self.registry, &user_table.permit, channel, is_over) {
-            tracing::info!("mail readers are told to connect again now: {error}");
+            tracing::info!("mail clients are told to connect again now: {error}");
         }
     }
 
@@ -392,7 +392,7 @@ impl MailThreads {
         match threads::spawn("mail-handover", Cpus::All, move || inherited.look_after()) {
             Ok(thread) => *self.inherited.lock() = Some((stop, thread)),
             // The old process notices, and ends them.
-            Err(error) => tracing::error!("mail readers of the old process: {error}"),
+            Err(error) => tracing::error!("mail clients of the old process: {error}"),
         }
     }
 

@@ -16,7 +16,7 @@ use homing_net::clock;
 use homing_net::io::{UnixAddress, read_until};
 
 /// Auth is asked again after this time: it costs a moment, and Dovecot may have been reloaded.
-const RECHECK: u64 = 10 * Mono::SECOND;
+const RECHECK_INTERVAL: u64 = 10 * Mono::SECOND;
 /// How long it may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -41,7 +41,7 @@ impl Offers {
             return;
         }
         let answer = ask(&address);
-        self.next = now.after(RECHECK);
+        self.next = now.after(RECHECK_INTERVAL);
         self.asked = Some(address);
         match answer {
             Ok(passed) => {

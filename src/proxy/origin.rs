@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use homing_mail::dialogue::reader::Protection;
+use homing_mail::dialogue::client::Protection;
 use homing_mail::origin::{Hello, Origin};
 use homing_mail::outbound::Word;
 use homing_mail::sasl::encode;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use homing_mail::Protocol;
-use homing_mail::log::{Event, Trouble};
+use homing_mail::log::{BackendFailureKind, Event};
 
 use homing_core::Mono;
 use homing_settings::{Haproxy, OwnBackend};
@@ -86,7 +86,11 @@ impl Pool {
             }
             | Event::Failed {
                 backend, trouble, ..
-            } if !matches!(trouble, Trouble::Placement | Trouble::Other) => {
+            } if !matches!(
+                trouble,
+                BackendFailureKind::Placement | BackendFailureKind::Other
+            ) =>
+            {
                 (backend, now.after(REST).0)
             }
             _ => return,
@@ -128,7 +132,7 @@ mod tests {
         let fail = |backend, seconds: u64| {
             let failed = Event::Failed {
                 backend: Some(backend),
-                trouble: Trouble::Connection,
+                trouble: BackendFailureKind::Connection,
                 why: String::new(),
             };
             pool.note(&failed, Mono(seconds * Mono::SECOND));

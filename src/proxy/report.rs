@@ -1,7 +1,7 @@
 //! What operators learn of logins: lines of the log, counts, and the list of those that have failed.
 
 use homing_mail::Protocol;
-use homing_mail::log::{Event, Level, Trouble as Seen};
+use homing_mail::log::{BackendFailureKind, Event, Level};
 use homing_mail::sasl::Credentials;
 use homing_mail::session::Session;
 
@@ -78,12 +78,12 @@ fn failure(
     })
 }
 
-fn trouble_of(seen: Seen) -> Trouble {
+fn trouble_of(seen: BackendFailureKind) -> Trouble {
     match seen {
-        Seen::Certificate => Trouble::Certificate,
-        Seen::NoTls => Trouble::NoTls,
-        Seen::Connection => Trouble::Connection,
-        Seen::Placement => Trouble::Placement,
-        Seen::Other => Trouble::Other,
+        BackendFailureKind::Certificate => Trouble::Certificate,
+        BackendFailureKind::NoTls => Trouble::NoTls,
+        BackendFailureKind::Connection => Trouble::Connection,
+        BackendFailureKind::Placement => Trouble::Placement,
+        BackendFailureKind::Other => Trouble::Other,
     }
 }

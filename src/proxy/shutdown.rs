@@ -6,7 +6,7 @@ use homing_core::Mono;
 
 /// With less time than this a session has to end at its first pause. A client far away may just have been told to go
 /// on with its message.
-const ENOUGH: u64 = 4 * Mono::SECOND;
+const MIN_GENTLE_TIME: u64 = 4 * Mono::SECOND;
 
 /// How threads end their sessions when the process is about to end.
 #[derive(Clone, Copy, Debug)]
@@ -66,7 +66,7 @@ impl Retiring {
 
     /// Whether there is time to be sure that nothing is under way in a session, as graceful kicks are.
     pub fn is_graceful(&self) -> bool {
-        self.how.until.since(self.how.since) >= ENOUGH
+        self.how.until.since(self.how.since) >= MIN_GENTLE_TIME
     }
 
     pub fn is_over(&self, now: Mono) -> bool {

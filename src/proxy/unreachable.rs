@@ -20,7 +20,7 @@ use super::upstream::{InquiryRoute, ProxyHeader, UpstreamError, inquire_all};
 /// The time for a probe's connection: the first packet, and two retransmissions.
 const PROBE_LIMIT: Duration = Duration::from_millis(3500);
 /// A backend that nobody has needed for this long is forgotten. It may have been removed.
-const FORGET: u64 = 120 * Mono::SECOND;
+const UNUSED_BACKEND_TTL: u64 = 120 * Mono::SECOND;
 /// Backends that are probed, each with a descriptor. Logins at further ones wait for their own timeout.
 const MAX_SUSPECTS: usize = 64;
 
@@ -42,7 +42,7 @@ pub(super) fn is_silence(error: &io::Error) -> bool {
 }
 
 /// For the log: why a probe has failed, and what to check. `kind` is one that [`is_silence`] accepts.
-fn complaint(backend: SocketAddr, kind: ErrorKind) -> String {
+fn failure_message(backend: SocketAddr, kind: ErrorKind) -> String {
     let (cause, remedy) = match kind {
         ErrorKind::NetworkUnreachable => (
             "network is unreachable",
@@ -125,7 +125,7 @@ impl Unreachable {
         let now = clock::mono();
         let suspects: BTreeSet<SocketAddr> = {
             let mut suspects = self.suspects.lock();
-            suspects.retain(|_, needed| now.since(*needed) < FORGET);
+            suspects.retain(|_, needed| now.since(*needed) < UNUSED_BACKEND_TTL);
             suspects.keys().copied().collect()
         };
         let failures = silent_backends(&suspects, link);
@@ -134,7 +134,7 @@ impl Unreachable {
         self.suspects.lock().retain(|it, _| !is_cleared(it));
         let before = self.confirmed.swap(silent.clone().into());
         for backend in silent.difference(&before) {
-            tracing::error!("{}", complaint(*backend, failures[backend]));
+            tracing::error!("{}", failure_message(*backend, failures[backend]));
         }
         for backend in before
             .difference(&silent)
@@ -161,7 +161,7 @@ fn the_log_names_the_cause_and_a_remedy() {
         ),
     ] {
         let error = io::Error::from_raw_os_error(code);
-        let line = complaint(([192, 0, 2, 1], 143).into(), error.kind());
+        let line = failure_message(([192, 0, 2, 1], 143).into(), error.kind());
         assert!(
             is_silence(&error) && line.contains(cause) && line.contains(remedy),
             "{line}"

@@ -45,7 +45,7 @@ fn consequence(name: &str) -> &'static str {
         key::recipient_delimiter,
         key::username_alias_file,
     ]) {
-        "; sessions of mailboxes that have another name now end, and mail readers connect again"
+        "; sessions of mailboxes that have another name now end, and mail clients connect again"
     } else {
         ""
     }

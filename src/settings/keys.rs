@@ -40,7 +40,7 @@ fn about_address() -> &'static str {
     let port = |it: &Protocol| Some(format!("{} ({})", it.tls_port()?, it.name()));
     let ports = enumeration(Protocol::ALL.iter().filter_map(port), "and");
     format!(
-        "TCP. For mail readers without it: the protocol's usual ports, on IPv4 and IPv6. TLS begins with the first byte \
+        "TCP. For mail clients without it: the protocol's usual ports, on IPv4 and IPv6. TLS begins with the first byte \
          on ports {ports}, and by STARTTLS on others; ssl changes that."
     )
     .leak()
@@ -92,7 +92,7 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "haproxy",
             "true or false",
-            "For mail readers: connections from haproxy_trusted_networks begin with a PROXY header of version 1 or 2, which \
+            "For mail clients: connections from haproxy_trusted_networks begin with a PROXY header of version 1 or 2, which \
          names the client. Others have none. Default false.",
         ),
         key(
@@ -104,7 +104,7 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "ssl",
             "true or false",
-            "For mail readers: true if TLS begins with the first byte, false if readers ask for it by STARTTLS. Default: by \
+            "For mail clients: true if TLS begins with the first byte, false if clients ask for it by STARTTLS. Default: by \
          the port, as address says.",
         ),
         key(
@@ -208,7 +208,7 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "haproxy",
             "true or false",
-            "Probes begin with a PROXY header that names no client. Default: as mail_backend_haproxy at ports where mail readers \
+            "Probes begin with a PROXY header that names no client. Default: as mail_backend_haproxy at ports where mail clients \
          are logged in, else false.",
         ),
         key(

@@ -25,7 +25,7 @@ pub const MAX_LISTENERS: usize = 64;
 pub const DEFAULT_MODE: u32 = 0o600;
 
 const KEY: &str = "listener";
-const ONLY_FOR_MAIL: &str = "only for mail readers, as with type = \"imap\"";
+const ONLY_FOR_MAIL: &str = "only for mail clients, as with type = \"imap\"";
 
 /// A listener, and the table that it was made from.
 pub(crate) struct Listed {
@@ -182,7 +182,7 @@ impl Table {
     ) -> Option<Listener> {
         let name = kind.name();
         let only_tcp = match kind.clients() {
-            Clients::Mail => Some("Mail readers come over the network".to_owned()),
+            Clients::Mail => Some("Mail clients come over the network".to_owned()),
             Clients::Directors => Some(format!(
                 "A {name} listener needs an address: neighbours are known by theirs"
             )),

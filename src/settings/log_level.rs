@@ -1,7 +1,7 @@
 //! `log_level`: a word of ours, of syslog or of Dovecot, or a filter of several.
 
 /// What each word means. Numbers are understood by the filter itself.
-const WORDS: [(&str, &[&str]); 6] = [
+const LEVEL_ALIASES: [(&str, &[&str]); 6] = [
     ("off", &["none"]),
     (
         "error",
@@ -23,7 +23,7 @@ const WORDS: [(&str, &[&str]); 6] = [
 ];
 
 /// Modules that a filter names begin so.
-const OURS: &str = "homing";
+const TARGET_PREFIX: &str = "homing";
 /// The crates that have the modules of `homing::shell`, which released configurations name.
 const SHELL: [&str; 4] = ["daemon", "director", "operator", "relay"];
 /// The modules of the daemon that log, without `start`, which `homing::cli` names.
@@ -51,7 +51,7 @@ pub fn filter(text: &str) -> (String, Vec<&str>) {
             return level.to_owned();
         }
         let is_number = it.parse::<u8>().is_ok_and(|number| number <= 5);
-        if it.contains('=') || it.starts_with(OURS) || is_number {
+        if it.contains('=') || it.starts_with(TARGET_PREFIX) || is_number {
             return part(it);
         }
         if !it.is_empty() {
@@ -65,23 +65,30 @@ pub fn filter(text: &str) -> (String, Vec<&str>) {
 
 /// What the log calls a module. It knows `homing::net` as `homing_net`.
 fn targets(name: &str) -> Vec<String> {
-    let Some(inner) = name.strip_prefix(OURS).and_then(|it| it.strip_prefix("::")) else {
+    let Some(inner) = name
+        .strip_prefix(TARGET_PREFIX)
+        .and_then(|it| it.strip_prefix("::"))
+    else {
         return vec![name.to_owned()];
     };
     let (layer, below) = inner.split_at(inner.find("::").unwrap_or(inner.len()));
     match (layer, below.strip_prefix("::relay")) {
-        ("shell", Some(below)) => vec![format!("{OURS}_relay{below}")],
+        ("shell", Some(below)) => vec![format!("{TARGET_PREFIX}_relay{below}")],
         ("shell", None) if below.is_empty() => {
-            let daemon = DAEMON.iter().map(|it| format!("{OURS}_daemon::{it}"));
-            let others = SHELL[1..].iter().map(|it| format!("{OURS}_{it}"));
+            let daemon = DAEMON
+                .iter()
+                .map(|it| format!("{TARGET_PREFIX}_daemon::{it}"));
+            let others = SHELL[1..].iter().map(|it| format!("{TARGET_PREFIX}_{it}"));
             daemon.chain(others).collect()
         }
-        ("shell", None) => SHELL.map(|it| format!("{OURS}_{it}{below}")).into(),
+        ("shell", None) => SHELL
+            .map(|it| format!("{TARGET_PREFIX}_{it}{below}"))
+            .into(),
         ("cli", _) => vec![
-            format!("{OURS}_cli{below}"),
-            format!("{OURS}_daemon::start{below}"),
+            format!("{TARGET_PREFIX}_cli{below}"),
+            format!("{TARGET_PREFIX}_daemon::start{below}"),
         ],
-        _ => vec![format!("{OURS}_{inner}")],
+        _ => vec![format!("{TARGET_PREFIX}_{inner}")],
     }
 }
 
@@ -90,7 +97,7 @@ fn level(word: &str) -> Option<&'static str> {
     let is_it = |(level, others): &&(&'static str, &[&str])| {
         *level == word || others.contains(&word.as_str())
     };
-    WORDS.iter().find(is_it).map(|(level, _)| *level)
+    LEVEL_ALIASES.iter().find(is_it).map(|(level, _)| *level)
 }
 
 #[cfg(test)]

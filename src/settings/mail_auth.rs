@@ -1,4 +1,4 @@
-//! `mail_auth`: who checks the passwords of mail readers at Homing itself.
+//! `mail_auth`: who checks the passwords of mail clients at Homing itself.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

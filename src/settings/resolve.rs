@@ -226,7 +226,7 @@ impl Check<'_, '_> {
             self.error(key, what, "director_ping_idle_timeout or more");
         }
         if s.lookup_timeout.as_secs() > CLIENT_TIMEOUT {
-            let what = "Mail readers give up after about 60 s: they would not see the answer";
+            let what = "Mail clients give up after about 60 s: they would not see the answer";
             self.warning(key::lookup_timeout, what);
         }
     }

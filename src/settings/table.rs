@@ -98,7 +98,7 @@ pub enum Reload {
     Live,
     /// After a restart.
     Restart,
-    /// Never in a running director: the ring decides, orders change it.
+    /// Never in a running director: the ring decides, commands change it.
     RingDecides,
 }
 

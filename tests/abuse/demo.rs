@@ -71,7 +71,7 @@ fn operators_commands_can_be_tried_on_it() {
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut shown =
         |before: &str| lines.find_map(|line| Some(line.unwrap().split_once(before)?.1.to_owned()));
-    let curl = shown("A mail reader: curl ").unwrap_or_default();
+    let curl = shown("A mail client: curl ").unwrap_or_default();
     let Some(admin) = shown("homing status -a ") else {
         let mut said = String::new();
         child

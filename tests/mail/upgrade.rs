@@ -197,7 +197,7 @@ fn a_stop_waits_for_what_is_under_way_and_no_longer_than_it_may() {
     stage.homing.signal(Signal::SIGTERM);
     stage
         .homing
-        .wait_said("stopping: mail readers have 4 s at most");
+        .wait_said("stopping: mail clients have 4 s at most");
     let connect = || std::net::TcpStream::connect(stage.imap);
     wait_until("new readers are refused", || connect().is_err());
     assert_eq!(done.say("OP"), "c OK done NOOP");

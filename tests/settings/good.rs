@@ -359,7 +359,7 @@ fn every_warning() {
         ),
         (
             "director_mail_servers = '::1'\nlookup_timeout = '51 s'",
-            "t.toml:2: lookup_timeout: Mail readers give up after about 60 s: they would not see the answer",
+            "t.toml:2: lookup_timeout: Mail clients give up after about 60 s: they would not see the answer",
         ),
         (
             "director_mail_servers = '::1'\nlog_level = 'verbose'",

@@ -16,12 +16,12 @@ use homing_wire::admin::{Astray, CONFIRMS, Command, Reply, User, Whose};
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Counts without a session less, until those that are left are said to have survived.
-const STEADY: u32 = 4;
+const STEADY_COUNTS: u32 = 4;
 /// Sessions that should have ended are looked for again then: the director ends what it finds elsewhere once
 /// more after three seconds, and some Dovecots take that long by themselves.
-const SECOND_LOOK: Duration = Duration::from_secs(4);
+const RECOUNT_DELAY: Duration = Duration::from_secs(4);
 /// Counts at most.
-const MOST: u32 = 12;
+const MAX_COUNTS: u32 = 12;
 
 /// What came of a command that ends sessions.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -130,13 +130,18 @@ pub async fn unconfirmed<C: Conversation>(
 /// Waits until all sessions that were counted have ended, or no more do. Returns how many are left.
 async fn left_of<C: Conversation>(before: u64, director: &mut C) -> Result<Option<u64>, C::Fault> {
     let (mut left, mut steady, mut pause) = (before, 0, Duration::ZERO);
-    for _ in 0..MOST {
-        if left == 0 || steady == STEADY {
+    for _ in 0..MAX_COUNTS {
+        if left == 0 || steady == STEADY_COUNTS {
             break;
         }
         director.pause(pause).await;
         pause = (pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
-        let Some(now) = count(director, &Command::SessionsLeft { astray: false }, MOST).await?
+        let Some(now) = count(
+            director,
+            &Command::SessionsLeft { astray: false },
+            MAX_COUNTS,
+        )
+        .await?
         else {
             return Ok(None);
         };
@@ -153,9 +158,15 @@ async fn left_of<C: Conversation>(before: u64, director: &mut C) -> Result<Optio
 /// Sessions that go on although their users have left. `None`: the director does not know.
 async fn astray<C: Conversation>(director: &mut C) -> Result<Option<Astray>, C::Fault> {
     let mut found = None;
-    for pause in [Duration::ZERO, SECOND_LOOK] {
+    for pause in [Duration::ZERO, RECOUNT_DELAY] {
         director.pause(pause).await;
-        found = match patiently(director, &Command::SessionsLeft { astray: true }, MOST).await? {
+        found = match ask_with_retries(
+            director,
+            &Command::SessionsLeft { astray: true },
+            MAX_COUNTS,
+        )
+        .await?
+        {
             Response::Astray(astray) => Some(astray),
             _ => None,
         };
@@ -173,14 +184,14 @@ pub async fn astray_at<C: Conversation>(
     ip: IpAddr,
 ) -> Result<Option<Astray>, C::Fault> {
     let whose = Whose::Backend(Some(ip));
-    match count(director, &Command::Sessions(whose), MOST).await? {
+    match count(director, &Command::Sessions(whose), MAX_COUNTS).await? {
         Some(0) => Ok(None),
         _ => astray(director).await,
     }
 }
 
 /// The answer to a question about sessions, which is asked `most` times while others count too.
-async fn patiently<C: Conversation>(
+async fn ask_with_retries<C: Conversation>(
     director: &mut C,
     question: &Command,
     most: u32,
@@ -203,7 +214,7 @@ pub async fn count<C: Conversation>(
     question: &Command,
     most: u32,
 ) -> Result<Option<u64>, C::Fault> {
-    match patiently(director, question, most).await? {
+    match ask_with_retries(director, question, most).await? {
         Response::Count(count) => return Ok(Some(count)),
         Response::Status(Reply::TryAgain) => {
             director.remark("sessions are not counted: others are, all the time");

@@ -322,7 +322,7 @@ impl UserList {
     }
 
     /// Whether nobody can be in it.
-    pub fn is_vain(&self) -> bool {
+    pub fn matches_nobody(&self) -> bool {
         self.only == Filter::Nobody
     }
 

@@ -42,7 +42,7 @@ const BACKENDS: RangeInclusive<u8> = 11..=30;
 const IMAP_SHARE: u64 = 100;
 const MAX_IMAP: u64 = 4000;
 /// How long either part may take.
-const LIMIT: Duration = Duration::from_secs(300);
+const DEMO_TIMEOUT: Duration = Duration::from_secs(300);
 /// Where a director has it below its `base_dir`, too.
 const ADMIN: &str = "director-admin";
 /// A check of the demo did not hold.
@@ -98,7 +98,7 @@ fn begin() -> Result<Scratch, Refused> {
     let refused = |error: PrivilegeError| Refused::config(error.to_string());
     let user = faults::unprivileged_user().ok_or_else(|| {
         Refused::config(
-            "mail readers are never served as root, and there is neither a user homing nor nobody: start the demo as \
+            "mail clients are never served as root, and there is neither a user homing nor nobody: start the demo as \
              somebody else",
         )
     })?;
@@ -170,7 +170,7 @@ fn make_place() -> Result<Scratch, Refused> {
     )))
 }
 
-/// The demo's settings, and the socket at which mail readers connect.
+/// The demo's settings, and the socket at which mail clients connect.
 fn settings(dir: &Path) -> Result<(Config, Bound), Refused> {
     let address = |last: u8| IpAddr::from([127, 0, 0, last]);
     let addresses: Vec<IpAddr> = BACKENDS.map(address).collect();
@@ -205,8 +205,8 @@ fn settings(dir: &Path) -> Result<(Config, Bound), Refused> {
 
 fn address_of(bound: &Bound) -> Result<SocketAddr, Refused> {
     let address = SockRef::from(&bound.fd).local_addr();
-    let address = address.map_err(environment("the port for mail readers is not known"))?;
-    let no_port = || Refused::environment("the socket for mail readers has no port");
+    let address = address.map_err(environment("the port for mail clients is not known"))?;
+    let no_port = || Refused::environment("the socket for mail clients has no port");
     address.as_socket().ok_or_else(no_port)
 }
 
@@ -254,7 +254,7 @@ fn drive(args: &DemoArgs, settings: &Config, lookups: &LookupService) -> Result<
             preload: true,
         },
         amount: Amount::Lookups(args.logins),
-        time_limit: LIMIT,
+        time_limit: DEMO_TIMEOUT,
         ..Plan::new(Target::Login(login))
     };
     let report = measure(&plan)?;
@@ -268,7 +268,7 @@ fn drive(args: &DemoArgs, settings: &Config, lookups: &LookupService) -> Result<
     Ok(report.passed() && same)
 }
 
-/// The same users as mail readers: Homing itself logs them in at their backends.
+/// The same users as mail clients: Homing itself logs them in at their backends.
 fn drive_imap(args: &DemoArgs, lookups: &LookupService, imap: &Bound) -> Result<bool, Refused> {
     let sessions = (args.logins / IMAP_SHARE).clamp(1, MAX_IMAP);
     let address = address_of(imap)?;
@@ -283,10 +283,10 @@ fn drive_imap(args: &DemoArgs, lookups: &LookupService, imap: &Bound) -> Result<
         cores,
         spawn_mail,
     );
-    let threads = threads.map_err(environment("mail readers cannot be served"))?;
+    let threads = threads.map_err(environment("mail clients cannot be served"))?;
     let fd = imap.fd.try_clone();
     fd.and_then(|fd| threads.listen(0, fd, Protocol::Imap))
-        .map_err(environment("mail readers cannot be accepted"))?;
+        .map_err(environment("mail clients cannot be accepted"))?;
     let target = Target::Mail(MailTarget {
         protocol: MailProtocol::Imap,
         security: Security::Plain,
@@ -306,7 +306,7 @@ fn drive_imap(args: &DemoArgs, lookups: &LookupService, imap: &Bound) -> Result<
             backend_mark: Some(backends::MARK.to_owned()),
             ..Session::default()
         },
-        time_limit: LIMIT,
+        time_limit: DEMO_TIMEOUT,
         ..Plan::new(target)
     };
     let places = || {
@@ -344,11 +344,11 @@ fn serve(
     let admin = make(&settings.listeners[1])?;
     let handed = |fd, kind, place| Handed { kind, fd, place };
     let admin_fd = admin.fd.try_clone().map_err(environment("cannot listen"))?;
-    let readers = address_of(&imap)?;
+    let clients = address_of(&imap)?;
     let login = settings.auth_login_path.with_file_name("login");
     println!(
         "Serving until interrupted: login socket {}, a stub auth server behind it.\n\
-         A mail reader: curl 'imap://ann:secret@{readers}/INBOX;MAILINDEX=1'\n\
+         A mail client: curl 'imap://ann:secret@{clients}/INBOX;MAILINDEX=1'\n\
          Its operator's commands: homing status -a {}",
         login.display(),
         login.with_file_name(ADMIN).display()

@@ -243,7 +243,7 @@ impl Conversation for Client {
         };
         self.must_be_homing("sees whether sessions are quiet", ": leave --gentle out")?;
         eprintln!(
-            "waiting until nothing is under way in the sessions, until {} at most; the order goes on if this is interrupted",
+            "waiting until nothing is under way in the sessions, until {} at most; the command goes on if this is interrupted",
             output::time(clock::wall().0 + u64::from(seconds))
         );
         self.request(&command.gently(gentle))

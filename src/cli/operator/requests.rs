@@ -16,14 +16,14 @@ use homing_wire::admin::Network;
 pub(crate) enum RequestCommand {
     /// Turn clients of Homing's own proxy away for a while; or show who is turned away.
     Ban(BanArgs),
-    /// Take Homing's own proxy out of its tier: it accepts no mail readers until `homing join`. Lookups and the ring go on.
+    /// Take Homing's own proxy out of its tier: it accepts no mail clients until `homing join`. Lookups and the ring go on.
     Leave(LeaveArgs),
-    /// Have Homing's own proxy accept mail readers again.
+    /// Have Homing's own proxy accept mail clients again.
     Join(Common),
 }
 
 #[derive(Args, Debug)]
-#[command(group = clap::ArgGroup::new("order").args(["time", "end"]))]
+#[command(group = clap::ArgGroup::new("action").args(["time", "end"]))]
 pub(crate) struct BanArgs {
     #[command(flatten)]
     common: Common,
@@ -38,7 +38,7 @@ pub(crate) struct BanArgs {
     #[arg(long, conflicts_with = "time", requires = "network")]
     end: bool,
     /// Address or network, as 192.0.2.0/24. Without it the bans are shown.
-    #[arg(requires = "order")]
+    #[arg(requires = "action")]
     network: Option<Network>,
 }
 
@@ -72,7 +72,7 @@ impl From<ApiError> for Failure {
     }
 }
 
-/// The director that the operator means, if it has a mail proxy that takes orders. `does`: what others do not do.
+/// The director that the operator means, if it has a mail proxy that takes commands. `does`: what others do not do.
 fn connect_to_proxy(common: &Common, does: &str) -> Result<Client, Failure> {
     let mut client = connect(common)?;
     match client.knows_logins()? {
@@ -93,7 +93,7 @@ fn change_listeners(common: &Common, request: impl TypedRequest) -> Result<(), F
         .map(drop)
         .map_err(|error| match error {
             ApiError::NotFound(_) => Failure::not_found(format!(
-                "{place}: this Homing has no listener for mail readers"
+                "{place}: this Homing has no listener for mail clients"
             )),
             ApiError::TryAgain(_) => Failure::temporary(format!(
                 "{place}: not all listeners could be changed; its log says why. Try it again"

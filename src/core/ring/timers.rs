@@ -149,8 +149,9 @@ impl Ring {
             Due::Displaced => self.displace(id),
             Due::Close(why, unreached) => {
                 // A tunnel to a director that is down: the dial before it is in the log.
-                let is_vain = |conn: &super::Conn| conn.tunnel.is_some() && !conn.introduced();
-                let level = if self.conns.get(id).is_some_and(is_vain) {
+                let matches_nobody =
+                    |conn: &super::Conn| conn.tunnel.is_some() && !conn.introduced();
+                let level = if self.conns.get(id).is_some_and(matches_nobody) {
                     Level::Debug
                 } else if unreached {
                     Level::Warning

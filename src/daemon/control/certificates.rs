@@ -1,4 +1,4 @@
-//! Certificates for mail readers: the keeper reads them at the start, and whenever they have changed.
+//! Certificates for mail clients: the keeper reads them at the start, and whenever they have changed.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -17,7 +17,7 @@ use homing_proxy::certificate_files;
 const PAUSE: Duration = Duration::from_secs(5);
 
 impl Shared {
-    /// Before the first reader comes. Returns `events`, and what else the keeper says meanwhile.
+    /// Before the first client comes. Returns `events`, and what else the keeper says meanwhile.
     pub(super) fn first_certificates(&self, mut events: Vec<KeeperEvent>) -> Vec<KeeperEvent> {
         let files = self.mail.certificate_files();
         if files.is_empty() {
@@ -50,7 +50,7 @@ impl Shared {
                 for pair in certificate_files::missing(self.mail.certificate_files(), &contents) {
                     let (cert, key) = (pair.cert.display(), pair.key.display());
                     tracing::error!(
-                        "readers do not see {cert} with {key}: the keeper process goes by earlier settings, since not \
+                        "clients do not see {cert} with {key}: the keeper process goes by earlier settings, since not \
                          only root can change the file, or it is an older one: restart Homing"
                     );
                 }

@@ -8,22 +8,22 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `shared_handles` | what several threads have in common |
-//! | `certificates` | those for mail readers |
+//! | `certificates` | those for mail clients |
 //! | `listening` | gives listeners to the threads that accept from them |
 //! | `elsewhere` | work that blocks, on a thread of its own |
 //! | `reload` | the settings are read again |
 //! | `periodic` | expiry, the state for Dovecot's master, the watchdog |
 //! | `predecessor` | logins wait for a process that is still stopping |
-//! | `readers` | mail readers are let go at an orderly end |
+//! | `mail_clients` | mail clients are let go at an orderly end |
 //! | `ready` | systemd hears that logins are answered |
 //! | `upgrade` | another process takes over |
 
 mod certificates;
 mod elsewhere;
 mod listening;
+mod mail_clients;
 mod periodic;
 mod predecessor;
-mod readers;
 mod ready;
 mod reload;
 mod shared_handles;
@@ -134,7 +134,7 @@ pub struct Control {
     pub health_port: Option<u16>,
     /// For connections between directors; `None`: they are plain.
     pub certificates: Option<Arc<Certificates>>,
-    /// How mail readers are served; `None`: there are no listeners for them.
+    /// How mail clients are served; `None`: there are no listeners for them.
     pub mail: Option<ServiceBuilder>,
     /// Host names of backends.
     pub names: HostNames,
@@ -414,7 +414,7 @@ async fn look_after(
     let _marks = successor.is_none().then(|| shared.mark_as_stopping());
     if successor.is_none() {
         shared.ring.feed(Input::Hurry);
-        shared.dismiss_readers(&mut inputs.source).await;
+        shared.dismiss_clients(&mut inputs.source).await;
     }
     shared.stop.set(true);
     match successor {

@@ -21,7 +21,7 @@ use homing_wire::takeover::{Listeners, Offer};
 /// would not know that their old sessions are still about to end.
 const MOVES_LIMIT: Duration = Duration::from_secs(40);
 const MOVES_PAUSE: Duration = Duration::from_millis(250);
-/// How long operators may be busy: what they order takes milliseconds.
+/// How long operators may be busy: their commands take milliseconds.
 const REST_LIMIT: Duration = Duration::from_secs(2);
 
 /// What the next process is, and what it must know to read the users.
@@ -36,7 +36,7 @@ pub struct Succession {
 /// Another process serves now.
 pub(super) struct Successor {
     next: NewProcess,
-    /// Orders, and the state on the disk, are its business.
+    /// Commands, and the state on the disk, are its business.
     _resting: [Option<Paused>; 2],
 }
 
@@ -83,7 +83,7 @@ impl Shared {
         // From here on this executor does nothing else: what the keeper says meanwhile is for the next.
         let paused = self.rest()?;
         let began = clock::mono();
-        // The new process finds late readers in the kernel's queue.
+        // The new process finds late clients in the kernel's queue.
         self.mail.pause();
         let gone = self.show_all(&mut next, &how.head).and_then(|end| {
             let told = next.go().map(|()| end);
@@ -130,7 +130,7 @@ impl Shared {
     fn rest(&self) -> Result<[Option<Paused>; 2], String> {
         let operators = self.admin.rest(REST_LIMIT);
         let operators = operators.ok_or("the thread of the admin listeners is busy")?;
-        // When the ring has answered this, all earlier orders are carried out.
+        // When the ring has answered this, all earlier commands are carried out.
         self.ring
             .summary()
             .ok_or("the thread of the ring is busy")?;
@@ -216,16 +216,16 @@ impl Shared {
             keeper.let_go();
         }
         self.held.borrow_mut().clear();
-        let readers = self.mail.retire(true, Duration::MAX);
+        let clients = self.mail.retire(true, Duration::MAX);
         self.ring.stop_listening();
         self.http.leave();
         self.health.leave();
         // Operators' connections end with this process: nothing is taken from them any more.
         self.ring.leave();
-        successor.next.gone(readers.is_some());
-        if let Some(limit) = readers {
+        successor.next.gone(clients.is_some());
+        if let Some(limit) = clients {
             let seconds = limit.as_secs();
-            tracing::info!("upgrade: mail readers may go on here for {seconds} s at most");
+            tracing::info!("upgrade: mail clients may go on here for {seconds} s at most");
             self.mail
                 .hand_over(successor.next.channel(), self.lookups.user_table());
         }

@@ -22,7 +22,7 @@ pub(super) struct Adopted {
 }
 
 /// Listeners that systemd made are recognised by their address; the keeper makes the others.
-pub(super) fn sort_out(
+pub(super) fn match_listeners(
     settings: &Config,
     adopted: Vec<(String, OwnedFd)>,
 ) -> Result<Adopted, Refused> {

@@ -54,7 +54,7 @@ pub fn account(settings: &Config) -> Result<Option<Account>, PrivilegeError> {
     Ok(Some(who).filter(|who| !who.uid.is_root()))
 }
 
-/// Whom a process becomes that was started as root, serves mail readers and needs nothing of Dovecot's, where the settings
+/// Whom a process becomes that was started as root, serves mail clients and needs nothing of Dovecot's, where the settings
 /// name nobody. `None`: nobody else.
 pub fn default_user(settings: &Config) -> Option<String> {
     let is_needed = privileges::is_root() && settings.user.is_none();
@@ -71,7 +71,7 @@ pub fn unprivileged_user() -> Option<&'static str> {
     ["homing", "nobody"].into_iter().find(is_there)
 }
 
-/// What is wrong with the certificates for mail readers. One of many that a pattern has found ends no start.
+/// What is wrong with the certificates for mail clients. One of many that a pattern has found ends no start.
 fn certificates(settings: &Config) -> Vec<Fault> {
     if !serves_mail(settings) {
         return Vec::new();
@@ -81,12 +81,12 @@ fn certificates(settings: &Config) -> Vec<Fault> {
     let fault = |it: proxy::tls::Fault| {
         let sentence = format!("ssl_server_cert_file: {}", it.sentence);
         match it.found && !set.is_empty() {
-            true => Fault::bearable(sentence),
+            true => Fault::nonfatal(sentence),
             false => Fault::ending(Refused::config(sentence)),
         }
     };
     let ended = set.ended(clock::wall()).into_iter();
-    let ended = ended.map(|it| Fault::bearable(format!("ssl_server_cert_file: {it}")));
+    let ended = ended.map(|it| Fault::nonfatal(format!("ssl_server_cert_file: {it}")));
     faults.into_iter().map(fault).chain(ended).collect()
 }
 
@@ -103,7 +103,7 @@ pub fn find(subject: &Subject<'_>) -> Vec<Fault> {
         && subject.who.is_none()
         && listeners.any(|listener| listener.kind.mail().is_some())
     {
-        let what = "mail readers are never served as root: set user to Dovecot's default_internal_user, who may \
+        let what = "mail clients are never served as root: set user to Dovecot's default_internal_user, who may \
                     use auth's sockets";
         faults.push(Fault::ending(Refused::config(what)));
     }
@@ -147,7 +147,7 @@ impl Fault {
         Fault { sentence, ends }
     }
 
-    fn bearable(sentence: String) -> Fault {
+    fn nonfatal(sentence: String) -> Fault {
         Fault {
             sentence,
             ends: None,
@@ -194,15 +194,15 @@ fn files(subject: &Subject<'_>) -> Vec<Fault> {
         return faults;
     }
     faults.extend(
-        useless(subject)
+        permission_warnings(subject)
             .into_iter()
-            .map(|what| Fault::bearable(by_whom(what))),
+            .map(|what| Fault::nonfatal(by_whom(what))),
     );
     faults
 }
 
 /// What will not work for the user who runs, though the director does.
-fn useless(subject: &Subject<'_>) -> Vec<String> {
+fn permission_warnings(subject: &Subject<'_>) -> Vec<String> {
     let settings = subject.settings;
     let mut said = Vec::new();
     if let Err(error) = File::open(subject.file) {

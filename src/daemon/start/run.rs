@@ -136,11 +136,11 @@ fn start(
         made_by_keeper,
         stored,
         left,
-    } = adopted::sort_out(&settings, adopted)?;
+    } = adopted::match_listeners(&settings, adopted)?;
     let unnamed = faults::default_user(&settings);
     if let Some(user) = &unnamed {
         tracing::info!(
-            "user is not set: running as {user}, since mail readers are never served as root"
+            "user is not set: running as {user}, since mail clients are never served as root"
         );
         settings.user = Some(user.clone());
     }

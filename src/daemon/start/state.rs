@@ -150,7 +150,7 @@ pub(super) fn listed(settings: &Config) -> Vec<Listed> {
 }
 
 /// Without a ring nobody else says what the backends are: what was changed in the settings since they were last
-/// read is an order. In a ring that would be one for each director, at the time of its restart.
+/// read is a command. In a ring that would be one for each director, at the time of its restart.
 fn carry_out(settings: &Config, backends: &mut Vec<SavedBackend>, before: Option<&[Listed]>) {
     let Some(before) = before else {
         tracing::info!(

@@ -203,7 +203,7 @@ impl NewProcess {
         Ok(())
     }
 
-    /// We have left the director ring, and it may join. `sessions`: mail readers are still with us, and it will learn about
+    /// We have left the director ring, and it may join. `sessions`: mail clients are still with us, and it will learn about
     /// them by [`NewProcess::channel`].
     pub fn gone(&mut self, sessions: bool) {
         let mut channel = self.channel.lock();

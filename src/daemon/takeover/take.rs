@@ -199,7 +199,7 @@ pub struct LeavingProcess(Channel);
 
 impl LeavingProcess {
     /// Waits until it has. If it does not say so, it is gone or hangs, and the ring will see to that. `Some`: it still has
-    /// sessions of mail readers, and will tell of them.
+    /// sessions of mail clients, and will tell of them.
     pub fn wait(mut self) -> Option<Channel> {
         self.0.allow(LEAVE_LIMIT);
         match self.0.expect(Kind::Gone) {

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::Worker;
 use super::links::Links;
-use super::probe::{Probing, plainly};
+use super::probe::{Probing, without_errno};
 use super::target::Target;
 use crate::director_tls::Certificates;
 use crate::listener::{BoundListener, Service};
@@ -40,7 +40,7 @@ use homing_wire::health::MarkLine;
 /// How often is decided.
 const TICK: u64 = Mono::SECOND / 4;
 /// How often the others are told, if nothing is new.
-const BEAT: u64 = Mono::SECOND;
+const HEARTBEAT_INTERVAL: u64 = Mono::SECOND;
 /// An older view of the ring does not count: its thread may stand still.
 const RING_VIEW_LIMIT: u64 = 5 * Mono::SECOND;
 /// Probes under way at a time; each is a descriptor. With a timeout of 5 s, 50 hanging backends are
@@ -63,7 +63,7 @@ pub struct Setup {
     pub ring: Arc<Mailbox<ring::Message>>,
     /// Where others leave messages.
     pub handle: Arc<HealthHandle>,
-    /// What happened, for the page.
+    /// What handle_event, for the page.
     pub ring_history: Arc<RingHistory>,
 }
 
@@ -146,7 +146,7 @@ impl Worker {
             io,
             links: Links::default(),
             probing: BTreeMap::new(),
-            last_owner: 0,
+            last_token: 0,
             ring_view: None,
             ring_view_at: now,
             asked: None,
@@ -198,12 +198,12 @@ impl Worker {
                 Event::Refused(error) => {
                     self.warn(|| format!("health: cannot accept other directors: {error}"));
                 }
-                Event::Connected(owner)
-                | Event::Received(owner)
-                | Event::Readable(owner)
-                | Event::Sent(owner)
-                | Event::WriteClosed(owner)
-                | Event::Ended(owner, _) => self.happened(owner, event),
+                Event::Connected(token)
+                | Event::Received(token)
+                | Event::Readable(token)
+                | Event::Sent(token)
+                | Event::WriteClosed(token)
+                | Event::Ended(token, _) => self.handle_event(token, event),
                 Event::Unlistened(_) => {}
             }
         }
@@ -224,13 +224,13 @@ impl Worker {
             && !self.health.has_taken_down()
     }
 
-    fn happened(&mut self, owner: u32, event: Event) {
-        if self.probing.contains_key(&owner) {
-            self.probe_goes_on(owner, event);
-        } else if self.links.incoming.contains_key(&owner) {
-            self.incoming_goes_on(owner, &event);
+    fn handle_event(&mut self, token: u32, event: Event) {
+        if self.probing.contains_key(&token) {
+            self.probe_goes_on(token, event);
+        } else if self.links.incoming.contains_key(&token) {
+            self.incoming_goes_on(token, &event);
         } else {
-            self.outgoing_goes_on(owner, &event);
+            self.outgoing_goes_on(token, &event);
         }
     }
 
@@ -326,7 +326,7 @@ impl Worker {
         let news = self.health.news();
         if self.next_beat <= now || news != self.last_news {
             self.last_news = news;
-            self.next_beat = now.after(BEAT);
+            self.next_beat = now.after(HEARTBEAT_INTERVAL);
             self.tell_all();
         }
         self.setup
@@ -422,11 +422,11 @@ impl Worker {
             .ring_view
             .as_ref()
             .and_then(|it| it.names.get(&probe.ip).cloned());
-        let owner = self.next_owner();
+        let token = self.next_token();
         let timeout = target.check.timeout;
         match target.start(
             (probe.ip, name.as_deref()),
-            (&mut *self.io, owner),
+            (&mut *self.io, token),
             self.now,
         ) {
             Ok(running) => {
@@ -435,22 +435,22 @@ impl Worker {
                     running,
                     timeout,
                 };
-                self.probing.insert(owner, probing);
+                self.probing.insert(token, probing);
             }
             // Of ours, not of the backend.
             Err(error) if is_our_own(&error) => self.not_begun(probe, &error),
-            Err(error) => self.ended(probe, Err(plainly(&error))),
+            Err(error) => self.ended(probe, Err(without_errno(&error))),
         }
     }
 
     fn not_begun(&mut self, probe: Probe, error: &io::Error) {
-        let why = format!("not made: {}", plainly(error));
+        let why = format!("not made: {}", without_errno(error));
         self.warn(|| format!("health: backend {} cannot be checked: {error}", probe.ip));
         self.health.not_probed(probe, why);
     }
 
-    fn probe_goes_on(&mut self, owner: u32, event: Event) {
-        let Some(probing) = self.probing.get_mut(&owner) else {
+    fn probe_goes_on(&mut self, token: u32, event: Event) {
+        let Some(probing) = self.probing.get_mut(&token) else {
             return;
         };
         let Some(result) = probing.running.handle(event, &mut *self.io) else {
@@ -458,7 +458,7 @@ impl Worker {
         };
         let probe = probing.probe;
         let result = result.map_err(|error| (probing.explain(&error), error));
-        self.end_probe(owner);
+        self.end_probe(token);
         match result {
             Err((_, UpstreamError::Connect(error))) if is_our_own(&error) => {
                 self.not_begun(probe, &error)
@@ -467,8 +467,8 @@ impl Worker {
         }
     }
 
-    fn end_probe(&mut self, owner: u32) {
-        if let Some(probing) = self.probing.remove(&owner) {
+    fn end_probe(&mut self, token: u32) {
+        if let Some(probing) = self.probing.remove(&token) {
             self.io.close(probing.running.upstream.sock);
         }
     }
@@ -480,10 +480,10 @@ impl Worker {
             .iter()
             .filter(|(_, it)| it.running.deadline <= now);
         let late: Vec<_> = late
-            .map(|(owner, it)| (*owner, it.probe, it.explain(&UpstreamError::TimedOut)))
+            .map(|(token, it)| (*token, it.probe, it.explain(&UpstreamError::TimedOut)))
             .collect();
-        for (owner, probe, why) in late {
-            self.end_probe(owner);
+        for (token, probe, why) in late {
+            self.end_probe(token);
             self.ended(probe, Err(why));
         }
     }
@@ -493,10 +493,10 @@ impl Worker {
     }
 
     /// A number for a new socket.
-    pub(super) fn next_owner(&mut self) -> u32 {
+    pub(super) fn next_token(&mut self) -> u32 {
         // The last one with this number has ended long ago.
-        self.last_owner = self.last_owner.wrapping_add(1);
-        self.last_owner
+        self.last_token = self.last_token.wrapping_add(1);
+        self.last_token
     }
 
     pub(super) fn random(&mut self) -> u64 {
@@ -510,7 +510,7 @@ impl Worker {
     }
 }
 
-/// As an operator would order it.
+/// As an operator would type it.
 fn in_words(request: &Request) -> String {
     match request {
         Request::Order(Order::Down(ip)) => format!("down {}", ip_text(*ip)),

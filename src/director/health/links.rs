@@ -13,7 +13,7 @@ use homing_mail::Secret;
 use socket2::SockRef;
 
 use super::Worker;
-use super::probe::plainly;
+use super::probe::without_errno;
 use crate::director_tls;
 use homing_core::Mono;
 use homing_core::health::already_sent::AlreadySent;
@@ -101,7 +101,7 @@ impl Worker {
         };
         // Only speed is lost without it.
         let _ = SockRef::from(&fd).set_tcp_nodelay(true);
-        let owner = self.next_owner();
+        let owner = self.next_token();
         let Ok(sock) = self.io.adopt(fd, owner) else {
             return;
         };
@@ -285,7 +285,7 @@ impl Worker {
 
     fn dial(&mut self, id: DirectorId, own: IpAddr) {
         let to = SocketAddr::new(id.ip, self.setup.port.unwrap_or(0));
-        let owner = self.next_owner();
+        let owner = self.next_token();
         let until = self.now.after(GREETING);
         let dialled = socket(Some(own), to).and_then(|fd| {
             SockRef::from(&fd).set_tcp_user_timeout(Some(UNHEARD))?;
@@ -293,7 +293,7 @@ impl Worker {
         });
         let sock = match dialled {
             Ok(sock) => sock,
-            Err(error) => return self.give_up(id, &plainly(&error)),
+            Err(error) => return self.give_up(id, &without_errno(&error)),
         };
         if let Some(out) = self.links.out.get_mut(&id) {
             out.conn = Some((owner, Stream::new(sock)));
@@ -331,7 +331,7 @@ impl Worker {
         let served = match event {
             Event::Connected(_) => self.secure(id),
             Event::Received(_) => self.serve_outgoing(id),
-            Event::Ended(_, Some(error)) => Err(plainly(error)),
+            Event::Ended(_, Some(error)) => Err(without_errno(error)),
             Event::Ended(_, None) => Err("it has closed the connection".to_owned()),
             _ => Ok(()),
         };

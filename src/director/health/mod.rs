@@ -51,7 +51,7 @@ struct Worker {
     pub links: Links,
     /// By the owners of their sockets.
     probing: BTreeMap<u32, Probing>,
-    last_owner: u32,
+    last_token: u32,
     /// How the ring is, and when it said so.
     pub ring_view: Option<RingView>,
     ring_view_at: Mono,

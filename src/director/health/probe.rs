@@ -22,7 +22,7 @@ impl Probing {
             upstream, inquiry, ..
         } = &self.running;
         match error {
-            UpstreamError::Connect(error) => plainly(error),
+            UpstreamError::Connect(error) => without_errno(error),
             UpstreamError::Closed => format!("{error}: {}", inquiry.waits_for()),
             UpstreamError::TimedOut => {
                 let missing = match (upstream.is_connected(), upstream.is_handshaking()) {
@@ -39,7 +39,7 @@ impl Probing {
 }
 
 /// Without the number of the error.
-pub(super) fn plainly(error: &io::Error) -> String {
+pub(super) fn without_errno(error: &io::Error) -> String {
     let text = error.to_string();
     match text.split_once(" (os error") {
         Some((text, _)) => text.to_lowercase(),

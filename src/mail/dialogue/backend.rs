@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::Welcome;
 use crate::backend_dialogue::BackendDialogue;
 use crate::forwarded::joined;
-use crate::log::Trouble;
+use crate::log::BackendFailureKind;
 use crate::origin::Origin;
 use crate::sasl::{Credentials, Mechanism, Proof, encode};
 use crate::text::{clean, shown, without_password};
@@ -56,7 +56,7 @@ pub enum Outcome {
     /// The connection is of no use: why, and whether another one may be.
     Failed {
         /// What is wrong.
-        trouble: Trouble,
+        trouble: BackendFailureKind,
         /// The same in words, for the log.
         why: String,
         /// Whether it is worth another try.
@@ -65,7 +65,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    fn failure(trouble: Trouble, why: impl Into<String>, again: bool) -> Outcome {
+    fn failure(trouble: BackendFailureKind, why: impl Into<String>, again: bool) -> Outcome {
         let why = why.into();
         Outcome::Failed {
             trouble,
@@ -76,7 +76,7 @@ impl Outcome {
 
     /// Another try may succeed.
     pub(crate) fn failed(why: impl Into<String>) -> Outcome {
-        Outcome::failure(Trouble::Other, why, true)
+        Outcome::failure(BackendFailureKind::Other, why, true)
     }
 
     /// For the log, where no password may stand: without what the backend has said.
@@ -91,7 +91,7 @@ impl Outcome {
 
     /// TLS cannot begin.
     pub(crate) fn without_tls(why: impl Into<String>, again: bool) -> Outcome {
-        Outcome::failure(Trouble::NoTls, why, again)
+        Outcome::failure(BackendFailureKind::NoTls, why, again)
     }
 
     /// The backend has sent a line that cannot stand there.
@@ -101,7 +101,7 @@ impl Outcome {
 
     /// Another try would end the same way.
     pub(crate) fn broken(why: impl Into<String>) -> Outcome {
-        Outcome::failure(Trouble::Other, why, false)
+        Outcome::failure(BackendFailureKind::Other, why, false)
     }
 }
 

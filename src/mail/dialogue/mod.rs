@@ -1,7 +1,7 @@
 //! What the dialogues of all protocols have in common.
 
 pub mod backend;
-pub mod reader;
+pub mod client;
 
 /// What a backend has shown of itself during the login.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing_wire::line::{fields, number, unescape};
 
-use crate::check::{Denial, Grant, Mailbox, Manner, Route, RouteTls, Verdict};
+use crate::check::{Denial, Grant, Mailbox, RefusalPolicy, Route, RouteTls, Verdict};
 use crate::dialogue::backend::BackendQuirks;
 use crate::sasl::{Credentials, Mechanism};
 use crate::text::clean;
@@ -160,7 +160,7 @@ impl Said {
             user: clean(&self.user),
             refusal,
             words,
-            manner: Manner::After(Duration::ZERO),
+            manner: RefusalPolicy::After(Duration::ZERO),
             last: None,
         }))
     }

@@ -9,7 +9,7 @@ use homing_wire::auth::{MAX_LINE, parse_refused};
 use homing_wire::line::{Splitter, escape_into, fields, number};
 use homing_wire::wiping::append;
 
-use super::check::{About, Denial, Manner, Verdict};
+use super::check::{About, Denial, RefusalPolicy, Verdict};
 use super::forwarded::joined;
 use super::log::unproven;
 use super::origin::Origin;
@@ -355,7 +355,7 @@ fn too_long() -> Verdict {
         user: Vec::new(),
         refusal: Refusal::Credentials,
         words: unproven("longer than Dovecot's auth takes".to_owned()),
-        manner: Manner::After(Duration::ZERO),
+        manner: RefusalPolicy::After(Duration::ZERO),
         last: None,
     }))
 }
@@ -379,7 +379,7 @@ fn refused(line: &[u8], protocol: Protocol) -> Verdict {
             (reason, _) => reason.to_owned(),
         },
         // Auth has waited itself.
-        manner: Manner::After(Duration::ZERO),
+        manner: RefusalPolicy::After(Duration::ZERO),
         last: last.map(clean),
     }))
 }

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::Protocol;
-use crate::dialogue::reader::{Offer, Protection};
+use crate::dialogue::client::{Offer, Protection};
 use crate::features::Features;
 use crate::front::Front;
 use crate::origin::Hello;

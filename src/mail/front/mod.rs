@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::dialogue::reader::{Dialogue, End, Offer, Protection, Talk, Wish};
+use super::dialogue::client::{ClientContext, ClientRequest, Dialogue, End, Offer, Protection};
 use super::dialogue::{BackendExtensions, Welcome};
 use super::forwarded::Forwarded;
 use super::origin::Hello;
@@ -13,7 +13,7 @@ use super::{Protocol, Refusal, Secret};
 /// The dialogue with one mail reader.
 #[derive(Debug)]
 pub struct Front {
-    talk: Talk,
+    talk: ClientContext,
     dialogue: Box<dyn Dialogue>,
     is_waiting: bool,
     /// Of the backend that has accepted the login.
@@ -28,7 +28,7 @@ impl Front {
         protection: Protection,
         timestamp: Option<String>,
     ) -> Front {
-        let mut talk = Talk::new(protocol, offer, protection, timestamp);
+        let mut talk = ClientContext::new(protocol, offer, protection, timestamp);
         let dialogue = (protocol.descriptor().greet)(&mut talk);
         Front {
             talk,
@@ -44,7 +44,7 @@ impl Front {
     }
 
     /// Bytes that wait to be understood. The driver stops reading while there are more than
-    /// [`MAX_COMMAND`](super::dialogue::reader::MAX_COMMAND).
+    /// [`MAX_COMMAND`](super::dialogue::client::MAX_COMMAND).
     pub fn waiting(&self) -> usize {
         self.talk.input.len()
     }
@@ -65,19 +65,19 @@ impl Front {
     }
 
     /// Answers what can be answered, up to the next wish. `None`: more must come.
-    pub fn next_wish(&mut self) -> Option<Wish> {
+    pub fn next_wish(&mut self) -> Option<ClientRequest> {
         if self.is_waiting {
             return None;
         }
         let wish = self.dialogue.next_wish(&mut self.talk);
         if self.talk.is_flooded() {
-            return Some(Wish::Close(End::TooManyFaults));
+            return Some(ClientRequest::Close(End::TooManyFaults));
         }
-        self.is_waiting = matches!(wish, Some(Wish::Login(_)));
+        self.is_waiting = matches!(wish, Some(ClientRequest::Login(_)));
         wish
     }
 
-    /// TLS has begun, from the first byte or after [`Wish::StartTls`].
+    /// TLS has begun, from the first byte or after [`ClientRequest::StartTls`].
     pub fn secured(&mut self) {
         self.talk.protection = Protection {
             tls: true,
@@ -87,7 +87,7 @@ impl Front {
         self.dialogue.secured(&mut self.talk);
     }
 
-    /// The auth service asks the reader something, in base64. The answer is a [`Wish::Login`] with a message.
+    /// The auth service asks the reader something, in base64. The answer is a [`ClientRequest::Login`] with a message.
     pub fn challenge(&mut self, mechanism: Mechanism, text: &[u8]) {
         self.is_waiting = false;
         self.talk.exchange = Some(Exchange::passing(mechanism));

@@ -1,7 +1,7 @@
 //! What readers read, as they read it from Dovecot 2.4.
 
 use super::*;
-use crate::dialogue::reader::End;
+use crate::dialogue::client::End;
 use crate::features::Features;
 use crate::sasl::Credentials;
 
@@ -41,7 +41,7 @@ fn answer(front: &mut Front, text: &str) -> String {
 fn login(front: &mut Front, text: &str) -> Credentials {
     front.receive(text.as_bytes());
     match front.next_wish() {
-        Some(Wish::Login(credentials)) => credentials,
+        Some(ClientRequest::Login(credentials)) => credentials,
         other => panic!("{text}: {other:?}"),
     }
 }
@@ -60,7 +60,7 @@ fn imap_greets_with_what_it_offers() {
         format!("* OK [CAPABILITY {LIST} STARTTLS LOGINDISABLED] Dovecot ready.\r\n")
     );
     strict.receive(b"a STARTTLS\r\n");
-    assert_eq!(strict.next_wish(), Some(Wish::StartTls));
+    assert_eq!(strict.next_wish(), Some(ClientRequest::StartTls));
     assert_eq!(said(&mut strict), "a OK Begin TLS negotiation now.\r\n");
     strict.secured();
     assert_eq!(
@@ -193,7 +193,7 @@ fn who_asks_for_more_than_anybody_reads_is_hung_up_on() {
         assert_eq!(front.next_wish(), None, "{protocol:?}");
         said(&mut front);
         front.receive(command.repeat(3000).as_bytes());
-        let end = Wish::Close(End::TooManyFaults);
+        let end = ClientRequest::Close(End::TooManyFaults);
         assert_eq!(front.next_wish(), Some(end), "{protocol:?}");
         assert!(said(&mut front).len() < 70_000, "{protocol:?}");
     }
@@ -211,7 +211,10 @@ fn bad_commands_end_the_connection_at_the_third() {
     );
     assert_eq!(answer(&mut imap, "a FOO\r\n"), error);
     imap.receive(b"GET / HTTP/1.0\r\n");
-    assert_eq!(imap.next_wish(), Some(Wish::Close(End::TooManyFaults)));
+    assert_eq!(
+        imap.next_wish(),
+        Some(ClientRequest::Close(End::TooManyFaults))
+    );
     assert_eq!(said(&mut imap), "* BYE Too many invalid IMAP commands.\r\n");
     let mut pop3 = front(Protocol::Pop3, true);
     said(&mut pop3);
@@ -220,7 +223,10 @@ fn bad_commands_end_the_connection_at_the_third() {
         "-ERR Unknown command.\r\n".repeat(2)
     );
     pop3.receive(b"FOO\r\n");
-    assert_eq!(pop3.next_wish(), Some(Wish::Close(End::TooManyFaults)));
+    assert_eq!(
+        pop3.next_wish(),
+        Some(ClientRequest::Close(End::TooManyFaults))
+    );
     assert_eq!(
         said(&mut pop3),
         "-ERR Unknown command.\r\n-ERR Too many invalid bad commands.\r\n"
@@ -265,7 +271,7 @@ proptest::proptest! {
                 for _ in 0..300 {
                     match front.next_wish() {
                         None => break,
-                        Some(Wish::Login(_)) => front.refuse(&Refusal::Credentials),
+                        Some(ClientRequest::Login(_)) => front.refuse(&Refusal::Credentials),
                         Some(_) => {}
                     }
                 }
@@ -314,7 +320,7 @@ fn sloppy_commands_get_dovecots_answers() {
     }
     let mut pop3 = front(Protocol::Pop3, true);
     pop3.receive(b"STLS x\r\n");
-    assert_eq!(pop3.next_wish(), Some(Wish::StartTls));
+    assert_eq!(pop3.next_wish(), Some(ClientRequest::StartTls));
 }
 
 #[test]
@@ -334,7 +340,7 @@ fn known_commands_reset_the_count_of_bad_ones_where_they_do_in_dovecot() {
         let mut front = front(protocol, true);
         let end = (1..=13).find(|_| {
             front.receive(format!("X X\r\n{between}\r\n").as_bytes());
-            front.next_wish() == Some(Wish::Close(End::TooManyFaults))
+            front.next_wish() == Some(ClientRequest::Close(End::TooManyFaults))
         });
         assert_eq!(end, last_round, "{protocol:?}: {between}");
     }

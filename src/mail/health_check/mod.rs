@@ -13,7 +13,7 @@ use crate::sasl::Credentials;
 use crate::text::shown;
 
 /// As many characters of a backend's words are shown.
-const SHOWN: usize = 120;
+const MAX_QUOTED_CHARS: usize = 120;
 
 /// One check of one backend.
 #[derive(Debug)]
@@ -78,7 +78,10 @@ impl HealthDialogue {
                     (Awaited::Inbox, _) => "it does not open INBOX:",
                     (Awaited::Capabilities | Awaited::Noop, _) => "it answers:",
                 };
-                let words: String = shown(line.trim_ascii()).chars().take(SHOWN).collect();
+                let words: String = shown(line.trim_ascii())
+                    .chars()
+                    .take(MAX_QUOTED_CHARS)
+                    .collect();
                 format!(
                     "{what} {}",
                     if words.is_empty() { "nothing" } else { &words }

@@ -1,7 +1,7 @@
 //! Commands of IMAP clients: lines that may have literals in them (RFC 9051, RFC 7888).
 
 use crate::Secret;
-use crate::dialogue::reader::MAX_COMMAND;
+use crate::dialogue::client::MAX_COMMAND;
 use crate::input::Input;
 
 /// Most arguments of a command, with the strings of its lists. ID has up to 30 pairs (RFC 2971), and a proxy adds up to 72.

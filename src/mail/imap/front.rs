@@ -2,7 +2,7 @@
 
 use super::command::{Argument, Command, Framed, Framing, SyntaxError, parse, tag};
 use crate::dialogue::Welcome;
-use crate::dialogue::reader::{Dialogue, End, Fault, Talk, Wish};
+use crate::dialogue::client::{ClientContext, ClientRequest, Dialogue, End, Fault};
 use crate::forwarded::Heard;
 use crate::sasl::{Credentials, Mechanism};
 use crate::{Refusal, Secret};
@@ -27,14 +27,14 @@ pub struct Imap {
 
 impl Imap {
     /// Says hello.
-    pub fn greet(talk: &mut Talk) -> Imap {
+    pub fn greet(talk: &mut ClientContext) -> Imap {
         let list = capabilities(talk);
         let greeting = talk.offer.greeting.clone();
         talk.say(&[b"* OK [CAPABILITY ", &list, b"] ", greeting.as_bytes()]);
         Imap::default()
     }
 
-    fn obey(&mut self, talk: &mut Talk, command: Command) -> Option<Wish> {
+    fn obey(&mut self, talk: &mut ClientContext, command: Command) -> Option<ClientRequest> {
         let tag = &command.tag;
         let arguments = match command.arguments {
             Ok(arguments) => arguments,
@@ -54,7 +54,7 @@ impl Imap {
             (b"STARTTLS", []) if talk.can_start_tls() => {
                 talk.say(&[tag, b" OK Begin TLS negotiation now."]);
                 self.started_tls = true;
-                Some(Wish::StartTls)
+                Some(ClientRequest::StartTls)
             }
             (b"STARTTLS", []) => {
                 let words: &[u8] = match talk.protection.tls {
@@ -99,7 +99,7 @@ impl Imap {
             (b"LOGOUT", _) => {
                 talk.say(&[b"* BYE Logging out"]);
                 talk.say(&[tag, b" OK Logout completed."]);
-                Some(Wish::Close(End::LoggedOut))
+                Some(ClientRequest::Close(End::LoggedOut))
             }
             _ => bad(talk, tag),
         }
@@ -107,7 +107,7 @@ impl Imap {
 }
 
 impl Dialogue for Imap {
-    fn next_wish(&mut self, talk: &mut Talk) -> Option<Wish> {
+    fn next_wish(&mut self, talk: &mut ClientContext) -> Option<ClientRequest> {
         loop {
             let wish = match talk.exchange.take() {
                 Some(exchange) => match talk.next_line() {
@@ -138,11 +138,11 @@ impl Dialogue for Imap {
         }
     }
 
-    fn challenge(&mut self, talk: &mut Talk, text: &[u8]) {
+    fn challenge(&mut self, talk: &mut ClientContext, text: &[u8]) {
         talk.say(&[b"+ ", text]);
     }
 
-    fn reject(&mut self, talk: &mut Talk, fault: Fault) {
+    fn reject(&mut self, talk: &mut ClientContext, fault: Fault) {
         let status: &[u8] = match fault {
             Fault::Exposed => b" NO [PRIVACYREQUIRED] ",
             Fault::Unsupported => b" NO [ALERT] ",
@@ -151,7 +151,7 @@ impl Dialogue for Imap {
         talk.say(&[&self.tag, status, fault.words().as_bytes()]);
     }
 
-    fn refuse(&mut self, talk: &mut Talk, why: &Refusal) {
+    fn refuse(&mut self, talk: &mut ClientContext, why: &Refusal) {
         let gone: &[u8] = b"Account is temporarily unavailable.";
         let (code, text): (&[u8], &[u8]) = match why {
             Refusal::Credentials => (b"AUTHENTICATIONFAILED", b"Authentication failed."),
@@ -166,7 +166,7 @@ impl Dialogue for Imap {
         }
     }
 
-    fn accept(&mut self, talk: &mut Talk, welcome: &Welcome) {
+    fn accept(&mut self, talk: &mut ClientContext, welcome: &Welcome) {
         talk.out.extend_from_slice(&welcome.before);
         let list = &welcome.capabilities;
         if self.has_asked && !list.is_empty() {
@@ -178,12 +178,12 @@ impl Dialogue for Imap {
         }
     }
 
-    fn part(&mut self, talk: &mut Talk, words: &str) {
+    fn part(&mut self, talk: &mut ClientContext, words: &str) {
         talk.say(&[b"* BYE ", words.as_bytes()]);
     }
 }
 
-fn capabilities(talk: &Talk) -> Vec<u8> {
+fn capabilities(talk: &ClientContext) -> Vec<u8> {
     let mut list = CAPABILITIES.to_vec();
     if talk.can_start_tls() {
         list.extend_from_slice(b" STARTTLS");
@@ -198,12 +198,12 @@ fn capabilities(talk: &Talk) -> Vec<u8> {
     list
 }
 
-fn ok(talk: &mut Talk, tag: &[u8], words: &[u8]) -> Option<Wish> {
+fn ok(talk: &mut ClientContext, tag: &[u8], words: &[u8]) -> Option<ClientRequest> {
     talk.say(&[tag, b" OK ", words]);
     None
 }
 
-fn identify(talk: &mut Talk, tag: &[u8], list: &[Secret]) -> Option<Wish> {
+fn identify(talk: &mut ClientContext, tag: &[u8], list: &[Secret]) -> Option<ClientRequest> {
     let words: &[u8] = match talk.hear_id(list) {
         Heard::Taken => b"Trusted ID completed.",
         Heard::Untrusted => b"ID completed.",
@@ -213,21 +213,21 @@ fn identify(talk: &mut Talk, tag: &[u8], list: &[Secret]) -> Option<Wish> {
     ok(talk, tag, words)
 }
 
-fn bad_identity(talk: &mut Talk, tag: &[u8]) -> Option<Wish> {
+fn bad_identity(talk: &mut ClientContext, tag: &[u8]) -> Option<ClientRequest> {
     talk.say(&[tag, b" BAD Invalid ID parameters"]);
     None
 }
 
-fn bad(talk: &mut Talk, tag: &[u8]) -> Option<Wish> {
+fn bad(talk: &mut ClientContext, tag: &[u8]) -> Option<ClientRequest> {
     if talk.is_last_fault() {
         talk.say(&[b"* BYE Too many invalid IMAP commands."]);
-        return Some(Wish::Close(End::TooManyFaults));
+        return Some(ClientRequest::Close(End::TooManyFaults));
     }
     talk.say(&[tag, b" BAD Error in IMAP command received by server."]);
     None
 }
 
-fn too_long(talk: &mut Talk, words: &[u8]) -> Option<Wish> {
+fn too_long(talk: &mut ClientContext, words: &[u8]) -> Option<ClientRequest> {
     talk.say(&[b"* BYE ", words]);
-    Some(Wish::Close(End::TooLong))
+    Some(ClientRequest::Close(End::TooLong))
 }

@@ -18,13 +18,13 @@ use crate::scanner::{Framing, UNAUTHENTICATE};
 use crate::text::{
     begins, code_and_text, is_one_of, names_dovecot, split_word, strip_prefix_ignore_case,
 };
-use crate::{LastWord, Protocol};
+use crate::{Protocol, ResponseState};
 
 pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     title: "IMAP",
     service: "imap",
     process: "imap-login",
-    greet: |talk| Box::new(front::Imap::greet(talk)),
+    greet: |client| Box::new(front::Imap::greet(client)),
     login: || Box::new(back::Imap::default()),
     advertised: &[],
     usual_features: &[],
@@ -38,7 +38,7 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     },
     framing: |backend| Framing::commands(Protocol::Imap, !backend.lacks_unauthenticate),
     forbidden: &[UNAUTHENTICATE],
-    last_word,
+    response_state,
     pause: Duration::from_millis(200),
 };
 
@@ -148,12 +148,12 @@ fn check(login: Option<&Credentials>) -> Vec<CheckCommand> {
     ]
 }
 
-fn last_word(line: &[u8]) -> LastWord {
+fn response_state(line: &[u8]) -> ResponseState {
     let is_status = |rest| is_one_of(split_word(rest).0, &["OK", "NO", "BAD"]);
     match split_word(line) {
-        (b"*", _) => LastWord::News,
-        (b"+", _) => LastWord::Answer,
-        (tag, rest) => LastWord::answer_if(!tag.is_empty() && rest.is_some_and(is_status)),
+        (b"*", _) => ResponseState::Untagged,
+        (b"+", _) => ResponseState::Complete,
+        (tag, rest) => ResponseState::complete_if(!tag.is_empty() && rest.is_some_and(is_status)),
     }
 }
 

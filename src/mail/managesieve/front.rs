@@ -2,7 +2,7 @@
 
 use crate::Refusal;
 use crate::dialogue::Welcome;
-use crate::dialogue::reader::{Dialogue, End, Fault, Talk, Wish};
+use crate::dialogue::client::{ClientContext, ClientRequest, Dialogue, End, Fault};
 use crate::forwarded::Heard;
 use crate::imap::command::{
     Argument, Command, Framed, Framing, SyntaxError, parse_text, parse_untagged, quoted,
@@ -19,13 +19,13 @@ pub struct ManageSieve {
 
 impl ManageSieve {
     /// Says hello.
-    pub fn greet(talk: &mut Talk) -> ManageSieve {
+    pub fn greet(talk: &mut ClientContext) -> ManageSieve {
         let greeting = talk.offer.greeting.clone();
         capabilities(talk, &greeting);
         ManageSieve::default()
     }
 
-    fn obey(&mut self, talk: &mut Talk, command: Command) -> Option<Wish> {
+    fn obey(&mut self, talk: &mut ClientContext, command: Command) -> Option<ClientRequest> {
         let arguments = match command.arguments {
             Ok(arguments) => arguments,
             Err(SyntaxError(why)) => {
@@ -38,7 +38,7 @@ impl ManageSieve {
             (b"STARTTLS", []) if talk.can_start_tls() => {
                 answer(talk, b"OK", "Begin TLS negotiation now.");
                 self.starts_tls = true;
-                return Some(Wish::StartTls);
+                return Some(ClientRequest::StartTls);
             }
             (b"STARTTLS", []) if talk.protection.tls => {
                 answer(talk, b"NO", "TLS is already active.");
@@ -67,7 +67,7 @@ impl ManageSieve {
             }
             (b"LOGOUT", []) => {
                 answer(talk, b"OK", "Logout completed.");
-                return Some(Wish::Close(End::LoggedOut));
+                return Some(ClientRequest::Close(End::LoggedOut));
             }
             _ => return bad(talk),
         }
@@ -76,7 +76,7 @@ impl ManageSieve {
 }
 
 impl Dialogue for ManageSieve {
-    fn next_wish(&mut self, talk: &mut Talk) -> Option<Wish> {
+    fn next_wish(&mut self, talk: &mut ClientContext) -> Option<ClientRequest> {
         loop {
             let wish = match self.framing.next(&mut talk.input) {
                 Framed::More => return None,
@@ -94,7 +94,7 @@ impl Dialogue for ManageSieve {
                 },
                 Framed::TooLong | Framed::TooLarge => {
                     answer(talk, b"BYE", "Input buffer full, aborting");
-                    Some(Wish::Close(End::TooLong))
+                    Some(ClientRequest::Close(End::TooLong))
                 }
             };
             if wish.is_some() {
@@ -103,21 +103,21 @@ impl Dialogue for ManageSieve {
         }
     }
 
-    fn secured(&mut self, talk: &mut Talk) {
+    fn secured(&mut self, talk: &mut ClientContext) {
         if std::mem::take(&mut self.starts_tls) {
             capabilities(talk, "TLS negotiation successful.");
         }
     }
 
-    fn challenge(&mut self, talk: &mut Talk, text: &[u8]) {
+    fn challenge(&mut self, talk: &mut ClientContext, text: &[u8]) {
         talk.say(&[&quoted(text)]);
     }
 
-    fn reject(&mut self, talk: &mut Talk, fault: Fault) {
+    fn reject(&mut self, talk: &mut ClientContext, fault: Fault) {
         answer(talk, b"NO", fault.words());
     }
 
-    fn refuse(&mut self, talk: &mut Talk, why: &Refusal) {
+    fn refuse(&mut self, talk: &mut ClientContext, why: &Refusal) {
         let gone: &[u8] = b"Account is temporarily unavailable.";
         let (code, text): (&[u8], &[u8]) = match why {
             Refusal::Credentials => (b"", b"Authentication failed."),
@@ -132,26 +132,26 @@ impl Dialogue for ManageSieve {
         }
     }
 
-    fn accept(&mut self, talk: &mut Talk, welcome: &Welcome) {
+    fn accept(&mut self, talk: &mut ClientContext, welcome: &Welcome) {
         match welcome.text.is_empty() {
             true => talk.say(&[b"OK"]),
             false => talk.say(&[b"OK ", &welcome.text]),
         }
     }
 
-    fn part(&mut self, talk: &mut Talk, words: &str) {
+    fn part(&mut self, talk: &mut ClientContext, words: &str) {
         answer(talk, b"BYE", words);
     }
 }
 
-fn answer(talk: &mut Talk, status: &[u8], words: &str) {
+fn answer(talk: &mut ClientContext, status: &[u8], words: &str) {
     talk.say(&[status, b" ", &quoted(words.as_bytes())]);
 }
 
-fn bad(talk: &mut Talk) -> Option<Wish> {
+fn bad(talk: &mut ClientContext) -> Option<ClientRequest> {
     if talk.is_last_fault() {
         answer(talk, b"BYE", "Too many invalid MANAGESIEVE commands.");
-        return Some(Wish::Close(End::TooManyFaults));
+        return Some(ClientRequest::Close(End::TooManyFaults));
     }
     let words = "Error in MANAGESIEVE command received by server.";
     answer(talk, b"NO", words);
@@ -159,7 +159,7 @@ fn bad(talk: &mut Talk) -> Option<Wish> {
 }
 
 /// The list, and the words that end it.
-fn capabilities(talk: &mut Talk, words: &str) {
+fn capabilities(talk: &mut ClientContext, words: &str) {
     for name in ["IMPLEMENTATION", "SIEVE", "NOTIFY"] {
         if let Some(value) = talk.offer.features.get(name) {
             let (name, value) = (quoted(name.as_bytes()), quoted(value.as_bytes()));

@@ -14,7 +14,7 @@ use crate::imap::command::text;
 use crate::protocol::Descriptor;
 use crate::scanner::{Framing, UNAUTHENTICATE};
 use crate::text::{is_one_of, split_word};
-use crate::{LastWord, Protocol};
+use crate::{Protocol, ResponseState};
 
 /// What Pigeonhole has if nothing is set.
 const SIEVE: &str = "fileinto reject envelope encoded-character vacation subaddress comparator-i;ascii-numeric relational \
@@ -25,7 +25,7 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     title: "ManageSieve",
     service: "sieve",
     process: "managesieve-login",
-    greet: |talk| Box::new(front::ManageSieve::greet(talk)),
+    greet: |client| Box::new(front::ManageSieve::greet(client)),
     login: || Box::new(back::ManageSieve::default()),
     advertised: &[IMPLEMENTATION, "SIEVE", "NOTIFY"],
     usual_features: &[(IMPLEMENTATION, HOMING), ("SIEVE", SIEVE)],
@@ -38,7 +38,9 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     // RFC 5804 has UNAUTHENTICATE, and servers need not list it before the login.
     framing: |_| Framing::commands(Protocol::ManageSieve, true),
     forbidden: &[UNAUTHENTICATE, "XCLIENT", "STARTTLS"],
-    last_word: |line| LastWord::answer_if(is_one_of(split_word(line).0, &["OK", "NO", "BYE"])),
+    response_state: |line| {
+        ResponseState::complete_if(is_one_of(split_word(line).0, &["OK", "NO", "BYE"]))
+    },
     pause: Duration::from_millis(200),
 };
 

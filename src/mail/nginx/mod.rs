@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use homing_wire::wiping::append;
 
-use super::check::{About, Denial, Grant, Mailbox, Manner, Route, Verdict};
+use super::check::{About, Denial, Grant, Mailbox, RefusalPolicy, Route, Verdict};
 use super::dialogue::backend::BackendQuirks;
 use super::log::unproven;
 use super::origin::Suite;
@@ -267,8 +267,8 @@ impl Said<'_> {
                 },
             },
             manner: match self.wait {
-                Some(wait) if !wait.is_zero() => Manner::After(wait),
-                _ => Manner::Final,
+                Some(wait) if !wait.is_zero() => RefusalPolicy::After(wait),
+                _ => RefusalPolicy::Final,
             },
             last: None,
         }

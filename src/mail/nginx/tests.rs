@@ -101,9 +101,12 @@ fn a_server_may_name_the_backend_and_another_user() {
 #[test]
 fn a_refusal_has_the_words_of_the_server() {
     for (wait, manner) in [
-        ("Auth-Wait: 3\n", Manner::After(Duration::from_secs(3))),
-        ("Auth-Wait: 0\n", Manner::Final),
-        ("", Manner::Final),
+        (
+            "Auth-Wait: 3\n",
+            RefusalPolicy::After(Duration::from_secs(3)),
+        ),
+        ("Auth-Wait: 0\n", RefusalPolicy::Final),
+        ("", RefusalPolicy::Final),
     ] {
         let verdict = read_all(&format!(
             "HTTP/1.0 200 OK\nAuth-Status: Invalid login or password\n{wait}Auth-Error-Code: 535 5.7.8\n\n"

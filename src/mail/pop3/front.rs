@@ -2,7 +2,7 @@
 
 use crate::Refusal;
 use crate::dialogue::Welcome;
-use crate::dialogue::reader::{Dialogue, End, Fault, Talk, Wish};
+use crate::dialogue::client::{ClientContext, ClientRequest, Dialogue, End, Fault};
 use crate::forwarded::Heard;
 use crate::sasl::{Credentials, Mechanism};
 use crate::text::split_word;
@@ -16,7 +16,7 @@ pub struct Pop3 {
 
 impl Pop3 {
     /// Says hello.
-    pub fn greet(talk: &mut Talk) -> Pop3 {
+    pub fn greet(talk: &mut ClientContext) -> Pop3 {
         let greeting = talk.offer.greeting.clone();
         let xclient: &[u8] = match talk.protection.is_trusted {
             true => b"[XCLIENT] ",
@@ -32,7 +32,7 @@ impl Pop3 {
         Pop3::default()
     }
 
-    fn obey(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Wish> {
+    fn obey(&mut self, talk: &mut ClientContext, line: &[u8]) -> Option<ClientRequest> {
         let (name, argument) = split_word(line);
         let name = name.to_ascii_uppercase();
         let faults = talk.faults;
@@ -44,7 +44,7 @@ impl Pop3 {
             (b"CAPA", _) => capabilities(talk),
             (b"STLS", _) if talk.can_start_tls() => {
                 talk.say(&[b"+OK Begin TLS negotiation now."]);
-                return Some(Wish::StartTls);
+                return Some(ClientRequest::StartTls);
             }
             (b"STLS", _) => talk.say(&[match talk.protection.tls {
                 true => b"-ERR TLS is already active.",
@@ -84,14 +84,14 @@ impl Pop3 {
             (b"XOIP", address) => forwarded(talk, &[b"ADDR=", address].concat()),
             (b"QUIT", _) => {
                 talk.say(&[b"+OK Logging out"]);
-                return Some(Wish::Close(End::LoggedOut));
+                return Some(ClientRequest::Close(End::LoggedOut));
             }
             _ => {
                 talk.faults = faults;
                 talk.say(&[b"-ERR Unknown command."]);
                 if talk.is_last_fault() {
                     talk.say(&[b"-ERR Too many invalid bad commands."]);
-                    return Some(Wish::Close(End::TooManyFaults));
+                    return Some(ClientRequest::Close(End::TooManyFaults));
                 }
             }
         }
@@ -100,11 +100,11 @@ impl Pop3 {
 }
 
 impl Dialogue for Pop3 {
-    fn next_wish(&mut self, talk: &mut Talk) -> Option<Wish> {
+    fn next_wish(&mut self, talk: &mut ClientContext) -> Option<ClientRequest> {
         loop {
             let Ok(line) = talk.next_line() else {
                 talk.say(&[b"-ERR Input buffer full, aborting"]);
-                return Some(Wish::Close(End::TooLong));
+                return Some(ClientRequest::Close(End::TooLong));
             };
             let line = line?;
             let wish = match talk.exchange.take() {
@@ -117,11 +117,11 @@ impl Dialogue for Pop3 {
         }
     }
 
-    fn challenge(&mut self, talk: &mut Talk, text: &[u8]) {
+    fn challenge(&mut self, talk: &mut ClientContext, text: &[u8]) {
         talk.say(&[b"+ ", text]);
     }
 
-    fn reject(&mut self, talk: &mut Talk, fault: Fault) {
+    fn reject(&mut self, talk: &mut ClientContext, fault: Fault) {
         let status: &[u8] = match fault {
             Fault::Exposed | Fault::Unsupported => b"-ERR [AUTH] ",
             _ => b"-ERR ",
@@ -129,7 +129,7 @@ impl Dialogue for Pop3 {
         talk.say(&[status, fault.words().as_bytes()]);
     }
 
-    fn refuse(&mut self, talk: &mut Talk, why: &Refusal) {
+    fn refuse(&mut self, talk: &mut ClientContext, why: &Refusal) {
         let gone: &[u8] = b"Account is temporarily unavailable.";
         let (code, text): (&[u8], &[u8]) = match why {
             Refusal::Credentials => (b"AUTH", b"Authentication failed."),
@@ -144,20 +144,20 @@ impl Dialogue for Pop3 {
         }
     }
 
-    fn accept(&mut self, talk: &mut Talk, welcome: &Welcome) {
+    fn accept(&mut self, talk: &mut ClientContext, welcome: &Welcome) {
         match welcome.text.is_empty() {
             true => talk.say(&[b"+OK"]),
             false => talk.say(&[b"+OK ", &welcome.text]),
         }
     }
 
-    fn part(&mut self, talk: &mut Talk, words: &str) {
+    fn part(&mut self, talk: &mut ClientContext, words: &str) {
         talk.say(&[b"-ERR ", words.as_bytes()]);
     }
 }
 
 /// A proxy names its client, in the words of XCLIENT.
-fn forwarded(talk: &mut Talk, words: &[u8]) {
+fn forwarded(talk: &mut ClientContext, words: &[u8]) {
     let heard = talk.hear_xclient(words.split(|&byte| byte == b' '));
     talk.say(&[match heard {
         Heard::Taken => b"+OK Updated",
@@ -184,7 +184,7 @@ fn apop(timestamp: Option<&str>, argument: &[u8]) -> Result<Option<Credentials>,
     Ok(Credentials::of_apop(timestamp, user, digest))
 }
 
-fn capabilities(talk: &mut Talk) {
+fn capabilities(talk: &mut ClientContext) {
     let is_private = talk.protection.private;
     for line in [
         &b"+OK"[..],

@@ -13,13 +13,13 @@ use crate::protocol::Descriptor;
 use crate::sasl::{Credentials, Mechanism};
 use crate::scanner::Framing;
 use crate::text::{begins, code_and_text, split_word};
-use crate::{LastWord, Protocol};
+use crate::{Protocol, ResponseState};
 
 pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     title: "POP3",
     service: "pop3",
     process: "pop3-login",
-    greet: |talk| Box::new(front::Pop3::greet(talk)),
+    greet: |client| Box::new(front::Pop3::greet(client)),
     login: || Box::new(back::Pop3::default()),
     advertised: &[],
     usual_features: &[],
@@ -30,8 +30,10 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     referral: |user, place, _| other(&[b"REFERRAL/", user, b"@", place].concat(), b"Referral"),
     framing: |_| Framing::commands(Protocol::Pop3, false),
     forbidden: &["XCLIENT", "XOIP", "STLS"],
-    last_word: |line| {
-        LastWord::answer_if(line == b"." || matches!(split_word(line).0, b"+OK" | b"-ERR" | b"+"))
+    response_state: |line| {
+        ResponseState::complete_if(
+            line == b"." || matches!(split_word(line).0, b"+OK" | b"-ERR" | b"+"),
+        )
     },
     // Without QUIT a client's deletions do not count.
     pause: Duration::from_secs(5),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Action, Cause, Destination, Event, MAX_DETOURS, Session, Stage, Trouble};
+use super::{Action, BackendFailureKind, Cause, Destination, Event, MAX_DETOURS, Session, Stage};
 use crate::Refusal;
 use crate::denial;
 use crate::dialogue::backend::Outcome;
@@ -27,7 +27,7 @@ impl Session {
         if back.is_flooding() {
             self.hang_up();
             let why = "it talks while the reader has the word".to_owned();
-            self.stage = Stage::Answering(Some(Box::new((why, Trouble::Other))));
+            self.stage = Stage::Answering(Some(Box::new((why, BackendFailureKind::Other))));
         }
     }
 
@@ -49,7 +49,7 @@ impl Session {
                 match refusal {
                     Refusal::Temporary(text) => {
                         let refusal = Refusal::Temporary(text);
-                        self.retry_or(shown(&words), Trouble::Other, refusal, now);
+                        self.retry_or(shown(&words), BackendFailureKind::Other, refusal, now);
                     }
                     refusal => self.refused(refusal, &words, now),
                 }
@@ -74,7 +74,7 @@ impl Session {
     }
 
     /// There is no connection to the backend, or not any more.
-    pub fn backend_failed(&mut self, why: String, trouble: Trouble, now: Duration) {
+    pub fn backend_failed(&mut self, why: String, trouble: BackendFailureKind, now: Duration) {
         match &mut self.stage {
             Stage::Connecting | Stage::LoggingIn | Stage::Claiming(..) => {
                 self.back = None;
@@ -93,7 +93,12 @@ impl Session {
     pub fn backend_distrusted(&mut self, why: String, now: Duration) {
         if matches!(self.stage, Stage::Connecting | Stage::LoggingIn) {
             self.hang_up();
-            self.give_up(why, Trouble::Certificate, Refusal::Temporary(None), now);
+            self.give_up(
+                why,
+                BackendFailureKind::Certificate,
+                Refusal::Temporary(None),
+                now,
+            );
         }
     }
 
@@ -111,7 +116,7 @@ impl Session {
             login.detours += 1;
             self.events.push(Event::Again {
                 backend: login.place.map(|place| place.address),
-                trouble: Trouble::Placement,
+                trouble: BackendFailureKind::Placement,
                 why: "no answer yet, and the user has another backend by now".to_owned(),
                 attempt: login.detours,
             });
@@ -151,7 +156,12 @@ impl Session {
         if login.challenges > MAX_CHALLENGES {
             self.hang_up();
             let why = "it asks again and again".to_owned();
-            return self.give_up(why, Trouble::Other, Refusal::Temporary(None), now);
+            return self.give_up(
+                why,
+                BackendFailureKind::Other,
+                Refusal::Temporary(None),
+                now,
+            );
         }
         // SCRAM's last word on a wrong proof. A reader who has read it would go without having been refused.
         let error = decode(text).filter(|text| text.starts_with(b"e="));
@@ -168,7 +178,7 @@ impl Session {
     pub(super) fn answer_backend(
         &mut self,
         message: &[u8],
-        lost: Option<Box<(String, Trouble)>>,
+        lost: Option<Box<(String, BackendFailureKind)>>,
         now: Duration,
     ) {
         self.stage = Stage::LoggingIn;

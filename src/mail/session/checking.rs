@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Action, Cause, Event, Login, Session, Stage, Trouble};
-use crate::check::{Denial, Grant, Mailbox, Manner, Request, Route, Verdict};
+use super::{Action, BackendFailureKind, Cause, Event, Login, Session, Stage};
+use crate::check::{Denial, Grant, Mailbox, RefusalPolicy, Request, Route, Verdict};
 use crate::origin::Origin;
 use crate::sasl::{Credentials, Proof};
 use crate::text::without_password;
@@ -46,7 +46,7 @@ impl Session {
             Verdict::Failed(why) => {
                 let text = format!("Temporary authentication failure. [{stamp}]");
                 let refusal = Refusal::Temporary(Some(text.into_bytes()));
-                self.give_up(why, Trouble::Other, refusal, now);
+                self.give_up(why, BackendFailureKind::Other, refusal, now);
             }
         }
     }
@@ -236,9 +236,9 @@ impl Session {
     fn denied(&mut self, denial: Denial, now: Duration) {
         self.note_denial(&denial);
         match denial.manner {
-            Manner::After(wait) if wait.is_zero() => self.refuse(&denial.refusal, now),
-            Manner::After(wait) => self.stage = Stage::Refusing(now + wait, denial.refusal),
-            Manner::Final => {
+            RefusalPolicy::After(wait) if wait.is_zero() => self.refuse(&denial.refusal, now),
+            RefusalPolicy::After(wait) => self.stage = Stage::Refusing(now + wait, denial.refusal),
+            RefusalPolicy::Final => {
                 self.is_last = true;
                 self.stage = Stage::Judging(denial.refusal);
                 let client = self.origin.client.ip();

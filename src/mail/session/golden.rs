@@ -270,7 +270,7 @@ impl<'a> Replay<'a> {
     }
 
     fn lose(&mut self, why: &str) {
-        let trouble = Trouble::Connection;
+        let trouble = BackendFailureKind::Connection;
         self.session.backend_failed(why.into(), trouble, self.now);
     }
 

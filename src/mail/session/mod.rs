@@ -16,9 +16,10 @@ use super::check::{Grant, Request, Verdict};
 use super::denial::full;
 use super::dialogue::Welcome;
 use super::dialogue::backend::StartTls;
-use super::dialogue::reader::{End, MAX_COMMAND, Offer, Protection, Wish};
+use super::dialogue::client::{ClientRequest, End, MAX_COMMAND, Offer, Protection};
 use super::front::Front;
-use super::log::{Cause, Ended, Event, Trouble, unproven};
+use super::log::BackendFailureKind::{self, Connection, Placement};
+use super::log::{Cause, Ended, Event, unproven};
 use super::name::Rules;
 use super::origin::{Origin, Suite};
 use super::sasl::Credentials;
@@ -122,7 +123,7 @@ enum Stage {
     /// The backend's.
     LoggingIn,
     /// The reader's, whom the backend has asked something. How the backend was lost meanwhile.
-    Answering(Option<Box<(String, Trouble)>>),
+    Answering(Option<Box<(String, BackendFailureKind)>>),
     Claiming(Welcome, Secret),
     /// It waits for its turn at the password check; `true`: because of a penalty.
     Held(bool),
@@ -254,10 +255,10 @@ impl Session {
                     "this proxy itself ({}) is the user's backend",
                     place.address
                 );
-                self.give_up(why, Trouble::Placement, Refusal::Temporary(None), now);
+                self.give_up(why, Placement, Refusal::Temporary(None), now);
             }
             Some(place) => self.dial(place),
-            None => self.retry("no backend for this user".into(), Trouble::Placement, now),
+            None => self.retry("no backend for this user".into(), Placement, now),
         }
     }
 
@@ -323,13 +324,13 @@ impl Session {
                 if detours < MAX_DETOURS && !self.is_spent() {
                     self.dial(place);
                 } else {
-                    self.retry("the user is being moved".into(), Trouble::Placement, now);
+                    self.retry("the user is being moved".into(), Placement, now);
                 }
             }
             Claim::Moving => {
                 self.hang_up();
                 match self.is_spent() {
-                    true => self.retry("the user is being moved".into(), Trouble::Placement, now),
+                    true => self.retry("the user is being moved".into(), Placement, now),
                     false => self.place(now),
                 }
             }
@@ -340,7 +341,7 @@ impl Session {
             }
             Claim::Refused => {
                 self.hang_up();
-                self.retry("the user cannot be placed".into(), Trouble::Placement, now);
+                self.retry("the user cannot be placed".into(), Placement, now);
             }
         }
     }
@@ -357,12 +358,12 @@ impl Session {
             Stage::Connecting | Stage::LoggingIn if now < self.last_moment() => {
                 self.hang_up();
                 let why = "login timed out".to_owned();
-                self.give_up(why, Trouble::Connection, Refusal::Temporary(None), now);
+                self.give_up(why, Connection, Refusal::Temporary(None), now);
             }
             Stage::Placing | Stage::Claiming(..) if now < self.last_moment() => {
                 self.hang_up();
                 let why = "placement timed out".to_owned();
-                self.give_up(why, Trouble::Placement, Refusal::Temporary(None), now);
+                self.give_up(why, Placement, Refusal::Temporary(None), now);
             }
             _ => {
                 self.hang_up();
@@ -449,18 +450,18 @@ impl Session {
             return;
         }
         match self.next_wish() {
-            None | Some(Wish::StartTls) if self.is_half_closed => self.client_lost(now),
+            None | Some(ClientRequest::StartTls) if self.is_half_closed => self.client_lost(now),
             None => {}
-            Some(Wish::StartTls) => {
+            Some(ClientRequest::StartTls) => {
                 let behind = self.front.take_rest();
                 self.actions.push_back(Action::ClientTls(behind));
             }
-            Some(Wish::Login(credentials)) => {
+            Some(ClientRequest::Login(credentials)) => {
                 Arc::make_mut(&mut self.origin).hello = self.front.hello();
                 self.log_in(credentials, now);
             }
-            Some(Wish::Withdraw) => self.withdraw(now),
-            Some(Wish::Close(end)) => {
+            Some(ClientRequest::Withdraw) => self.withdraw(now),
+            Some(ClientRequest::Close(end)) => {
                 let ended = match end {
                     End::LoggedOut => Ended::LoggedOut,
                     End::TooManyFaults => Ended::TooManyFaults,
@@ -499,11 +500,11 @@ impl Session {
         }
     }
 
-    fn retry(&mut self, why: String, trouble: Trouble, now: Duration) {
-        self.retry_or(why, trouble, Refusal::Temporary(None), now);
+    fn retry(&mut self, why: String, kind: BackendFailureKind, now: Duration) {
+        self.retry_or(why, kind, Refusal::Temporary(None), now);
     }
 
-    fn retry_or(&mut self, why: String, trouble: Trouble, refusal: Refusal, now: Duration) {
+    fn retry_or(&mut self, why: String, kind: BackendFailureKind, refusal: Refusal, now: Duration) {
         if self.leave(now) {
             return;
         }
@@ -513,13 +514,13 @@ impl Session {
         };
         let is_last = login.reconnects >= self.policy.reconnects || now + RETRY_AFTER >= end;
         if is_last || login.challenges > 0 {
-            self.give_up(why, trouble, refusal, now);
+            self.give_up(why, kind, refusal, now);
             return;
         }
         login.reconnects += 1;
         self.events.push(Event::Again {
             backend: login.place.map(|place| place.address),
-            trouble,
+            trouble: kind,
             why,
             attempt: login.reconnects,
         });
@@ -527,11 +528,11 @@ impl Session {
     }
 
     /// The backend is at fault, not the user.
-    fn give_up(&mut self, why: String, trouble: Trouble, refusal: Refusal, now: Duration) {
+    fn give_up(&mut self, why: String, kind: BackendFailureKind, refusal: Refusal, now: Duration) {
         let backend = self.backend();
         self.events.push(Event::Failed {
             backend,
-            trouble,
+            trouble: kind,
             why,
         });
         self.refuse(&refusal, now);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Session, Stage};
 use crate::Refusal;
-use crate::log::Trouble;
+use crate::log::BackendFailureKind;
 use crate::login_slots::WaitsFor;
 
 /// Codes of refusals that follow a right password, or that say nothing about it.
@@ -47,7 +47,7 @@ impl Session {
     }
 
     /// The login gets a temporary failure at once, without another try.
-    pub fn fail(&mut self, why: &str, trouble: Trouble, now: Duration) {
+    pub fn fail(&mut self, why: &str, trouble: BackendFailureKind, now: Duration) {
         if self.waits_for_backend() {
             self.hang_up();
             self.give_up(why.to_owned(), trouble, Refusal::Temporary(None), now);

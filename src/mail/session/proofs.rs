@@ -102,7 +102,7 @@ fn a_backend_that_is_lost_is_named_when_the_reader_has_answered() {
         let mut session = asked();
         match floods {
             true => session.from_backend(&[b'x'; 10_000], at(2)),
-            false => session.backend_failed("closed".into(), Trouble::Connection, at(2)),
+            false => session.backend_failed("closed".into(), BackendFailureKind::Connection, at(2)),
         }
         assert_eq!(said(&mut session), "");
         assert_eq!(session.next_action(), floods.then_some(Action::HangUp));
@@ -120,7 +120,7 @@ fn a_backend_that_is_lost_is_named_when_the_reader_has_answered() {
     session.next_action();
     session.placed(Some(place(1)), at(1));
     session.next_action();
-    session.backend_failed("refused".into(), Trouble::Connection, at(1));
+    session.backend_failed("refused".into(), BackendFailureKind::Connection, at(1));
     session.tick(at(2));
     assert_eq!(session.next_action(), Some(Action::Place(b"ann".to_vec())));
 }

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Action, Event, Session, Stage, Trouble};
+use super::{Action, BackendFailureKind, Event, Session, Stage};
 use crate::Refusal;
-use crate::dialogue::reader::Wish;
+use crate::dialogue::client::ClientRequest;
 
 impl Session {
     /// What the reader wants next. A proxy may have named its client before that.
-    pub(super) fn next_wish(&mut self) -> Option<Wish> {
+    pub(super) fn next_wish(&mut self) -> Option<ClientRequest> {
         let wish = self.front.next_wish();
         if let Some(forwarded) = self.front.forwarded() {
             forwarded.apply(Arc::make_mut(&mut self.origin));
@@ -36,7 +36,7 @@ impl Session {
         }
         self.events.push(Event::Failed {
             backend: None,
-            trouble: Trouble::Other,
+            trouble: BackendFailureKind::Other,
             why: "TTL reached zero - proxies appear to be looping?".to_owned(),
         });
         // Not at once: one login after the other may wait in what was read.

@@ -3,7 +3,7 @@
 use super::*;
 use crate::check::Verdict;
 use crate::features::Features;
-use crate::log::{Event, Trouble};
+use crate::log::{BackendFailureKind, Event};
 use crate::sasl::Mechanism;
 
 pub(super) const GREETING: &[u8] = b"* OK [CAPABILITY IMAP4rev1] ready\r\n";
@@ -162,7 +162,7 @@ fn a_backend_that_is_down_is_tried_four_times() {
         session.placed(Some(place(1)), at(second));
         assert_eq!(session.next_action(), Some(Action::Dial(place(1))));
         let why = "connection refused".into();
-        session.backend_failed(why, Trouble::Connection, at(second));
+        session.backend_failed(why, BackendFailureKind::Connection, at(second));
     }
     assert_eq!(
         said(&mut session),
@@ -422,7 +422,7 @@ fn a_backend_with_a_wrong_certificate_is_not_tried_again() {
     let is_named = matches!(
         events[0],
         Event::Failed {
-            trouble: Trouble::Certificate,
+            trouble: BackendFailureKind::Certificate,
             ..
         }
     );

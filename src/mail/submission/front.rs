@@ -2,7 +2,7 @@
 
 use crate::Refusal;
 use crate::dialogue::Welcome;
-use crate::dialogue::reader::{Dialogue, End, Fault, Talk, Wish};
+use crate::dialogue::client::{ClientContext, ClientRequest, Dialogue, End, Fault};
 use crate::forwarded::Heard;
 use crate::origin::Hello;
 use crate::outbound::Word;
@@ -23,7 +23,7 @@ pub struct Submission {
 
 impl Submission {
     /// Says hello.
-    pub fn greet(talk: &mut Talk) -> Submission {
+    pub fn greet(talk: &mut ClientContext) -> Submission {
         let offer = talk.offer.clone();
         talk.say(&[
             b"220 ",
@@ -34,7 +34,7 @@ impl Submission {
         Submission::default()
     }
 
-    fn obey(&mut self, talk: &mut Talk, line: &[u8]) -> Option<Wish> {
+    fn obey(&mut self, talk: &mut ClientContext, line: &[u8]) -> Option<ClientRequest> {
         let (name, argument) = split_word(line);
         let argument = argument.unwrap_or_default().trim_ascii();
         let faults = std::mem::take(&mut talk.faults);
@@ -53,7 +53,7 @@ impl Submission {
             }
             b"STARTTLS" if talk.can_start_tls() => {
                 talk.say(&[b"220 2.0.0 Begin TLS negotiation now."]);
-                return Some(Wish::StartTls);
+                return Some(ClientRequest::StartTls);
             }
             b"STARTTLS" => talk.say(&[match talk.protection.tls {
                 true => b"502 5.5.1 TLS is already active.",
@@ -67,7 +67,7 @@ impl Submission {
             b"NOOP" | b"RSET" => talk.say(&[b"250 2.0.0 OK"]),
             b"QUIT" => {
                 talk.say(&[b"221 2.0.0 Bye"]);
-                return Some(Wish::Close(End::LoggedOut));
+                return Some(ClientRequest::Close(End::LoggedOut));
             }
             b"MAIL" | b"RCPT" | b"DATA" | b"BDAT" | b"BURL" | b"VRFY" | b"EXPN" => {
                 talk.say(&[b"530 5.7.0 Authentication required."]);
@@ -83,7 +83,7 @@ impl Submission {
     }
 
     /// A proxy speaks of its client. After that the dialogue begins again.
-    fn forwarded(&mut self, talk: &mut Talk, argument: &[u8]) {
+    fn forwarded(&mut self, talk: &mut ClientContext, argument: &[u8]) {
         match talk.hear_xclient(argument.split(|&byte| byte == b' ').map(plain)) {
             Heard::Taken => *self = Submission::greet(talk),
             Heard::Untrusted => talk.say(&[b"550 5.7.14 You are not from trusted IP"]),
@@ -93,24 +93,24 @@ impl Submission {
 }
 
 /// Answers a bad command that follows `faults` other bad ones.
-fn bad(talk: &mut Talk, faults: u8, answer: &[u8]) -> Option<Wish> {
+fn bad(talk: &mut ClientContext, faults: u8, answer: &[u8]) -> Option<ClientRequest> {
     talk.faults = faults;
     if talk.is_last_fault() {
         let offer = talk.offer.clone();
         let host = offer.host.as_bytes();
         talk.say(&[b"421 4.7.0 ", host, b" Too many invalid commands."]);
-        return Some(Wish::Close(End::TooManyFaults));
+        return Some(ClientRequest::Close(End::TooManyFaults));
     }
     talk.say(&[answer]);
     None
 }
 
 impl Dialogue for Submission {
-    fn next_wish(&mut self, talk: &mut Talk) -> Option<Wish> {
+    fn next_wish(&mut self, talk: &mut ClientContext) -> Option<ClientRequest> {
         loop {
             let Ok(line) = talk.next_line() else {
                 talk.say(&[b"500 5.5.2 Line too long"]);
-                return Some(Wish::Close(End::TooLong));
+                return Some(ClientRequest::Close(End::TooLong));
             };
             let line = line?;
             let wish = match talk.exchange.take() {
@@ -123,7 +123,7 @@ impl Dialogue for Submission {
         }
     }
 
-    fn hello(&self, talk: &Talk) -> Hello {
+    fn hello(&self, talk: &ClientContext) -> Hello {
         let forwarded = talk.forwarded.as_ref();
         let name = forwarded.and_then(|it| it.hello.as_ref());
         let is_extended = forwarded.and_then(|it| it.is_extended);
@@ -135,15 +135,15 @@ impl Dialogue for Submission {
     }
 
     /// Everything before TLS counts for nothing (RFC 3207, section 4.2).
-    fn secured(&mut self, _: &mut Talk) {
+    fn secured(&mut self, _: &mut ClientContext) {
         *self = Submission::default();
     }
 
-    fn challenge(&mut self, talk: &mut Talk, text: &[u8]) {
+    fn challenge(&mut self, talk: &mut ClientContext, text: &[u8]) {
         talk.say(&[b"334 ", text]);
     }
 
-    fn reject(&mut self, talk: &mut Talk, fault: Fault) {
+    fn reject(&mut self, talk: &mut ClientContext, fault: Fault) {
         let code: &[u8] = match fault {
             Fault::Exposed => b"523 5.7.10 ",
             Fault::Unsupported => b"504 5.5.4 ",
@@ -152,7 +152,7 @@ impl Dialogue for Submission {
         talk.say(&[code, fault.words().as_bytes()]);
     }
 
-    fn refuse(&mut self, talk: &mut Talk, why: &Refusal) {
+    fn refuse(&mut self, talk: &mut ClientContext, why: &Refusal) {
         let gone: &[u8] = b"Account is temporarily unavailable.";
         let (code, text): (&[u8], &[u8]) = match why {
             Refusal::Credentials => (b"535 5.7.8", b"Authentication failed."),
@@ -164,12 +164,12 @@ impl Dialogue for Submission {
         talk.say(&[code, b" ", text]);
     }
 
-    fn accept(&mut self, talk: &mut Talk, welcome: &Welcome) {
+    fn accept(&mut self, talk: &mut ClientContext, welcome: &Welcome) {
         talk.out.extend_from_slice(&welcome.before);
         talk.say(&[b"235 ", &welcome.text]);
     }
 
-    fn part(&mut self, talk: &mut Talk, words: &str) {
+    fn part(&mut self, talk: &mut ClientContext, words: &str) {
         let offer = talk.offer.clone();
         talk.say(&[b"421 4.4.2 ", offer.host.as_bytes(), b" ", words.as_bytes()]);
     }
@@ -198,7 +198,7 @@ fn plain(text: &[u8]) -> Vec<u8> {
 }
 
 /// The answer to EHLO, in Dovecot's order.
-fn capabilities(talk: &mut Talk) {
+fn capabilities(talk: &mut ClientContext) {
     let mechanisms: Vec<&str> = talk.mechanisms().map(Mechanism::name).collect();
     let mut lines = talk.offer.features.lines();
     lines.push(format!("AUTH {}", mechanisms.join(" ")));

@@ -5,7 +5,7 @@ pub mod front;
 
 use std::time::Duration;
 
-use crate::LastWord;
+use crate::ResponseState;
 use crate::backend_dialogue::{
     Awaited, BackendSyntax, Capabilities, CapabilitySource, CheckCommand, Response,
 };
@@ -18,7 +18,7 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     title: "submission",
     service: "submission",
     process: "submission-login",
-    greet: |talk| Box::new(front::Submission::greet(talk)),
+    greet: |client| Box::new(front::Submission::greet(client)),
     login: || Box::new(back::Submission::default()),
     advertised: &[
         "8BITMIME",
@@ -38,7 +38,9 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     referral: |user, place, _| other(b"550 5.2.900", &[user, b"@", place, b" Referral"].concat()),
     framing: |backend| Framing::smtp(backend.has_chunking),
     forbidden: &[],
-    last_word: |line| LastWord::answer_if(Reply::of(line).is_some_and(|reply| reply.is_last)),
+    response_state: |line| {
+        ResponseState::complete_if(Reply::of(line).is_some_and(|reply| reply.is_last))
+    },
     // The message comes after an answer.
     pause: Duration::from_secs(5),
 };

@@ -205,7 +205,7 @@ impl Jobs {
 fn make_list(user_table: &UserTable, host: Option<IpAddr>, about: usize) -> UserList {
     let snapshot = user_table.snapshot();
     let mut list = UserList::new(Arc::clone(&snapshot), host, about);
-    if !list.is_vain() {
+    if !list.matches_nobody() {
         user_table.each_shard(clock::wall(), &snapshot, |users| list.add(users));
         list.sort();
     }

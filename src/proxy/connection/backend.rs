@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::os::fd::AsFd;
 
 use homing_mail::check::RouteTls;
-use homing_mail::log::{Trouble, elements};
+use homing_mail::log::{BackendFailureKind, elements};
 use homing_mail::session::{Claim, Destination};
 
 use super::handshake::Handshake;
@@ -34,7 +34,7 @@ impl Conn {
             return;
         }
         if context.placement.permit().lapse() == Some(Lapse::Fence) {
-            return session.fail(FENCED, Trouble::Placement, since(now));
+            return session.fail(FENCED, BackendFailureKind::Placement, since(now));
         }
         let client = session.origin().client.ip().to_canonical();
         let user = context.placement.key(session.mailbox()).hash;
@@ -144,7 +144,7 @@ impl Conn {
         };
         let end = self.backend.as_ref();
         match end.is_none_or(|end| has_closed(context.io.fd(end.sock))) {
-            true => self.backend_lost(GONE.to_owned(), Trouble::Connection, context),
+            true => self.backend_lost(GONE.to_owned(), BackendFailureKind::Connection, context),
             false => self.claim(key, backend, context),
         }
     }
@@ -160,10 +160,12 @@ impl Conn {
             let why = "connection failed: this proxy cannot reach the backend";
             // A listener's own backends stand in for each other.
             return match self.service.pool {
-                Some(_) => self.backend_lost(why.to_owned(), Trouble::Connection, context),
+                Some(_) => {
+                    self.backend_lost(why.to_owned(), BackendFailureKind::Connection, context)
+                }
                 None => login
                     .session
-                    .fail(why, Trouble::Connection, since(context.now)),
+                    .fail(why, BackendFailureKind::Connection, since(context.now)),
             };
         }
         let source = login.session.route().and_then(|route| route.source);
@@ -181,7 +183,7 @@ impl Conn {
             Ok(upstream) => self.backend = Some(upstream),
             Err(error) => {
                 let why = format!("connection failed: {error}");
-                self.backend_lost(why, Trouble::Connection, context);
+                self.backend_lost(why, BackendFailureKind::Connection, context);
             }
         }
     }
@@ -222,7 +224,7 @@ impl Conn {
         };
         match backend.start_tls(tls, context.io) {
             Ok(()) => login.handshakes[Side::Backend as usize] = Some(Handshake::default()),
-            Err(why) => self.backend_lost(why.into(), Trouble::Other, context),
+            Err(why) => self.backend_lost(why.into(), BackendFailureKind::Other, context),
         }
     }
 
@@ -249,7 +251,7 @@ impl Conn {
                     .session
                     .backend_distrusted(fault.into(), since(context.now));
             }
-            Err(fault) => self.backend_lost(fault.into(), Trouble::Other, context),
+            Err(fault) => self.backend_lost(fault.into(), BackendFailureKind::Other, context),
         }
     }
 
@@ -257,7 +259,7 @@ impl Conn {
     pub(super) fn backend_lost(
         &mut self,
         why: String,
-        trouble: Trouble,
+        trouble: BackendFailureKind,
         context: &mut SessionContext<'_>,
     ) {
         self.hang_up(context.io);

@@ -3,7 +3,7 @@
 use std::io;
 
 use homing_core::Mono;
-use homing_mail::log::Trouble;
+use homing_mail::log::BackendFailureKind;
 use homing_net::tcp;
 
 use super::closing::{Closing, LINGER_TIMEOUT, untaken};
@@ -56,7 +56,7 @@ impl Conn {
                     Some(error) => format!("connection failed: {error}"),
                     None => GONE.to_owned(),
                 };
-                self.backend_lost(why, Trouble::Connection, context);
+                self.backend_lost(why, BackendFailureKind::Connection, context);
             }
             (Stage::Relay(_), Side::Client) => self.pass_half_close(context),
             (Stage::Relay(_), _) if self.has_finished => self.end(BY_CLIENT, context),
@@ -123,7 +123,7 @@ impl Conn {
             && context.placement.has_left(key, backend.ip())
         {
             let why = "no answer yet, and the user is being moved".to_owned();
-            self.backend_lost(why, Trouble::Placement, context);
+            self.backend_lost(why, BackendFailureKind::Placement, context);
             self.drive(context);
         }
     }
@@ -141,9 +141,11 @@ impl Conn {
                     .for_each(|it| tcp::abort(context.io.fd(it.sock)));
                 match login.session.is_challenged() {
                     true => login.session.dismiss(since(context.now)),
-                    false => login
-                        .session
-                        .fail(FENCED, Trouble::Placement, since(context.now)),
+                    false => login.session.fail(
+                        FENCED,
+                        BackendFailureKind::Placement,
+                        since(context.now),
+                    ),
                 }
                 self.drive(context);
             }

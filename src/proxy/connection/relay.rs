@@ -84,18 +84,18 @@ impl Conn {
         let (Stage::Relay(relay), Some(backend)) = (&mut self.stage, &mut self.backend) else {
             return;
         };
-        let (mut verdict, mut last_word) = (Ok(()), None);
+        let (mut verdict, mut response_state) = (Ok(()), None);
         let passed = match side {
             Side::Client => self.client.pass_to(backend, context.io, |said| {
                 relay.client_flow = ClientFlow::Open;
-                last_word = Some(None);
+                response_state = Some(None);
                 verdict = relay.scanner.scan_client(said);
                 verdict.is_ok()
             }),
             Side::Backend => backend.pass_to(&mut self.client, context.io, |said| {
                 let is_begin = std::mem::replace(&mut relay.begins_line, said.ends_with(b"\n"));
-                let word = self.service.policy.protocol.last_word(said, is_begin);
-                last_word = Some(Some(word));
+                let state = self.service.policy.protocol.response_state(said, is_begin);
+                response_state = Some(Some(state));
                 verdict = relay.scanner.scan_backend(said);
                 verdict.is_ok()
             }),
@@ -104,8 +104,8 @@ impl Conn {
             .entered
             .touch(context.now, backend.sent, self.client.sent);
         // After the time of activity, or another thread could take the session for quiet.
-        if let Some(word) = last_word {
-            relay.entered.said(word);
+        if let Some(state) = response_state {
+            relay.entered.set_response_state(state);
         }
         match (passed, verdict) {
             (Err(fault), _) => self.ended(side, Some(io::Error::other(fault)), context),

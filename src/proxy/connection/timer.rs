@@ -10,7 +10,7 @@ use crate::placement::PlaceCheck;
 use crate::timers::Timer;
 
 /// How often a login, or a session with something under way, is looked after.
-const ROUND: u64 = Mono::SECOND;
+const BUSY_CHECK_INTERVAL: u64 = Mono::SECOND;
 
 /// More than zero shows a fault: a move should reach its sessions as a kick.
 pub(crate) static FOUND_BY_SWEEP: Counter = Counter::new(
@@ -32,7 +32,7 @@ pub(super) enum PlaceState {
 impl Conn {
     /// When [`Conn::tick`] has something to do. `None`: the session is idle.
     pub fn next_due(&self, now: Mono) -> Option<Mono> {
-        let round = now.after(ROUND);
+        let round = now.after(BUSY_CHECK_INTERVAL);
         match &self.stage {
             Stage::Login(login) if login.waits_for_placement() || login.waits_for_turn() => {
                 Some(now.after(1))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use homing_core::{Mono, UserHash};
-use homing_mail::{LastWord, Protocol};
+use homing_mail::{Protocol, ResponseState};
 use homing_net::clock::{self, nanos};
 use homing_wire::admin::MailSessionRow;
 use homing_wire::takeover::MailSession;
@@ -16,7 +16,7 @@ use super::Registry;
 /// for so long has nothing more to say.
 const LONG_SILENCE: u64 = 30 * Mono::SECOND;
 /// Bytes of a name that lists have room for. Nobody's is longer, but some backends take any.
-const NAME_ROOM: usize = 1000;
+const MAX_LISTED_NAME: usize = 1000;
 
 /// What does not change while a session lives.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,7 +153,7 @@ impl LiveSession {
     /// Its row in lists.
     pub fn row(&self) -> MailSessionRow {
         let (about, (to_backend, to_client)) = (&self.about, self.bytes());
-        let name = &about.user[..about.user.len().min(NAME_ROOM)];
+        let name = &about.user[..about.user.len().min(MAX_LISTED_NAME)];
         let cut = if name.len() < about.user.len() {
             "…"
         } else {
@@ -238,19 +238,19 @@ impl SessionGuard {
 
     /// Whether the backend has answered all that the client has said.
     pub fn set_answered(&self, is_answered: bool) {
-        self.said(is_answered.then_some(LastWord::Answer));
+        self.set_response_state(is_answered.then_some(ResponseState::Complete));
     }
 
     /// The backend has said something that ends so. `None`: the client has said something.
-    pub fn said(&self, word: Option<LastWord>) {
-        if word == Some(LastWord::News) {
+    pub fn set_response_state(&self, state: Option<ResponseState>) {
+        if state == Some(ResponseState::Untagged) {
             return;
         }
-        let is_answered = word == Some(LastWord::Answer);
+        let is_answered = state == Some(ResponseState::Complete);
         self.live.is_answered.store(is_answered, Ordering::Relaxed);
         self.live
             .is_clients_turn
-            .store(word.is_some(), Ordering::Relaxed);
+            .store(state.is_some(), Ordering::Relaxed);
     }
 }
 

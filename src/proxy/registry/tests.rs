@@ -1,7 +1,7 @@
 use std::net::IpAddr;
 
 use homing_core::user_hash::Template;
-use homing_mail::{LastWord, Protocol};
+use homing_mail::{Protocol, ResponseState};
 use homing_net::mailbox::Mailbox;
 
 use super::index::SHARDS;
@@ -88,11 +88,11 @@ fn a_compressed_session_is_quiet_after_a_long_silence_of_its_backend() {
     let registry = Arc::new(Registry::default());
     let session = registry.enter((0, 1), about("ann", 7, 1), "SID", Mono(0));
     let is_quiet = |seconds: u64| session.live().is_quiet(Mono(seconds * Mono::SECOND), true);
-    session.said(Some(LastWord::Answer));
+    session.set_response_state(Some(ResponseState::Complete));
     assert!(!is_quiet(1) && is_quiet(2));
-    session.said(Some(LastWord::Open));
+    session.set_response_state(Some(ResponseState::Incomplete));
     assert!(!is_quiet(29) && is_quiet(30));
-    session.said(None);
+    session.set_response_state(None);
     assert!(!is_quiet(3600), "the backend has not answered");
 }
 

@@ -60,7 +60,7 @@ pub struct RunningInquiry<T> {
 }
 
 impl<T: Inquiry> RunningInquiry<T> {
-    /// Dials. The events of `owner` belong to [`RunningInquiry::handle`].
+    /// Dials. The events of `token` belong to [`RunningInquiry::handle`].
     ///
     /// # Errors
     /// The kernel refuses to try.
@@ -69,7 +69,7 @@ impl<T: Inquiry> RunningInquiry<T> {
         socket: OwnedFd,
         route: InquiryRoute,
         deadline: Mono,
-        owner: u32,
+        token: u32,
         io: &mut dyn Driver,
     ) -> io::Result<RunningInquiry<T>> {
         // The deadline comes first, so that the owner can say what is missing.
@@ -77,7 +77,7 @@ impl<T: Inquiry> RunningInquiry<T> {
             socket,
             route.address,
             deadline.after(Mono::SECOND),
-            owner,
+            token,
             io,
         )?;
         Ok(RunningInquiry {
@@ -170,12 +170,12 @@ pub(crate) fn inquire_all<T: Inquiry>(
     let io = &mut *driver::by_epoll(wake.as_fd())?;
     let deadline = clock::mono().after(clock::nanos(limit));
     let (mut results, mut running) = (Vec::new(), BTreeMap::new());
-    for (owner, (inquiry, route)) in (0..).zip(inquiries) {
+    for (token, (inquiry, route)) in (0..).zip(inquiries) {
         let started = socket(route.address)
-            .and_then(|fd| RunningInquiry::start(inquiry, fd, route, deadline, owner, io));
+            .and_then(|fd| RunningInquiry::start(inquiry, fd, route, deadline, token, io));
         results.push(Err(match started {
             Ok(started) => {
-                running.insert(owner, started);
+                running.insert(token, started);
                 UpstreamError::TimedOut
             }
             Err(error) => UpstreamError::Connect(error),
@@ -184,22 +184,22 @@ pub(crate) fn inquire_all<T: Inquiry>(
     while !running.is_empty() && clock::mono() < deadline {
         io.wait(Duration::from_nanos(deadline.since(clock::mono())))?;
         while let Some(event) = io.next() {
-            let (Event::Connected(owner)
-            | Event::Received(owner)
-            | Event::WriteClosed(owner)
-            | Event::Ended(owner, _)) = event
+            let (Event::Connected(token)
+            | Event::Received(token)
+            | Event::WriteClosed(token)
+            | Event::Ended(token, _)) = event
             else {
                 continue;
             };
-            let Some(inquiry) = running.get_mut(&owner) else {
+            let Some(inquiry) = running.get_mut(&token) else {
                 continue;
             };
             if let Some(result) = inquiry.handle(event, io) {
                 let sock = inquiry.upstream.sock;
                 let own = SockRef::from(&io.fd(sock)).local_addr().ok();
                 let own = own.and_then(|it| Some(it.as_socket()?.ip()));
-                results[owner as usize] = result.map(|answer| (answer, own));
-                running.remove(&owner);
+                results[token as usize] = result.map(|answer| (answer, own));
+                running.remove(&token);
                 io.close(sock);
             }
         }

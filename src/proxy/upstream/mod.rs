@@ -72,7 +72,7 @@ pub struct Upstream {
 }
 
 impl Upstream {
-    /// Connects a socket from [`homing_net::socket`]. The driver reports the result to `owner`, by `until` at the latest.
+    /// Connects a socket from [`homing_net::socket`]. The driver reports the result to `token`, by `until` at the latest.
     ///
     /// # Errors
     /// The kernel refuses to try.
@@ -80,10 +80,10 @@ impl Upstream {
         socket: OwnedFd,
         to: SocketAddr,
         until: Mono,
-        owner: u32,
+        token: u32,
         io: &mut dyn Driver,
     ) -> io::Result<Upstream> {
-        let stream = Stream::new(io.dial(socket, to, until, owner)?);
+        let stream = Stream::new(io.dial(socket, to, until, token)?);
         Ok(Upstream {
             stream,
             phase: Phase::Connecting,

@@ -47,9 +47,9 @@ use homing_net::wiping_allocator::wipe_freed_memory;
 use sweep::Sweep;
 
 /// How often the thread publishes its load, and sees to its connection to the auth service.
-const ROUND: u64 = Mono::SECOND;
+const HOUSEKEEPING_INTERVAL: u64 = Mono::SECOND;
 /// The time for kicks, timers and checks in one turn of the loop. The rest waits, so that sessions are served between.
-const CHORE_TIME: u64 = 2 * Mono::SECOND / 1000;
+const HOUSEKEEPING_BUDGET: u64 = 2 * Mono::SECOND / 1000;
 /// While handshakes wait, events are taken until there is none, for at most this long. One wait brings only a part of
 /// them, with io_uring as few as twenty, and a session's event may be behind thousands of ClientHellos.
 const EVENTS_FIRST: u64 = Mono::SECOND / 100;
@@ -242,7 +242,7 @@ impl Worker {
     }
 
     fn handle(&mut self, event: Event, now: Mono) {
-        let owner = match event {
+        let token = match event {
             Event::Woken => return self.read_commands(),
             Event::Accepted(number, fd) => {
                 self.resize_budget();
@@ -250,15 +250,15 @@ impl Worker {
             }
             Event::Refused(error) => return self.cannot_accept(&error, now),
             Event::Unlistened(number) => return self.unlistened(number),
-            Event::Connected(owner)
-            | Event::Received(owner)
-            | Event::Readable(owner)
-            | Event::Sent(owner)
-            | Event::WriteClosed(owner)
-            | Event::Ended(owner, _) => owner,
+            Event::Connected(token)
+            | Event::Received(token)
+            | Event::Readable(token)
+            | Event::Sent(token)
+            | Event::WriteClosed(token)
+            | Event::Ended(token, _) => token,
         };
         let io = &mut *self.thread.io;
-        let (key, side) = match Token::from(owner) {
+        let (key, side) = match Token::from(token) {
             Token::Client(key) => (key, Side::Client),
             Token::Backend(key, _) => (key, Side::Backend),
             Token::Auth(key) => return self.thread.checks.happened(key, event, io, now),
@@ -281,7 +281,7 @@ impl Worker {
 
     /// Kicks, timers, checks of places and the end of service take turns, so that none starves in a storm.
     fn do_chores(&mut self, mut now: Mono) {
-        let end = now.after(CHORE_TIME);
+        let end = now.after(HOUSEKEEPING_BUDGET);
         while self.kick_next(Conn::kick, now)
             | self.expire_next(now)
             | self.check_next(now)
@@ -326,7 +326,7 @@ impl Worker {
     }
 
     fn begin_round(&mut self, now: Mono) {
-        self.next_round = now.after(ROUND);
+        self.next_round = now.after(HOUSEKEEPING_INTERVAL);
         let thread = &mut self.thread;
         thread.placement.begin_round();
         if thread.link.thread == 0 {

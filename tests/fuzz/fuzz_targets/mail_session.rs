@@ -13,9 +13,9 @@ use std::time::Duration;
 use homing_fuzz::{Script, auth, origin};
 use homing_mail::check::{About, Verdict};
 use homing_mail::dialogue::backend::StartTls;
-use homing_mail::dialogue::reader::{MAX_COMMAND, Offer, Protection};
+use homing_mail::dialogue::client::{MAX_COMMAND, Offer, Protection};
 use homing_mail::features::Features;
-use homing_mail::log::Trouble;
+use homing_mail::log::BackendFailureKind;
 use homing_mail::name::Rules;
 use homing_mail::sasl::Mechanism;
 use homing_mail::session::{Action, Claim, Destination, Policy, Session};
@@ -174,7 +174,7 @@ impl Scene {
             b'x' if self.link != Link::None => {
                 self.link = Link::None;
                 self.session
-                    .backend_failed("lost".into(), Trouble::Connection, now);
+                    .backend_failed("lost".into(), BackendFailureKind::Connection, now);
             }
             b'X' if self.link == Link::Securing => {
                 self.session.backend_distrusted("expired".into(), now);

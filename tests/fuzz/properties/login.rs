@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use homing_mail::check::{About, Request, Verdict};
 use homing_mail::dialogue::backend::StartTls;
-use homing_mail::dialogue::reader::{Offer, Protection};
+use homing_mail::dialogue::client::{Offer, Protection};
 use homing_mail::dovecot::Client;
 use homing_mail::features::Features;
 use homing_mail::name::Rules;

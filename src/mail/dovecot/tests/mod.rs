@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::*;
 use crate::check::{Request, Route, RouteTls};
 use crate::dialogue::backend::StartTls;
-use crate::dialogue::reader::{Offer, Protection};
+use crate::dialogue::client::{Offer, Protection};
 use crate::features::Features;
 use crate::log::{Cause, Event};
 use crate::name::Rules;

@@ -8,8 +8,8 @@ use io_uring::types::CancelBuilder;
 use super::{Detached, Driver, Operation, Sending, Sock, UringDriver};
 
 /// At the end: how often, and how long each time, the kernel is waited for.
-const LAST_WAITS: usize = 50;
-const LAST_WAIT: Duration = Duration::from_millis(20);
+const SHUTDOWN_POLLS: usize = 50;
+const SHUTDOWN_POLL_TIMEOUT: Duration = Duration::from_millis(20);
 
 impl UringDriver {
     /// Cancels what the kernel does with one socket.
@@ -99,9 +99,9 @@ impl Drop for UringDriver {
                 self.close(sock);
             }
         }
-        for _ in 0..LAST_WAITS {
+        for _ in 0..SHUTDOWN_POLLS {
             self.hand_over();
-            if self.slots.is_empty() || self.enter(LAST_WAIT).is_err() {
+            if self.slots.is_empty() || self.enter(SHUTDOWN_POLL_TIMEOUT).is_err() {
                 break;
             }
             while self.next().is_some() {}

@@ -1,4 +1,4 @@
-//! An orderly end lets mail readers finish what is under way.
+//! An orderly end lets mail clients finish what is under way.
 
 use std::net::Shutdown;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const REST: Duration = Duration::from_secs(20);
 impl Shared {
     /// Waits until their sessions have ended, each at a quiet moment, or until somebody says once more that the process is
     /// to end. All else is served meanwhile.
-    pub(super) async fn dismiss_readers(&self, source: &mut ControlSource) {
+    pub(super) async fn dismiss_clients(&self, source: &mut ControlSource) {
         if self.mail.is_idle() {
             return;
         }
@@ -33,8 +33,8 @@ impl Shared {
         let Some(limit) = self.mail.retire(false, most) else {
             return;
         };
-        self.refuse_readers();
-        tracing::info!("stopping: mail readers have {} s at most", limit.as_secs());
+        self.refuse_clients();
+        tracing::info!("stopping: mail clients have {} s at most", limit.as_secs());
         while !self.mail.have_ended() {
             let notice = self.next_notice(source);
             if matches!(
@@ -49,16 +49,16 @@ impl Shared {
         }
     }
 
-    /// From now on the kernel refuses new readers at once, so that they need not wait for a greeting. The keeper has
+    /// From now on the kernel refuses new clients at once, so that they need not wait for a greeting. The keeper has
     /// the sockets too: to close them here alone would change nothing.
-    fn refuse_readers(&self) {
+    fn refuse_clients(&self) {
         for (which, fd) in &*self.held.borrow() {
             let Which::Kept(at) = *which else {
                 continue;
             };
             let kind = self.kept.get(at).and_then(|listener| listener.kind.mail());
             if let Some(Err(error)) = kind.map(|_| SockRef::from(fd).shutdown(Shutdown::Both)) {
-                tracing::warn!("mail readers may still connect: {error}");
+                tracing::warn!("mail clients may still connect: {error}");
             }
         }
     }

@@ -53,7 +53,7 @@ pub struct Protection {
 
 /// What a reader wants that the dialogue cannot do by itself.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum ClientRequest {
     /// Begin TLS once all output is sent. What has come behind the command belongs to TLS:
     /// [`Front::take_rest`](crate::front::Front::take_rest).
     StartTls,
@@ -108,7 +108,7 @@ impl Fault {
 
 /// What all protocols need to talk.
 #[derive(Debug)]
-pub(crate) struct Talk {
+pub(crate) struct ClientContext {
     pub protocol: Protocol,
     pub input: Input,
     pub out: Vec<u8>,
@@ -130,15 +130,15 @@ pub(crate) struct Talk {
     pub faults: u8,
 }
 
-impl Talk {
+impl ClientContext {
     /// Nothing has been said.
     pub fn new(
         protocol: Protocol,
         offer: Arc<Offer>,
         protection: Protection,
         timestamp: Option<String>,
-    ) -> Talk {
-        Talk {
+    ) -> ClientContext {
+        ClientContext {
             protocol,
             input: Input::default(),
             out: Vec::new(),
@@ -249,41 +249,41 @@ impl Talk {
 /// What each protocol says in its own words. Logins by SASL take the same steps in all.
 pub(crate) trait Dialogue: Debug + Send {
     /// Answers what can be answered, up to the next wish. `None`: more must come.
-    fn next_wish(&mut self, talk: &mut Talk) -> Option<Wish>;
+    fn next_wish(&mut self, talk: &mut ClientContext) -> Option<ClientRequest>;
     /// The login has failed. The reader may try again.
-    fn refuse(&mut self, talk: &mut Talk, why: &Refusal);
+    fn refuse(&mut self, talk: &mut ClientContext, why: &Refusal);
     /// The login has succeeded.
-    fn accept(&mut self, talk: &mut Talk, welcome: &Welcome);
+    fn accept(&mut self, talk: &mut ClientContext, welcome: &Welcome);
     /// Asks for the next message of a login. The text is in base64.
-    fn challenge(&mut self, talk: &mut Talk, text: &[u8]);
+    fn challenge(&mut self, talk: &mut ClientContext, text: &[u8]);
     /// Says why there is no login by SASL.
-    fn reject(&mut self, talk: &mut Talk, fault: Fault);
+    fn reject(&mut self, talk: &mut ClientContext, fault: Fault);
     /// The same, and counts it.
-    fn turn_down(&mut self, talk: &mut Talk, fault: Fault) {
+    fn turn_down(&mut self, talk: &mut ClientContext, fault: Fault) {
         talk.refusals += 1;
         self.reject(talk, fault);
     }
     /// A password was told, or would be, where others can listen.
-    fn forbid(&mut self, talk: &mut Talk) {
+    fn forbid(&mut self, talk: &mut ClientContext) {
         talk.exposures += 1;
         self.reject(talk, Fault::Exposed);
     }
-    /// TLS has begun, from the first byte or after [`Wish::StartTls`].
-    fn secured(&mut self, _: &mut Talk) {}
+    /// TLS has begun, from the first byte or after [`ClientRequest::StartTls`].
+    fn secured(&mut self, _: &mut ClientContext) {}
     /// How the reader has introduced itself.
-    fn hello(&self, _: &Talk) -> Hello {
+    fn hello(&self, _: &ClientContext) -> Hello {
         Hello::default()
     }
     /// Says why the connection ends.
-    fn part(&mut self, talk: &mut Talk, words: &str);
+    fn part(&mut self, talk: &mut ClientContext, words: &str);
 
     /// Begins a login by the mechanism of this name. `initial`: the first message in base64, where the command had one.
     fn authenticate(
         &mut self,
-        talk: &mut Talk,
+        talk: &mut ClientContext,
         name: &[u8],
         initial: Option<&[u8]>,
-    ) -> Option<Wish> {
+    ) -> Option<ClientRequest> {
         if talk.is_exposed(name) {
             self.forbid(talk);
             return None;
@@ -305,10 +305,10 @@ pub(crate) trait Dialogue: Debug + Send {
     /// Takes the next message of a login, in base64. `None`: what has come is no text.
     fn respond(
         &mut self,
-        talk: &mut Talk,
+        talk: &mut ClientContext,
         mut exchange: Exchange,
         text: Option<&[u8]>,
-    ) -> Option<Wish> {
+    ) -> Option<ClientRequest> {
         if let Some(message) = text.and_then(sasl::decode) {
             let step = exchange.respond(&message);
             return self.go_on(talk, exchange, step);
@@ -318,11 +318,16 @@ pub(crate) trait Dialogue: Debug + Send {
             _ => Fault::InvalidResponse,
         };
         self.turn_down(talk, fault);
-        exchange.is_passed().then_some(Wish::Withdraw)
+        exchange.is_passed().then_some(ClientRequest::Withdraw)
     }
 
     /// Does what follows a message.
-    fn go_on(&mut self, talk: &mut Talk, exchange: Exchange, step: Step) -> Option<Wish> {
+    fn go_on(
+        &mut self,
+        talk: &mut ClientContext,
+        exchange: Exchange,
+        step: Step,
+    ) -> Option<ClientRequest> {
         match step {
             Step::Challenge(text) => {
                 talk.exchange = Some(exchange);
@@ -336,7 +341,11 @@ pub(crate) trait Dialogue: Debug + Send {
     }
 
     /// Without credentials the reader is told what a wrong password is told.
-    fn log_in(&mut self, talk: &mut Talk, credentials: Option<Credentials>) -> Option<Wish> {
+    fn log_in(
+        &mut self,
+        talk: &mut ClientContext,
+        credentials: Option<Credentials>,
+    ) -> Option<ClientRequest> {
         match &credentials {
             None => {
                 talk.refusals += 1;
@@ -348,6 +357,6 @@ pub(crate) trait Dialogue: Debug + Send {
             }
             Some(_) => {}
         }
-        credentials.map(Wish::Login)
+        credentials.map(ClientRequest::Login)
     }
 }
