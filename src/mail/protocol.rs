@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crate::backend_dialogue::BackendSyntax;
-use crate::dialogue::{BackendExtensions, backend, reader};
+use crate::dialogue::{BackendExtensions, backend, client};
 use crate::scanner::Framing;
-use crate::{LastWord, Refusal};
+use crate::{Refusal, ResponseState};
 
 /// Makes both enums from one list. A served protocol's folder has a `DESCRIPTOR`, and every folder has a `SYNTAX`.
 macro_rules! protocols {
@@ -71,12 +71,14 @@ protocols! {
 
 /// What the proxy needs to serve the clients of one protocol.
 pub(crate) struct Descriptor {
+    /// See [`Protocol::title`].
+    pub title: &'static str,
     /// As Dovecot's auth calls the protocol.
     pub service: &'static str,
     /// As Dovecot calls its login processes.
     pub process: &'static str,
     /// Greets a client, and returns the dialogue up to its login.
-    pub greet: fn(&mut reader::Talk) -> Box<dyn reader::Dialogue>,
+    pub greet: fn(&mut client::ClientContext) -> Box<dyn client::Dialogue>,
     /// The login at a backend.
     pub login: fn() -> Box<dyn backend::LoginDialogue>,
     /// The backends' capabilities that clients are told before their login.
@@ -96,7 +98,7 @@ pub(crate) struct Descriptor {
     /// Commands that end a session, for [`Framing::Commands`]. A backend that starts TLS would hide all later commands.
     pub forbidden: &'static [&'static str],
     /// What a whole line of a backend means for the command that is under way.
-    pub last_word: fn(&[u8]) -> LastWord,
+    pub response_state: fn(&[u8]) -> ResponseState,
     /// See [`Protocol::pause`].
     pub pause: Duration,
 }
@@ -108,6 +110,11 @@ impl Protocol {
     /// As in settings, logs and metrics.
     pub fn name(self) -> &'static str {
         self.syntax().name
+    }
+
+    /// As it is written in a sentence.
+    pub fn title(self) -> &'static str {
+        self.descriptor().title
     }
 
     /// As Dovecot's auth calls it.

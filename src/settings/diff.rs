@@ -45,7 +45,7 @@ fn consequence(name: &str) -> &'static str {
         key::recipient_delimiter,
         key::username_alias_file,
     ]) {
-        "; sessions of mailboxes that have another name now end, and mail readers connect again"
+        "; sessions of mailboxes that have another name now end, and mail clients connect again"
     } else {
         ""
     }
@@ -60,7 +60,7 @@ pub fn diff(old: &Config, new: &Config) -> Vec<Change> {
     let mut add = |key, reload, lines: Vec<String>| {
         changes.extend(lines.into_iter().map(|text| Change { key, reload, text }));
     };
-    for spec in TABLE {
+    for spec in TABLE.iter() {
         let lines = match spec.reload() {
             Reload::Live => setting(spec, old, &live),
             Reload::Restart => setting(spec, old, new),

@@ -359,7 +359,7 @@ fn every_warning() {
         ),
         (
             "director_mail_servers = '::1'\nlookup_timeout = '51 s'",
-            "t.toml:2: lookup_timeout: Mail readers give up after about 60 s: they would not see the answer",
+            "t.toml:2: lookup_timeout: Mail clients give up after about 60 s: they would not see the answer",
         ),
         (
             "director_mail_servers = '::1'\nlog_level = 'verbose'",
@@ -374,7 +374,7 @@ fn every_warning() {
 #[test]
 fn the_reference_has_every_setting() {
     let text = reference();
-    for spec in TABLE {
+    for spec in TABLE.iter() {
         assert!(text.contains(&format!("| `{}` | {} |", spec.name, spec.kind.name())));
         assert!(
             spec.about.ends_with('.') || spec.about.ends_with(":."),
@@ -382,7 +382,7 @@ fn the_reference_has_every_setting() {
             spec.name
         );
     }
-    for key in LISTENER_KEYS {
+    for key in LISTENER_KEYS.iter() {
         assert!(text.contains(&format!("| `{}` |", key.name)));
     }
     assert!(
