@@ -77,6 +77,8 @@ pub(crate) struct Descriptor {
     pub service: &'static str,
     /// As Dovecot calls its login processes.
     pub process: &'static str,
+    /// See [`Protocol::alpn_names`].
+    pub alpn: &'static [&'static str],
     /// Greets a client, and returns the dialogue up to its login.
     pub greet: fn(&mut client::ClientContext) -> Box<dyn client::Dialogue>,
     /// The login at a backend.
@@ -130,6 +132,11 @@ impl Protocol {
     /// As Dovecot calls its login processes.
     pub fn process_name(self) -> &'static str {
         self.descriptor().process
+    }
+
+    /// The names by which a TLS client may ask for it.
+    pub fn alpn_names(self) -> &'static [&'static str] {
+        self.descriptor().alpn
     }
 
     /// For a client that finds no room: it tries again later, and keeps its password.

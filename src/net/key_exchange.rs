@@ -1,32 +1,53 @@
-//! Chooses the group of the TLS key exchange.
+//! Chooses the group of the TLS key exchange, and the library for each job.
+//!
+//! AWS-LC exchanges keys and verifies signatures: it has X25519MLKEM768 and P-521. `ring` signs, hashes and protects
+//! the records, where it is up to twice as fast.
 //!
 //! A rustls server prefers P-384 to X25519 and P-256, whatever the configured order. Common clients list P-384 but send
-//! no key share for it. That would cost a second round trip, and seven times the CPU time. So a server offers P-384
-//! only to a client that lists neither of the others.
+//! no key share for it. That would cost a second round trip, and more than twice the CPU time. So a server offers the
+//! larger curves only to a client that lists neither of the others.
 
 use std::sync::Arc;
 
-use rustls::crypto::ring::{self, kx_group};
-use rustls::crypto::{CryptoProvider, SupportedKxGroup};
+#[cfg(not(fuzzing))]
+use rustls::crypto::aws_lc_rs as handshake;
+#[cfg(fuzzing)]
+use rustls::crypto::ring as handshake;
+use rustls::crypto::{CryptoProvider, SupportedKxGroup, ring};
 use rustls::{Error, ServerConfig};
 
-/// The groups that are cheap to compute.
-static FAST: [&dyn SupportedKxGroup; 2] = [kx_group::X25519, kx_group::SECP256R1];
+type Groups = &'static [&'static dyn SupportedKxGroup];
 
-/// A provider with the fast groups, then P-384. A client sends its key share for X25519.
+/// Preferred to all others. TLS 1.2 does not have it.
+static POST_QUANTUM: Groups = &[
+    #[cfg(not(fuzzing))]
+    handshake::kx_group::X25519MLKEM768,
+];
+/// The classical groups that are cheap to compute.
+static FAST: Groups = &[handshake::kx_group::X25519, handshake::kx_group::SECP256R1];
+/// For peers that have no other.
+static SLOW: Groups = &[
+    handshake::kx_group::SECP384R1,
+    #[cfg(not(fuzzing))]
+    &crate::p521::P521,
+];
+
+/// A provider with all groups. A client sends key shares for X25519MLKEM768 and X25519, so both take one round trip.
 pub fn all_groups() -> Arc<CryptoProvider> {
-    provider([&FAST[..], &[kx_group::SECP384R1]].concat())
+    provider(&[POST_QUANTUM, FAST, SLOW])
 }
 
-#[expect(deprecated, reason = "ring has no post-quantum group")]
-fn provider(kx_groups: Vec<&'static dyn SupportedKxGroup>) -> Arc<CryptoProvider> {
+#[expect(deprecated, reason = "ring's groups are replaced")]
+fn provider(groups: &[Groups]) -> Arc<CryptoProvider> {
+    let verifying = handshake::default_provider().signature_verification_algorithms;
     Arc::new(CryptoProvider {
-        kx_groups,
+        kx_groups: groups.concat(),
+        signature_verification_algorithms: verifying,
         ..ring::default_provider()
     })
 }
 
-/// One server's configuration with and without P-384.
+/// One server's configuration with and without the larger curves.
 #[derive(Clone, Debug)]
 pub struct ServerConfigs {
     fast: Arc<ServerConfig>,
@@ -42,9 +63,22 @@ impl ServerConfigs {
         configure: impl Fn(Arc<CryptoProvider>) -> Result<ServerConfig, Error>,
     ) -> Result<ServerConfigs, Error> {
         Ok(ServerConfigs {
-            fast: Arc::new(configure(provider(FAST.to_vec()))?),
+            fast: Arc::new(configure(provider(&[POST_QUANTUM, FAST]))?),
             all: Arc::new(configure(all_groups())?),
         })
+    }
+
+    /// The same for a protocol with these ALPN names. A client that offers only other names is refused.
+    pub fn with_alpn(&self, names: &[&str]) -> ServerConfigs {
+        let named = |config: &ServerConfig| {
+            let mut config = config.clone();
+            config.alpn_protocols = names.iter().map(|it| it.as_bytes().to_vec()).collect();
+            Arc::new(config)
+        };
+        ServerConfigs {
+            fast: named(&self.fast),
+            all: named(&self.all),
+        }
     }
 
     /// The configuration for a client that lists these groups, by their IANA numbers.

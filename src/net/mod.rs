@@ -12,7 +12,7 @@
 //! | [`acceptor`] | how many connections there may be |
 //! | `stream` | one connection of a driver |
 //! | `tls` | what TLS makes of bytes |
-//! | [`key_exchange`] | which group a TLS handshake uses |
+//! | [`key_exchange`], `p521` | which group and which library a TLS handshake uses |
 //! | [`trust`] | whose certificates are right |
 
 pub mod acceptor;
@@ -23,6 +23,8 @@ pub mod io;
 pub mod key_exchange;
 pub mod mailbox;
 pub mod metrics;
+#[cfg(not(fuzzing))]
+mod p521;
 pub mod process_channel;
 pub mod random;
 pub mod spread;

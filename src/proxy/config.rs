@@ -403,7 +403,7 @@ impl ServiceBuilder {
             implicit_tls: spec.implicit_tls,
             pool: spec.pool.clone(),
             backend_port: self.port(protocol),
-            server: self.server.clone(),
+            server: self.server.with_alpn(protocol.alpn_names()),
             link: Arc::clone(&self.link),
             config: Arc::clone(&self.config),
             time_zone: self.time_zone.clone(),

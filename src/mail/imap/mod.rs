@@ -24,6 +24,7 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     title: "IMAP",
     service: "imap",
     process: "imap-login",
+    alpn: &["imap"],
     greet: |client| Box::new(front::Imap::greet(client)),
     login: || Box::new(back::Imap::default()),
     advertised: &[],

@@ -25,6 +25,7 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     title: "ManageSieve",
     service: "sieve",
     process: "managesieve-login",
+    alpn: &["managesieve", "sieve"],
     greet: |client| Box::new(front::ManageSieve::greet(client)),
     login: || Box::new(back::ManageSieve::default()),
     advertised: &[IMPLEMENTATION, "SIEVE", "NOTIFY"],

@@ -19,6 +19,7 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     title: "POP3",
     service: "pop3",
     process: "pop3-login",
+    alpn: &["pop3"],
     greet: |client| Box::new(front::Pop3::greet(client)),
     login: || Box::new(back::Pop3::default()),
     advertised: &[],

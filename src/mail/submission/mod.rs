@@ -18,6 +18,7 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     title: "submission",
     service: "submission",
     process: "submission-login",
+    alpn: &["smtp", "submission"],
     greet: |client| Box::new(front::Submission::greet(client)),
     login: || Box::new(back::Submission::default()),
     advertised: &[
