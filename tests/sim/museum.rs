@@ -74,17 +74,17 @@ macro_rules! found {
 }
 
 found! {
-    b2010_joiner_wins: JoinerWins 190,
+    b2010_joiner_wins: JoinerWins 810,
     b2010_no_pings: NoPings 0,
-    b2012_sync_once: SyncOnce 96,
+    b2012_sync_once: SyncOnce 144,
     b2012_directors_untold: DirectorsUntold 1033,
     b2014_no_conflict_kick: NoConflictKick 654,
     b2014_weak_unreturned: WeakUnreturned 88,
-    b2015_hash_unsaid: HashUnsaid 13,
+    b2015_hash_unsaid: HashUnsaid 21,
     b2016_kills_untold: KillsUntold 34,
     b2017_move_late: MoveLate 69,
     joiner_untold: JoinerUntold 0,
-    notes_forgotten: NotesForgotten 27,
-    no_wakes: NoWakes 43,
+    notes_forgotten: NotesForgotten 55,
+    no_wakes: NoWakes 56,
     no_sweep: NoSweep 17,
 }
