@@ -9,62 +9,112 @@ use super::Rules;
 /// Most aliases in a chain, from one to the next. Longer ones are taken for a circle.
 const LONGEST: usize = 16;
 
+/// What is wrong with a line of the file, or why it has no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {kind}")]
+pub struct AliasLineFault {
+    line: usize,
+    kind: FaultKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+enum FaultKind {
+    #[error("expected an alias and one mailbox")]
+    NoPair,
+    #[error("expected names without quotes")]
+    Quoted,
+    #[error("expected two names, or two domains that both begin with @")]
+    Mixed,
+    #[error("this alias has led to another mailbox before")]
+    Conflict,
+    #[error("this alias leads in a circle, or over more than {LONGEST} others")]
+    Circle,
+    #[error("no effect: a command, a file or an include is no mailbox")]
+    NoMailbox,
+    #[error("no effect: patterns are not supported; write @DOMAIN @DOMAIN for a whole domain")]
+    Pattern,
+    #[error("no effect: a detail or a master user is removed before aliases are looked up")]
+    Detail,
+    #[error("no effect: it repeats an earlier line")]
+    Repeated,
+    #[error("no effect: both names are the same mailbox already")]
+    Same,
+}
+
 /// The aliases of a site. All names are as [`Rules::mailbox`] makes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Aliases {
     /// By [`key`]. `@example.org` stands for all names of a domain.
     targets: BTreeMap<Box<[u8]>, Box<[u8]>>,
+    ignored: Vec<AliasLineFault>,
 }
 
 impl Aliases {
-    /// Reads a text of lines `ALIAS MAILBOX`, or `@DOMAIN @DOMAIN` for all names of a domain. A colon may follow the
-    /// alias, and `#` begins a comment. The mailbox may be an alias itself. `rules` makes one name of all ways to type it.
+    /// Reads a text of lines `ALIAS MAILBOX`, or `@DOMAIN @DOMAIN` for all names of a domain. A colon may stand between
+    /// them, and `#` begins a comment. The mailbox may be an alias itself. `rules` makes one name of all ways to type it.
     ///
     /// # Errors
     /// Which line is wrong, and what would be right.
-    pub fn parse(text: &str, rules: &Rules) -> Result<Aliases, String> {
-        let mut targets = BTreeMap::new();
-        let mut lines = Vec::new();
-        for (at, line) in text.lines().enumerate() {
-            let fault = |what: &str| Err(format!("line {}: {what}", at + 1));
-            let line = line.split('#').next().unwrap_or_default();
-            let words: Vec<&str> = line.split_whitespace().collect();
-            let (alias, target) = match words.as_slice() {
-                [] => continue,
-                [alias, target] => (alias.strip_suffix(':').unwrap_or(alias), *target),
-                _ => return fault("expected an alias and one mailbox"),
-            };
-            if [alias, target]
-                .iter()
-                .any(|name| in_quotes(name.as_bytes()).is_some())
-            {
-                return fault("expected names without quotes");
-            }
-            if alias.contains(',') || target.contains(',') {
-                return fault("expected an alias and one mailbox");
-            }
-            if alias.starts_with('@') != target.starts_with('@') {
-                return fault("expected two names, or two domains that both begin with @");
-            }
-            let [alias, target] = [alias, target].map(|name| match name.starts_with('@') {
-                true => name.to_ascii_lowercase().into_bytes(),
-                false => rules.plain(name.as_bytes()),
-            });
-            lines.push((at + 1, alias.clone()));
-            let before = targets.insert(key(&alias).into(), target.clone().into());
-            if before.is_some_and(|before: Box<[u8]>| *before != *target) {
-                return fault("this alias has led to another mailbox before");
+    pub fn parse(text: &str, rules: &Rules) -> Result<Aliases, AliasLineFault> {
+        let (mut aliases, mut taken) = (Aliases::default(), Vec::new());
+        for (line, text) in entries(text) {
+            let fault = |kind| AliasLineFault { line, kind };
+            match aliases.add(&text, rules) {
+                Ok(alias) => taken.push((line, alias)),
+                Err(
+                    kind @ (FaultKind::NoMailbox
+                    | FaultKind::Pattern
+                    | FaultKind::Detail
+                    | FaultKind::Repeated),
+                ) => aliases.ignored.push(fault(kind)),
+                Err(kind) => return Err(fault(kind)),
             }
         }
-        let aliases = Aliases { targets };
-        for (line, alias) in lines {
-            if aliases.walk(alias, LONGEST).is_none() {
-                return Err(format!(
-                    "line {line}: this alias leads in a circle, or over more than {LONGEST} others"
-                ));
+        for (line, alias) in taken {
+            let fault = |kind| AliasLineFault { line, kind };
+            // A name that leads to itself may join capitals outside ASCII, or be exempt from its domain's alias.
+            let is_same = aliases.next(&alias).is_none() && alias.is_ascii();
+            if is_same && (alias.starts_with(b"@") || aliases.by_domain(&alias).is_none()) {
+                aliases.ignored.push(fault(FaultKind::Same));
             }
+            aliases
+                .walk(alias, LONGEST)
+                .ok_or(fault(FaultKind::Circle))?;
         }
+        aliases.ignored.sort_by_key(|it| it.line);
         Ok(aliases)
+    }
+
+    /// Takes one line, and returns its alias.
+    fn add(&mut self, line: &str, rules: &Rules) -> Result<Vec<u8>, FaultKind> {
+        let (alias, target) = pair(line)?;
+        let is_domain = alias.starts_with('@');
+        if alias.starts_with('/') || alias.contains('*') {
+            return Err(FaultKind::Pattern);
+        }
+        if is_domain != target.starts_with('@') {
+            return Err(FaultKind::Mixed);
+        }
+        if !is_domain && rules.cuts(alias.as_bytes()) {
+            return Err(FaultKind::Detail);
+        }
+        let [alias, target] = [alias, target].map(|name| match is_domain {
+            true => name.to_ascii_lowercase().into_bytes(),
+            false => rules.plain(name.as_bytes()),
+        });
+        match self
+            .targets
+            .insert(key(&alias).into(), target.clone().into())
+        {
+            Some(before) if *before == *target => Err(FaultKind::Repeated),
+            Some(_) => Err(FaultKind::Conflict),
+            None => Ok(alias),
+        }
+    }
+
+    /// The lines that have no effect, in their order.
+    pub fn ignored(&self) -> &[AliasLineFault] {
+        &self.ignored
     }
 
     /// Whether there is none.
@@ -95,16 +145,74 @@ impl Aliases {
 
     /// Where an alias leads. One of the name itself counts before one of its domain. `None`: `name` is none.
     fn next(&self, name: &[u8]) -> Option<Vec<u8>> {
-        let target = match self.targets.get(&*key(name)) {
-            Some(target) => target.to_vec(),
-            None => {
-                let at = name.iter().rposition(|&byte| byte == b'@')?;
-                let domain = self.targets.get(&*key(&name[at..]))?;
-                [&name[..at], domain].concat()
-            }
-        };
+        let own = self.targets.get(&*key(name)).map(|target| target.to_vec());
+        let target = own.or_else(|| self.by_domain(name))?;
         Some(target).filter(|target| target != name)
     }
+
+    fn by_domain(&self, name: &[u8]) -> Option<Vec<u8>> {
+        let at = name.iter().rposition(|&byte| byte == b'@')?;
+        let domain = self.targets.get(&*key(&name[at..]))?;
+        Some([&name[..at], domain].concat())
+    }
+}
+
+/// The lines that are not empty, without comments, and with their numbers. An indented line continues one that has no
+/// mailbox yet.
+fn entries(text: &str) -> Vec<(usize, String)> {
+    let mut entries: Vec<(usize, String)> = Vec::new();
+    for (at, line) in text.lines().enumerate() {
+        let line = line.split('#').next().unwrap_or_default().trim_end();
+        match entries.last_mut() {
+            _ if line.is_empty() => {}
+            Some((_, open))
+                if line.starts_with([' ', '\t']) && pair(open) == Err(FaultKind::NoPair) =>
+            {
+                open.push_str(line);
+            }
+            _ => entries.push((at + 1, line.trim_start().to_owned())),
+        }
+    }
+    entries
+}
+
+/// The alias and the mailbox of a line. A name may have a colon if a blank separates the two.
+fn pair(line: &str) -> Result<(&str, &str), FaultKind> {
+    let (alias, target) = match line.split_once(char::is_whitespace) {
+        Some((alias, rest)) if !alias.contains(':') => {
+            let rest = rest.trim_start();
+            (
+                alias,
+                rest.strip_prefix(':')
+                    .filter(|_| !rest.starts_with(":include:"))
+                    .unwrap_or(rest),
+            )
+        }
+        Some((alias, rest)) if !alias.contains(['|', '/', ',']) => {
+            (alias.strip_suffix(':').unwrap_or(alias), rest)
+        }
+        _ => line.split_once(':').ok_or(FaultKind::NoPair)?,
+    };
+    // The backslash of sendmail only stops further aliasing.
+    let target = target.trim_start().trim_start_matches('\\');
+    let unquoted = target.trim_start_matches('"');
+    if unquoted.starts_with(['|', '/']) || unquoted.starts_with(":include:") {
+        return Err(FaultKind::NoMailbox);
+    }
+    let is_list = |name: &str| name.contains(',') || name.contains(char::is_whitespace);
+    if [alias, target]
+        .iter()
+        .any(|it| it.is_empty() || is_list(it))
+    {
+        return Err(FaultKind::NoPair);
+    }
+    if [alias, target]
+        .iter()
+        .any(|it| in_quotes(it.as_bytes()).is_some())
+    {
+        return Err(FaultKind::Quoted);
+    }
+    Ok((alias, target))
 }
 
 /// An alias matches in any letter case, also outside ASCII. So one line joins names for a backend that lowers all letters.
@@ -167,6 +275,63 @@ mod tests {
     }
 
     #[test]
+    fn the_simple_lines_of_postfix_and_sendmail_are_taken() {
+        for text in [
+            "a b",
+            "a: b",
+            "a:b",
+            "a :b",
+            "a : b",
+            "a:\tb\r\n",
+            "  a:b # c",
+            "a:\n# c\n\tb",
+            "a\n b",
+            "a: \\b",
+        ] {
+            let aliases = Aliases::parse(text, &rules()).unwrap();
+            assert_eq!(
+                aliases.resolve("a@example.org".into()),
+                b"b@example.org",
+                "{text:?}"
+            );
+            assert_eq!(aliases.ignored(), [], "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_line_without_effect_is_named() {
+        let rules = Rules {
+            detail_delimiters: "+".into(),
+            ..rules()
+        };
+        let start = "ann ben\n@old.example @example.org\nown@old.example own@old.example\n";
+        for (line, kind) in [
+            ("list: \"|/usr/bin/list post\"", FaultKind::NoMailbox),
+            ("list:|/usr/bin/list post", FaultKind::NoMailbox),
+            ("spam: /dev/null", FaultKind::NoMailbox),
+            ("all: :include:/etc/all", FaultKind::NoMailbox),
+            ("all :include:/etc/all", FaultKind::NoMailbox),
+            ("*@example.org ben", FaultKind::Pattern),
+            ("/^info/ ben", FaultKind::Pattern),
+            ("sales+eu ben", FaultKind::Detail),
+            ("Ann: Ben", FaultKind::Repeated),
+            ("Cleo cleo@example.org", FaultKind::Same),
+            ("@a.example @A.example", FaultKind::Same),
+        ] {
+            let aliases = Aliases::parse(&format!("{start}{line}\n"), &rules).unwrap();
+            assert_eq!(
+                aliases.ignored(),
+                [AliasLineFault { line: 4, kind }],
+                "{line}"
+            );
+            assert_eq!(
+                aliases.resolve("sales@example.org".into()),
+                b"sales@example.org"
+            );
+        }
+    }
+
+    #[test]
     fn a_wrong_line_is_named() {
         for (text, fault) in [
             ("a b\nc\n", "line 2: expected an alias and one mailbox"),
@@ -181,6 +346,9 @@ mod tests {
             ),
             ("a b\n\"c\" d\n", "line 2: expected names without quotes"),
             ("a: b,c\n", "line 1: expected an alias and one mailbox"),
+            ("a:b, c\n", "line 1: expected an alias and one mailbox"),
+            ("a: b,\n  c\n", "line 1: expected an alias and one mailbox"),
+            ("a:\nb c\n", "line 1: expected an alias and one mailbox"),
             ("a, b\n", "line 1: expected an alias and one mailbox"),
             (
                 "a b\nx y\ny z\nz x\n",
@@ -195,7 +363,10 @@ mod tests {
                 "line 2: this alias leads in a circle, or over more than 16 others",
             ),
         ] {
-            assert_eq!(Aliases::parse(text, &rules()).unwrap_err(), fault);
+            assert_eq!(
+                Aliases::parse(text, &rules()).unwrap_err().to_string(),
+                fault
+            );
         }
     }
 }

@@ -10,7 +10,7 @@ mod alias;
 #[cfg(test)]
 mod backend_tests;
 
-pub use alias::Aliases;
+pub use alias::{AliasLineFault, Aliases};
 
 /// What differs between names that mean the same mailbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,6 +53,13 @@ impl Rules {
     /// A name that has one form already, as lookups take it.
     pub(crate) fn without_master(&self, name: &[u8]) -> Vec<u8> {
         self.cut_master(name).to_vec()
+    }
+
+    /// Whether [`Rules::plain`] removes a master user or a detail from this name.
+    fn cuts(&self, name: &[u8]) -> bool {
+        let local = name.rsplitn(2, |&byte| byte == b'@').last().unwrap_or(name);
+        let is_delimiter = |byte: &u8| self.detail_delimiters.as_bytes().contains(byte);
+        self.cut_master(name) != name || local.iter().skip(1).any(is_delimiter)
     }
 
     fn cut_master<'n>(&self, name: &'n [u8]) -> &'n [u8] {
