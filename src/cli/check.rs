@@ -73,6 +73,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     if let Ok((_, warnings)) = ring::certificates(&settings) {
         warnings.iter().for_each(|warning| warn(warning));
     }
+    faults::warnings(&settings).iter().for_each(|it| warn(it));
     let found = faults::find(&Subject {
         file,
         settings: &settings,

@@ -14,8 +14,10 @@
 //! | `tls` | what TLS makes of bytes |
 //! | [`key_exchange`], `p521` | which group and which library a TLS handshake uses |
 //! | [`trust`] | whose certificates are right |
+//! | [`pem`], [`chain`] | certificates and keys in files; a server's chain |
 
 pub mod acceptor;
+pub mod chain;
 pub mod clock;
 pub mod descriptors;
 pub mod driver;
@@ -25,6 +27,7 @@ pub mod mailbox;
 pub mod metrics;
 #[cfg(not(fuzzing))]
 mod p521;
+pub mod pem;
 pub mod process_channel;
 pub mod random;
 pub mod spread;

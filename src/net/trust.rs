@@ -11,11 +11,11 @@ use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
 use rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
 };
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
 use crate::key_exchange::all_groups;
+use crate::pem::{self, FormatError};
 use homing_wire::text;
 
 /// Longest file in PEM. A bundle of every public authority has some 200 KB.
@@ -33,12 +33,9 @@ pub enum TrustFileError {
     /// Its encoding is broken.
     #[error(transparent)]
     Encoding(#[from] text::BrokenUtf16),
-    /// Its PEM is malformed.
-    #[error("no PEM: {0}")]
-    Pem(rustls::pki_types::pem::Error),
-    /// It holds no certificate.
-    #[error("no PEM certificate in it")]
-    NoCertificate,
+    /// It holds no certificate that can be read.
+    #[error(transparent)]
+    Format(#[from] FormatError),
 }
 
 /// Reads a text of at most `limit` bytes that may be a secret, whatever editor has saved it. What was read is wiped.
@@ -46,6 +43,14 @@ pub enum TrustFileError {
 /// # Errors
 /// The file cannot be read, is too long, or is no text.
 pub fn read_secret(file: &Path, limit: usize) -> Result<Secret, TrustFileError> {
+    Ok(text::utf8_secret(read_bytes(file, limit)?)?)
+}
+
+/// Reads a file of at most `limit` bytes as it is. What was read is wiped.
+///
+/// # Errors
+/// The file cannot be read, or is too long.
+pub fn read_bytes(file: &Path, limit: usize) -> Result<Secret, TrustFileError> {
     let file = File::open(file)?;
     let about = file.metadata()?;
     let size = match about.is_file() {
@@ -59,21 +64,15 @@ pub fn read_secret(file: &Path, limit: usize) -> Result<Secret, TrustFileError> 
     if bytes.len() > limit {
         return Err(TrustFileError::TooLong(limit));
     }
-    Ok(text::utf8_secret(bytes)?)
+    Ok(bytes)
 }
 
-/// The certificates of a file in PEM.
+/// The certificates of a file in PEM or DER.
 ///
 /// # Errors
 /// As [`read_secret`], or there is none.
 pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TrustFileError> {
-    let bytes = read_secret(file, MAX_PEM)?;
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    match all {
-        Ok(all) if all.is_empty() => Err(TrustFileError::NoCertificate),
-        Ok(all) => Ok(all),
-        Err(error) => Err(TrustFileError::Pem(error)),
-    }
+    Ok(pem::certificates(&read_bytes(file, MAX_PEM)?)?)
 }
 
 /// For TLS with servers whose certificates nobody has been told to check.

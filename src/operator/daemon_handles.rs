@@ -66,6 +66,7 @@ impl DaemonHandles {
         }
         let facts = Facts {
             unreachable: timed_out.into_iter().map(unreachable).collect(),
+            certificates: Vec::from_iter(self.mail.certificates.load().warnings.clone()),
             tags: Tag::all(&snapshot, &users, &failing.map(|row| row.ip).collect()),
             ring: Ring::of(view.as_ref(), &self.health.silent(), &snapshot, now),
             failures: self.user_table.failures.lock().recent(now.mono),

@@ -297,7 +297,7 @@ mod tests {
         let error = BackendLink::of(&config).unwrap_err().to_string();
         assert!(
             error.starts_with("ssl_client_ca_file /")
-                && error.ends_with("no PEM certificate in it"),
+                && error.ends_with("it has no certificate in PEM or DER format"),
             "{error}"
         );
     }

@@ -1,8 +1,6 @@
 //! Files of certificates and their keys: which there are, what is in them, and whether they have changed. Root reads them
 //! at a start, and the keeper from then on, since the user who runs often may not.
 
-use std::fs::File;
-use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -10,10 +8,11 @@ use homing_mail::Secret;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;
 
+use homing_net::chain::{Chain, ChainError};
+use homing_net::pem::FormatError;
+use homing_net::trust::{self, TrustFileError};
 use homing_settings::Certificate;
 
-/// Largest file that is read. A chain of certificates has a few KiB.
-const MAX_FILE: u64 = 1 << 20;
 /// Most certificates that a pattern may find.
 const MAX_FOUND: usize = 10_000;
 
@@ -28,6 +27,29 @@ pub struct Content {
     pub files: Result<(Vec<u8>, Vec<u8>), String>,
 }
 
+impl Content {
+    /// Whether it belongs to this pair of the configuration, which may be a pattern.
+    pub(crate) fn is_of(&self, pair: &Certificate) -> bool {
+        let pattern = star(&pair.cert).filter(|_| self.found);
+        let cert = self.pair.cert.to_str().unwrap_or_default();
+        let matches = |(before, behind)| cert.starts_with(before) && cert.ends_with(behind);
+        pattern.is_some_and(matches) || self.pair == *pair
+    }
+
+    /// The error is a sentence that names the file, like that of [`Content::files`].
+    pub(crate) fn chain(&self) -> Result<Chain, String> {
+        let (cert, key) = self.files.as_ref().map_err(String::clone)?;
+        let pair = &self.pair;
+        Chain::of(pair.cert.display(), cert, key).map_err(|error| match error {
+            ChainError::Key(FormatError::NoKey) if pair.key == pair.cert => {
+                format!("{}: {error}: set ssl_server_key_file", pair.key.display())
+            }
+            _ if error.is_of_key() => format!("{}: {error}", pair.key.display()),
+            _ => format!("{}: {error}", pair.cert.display()),
+        })
+    }
+}
+
 /// Nothing of the key.
 impl std::fmt::Debug for Content {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -37,7 +59,9 @@ impl std::fmt::Debug for Content {
 
 impl Drop for Content {
     fn drop(&mut self) {
-        if let Ok((_, key)) = &mut self.files {
+        // The certificate's file may hold the key too.
+        if let Ok((cert, key)) = &mut self.files {
+            cert.zeroize();
             key.zeroize();
         }
     }
@@ -71,14 +95,7 @@ pub fn read(pairs: &[Certificate]) -> Vec<Content> {
 
 /// Pairs of the settings that `contents` say nothing of, not even why they cannot be read.
 pub fn missing<'p>(pairs: &'p [Certificate], contents: &[Content]) -> Vec<&'p Certificate> {
-    let is_of = |content: &Content, pair: &Certificate| {
-        let found = star(&pair.cert).filter(|_| content.found);
-        let cert = content.pair.cert.to_str().unwrap_or_default();
-        let is_found = found
-            .is_some_and(|(before, behind)| cert.starts_with(before) && cert.ends_with(behind));
-        is_found || content.pair == *pair
-    };
-    let is_missing = |pair: &&Certificate| !contents.iter().any(|it| is_of(it, pair));
+    let is_missing = |pair: &&Certificate| !contents.iter().any(|it| it.is_of(pair));
     pairs.iter().filter(is_missing).collect()
 }
 
@@ -107,21 +124,10 @@ pub fn mark(file: PathBuf) -> Mark {
 }
 
 fn read_file(file: &Path) -> Result<Vec<u8>, String> {
-    let read = || -> io::Result<Vec<u8>> {
-        let file = File::open(file)?;
-        // Made large enough at once: a buffer that grows leaves pieces of the key behind.
-        let size = file.metadata()?.len().min(MAX_FILE);
-        let mut bytes = Vec::with_capacity(size as usize + 64);
-        file.take(MAX_FILE + 1).read_to_end(&mut bytes)?;
-        Ok(bytes)
-    };
-    let bytes = read().map_err(|error| format!("{}: {error}", file.display()))?;
-    match bytes.len() as u64 > MAX_FILE {
-        true => Err(format!(
-            "{}: it is longer than {MAX_FILE} bytes",
-            file.display()
-        )),
-        false => Ok(bytes),
+    match trust::read_bytes(file, trust::MAX_PEM) {
+        Ok(bytes) => Ok(bytes.to_vec()),
+        Err(TrustFileError::Io(error)) => Err(format!("{}: {error}", file.display())),
+        Err(error) => Err(format!("{}: {error}", file.display())),
     }
 }
 

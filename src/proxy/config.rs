@@ -16,13 +16,14 @@ use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 
 use super::backend_link::BackendLink;
+use super::certificates::Certificates;
 use super::origin::is_in;
 use super::own_certificate::own_certificate;
 use super::password_check::PasswordCheck;
 use super::penalties::SharedPenalties;
 use super::pool::{Group, ListenerSpec, Pool};
 use super::secured::{self, Secured};
-use super::tls::{self, Certificates};
+use super::tls;
 use crate::session_limit::{SessionLimit, mail_sessions};
 use homing_net::io::UnixAddress;
 use homing_net::key_exchange::ServerConfigs;
@@ -170,7 +171,7 @@ impl ProxyFiles {
     pub fn read(config: &Config) -> Result<ProxyFiles, SetupError> {
         let link = BackendLink::of(config)?;
         Ok(ProxyFiles {
-            names: names(config)?,
+            names: names_with_warnings(config)?,
             password_check: PasswordCheck::of(config)?,
             link: Arc::new(link),
         })
@@ -227,11 +228,31 @@ pub fn names(settings: &Config) -> Result<Rules, SetupError> {
     let fault = |what: String| SetupError::file("username_alias_file", file, what);
     let text = text_file::read(file, MAX_ALIASES);
     let text = text.map_err(|what| fault(format!("it {what}")))?;
-    let aliases = Aliases::parse(&text, &rules).map_err(fault)?;
+    let aliases = Aliases::parse(&text, &rules).map_err(|error| fault(error.to_string()))?;
     Ok(Rules {
         aliases: Arc::new(aliases),
         ..rules
     })
+}
+
+/// A sentence for each line of the alias file that has no effect, up to a screenful.
+pub fn alias_warnings(settings: &Config, rules: &Rules) -> Vec<String> {
+    const MOST: usize = 20;
+    let ignored = rules.aliases.ignored();
+    let more = ignored.len().saturating_sub(MOST);
+    let more = (more > 0).then(|| format!("{more} more lines have no effect"));
+    let lines = ignored.iter().take(MOST).map(ToString::to_string);
+    let file = settings.username_alias_file.clone().unwrap_or_default();
+    let sentence = |what| format!("username_alias_file: {}: {what}", file.display());
+    lines.chain(more).map(sentence).collect()
+}
+
+fn names_with_warnings(settings: &Config) -> Result<Rules, SetupError> {
+    let rules = names(settings)?;
+    for warning in alias_warnings(settings, &rules) {
+        tracing::warn!("{warning}");
+    }
+    Ok(rules)
 }
 
 fn pools(settings: &Config) -> BTreeMap<SocketAddr, Arc<Pool>> {
@@ -274,8 +295,10 @@ impl ServiceBuilder {
         let kept = kept.filter(|it| it.parent().is_some_and(Path::is_dir));
         let certificates =
             own_certificate(&name, kept.as_deref()).map_err(SetupError::ServerTls)?;
-        let certificates = Arc::new(Certificates::new(certificates));
         let list = tls_list(settings).filter(|it| it.parent().is_some_and(Path::is_dir));
+        let default_file = list.as_ref().map(|it| it.with_extension("default-cert"));
+        let pairs = settings.server_certificates();
+        let certificates = Arc::new(Certificates::new(certificates, pairs, default_file));
         let is_kept = list.is_some();
         let secured = Secured::open(list, shared.clone());
         let link = BackendLink::of(settings)?;
@@ -290,7 +313,7 @@ impl ServiceBuilder {
             password_check: PasswordCheck::of(settings)?,
             passed: Vec::new(),
             link: Arc::new(link),
-            names: names(settings)?,
+            names: names_with_warnings(settings)?,
             secured: Arc::new(secured),
             penalties: Arc::new(SharedPenalties::new(shared.clone(), limit.most)),
             limit,

@@ -214,8 +214,8 @@ impl Registry {
             let help = "1 if mail clients are accepted, 0 after `homing leave`.";
             out.gauge("homing_mail_accepts", help, accepts);
         }
-        let end = self.certificate_end().map(|end| end.0);
-        let help = "When the first certificate for mail clients ends, seconds since 1970.";
+        let end = self.certificates.load().expires.map(|end| end.0);
+        let help = "When the first certificate for mail clients expires, seconds since 1970.";
         out.gauge("homing_mail_certificate_expiry_seconds", help, end);
         let sessions = Protocol::ALL.map(|it| (it.name(), self.sessions.count_of(it)));
         let help = "Mail clients that are logged in through this proxy.";

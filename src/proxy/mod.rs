@@ -30,7 +30,8 @@
 //! | `capability_probes` | what backends offer |
 //! | `secured` | which backends have had TLS |
 //! | `accept_pause` | listening sockets that accept nobody for a while |
-//! | [`tls`], [`certificate_files`] | certificates, and the files that they are in |
+//! | [`tls`] | TLS towards clients |
+//! | [`certificates`], [`certificate_set`], [`certificate_files`] | renewals; the choice for a client; the files |
 //! | [`upstream`] | one connection to a backend, for logins, health checks and probes |
 //! | `backend_link` | how backends are reached, and which certificates they must have |
 //! | `token`, `timers` | what each socket belongs to; when a connection has something to do |
@@ -46,6 +47,8 @@ pub mod banned;
 mod budget;
 mod capability_probes;
 pub mod certificate_files;
+pub mod certificate_set;
+pub mod certificates;
 mod checks;
 pub mod config;
 mod connection;
@@ -94,6 +97,7 @@ use crate::certificate_files::Content;
 use crate::session_limit::SessionLimit;
 use balance::Balance;
 use capability_probes::CapabilityProbes;
+use certificates::Certificates;
 use config::{ProxyFiles, Service, ServiceBuilder};
 use counts::ThreadLoad;
 use handover::InheritedSessions;
@@ -111,7 +115,6 @@ use listeners::Listeners;
 use placement::Placement;
 use registry::Registry;
 use shutdown::Retirement;
-use tls::Certificates;
 use worker::Worker;
 
 /// Starts the mail thread of a core, pinned to that core's CPU.
@@ -156,8 +159,7 @@ pub struct MailThreads {
     listeners: Option<Arc<Listeners>>,
     probes: Mutex<Option<CapabilityProbes>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
-    /// What clients see, and the files that it comes from.
-    certificates: Option<(Arc<Certificates>, Vec<Certificate>)>,
+    certificates: Option<Arc<Certificates>>,
     registry: Arc<Registry>,
     config: SharedConfig,
     template: Arc<Template>,
@@ -204,12 +206,7 @@ impl MailThreads {
         }
         let limit = services.as_ref().map(|it| it.limit);
         let (mailboxes, threads) = start_workers(&link, limit, user_table, spawn)?;
-        let certificates = services.as_ref().map(|it| {
-            (
-                Arc::clone(&it.certificates),
-                user_table.config().load().server_certificates(),
-            )
-        });
+        let certificates = services.as_ref().map(|it| Arc::clone(&it.certificates));
         let listeners = services.map(|it| Arc::new(Listeners::new(it, mailboxes)));
         if let Some(listeners) = &listeners {
             registry.presence.attach(listeners);
@@ -286,15 +283,27 @@ impl MailThreads {
 
     /// The files of certificates; empty: there are none.
     pub fn certificate_files(&self) -> &[Certificate] {
-        let certificates = self.certificates.as_ref();
-        certificates.map_or(&[], |(_, files)| files)
+        self.certificates.as_ref().map_or(&[], |it| it.pairs())
     }
 
     /// The files were read, for the first time or since they have changed.
-    pub fn renew_certificates(&self, contents: &[Content]) {
-        if let Some((certificates, _)) = &self.certificates {
+    pub fn renew_certificates(&self, contents: Vec<Content>) {
+        if let Some(certificates) = &self.certificates {
             certificates.renew(contents);
-            self.registry.set_certificate_end(certificates.ends());
+            self.check_certificates();
+        }
+    }
+
+    /// A file whose good certificate only this process still has, and what is wrong with it.
+    pub fn unusable_renewal(&self) -> Option<(std::path::PathBuf, String)> {
+        self.certificates.as_ref()?.unusable_renewal()
+    }
+
+    /// Brings the status of the certificates up to date, and logs new warnings.
+    pub fn check_certificates(&self) {
+        if let Some(certificates) = &self.certificates {
+            let shown = &self.registry.certificates;
+            shown.store(Arc::new(certificates.status(&shown.load())));
         }
     }
 

@@ -5,13 +5,14 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use homing_net::clock;
 use homing_settings::Certificate;
 use rustls::pki_types::ServerName;
 use zeroize::Zeroizing;
 
 use super::certificate_files::Content;
+use super::certificate_set::{CertificateSet, Fault};
 use super::kept_file;
-use super::tls::CertificateSet;
 
 /// One for `name`: that of `file`, or a new one, which is left there. `None`: it is new at each start.
 ///
@@ -25,7 +26,7 @@ pub(super) fn own_certificate(name: &str, file: Option<&Path>) -> Result<Certifi
         Some(Ok(Some(set))) => return Ok(set),
         Some(Err(error)) => {
             let file = file.unwrap_or(Path::new("")).display();
-            tracing::warn!("{file}: {error}: until a restart mail readers see another certificate");
+            tracing::warn!("{file}: {error}: until a restart clients see another certificate");
             None
         }
         _ => file,
@@ -38,9 +39,9 @@ pub(super) fn own_certificate(name: &str, file: Option<&Path>) -> Result<Certifi
         && let Err(error) = kept_file::write(file, pem.as_bytes(), 0o600)
     {
         let file = file.display();
-        tracing::warn!("{file}: {error}: after a restart mail readers see another certificate");
+        tracing::warn!("{file}: {error}: after a restart clients see another certificate");
     }
-    let (set, faults) = CertificateSet::of(&[content(file.unwrap_or(Path::new("")), &pem)], None);
+    let (set, faults) = set_of(file.unwrap_or(Path::new("")), &pem);
     match faults.into_iter().next() {
         Some(fault) => Err(fault.sentence),
         None => Ok(set),
@@ -55,19 +56,21 @@ fn read(name: &str, file: &Path) -> io::Result<Option<CertificateSet>> {
         Err(error) => return Err(error),
     };
     let pem = std::str::from_utf8(&pem).unwrap_or_default();
-    let (set, _) = CertificateSet::of(&[content(file, pem)], None);
+    let (set, _) = set_of(file, pem);
     Ok(set.is_for(name).then_some(set))
 }
 
-fn content(file: &Path, pem: &str) -> Content {
-    Content {
+fn set_of(file: &Path, pem: &str) -> (CertificateSet, Vec<Fault>) {
+    let content = Content {
         pair: Certificate {
             cert: file.to_owned(),
             key: file.to_owned(),
         },
         found: false,
         files: Ok((pem.into(), pem.into())),
-    }
+    };
+    let none = CertificateSet::default();
+    CertificateSet::of(&[content], &none, Default::default, clock::wall())
 }
 
 #[cfg(test)]

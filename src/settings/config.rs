@@ -25,8 +25,7 @@ use super::value::{ProtocolPorts, SettingType};
 use super::{FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat, MailServer};
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
-const PEM_FILES: &str =
-    "absolute paths without blanks, each perhaps with one * for a part of a name";
+const PEM_FILES: &str = "absolute paths, each perhaps with one * for a part of a name";
 
 declare_settings! {
     /// All directors of the ring, this one included. Empty: alone. Without a port an item has the port of the ring
@@ -97,12 +96,12 @@ declare_settings! {
     /// Bytes that may wait for one ring neighbour. One more ends the connection.
     director_output_buffer_size: u64 = "10 M", Live, kind(Kind::Size), range(64 << 10, 16 << 30);
 
-    /// PEM file with our certificate and those between it and the authority: TLS between Homing directors. Its
-    /// subjectAltName must have this director's address. All three or none. The files are read again at every reload.
+    /// File with our certificate and its chain, for TLS between Homing directors. Its subjectAltName must have this
+    /// director's address. It needs director_ring_tls_ca. The files are read again at every reload.
     director_ring_tls_cert: Option<PathBuf> = "", Live;
 
-    /// PEM file with the private key of director_ring_tls_cert, without passphrase. The user of the process must be
-    /// able to read it.
+    /// File with the private key of director_ring_tls_cert, without passphrase. None: that file holds it. The user of
+    /// the process must be able to read it.
     director_ring_tls_key: Option<PathBuf> = "", Live;
 
     /// PEM file with the authorities that the other directors' certificates must come from.
@@ -118,24 +117,24 @@ declare_settings! {
     /// it is read again at every reload.
     http_tokens: Option<PathBuf> = "", Live;
 
-    /// PEM file with the certificate of the HTTP interface and those between it and the authority: TLS for all its
-    /// listeners on addresses. With http_tls_key or not at all; both are read again at every reload.
+    /// File with the certificate of the HTTP interface and its chain: TLS for all its listeners on addresses. It and
+    /// its key are read again at every reload.
     http_tls_cert: Option<PathBuf> = "", Live;
 
-    /// PEM file with the private key of http_tls_cert, without passphrase.
+    /// File with the private key of http_tls_cert, without passphrase. None: that file holds it.
     http_tls_key: Option<PathBuf> = "", Live;
 
     /// A listener of type http on an address that other machines can reach needs http_tls_cert. no: tokens may cross
     /// the network in clear text, and anyone who reads them there can use them.
     http_tls_required: bool = "yes", Live;
 
-    /// PEM files with the certificates for mail clients, and those between each and its authority. A client sees the
-    /// one for the server that it asks for, else the first. Changed files are used within seconds. None: Homing signs
-    /// one itself, which clients warn of.
+    /// Files with the certificates for mail clients, each with its chain, in PEM or DER. A client gets the one for the
+    /// server that it asks for, else the first. Changed files are used within seconds. None: Homing makes a self-signed
+    /// one, which clients warn of.
     ssl_server_cert_file: Vec<PathBuf> = "", Restart, accepting(PEM_FILES);
 
-    /// PEM files with the private keys of ssl_server_cert_file, without passphrase, in the same order. Only root need
-    /// be able to read them if Homing is started as root.
+    /// Files with the private keys of ssl_server_cert_file, without passphrase, in the same order. None: each
+    /// certificate's file holds its key. Only root need be able to read them if Homing is started as root.
     ssl_server_key_file: Vec<PathBuf> = "", Restart, accepting(PEM_FILES);
 
     /// PEM file with the authorities of backends' certificates, for mail clients at Homing itself. With it a backend

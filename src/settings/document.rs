@@ -168,7 +168,7 @@ fn list(
     items
 }
 
-/// Cuts a string at its blanks.
+/// Cuts a string at its blanks. An absolute path keeps those that no other absolute path follows.
 fn split(
     spec: &Spec,
     text: &str,
@@ -184,9 +184,13 @@ fn split(
         problems.error(Some(place(at)), spec.name, what, spec.accepts());
         return;
     }
-    let mut at = 0;
+    let (mut at, mut path_start) = (0, None);
     for part in text.split(' ') {
-        if !part.is_empty() {
+        let is_in_path = !part.is_empty() && !part.starts_with('/');
+        if let Some((start, path)) = path_start.zip(found.last_mut()).filter(|_| is_in_path) {
+            text[start..at + part.len()].clone_into(&mut path.text);
+        } else if !part.is_empty() {
+            path_start = part.starts_with('/').then_some(at);
             found.push(Item {
                 text: part.to_owned(),
                 at: place(at),

@@ -59,10 +59,11 @@ pub(super) fn check(document: &Document, config: &Config, problems: &mut Problem
     }
 }
 
-/// Each certificate needs a key at the same place of the other list.
+/// Each certificate needs a key at the same place of the other list. Without that list its own file holds the key.
 pub(super) fn check_certificates(document: &Document, problems: &mut Problems<'_>) {
     let keys = [key::ssl_server_cert_file, key::ssl_server_key_file];
     let [certs, private] = keys.map(|key| document.list(key));
+    let private = if private.is_empty() { certs } else { private };
     if certs.len() != private.len() {
         let (more, fewer) = match certs.len() > private.len() {
             true => (keys[0], keys[1]),
@@ -74,7 +75,8 @@ pub(super) fn check_certificates(document: &Document, problems: &mut Problems<'_
     }
     let stars = |item: &Item| item.text.matches('*').count();
     for (cert, key) in certs.iter().zip(private) {
-        for (name, item) in [(keys[0].name, cert), (keys[1].name, key)] {
+        let files = [(keys[0].name, cert), (keys[1].name, key)];
+        for (name, item) in files.into_iter().take(1 + usize::from(cert.at != key.at)) {
             if !item.text.starts_with('/') {
                 let what = format!("'{}' is no absolute path", item.text);
                 problems.error(Some(item.at), name, what, "a path that begins with /");

@@ -332,7 +332,7 @@ impl Config {
     pub fn ring_tls(&self) -> Option<RingTls> {
         Some(RingTls {
             cert: self.director_ring_tls_cert.clone()?,
-            key: self.director_ring_tls_key.clone()?,
+            key: (self.director_ring_tls_key.clone()).or(self.director_ring_tls_cert.clone())?,
             ca: self.director_ring_tls_ca.clone()?,
         })
     }
@@ -341,14 +341,18 @@ impl Config {
     pub fn http_tls(&self) -> Option<Certificate> {
         Some(Certificate {
             cert: self.http_tls_cert.clone()?,
-            key: self.http_tls_key.clone()?,
+            key: self.http_tls_key.clone().or(self.http_tls_cert.clone())?,
         })
     }
 
     /// The certificates for mail clients, each with its key. Empty: Homing signs one itself.
     pub fn server_certificates(&self) -> Vec<Certificate> {
         let certs = self.ssl_server_cert_file.iter().cloned();
-        let pairs = certs.zip(self.ssl_server_key_file.iter().cloned());
+        let keys = match self.ssl_server_key_file.is_empty() {
+            true => &self.ssl_server_cert_file,
+            false => &self.ssl_server_key_file,
+        };
+        let pairs = certs.zip(keys.iter().cloned());
         pairs.map(|(cert, key)| Certificate { cert, key }).collect()
     }
 

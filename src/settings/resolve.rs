@@ -53,7 +53,12 @@ pub(crate) fn resolve(
     check.timeouts(&s);
     s.director_flush_socket = check.flush(&s);
     check.ring_tls(&s);
-    check.all_or_none(&[key::http_tls_cert, key::http_tls_key], "both or neither");
+    if check.is_set(key::http_tls_key) {
+        check.all_or_none(
+            &[key::http_tls_cert, key::http_tls_key],
+            "a certificate for the key",
+        );
+    }
     check.http_listeners(&s);
     check.base_dir(&s);
     mail::check_certificates(document, problems);
@@ -255,10 +260,15 @@ impl Check<'_, '_> {
     fn ring_tls(&mut self, s: &Config) {
         let keys = [
             key::director_ring_tls_cert,
-            key::director_ring_tls_key,
             key::director_ring_tls_ca,
+            key::director_ring_tls_key,
         ];
-        self.all_or_none(&keys, "all of director_ring_tls_cert, _key and _ca");
+        // The certificate's file may hold the key.
+        let needed = &keys[..2 + usize::from(self.is_set(keys[2]))];
+        self.all_or_none(
+            needed,
+            "director_ring_tls_cert and director_ring_tls_ca together",
+        );
         let required = key::director_ring_tls_required;
         let is_asked_for = s.director_ring_tls_required && self.document.place(required).is_some();
         if is_asked_for && !keys.iter().any(|key| self.is_set(key)) {

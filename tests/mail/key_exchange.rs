@@ -69,7 +69,7 @@ fn a_usual_client_gets_a_fast_group_in_one_round_trip_and_p384_alone_works() {
     let mut roots = RootCertStore::empty();
     roots.add(make(live.path(), NAME).into()).unwrap();
     let stage = Stage::start(|site| with_certificates(site, live.path()));
-    stage.homing.wait_said("certificates for mail readers: 1");
+    stage.homing.wait_said("certificates for mail clients: 1");
     let cases: [(&[_], _, _); 5] = [
         (&[X25519, SECP256R1, SECP384R1], &TLS13, NamedGroup::X25519),
         (&[SECP256R1, SECP384R1], &TLS13, NamedGroup::secp256r1),

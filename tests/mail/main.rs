@@ -9,6 +9,7 @@ mod authorities;
 mod balancers;
 mod bans;
 mod brute_force;
+mod certificate_files;
 mod certificates;
 mod client;
 mod crowded;

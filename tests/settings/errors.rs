@@ -180,8 +180,8 @@ fn values() {
         "director_flush_command: The path 'x' is not absolute",
     );
     check(
-        "director_ring_tls_cert = '/a'\ndirector_ring_tls_ca = '/b'",
-        "director_ring_tls_cert: director_ring_tls_key is missing",
+        "director_ring_tls_cert = '/a'\ndirector_ring_tls_key = '/b'",
+        "director_ring_tls_cert: director_ring_tls_ca is missing",
     );
     check(
         "director_ring_tls_required = 'perhaps'",

@@ -19,10 +19,6 @@ fn an_address_needs_tokens_and_a_certificate() {
         "http_tokens: The path 'tokens' is not absolute",
     );
     check(
-        "http_tls_cert = '/c'",
-        "http_tls_cert: http_tls_key is missing",
-    );
-    check(
         "http_tls_key = '/k'",
         "http_tls_key: http_tls_cert is missing",
     );

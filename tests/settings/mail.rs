@@ -37,8 +37,18 @@ fn each_certificate_has_its_key() {
     let found = settings(&text).server_certificates();
     assert_eq!(found.len(), 2);
     assert_eq!(found[1].key.to_str(), Some("/live/*/key.pem"));
+    let text =
+        "director_mail_servers = '10.2.0.11'\nssl_server_cert_file = '/my  certs/a b.pem  /c.pem '";
+    let found = settings(text).server_certificates();
+    let files = found.iter().flat_map(|it| [&it.cert, &it.key]);
+    let (with_blanks, other) = ("/my  certs/a b.pem", "/c.pem");
+    assert!(
+        files
+            .map(|it| it.to_str().unwrap())
+            .eq([with_blanks, with_blanks, other, other])
+    );
     check(
-        "ssl_server_cert_file = '/a.pem'",
+        "ssl_server_cert_file = '/a.pem /b.pem'\nssl_server_key_file = '/a.key'",
         "ssl_server_cert_file: ssl_server_key_file has fewer files",
     );
     let wrong = |certs: &str, keys: &str| {

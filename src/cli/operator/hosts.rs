@@ -58,7 +58,7 @@ pub(super) fn status(args: &StatusArgs, only: Option<IpAddr>) -> Done {
     output::list(args.common.json, &rows, || {
         table(args, &hosts, &shares, &takers)
     })?;
-    logins::warn_of_unreachable(&mut client);
+    logins::warn_of_hidden_faults(&mut client);
     Ok(Outcome::default())
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::client::Client;
 use super::failure::Failure;
 use super::output;
-use homing_core::availability::UnreachableBackend;
+use homing_core::availability::{CertificateWarning, UnreachableBackend};
 use homing_wire::admin::{Command, LoginsRow};
 
 /// What begins every line but the first.
@@ -19,14 +19,16 @@ pub(super) fn tell(client: &mut Client) -> Result<(), Failure> {
     output::print(&text(&ask(client)?, room))
 }
 
-/// Without a terminal: names the backends that this proxy cannot connect to, which the table does not show. A failure of
+/// Without a terminal: names unreachable backends and bad certificates, which the table does not show. A failure of
 /// this question must not fail a script.
-pub(super) fn warn_of_unreachable(client: &mut Client) {
+pub(super) fn warn_of_hidden_faults(client: &mut Client) {
     if output::terminal().is_some() {
         return;
     }
     for row in ask(client).unwrap_or_default() {
-        if UnreachableBackend::is_subject_of(&row.text) {
+        if UnreachableBackend::is_subject_of(&row.text)
+            || CertificateWarning::is_subject_of(&row.text)
+        {
             eprintln!("homing: {}", output::safe(&row.text));
         }
     }

@@ -1,5 +1,6 @@
 //! Whether everybody can log in: what an operator wants to know first, with what speaks against it in plain words.
 
+mod certificate;
 mod facts;
 mod unreachable;
 
@@ -10,6 +11,7 @@ use crate::ring::FencingStatus;
 
 use crate::Mono;
 use crate::failures::Recent;
+pub use certificate::{CertificateDefect, CertificateWarning};
 pub use unreachable::UnreachableBackend;
 
 /// Directors say something every two seconds. One that has said nothing for this long is silent, nanoseconds.
@@ -19,7 +21,7 @@ pub const SILENT: u64 = 3 * Mono::SECOND;
 const AGREED: u64 = 3;
 /// A reason for which nobody has failed to log in for so long is over, in seconds.
 const OVER: u64 = 60;
-/// Directors that are named; of more only the number is told.
+/// Directors or certificates that are named; of more only the number is told.
 const NAMED: usize = 3;
 
 /// Whether everybody can log in.
@@ -94,6 +96,8 @@ pub struct Facts {
     pub ring: Ring,
     /// Backends at which logins through this director's own proxy fail at once.
     pub unreachable: Vec<UnreachableBackend>,
+    /// What is wrong with the certificates for mail clients.
+    pub certificates: Vec<CertificateWarning>,
     /// Logins that have failed lately.
     pub failures: Vec<Recent>,
 }
@@ -141,6 +145,7 @@ pub fn judge(facts: &Facts) -> Availability {
     let mut objections: Vec<Objection> = ring
         .chain(unreachable.map(|it| it.objection(facts.ring.directors)))
         .chain(of_tags(&facts.tags))
+        .chain(certificate::objections(&facts.certificates))
         .chain(missing(&facts.ring))
         .chain(facts.ring.tunnel.as_deref().map(of_tunnel))
         .chain(facts.failures.iter().filter_map(of_failures))

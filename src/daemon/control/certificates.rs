@@ -29,7 +29,7 @@ impl Shared {
             // An older keeper knows nothing of them.
             None => {
                 let contents = certificate_files::read(files);
-                self.mail.renew_certificates(&contents);
+                self.mail.renew_certificates(contents);
             }
         }
         events
@@ -54,7 +54,7 @@ impl Shared {
                          only root can change the file, or it is an older one: restart Homing"
                     );
                 }
-                self.mail.renew_certificates(&contents);
+                self.mail.renew_certificates(contents);
             }
             Ok(None) => {
                 tracing::error!("the keeper process has sent no certificates: restart Homing")
@@ -67,6 +67,7 @@ impl Shared {
     pub(super) async fn watch_certificates(self: Rc<Self>) {
         while !self.stop.get() && !self.mail.certificate_files().is_empty() {
             sleep(PAUSE).await;
+            self.mail.check_certificates();
             if let Some(keeper) = &*self.keeper.borrow() {
                 keeper.ask_for_files(true);
             }

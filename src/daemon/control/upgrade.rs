@@ -1,6 +1,7 @@
 //! SIGUSR2: the program is started again and takes over, or everything stays as it is.
 
 use std::os::fd::AsFd;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::Shared;
@@ -31,6 +32,8 @@ pub struct Succession {
     pub program: Program,
     /// The settings that say what users mean; the time in it does not count.
     pub head: Head,
+    /// The configuration file, which the next process reads.
+    pub config_file: PathBuf,
 }
 
 /// Why an upgrade is given up.
@@ -53,6 +56,8 @@ enum UpgradeError {
     StateBusy,
     #[error("{0} users are being moved: upgrade when that is over")]
     UsersMoving(usize),
+    #[error("the new process would lose the good certificate of {}: {why}", .file.display())]
+    Certificate { file: PathBuf, why: String },
     #[error(transparent)]
     Listeners(#[from] KeeperError),
     #[error(transparent)]
@@ -93,6 +98,12 @@ impl Shared {
         how: &Succession,
         source: &mut ControlSource,
     ) -> Result<Successor, UpgradeError> {
+        if let Some((file, why)) = self.mail.unusable_renewal()
+            && homing_settings::certificates(&how.config_file)
+                .is_some_and(|pairs| pairs == self.mail.certificate_files())
+        {
+            return Err(UpgradeError::Certificate { file, why });
+        }
         tracing::info!("upgrade: starting the new process");
         // Nothing can be done when systemd does not listen.
         let _ = systemd::notify("STATUS=upgrade: starting the new process");

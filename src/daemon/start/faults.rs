@@ -15,7 +15,6 @@ use homing_director::privileges::{self, Account, PrivilegeError};
 use homing_director::state;
 use homing_net::clock;
 use homing_proxy as proxy;
-use homing_proxy::certificate_files;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::{Config, FlushUri, Listener};
 
@@ -76,18 +75,26 @@ fn certificates(settings: &Config) -> Vec<Fault> {
     if !serves_mail(settings) {
         return Vec::new();
     }
-    let contents = certificate_files::read(&settings.server_certificates());
-    let (set, faults) = proxy::tls::CertificateSet::of(&contents, None);
-    let fault = |it: proxy::tls::Fault| {
+    let (set, faults) = proxy::certificates::read(&settings.server_certificates());
+    let fault = |it: proxy::certificate_set::Fault| {
         let sentence = format!("ssl_server_cert_file: {}", it.sentence);
         match it.found && !set.is_empty() {
             true => Fault::nonfatal(sentence),
             false => Fault::ending(Refused::config(sentence)),
         }
     };
-    let ended = set.ended(clock::wall()).into_iter();
-    let ended = ended.map(|it| Fault::nonfatal(format!("ssl_server_cert_file: {it}")));
-    faults.into_iter().map(fault).chain(ended).collect()
+    faults.into_iter().map(fault).collect()
+}
+
+/// What `homing check` warns of: bad certificates, and aliases without effect. A running process logs them itself.
+pub fn warnings(settings: &Config) -> Vec<String> {
+    let names = proxy::config::names(settings).unwrap_or_default();
+    let mut warnings = proxy::config::alias_warnings(settings, &names);
+    if serves_mail(settings) {
+        let (set, _) = proxy::certificates::read(&settings.server_certificates());
+        warnings.extend(set.warnings(clock::wall()).iter().map(ToString::to_string));
+    }
+    warnings
 }
 
 /// All faults, those that end a start first.

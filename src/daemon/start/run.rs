@@ -171,7 +171,7 @@ fn start(
         made,
         left: restart::find(left),
         before: None,
-        succession: Some(succession(&settings)?),
+        succession: Some(succession(&settings, &args.file)?),
         master: None,
         handed,
     };

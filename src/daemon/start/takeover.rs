@@ -42,7 +42,7 @@ pub(super) fn take_over(
         made: made.collect(),
         left: Vec::new(),
         before: Some(all),
-        succession: Some(succession(&settings)?),
+        succession: Some(succession(&settings, &args.file)?),
         master: None,
         handed: handed.collect(),
     };
@@ -62,11 +62,15 @@ fn get_ready(args: &RunOptions, settings: &Config, old: &mut OldProcess) -> Resu
 }
 
 /// How another process will take over from this one.
-pub(super) fn succession(settings: &Config) -> Result<Succession, Refused> {
+pub(super) fn succession(settings: &Config, file: &std::path::Path) -> Result<Succession, Refused> {
     let program = Program::this()
         .map_err(|error| Refused::environment(format!("cannot read /proc/self/exe: {error}")))?;
     let head = state::head(settings);
-    Ok(Succession { program, head })
+    Ok(Succession {
+        program,
+        head,
+        config_file: file.to_owned(),
+    })
 }
 
 /// The listeners of the settings: those of the keeper, and others. They must be the running director's: its

@@ -12,8 +12,7 @@ use rustls::client::{
     Resumption, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -21,10 +20,10 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     ServerConfig, SignatureScheme, version,
 };
-use zeroize::Zeroize;
 
 use super::fault::certificate_fault;
 use homing_core::Wall;
+use homing_net::chain::{Chain, ChainError};
 use homing_net::key_exchange::all_groups;
 use homing_net::trust;
 use homing_settings::RingTls;
@@ -96,15 +95,16 @@ impl Certificates {
     /// A file cannot be read or is no PEM, or they do not belong together.
     pub fn load(files: &RingTls, own: Option<IpAddr>, now: Wall) -> Result<Loaded, Unusable> {
         let provider = all_groups();
-        let chain = certificates(CERT, &files.cert)?;
+        let key = certified_key((CERT, &files.cert), (KEY, &files.key))?;
+        let chain = key.cert.clone();
         let mut roots = RootCertStore::empty();
-        for authority in certificates(CA, &files.ca)? {
+        let authorities = trust::certificates(&files.ca);
+        for authority in authorities.map_err(|what| unusable(CA, &files.ca, what))? {
             roots
                 .add(authority)
-                .map_err(|error| unusable(CA, &files.ca, error))?;
+                .map_err(|_| unusable(CA, &files.ca, ChainError::Malformed))?;
         }
         let roots = Arc::new(roots);
-        let key = certified_key((CERT, &files.cert), (KEY, &files.key), chain.clone())?;
         let fault = |error: &dyn fmt::Display| unusable(CA, &files.ca, error);
         let diallers = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
@@ -197,36 +197,19 @@ pub fn read(setting: &'static str, file: &Path) -> Result<Secret, Unusable> {
     trust::read_secret(file, trust::MAX_PEM).map_err(|what| unusable(setting, file, what))
 }
 
-/// The certificates of a PEM file.
-pub fn certificates(
-    setting: &'static str,
-    file: &Path,
-) -> Result<Vec<CertificateDer<'static>>, Unusable> {
-    trust::certificates(file).map_err(|what| unusable(setting, file, what))
-}
-
-/// Our key with its certificate. The bytes of the key are wiped; rustls has its own copy.
+/// Our key with its chain. Each file comes with its setting. The bytes of the key are wiped; rustls has its own copy.
 pub fn certified_key(
-    (cert_setting, cert): (&'static str, &Path),
-    (setting, file): (&'static str, &Path),
-    chain: Vec<CertificateDer<'static>>,
+    cert: (&'static str, &Path),
+    key: (&'static str, &Path),
 ) -> Result<CertifiedKey, Unusable> {
-    let fault = |what: &str| unusable(setting, file, what);
-    let bytes = read(setting, file)?;
-    // What the parser says could quote the file.
-    let mut key = PrivateKeyDer::from_pem_slice(&bytes)
-        .map_err(|_| fault("no PEM private key without passphrase in it"))?;
-    let signing = rustls::crypto::ring::sign::any_supported_type(&key);
-    key.zeroize();
-    let signing = signing.map_err(|_| fault("no key of RSA, ECDSA P-256, P-384 or Ed25519"))?;
-    let key = CertifiedKey::new(chain, signing);
-    match key.keys_match() {
-        Ok(()) => Ok(key),
-        Err(Error::InconsistentKeys(_)) => {
-            Err(fault(&format!("it is not the key of {cert_setting}")))
-        }
-        Err(error) => Err(unusable(cert_setting, cert, certificate_fault(&error))),
-    }
+    let bytes = |(setting, file)| {
+        trust::read_bytes(file, trust::MAX_PEM).map_err(|what| unusable(setting, file, what))
+    };
+    let chain = Chain::of(cert.0, &bytes(cert)?, &bytes(key)?);
+    chain.map(|it| it.key).map_err(|error| {
+        let (setting, file) = if error.is_of_key() { key } else { cert };
+        unusable(setting, file, error)
+    })
 }
 
 /// What the other directors will check of us.

@@ -339,24 +339,16 @@ fn files_that_do_not_belong_together_are_refused() {
         (
             says(&cert, &cert, &ca, at),
             "tls_key",
-            "no PEM private key without passphrase in it",
+            "it has no private key",
         ),
         (
             says(&key, &key, &ca, at),
             "tls_cert",
-            "no PEM certificate in it",
+            "it has no certificate",
         ),
-        (
-            says("", &key, &ca, at),
-            "tls_cert",
-            "no PEM certificate in it",
-        ),
-        (
-            says(&cert, &key, "", at),
-            "tls_ca",
-            "no PEM certificate in it",
-        ),
-        (says(&cert[..300], &key, &ca, at), "tls_cert", "no PEM: "),
+        (says("", &key, &ca, at), "tls_cert", "it has no certificate"),
+        (says(&cert, &key, "", at), "tls_ca", "it has no certificate"),
+        (says(&cert[..300], &key, &ca, at), "tls_cert", "truncated"),
         (
             says(&cert, &key, &other.pem(), at),
             "tls_cert",

@@ -10,7 +10,7 @@ use rustls::version::TLS13;
 
 use homing_api::http::tokens::Tokens;
 use homing_director::director_tls::Unusable;
-use homing_director::director_tls::certificates::{certificates, certified_key, read};
+use homing_director::director_tls::certificates::{certified_key, read};
 use homing_net::key_exchange::ServerConfigs;
 use homing_settings::{Certificate, Config};
 
@@ -61,8 +61,7 @@ fn tokens_of(file: &Path) -> Result<Tokens, Unusable> {
 }
 
 fn tls_of(files: &Certificate) -> Result<ServerConfigs, Unusable> {
-    let chain = certificates(CERT, &files.cert)?;
-    let key = certified_key((CERT, &files.cert), (KEY, &files.key), chain)?;
+    let key = certified_key((CERT, &files.cert), (KEY, &files.key))?;
     let key = Arc::new(SingleCertAndKey::from(key));
     let configure = |provider| {
         let mut config = ServerConfig::builder_with_provider(provider)

@@ -9,8 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
+use crate::certificates::CertificateStatus;
+use arc_swap::ArcSwap;
 use homing_core::ring::Kick;
-use homing_core::{Mono, UserHash, UserKey, Wall};
+use homing_core::{Mono, UserHash, UserKey};
 use homing_mail::name::Rules;
 use homing_net::clock;
 use parking_lot::Mutex;
@@ -43,8 +45,8 @@ pub struct Registry {
     next_number: AtomicU64,
     /// By thread.
     threads: OnceLock<Vec<CommandQueue>>,
-    /// When the first certificate for clients expires; 0: unknown.
-    certificate_end: AtomicU64,
+    /// The state of the certificates for clients.
+    pub certificates: ArcSwap<CertificateStatus>,
     /// Users whose sessions were quiet and are about to end, and until when that counts.
     marked_quiet: Mutex<BTreeMap<UserHash, Mono>>,
     /// Sessions that were kicked. Some have ended.
@@ -89,18 +91,6 @@ impl Registry {
         ending.retain(|live| live.strong_count() > 0);
         let alive = ending.iter().filter_map(Weak::upgrade);
         alive.map(|live| live.about.hash).collect()
-    }
-
-    /// Certificates were read: when the first of them expires.
-    pub(super) fn set_certificate_end(&self, end: Option<Wall>) {
-        let end = end.unwrap_or_default();
-        self.certificate_end.store(end.0, Ordering::Relaxed);
-    }
-
-    /// When the first certificate for clients expires. `None`: there are none, or only that of Homing itself.
-    pub fn certificate_end(&self) -> Option<Wall> {
-        let end = self.certificate_end.load(Ordering::Relaxed);
-        (end > 0).then_some(Wall(end))
     }
 
     /// `owner`: the thread, and the session's key there.

@@ -23,8 +23,7 @@ pub(super) fn import(import: &mut Import<'_>) {
         return;
     }
     let join = |part: fn(&(String, String)) -> &String| {
-        let files: Vec<_> = found.iter().map(part).map(String::as_str).collect();
-        write::list(&files.join(" "))
+        write::array(found.iter().map(part).map(String::as_str))
     };
     let (certs, keys) = (join(|it| &it.0), join(|it| &it.1));
     import.settings.push(("ssl_server_cert_file", certs));
@@ -74,9 +73,9 @@ fn file(set: &Set) -> Result<String, String> {
     let folder = Path::new(configuration).parent().unwrap_or(Path::new(""));
     let path = std::path::absolute(folder.join(name)).map_err(|error| error.to_string())?;
     let path = path.display().to_string();
-    match path.contains([' ', '*', '\n']) {
+    match path.contains(['*', '\n']) || path.contains(" /") {
         true => Err(format!(
-            "{path} is no file that Homing can name: its name has a blank or a *"
+            "{path} is no file that Homing can name: its name has a *, or a blank before a /"
         )),
         false => Ok(path),
     }

@@ -13,13 +13,14 @@ pub(super) fn string(text: &str) -> String {
     toml::Value::String(text.to_owned()).to_string()
 }
 
-/// A TOML array of a blank-separated list: one line, or one item a line.
+/// A TOML array of a blank-separated list.
 pub(super) fn list(text: &str) -> String {
-    let items: Vec<_> = text
-        .split(' ')
-        .filter(|t| !t.is_empty())
-        .map(string)
-        .collect();
+    array(text.split(' ').filter(|item| !item.is_empty()))
+}
+
+/// A TOML array: one line, or one item a line.
+pub(super) fn array<'i>(items: impl Iterator<Item = &'i str>) -> String {
+    let items: Vec<_> = items.map(string).collect();
     let line = format!("[{}]", items.join(", "));
     if line.len() <= WIDTH - 24 {
         return line;

@@ -1,0 +1,110 @@
+//! What is wrong with a certificate for mail clients. `homing check`, the log and the status use the same words.
+
+use std::fmt;
+
+use super::{CanLogIn, NAMED, Objection};
+
+/// Begins the text of each such objection, and of no other.
+const SUBJECT: &str = "certificate ";
+
+/// What is wrong. Dates are written out.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum CertificateDefect {
+    /// Its validity is over.
+    #[error("{} expired on {on}: {}", or_it(.issuer.as_deref()), remedy(.issuer.is_some()))]
+    Expired {
+        /// When.
+        on: String,
+        /// The intermediate, if it is that one's validity.
+        issuer: Option<String>,
+    },
+    /// Its validity has not begun.
+    #[error("it is not yet valid, only from {from}: check the clock")]
+    NotYetValid {
+        /// When it begins.
+        from: String,
+    },
+    /// Neither its file nor this system has the issuer.
+    #[error(
+        "its chain lacks the intermediate or CA \"{issuer}\": add that certificate to the file, or use fullchain.pem"
+    )]
+    MissingIssuer {
+        /// Its distinguished name.
+        issuer: String,
+        /// Otherwise the issuer may be a root that clients have.
+        is_certain: bool,
+    },
+    /// The file has changed, and the earlier certificate stays in use.
+    #[error("clients get the earlier one until {until}, since the renewal is unusable: {why}")]
+    Renewal {
+        /// What is wrong with the file.
+        why: String,
+        /// When the earlier one expires.
+        until: String,
+    },
+}
+
+fn or_it(issuer: Option<&str>) -> String {
+    issuer.map_or("it".to_owned(), |it| format!("its intermediate \"{it}\""))
+}
+
+fn remedy(is_of_issuer: bool) -> &'static str {
+    match is_of_issuer {
+        true => "get the current chain from the CA",
+        false => "renew it",
+    }
+}
+
+impl CertificateDefect {
+    /// Whether clients that verify certificates refuse it.
+    pub fn is_refused(&self) -> bool {
+        match self {
+            CertificateDefect::Expired { .. } | CertificateDefect::NotYetValid { .. } => true,
+            CertificateDefect::MissingIssuer { is_certain, .. } => *is_certain,
+            CertificateDefect::Renewal { .. } => false,
+        }
+    }
+}
+
+/// A defect, and its file. The worst sort first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CertificateWarning {
+    /// What is wrong.
+    pub defect: CertificateDefect,
+    /// The certificate's file.
+    pub file: String,
+}
+
+impl fmt::Display for CertificateWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{SUBJECT}{}: {}", self.file, self.defect)
+    }
+}
+
+impl CertificateWarning {
+    /// Whether the text of an objection is about a certificate.
+    pub fn is_subject_of(text: &str) -> bool {
+        text.starts_with(SUBJECT)
+    }
+}
+
+/// Names the first few, those that clients refuse before the others.
+pub(super) fn objections(warnings: &[CertificateWarning]) -> Vec<Objection> {
+    let objection = |everybody, text| Objection {
+        everybody,
+        text,
+        look: "homing check",
+    };
+    let named = warnings.iter().map(|it| match it.defect.is_refused() {
+        true => objection(CanLogIn::Partly, it.to_string()),
+        false => objection(CanLogIn::Yes, it.to_string()),
+    });
+    let mut all: Vec<Objection> = named.collect();
+    all.sort_by_key(|it| it.everybody);
+    if all.len() > NAMED {
+        let more = format!("{SUBJECT}warnings: {} more", all.len() - NAMED);
+        all[NAMED].text = more;
+        all.truncate(NAMED + 1);
+    }
+    all
+}

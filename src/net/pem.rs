@@ -1,0 +1,180 @@
+//! Finds certificates and private keys in a file, as people have it: PEM or DER, in any order, joined by `cat`.
+//!
+//! No error quotes the file, since it may hold a key.
+
+use homing_wire::text;
+use homing_wire::wiping::Secret;
+use memchr::memmem::find;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use x509_cert::der::{Reader, SliceReader};
+use zeroize::Zeroizing;
+
+const BEGIN: &[u8] = b"-----BEGIN ";
+const DASHES: &[u8] = b"-----";
+/// Tags of DER.
+const INTEGER: u8 = 0x02;
+const OBJECT_ID: u8 = 0x06;
+const SEQUENCE: u8 = 0x30;
+
+/// Why a file gives no certificate or no key. The messages call the file FILE.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FormatError {
+    /// It holds something else, or nothing.
+    #[error("it has no certificate in PEM or DER format")]
+    NoCertificate,
+    /// It holds something else, or nothing.
+    #[error("it has no private key in PEM or DER format")]
+    NoKey,
+    /// A block has no END line, or invalid base64.
+    #[error("a PEM block is truncated or damaged: copy the file again")]
+    Damaged,
+    /// The key is encrypted.
+    #[error("the key has a passphrase: remove it with `openssl pkey -in FILE -out new.key`")]
+    Passphrase,
+    /// PKCS #12.
+    #[error(
+        "it is a PFX (PKCS #12) file: convert it with `openssl pkcs12 -in FILE -nodes -out new.pem`"
+    )]
+    Pfx,
+    /// PKCS #7, in this encoding.
+    #[error(
+        "it is a PKCS #7 file: convert it with `openssl pkcs7 -inform {0} -in FILE -print_certs -out new.pem`"
+    )]
+    Pkcs7(&'static str),
+    /// A CSR.
+    #[error("it is a certificate request (CSR): use the certificate that the CA has issued")]
+    Request,
+}
+
+/// One part of a file.
+enum Item {
+    Certificate(Secret),
+    Key(Secret),
+    Unusable(FormatError),
+}
+
+/// The certificates of a file, in its order.
+///
+/// # Errors
+/// There is none, or a block is damaged.
+pub fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, FormatError> {
+    let (mut found, mut error) = (Vec::new(), FormatError::NoCertificate);
+    for item in items(file)? {
+        match item {
+            Item::Certificate(der) => found.push(CertificateDer::from(der.to_vec())),
+            Item::Key(_) | Item::Unusable(FormatError::Passphrase) => {}
+            Item::Unusable(why) => error = why,
+        }
+    }
+    if found.is_empty() {
+        return Err(error);
+    }
+    Ok(found)
+}
+
+/// The first private key of a file.
+///
+/// # Errors
+/// There is none without a passphrase, or a block is damaged.
+pub fn private_key(file: &[u8]) -> Result<Zeroizing<PrivateKeyDer<'static>>, FormatError> {
+    let mut error = FormatError::NoKey;
+    for item in items(file)? {
+        match item {
+            Item::Key(der) => {
+                let key = PrivateKeyDer::try_from(&der[..]).map_err(|_| FormatError::NoKey)?;
+                return Ok(Zeroizing::new(key.clone_key()));
+            }
+            Item::Unusable(why @ (FormatError::Passphrase | FormatError::Pfx)) => error = why,
+            Item::Certificate(_) | Item::Unusable(_) => {}
+        }
+    }
+    Err(error)
+}
+
+fn items(file: &[u8]) -> Result<Vec<Item>, FormatError> {
+    match text::utf8_secret(Secret::new(file.to_vec())) {
+        Ok(text) if find(&text, BEGIN).is_some() => pem_items(&text),
+        _ => Ok(der_items(file)),
+    }
+}
+
+/// Blocks are found by their markers alone, wherever the lines end.
+fn pem_items(mut text: &[u8]) -> Result<Vec<Item>, FormatError> {
+    let mut items = Vec::new();
+    while let Some(at) = find(text, BEGIN) {
+        let (label, rest) = until_dashes(&text[at + BEGIN.len()..])?;
+        let (body, rest) = until_dashes(rest)?;
+        // Its Proc-Type and DEK-Info headers have single dashes only.
+        let is_encrypted = find(body, b"ENCRYPTED").is_some();
+        text = rest.strip_prefix(b"END ").ok_or(FormatError::Damaged)?;
+        items.push(match label {
+            b"CERTIFICATE" | b"X509 CERTIFICATE" | b"TRUSTED CERTIFICATE" => {
+                // OpenSSL's trust settings follow a trusted certificate.
+                let der = decode(body)?;
+                let first = values(&der).next().ok_or(FormatError::Damaged)?;
+                Item::Certificate(Secret::new(first.to_vec()))
+            }
+            b"ENCRYPTED PRIVATE KEY" => Item::Unusable(FormatError::Passphrase),
+            b"PRIVATE KEY" | b"RSA PRIVATE KEY" | b"EC PRIVATE KEY" => match is_encrypted {
+                true => Item::Unusable(FormatError::Passphrase),
+                false => Item::Key(decode(body)?),
+            },
+            b"PKCS7" => Item::Unusable(FormatError::Pkcs7("pem")),
+            _ if label.ends_with(b"CERTIFICATE REQUEST") => Item::Unusable(FormatError::Request),
+            _ => continue,
+        });
+    }
+    Ok(items)
+}
+
+fn until_dashes(text: &[u8]) -> Result<(&[u8], &[u8]), FormatError> {
+    let at = find(text, DASHES).ok_or(FormatError::Damaged)?;
+    Ok((&text[..at], &text[at + DASHES.len()..]))
+}
+
+/// Decodes by rustls, whose base64 for keys takes constant time. Web pages add blanks outside ASCII.
+fn decode(body: &[u8]) -> Result<Secret, FormatError> {
+    let (head, tail) = (
+        b"-----BEGIN PRIVATE KEY-----\n",
+        b"\n-----END PRIVATE KEY-----\n",
+    );
+    let mut block = Secret::new(Vec::with_capacity(head.len() + body.len() + tail.len()));
+    block.extend_from_slice(head);
+    block.extend(body.iter().filter(|byte| byte.is_ascii_graphic()));
+    block.extend_from_slice(tail);
+    let der = PrivateKeyDer::from_pem_slice(&block).map_err(|_| FormatError::Damaged)?;
+    Ok(Secret::new(Zeroizing::new(der).secret_der().to_vec()))
+}
+
+/// DER has no labels, so the first fields tell what a value is.
+fn der_items(file: &[u8]) -> Vec<Item> {
+    // These two may have BER's open lengths.
+    match content(file) {
+        [INTEGER, 1, 3, ..] => return vec![Item::Unusable(FormatError::Pfx)],
+        [OBJECT_ID, ..] => return vec![Item::Unusable(FormatError::Pkcs7("der"))],
+        _ => {}
+    }
+    let item = |value: &[u8]| match (content(value), content(content(value))) {
+        ([INTEGER, ..], _) => Some(Item::Key(Secret::new(value.to_vec()))),
+        (_, [OBJECT_ID, ..]) => Some(Item::Unusable(FormatError::Passphrase)),
+        (_, [_, ..]) => Some(Item::Certificate(Secret::new(value.to_vec()))),
+        _ => None,
+    };
+    values(file).filter_map(item).collect()
+}
+
+/// The complete DER values at the start, each with its header.
+fn values(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut reader = SliceReader::new(bytes).ok();
+    std::iter::from_fn(move || reader.as_mut()?.tlv_bytes().ok())
+}
+
+/// What follows the header of a SEQUENCE. Empty for any other value.
+fn content(value: &[u8]) -> &[u8] {
+    match value {
+        [SEQUENCE, ..0x80, rest @ ..] => rest,
+        [SEQUENCE, long, rest @ ..] => rest.get(usize::from(long & 0x7f)..).unwrap_or_default(),
+        _ => &[],
+    }
+}

@@ -1,0 +1,291 @@
+//! The certificates for mail clients at one time: which one a client gets, and what is wrong with them.
+
+use std::cell::LazyCell;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::sign::CertifiedKey;
+
+use crate::certificate_files::Content;
+use homing_core::Wall;
+use homing_core::availability::{CertificateDefect, CertificateWarning};
+use homing_net::chain::{CertificateFacts, Chain};
+
+/// 9999-12-31: certificates without an end have this one.
+const NEVER: Wall = Wall(253_402_300_799);
+
+/// A certificate with its key.
+#[derive(Debug)]
+pub(crate) struct ServerCertificate {
+    pub file: PathBuf,
+    pub key: Arc<CertifiedKey>,
+    /// The servers that it is for, in lower case.
+    pub names: Vec<String>,
+    /// When it or its intermediate expires.
+    pub expires: Wall,
+    not_before: Wall,
+    /// The intermediate, if that expires first.
+    expiring_issuer: Option<String>,
+    missing_issuer: Option<CertificateDefect>,
+}
+
+impl ServerCertificate {
+    /// `is_root` says whether this system trusts a CA of that name.
+    fn new(file: &Path, chain: Chain, is_root: &dyn Fn(&str) -> bool) -> ServerCertificate {
+        let leaf = chain.path.first();
+        let issuer = chain.path.get(1).filter(|it| !it.is_self_issued());
+        let expiring = issuer.filter(|it| leaf.is_some_and(|leaf| it.not_after < leaf.not_after));
+        ServerCertificate {
+            file: file.to_owned(),
+            names: names(&chain.key),
+            expires: expiring.or(leaf).map_or(NEVER, |it| Wall(it.not_after)),
+            not_before: Wall(leaf.map_or(0, |it| it.not_before)),
+            expiring_issuer: expiring.map(|it| it.subject.clone()),
+            missing_issuer: missing_issuer(&chain.path, is_root),
+            key: Arc::new(chain.key),
+        }
+    }
+
+    /// Lower is better: first those that are valid now, and of them those with a complete chain.
+    fn rank(&self, now: Wall) -> (bool, bool) {
+        let is_valid = self.not_before <= now && now < self.expires;
+        let is_incomplete = self.missing_issuer.as_ref();
+        (!is_valid, is_incomplete.is_some_and(|it| it.is_refused()))
+    }
+
+    fn defect(&self, now: Wall) -> Option<CertificateDefect> {
+        if self.expires <= now {
+            let (on, issuer) = (date(self.expires), self.expiring_issuer.clone());
+            return Some(CertificateDefect::Expired { on, issuer });
+        }
+        if now < self.not_before {
+            let from = date(self.not_before);
+            return Some(CertificateDefect::NotYetValid { from });
+        }
+        self.missing_issuer.clone()
+    }
+
+    /// Whether it is a worse one than `other`, which it would replace.
+    fn is_worse_than(&self, other: &ServerCertificate, now: Wall) -> bool {
+        let badness = |it: &ServerCertificate| (it.rank(now), it.missing_issuer.is_some());
+        let (is_outdated, _) = other.rank(now);
+        !is_outdated && badness(other) < badness(self)
+    }
+}
+
+/// A chain may end below a root that clients have. Only this system's roots are known here, so a private chain with an
+/// intermediate counts as complete.
+fn missing_issuer(
+    path: &[CertificateFacts],
+    is_root: &dyn Fn(&str) -> bool,
+) -> Option<CertificateDefect> {
+    let last = path.last().filter(|it| !it.is_self_issued())?;
+    let is_public = last.names_issuer_url;
+    let is_missing = (path.len() == 1 || is_public) && !is_root(&last.issuer);
+    is_missing.then(|| CertificateDefect::MissingIssuer {
+        issuer: last.issuer.clone(),
+        // An intermediate's issuer may be a root that this system lacks.
+        is_certain: is_public && path.len() == 1,
+    })
+}
+
+fn names(key: &CertifiedKey) -> Vec<String> {
+    let Some(Ok(certificate)) = key.cert.first().map(webpki::EndEntityCert::try_from) else {
+        return Vec::new();
+    };
+    let names = certificate.valid_dns_names();
+    names.map(str::to_lowercase).collect()
+}
+
+/// As `2027-01-31 12:00 UTC`.
+pub(crate) fn date(time: Wall) -> String {
+    let time = jiff::Timestamp::from_second(time.0.cast_signed());
+    let time = time.unwrap_or(jiff::Timestamp::MAX);
+    time.strftime("%Y-%m-%d %H:%M UTC").to_string()
+}
+
+/// A pair of files that cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fault {
+    /// Which file is at fault, and why.
+    pub sentence: String,
+    /// A pattern has found it: others count without it.
+    pub found: bool,
+}
+
+/// All certificates.
+#[derive(Debug, Default)]
+pub struct CertificateSet {
+    /// The first is for clients that ask for no server, or for an unknown one.
+    all: Vec<Arc<ServerCertificate>>,
+    /// By name; `*.example.org` is `.example.org`.
+    by_name: HashMap<String, Vec<usize>>,
+    /// Certificates that stay in use although their files have changed, and what is wrong with those.
+    kept: Vec<(Arc<ServerCertificate>, Renewal)>,
+}
+
+/// What has taken the place of a good certificate in its file.
+#[derive(Debug)]
+enum Renewal {
+    Unreadable(String),
+    Worse(Arc<ServerCertificate>),
+}
+
+impl CertificateSet {
+    /// Those that can be used, and what is wrong with the others. A certificate of `before` stays if its file is worse
+    /// now. `roots` gives the names of the CAs that this system trusts.
+    pub fn of(
+        contents: &[Content],
+        before: &CertificateSet,
+        roots: impl FnOnce() -> HashSet<String>,
+        now: Wall,
+    ) -> (CertificateSet, Vec<Fault>) {
+        let roots = LazyCell::new(roots);
+        let is_root = |name: &str| roots.contains(name);
+        let mut earlier = HashMap::<&Path, Vec<_>>::new();
+        for one in &before.all {
+            earlier.entry(&one.file).or_default().push(one);
+        }
+        let (mut set, mut faults) = (CertificateSet::default(), Vec::new());
+        for content in contents {
+            let file = &content.pair.cert;
+            let old = earlier.get(file.as_path()).into_iter().flatten();
+            let old = best(old.copied(), now);
+            match (content.chain(), old) {
+                (Ok(chain), old) => {
+                    let new = Arc::new(ServerCertificate::new(file, chain, &is_root));
+                    set.add_renewed(new, old, now);
+                }
+                (Err(sentence), old) => {
+                    if let Some(old) = old {
+                        set.add(old);
+                        let renewal = Renewal::Unreadable(sentence.clone());
+                        set.kept.push((Arc::clone(old), renewal));
+                    }
+                    let found = content.found;
+                    faults.push(Fault { sentence, found });
+                }
+            }
+        }
+        (set, faults)
+    }
+
+    /// Both stay if the new one is worse: it may become valid, and the old one will expire.
+    fn add_renewed(
+        &mut self,
+        new: Arc<ServerCertificate>,
+        old: Option<&Arc<ServerCertificate>>,
+        now: Wall,
+    ) {
+        let Some(old) = old.filter(|old| new.is_worse_than(old, now)) else {
+            return self.add(&new);
+        };
+        match new.missing_issuer.is_some() && old.missing_issuer.is_none() {
+            true => [old, &new].map(|one| self.add(one)),
+            false => [&new, old].map(|one| self.add(one)),
+        };
+        self.kept.push((Arc::clone(old), Renewal::Worse(new)));
+    }
+
+    fn add(&mut self, one: &Arc<ServerCertificate>) {
+        for name in &one.names {
+            let name = name.strip_prefix('*').unwrap_or(name).to_owned();
+            self.by_name.entry(name).or_default().push(self.all.len());
+        }
+        self.all.push(Arc::clone(one));
+    }
+
+    /// Whether there is one for a server of this name.
+    pub fn is_for(&self, name: &str) -> bool {
+        self.by_name.contains_key(&name.to_lowercase())
+    }
+
+    /// Whether there is none.
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// In the order of the files.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<ServerCertificate>> {
+        self.all.iter()
+    }
+
+    /// Those for a server, its own before a wildcard's.
+    fn named(&self, server: &str) -> impl Iterator<Item = &Arc<ServerCertificate>> {
+        let domain = server.find('.').map_or("", |at| &server[at..]);
+        let all = [self.by_name.get(server), self.by_name.get(domain)];
+        let all = all.into_iter().flatten().flatten();
+        all.filter_map(|&at| self.all.get(at))
+    }
+
+    /// From when on some server has no certificate that is still valid. `None`: there are none.
+    pub fn expires(&self) -> Option<Wall> {
+        let last_of = |name: &String| self.named(name).map(|one| one.expires).max();
+        let of_all = self.all.iter().map(|one| one.expires).max();
+        self.by_name.keys().filter_map(last_of).chain(of_all).min()
+    }
+
+    /// What is wrong with certificates that clients get, and with renewals. One that another has superseded is left out.
+    pub fn warnings(&self, now: Wall) -> BTreeSet<CertificateWarning> {
+        let of_names = self.by_name.keys().map(|name| best(self.named(name), now));
+        let served = of_names.chain([best(self.all.iter(), now)]).flatten();
+        let warning = |one: &ServerCertificate, defect| CertificateWarning {
+            file: one.file.display().to_string(),
+            defect,
+        };
+        let defects = served.filter_map(|one| Some(warning(one, one.defect(now)?)));
+        let renewals = self.kept(now).map(|(old, why)| {
+            let until = date(old.expires);
+            warning(old, CertificateDefect::Renewal { why, until })
+        });
+        defects.chain(renewals).collect()
+    }
+
+    /// Valid certificates that only this process still has, each with what is wrong with its file.
+    pub(crate) fn kept(&self, now: Wall) -> impl Iterator<Item = (&ServerCertificate, String)> {
+        self.kept.iter().filter_map(move |(old, renewal)| {
+            let why = match renewal {
+                Renewal::Unreadable(why) if now < old.expires => why.clone(),
+                Renewal::Worse(new) if new.is_worse_than(old, now) => new.defect(now)?.to_string(),
+                _ => return None,
+            };
+            Some((&**old, why))
+        })
+    }
+
+    /// The one for a client that asks for `server` and understands what `can_sign` says.
+    pub(crate) fn choose(
+        &self,
+        server: Option<&str>,
+        can_sign: impl Fn(&CertifiedKey) -> bool,
+        now: Wall,
+    ) -> Option<&Arc<ServerCertificate>> {
+        let server = server.map(str::to_lowercase).unwrap_or_default();
+        let is_usable = |one: &&Arc<ServerCertificate>| can_sign(&one.key);
+        let of_server = best(self.named(&server).filter(is_usable), now);
+        let of_all = || best(self.all.iter().filter(is_usable), now);
+        of_server.or_else(of_all).or(self.all.first())
+    }
+}
+
+/// The first of the best rank. A handshake usually looks at one only.
+fn best<'c>(
+    all: impl Iterator<Item = &'c Arc<ServerCertificate>>,
+    now: Wall,
+) -> Option<&'c Arc<ServerCertificate>> {
+    let mut best = None;
+    for one in all {
+        let rank = one.rank(now);
+        if rank == (false, false) {
+            return Some(one);
+        }
+        if best.is_none_or(|(lowest, _)| rank < lowest) {
+            best = Some((rank, one));
+        }
+    }
+    best.map(|(_, one)| one)
+}
+
+#[cfg(test)]
+mod tests;

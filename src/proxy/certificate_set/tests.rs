@@ -1,0 +1,191 @@
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType, IsCa, KeyPair,
+    date_time_ymd,
+};
+
+use super::*;
+use homing_settings::Certificate;
+
+/// 2020-01-01, 2025-01-01 and 2030-01-01.
+const Y2020: Wall = Wall(1_577_836_800);
+const NOW: Wall = Wall(1_735_689_600);
+const Y2030: Wall = Wall(1_893_456_000);
+/// Authority Information Access.
+const ISSUER_URL: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 1, 1];
+
+type Issuer = CertifiedIssuer<'static, KeyPair>;
+
+fn params(name: &str, (from, until): (i32, i32)) -> CertificateParams {
+    let mut params = CertificateParams::new([name.to_owned()]).unwrap();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.not_before = date_time_ymd(from, 1, 1);
+    params.not_after = date_time_ymd(until, 1, 1);
+    params
+}
+
+fn ca(name: &str, until: i32, above: Option<&Issuer>) -> Issuer {
+    let (mut params, key) = (params(name, (2000, until)), KeyPair::generate().unwrap());
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    match above {
+        Some(above) => CertifiedIssuer::signed_by(params, key, above).unwrap(),
+        None => CertifiedIssuer::self_signed(params, key).unwrap(),
+    }
+}
+
+/// `more` follows the certificate in its file.
+fn issued(file: &str, params: &CertificateParams, by: Option<&Issuer>, more: &str) -> Content {
+    let key = KeyPair::generate().unwrap();
+    let made = by.map_or_else(|| params.self_signed(&key), |by| params.signed_by(&key, by));
+    let cert = made.unwrap().pem() + more;
+    Content {
+        pair: Certificate {
+            cert: file.into(),
+            key: format!("{file}.key").into(),
+        },
+        found: false,
+        files: Ok((cert.into_bytes(), key.serialize_pem().into_bytes())),
+    }
+}
+
+fn content(file: &str, name: &str, years: (i32, i32)) -> Content {
+    issued(file, &params(name, years), None, "")
+}
+
+fn renewed(before: &CertificateSet, contents: &[Content]) -> CertificateSet {
+    let roots = || HashSet::from(["CN=known".to_owned()]);
+    CertificateSet::of(contents, before, roots, NOW).0
+}
+
+fn set(contents: &[Content]) -> CertificateSet {
+    renewed(&CertificateSet::default(), contents)
+}
+
+fn chosen<'s>(set: &'s CertificateSet, server: Option<&str>, now: Wall) -> &'s ServerCertificate {
+    set.choose(server, |_| true, now).unwrap()
+}
+
+fn warnings(set: &CertificateSet, now: Wall) -> Vec<String> {
+    set.warnings(now).iter().map(ToString::to_string).collect()
+}
+
+#[test]
+fn each_server_has_its_certificate() {
+    let years = (2020, 2030);
+    let set = set(&[
+        content("first", "IMAP.example.org", years),
+        content("second", "*.example.net", years),
+        content("third", "pop.example.org", years),
+    ]);
+    for (server, file) in [
+        (Some("imap.example.org"), "first"),
+        (Some("Pop.Example.net"), "second"),
+        (Some("pop.example.org"), "third"),
+        (Some("a.b.example.net"), "first"),
+        (None, "first"),
+    ] {
+        assert_eq!(
+            chosen(&set, server, NOW).file,
+            Path::new(file),
+            "{server:?}"
+        );
+    }
+    let unusable = set.choose(None, |_| false, NOW);
+    assert!(unusable.is_some(), "better than none");
+    assert_eq!(warnings(&set, NOW), [""; 0]);
+}
+
+/// certbot leaves the old one behind when the names of a certificate change.
+#[test]
+fn an_expired_one_makes_way_for_another_of_its_server() {
+    let old = || content("old", "a.b.example", (2010, 2020));
+    for name in ["a.b.example", "*.b.example"] {
+        let both = set(&[old(), content("new", name, (2010, 2030))]);
+        let file = |server, now| chosen(&both, server, now).file.to_str().unwrap();
+        let server = Some("a.b.example");
+        assert_eq!(file(server, Wall(Y2020.0 - 1)), "old");
+        assert_eq!([file(server, NOW), file(None, NOW)], ["new", "new"]);
+        assert_eq!(file(server, Y2030), "old", "better than none");
+        assert_eq!(
+            (both.expires(), warnings(&both, NOW)),
+            (Some(Y2030), vec![])
+        );
+    }
+    let other = set(&[old(), content("new", "b.example", (2010, 2030))]);
+    assert_eq!(other.expires(), Some(Y2020));
+    let expired = "certificate old: it expired on 2020-01-01 00:00 UTC: renew it";
+    assert_eq!(warnings(&other, NOW), [expired]);
+}
+
+#[test]
+fn a_chain_is_judged_by_its_issuers() {
+    let (known, private) = (ca("known", 2040, None), ca("private", 2040, None));
+    let middle = ca("middle", 2040, Some(&private));
+    let outdated = ca("outdated", 2020, Some(&known));
+    let leaf = params("a.example", (2020, 2030));
+    let mut public = leaf.clone();
+    public.custom_extensions = vec![CustomExtension::from_oid_content(&ISSUER_URL, vec![48, 0])];
+    let defect = |params, by: &Issuer, more: &str| {
+        let set = set(&[issued("a", params, Some(by), more)]);
+        set.warnings(NOW).pop_first().map(|it| it.defect)
+    };
+    let missing = |issuer: &str, is_certain| {
+        let issuer = format!("CN={issuer}");
+        Some(CertificateDefect::MissingIssuer { issuer, is_certain })
+    };
+    assert_eq!(defect(&leaf, &known, ""), None);
+    assert_eq!(defect(&leaf, &private, &private.pem()), None);
+    assert_eq!(defect(&leaf, &middle, &middle.pem()), None);
+    assert_eq!(defect(&leaf, &middle, ""), missing("middle", false));
+    assert_eq!(
+        defect(&leaf, &middle, &private.pem()),
+        missing("middle", false)
+    );
+    assert_eq!(defect(&public, &middle, ""), missing("middle", true));
+    let (on, issuer) = (date(Y2020), Some("CN=outdated".to_owned()));
+    let expired = CertificateDefect::Expired { on, issuer };
+    assert_eq!(defect(&leaf, &outdated, &outdated.pem()), Some(expired));
+}
+
+#[test]
+fn an_unusable_renewal_never_replaces_a_good_certificate() {
+    let root = ca("root", 2040, None);
+    let middle = ca("middle", 2040, Some(&root));
+    let file = |years, more: &str| issued("a", &params("a.example", years), Some(&middle), more);
+    let whole = |years| file(years, &middle.pem());
+    let good = set(&[whole((2020, 2030))]);
+    let mut other_key = whole((2020, 2031));
+    other_key.files.as_mut().unwrap().1 = KeyPair::generate().unwrap().serialize_pem().into();
+    for (renewal, why) in [
+        (other_key, "a.key: it is not the key of a"),
+        (whole((2010, 2020)), "it expired on 2020-01-01"),
+        (
+            whole((2026, 2031)),
+            "it is not yet valid, only from 2026-01-01",
+        ),
+        (file((2020, 2031), ""), "its chain lacks the intermediate"),
+    ] {
+        // The files are read again whenever any of them changes.
+        let renewal = std::slice::from_ref(&renewal);
+        let after = renewed(&renewed(&good, renewal), renewal);
+        for server in [None, Some("a.example")] {
+            assert_eq!(chosen(&after, server, NOW).expires, Y2030, "{why}");
+        }
+        let said = warnings(&after, NOW);
+        let kept = "certificate a: clients get the earlier one until 2030-01-01 00:00 UTC";
+        assert!(
+            matches!(&said[..], [it] if it.starts_with(kept) && it.contains(why)),
+            "{said:?}"
+        );
+        let mended = renewed(&after, &[whole((2020, 2032))]);
+        assert_eq!((mended.all.len(), warnings(&mended, NOW)), (1, vec![]));
+    }
+}
+
+#[test]
+fn a_renewal_that_came_early_serves_once_it_is_valid() {
+    let good = set(&[content("a", "a.example", (2020, 2030))]);
+    let after = renewed(&good, &[content("a", "a.example", (2026, 2036))]);
+    let later = Wall(Y2030.0 - 1);
+    assert!(chosen(&after, None, later).expires > Y2030);
+    assert_eq!(warnings(&after, later), [""; 0]);
+}

@@ -1,0 +1,191 @@
+//! The certificates that clients get now: renewals, the log, and the default for clients without SNI.
+
+use std::collections::{BTreeSet, HashSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+
+use crate::certificate_files::{self, Content};
+use crate::certificate_set::{CertificateSet, Fault, date};
+use crate::kept_file;
+use homing_core::Wall;
+use homing_core::availability::CertificateWarning;
+use homing_net::chain::CertificateFacts;
+use homing_net::{clock, trust};
+use homing_settings::Certificate;
+
+/// Where Debian, Red Hat and SUSE keep the CAs that the system trusts.
+const ROOT_BUNDLES: [&str; 3] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+];
+/// Names of a certificate in its log line.
+const LOGGED_NAMES: usize = 5;
+
+/// What the status and the metrics show of the certificates.
+#[derive(Debug, Default)]
+pub struct CertificateStatus {
+    /// When the first of them expires. `None`: there is only the self-signed one.
+    pub expires: Option<Wall>,
+    /// What is wrong with them.
+    pub warnings: BTreeSet<CertificateWarning>,
+}
+
+/// Reads the configured files, as a start would.
+pub fn read(pairs: &[Certificate]) -> (CertificateSet, Vec<Fault>) {
+    let (contents, none) = (certificate_files::read(pairs), CertificateSet::default());
+    CertificateSet::of(&contents, &none, system_roots, clock::wall())
+}
+
+fn system_roots() -> HashSet<String> {
+    let bundles = ROOT_BUNDLES.map(Path::new).into_iter();
+    let roots = bundles.flat_map(trust::certificates).flatten();
+    let subject = |root| Some(CertificateFacts::of(&root)?.subject);
+    roots.filter_map(subject).collect()
+}
+
+/// What clients get.
+#[derive(Debug)]
+pub struct Certificates {
+    /// Serves until the configured files have been read, and if there are none.
+    self_signed: CertificateSet,
+    configured: ArcSwap<CertificateSet>,
+    pairs: Vec<Certificate>,
+    /// The file of the certificate for clients without SNI.
+    default: Mutex<Option<PathBuf>>,
+    /// Where that name is kept for the next process.
+    default_file: Option<PathBuf>,
+}
+
+impl Certificates {
+    /// Begins with the self-signed certificate.
+    pub fn new(
+        self_signed: CertificateSet,
+        pairs: Vec<Certificate>,
+        default_file: Option<PathBuf>,
+    ) -> Certificates {
+        let line = default_file.iter().flat_map(fs::read_to_string).next();
+        let default = line.and_then(|it| Some(it.strip_suffix('\n')?.into()));
+        Certificates {
+            self_signed,
+            configured: ArcSwap::default(),
+            pairs,
+            default: Mutex::new(default),
+            default_file,
+        }
+    }
+
+    /// The configured files.
+    pub fn pairs(&self) -> &[Certificate] {
+        &self.pairs
+    }
+
+    /// Takes what is in the files for handshakes from now on. Faults and new certificates are logged.
+    pub fn renew(&self, mut contents: Vec<Content>) {
+        let mut default = self.default.lock();
+        let first_pair = self.pairs.first();
+        let is_default = |it: &Content| {
+            Some(&it.pair.cert) == default.as_ref() && first_pair.is_some_and(|pair| it.is_of(pair))
+        };
+        if let Some(at) = contents.iter().position(is_default) {
+            contents[..=at].rotate_right(1);
+        }
+        let before = self.configured.load_full();
+        let (set, faults) = CertificateSet::of(&contents, &before, system_roots, clock::wall());
+        for Fault { sentence, .. } in faults {
+            tracing::error!("the certificate for mail clients stays as it was: {sentence}");
+        }
+        let Some(first) = set.iter().next() else {
+            return;
+        };
+        if default.replace(first.file.clone()).as_ref() != Some(&first.file) {
+            self.keep_default(&first.file);
+        }
+        log_new(&set, &before);
+        self.configured.store(Arc::new(set));
+    }
+
+    /// Only a pattern leaves the default open.
+    fn keep_default(&self, cert: &Path) {
+        let is_pattern = |pair: &Certificate| certificate_files::star(&pair.cert).is_some();
+        let is_open = self.pairs.first().is_some_and(is_pattern);
+        let line = format!("{}\n", cert.display());
+        if let Some(file) = self.default_file.as_deref().filter(|_| is_open)
+            && let Err(error) = kept_file::write(file, line.as_bytes(), 0o644)
+        {
+            let file = file.display();
+            tracing::warn!("{file}: {error}: a restart may change the default certificate");
+        }
+    }
+
+    /// Logs the warnings that `before` has not had. They change with the time too.
+    pub fn status(&self, before: &CertificateStatus) -> CertificateStatus {
+        let set = self.configured.load();
+        let warnings = set.warnings(clock::wall());
+        for warning in warnings.difference(&before.warnings) {
+            tracing::warn!("{warning}");
+        }
+        let expires = set.expires();
+        CertificateStatus { expires, warnings }
+    }
+
+    /// A file whose good certificate only this process still has, and what is wrong with it.
+    pub fn unusable_renewal(&self) -> Option<(PathBuf, String)> {
+        let set = self.configured.load();
+        let (old, why) = set.kept(clock::wall()).next()?;
+        Some((old.file.clone(), why))
+    }
+}
+
+fn log_new(set: &CertificateSet, before: &CertificateSet) {
+    let known = before.iter().map(|one| (&one.file, &one.key.cert));
+    let known: HashSet<_> = known.collect();
+    for (at, one) in set.iter().enumerate() {
+        if known.contains(&(&one.file, &one.key.cert)) {
+            continue;
+        }
+        let names = match one.names.split_at_checked(LOGGED_NAMES) {
+            Some((first, more @ [_, ..])) => format!("{} and {} more", first.join(" "), more.len()),
+            _ if one.names.is_empty() => "no DNS name".to_owned(),
+            _ => one.names.join(" "),
+        };
+        let (file, expires) = (one.file.display(), date(one.expires));
+        let role = if at == 0 { " (default)" } else { "" };
+        tracing::info!("certificate {file}{role} for {names} expires {expires}");
+    }
+    tracing::info!("certificates for mail clients: {}", set.iter().count());
+}
+
+impl ResolvesServerCert for Certificates {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let schemes = hello.signature_schemes();
+        let can_sign = |key: &CertifiedKey| key.key.choose_scheme(schemes).is_some();
+        let configured = self.configured.load();
+        let set = match configured.is_empty() {
+            true => &self.self_signed,
+            false => &configured,
+        };
+        let one = set.choose(hello.server_name(), can_sign, clock::wall())?;
+        Some(Arc::clone(&one.key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_default_is_read() {
+        let file = "../../tests/golden/state/state.default-cert";
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+        let certificates = Certificates::new(CertificateSet::default(), Vec::new(), Some(file));
+        let stored = "/etc/letsencrypt/live/mail.example.org/fullchain.pem";
+        assert_eq!(*certificates.default.lock(), Some(stored.into()));
+    }
+}
