@@ -13,6 +13,7 @@ import argparse
 import contextlib
 import dataclasses
 import pathlib
+import re
 import statistics
 import subprocess
 import sys
@@ -41,12 +42,16 @@ class Case:
     unit: str
     # Homing's share of nginx's, at most.
     limit: float
+    # The key of the certificate, for `openssl req -newkey`.
+    key: tuple[str, ...] = Target.key
 
 
 CASES = [
     Case("login", "", "sessions 0", "logins 1000", 1000, "µs", 0.6),
     Case("login, TLS 1.3", "tls", "sessions 0", "logins 500", 500, "µs", 0.4),
     Case("login, TLS 1.3 resumed", "resume", "logins 256", "logins 500", 500, "µs", 0.4),
+    Case("login, TLS 1.3, X25519MLKEM768", "mlkem", "sessions 0", "logins 500", 500, "µs", 0.4),
+    Case("login, TLS 1.3, RSA-2048", "tls", "sessions 0", "logins 500", 500, "µs", 0.7, ("rsa:2048",)),
     Case("exchange", "", "sessions 1000", "exchanges 20000", 20_000, "µs", 0.8),
     Case("exchange, TLS", "tls", "sessions 1000", "exchanges 20000", 20_000, "µs", 0.65),
     # A tenth of it in each round.
@@ -183,6 +188,7 @@ class Pair:
 
 def measure_case(case: Case, rounds: int, targets: list[Target], program: pathlib.Path) -> Measured:
     """All proxies run at the same time and work in turns, so that both sides of a ratio are a second apart."""
+    targets = [dataclasses.replace(target, key=case.key) for target in targets]
     found: Measured = {(case.name, target.name): [] for target in targets}
     with contextlib.ExitStack() as stack:
         pairs = {target.name: stack.enter_context(Pair(target, number, program, case.tls))
@@ -252,6 +258,8 @@ def write(text: str, rounds: int) -> None:
     """Puts the part into benches/results.md, in the place of the old one."""
     parts = [(f"Written by `make bench-proxy`, {rounds} rounds in turns. {proxy_rig.about_medians(rounds)} "
               "The proxy has one CPU, clients and backends have the other. All proxies log each login. "
+              "The other proxies are those of Debian 13, with OpenSSL 3.5. TLS has AES-128-GCM, an ECDSA P-256 "
+              "certificate and the group P-256, unless the row names another. Each login checks its group. "
               f"Memory is the slope between {FEW:,} and {MANY:,} sessions."),
              (f"The {RELAY} knows no mail, writes no log and has no limits (`loadgen/examples/uring_relay`). For "
               "logins and exchanges its time is that of the kernel and of the TLS library, which no proxy can avoid. "
@@ -273,7 +281,7 @@ def main() -> None:
         if unknown := set(names) - {target.name for target in targets}:
             parser.error(f"no such target: {', '.join(sorted(unknown))}")
         targets = [target for target in targets if target.name in [*names, "other build"]]
-    wanted = options.only.split(",") if options.only else [""]
+    wanted = re.split(",(?! )", options.only) if options.only else [""]
     cases = [*(case.name for case in CASES), "idle", "cores"]
     if not all(any(case.startswith(word) for case in cases) for word in wanted):
         parser.error(f"no such case: {options.only}; there are: {'; '.join(cases)}")

@@ -11,9 +11,9 @@
 //! | [`metrics`] | counters that any file can declare |
 //! | [`acceptor`] | how many connections there may be |
 //! | `stream` | one connection of a driver |
-//! | `tls` | what TLS makes of bytes |
+//! | `tls`, `tls_failure` | what TLS makes of bytes, and the words for its failures |
 //! | [`key_exchange`], `p521` | which group and which library a TLS handshake uses |
-//! | [`trust`] | whose certificates are right |
+//! | [`trust`], `verifier` | whose certificates are right |
 
 pub mod acceptor;
 pub mod clock;
@@ -32,12 +32,15 @@ mod stream;
 pub mod tcp;
 pub mod threads;
 mod tls;
+mod tls_failure;
 pub mod trust;
+mod verifier;
 pub mod wake;
 pub mod wiping_allocator;
 
 pub use stream::Stream;
 pub use tls::{Tls, TlsError, TlsErrorKind};
+pub use tls_failure::{TlsPeer, presented_names};
 
 use std::io::Error;
 use std::net::{IpAddr, SocketAddr};

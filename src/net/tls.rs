@@ -11,6 +11,7 @@ use rustls::{
     InvalidMessage, ProtocolVersion,
 };
 
+use crate::TlsPeer;
 use homing_wire::wiping::make_room;
 
 /// Why TLS has failed. The message is for the log. Decisions and metrics use [`TlsError::kind`].
@@ -20,10 +21,10 @@ pub enum TlsError {
     #[error("'{0}' is no name that a certificate can have")]
     InvalidName(Box<str>),
     /// The library cannot make a connection from its configuration.
-    #[error("{0}")]
+    #[error("TLS cannot begin: {}", TlsPeer::Established.explain(.0))]
     Setup(Box<Error>),
     /// The handshake or a record has failed.
-    #[error("TLS has failed: {0}")]
+    #[error("TLS has failed: {}", TlsPeer::Established.explain(.0))]
     Protocol(Box<Error>),
 }
 
@@ -43,6 +44,14 @@ pub enum TlsErrorKind {
 }
 
 impl TlsError {
+    /// The message, with the remedy that fits this peer.
+    pub fn explain(&self, peer: TlsPeer) -> String {
+        match self {
+            TlsError::Protocol(error) => format!("TLS has failed: {}", peer.explain(error)),
+            other => other.to_string(),
+        }
+    }
+
     /// Classifies the error by its type, never by its message.
     pub fn kind(&self) -> TlsErrorKind {
         use AlertDescription as Alert;

@@ -3,19 +3,14 @@
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
-use std::sync::Arc;
 
 use homing_wire::wiping::Secret;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
 use crate::key_exchange::all_groups;
+use crate::verifier::{Authorities, ServerVerifier};
 use homing_wire::text;
 
 /// Longest file in PEM. A bundle of every public authority has some 200 KB.
@@ -78,70 +73,22 @@ pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TrustFi
 
 /// For TLS with servers whose certificates nobody has been told to check.
 pub fn trusting() -> ClientConfig {
-    let provider = all_groups();
-    let verifier = Arc::new(AnyCertificate(provider.signature_verification_algorithms));
-    verified_by(verifier, provider)
+    client(None)
 }
 
-/// For TLS with servers whose certificates must come from these authorities.
-///
-/// # Errors
-/// There are none.
-pub fn verifying(roots: RootCertStore) -> Result<ClientConfig, VerifierBuilderError> {
-    let provider = all_groups();
-    let verifier =
-        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
-            .build()?;
-    Ok(verified_by(verifier, provider))
+/// For TLS with servers whose certificates come from these authorities, or are self-signed and among them.
+/// `None`: none of them can be used.
+pub fn verifying(authorities: Vec<CertificateDer<'static>>) -> Option<ClientConfig> {
+    Authorities::new(authorities).map(|it| client(Some(it)))
 }
 
-fn verified_by(
-    verifier: Arc<dyn ServerCertVerifier>,
-    provider: Arc<CryptoProvider>,
-) -> ClientConfig {
+fn client(authorities: Option<Authorities>) -> ClientConfig {
+    let provider = all_groups();
+    let verifier = ServerVerifier::new(authorities, provider.signature_verification_algorithms);
     ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the provider has the default versions of TLS")
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth()
-}
-
-/// `tls_verify = false`: anyone who answers. That it has the key of its certificate is checked all the same.
-#[derive(Debug)]
-struct AnyCertificate(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, cert, dss, &self.0)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, cert, dss, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
 }

@@ -9,15 +9,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 
 use crate::certificate_files::{Mark, mark};
 use crate::config::SetupError;
-use crate::upstream::{ProxyHeader, UpstreamTls};
+use crate::upstream::{InquiryRoute, ProxyHeader, UpstreamTls};
 use homing_net::trust::{certificates, trusting, verifying};
-use homing_settings::Config;
 use homing_settings::mail::serves_mail;
+use homing_settings::{BackendTls, Config};
 
 /// Most files of a directory that are read. Debian's has some three hundred.
 const MAX_FILES: usize = 10_000;
@@ -85,6 +86,17 @@ impl BackendLink {
             header
         } else {
             ProxyHeader::None
+        }
+    }
+
+    /// How a capability probe reaches a backend whose certificate must have `name`.
+    pub(super) fn route(&self, address: SocketAddr, name: Option<Box<str>>) -> InquiryRoute {
+        let mode = self.config.backend_tls_at(address.port());
+        InquiryRoute {
+            address,
+            header: self.header(ProxyHeader::Local),
+            tls: (mode != BackendTls::None).then(|| self.tls(address.ip(), name)),
+            has_implicit_tls: mode == BackendTls::Implicit,
         }
     }
 
@@ -187,11 +199,14 @@ fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 fn verifying_by(file: Option<&Path>, dir: Option<&Path>) -> Result<Arc<ClientConfig>, SetupError> {
-    let client = verifying(roots(file, dir)?).map_err(|_| SetupError::NoAuthority)?;
+    let client = verifying(roots(file, dir)?).ok_or(SetupError::NoAuthority)?;
     Ok(Arc::new(client))
 }
 
-fn roots(file: Option<&Path>, dir: Option<&Path>) -> Result<RootCertStore, SetupError> {
+fn roots(
+    file: Option<&Path>,
+    dir: Option<&Path>,
+) -> Result<Vec<CertificateDer<'static>>, SetupError> {
     let mut all = Vec::new();
     if let Some(file) = file {
         let fault = |what| SetupError::file("ssl_client_ca_file", file, what);
@@ -214,10 +229,7 @@ fn roots(file: Option<&Path>, dir: Option<&Path>) -> Result<RootCertStore, Setup
     // A directory often has each under several names.
     all.sort_by(|one, other| one.as_ref().cmp(other.as_ref()));
     all.dedup();
-    let mut roots = RootCertStore::empty();
-    // Systems have some that are too old to be understood.
-    roots.add_parsable_certificates(all);
-    Ok(roots)
+    Ok(all)
 }
 
 #[cfg(test)]

@@ -22,12 +22,12 @@ use super::pool::ListenerSpec;
 use super::registry::Registry;
 use super::secured::Secured;
 use super::unreachable::Unreachable;
-use super::upstream::{InquiryResult, InquiryRoute, ProxyHeader, UpstreamError, inquire_all};
+use super::upstream::{InquiryResult, ProxyHeader, UpstreamError, inquire_all};
 use crate::certificate_files::Mark;
 use homing_core::Mono;
 use homing_core::snapshot::BackendView;
 use homing_net::threads::{self, Cpus};
-use homing_net::{TlsError, TlsErrorKind, clock};
+use homing_net::{TlsPeer, clock};
 use homing_user_table::{SnapshotCache, UserTable};
 
 /// How often the list of backends is looked at.
@@ -82,8 +82,8 @@ struct ProbedBackend {
     offered: Option<Offered>,
     /// Our address, as the backend sees it.
     own: Option<IpAddr>,
-    /// Its certificate was not right then.
-    is_distrusted: bool,
+    /// TLS with it has failed then, or it has not greeted. The log has said so.
+    is_unusable: bool,
     next: Mono,
 }
 
@@ -212,12 +212,7 @@ impl Worker {
     fn probe(&mut self, targets: &[Target]) -> Vec<InquiryResult<Offered>> {
         let link = self.listeners.link();
         let probe = |&(protocol, address): &Target| {
-            let route = InquiryRoute {
-                address,
-                header: link.header(ProxyHeader::Local),
-                tls: Some(link.tls(address.ip(), self.host_name(address.ip()))),
-                has_implicit_tls: false,
-            };
+            let route = link.route(address, self.host_name(address.ip()));
             (CapabilityProbe::new(protocol), route)
         };
         inquire_all(
@@ -277,27 +272,25 @@ impl Worker {
                 .or_insert(ProbedBackend {
                     offered: None,
                     own: None,
-                    is_distrusted: false,
+                    is_unusable: false,
                     next,
                 });
             known.next = next;
             let why = match &answer {
-                Err(UpstreamError::Tls(error @ TlsError::Protocol(why)))
-                    if error.kind() == TlsErrorKind::UntrustedPeer =>
-                {
-                    Some(why)
-                }
+                Err(UpstreamError::Tls(error)) => Some(error.explain(TlsPeer::Backend)),
+                Err(error @ UpstreamError::NoGreeting) => Some(error.to_string()),
                 _ => None,
             };
-            let was_distrusted = replace(&mut known.is_distrusted, why.is_some());
-            if let Some(why) = why.filter(|_| !was_distrusted) {
+            let was_unusable = replace(&mut known.is_unusable, why.is_some());
+            if let Some(why) = why.filter(|_| !was_unusable) {
                 let name = protocol.name();
                 tracing::error!("{name} at {to}: no password goes there: {why}");
             }
             match answer {
                 Ok((offered, own)) => {
                     known.own = own;
-                    if offered.starttls {
+                    let link = self.listeners.link();
+                    if offered.starttls || link.route(*to, None).has_implicit_tls {
                         self.secured.note(*to);
                     }
                     known.offered = Some(offered);

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
+use super::BackendTls;
 use super::kinds::Kind;
 use super::mail_auth::MailAuth;
 use super::table::{Reload, Spec, declare_settings};
@@ -145,6 +146,11 @@ declare_settings! {
 
     /// Directory of such files, as /etc/ssl/certs. May be set beside ssl_client_ca_file.
     ssl_client_ca_dir: Option<PathBuf> = "", Live;
+
+    /// When TLS with a backend begins. auto: with the first byte at the ports 993, 995 and 465, elsewhere by STARTTLS if
+    /// the backend offers it. starttls: by STARTTLS, or the login fails. implicit: with the first byte at every port.
+    /// none: never. The fields ssl and starttls of Dovecot's auth come first.
+    mail_backend_tls: BackendTls = "auto", Live;
 
     /// The host name that the certificates of all backends must have. Empty: each its own host name as in
     /// director_mail_servers, or its address if it has none there.

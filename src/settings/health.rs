@@ -11,9 +11,10 @@ use homing_mail::sasl::Mechanism;
 use toml::de::{DeTable, DeValue};
 
 use super::keys::{self, HEALTH_KEYS, string, string_or_number};
+use super::mail::is_tls_port;
 use super::problem::Problems;
 use super::value::InvalidValue;
-use super::{CheckTls, Config, HealthCheck, ListenerKind, address, kinds, ranges};
+use super::{BackendTls, CheckTls, Config, HealthCheck, ListenerKind, address, kinds, ranges};
 
 /// Most checks. A backend has a few services.
 const MAX_CHECKS: usize = 16;
@@ -83,7 +84,7 @@ fn new(protocol: Protocol, port: u16) -> HealthCheck {
 }
 
 /// The protocols whose clients log in at the backends of the director.
-fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
+pub(super) fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
     MailProtocol::ALL.into_iter().filter(|it| {
         let mut listeners = config.listeners.iter();
         listeners.any(|listener| {
@@ -92,10 +93,16 @@ fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
     })
 }
 
-/// A port at which logins begin with a PROXY header expects one of checks too.
+/// A port at which logins begin with a PROXY header or with TLS expects the same of checks.
 pub(super) fn follow_logins(s: &mut Config) {
     let ports: Vec<u16> = served(s).map(|it| s.backend_port(it)).collect();
+    let mut tls_ports = ports.clone();
+    tls_ports.retain(|&port| s.backend_tls_at(port) == BackendTls::Implicit);
     for check in &mut s.health_checks {
+        let speaks_plain = check.tls == CheckTls::No && check.protocol != Protocol::Tcp;
+        if speaks_plain && tls_ports.contains(&check.port) {
+            (check.tls, check.tls_verify) = (CheckTls::Yes, false);
+        }
         let is_login = s.mail_backend_haproxy && ports.contains(&check.port);
         check.haproxy.get_or_insert(is_login);
     }
@@ -159,6 +166,10 @@ fn complete(check: &mut HealthCheck, is_set: impl Fn(&str) -> bool) -> Result<()
     if !is_set("port") {
         let usual = check.protocol.usual_port(check.tls == CheckTls::Yes);
         check.port = usual.ok_or(("port", "A check of type tcp needs a port", "1 to 65535"))?;
+    }
+    if !is_set("tls") && check.protocol != Protocol::Tcp && is_tls_port(check.port) {
+        check.tls = CheckTls::Yes;
+        check.tls_verify &= is_set("tls_verify") || is_set("tls_ca");
     }
     if !is_set("name") {
         check.name = new(check.protocol, check.port).name;

@@ -137,7 +137,8 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "tls",
             "no, yes or starttls",
-            "TLS not at all, from the first byte on, or after STARTTLS. Default no.",
+            "TLS not at all, from the first byte on, or after STARTTLS. Default: yes at 993, 995 and 465 and where logins \
+             begin with TLS, then verified only with tls_ca; else no.",
         ),
         key(
             "tls_verify",

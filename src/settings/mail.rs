@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use homing_mail::Protocol;
 use rustls::pki_types::DnsName;
 
 use super::document::{Document, Item};
@@ -10,7 +11,7 @@ use super::network::Network;
 use super::problem::Problems;
 use super::ranges;
 use super::table::Spec;
-use super::{Clients, Config, key};
+use super::{BackendTls, Clients, Config, health, key};
 
 /// Whether there are listeners for mail clients.
 pub fn serves_mail(settings: &Config) -> bool {
@@ -28,6 +29,34 @@ pub fn serves_only_mail(settings: &Config) -> bool {
 /// Whether Dovecot's auth checks the passwords of mail clients at Homing itself.
 pub fn asks_dovecot(settings: &Config) -> bool {
     serves_mail(settings) && settings.mail_auth == MailAuth::Dovecot
+}
+
+/// Whether this is a standard port of TLS from the first byte.
+pub(super) fn is_tls_port(port: u16) -> bool {
+    Protocol::ALL.iter().any(|it| it.tls_port() == Some(port))
+}
+
+/// Warns where `mail_backend_tls` contradicts a standard port, or the wish to verify backends.
+pub(super) fn check_backend_tls(document: &Document, config: &Config, problems: &mut Problems<'_>) {
+    let (key, mode) = (key::mail_backend_tls, config.mail_backend_tls);
+    let mut warn = |what: &str| problems.warning(document.place(key), key.name, what);
+    for protocol in health::served(config) {
+        let (name, port) = (protocol.name(), config.backend_port(protocol));
+        let usual = match config.backend_tls_at(port) == BackendTls::Implicit {
+            true if port == protocol.port() => "begins without TLS",
+            false if is_tls_port(port) => "has TLS from the first byte",
+            _ => continue,
+        };
+        let mode = mode.name();
+        warn(&format!(
+            "It is {mode}, but port {port} usually {usual}: logins will fail. Set {name}_backend_port, or use auto"
+        ));
+    }
+    if mode == BackendTls::None && config.verifies_backends() {
+        warn(
+            "It is none: no certificate of a backend is verified, and passwords go there in clear text",
+        );
+    }
 }
 
 /// Checks the names and characters that the proxy uses.

@@ -103,6 +103,20 @@ pub struct MailServer {
     pub vhosts: u32,
 }
 
+value::choice! {
+    /// When TLS with a backend begins.
+    BackendTls, "auto, starttls, implicit or none" {
+        /// By the port, then by the backend's offer.
+        Auto = "auto",
+        /// After the greeting, or the login fails.
+        StartTls = "starttls",
+        /// With the first byte.
+        Implicit = "implicit",
+        /// Never.
+        None = "none",
+    }
+}
+
 /// How a check uses TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckTls {
@@ -320,6 +334,14 @@ impl Config {
     /// Where backends listen for a protocol.
     pub fn backend_port(&self, protocol: MailProtocol) -> u16 {
         self.backend_port[protocol as usize]
+    }
+
+    /// `mail_backend_tls` for a backend at this port. [`BackendTls::Auto`] is left where the offer decides.
+    pub fn backend_tls_at(&self, port: u16) -> BackendTls {
+        match self.mail_backend_tls {
+            BackendTls::Auto if mail::is_tls_port(port) => BackendTls::Implicit,
+            chosen => chosen,
+        }
     }
 
     /// `director_username_hash`, with the variables of this process's environment.

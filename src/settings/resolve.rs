@@ -89,6 +89,7 @@ pub(crate) fn resolve(
         s.health_checks = health::usual(&s);
     }
     health::follow_logins(&mut s);
+    mail::check_backend_tls(document, &s, problems);
     let (directors, backends) = (key::director_servers, key::director_mail_servers);
     let (directors, at) = (document.list(directors), document.place(backends));
     let backends = document.list(backends);

@@ -135,7 +135,7 @@ fn certificates_are_verified(version: Version) {
         (11, ""),
         (12, "not valid for name"),
         // Both authorities have one name.
-        (13, "BadSignature"),
+        (13, "not another of the same name"),
         (14, "expired"),
     ] {
         let ip = site.address(host);

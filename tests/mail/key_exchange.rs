@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use homing::net::key_exchange::all_groups;
-use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::version::{TLS12, TLS13};
@@ -70,7 +70,13 @@ fn a_usual_client_gets_a_fast_group_in_one_round_trip_and_p384_alone_works() {
     roots.add(make(live.path(), NAME).into()).unwrap();
     let stage = Stage::start(|site| with_certificates(site, live.path()));
     stage.homing.wait_said("certificates for mail readers: 1");
-    let cases: [(&[_], _, _); 5] = [
+    let cases: [(&[_], _, _); 7] = [
+        (
+            &[X25519MLKEM768, X25519, SECP384R1],
+            &TLS13,
+            NamedGroup::X25519MLKEM768,
+        ),
+        (&[X25519MLKEM768, SECP384R1], &TLS12, NamedGroup::secp384r1),
         (&[X25519, SECP256R1, SECP384R1], &TLS13, NamedGroup::X25519),
         (&[SECP256R1, SECP384R1], &TLS13, NamedGroup::secp256r1),
         (&[X25519, SECP256R1, SECP384R1], &TLS12, NamedGroup::X25519),
@@ -117,6 +123,39 @@ fn openssl_sends_one_hello() {
         let said = String::from_utf8(output.expect("openssl").stdout).unwrap();
         assert!(said.contains(&format!("Temp Key: {key}")), "{said}");
         assert_eq!(said.matches("ClientHello").count(), 1, "{said}");
+    }
+}
+
+#[test]
+fn a_client_with_only_foreign_alpn_names_or_only_cbc_is_refused_and_the_log_says_why() {
+    let stage = Stage::with_offers(&[OFFER], |site| site);
+    for (options, refusal) in [
+        ("-alpn h2,imap", None),
+        (
+            "-alpn h2,http/1.1",
+            Some("the client asks for another protocol by ALPN"),
+        ),
+        (
+            "-tls1_2 -alpn pop3",
+            Some("by ALPN; point it at the port of that protocol, the reader offers TLS 1.2"),
+        ),
+        ("-tls1_2 -cipher SHA1", Some("a device with only CBC")),
+        (
+            "-verify_return_error",
+            Some("does not know the authority of Homing's certificate (alert 48)"),
+        ),
+    ] {
+        let words = format!("s_client -starttls imap {options} -connect {}", stage.imap);
+        let mut openssl = Command::new("openssl");
+        let output = openssl
+            .args(words.split(' '))
+            .stdin(Stdio::null())
+            .output()
+            .expect("openssl");
+        assert_eq!(output.status.success(), refusal.is_none(), "{output:?}");
+        refusal
+            .into_iter()
+            .for_each(|it| stage.homing.wait_said(it));
     }
 }
 

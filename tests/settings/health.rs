@@ -107,6 +107,42 @@ fn checks_begin_with_a_header_where_logins_do() {
 }
 
 #[test]
+fn checks_begin_with_tls_where_logins_do_and_contradictions_are_warned_of() {
+    let own = "[[health_check]]\nprotocol = 'imap'\nport = 1993\n";
+    for (mode, port, checks, tls, warning) in [
+        ("auto", 143, "", CheckTls::No, None),
+        ("auto", 993, "", CheckTls::Yes, None),
+        ("implicit", 1993, own, CheckTls::Yes, None),
+        (
+            "implicit",
+            143,
+            "",
+            CheckTls::Yes,
+            Some("143 usually begins without TLS"),
+        ),
+        (
+            "starttls",
+            993,
+            "",
+            CheckTls::No,
+            Some("993 usually has TLS from the first byte"),
+        ),
+    ] {
+        let text = format!(
+            "mail_backend_tls = '{mode}'\nimap_backend_port = {port}\n[[listener]]\ntype = 'imap'\n{checks}"
+        );
+        let loaded = read(&text).unwrap_or_else(|problems| panic!("{text}\n{problems:?}"));
+        assert_eq!(loaded.settings.health_checks[0].tls, tls, "{text}");
+        let said = format!("{:?}", loaded.warnings);
+        assert!(said.contains(warning.unwrap_or("[]")), "{text}{said}");
+    }
+    let by_port = check("protocol = 'pop3'\nport = 995");
+    assert_eq!((by_port.tls, by_port.tls_verify), (CheckTls::Yes, false));
+    assert!(check("protocol = 'pop3'\nport = 995\ntls_ca = '/ca.pem'").tls_verify);
+    assert_eq!(check("protocol = 'tcp'\nport = 995").tls, CheckTls::No);
+}
+
+#[test]
 fn everything_can_be_set() {
     let all = check(
         "name = 'x'\nprotocol = 'pop3'\nport = 1\ntls = 'starttls'\ntls_verify = true\ntls_ca = '/ca'\n\

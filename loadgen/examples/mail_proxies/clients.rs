@@ -149,6 +149,16 @@ impl Clients {
             };
             let was_idle = matches!(session.stage, Stage::Idle);
             if session.ready(&mut self.buffer)? && !was_idle {
+                let wanted = self
+                    .tls
+                    .as_ref()
+                    .map(|it| it.crypto_provider().kx_groups[0].name());
+                let group = session.connection.group();
+                if group != wanted {
+                    return Err(io::Error::other(format!(
+                        "the group is {group:?}, not {wanted:?}"
+                    )));
+                }
                 let logged_in = session.connection.is_resumed();
                 self.resumed += usize::from(logged_in);
                 done.push(key);

@@ -6,8 +6,8 @@
 //!                                           first address, port 8143
 //! mail_proxies storm ADDRESS N              N clients log in at once; prints the outcome as JSON
 //! mail_proxies handshakes ADDRESS CONTROL N N handshakes at once, and NOOPs at both proxies; prints the outcome as JSON
-//! mail_proxies clients ADDRESS [tls|resume] answers each line on standard input when it is done, with the number
-//!                                           of TLS sessions that were resumed:
+//! mail_proxies clients ADDRESS [TLS]        answers each line on standard input when it is done, with the number
+//!                                           of TLS sessions that were resumed. TLS: tls, resume or mlkem
 //!   sessions N     log in until there are N sessions
 //!   logins N       log in, and hang up
 //!   exchanges N    a command of 30 bytes, an answer of 200; one at a time in each session
@@ -31,7 +31,12 @@ fn clients(to: SocketAddr, tls: Option<&str>) -> io::Result<()> {
         None => None,
         Some("tls") => Some(wire::tls(false)),
         Some("resume") => Some(wire::tls(true)),
-        Some(other) => return Err(io::Error::other(format!("tls or resume, not {other}"))),
+        Some("mlkem") => Some(wire::post_quantum_tls()),
+        Some(other) => {
+            return Err(io::Error::other(format!(
+                "tls, resume or mlkem, not {other}"
+            )));
+        }
     };
     let mut clients = clients::Clients::new(to, tls)?;
     for line in io::stdin().lock().lines() {
@@ -74,7 +79,7 @@ fn main() -> io::Result<()> {
         ["clients", to] => clients(address(to)?, None),
         ["clients", to, tls] => clients(address(to)?, Some(tls)),
         _ => Err(io::Error::other(
-            "backends SECONDS ADDRESS…, clients ADDRESS [tls|resume], storm ADDRESS N or handshakes ADDRESS CONTROL N",
+            "backends SECONDS ADDRESS…, clients ADDRESS [tls|resume|mlkem], storm ADDRESS N or handshakes ADDRESS CONTROL N",
         )),
     }
 }

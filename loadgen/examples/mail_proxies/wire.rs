@@ -9,9 +9,9 @@ use loadgen::AnyCertificate;
 use mio::net::TcpStream;
 use mio::{Events, Poll};
 use rustls::client::Resumption;
-use rustls::crypto::{SupportedKxGroup, ring};
+use rustls::crypto::{SupportedKxGroup, aws_lc_rs, ring};
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, HandshakeKind};
+use rustls::{ClientConfig, ClientConnection, HandshakeKind, NamedGroup};
 use socket2::{Domain, Socket, Type};
 
 /// A usual command of a mail reader.
@@ -53,6 +53,11 @@ pub fn tls(resume: bool) -> Arc<ClientConfig> {
     tls_with(ring::kx_group::SECP256R1, resume)
 }
 
+/// The same with X25519MLKEM768 as the only group. A proxy that negotiates another one serves no login.
+pub fn post_quantum_tls() -> Arc<ClientConfig> {
+    tls_with(aws_lc_rs::kx_group::X25519MLKEM768, false)
+}
+
 /// A ClientHello with an X25519 share, as its record.
 pub fn client_hello() -> io::Result<Vec<u8>> {
     let name = ServerName::try_from("mail.example").map_err(io::Error::other)?;
@@ -63,7 +68,7 @@ pub fn client_hello() -> io::Result<Vec<u8>> {
     Ok(hello)
 }
 
-#[expect(deprecated, reason = "ring has no post-quantum group")]
+#[expect(deprecated, reason = "ring's groups are replaced")]
 fn tls_with(group: &'static dyn SupportedKxGroup, resume: bool) -> Arc<ClientConfig> {
     let provider = Arc::new(rustls::crypto::CryptoProvider {
         kx_groups: vec![group],
@@ -107,6 +112,11 @@ impl Connection {
             tls: tls.map(Box::new),
             unsent: Vec::new(),
         })
+    }
+
+    /// The group that the handshake has really used.
+    pub fn group(&self) -> Option<NamedGroup> {
+        Some(self.tls.as_ref()?.negotiated_key_exchange_group()?.name())
     }
 
     /// Whether its TLS session was resumed.

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use buffers::{Buffers, GROUP};
 use io_uring::types::Fd;
 use io_uring::{IoUring, cqueue, opcode, squeue};
+use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, X25519, X25519MLKEM768};
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -250,9 +251,9 @@ fn translated(
 /// TLS as Homing has it.
 fn tls(certificate: &str, key: &str) -> Result<ServerConfig, Box<dyn Error>> {
     let chain = CertificateDer::pem_file_iter(certificate)?.collect::<Result<_, _>>()?;
-    #[expect(deprecated, reason = "ring has no post-quantum group")]
+    #[expect(deprecated, reason = "ring's groups are replaced")]
     let provider = Arc::new(rustls::crypto::CryptoProvider {
-        kx_groups: vec![ring::kx_group::X25519, ring::kx_group::SECP256R1],
+        kx_groups: vec![X25519MLKEM768, X25519, SECP256R1],
         ..ring::default_provider()
     });
     let mut config = ServerConfig::builder_with_provider(provider)

@@ -1,11 +1,12 @@
 //! What went wrong with TLS, for an operator: who is at fault, and what to mend.
 
+use homing_net::{TlsPeer, presented_names};
 use rustls::{AlertDescription, CertificateError, Error};
 
 /// A certificate that cannot be used, as the end of "its certificate: ...".
 pub(super) fn certificate_fault(error: &Error) -> String {
     let Error::InvalidCertificate(why) = error else {
-        return error.to_string();
+        return TlsPeer::Director.explain(error);
     };
     match why {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
@@ -26,13 +27,13 @@ pub(super) fn certificate_fault(error: &Error) -> String {
         } => format!(
             "its subjectAltName has not the director's address {}, only [{}]",
             expected.to_str(),
-            presented.join(", ")
+            presented_names(presented)
         ),
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "its extended key usage must have both serverAuth and clientAuth, or be left out"
                 .to_owned()
         }
-        other => other.to_string(),
+        other => TlsPeer::Director.certificate(other),
     }
 }
 
@@ -45,9 +46,9 @@ pub(super) fn fault(error: &Error) -> String {
         Error::NoCertificatesPresented => "it has no certificate".to_owned(),
         Error::AlertReceived(alert) => match refusal(*alert) {
             Some(why) => format!("it refuses our certificate: {why}"),
-            None => format!("it has ended TLS: {alert:?}"),
+            None => TlsPeer::Director.explain(error),
         },
-        other => format!("TLS has failed: {other}"),
+        other => format!("TLS has failed: {}", TlsPeer::Director.explain(other)),
     }
 }
 

@@ -17,6 +17,7 @@ use super::probe::without_errno;
 use crate::director_tls;
 use homing_core::Mono;
 use homing_core::health::already_sent::AlreadySent;
+use homing_net::TlsPeer;
 use homing_net::acceptor::Limits;
 use homing_net::driver::Event;
 use homing_net::{Stream, peer, socket};
@@ -174,7 +175,8 @@ impl Worker {
     }
 
     fn serve_incoming(&mut self, conn: &mut Incoming) -> Result<(), String> {
-        let plain = conn.end.open(&mut *self.io)?;
+        let opened = conn.end.open(&mut *self.io);
+        let plain = opened.map_err(|error| error.explain(TlsPeer::Director))?;
         self.greet(conn);
         if !plain.is_empty() {
             conn.heard = self.now;
@@ -359,7 +361,8 @@ impl Worker {
         let Some((_, end)) = &mut out.conn else {
             return Ok(());
         };
-        let plain = end.open(&mut *self.io)?;
+        let opened = end.open(&mut *self.io);
+        let plain = opened.map_err(|error| error.explain(TlsPeer::Director))?;
         if !plain.is_empty() {
             out.heard = self.now;
         }

@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use homing_mail::health_check::HealthDialogue;
+use homing_net::TlsPeer;
 use homing_proxy::upstream::{RunningInquiry, UpstreamError};
 
 use homing_core::health::Probe;
@@ -24,7 +25,7 @@ impl Probing {
         match error {
             UpstreamError::Connect(error) => without_errno(error),
             UpstreamError::Closed => format!("{error}: {}", inquiry.waits_for()),
-            UpstreamError::TimedOut => {
+            UpstreamError::TimedOut | UpstreamError::NoGreeting => {
                 let missing = match (upstream.is_connected(), upstream.is_handshaking()) {
                     (false, _) => "no connection".to_owned(),
                     (true, true) => "TLS does not begin".to_owned(),
@@ -32,7 +33,7 @@ impl Probing {
                 };
                 format!("{missing} within {} s", self.timeout.as_secs())
             }
-            UpstreamError::Tls(error) => error.to_string(),
+            UpstreamError::Tls(error) => error.explain(TlsPeer::CheckedBackend),
             UpstreamError::Dialogue(error) => inquiry.explain(error),
         }
     }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use homing_mail::Secret;
 use homing_mail::health_check::HealthDialogue;
 use homing_mail::sasl::{Credentials, Proof};
+use rustls::ClientConfig;
 use rustls::client::Resumption;
-use rustls::{ClientConfig, RootCertStore};
 
 use homing_core::Mono;
 use homing_net::clock;
@@ -90,12 +90,9 @@ impl Target {
 fn client(check: &HealthCheck) -> Result<Arc<ClientConfig>, SetupError> {
     let mut client = match (&check.tls_ca, check.tls_verify) {
         (Some(file), true) => {
-            let mut roots = RootCertStore::empty();
             let fault = |what: &dyn std::fmt::Display| SetupError::file("tls_ca", file, what);
-            for authority in certificates(file).map_err(|error| fault(&error))? {
-                roots.add(authority).map_err(|error| fault(&error))?;
-            }
-            verifying(roots).map_err(|error| fault(&error))?
+            let authorities = certificates(file).map_err(|error| fault(&error))?;
+            verifying(authorities).ok_or_else(|| fault(&"none of its certificates can be used"))?
         }
         _ => trusting(),
     };

@@ -45,8 +45,8 @@ pub enum DialogueError {
     },
     /// TLS is required, and the backend does not offer it.
     #[error(
-        "it offers no TLS and gets no password: it has had TLS before, or ssl_client_ca_file is set. If that is meant, \
-         add it to mail_backends_without_tls"
+        "it offers no TLS and gets no password: it has had TLS before, mail_backend_tls or the auth service demands \
+         STARTTLS, or ssl_client_ca_file is set. If that is meant, add it to mail_backends_without_tls"
     )]
     NoTls,
     /// Bytes in clear text follow the answer to STARTTLS. They would be taken for a part of what TLS protects.
@@ -239,13 +239,18 @@ impl BackendDialogue {
         }
     }
 
+    /// Never sends STARTTLS: the connection has TLS from the first byte, or is to have none.
+    pub fn forgo_starttls(&mut self) {
+        self.starttls = StartTls::Never;
+    }
+
     /// Whether STARTTLS has succeeded.
     pub(crate) fn is_secured(&self) -> bool {
         self.is_secured
     }
 
     /// The response that is due. `None`: TLS is, or the owner reads the lines.
-    pub(crate) fn awaited(&self) -> Option<Awaited> {
+    pub fn awaited(&self) -> Option<Awaited> {
         match self.phase {
             Phase::Awaiting(awaited) => Some(awaited),
             _ => None,

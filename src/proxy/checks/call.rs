@@ -12,6 +12,7 @@ use crate::Service;
 use crate::password_check::Server;
 use homing_core::Mono;
 use homing_net::Stream;
+use homing_net::TlsPeer;
 use homing_net::driver::{Driver, Event};
 use homing_net::io::UnixAddress;
 use homing_settings::mail_auth::AuthServerAddress;
@@ -190,7 +191,7 @@ impl Call {
         };
         match end.open(io) {
             Ok(plain) => append(&mut self.answer, &plain),
-            Err(fault) => return self.fail(&fault.to_string(), io),
+            Err(fault) => return self.fail(&fault.explain(TlsPeer::AuthServer), io),
         }
         io.read(end.sock);
         self.ask(io);

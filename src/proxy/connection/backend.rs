@@ -1,10 +1,9 @@
 //! How a login reaches its backend: the connection, TLS, and the claim on the user's place.
 
 use std::mem::take;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd;
 
-use homing_mail::check::RouteTls;
 use homing_mail::log::{BackendFailureKind, elements};
 use homing_mail::session::{Claim, Destination};
 
@@ -18,8 +17,9 @@ use crate::placement::{Claimed, UserBackend};
 use crate::token::Token;
 use crate::upstream::{ProxyHeader, Upstream};
 use homing_core::UserKey;
-use homing_net::TlsErrorKind;
 use homing_net::tcp::{self, has_closed};
+use homing_net::{TlsErrorKind, TlsPeer};
+use homing_settings::BackendTls;
 use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse};
 
 impl Conn {
@@ -123,7 +123,7 @@ impl Conn {
         login.entered = entered.filter(|_| matches!(claimed, Claimed::Now(Claim::Granted)));
         match claimed {
             Claimed::Now(Claim::Elsewhere(place)) => {
-                let place = checked::routed(&login.session, place);
+                let place = checked::routed(login.session.route(), &self.service.config, place);
                 login.session.claimed(Claim::Elsewhere(place), since(now));
             }
             Claimed::Now(claim) => login.session.claimed(claim, since(now)),
@@ -194,8 +194,10 @@ impl Conn {
             let origin = login.session.origin();
             let header = ProxyHeader::Client(origin.client, origin.local);
             backend.connected(self.service.link.header(header), context.io);
-            let route = login.session.route();
-            match route.is_some_and(|route| route.tls == RouteTls::Implicit) {
+            let tls = |to: SocketAddr| {
+                checked::tls(login.session.route(), &self.service.config, to.port())
+            };
+            match login.session.backend().map(tls) == Some(BackendTls::Implicit) {
                 // The session goes on when it has begun.
                 true => self.backend_tls(context),
                 false => login.session.connected(),
@@ -249,9 +251,13 @@ impl Conn {
                 *handshake = None;
                 login
                     .session
-                    .backend_distrusted(fault.into(), since(context.now));
+                    .backend_distrusted(fault.explain(TlsPeer::Backend), since(context.now));
             }
-            Err(fault) => self.backend_lost(fault.into(), BackendFailureKind::Other, context),
+            Err(fault) => self.backend_lost(
+                fault.explain(TlsPeer::Backend),
+                BackendFailureKind::Other,
+                context,
+            ),
         }
     }
 

@@ -2,8 +2,10 @@
 
 use std::net::SocketAddr;
 
-use homing_mail::check::{About, Request, RouteTls, Verdict};
+use homing_mail::check::{About, Request, Route, RouteTls, Verdict};
+use homing_mail::dialogue::backend::StartTls;
 use homing_mail::session::{Destination, Session, may_be_guess};
+use homing_settings::{BackendTls, Config};
 use jiff::Timestamp;
 
 use super::{Conn, SessionContext, Stage, since};
@@ -96,38 +98,58 @@ pub(super) fn place(
             None => {
                 let key = key(session, placement);
                 return match key.map_or(UserBackend::Nowhere, |key| placement.peek(key, port)) {
-                    UserBackend::At(place) => UserBackend::At(routed(session, place)),
+                    UserBackend::At(place) => {
+                        UserBackend::At(routed(session.route(), &service.config, place))
+                    }
                     home => home,
                 };
             }
         },
     };
     fixed.map_or(UserBackend::Nowhere, |place| {
-        UserBackend::At(routed(session, place))
+        UserBackend::At(routed(session.route(), &service.config, place))
     })
 }
 
 /// The port at which the user's backend is reached.
 pub(super) fn port(session: &Session, service: &Service) -> u16 {
-    match session.route() {
-        None => service.backend_port,
-        Some(route) => route.port.unwrap_or(match route.tls {
-            RouteTls::Implicit => {
-                let own = service.policy.protocol.tls_port();
-                own.unwrap_or(service.backend_port)
-            }
-            _ => service.backend_port,
-        }),
+    let Some(route) = session.route() else {
+        return service.backend_port;
+    };
+    let usual = service.config.backend_tls_at(service.backend_port);
+    let needs_other = route.tls == RouteTls::Implicit && usual != BackendTls::Implicit;
+    let tls_port = service.policy.protocol.tls_port().filter(|_| needs_other);
+    route.port.or(tls_port).unwrap_or(service.backend_port)
+}
+
+/// When TLS begins with the backend at this port. The auth service's route comes before `mail_backend_tls`.
+pub(super) fn tls(route: Option<&Route>, config: &Config, port: u16) -> BackendTls {
+    let configured = config.backend_tls_at(port);
+    match route.map(|route| (route.tls, route.port)) {
+        None | Some((RouteTls::Usual, _)) => configured,
+        Some((RouteTls::Implicit, _)) => BackendTls::Implicit,
+        // It demands TLS and leaves the port to the settings, whose port has no STARTTLS.
+        Some((RouteTls::StartTls, None)) if configured == BackendTls::Implicit => configured,
+        Some((RouteTls::StartTls, _)) => BackendTls::StartTls,
     }
 }
 
-/// With TLS as the service has said.
-pub(super) fn routed(session: &Session, place: Destination) -> Destination {
-    let tls = session.route().map_or(RouteTls::Usual, |route| route.tls);
-    Destination {
-        starttls: tls.starttls(place.starttls),
-        ..place
-    }
+/// With STARTTLS as [`tls`] says.
+pub(super) fn routed(route: Option<&Route>, config: &Config, place: Destination) -> Destination {
+    let starttls = match tls(route, config, place.address.port()) {
+        BackendTls::Auto => place.starttls,
+        BackendTls::Implicit | BackendTls::None => StartTls::Never,
+        BackendTls::StartTls
+            if config
+                .mail_backends_without_tls
+                .contains(&place.address.ip()) =>
+        {
+            let demanded = route.map_or(RouteTls::Usual, |route| route.tls);
+            demanded.starttls(StartTls::IfOffered)
+        }
+        BackendTls::StartTls => StartTls::Required,
+    };
+    Destination { starttls, ..place }
 }
 
 /// Whether the auth service has said which backend it is, or the listener has its own: then the user is not placed.
@@ -141,4 +163,71 @@ fn stamp(service: &Service) -> String {
     let now = Timestamp::now().to_zoned(service.time_zone.clone());
     let now = now.strftime("%F %T");
     format!("{}:{now}", name.to_string_lossy())
+}
+
+#[test]
+fn the_auth_service_then_the_setting_then_the_port_choose_tls() {
+    use BackendTls::{Auto, Implicit, None as Off, StartTls as Demanded};
+    use StartTls::{IfOffered, Never, Required};
+    let says = |tls, port| {
+        Some(Route {
+            tls,
+            port,
+            ..Route::default()
+        })
+    };
+    let (usual, exempt) = ([10, 0, 0, 1], [10, 0, 0, 2]);
+    for (route, mode, (ip, port), expected) in [
+        (None, Auto, (usual, 143), (Auto, IfOffered)),
+        (None, Auto, (usual, 465), (Implicit, Never)),
+        (None, Off, (usual, 993), (Off, Never)),
+        (None, Demanded, (usual, 143), (Demanded, Required)),
+        (None, Demanded, (exempt, 143), (Demanded, IfOffered)),
+        (
+            says(RouteTls::Usual, Some(993)),
+            Auto,
+            (usual, 993),
+            (Implicit, Never),
+        ),
+        (
+            says(RouteTls::Implicit, Some(143)),
+            Off,
+            (usual, 143),
+            (Implicit, Never),
+        ),
+        (
+            says(RouteTls::StartTls, None),
+            Off,
+            (exempt, 143),
+            (Demanded, Required),
+        ),
+        (
+            says(RouteTls::StartTls, None),
+            Auto,
+            (usual, 993),
+            (Implicit, Never),
+        ),
+        (
+            says(RouteTls::StartTls, Some(143)),
+            Implicit,
+            (usual, 143),
+            (Demanded, Required),
+        ),
+    ] {
+        let config = Config {
+            mail_backend_tls: mode,
+            mail_backends_without_tls: vec![exempt.into()],
+            ..Config::default()
+        };
+        let place = Destination {
+            address: (ip, port).into(),
+            starttls: IfOffered,
+        };
+        let route = route.as_ref();
+        let chosen = (
+            tls(route, &config, port),
+            routed(route, &config, place).starttls,
+        );
+        assert_eq!(chosen, expected, "{route:?} {mode:?} {port}");
+    }
 }

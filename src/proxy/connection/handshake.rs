@@ -6,7 +6,7 @@ use homing_mail::Secret;
 use homing_mail::hello::{HelloProgress, HelloScanner, MAX_HELLO_BYTES, groups, newest_version};
 use homing_mail::log::elements;
 use homing_net::tcp::has_closed;
-use homing_net::{Tls, TlsError, TlsErrorKind};
+use homing_net::{Tls, TlsError, TlsErrorKind, TlsPeer};
 use homing_wire::wiping::append;
 use rustls::ServerConnection;
 
@@ -15,7 +15,7 @@ use super::{Conn, SessionContext, Side, Stage, since};
 /// Why TLS with a client has not come about. The message is for the log.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HandshakeFailure {
-    #[error(transparent)]
+    #[error("{}", .0.explain(TlsPeer::Client))]
     Tls(#[from] TlsError),
     /// It would take more memory than any client needs.
     #[error("the TLS handshake has a message of more than 16 KB")]

@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
 use homing_core::Mono;
-use homing_mail::backend_dialogue::{DialogueError, Inquiry, Progress};
+use homing_mail::backend_dialogue::{Awaited, DialogueError, Inquiry, Progress};
 use homing_net::driver::{self, Driver, Event};
 use homing_net::wake::Wake;
 use homing_net::{TlsError, clock};
@@ -27,6 +27,12 @@ pub enum UpstreamError {
     /// The time is over.
     #[error("it is too slow")]
     TimedOut,
+    /// The time is over, and the backend has not greeted on a connection without TLS.
+    #[error(
+        "it accepts connections and sends no greeting: it hangs, or this port has TLS from the first byte and needs \
+         mail_backend_tls = \"implicit\""
+    )]
+    NoGreeting,
     /// TLS has failed.
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -65,13 +71,18 @@ impl<T: Inquiry> RunningInquiry<T> {
     /// # Errors
     /// The kernel refuses to try.
     pub fn start(
-        inquiry: T,
+        mut inquiry: T,
         socket: OwnedFd,
         route: InquiryRoute,
         deadline: Mono,
         token: u32,
         io: &mut dyn Driver,
     ) -> io::Result<RunningInquiry<T>> {
+        if (route.has_implicit_tls || route.tls.is_none())
+            && let Some(dialogue) = inquiry.dialogue()
+        {
+            dialogue.forgo_starttls();
+        }
         // The deadline comes first, so that the owner can say what is missing.
         let upstream = Upstream::dial(
             socket,
@@ -202,6 +213,13 @@ pub(crate) fn inquire_all<T: Inquiry>(
                 running.remove(&token);
                 io.close(sock);
             }
+        }
+    }
+    for (token, mut late) in running {
+        let awaited = late.inquiry.dialogue().and_then(|it| it.awaited());
+        let is_plain = late.route.tls.is_some() && !late.route.has_implicit_tls;
+        if late.upstream.is_connected() && is_plain && awaited == Some(Awaited::Greeting) {
+            results[token as usize] = Err(UpstreamError::NoGreeting);
         }
     }
     Ok(results)

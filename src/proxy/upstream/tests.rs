@@ -11,7 +11,7 @@ use homing_mail::sasl::Mechanism;
 use homing_net::TlsErrorKind;
 use homing_net::trust::verifying;
 use rustls::pki_types::PrivateKeyDer;
-use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use super::*;
 
@@ -33,9 +33,7 @@ fn follow(peer: &mut (impl Read + Write), script: &[(&[u8], &str)]) -> io::Resul
 fn backend(has_implicit_tls: bool) -> (InquiryRoute, JoinHandle<io::Result<()>>) {
     let made = rcgen::generate_simple_self_signed([NAME.to_owned()]).unwrap();
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
-    let mut roots = RootCertStore::empty();
-    roots.add(made.cert.der().clone()).unwrap();
-    let client = verifying(roots).unwrap();
+    let client = verifying(vec![made.cert.der().clone()]).unwrap();
     let server = ServerConfig::builder_with_provider(Arc::clone(client.crypto_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()

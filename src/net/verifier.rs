@@ -1,0 +1,253 @@
+//! Judges the certificate of a server, and its signature of the handshake.
+
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{
+    CertificateError, DigitallySignedStruct, Error, PeerMisbehaved, RootCertStore, SignatureScheme,
+};
+use x509_cert::der::asn1::UintRef;
+use x509_cert::der::oid::db::{rfc5280, rfc5912};
+use x509_cert::der::{Decode as _, Encode as _};
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::{ExtendedKeyUsage, SubjectAltName};
+use x509_cert::spki::SubjectPublicKeyInfoRef;
+use x509_cert::{Certificate, TbsCertificate};
+
+/// Sizes of RSA keys, in bits, whose signatures AWS-LC checks.
+const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
+
+/// Schemes whose signatures cannot be checked: Ed448, and those of RSA-PSS and Brainpool keys.
+const UNCHECKED_SCHEMES: [u16; 7] = [0x0808, 0x0809, 0x080a, 0x080b, 0x081a, 0x081b, 0x081c];
+
+/// The certificates that the operator has named.
+#[derive(Debug)]
+pub(crate) struct Authorities {
+    roots: RootCertStore,
+    /// A server may present a self-signed one of these as its own.
+    certificates: Vec<CertificateDer<'static>>,
+}
+
+impl Authorities {
+    /// `None`: none of them can be used.
+    pub fn new(certificates: Vec<CertificateDer<'static>>) -> Option<Authorities> {
+        let mut roots = RootCertStore::empty();
+        // Systems have some that are too old to be understood.
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        (!roots.is_empty()).then_some(Authorities {
+            roots,
+            certificates,
+        })
+    }
+
+    /// The content of a server's certificate, if that is self-signed and named itself.
+    fn named_itself(&self, certificate: &CertificateDer<'_>) -> Option<Certificate> {
+        let named = self.certificates.iter().find(|it| *it == certificate)?;
+        let parsed = Certificate::from_der(named).ok()?;
+        let content = parsed.tbs_certificate();
+        (content.issuer() == content.subject()).then_some(parsed)
+    }
+}
+
+/// Accepts the servers of some authorities, or all servers.
+#[derive(Debug)]
+pub(crate) struct ServerVerifier {
+    /// `None`: any certificate will do. The server's signature is still checked, if its kind of key allows that.
+    authorities: Option<Authorities>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerVerifier {
+    pub fn new(
+        authorities: Option<Authorities>,
+        algorithms: WebPkiSupportedAlgorithms,
+    ) -> Arc<ServerVerifier> {
+        Arc::new(ServerVerifier {
+            authorities,
+            algorithms,
+        })
+    }
+
+    /// Calls `check` with the certificate's key, unless any certificate will do and the signature cannot be checked.
+    fn check_signature(
+        &self,
+        certificate: &CertificateDer<'_>,
+        scheme: SignatureScheme,
+        check: impl FnOnce(&SubjectPublicKeyInfoDer<'_>) -> Result<HandshakeSignatureValid, Error>,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let key = public_key(certificate);
+        let is_checkable =
+            || !UNCHECKED_SCHEMES.contains(&scheme.into()) && key.as_ref().is_some_and(is_usual);
+        if self.authorities.is_none() && !is_checkable() {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        check(&key.ok_or(CertificateError::BadEncoding)?)
+    }
+}
+
+impl ServerCertVerifier for ServerVerifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let Some(authorities) = &self.authorities else {
+            return Ok(ServerCertVerified::assertion());
+        };
+        if let Some(named) = authorities.named_itself(certificate) {
+            verify_self_signed(named.tbs_certificate(), name, now)?;
+        } else {
+            let parsed = ParsedCertificate::try_from(certificate)?;
+            let (roots, all) = (&authorities.roots, self.algorithms.all);
+            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, all)?;
+            verify_server_name(&parsed, name)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.check_signature(certificate, signed.scheme, |key| {
+            let key = webpki::RawPublicKeyEntity::try_from(key);
+            let key = key.map_err(|_| CertificateError::BadEncoding)?;
+            let mut known = self.algorithms.mapping.iter();
+            let (_, algorithms) = known
+                .find(|(scheme, _)| *scheme == signed.scheme)
+                .ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
+            // In TLS 1.2 a scheme does not fix the curve.
+            let fits = |&it| {
+                key.verify_signature(it, message, signed.signature())
+                    .is_ok()
+            };
+            match algorithms.iter().any(fits) {
+                true => Ok(HandshakeSignatureValid::assertion()),
+                false => Err(CertificateError::BadSignature.into()),
+            }
+        })
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.check_signature(certificate, signed.scheme, |key| {
+            verify_tls13_signature_with_raw_key(message, key, signed, &self.algorithms)
+        })
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        let mut schemes = self.algorithms.supported_schemes();
+        if self.authorities.is_none() {
+            schemes.extend(UNCHECKED_SCHEMES.map(SignatureScheme::from));
+        }
+        schemes
+    }
+}
+
+/// The parser that verifies chains comes first, so that the key is the one which an authority has signed.
+fn public_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
+    if let Ok(parsed) = ParsedCertificate::try_from(certificate) {
+        return Some(parsed.subject_public_key_info());
+    }
+    let parsed = Certificate::from_der(certificate).ok()?;
+    let key = parsed.tbs_certificate().subject_public_key_info();
+    key.to_der().ok().map(Into::into)
+}
+
+/// Whether a key is not RSA of an odd size, nor on a curve that AWS-LC lacks.
+fn is_usual(key: &SubjectPublicKeyInfoDer<'_>) -> bool {
+    let Ok(key) = SubjectPublicKeyInfoRef::from_der(key) else {
+        return false;
+    };
+    match key.algorithm.oid {
+        rfc5912::RSA_ENCRYPTION => {
+            let numbers = Vec::<UintRef<'_>>::from_der(key.subject_public_key.raw_bytes());
+            let modulus = numbers.ok().and_then(|it| it.first().copied());
+            modulus.is_some_and(|it| RSA_BITS.contains(&(it.as_bytes().len() * 8)))
+        }
+        rfc5912::ID_EC_PUBLIC_KEY => matches!(
+            key.algorithm.parameters_oid(),
+            Ok(rfc5912::SECP_256_R_1 | rfc5912::SECP_384_R_1 | rfc5912::SECP_521_R_1)
+        ),
+        _ => true,
+    }
+}
+
+/// OpenSSL's rules for a certificate that is trusted itself: its dates, purpose and names count.
+fn verify_self_signed(
+    certificate: &TbsCertificate,
+    expected: &ServerName<'_>,
+    time: UnixTime,
+) -> Result<(), CertificateError> {
+    let validity = certificate.validity();
+    let [not_before, not_after] = [validity.not_before, validity.not_after]
+        .map(|it| UnixTime::since_unix_epoch(it.to_unix_duration()));
+    if time < not_before {
+        return Err(CertificateError::NotValidYetContext { time, not_before });
+    }
+    if time > not_after {
+        return Err(CertificateError::ExpiredContext { time, not_after });
+    }
+    let purposes = certificate.get_extension::<ExtendedKeyUsage>();
+    let purposes = purposes.map_err(|_| CertificateError::BadEncoding)?;
+    if purposes.is_some_and(|(_, it)| !it.0.contains(&rfc5280::ID_KP_SERVER_AUTH)) {
+        return Err(CertificateError::InvalidPurpose);
+    }
+    let presented = names(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    if presented.iter().any(|it| is_name_of(it, expected)) {
+        return Ok(());
+    }
+    Err(CertificateError::NotValidForNameContext {
+        expected: expected.to_owned(),
+        presented,
+    })
+}
+
+/// Host names and addresses. The common name counts if subjectAltName has no host name.
+fn names(certificate: &TbsCertificate) -> x509_cert::der::Result<Vec<String>> {
+    let listed = certificate.get_extension::<SubjectAltName>()?;
+    let listed = listed.map(|(_, it)| it.0).unwrap_or_default();
+    let text = |name: &GeneralName| match name {
+        GeneralName::DnsName(host) => Some(host.to_string()),
+        GeneralName::IpAddress(octets) => {
+            let v4 = <[u8; 4]>::try_from(octets.as_bytes()).map(std::net::IpAddr::from);
+            let v6 = <[u8; 16]>::try_from(octets.as_bytes()).map(std::net::IpAddr::from);
+            v4.or(v6).ok().map(|ip| ip.to_string())
+        }
+        _ => None,
+    };
+    let mut names: Vec<String> = listed.iter().filter_map(text).collect();
+    if !listed
+        .iter()
+        .any(|it| matches!(it, GeneralName::DnsName(_)))
+    {
+        let common = certificate.subject().common_name()?;
+        names.extend(common.map(|it| it.value().into_owned()));
+    }
+    Ok(names)
+}
+
+/// A wildcard stands for the first label of a host name.
+fn is_name_of(presented: &str, server: &ServerName<'_>) -> bool {
+    let name = server.to_str();
+    let name = name.trim_end_matches('.');
+    match (presented.strip_prefix("*."), server) {
+        (Some(domain), ServerName::DnsName(_)) => name
+            .split_once('.')
+            .is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain)),
+        _ => presented.eq_ignore_ascii_case(name),
+    }
+}
