@@ -153,6 +153,11 @@ def backends(address: str) -> list[str]:
     return [address.replace("127.0.0.", f"127.0.{number}.") for number in range(6)]
 
 
+def no_plain(address: str) -> str:
+    """The address at which the same server does not offer PLAIN."""
+    return address.replace("127.0.0.", "127.0.9.")
+
+
 def append(file: Path, text: str) -> None:
     """Adds to the end of a file."""
     with open(file, "a", encoding="utf-8") as out:
@@ -179,9 +184,11 @@ def start_cyrus(address: str) -> None:
     lines = [line for line in file.read_text().splitlines() if line.partition(":")[0] not in settings]
     lines += [f"{name}: {value}" for name, value in settings.items()]
     file.write_text("\n".join(lines) + "\n")
+    (ROOT / "etc/no-plain.conf").write_text(file.read_text().replace("PLAIN LOGIN", "LOGIN"))
+    places = [*((backend, "") for backend in backends(address)), (no_plain(address), " -C /etc/no-plain.conf")]
     services = "\n".join(
-        f'    {name}{number} cmd="{program}" listen="{backend}:{port}"'
-        for number, backend in enumerate(backends(address))
+        f'    {name}{number} cmd="{program}{options}" listen="{backend}:{port}"'
+        for number, (backend, options) in enumerate(places)
         for name, program, port in (("imap", "imapd", 143), ("pop", "pop3d", 110), ("sieve", "timsieved", 4190))
     )
     (ROOT / "etc/cyrus.conf").write_text(
@@ -224,6 +231,11 @@ def start_courier(address: str) -> None:
     in_root(ROOT, "install", "-d", "-o", "courier", "-g", "courier", "/run/courier", "/run/courier/authdaemon")
     for daemon in ("authdaemond", "imapd", "pop3d"):
         in_root(ROOT, daemon, "start")
+    for kind, port in (("imapd", 143), ("pop3d", 110)):
+        own = f"PORT={no_plain(address)}.{port}\nPIDFILE=/run/courier/{kind}-no-plain.pid\n"
+        lists = 'IMAP_CAPABILITY_TLS="$IMAP_CAPABILITY"\nPOP3AUTH_TLS=LOGIN\n'
+        append(settings / kind, own + lists)
+        in_root(ROOT, kind, "start")
 
 
 SERVERS = {
@@ -442,19 +454,52 @@ def wrong_pop3(stage: Stage) -> None:
 
 
 def same_capabilities(stage: Stage) -> None:
-    """the answer to an IMAP login lists what the server itself offers then"""
+    """the answer to an IMAP login lists what the server itself offers then, or nothing"""
     proxied, direct = imap(PROXY), imap(stage.server)
     for reader in (proxied, direct):
+        # Drops the lists from before the login.
+        reader.response("CAPABILITY")
         reader.login(BEN.name, BEN.password)
     told = proxied.response("CAPABILITY")[1][-1] or b""
+    direct_told = direct.response("CAPABILITY")[1][-1]
     offered = direct.capability()[1][0]
 
     def useful(words: bytes) -> list[bytes]:
         """Nobody can log in once more."""
         return sorted(word for word in words.split() if not word.startswith(b"AUTH="))
 
-    must_be("the list", useful(told), useful(offered))
+    if told or direct_told:
+        must_be("the list", useful(told), useful(offered))
     must_be("the answer to CAPABILITY", proxied.capability()[1], [offered])
+
+
+def true_capabilities(stage: Stage) -> None:
+    """before the login IMAP and POP3 list what the server itself lists then"""
+
+    def passed_on(client: imaplib.IMAP4) -> set[str]:
+        """Without those that are Homing's own."""
+        return {it for it in client.capabilities if not re.match("AUTH=|SASL-IR|COMPRESS=|STARTTLS", it)}
+
+    must_be("IMAP", passed_on(imap(PROXY)), passed_on(imap(stage.server)))
+    proxied, direct = (pop3(address).capa() for address in (PROXY, stage.server))
+    for name in ("TOP", "UIDL", "PIPELINING", "RESP-CODES", "AUTH-RESP-CODE", "EXPIRE", "LOGIN-DELAY"):
+        must_be(f"POP3's {name}", proxied.get(name), direct.get(name))
+
+
+def without_plain(stage: Stage) -> None:
+    """a server without PLAIN takes all passwords, by LOGIN with literals, USER or the LOGIN mechanism"""
+    must_be("the server offers PLAIN", "AUTH=PLAIN" in imap(stage.server).capabilities, False)
+    sasl(stage)
+    pop(stage)
+
+
+def sieve_without_plain(stage: Stage) -> None:
+    """ManageSieve logs in by the LOGIN mechanism"""
+    login = base64.b64encode(f"\0{CLEO.name}\0{CLEO.password}".encode())
+    with socket.create_connection((PROXY, 4190), PATIENCE) as connection, connection.makefile("rb") as file:
+        for line in (b"", b'AUTHENTICATE "PLAIN" "%s"\r\n' % login, b"LISTSCRIPTS\r\n"):
+            connection.sendall(line)
+            must_be(f"the answer to {line[:9]!r}", next(it for it in file if not it.startswith(b'"'))[:2], b"OK")
 
 
 def same_imap(stage: Stage) -> None:
@@ -592,10 +637,13 @@ def ignored_name(stage: Stage) -> None:
         must_be("the code", "[AUTHORIZATIONFAILED]" in str(error), True)
 
 
+SIEVE_LISTENER = f'[[listener]]\ntype = "managesieve"\naddress = "{PROXY}:4190"'
+# At the address without PLAIN: for each server its settings and its checks.
+LOGIN_CHECKS = {"cyrus": (SIEVE_LISTENER, (without_plain, sieve_without_plain)), "courier": ("", (without_plain,))}
 # With several backends: for each server its settings and its checks.
 NAME_CHECKS = {
     "cyrus": (
-        f'auth_username_translation = "%@"\n[[listener]]\ntype = "managesieve"\naddress = "{PROXY}:4190"',
+        f'auth_username_translation = "%@"\n{SIEVE_LISTENER}',
         (blanks, cyrus_names, imap_unauthenticate, sieve_unauthenticate),
     ),
     "courier": ("mail_master_logins = false", (blanks, ignored_name)),
@@ -609,6 +657,7 @@ CHECKS = (
     wrong_imap,
     wrong_pop3,
     same_capabilities,
+    true_capabilities,
     same_imap,
     same_pop3,
     large,
@@ -625,17 +674,22 @@ def check_all(name: str, program: str) -> bool:
     keep_log(ROOT / "dev/log", WORK / "server.log")
     server.start(server.address)
     wait_greetings(server.address)
+    wait_greetings(no_plain(server.address))
     for user in USERS:
         writer = imap_in(server.address, user)
         must_be("APPEND", writer.append("INBOX", "", "", message(user))[0], "OK")
         writer.logout()
     is_good = True
-    rounds = [([server.address], "", CHECKS), (backends(server.address), *NAME_CHECKS[name])]
+    rounds = [
+        ([server.address], "", CHECKS),
+        (backends(server.address), *NAME_CHECKS[name]),
+        ([no_plain(server.address)], *LOGIN_CHECKS[name]),
+    ]
     for servers, settings, checks in rounds:
         with homing(program, servers, settings):
             for check in checks:
                 try:
-                    check(Stage(program, server.address))
+                    check(Stage(program, servers[0]))
                     print(f"ok      {name}: {check.__doc__}", flush=True)
                 except FAULTS as error:
                     is_good = False

@@ -28,6 +28,7 @@ use homing::wire::line::Splitter;
 use homing_mail::Secret;
 use homing_mail::check::{About, Verdict};
 use homing_mail::dialogue::backend::StartTls;
+use homing_mail::dialogue::client::UnlistedMechanism;
 use homing_mail::dialogue::client::{Offer, Protection};
 use homing_mail::dovecot::Client;
 use homing_mail::features::Features;
@@ -193,6 +194,7 @@ fn about() -> About {
             client: socket[0],
             local: socket[1],
             socket,
+            proxy_header: None,
             session: "SID".into(),
             ttl: 6,
             tls: false,
@@ -218,6 +220,7 @@ fn through_a_session() {
             host: "proxy.example.org".to_owned(),
             greeting: "ready".to_owned(),
             mechanisms: Vec::new(),
+            unlisted: UnlistedMechanism::Unsupported,
             passwords: true,
             features: Features::default(),
             starttls: false,
@@ -228,6 +231,7 @@ fn through_a_session() {
         backend_timeout: limit,
         reconnects: 0,
         closes_on_failure: false,
+        skips_smtp_auth: false,
     };
     let protection = Protection {
         tls: false,
@@ -254,7 +258,7 @@ fn through_a_session() {
     session.placed(Some(place), now);
     assert_eq!(session.next_action(), Some(Action::Dial(place)));
     session.connected();
-    session.from_backend(b"+OK ready\r\n", now);
+    session.from_backend(b"+OK ready\r\n-ERR no CAPA\r\n", now);
     session.from_backend(b"+OK\r\n", now);
     let told = session.backend_out().expect("a backend");
     assert!(told.windows(SECRET.len()).any(|window| window == SECRET));

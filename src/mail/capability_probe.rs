@@ -7,7 +7,7 @@ use crate::backend_dialogue::{
 use crate::dialogue::backend::StartTls;
 use crate::features::Features;
 use crate::sasl::Mechanism;
-use crate::text::{split_word, strip_prefix_ignore_case};
+use crate::text::split_word;
 use crate::{Protocol, Secret};
 
 /// Whether a backend takes a client's address from this proxy. Else all clients share the proxy's address there.
@@ -87,7 +87,7 @@ impl CapabilityProbe {
     fn listed(&mut self) -> bool {
         let (list, syntax) = (&self.backend.capabilities, self.backend.syntax);
         self.offered.starttls = self.backend.is_secured();
-        self.offered.mechanisms = mechanisms(list, syntax.mechanism_prefix);
+        self.offered.mechanisms = list.mechanisms(syntax.mechanism_prefixes);
         for (name, value) in list.entries().map(split_word) {
             self.offered
                 .features
@@ -155,21 +155,6 @@ impl Inquiry for CapabilityProbe {
     }
 }
 
-/// The mechanisms of a list that clients can use through the proxy.
-fn mechanisms(list: &Capabilities, prefix: &str) -> Vec<Mechanism> {
-    let values = list
-        .entries()
-        .filter_map(|entry| strip_prefix_ignore_case(entry, prefix.as_bytes()));
-    let (mut known, mut has_binding) = (Vec::new(), false);
-    for name in values.flat_map(|value| value.split(|&byte| byte == b' ')) {
-        has_binding |= name.to_ascii_uppercase().ends_with(b"-PLUS");
-        known.extend(Mechanism::of(name).filter(|it| !known.contains(it)));
-    }
-    // A backend that can bind logins to TLS takes a client that could too, but saw no such offer, for an attacked one.
-    known.retain(|it| !(has_binding && it.is_proof()));
-    known
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -196,6 +181,7 @@ mod tests {
         let offered = Offered {
             mechanisms: vec![Mechanism::XOauth2, Mechanism::ScramSha1],
             starttls: true,
+            features: Features::of(Protocol::Imap, &[("IMAP4rev1", "")]),
             ..Offered::default()
         };
         assert_eq!(probe.receive(list), Ok(Progress::Done(offered)));
@@ -226,6 +212,7 @@ mod tests {
         let list = b"+OK\r\nUIDL\r\nSASL PLAIN OAUTHBEARER\r\n.\r\n";
         let offered = Offered {
             mechanisms: vec![Mechanism::Plain, Mechanism::OauthBearer],
+            features: Features::of(Protocol::Pop3, &[("UIDL", "")]),
             ..Offered::default()
         };
         assert_eq!(probe.receive(list), Ok(Progress::Done(offered)));

@@ -9,6 +9,9 @@ use super::origin::Origin;
 use super::sasl::Credentials;
 use super::{Protocol, Refusal, Secret};
 
+/// For the log, after a login that has shown the proxy no password.
+pub(crate) const NO_PASSWORD: &str = "without a name and a password for the backend: its passdb must say pass= if the reader's is not known";
+
 /// What a session wants of the service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {

@@ -10,6 +10,10 @@ pub(crate) const IMPLEMENTATION: &str = "IMPLEMENTATION";
 pub(crate) const HOMING: &str = "Homing";
 /// How long messages may be.
 const SIZE: &str = "SIZE";
+/// Their words are sets. Other values are limits or versions, which count only if all backends agree.
+const SETS: [&str; 4] = ["BURL", "EXTLISTS", "NOTIFY", "SIEVE"];
+/// A backend with the first has the second too (RFC 7888).
+const LITERALS: [&str; 2] = ["LITERAL+", "LITERAL-"];
 
 /// Names, each with the words behind it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,29 +22,41 @@ pub struct Features(BTreeMap<String, Vec<String>>);
 impl Features {
     /// What clients are told before a backend has answered.
     pub fn usual(protocol: Protocol) -> Features {
-        let mut usual = Features::default();
-        for (name, value) in protocol.descriptor().usual_features {
-            usual.note(protocol, name.as_bytes(), value.as_bytes());
+        Features::of(protocol, protocol.descriptor().usual_features)
+    }
+
+    /// Of a backend with these names and values.
+    pub(crate) fn of(protocol: Protocol, offered: &[(&str, &str)]) -> Features {
+        let mut features = Features::default();
+        for (name, value) in offered {
+            features.note(protocol, name.as_bytes(), value.as_bytes());
         }
-        usual
+        features
     }
 
     /// A backend offers this. What clients are not told is left out.
     pub fn note(&mut self, protocol: Protocol, name: &[u8], value: &[u8]) {
-        let advertised = protocol.descriptor().advertised.iter();
-        let Some(name) = advertised
-            .copied()
-            .find(|it| it.as_bytes().eq_ignore_ascii_case(name))
-        else {
+        if !(protocol.descriptor().advertised)(name) {
             return;
-        };
+        }
+        // Some clients know the version only in the RFC's spelling.
+        let name = String::from_utf8_lossy(name).to_ascii_uppercase();
+        let name = name.replace("IMAP4REV", "IMAP4rev");
         let plain = |byte: &u8| char::from(if byte.is_ascii_graphic() { *byte } else { b' ' });
         let value: String = value.iter().map(plain).collect();
-        let words = match name {
+        let words = match name.as_str() {
             IMPLEMENTATION => vec![value],
             _ => value.split_ascii_whitespace().map(str::to_owned).collect(),
         };
-        self.0.insert(name.to_owned(), words);
+        self.0.insert(name, words);
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
     }
 
     /// What stands behind a name; `None`: it is not offered.
@@ -69,13 +85,20 @@ impl Features {
             if name == SIZE {
                 return Some((name.clone(), least(words, &others)));
             }
-            let mut words: Vec<String> = words.iter().filter(is_common).cloned().collect();
-            if name == IMPLEMENTATION && words.is_empty() {
-                words.push(HOMING.to_owned());
-            }
+            let words = match name.as_str() {
+                _ if others.iter().all(|it| *it == words) => words.clone(),
+                IMPLEMENTATION => vec![HOMING.to_owned()],
+                name if SETS.contains(&name) => words.iter().filter(is_common).cloned().collect(),
+                _ => return None,
+            };
             Some((name.clone(), words))
         };
-        Features(first.0.iter().filter_map(in_all).collect())
+        let mut common = Features(first.0.iter().filter_map(in_all).collect());
+        let has_literals = |it: &&Features| LITERALS.iter().any(|name| it.has(name));
+        if !common.has(LITERALS[0]) && all.iter().all(has_literals) {
+            common.0.insert(LITERALS[1].to_owned(), Vec::new());
+        }
+        common
     }
 }
 
@@ -116,6 +139,26 @@ mod tests {
         let third = sieve("Dovecot", "fileinto");
         let common = Features::common(&[&one, &third]);
         assert_eq!(common.get("IMPLEMENTATION").unwrap(), "Homing");
+    }
+
+    #[test]
+    fn imap_passes_on_all_but_what_is_homings_own() {
+        let imap = |list: &str| {
+            let offered: Vec<_> = list.split(' ').map(|name| (name, "")).collect();
+            Features::of(Protocol::Imap, &offered)
+        };
+        let own = "STARTTLS LOGINDISABLED SASL-IR AUTH=NTLM COMPRESS=DEFLATE UNAUTHENTICATE A]B";
+        let one = imap(&format!("IMAP4REV1 Sort ID LITERAL+ APPENDLIMIT=5 {own}"));
+        let other = imap(&format!("IMAP4rev1 SORT LITERAL- APPENDLIMIT=7 {own}"));
+        let common = Features::common(&[&one, &other]);
+        assert_eq!(common.lines(), ["IMAP4rev1", "LITERAL-", "SORT"]);
+    }
+
+    #[test]
+    fn a_limit_counts_only_if_all_agree() {
+        let pop3 = |days| Features::of(Protocol::Pop3, &[("EXPIRE", days), ("LOGIN-DELAY", "60")]);
+        let common = Features::common(&[&pop3("30"), &pop3("NEVER")]);
+        assert_eq!(common.lines(), ["LOGIN-DELAY 60"]);
     }
 
     #[test]

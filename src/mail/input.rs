@@ -82,13 +82,6 @@ impl Input {
         self.searched = 0;
     }
 
-    /// The first line without its end, and its length with it.
-    pub fn peek_line(&mut self) -> Option<(&[u8], usize)> {
-        let end = self.line_end(0)?;
-        let line = &self.bytes()[..end - 1];
-        Some((line.strip_suffix(b"\r").unwrap_or(line), end))
-    }
-
     /// Takes the first line out, without its line end: CR LF, or LF alone.
     pub fn take_line(&mut self) -> Option<Secret> {
         let end = self.line_end(0)?;

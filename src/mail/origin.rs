@@ -15,6 +15,8 @@ pub struct Origin {
     pub local: SocketAddr,
     /// Both ends of our connection, the other one first. They differ where a proxy or a load balancer stands between.
     pub socket: [SocketAddr; 2],
+    /// The client and the address that it has connected to, as a PROXY header has named them.
+    pub proxy_header: Option<Box<[SocketAddr; 2]>>,
     /// The name of this connection in the logs of all machines that it crosses.
     pub session: Word,
     /// How many proxies may still follow.
@@ -53,6 +55,7 @@ impl Origin {
             client,
             local,
             socket: [client, local],
+            proxy_header: None,
             session: "SID".into(),
             ttl: 6,
             tls: false,

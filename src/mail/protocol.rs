@@ -83,8 +83,8 @@ pub(crate) struct Descriptor {
     pub greet: fn(&mut client::ClientContext) -> Box<dyn client::Dialogue>,
     /// The login at a backend.
     pub login: fn() -> Box<dyn backend::LoginDialogue>,
-    /// The backends' capabilities that clients are told before their login.
-    pub advertised: &'static [&'static str],
+    /// Whether clients are told the backends' capability of this name before their login.
+    pub advertised: fn(&[u8]) -> bool,
     /// Names and values that clients are told until a backend has answered.
     pub usual_features: &'static [(&'static str, &'static str)],
     /// The whole response to a client for which there is no room.

@@ -1,5 +1,5 @@
-//! A thread that asks backends what they offer: clients are offered a mechanism that Homing cannot translate only if all
-//! backends in service have it.
+//! A thread that asks backends what they offer: clients are offered a capability, or a mechanism that Homing cannot
+//! translate, only if all backends in service have it. The first clients of a process wait for the first answers.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,8 @@ use homing_mail::sasl::Mechanism;
 use super::config::{Common, ServiceBuilder};
 use super::listeners::Listeners;
 use super::offers::Offers;
-use super::pool::ListenerSpec;
+use super::password_check::PasswordCheck;
+use super::pool::Group;
 use super::registry::Registry;
 use super::secured::Secured;
 use super::unreachable::Unreachable;
@@ -32,13 +33,18 @@ use homing_user_table::{SnapshotCache, UserTable};
 
 /// How often the list of backends is looked at.
 const BACKEND_SCAN_INTERVAL: Duration = Duration::from_secs(2);
-/// A backend that has answered is asked again after this time, one that has not after [`RETRY_INTERVAL`].
+/// A backend that has answered is asked again after this time, one that has not after [`RETRY_INTERVAL`]. One that
+/// refuses the connection costs no time, and is asked at the next scan: it may be starting.
 const RECHECK_INTERVAL: u64 = 600 * Mono::SECOND;
 const RETRY_INTERVAL: u64 = 30 * Mono::SECOND;
 /// How long a backend may take.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Backends asked at a time.
 const MAX_CONCURRENT_PROBES: usize = 8;
+/// The same while clients wait at the start.
+const MAX_FIRST_PROBES: usize = 64;
+/// How long clients wait at the start for all backends, and then for the first one of a group that has been silent.
+const FIRST_TIMEOUTS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3)];
 
 /// The thread. It ends soon after this is dropped.
 pub(super) struct CapabilityProbes {
@@ -105,9 +111,10 @@ struct Worker {
 
 impl Worker {
     fn work(mut self, stopped: &Receiver<()>) {
+        self.look_first();
         loop {
             self.renew_authorities();
-            self.offers.look(&self.listeners);
+            self.offers.look(&self.listeners, PROBE_TIMEOUT);
             self.unreachable.probe(&self.listeners.link());
             self.look(stopped);
             self.secured.save(clock::mono());
@@ -115,6 +122,36 @@ impl Worker {
                 return;
             }
         }
+    }
+
+    /// Learns what to offer while the first clients wait, and lets them in.
+    fn look_first(&mut self) {
+        self.offers.look(&self.listeners, FIRST_TIMEOUTS[0]);
+        let mut waiting: Vec<Group> = self.listeners.groups().into_keys().collect();
+        for timeout in FIRST_TIMEOUTS {
+            let deadline = clock::mono().after(clock::nanos(timeout));
+            let targets = waiting.iter().flat_map(|group| self.backends(group));
+            let targets = Vec::from_iter(targets.collect::<BTreeSet<Target>>());
+            for some in targets.chunks(MAX_FIRST_PROBES) {
+                let left = Duration::from_nanos(deadline.since(clock::mono()));
+                if !left.is_zero() {
+                    self.ask(some, left);
+                }
+            }
+            self.tell();
+            // Behind an auth service the mechanisms do not depend on backends.
+            let asks_backends = matches!(self.listeners.password_check(), PasswordCheck::Backend);
+            let is_late = clock::mono() >= deadline;
+            waiting.retain(|group| asks_backends && is_late && self.answers(group).is_empty());
+            self.listeners.release(|group| waiting.contains(group));
+        }
+        self.listeners.release(|_| false);
+        // The others have not had their whole time.
+        let silent = self.known.values_mut().filter(|it| it.offered.is_none());
+        silent.for_each(|it| it.next = Mono(0));
+        let targets = self.targets();
+        self.settle_trust(&targets);
+        self.tell_trust();
     }
 
     /// Reads the files of authorities again that have changed.
@@ -171,7 +208,8 @@ impl Worker {
             if index > 0 {
                 self.unreachable.probe(&self.listeners.link());
             }
-            self.ask(some);
+            self.ask(some, PROBE_TIMEOUT);
+            self.settle_trust(some);
             self.secured.save(clock::mono());
         }
         if has_gone || !due.is_empty() {
@@ -182,16 +220,15 @@ impl Worker {
 
     /// All backends that clients may get.
     fn targets(&mut self) -> Vec<Target> {
-        let specs = self.listeners.specs();
-        let each = |spec: &ListenerSpec| self.backends(spec);
-        let all: BTreeSet<Target> = specs.iter().flat_map(each).collect();
+        let groups = self.listeners.groups();
+        let all: BTreeSet<Target> = groups.keys().flat_map(|it| self.backends(it)).collect();
         all.into_iter().collect()
     }
 
-    fn backends(&mut self, spec: &ListenerSpec) -> Vec<Target> {
-        let protocol = spec.protocol;
-        if let Some(pool) = &spec.pool {
-            return pool.addresses().map(|to| (protocol, to)).collect();
+    fn backends(&mut self, group: &Group) -> Vec<Target> {
+        let (protocol, own) = (group.0, &group.1);
+        if !own.is_empty() {
+            return own.iter().map(|to| (protocol, *to)).collect();
         }
         let port = self.listeners.port(protocol);
         let backends = Arc::clone(&self.snapshot.load().backends);
@@ -209,7 +246,7 @@ impl Worker {
     }
 
     /// Asks these services at the same time.
-    fn probe(&mut self, targets: &[Target]) -> Vec<InquiryResult<Offered>> {
+    fn probe(&mut self, targets: &[Target], timeout: Duration) -> Vec<InquiryResult<Offered>> {
         let link = self.listeners.link();
         let probe = |&(protocol, address): &Target| {
             let route = link.route(address, self.host_name(address.ip()));
@@ -218,7 +255,7 @@ impl Worker {
         inquire_all(
             targets.iter().map(probe),
             |to| link.socket_from(None, to),
-            PROBE_TIMEOUT,
+            timeout,
         )
         .unwrap_or_else(|error| {
             let failure = |_| Err(UpstreamError::Connect(error.kind().into()));
@@ -227,12 +264,12 @@ impl Worker {
     }
 
     /// Finds out whether backends trust this proxy where their answers do not show it.
-    fn settle_trust(&mut self, targets: &[Target], answers: &mut [InquiryResult<Offered>]) {
+    fn settle_trust(&mut self, targets: &[Target]) {
         let has_header = self.listeners.link().header(ProxyHeader::Local) != ProxyHeader::None;
         let pop3 = self.listeners.port(Protocol::Pop3);
-        let (mut others, mut open) = (Vec::new(), Vec::new());
-        for (&(protocol, to), answer) in targets.iter().zip(answers) {
-            let Ok((offered, _)) = answer else {
+        let mut open = Vec::new();
+        for &(protocol, to) in targets {
+            let Some(offered) = self.offered(to) else {
                 continue;
             };
             if has_header {
@@ -242,29 +279,48 @@ impl Worker {
                 && offered.trust == Trust::Unknown
                 && offered.is_dovecot
             {
-                // Before 2.4 Dovecot shows it only in its POP3 greeting.
-                others.push((Protocol::Pop3, SocketAddr::new(to.ip(), pop3)));
-                open.push(offered);
+                open.push(to);
             }
         }
-        for (offered, other) in open.into_iter().zip(self.probe(&others)) {
-            match other {
-                Ok((other, _)) if other.trust == Trust::Yes => offered.trust = Trust::Yes,
-                Ok(_) => offered.trust = Trust::No,
-                Err(_) => {}
+        for some in open.chunks(MAX_FIRST_PROBES) {
+            // Before 2.4 Dovecot shows it only in its POP3 greeting.
+            let other = |to: &SocketAddr| (Protocol::Pop3, SocketAddr::new(to.ip(), pop3));
+            let others: Vec<Target> = some.iter().map(other).collect();
+            for (to, other) in some.iter().zip(self.probe(&others, PROBE_TIMEOUT)) {
+                if let (Some(offered), Ok((other, _))) = (self.offered(*to), other) {
+                    offered.trust = match other.trust {
+                        Trust::Yes => Trust::Yes,
+                        _ => Trust::No,
+                    };
+                }
             }
         }
     }
 
-    fn ask(&mut self, some: &[Target]) {
-        let mut answers = self.probe(some);
-        self.settle_trust(some, &mut answers);
+    /// What a backend has said last.
+    fn offered(&mut self, to: SocketAddr) -> Option<&mut Offered> {
+        self.known.get_mut(&(to.ip(), to.port()))?.offered.as_mut()
+    }
+
+    /// What the backends of a group have said, as far as they have answered.
+    fn answers(&mut self, group: &Group) -> Vec<&Offered> {
+        let targets = self.backends(group);
+        let offered = |(_, to): &Target| self.known.get(&(to.ip(), to.port()))?.offered.as_ref();
+        targets.iter().filter_map(offered).collect()
+    }
+
+    fn ask(&mut self, some: &[Target], timeout: Duration) {
+        let answers = self.probe(some, timeout);
         let now = clock::mono();
         for ((protocol, to), answer) in some.iter().zip(answers) {
-            let next = now.after(if answer.is_ok() {
-                RECHECK_INTERVAL
-            } else {
-                RETRY_INTERVAL
+            let next = now.after(match &answer {
+                Ok(_) => RECHECK_INTERVAL,
+                Err(UpstreamError::Connect(it))
+                    if it.kind() == io::ErrorKind::ConnectionRefused =>
+                {
+                    0
+                }
+                Err(_) => RETRY_INTERVAL,
             });
             let known = self
                 .known
@@ -343,8 +399,7 @@ impl Worker {
     }
 
     fn host_name(&mut self, backend: IpAddr) -> Option<Box<str>> {
-        let specs = self.listeners.specs();
-        let mut pools = specs.iter().filter_map(|spec| spec.pool.as_ref());
+        let mut pools = self.listeners.groups().into_values().flatten();
         let own = pools.find_map(|pool| pool.host_name(backend));
         own.or_else(|| {
             let link = self.listeners.link();
@@ -353,23 +408,20 @@ impl Worker {
     }
 
     fn tell(&mut self) {
-        for spec in self.listeners.specs() {
-            let targets = self.backends(&spec);
-            let offered =
-                |(_, to): &Target| self.known.get(&(to.ip(), to.port()))?.offered.as_ref();
-            let known: Vec<&Offered> = targets.iter().filter_map(offered).collect();
+        for group in self.listeners.groups().into_keys() {
+            let known = self.answers(&group);
             // While no backend answers, the last offer is still the best guess.
             if known.is_empty() {
                 continue;
             }
-            let common = common(&known);
+            let (common, count) = (common(&known), known.len());
             let names: Vec<&str> = common.mechanisms.iter().map(|it| it.name()).collect();
-            let change = |config: &mut ServiceBuilder| config.offer(spec.group(), common.clone());
+            let change = |config: &mut ServiceBuilder| config.offer(group.clone(), common.clone());
             if self.listeners.change(change) {
                 tracing::info!(
                     "{}: mechanisms in addition to PLAIN and LOGIN that all {} backends in service offer: {}",
-                    spec.protocol.name(),
-                    known.len(),
+                    group.0.name(),
+                    count,
                     if names.is_empty() {
                         "none".to_owned()
                     } else {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_mail::Protocol;
-use homing_mail::dialogue::client::Offer;
+use homing_mail::dialogue::client::{Offer, UnlistedMechanism};
 use homing_mail::features::Features;
 use homing_mail::name::{Aliases, Rules};
 use homing_mail::sasl::Mechanism;
@@ -21,7 +21,7 @@ use super::origin::is_in;
 use super::own_certificate::own_certificate;
 use super::password_check::PasswordCheck;
 use super::penalties::SharedPenalties;
-use super::pool::{Group, ListenerSpec, Pool};
+use super::pool::{Group, ListenerSpec, Pool, group_of};
 use super::secured::{self, Secured};
 use super::tls;
 use crate::session_limit::{SessionLimit, mail_sessions};
@@ -371,6 +371,15 @@ impl ServiceBuilder {
         self.pools.get(&listener?).map(Arc::clone)
     }
 
+    /// Each group of backends that the configured listeners have, with its pool.
+    pub(super) fn groups(&self) -> BTreeMap<Group, Option<Arc<Pool>>> {
+        let group = |listener: &Listener| {
+            let pool = self.pool(listener.place.tcp());
+            Some((group_of(listener.kind.mail()?, pool.as_deref()), pool))
+        };
+        self.config.listeners.iter().filter_map(group).collect()
+    }
+
     fn offered(&self, group: &Group) -> Common {
         let known = self.offers.get(group).cloned();
         known.unwrap_or_else(|| Common {
@@ -381,9 +390,7 @@ impl ServiceBuilder {
 
     /// What clients are offered from now on. Returns whether that is news.
     pub(super) fn offer(&mut self, group: Group, common: Common) -> bool {
-        let is_news = self.offered(&group) != common;
-        self.offers.insert(group, common);
-        is_news
+        self.offers.insert(group, common.clone()) != Some(common)
     }
 
     /// What a listener serves.
@@ -404,6 +411,13 @@ impl ServiceBuilder {
             // It can be told passwords alone.
             PasswordCheck::Server(_) => (Vec::new(), true),
         };
+        let unlisted = match &self.password_check {
+            PasswordCheck::Backend if !self.offers.contains_key(&spec.group()) => {
+                UnlistedMechanism::Tried
+            }
+            PasswordCheck::Dovecot(_) if self.passed.is_empty() => UnlistedMechanism::Deferred,
+            _ => UnlistedMechanism::Unsupported,
+        };
         Service {
             policy: Arc::new(Policy {
                 protocol,
@@ -411,6 +425,7 @@ impl ServiceBuilder {
                     host: self.host.clone(),
                     greeting: "Homing ready.".to_owned(),
                     mechanisms,
+                    unlisted,
                     passwords,
                     features,
                     starttls: true,
@@ -421,6 +436,8 @@ impl ServiceBuilder {
                 backend_timeout: BACKEND_TIMEOUT,
                 reconnects: RECONNECTS,
                 closes_on_failure: self.config.mail_close_on_failure,
+                skips_smtp_auth: protocol == Protocol::Submission
+                    && !self.config.mail_backend_smtp_auth,
             }),
             local: spec.local,
             implicit_tls: spec.implicit_tls,

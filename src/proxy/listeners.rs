@@ -1,6 +1,6 @@
 //! Which listeners the threads accept from, and what is served there. Connections keep what was right when they came.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::backend_link::BackendLink;
 use super::config::ServiceBuilder;
 use super::link::{CommandQueue, ThreadCommand};
 use super::password_check::PasswordCheck;
-use super::pool::{Group, ListenerSpec};
+use super::pool::{Group, ListenerSpec, Pool};
 use super::shutdown::Retirement;
 use homing_core::Mono;
 use homing_net::BACKLOG;
@@ -39,6 +39,8 @@ struct State {
     /// An operator has had the listeners closed. Says whether they are still meant to be.
     closed: Option<Arc<Mutex<bool>>>,
     is_retired: bool,
+    /// Their clients wait in the kernel's queue until [`Listeners::release`]: a greeting must say what is offered.
+    held: BTreeSet<Group>,
 }
 
 struct Listener {
@@ -51,6 +53,7 @@ struct Listener {
 impl Listeners {
     pub fn new(services: ServiceBuilder, mailboxes: Vec<CommandQueue>) -> Listeners {
         let state = State {
+            held: services.groups().into_keys().collect(),
             services,
             listeners: BTreeMap::new(),
             next: 1,
@@ -107,6 +110,9 @@ impl Listeners {
         }
         // The process before this one, or an operator, may have had it shut.
         SockRef::from(&listener.fd).listen(BACKLOG)?;
+        if state.held.contains(&listener.spec.group()) {
+            return Ok(());
+        }
         let service = Arc::new(state.services.service(&listener.spec));
         for mailbox in &self.mailboxes {
             let fd = listener.fd.try_clone()?;
@@ -147,6 +153,8 @@ impl Listeners {
     /// sockets. Returns when that is so.
     pub fn pause(&self) {
         let mut state = self.state.lock();
+        // Only `resume` may end the pause.
+        state.held.clear();
         let (letting_go, all) = bounded(0);
         for mailbox in &self.mailboxes {
             mailbox.send(ThreadCommand::Pause(letting_go.clone()));
@@ -167,6 +175,19 @@ impl Listeners {
         match state.closed {
             Some(_) => Ok(()),
             None => self.accept_all(&mut state),
+        }
+    }
+
+    /// Accepts the clients that have waited since the start, but for those of the groups that stay `held`.
+    pub fn release(&self, held: impl Fn(&Group) -> bool) {
+        let mut state = self.state.lock();
+        let before = state.held.len();
+        state.held.retain(held);
+        if state.held.len() < before
+            && state.closed.is_none()
+            && let Err(error) = self.accept_all(&mut state)
+        {
+            tracing::error!("cannot accept mail clients: {error}");
         }
     }
 
@@ -211,13 +232,13 @@ impl Listeners {
         }
     }
 
-    /// One listener for each group of backends that clients may get.
-    pub fn specs(&self) -> Vec<ListenerSpec> {
+    /// Each group of backends that clients may get, with its pool. Its listener may still be missing.
+    pub fn groups(&self) -> BTreeMap<Group, Option<Arc<Pool>>> {
         let state = self.state.lock();
+        let mut groups = state.services.groups();
         let specs = state.listeners.values().map(|it| &it.spec);
-        let groups: BTreeMap<Group, &ListenerSpec> =
-            specs.map(|spec| (spec.group(), spec)).collect();
-        groups.into_values().cloned().collect()
+        groups.extend(specs.map(|spec| (spec.group(), spec.pool.clone())));
+        groups
     }
 
     /// Where backends listen.

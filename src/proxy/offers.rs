@@ -17,8 +17,6 @@ use homing_net::io::{UnixAddress, read_until};
 
 /// Auth is asked again after this time: it costs a moment, and Dovecot may have been reloaded.
 const RECHECK_INTERVAL: u64 = 10 * Mono::SECOND;
-/// How long it may take.
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// When auth was asked for its mechanisms.
 #[derive(Default)]
@@ -29,8 +27,8 @@ pub(super) struct Offers {
 }
 
 impl Offers {
-    /// Asks auth if it is time for that, and has clients offered what it says.
-    pub fn look(&mut self, listeners: &Listeners) {
+    /// Asks auth if it is time for that, and has clients offered what it says within `timeout`.
+    pub fn look(&mut self, listeners: &Listeners, timeout: Duration) {
         let PasswordCheck::Dovecot(address) = listeners.password_check() else {
             self.asked = None;
             return;
@@ -40,8 +38,9 @@ impl Offers {
         if known == Some(address.path()) && now < self.next {
             return;
         }
-        let answer = ask(&address);
-        self.next = now.after(RECHECK_INTERVAL);
+        let answer = ask(&address, timeout);
+        // Dovecot may start a moment after Homing.
+        self.next = now.after(if answer.is_ok() { RECHECK_INTERVAL } else { 0 });
         self.asked = Some(address);
         match answer {
             Ok(passed) => {
@@ -58,11 +57,11 @@ impl Offers {
     }
 }
 
-fn ask(address: &UnixAddress) -> io::Result<Vec<Mechanism>> {
-    let deadline = clock::mono().after(clock::nanos(TIMEOUT));
+fn ask(address: &UnixAddress, timeout: Duration) -> io::Result<Vec<Mechanism>> {
+    let deadline = clock::mono().after(clock::nanos(timeout));
     let mut socket = UnixStream::from(address.connect()?);
     socket.set_nonblocking(false)?;
-    socket.set_write_timeout(Some(TIMEOUT))?;
+    socket.set_write_timeout(Some(timeout))?;
     let mut client = Client::new(number());
     socket.write_all(&take(client.out()))?;
     read_until(&socket, deadline, |bytes| {

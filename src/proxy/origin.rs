@@ -21,6 +21,8 @@ pub(super) struct Peer {
     pub local: SocketAddr,
     /// Both ends of the connection itself, the other one first.
     pub socket: [SocketAddr; 2],
+    /// A PROXY header has named `client` and `local`.
+    pub is_named: bool,
     /// It speaks TLS, which ends before us.
     pub tls: bool,
     /// Nobody can listen who has no right to.
@@ -37,6 +39,7 @@ impl Peer {
             client,
             local,
             socket: [client, local],
+            is_named: false,
             tls: false,
             // Nobody can listen between two programs of one machine.
             is_private: ips[0] == ips[1] || ips[0].is_loopback(),
@@ -72,6 +75,7 @@ pub(super) fn origin(peer: Peer, config: &Config) -> Origin {
         client: peer.client,
         local: peer.local,
         socket: peer.socket,
+        proxy_header: peer.is_named.then(|| Box::new([peer.client, peer.local])),
         session: session_id(peer.client),
         ttl: TTL,
         tls: peer.tls,

@@ -41,9 +41,15 @@ pub(super) type Group = (Protocol, Vec<SocketAddr>);
 impl ListenerSpec {
     /// The backends that its readers may get.
     pub fn group(&self) -> Group {
-        let own = self.pool.iter().flat_map(|pool| pool.addresses());
-        (self.protocol, own.collect())
+        group_of(self.protocol, self.pool.as_deref())
     }
+}
+
+pub(super) fn group_of(protocol: Protocol, pool: Option<&Pool>) -> Group {
+    (
+        protocol,
+        pool.into_iter().flat_map(Pool::addresses).collect(),
+    )
 }
 
 #[derive(Debug)]

@@ -176,6 +176,7 @@ fn known(
         client,
         local,
         socket: addresses.into(),
+        is_named: header.addresses.is_some(),
         tls: header.tls,
         is_private: header.tls || service.haproxy == Haproxy::Secured,
         name: header.name,

@@ -206,6 +206,10 @@ declare_settings! {
     /// Set it to false for backends that ignore that name, such as Courier.
     mail_master_logins: bool = "yes", Live;
 
+    /// Whether Homing logs senders in at a submission backend with AUTH, like nginx's proxy_smtp_auth. With false it names
+    /// them by XCLIENT LOGIN, without a password. That needs an auth service in mail_auth.
+    mail_backend_smtp_auth: bool = "yes", Live;
+
     /// Networks of load balancers. At a listener with haproxy = true their connections begin with a PROXY header, which
     /// names the client.
     haproxy_trusted_networks: Vec<IpNet> = "", Live;

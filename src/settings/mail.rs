@@ -74,6 +74,15 @@ pub(super) fn check(document: &Document, config: &Config, problems: &mut Problem
             error(key, what, "a host name, as imap.example.org");
         }
     }
+    if !config.mail_backend_smtp_auth
+        && document
+            .text(key::mail_auth)
+            .eq_ignore_ascii_case("backend")
+    {
+        let what = "Nobody would check the passwords of senders".to_owned();
+        let accepted = "true, or dovecot or an auth server in mail_auth";
+        error(key::mail_backend_smtp_auth, what, accepted);
+    }
     let pairs = &config.auth_username_translation;
     if !pairs.is_ascii() || !pairs.len().is_multiple_of(2) {
         let what = format!("'{pairs}' is not a list of pairs");

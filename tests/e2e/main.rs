@@ -24,6 +24,7 @@ mod kick_storm;
 mod kicks;
 mod late_logins;
 mod load;
+mod login_methods;
 mod lone;
 mod mail_auth;
 mod mail_clients;

@@ -12,13 +12,18 @@ pub struct PlainClient {
 
 impl PlainClient {
     pub fn connect(server: impl Into<SocketAddr>) -> PlainClient {
+        PlainClient::connect_with(server, "")
+    }
+
+    /// Sends `header` before the greeting.
+    pub fn connect_with(server: impl Into<SocketAddr>, header: &str) -> PlainClient {
         let stream = TcpStream::connect(server.into()).expect("the server listens");
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         let mut client = PlainClient {
             stream: BufReader::new(stream),
             greeting: String::new(),
         };
-        client.greeting = client.ask("", "");
+        client.greeting = client.ask(header, "");
         client
     }
 

@@ -2,9 +2,11 @@
 
 use homing_kit::base64::base64;
 
-use crate::backend::OFFER;
+use crate::backend::{Backend, OFFER};
 use crate::client::Client;
-use crate::stage::{Stage, lone, order};
+use crate::line::Line;
+use crate::rig::wait_until;
+use crate::stage::{Ground, Stage, lone, open_to_all, order};
 
 const TOKEN: &str = "dXNlcj1hbm4BYXV0aD1CZWFyZXIgVE9LRU4BAQ==";
 
@@ -121,4 +123,43 @@ fn a_backend_that_is_being_emptied_still_decides_what_readers_are_offered() {
     stage
         .homing
         .wait_said("that all 2 backends in service offer: XOAUTH2");
+}
+
+#[test]
+fn the_first_client_of_each_process_reads_what_all_backends_have() {
+    let offers = ["SORT MOVE LITERAL+", "SORT ID LITERAL-"];
+    let ground = Ground::new(2, |at, address| {
+        let offer = format!("IMAP4rev1 {} AUTH=XOAUTH2", offers[at]);
+        Backend::start(address, &offer, at)
+    });
+    let site = lone(ground.site).set("log_level", "\"info\"");
+    open_to_all(&site);
+    let mut line = Line::start(site);
+    let list =
+        "[CAPABILITY IMAP4rev1 SASL-IR LITERAL- SORT STARTTLS AUTH=PLAIN AUTH=LOGIN AUTH=XOAUTH2]";
+    for _ in 0..2 {
+        let (_, greeting) = Client::connect(ground.imap);
+        assert!(greeting.contains(list), "{greeting}");
+        line.upgrade();
+    }
+}
+
+#[test]
+fn a_token_is_tried_at_a_backend_that_has_come_up_late() {
+    let ground = Ground::new(1, |at, address| {
+        // Nobody listens at the port of backends yet.
+        Backend::start((address.ip(), 0).into(), OFFER, at)
+    });
+    let trusted = ground.site.set("login_trusted_networks", "\"127.0.0.0/8\"");
+    let _homing = trusted.start();
+    let (mut early, _) = Client::connect(ground.imap);
+    let address = (ground.network.address(11), 10143).into();
+    let _backend = Backend::start(address, "IMAP4rev1 SASL-IR AUTH=XOAUTH2", 0);
+    let answer = early.ask(&format!("a AUTHENTICATE XOAUTH2 {TOKEN}"));
+    assert!(answer.starts_with("a OK"), "{answer}");
+    // A proxy in front gets ID, which the backend lacks.
+    let list = "[CAPABILITY IMAP4rev1 ID SASL-IR STARTTLS AUTH=PLAIN AUTH=LOGIN AUTH=XOAUTH2]";
+    wait_until("the backend's list", || {
+        Client::connect(ground.imap).1.contains(list)
+    });
 }

@@ -195,3 +195,15 @@ fn submission_may_have_backends_of_its_own() {
         assert!(errors.len() == 1 && errors[0].contains(what), "{errors:?}");
     }
 }
+
+#[test]
+fn senders_go_without_a_password_only_behind_an_auth_service() {
+    let text = "director_mail_servers = '10.2.0.11'\nmail_backend_smtp_auth = false\n";
+    let listener = "[[listener]]\ntype = 'submission'\n";
+    assert_eq!(
+        errors(&format!("{text}{listener}")),
+        ["t.toml:2: mail_backend_smtp_auth: Nobody would check the passwords of senders"]
+    );
+    let checked = format!("{text}mail_auth = 'unix:/run/auth.sock'\n{listener}");
+    assert!(!settings(&checked).mail_backend_smtp_auth);
+}

@@ -10,7 +10,7 @@ use super::dialogue::backend::{BackendQuirks, LoginContext, LoginDialogue, Outco
 use super::origin::Origin;
 use super::sasl::{Credentials, encode};
 use super::text::shown;
-use super::{Protocol, Secret};
+use super::{Protocol, Refusal, Secret};
 
 /// The dialogue with one backend.
 #[derive(Debug)]
@@ -37,6 +37,8 @@ impl BackendLogin {
                 forward: Vec::new(),
                 quirks: BackendQuirks::default(),
                 owed: VecDeque::new(),
+                tried: Vec::new(),
+                has_credentials: false,
             },
             dialogue: (protocol.descriptor().login)(),
             is_over: false,
@@ -58,17 +60,23 @@ impl BackendLogin {
     pub fn next_outcome(&mut self) -> Option<Outcome> {
         while !self.is_over {
             let login = &mut self.login;
-            let outcome = match login.backend.next_step().transpose()? {
+            let Some(step) = login.backend.next_step().transpose() else {
+                self.anticipate();
+                return None;
+            };
+            let outcome = match step {
                 Ok(Step::Listed) => {
                     self.dialogue.before_starttls(login);
                     None
                 }
                 Ok(Step::StartTls) => return Some(Outcome::StartTls),
                 Ok(Step::Ready) => self.dialogue.begin(login),
-                Ok(Step::Line(line)) => self
-                    .dialogue
-                    .line(login, &line)
-                    .map(|outcome| self.redact(outcome, &line)),
+                Ok(Step::Line(line)) => match self.dialogue.line(login, &line) {
+                    Some(Outcome::Refused(refusal, _)) if self.is_about_method(&refusal) => {
+                        self.try_next_method(&line)
+                    }
+                    outcome => outcome.map(|outcome| self.redact(outcome, &line)),
+                },
                 Err(error) => Some(self.failure(&error)),
             };
             let Some(mut outcome) = outcome else {
@@ -81,6 +89,44 @@ impl BackendLogin {
             return Some(outcome);
         }
         None
+    }
+
+    fn anticipate(&mut self) {
+        let login = &mut self.login;
+        let list = &login.backend.capabilities;
+        if login.backend.awaits_last_list()
+            && (list.greets_as_dovecot || list.has_offered_xclient)
+            && login.tried.is_empty()
+            && !login.quirks.is_stepwise
+        {
+            self.dialogue.anticipate(login);
+        }
+    }
+
+    /// Whether a refusal says nothing about the password: the method is not offered, or no credentials were sent yet.
+    fn is_about_method(&self, refusal: &Refusal) -> bool {
+        let login = &self.login;
+        let is_offered = login
+            .tried
+            .last()
+            .is_none_or(|it| login.backend.offers(*it));
+        !is_offered || !login.has_credentials && *refusal == Refusal::Credentials
+    }
+
+    /// If no method is left, the log gets the `refusal` of the last one too.
+    fn try_next_method(&mut self, refusal: &[u8]) -> Option<Outcome> {
+        let mut outcome = self.dialogue.try_next_method(&mut self.login)?;
+        if let Outcome::NoMethod(_, why) = &mut outcome
+            && !self.login.credentials.are_in(refusal)
+        {
+            *why = format!("{why}. Its answer to the last try: {}", shown(refusal));
+        }
+        Some(outcome)
+    }
+
+    /// What the backend has said for the user to read, as whole responses. They belong before a refusal.
+    pub fn alerts(&self) -> &[u8] {
+        &self.login.backend.capabilities.alerts
     }
 
     /// Keeps the backend's words from the log if they repeat the password.
@@ -120,7 +166,9 @@ impl BackendLogin {
             DialogueError::Flood => {
                 Outcome::failed(format!("{error} before the answer to the login"))
             }
-            DialogueError::UnsafeLine(_) => Outcome::broken(error.to_string()),
+            DialogueError::UnsafeLine(_) | DialogueError::NoLoginMethod(_) => {
+                Outcome::broken(error.to_string())
+            }
         }
     }
 
@@ -137,10 +185,7 @@ impl BackendLogin {
     /// TLS has begun after [`Outcome::StartTls`].
     pub fn secured(&mut self) {
         self.login.backend.secured();
-        // No line waits, so there is no other step.
-        if let Ok(Some(Step::Ready)) = self.login.backend.next_step() {
-            self.dialogue.log_in(&mut self.login);
-        }
+        self.anticipate();
     }
 
     /// What to send to the backend; the driver empties it, and wipes it.
@@ -151,5 +196,7 @@ impl BackendLogin {
 
 #[cfg(test)]
 mod guard_tests;
+#[cfg(test)]
+mod method_tests;
 #[cfg(test)]
 mod tests;

@@ -68,7 +68,7 @@ fn imap_asks_where_the_greeting_says_nothing() {
         panic!("not accepted");
     };
     assert_eq!(welcome.before, b"* OK [ALERT] Quota nearly full\r\n");
-    assert_eq!(welcome.capabilities, b"IMAP4rev1 UIDPLUS");
+    assert_eq!(welcome.capabilities, b"", "the login may have changed them");
     assert_eq!(welcome.text, b"LOGIN Ok.");
 }
 
@@ -79,11 +79,13 @@ fn passwords_follow_tls() {
     assert_eq!(answer(&mut imap, greeting), "S STARTTLS\r\n");
     assert_eq!(outcome(&mut imap, "S OK Begin\r\n"), Outcome::StartTls);
     imap.secured();
-    assert_eq!(sent(&mut imap), "L LOGIN \"ok\" \"secret\"\r\n");
+    assert_eq!(sent(&mut imap), "C CAPABILITY\r\n");
+    let list = "* CAPABILITY IMAP4rev1\r\nC OK\r\n";
+    assert_eq!(answer(&mut imap, list), "L LOGIN \"ok\" \"secret\"\r\n");
     let Outcome::Accepted(welcome, _) = outcome(&mut imap, "L OK\r\n") else {
         panic!("not accepted");
     };
-    assert_eq!(welcome.capabilities, b"IMAP4rev1");
+    assert_eq!(welcome.capabilities, b"");
     let mut injected = back(Protocol::Imap, "ok", StartTls::IfOffered);
     answer(&mut injected, greeting);
     let outcome_of_more = outcome(&mut injected, "S OK Begin\r\nL OK come in\r\n");
@@ -118,14 +120,14 @@ fn passwords_follow_tls() {
 #[test]
 fn names_that_quotes_cannot_hold_are_encoded() {
     let mut imap = back(Protocol::Imap, "jürgen", StartTls::Never);
-    let greeting = "* OK [CAPABILITY IMAP4rev1 SASL-IR] ready\r\n";
+    let greeting = "* OK [CAPABILITY IMAP4rev1 SASL-IR AUTH=PLAIN] ready\r\n";
     assert_eq!(
         answer(&mut imap, greeting),
         "L AUTHENTICATE PLAIN AGrDvHJnZW4Ac2VjcmV0\r\n"
     );
     let mut old = back(Protocol::Imap, "jürgen", StartTls::Never);
     assert_eq!(
-        answer(&mut old, "* OK [CAPABILITY IMAP4rev1] ready\r\n"),
+        answer(&mut old, "* OK [CAPABILITY IMAP4rev1 AUTH=PLAIN] ready\r\n"),
         "L AUTHENTICATE PLAIN\r\n"
     );
     assert_eq!(answer(&mut old, "+\r\n"), "AGrDvHJnZW4Ac2VjcmV0\r\n");
@@ -141,8 +143,9 @@ fn pop3_names_the_client_where_it_is_trusted() {
     let mut pop3 = back(Protocol::Pop3, "ok", StartTls::Never);
     assert_eq!(
         answer(&mut pop3, "+OK [XCLIENT] mock ready.\r\n"),
-        "XCLIENT ADDR=192.0.2.7 PORT=51322 SESSION=SID TTL=6 CLIENT-TRANSPORT=insecure\r\nUSER ok\r\n"
+        "CAPA\r\nXCLIENT ADDR=192.0.2.7 PORT=51322 SESSION=SID TTL=6 CLIENT-TRANSPORT=insecure\r\nUSER ok\r\n"
     );
+    assert_eq!(answer(&mut pop3, "+OK\r\nUSER\r\n.\r\n"), "");
     assert_eq!(answer(&mut pop3, "+OK Updated\r\n"), "");
     assert_eq!(answer(&mut pop3, "+OK\r\n"), "PASS secret\r\n");
     let Outcome::Accepted(welcome, _) = outcome(&mut pop3, "+OK Logged in.\r\n") else {
@@ -166,7 +169,8 @@ fn a_token_goes_where_it_has_room() {
         let begin =
             |protocol| BackendLogin::new(protocol, credentials.clone(), origin(), StartTls::Never);
         let mut pop3 = begin(Protocol::Pop3);
-        let command = answer(&mut pop3, "+OK ready\r\n");
+        answer(&mut pop3, "+OK ready\r\n");
+        let command = answer(&mut pop3, "+OK\r\nSASL XOAUTH2\r\n.\r\n");
         if in_command {
             assert_eq!(command, format!("AUTH XOAUTH2 {message}\r\n"));
         } else {
@@ -175,7 +179,10 @@ fn a_token_goes_where_it_has_room() {
         }
         assert_eq!(answer(&mut pop3, "+ eyJzdGF0dXMi\r\n"), "AQ==\r\n");
         let mut imap = begin(Protocol::Imap);
-        let command = answer(&mut imap, "* OK [CAPABILITY IMAP4rev1 SASL-IR] ready\r\n");
+        let command = answer(
+            &mut imap,
+            "* OK [CAPABILITY IMAP4rev1 SASL-IR AUTH=XOAUTH2] ready\r\n",
+        );
         assert_eq!(command, format!("L AUTHENTICATE XOAUTH2 {message}\r\n"));
     }
 }
@@ -231,7 +238,7 @@ fn refusals_say_whose_fault_it_is() {
     ];
     for (line, expected) in pop3 {
         let mut pop3 = back(Protocol::Pop3, "ok", StartTls::Never);
-        answer(&mut pop3, "+OK ready\r\n+OK\r\n");
+        answer(&mut pop3, "+OK ready\r\n-ERR no CAPA\r\n+OK\r\n");
         match outcome(&mut pop3, &format!("{line}\r\n")) {
             Outcome::Refused(refusal, _) => assert_eq!(refusal, expected, "{line}"),
             other => panic!("{line}: {other:?}"),
@@ -387,15 +394,15 @@ fn what_a_backend_asks_goes_to_the_reader() {
     let rows = [
         (
             Protocol::Imap,
-            "* OK [CAPABILITY IMAP4rev1 SASL-IR] ready\r\n",
+            "* OK [CAPABILITY IMAP4rev1 SASL-IR AUTH=SCRAM-SHA-256] ready\r\n",
             format!("L AUTHENTICATE SCRAM-SHA-256 {FIRST}\r\n"),
             format!("+ {SERVER}\r\n"),
             format!("{PROOF}\r\n"),
         ),
         (
             Protocol::Pop3,
-            "+OK ready\r\n",
-            format!("AUTH SCRAM-SHA-256 {FIRST}\r\n"),
+            "+OK ready\r\n+OK\r\nSASL SCRAM-SHA-256\r\n.\r\n",
+            format!("CAPA\r\nAUTH SCRAM-SHA-256 {FIRST}\r\n"),
             format!("+ {SERVER}\r\n"),
             format!("{PROOF}\r\n"),
         ),
@@ -438,7 +445,7 @@ fn a_first_message_may_have_to_wait_for_leave() {
     };
     let never = StartTls::Never;
     let mut old = BackendLogin::new(Protocol::Imap, Arc::new(credentials), origin(), never);
-    let greeting = "* OK [CAPABILITY IMAP4rev1] ready\r\n";
+    let greeting = "* OK [CAPABILITY IMAP4rev1 AUTH=SCRAM-SHA-1] ready\r\n";
     assert_eq!(answer(&mut old, greeting), "L AUTHENTICATE SCRAM-SHA-1\r\n");
     assert_eq!(answer(&mut old, "+ \r\n"), format!("{FIRST}\r\n"));
     let asked = outcome(&mut old, &format!("+ {SERVER}\r\n"));
@@ -464,7 +471,8 @@ fn some_backends_take_one_command_at_a_time() {
     assert_eq!(answer(&mut imap, "I OK done\r\n"), login);
 
     let mut pop3 = single(Protocol::Pop3);
-    let xclient = answer(&mut pop3, "+OK [XCLIENT] ready\r\n");
+    assert_eq!(answer(&mut pop3, "+OK [XCLIENT] ready\r\n"), "CAPA\r\n");
+    let xclient = answer(&mut pop3, "+OK\r\nUSER\r\n.\r\n");
     assert!(xclient.starts_with("XCLIENT ") && xclient.matches("\r\n").count() == 1);
     assert_eq!(answer(&mut pop3, "+OK Updated\r\n"), "USER ok\r\n");
     assert_eq!(answer(&mut pop3, "+OK\r\n"), "PASS secret\r\n");
@@ -508,7 +516,8 @@ fn the_name_is_in_the_last_command_that_tells_who_comes() {
     let said = answer(&mut smtp, list);
     let commands: Vec<&str> = said.lines().collect();
     assert_eq!(commands.len(), 2, "{said}");
-    assert!(commands[1].contains(&format!("LOGIN={name}")), "{said}");
+    let last = format!("XCLIENT LOGIN={name} ADDR=192.0.2.7 NAME=[UNAVAILABLE]");
+    assert_eq!(commands[1], last);
 }
 
 /// As with nginx in front, whose `xclient` is on: Postfix without SASL.

@@ -1,5 +1,6 @@
 //! What a backend has said that it offers.
 
+use crate::sasl::Mechanism;
 use crate::text::strip_prefix_ignore_case;
 
 /// Room for the list of a usual backend, so that one allocation is enough.
@@ -12,10 +13,12 @@ pub(crate) struct Capabilities {
     entries: Vec<u8>,
     /// The backend has begun a list, which may be empty.
     pub is_listed: bool,
-    /// Its greeting names Dovecot.
+    /// Its greeting, or its answer to ID, names Dovecot.
     pub greets_as_dovecot: bool,
     /// It has offered XCLIENT, in its greeting or in any list.
     pub has_offered_xclient: bool,
+    /// IMAP: the alerts so far, as whole untagged responses for the client.
+    pub alerts: Vec<u8>,
 }
 
 impl Capabilities {
@@ -42,6 +45,7 @@ impl Capabilities {
         self.clear();
         names
             .split(|&byte| byte == b' ')
+            .filter(|name| !name.is_empty())
             .for_each(|name| self.add(&[name]));
     }
 
@@ -61,5 +65,27 @@ impl Capabilities {
 
     pub fn has(&self, name: &str) -> bool {
         self.value(name).is_some()
+    }
+
+    /// The names of all SASL mechanisms. `prefixes`: what stands before them in a capability.
+    pub fn mechanism_names(&self, prefixes: &[&str]) -> impl Iterator<Item = &[u8]> {
+        let values = self.entries().filter_map(move |entry| {
+            let mut prefixes = prefixes.iter();
+            prefixes.find_map(|it| strip_prefix_ignore_case(entry, it.as_bytes()))
+        });
+        let names = values.flat_map(|value| value.split(u8::is_ascii_whitespace));
+        names.filter(|name| !name.is_empty())
+    }
+
+    /// The mechanisms that work through the proxy.
+    pub fn mechanisms(&self, prefixes: &[&str]) -> Vec<Mechanism> {
+        let (mut known, mut has_binding) = (Vec::new(), false);
+        for name in self.mechanism_names(prefixes) {
+            has_binding |= name.to_ascii_uppercase().ends_with(b"-PLUS");
+            known.extend(Mechanism::of(name).filter(|it| !known.contains(it)));
+        }
+        // A backend that can bind logins to TLS takes a client that could too, but saw no such offer, for an attacked one.
+        known.retain(|it| !(has_binding && it.is_proof()));
+        known
     }
 }

@@ -7,13 +7,16 @@
 //! |---|---|
 //! | `syntax` | what a protocol tells the dialogue |
 //! | `capabilities` | the backend's list |
+//! | `login_method` | which way to log in the backend offers |
 
 mod capabilities;
+mod login_method;
 mod syntax;
 
 use std::sync::Arc;
 
 pub(crate) use capabilities::Capabilities;
+pub(crate) use login_method::{LoginCommand, LoginMethod, master_name, sasl_lines, sasl_messages};
 pub use syntax::{Awaited, Response};
 pub(crate) use syntax::{BackendSyntax, CapabilitySource, CheckCommand};
 
@@ -58,6 +61,9 @@ pub enum DialogueError {
     /// All lines together exceed the limit.
     #[error("more than {MAX_DIALOGUE} bytes")]
     Flood,
+    /// A health check cannot log in: why, and the remedy.
+    #[error("it offers {0}")]
+    NoLoginMethod(String),
     /// A command was not sent.
     #[error(transparent)]
     UnsafeLine(#[from] UnsafeLine),
@@ -109,8 +115,8 @@ pub(crate) enum Purpose {
     Login(Arc<Origin>),
     /// Always asks, and again after STARTTLS.
     CapabilityProbe,
-    /// Asks only where the protocol demands it. It sends STARTTLS without an offer.
-    HealthCheck,
+    /// Asks only where the protocol demands it, or to log in. It sends STARTTLS without an offer.
+    HealthCheck { logs_in: bool },
 }
 
 /// What the owner of a [`BackendDialogue`] has to act on.
@@ -122,7 +128,7 @@ pub(crate) enum Step {
     StartTls,
     /// The backend waits for the owner's next command.
     Ready,
-    /// A line that the dialogue does not wait for, without its end.
+    /// A line that the dialogue does not wait for, with its literals and without its end.
     Line(Secret),
 }
 
@@ -152,6 +158,8 @@ pub struct BackendDialogue {
     is_secured: bool,
     /// Bytes of all lines so far.
     consumed: usize,
+    /// Where the input's next line begins: behind the literals of a response that is not whole yet.
+    line_start: usize,
     /// Set by the first line that was refused. Nothing is written after it.
     unsafe_line: Option<UnsafeLine>,
 }
@@ -173,6 +181,7 @@ impl BackendDialogue {
             phase: Phase::Awaiting(Awaited::Greeting),
             is_secured: false,
             consumed: 0,
+            line_start: 0,
             unsafe_line: None,
         }
     }
@@ -187,10 +196,10 @@ impl BackendDialogue {
             if self.phase == Phase::Listed && !self.ask_for_tls()? {
                 return Ok(Some(self.enter(Phase::Open, Step::Ready)));
             }
-            self.check_line_length()?;
-            let Some((line, length)) = self.input.peek_line() else {
+            let Some(length) = self.response_length()? else {
                 return Ok(None);
             };
+            let line = without_line_end(&self.input.bytes()[..length]);
             // With its end, or empty lines would not count.
             self.consumed += length;
             if self.consumed > MAX_DIALOGUE {
@@ -198,14 +207,20 @@ impl BackendDialogue {
             }
             let awaited = match self.phase {
                 Phase::Awaiting(awaited) => awaited,
-                Phase::Open => return Ok(self.input.take_line().map(Step::Line)),
+                Phase::Open => {
+                    let line = Secret::new(line.to_vec());
+                    self.input.discard(length);
+                    return Ok(Some(Step::Line(line)));
+                }
                 Phase::Listed | Phase::Handshake => return Err(DialogueError::ClearText),
             };
             self.capabilities.greets_as_dovecot |=
                 awaited == Awaited::Greeting && names_dovecot(line);
-            let response = match self.purpose {
-                Purpose::HealthCheck => (self.syntax.parse_check)(awaited, line),
-                _ => (self.syntax.parse)(awaited, line, &mut self.capabilities),
+            let parsed = (self.syntax.parse)(awaited, line, &mut self.capabilities);
+            let response = match (&self.purpose, awaited) {
+                (Purpose::HealthCheck { logs_in: true }, Awaited::Capabilities) => parsed,
+                (Purpose::HealthCheck { .. }, _) => (self.syntax.parse_check)(awaited, line),
+                _ => parsed,
             };
             let is_complete = match (response, &self.purpose) {
                 (Response::Ok, _) => true,
@@ -232,11 +247,24 @@ impl BackendDialogue {
             return;
         }
         self.is_secured = true;
+        // Anybody on the way may have written what came before (RFC 9051, section 6.2.1).
+        self.capabilities.clear();
+        self.capabilities.alerts.clear();
         if matches!(self.syntax.capabilities, CapabilitySource::Greeting) || self.needs_list() {
             self.ask_for_capabilities();
         } else {
             self.phase = Phase::Listed;
         }
+    }
+
+    /// Whether the backend might offer more if it had TLS.
+    pub(crate) fn lacks_tls(&self) -> bool {
+        !self.is_secured && self.starttls != StartTls::Never
+    }
+
+    /// Whether the list that is due is the last one before the login.
+    pub(crate) fn awaits_last_list(&self) -> bool {
+        self.awaited() == Some(Awaited::Capabilities) && !self.lacks_tls()
     }
 
     /// Never sends STARTTLS: the connection has TLS from the first byte, or is to have none.
@@ -268,13 +296,10 @@ impl BackendDialogue {
 
     /// Forgets the list and reads a new one. [`Step::Listed`] follows.
     pub(crate) fn ask_for_capabilities(&mut self) {
-        self.capabilities.clear();
-        self.phase = Phase::Awaiting(Awaited::Capabilities);
+        self.await_capabilities();
         match self.syntax.capabilities {
             CapabilitySource::Greeting => self.phase = Phase::Awaiting(Awaited::Greeting),
-            CapabilitySource::Command(command) | CapabilitySource::OptionalCommand(command) => {
-                self.say(&[command.as_bytes()]);
-            }
+            CapabilitySource::Command(command) => self.say(&[command.as_bytes()]),
             CapabilitySource::Hello(command) => {
                 let origin = match &self.purpose {
                     Purpose::Login(origin) => Some(Arc::clone(origin)),
@@ -284,6 +309,12 @@ impl BackendDialogue {
                 self.say(&[command.as_bytes(), b" ", name.as_bytes()]);
             }
         }
+    }
+
+    /// As [`BackendDialogue::ask_for_capabilities`], with a command that the owner has written.
+    pub(crate) fn await_capabilities(&mut self) {
+        self.capabilities.clear();
+        self.phase = Phase::Awaiting(Awaited::Capabilities);
     }
 
     /// Sends a command of a health check. [`Step::Ready`] follows its positive response.
@@ -307,7 +338,7 @@ impl BackendDialogue {
     /// Sends a command of the syntax. A health check has one tag for all of its commands.
     fn say_tagged(&mut self, command: &'static str) {
         match self.purpose {
-            Purpose::HealthCheck => self.say(&[
+            Purpose::HealthCheck { .. } => self.say(&[
                 self.syntax.check_tag.as_bytes(),
                 split_tag(command).1.as_bytes(),
             ]),
@@ -315,22 +346,40 @@ impl BackendDialogue {
         }
     }
 
-    fn check_line_length(&mut self) -> Result<(), DialogueError> {
-        let limit = match self.purpose {
-            Purpose::Login(_) => MAX_LINE,
-            // A check refuses only to wait for more of a long line.
-            Purpose::HealthCheck if self.input.line_end(0).is_none() => MAX_LINE,
-            _ => MAX_DIALOGUE,
-        };
-        match self.input.exceeds(0, limit) {
-            true => Err(DialogueError::LineTooLong(limit)),
-            false => Ok(()),
+    /// The length of the input's first line with all its literals and its end. `None`: it is not whole.
+    fn response_length(&mut self) -> Result<Option<usize>, DialogueError> {
+        while self.input.len() >= self.line_start {
+            let start = self.line_start;
+            let end = self.input.line_end(start);
+            let limit = match self.purpose {
+                Purpose::Login(_) => MAX_LINE,
+                // A check refuses only to wait for more of a long line.
+                Purpose::HealthCheck { .. } if end.is_none() => MAX_LINE,
+                _ => MAX_DIALOGUE,
+            };
+            if self.input.exceeds(start, start + limit) {
+                return Err(DialogueError::LineTooLong(limit));
+            }
+            let Some(end) = end else {
+                break;
+            };
+            let response = &self.input.bytes()[..end];
+            let Some(size) = (self.syntax.literal)(response, without_line_end(&response[start..]))
+            else {
+                self.line_start = 0;
+                return Ok(Some(end));
+            };
+            self.line_start = end.saturating_add(size);
+            if self.line_start > MAX_DIALOGUE {
+                return Err(DialogueError::Flood);
+            }
         }
+        Ok(None)
     }
 
     fn answered(&mut self, awaited: Awaited) -> Result<Option<Step>, DialogueError> {
         match self.purpose {
-            Purpose::HealthCheck => self.consumed = 0,
+            Purpose::HealthCheck { .. } => self.consumed = 0,
             // A probe has no secret to lose, and must learn that the backend has TLS.
             Purpose::CapabilityProbe if awaited == Awaited::StartTls => {
                 self.input = Input::default()
@@ -359,10 +408,10 @@ impl BackendDialogue {
         match (self.syntax.capabilities, &self.purpose) {
             (CapabilitySource::Greeting, _) => false,
             (CapabilitySource::Hello(_), _) | (_, Purpose::CapabilityProbe) => true,
-            (_, Purpose::HealthCheck) => false,
-            _ if self.is_secured || self.capabilities.is_listed => false,
-            (CapabilitySource::Command(_), _) => true,
-            (CapabilitySource::OptionalCommand(_), _) => self.starttls != StartTls::Never,
+            (_, Purpose::HealthCheck { logs_in }) => {
+                *logs_in && !self.lacks_tls() && !self.capabilities.is_listed
+            }
+            (_, Purpose::Login(_)) => !self.capabilities.is_listed,
         }
     }
 
@@ -371,7 +420,7 @@ impl BackendDialogue {
         if self.is_secured || self.starttls == StartTls::Never {
             return Ok(false);
         }
-        let asks = matches!(self.purpose, Purpose::HealthCheck)
+        let asks = matches!(self.purpose, Purpose::HealthCheck { .. })
             || self.capabilities.has(split_tag(self.syntax.starttls).1);
         if asks {
             self.say_tagged(self.syntax.starttls);
@@ -381,6 +430,11 @@ impl BackendDialogue {
         }
         Ok(asks)
     }
+}
+
+fn without_line_end(line: &[u8]) -> &[u8] {
+    let line = line.strip_suffix(b"\n").unwrap_or(line);
+    line.strip_suffix(b"\r").unwrap_or(line)
 }
 
 /// The tag of a command without arguments, with its blank, and the command's name. Only IMAP has tags.

@@ -1,6 +1,6 @@
 //! What a protocol tells [`BackendDialogue`](super::BackendDialogue) about its commands and responses.
 
-use super::Capabilities;
+use super::{Capabilities, LoginCommand, LoginMethod};
 use crate::Secret;
 use crate::capability_probe::TrustQuery;
 use crate::sasl::Credentials;
@@ -16,17 +16,21 @@ pub(crate) struct BackendSyntax {
     pub tls_port: Option<u16>,
     pub capabilities: CapabilitySource,
     /// What stands before SASL mechanisms in a capability.
-    pub mechanism_prefix: &'static str,
+    pub mechanism_prefixes: &'static [&'static str],
+    /// `None`: the protocol logs in by SASL alone.
+    pub login_command: Option<LoginCommand>,
+    /// The size of the literal that follows a line. It gets the response so far, and its last line without the end.
+    pub literal: fn(&[u8], &[u8]) -> Option<usize>,
     pub starttls: &'static str,
     pub logout: &'static str,
-    /// Judges one line for a login or a probe, and notes the capabilities in it.
+    /// Judges one line, with its literals, for a login or a probe, and notes the capabilities in it.
     pub parse: fn(Awaited, &[u8], &mut Capabilities) -> Response,
     /// Judges one line for a health check, which tolerates more: any sign of a working server is enough.
     pub parse_check: fn(Awaited, &[u8]) -> Response,
     /// What a health check sends before `starttls` and `logout`, instead of their own tags.
     pub check_tag: &'static str,
     /// The commands of a health check, with a login if there are credentials.
-    pub check: fn(Option<&Credentials>) -> Vec<CheckCommand>,
+    pub check: fn(Option<(&Credentials, LoginMethod)>) -> Vec<CheckCommand>,
     /// `None`: a backend that trusts the proxy offers XCLIENT.
     pub trust_query: Option<TrustQuery>,
 }
@@ -40,8 +44,6 @@ pub(crate) enum CapabilitySource {
     Hello(&'static str),
     /// They answer this command. A login needs them.
     Command(&'static str),
-    /// They answer this command. A login needs them only to find STARTTLS.
-    OptionalCommand(&'static str),
 }
 
 /// The response that a dialogue waits for.
@@ -110,8 +112,21 @@ impl CheckCommand {
         }
     }
 
+    /// The lines of a login. The backend asks for each but the first.
+    pub fn login(lines: Vec<Secret>) -> Vec<CheckCommand> {
+        let count = lines.len();
+        let command = |(line, number)| CheckCommand {
+            line,
+            awaits: match number == count {
+                true => Awaited::Login,
+                false => Awaited::Challenge,
+            },
+        };
+        lines.into_iter().zip(1..).map(command).collect()
+    }
+
     /// The check of a protocol without tags, if it has no login.
-    pub fn noop(_: Option<&Credentials>) -> Vec<CheckCommand> {
+    pub fn noop(_: Option<(&Credentials, LoginMethod)>) -> Vec<CheckCommand> {
         vec![CheckCommand::new(&[b"NOOP"], Awaited::Noop)]
     }
 }

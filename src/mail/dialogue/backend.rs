@@ -1,15 +1,18 @@
 //! What the dialogues with backends of all protocols have in common.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use super::Welcome;
-use crate::backend_dialogue::BackendDialogue;
+use crate::backend_dialogue::{
+    BackendDialogue, LoginMethod, master_name, sasl_lines, sasl_messages,
+};
 use crate::forwarded::joined;
 use crate::log::BackendFailureKind;
 use crate::origin::Origin;
-use crate::sasl::{Credentials, Mechanism, Proof, encode};
+use crate::sasl::{Credentials, Mechanism, encode};
 use crate::text::{clean, shown, without_password};
 use crate::{Refusal, Secret};
 
@@ -35,6 +38,10 @@ pub struct BackendQuirks {
     pub wants_sasl: bool,
     /// It wants SASL's LOGIN where the protocol has no simpler command.
     pub wants_login: bool,
+    /// The auth service has named the mechanism, which is tried also without an offer.
+    pub names_mechanism: bool,
+    /// It takes a master login as one name, with this byte between the mailbox and the master user.
+    pub master_separator: Option<u8>,
     /// A submission backend that takes the user's name without a password.
     pub needs_no_login: bool,
     /// The same for one that offers no AUTH.
@@ -53,6 +60,8 @@ pub enum Outcome {
     Accepted(Welcome, Secret),
     /// The backend has refused the user: what the client reads, and what the backend has said.
     Refused(Refusal, Vec<u8>),
+    /// The backend offers no way to log in with these credentials: what is wrong, and the same for the log.
+    NoMethod(BackendFailureKind, String),
     /// The connection is of no use: why, and whether another one may be.
     Failed {
         /// What is wrong.
@@ -114,8 +123,12 @@ pub(crate) struct LoginContext {
     /// What a service has said for backends that trust the proxy: names and values.
     pub forward: Vec<(Vec<u8>, Vec<u8>)>,
     pub quirks: BackendQuirks,
-    /// Messages for which the backend will ask, in base64.
+    /// Messages in base64, or literals, for which the backend will ask.
     pub owed: VecDeque<Secret>,
+    /// The methods so far. The last one is under way.
+    pub tried: Vec<LoginMethod>,
+    /// The backend has had credentials by that method. A refusal before that is about the method.
+    pub has_credentials: bool,
 }
 
 impl LoginContext {
@@ -135,38 +148,50 @@ impl LoginContext {
         String::from_utf8_lossy(&encode(&joined(&self.forward))).into_owned()
     }
 
-    /// Whether the login uses SASL's LOGIN. If so, the backend asks for the name and then for the password.
-    pub fn begins_login(&mut self) -> bool {
-        match &self.credentials.proof {
-            Proof::Password(password)
-                if self.quirks.wants_login && self.credentials.mailbox.is_empty() =>
-            {
-                self.owed = [encode(&self.credentials.user), encode(password)].into();
-                true
-            }
-            _ => false,
-        }
+    /// The user, for methods that have room for one name.
+    pub fn name(&self) -> Cow<'_, [u8]> {
+        master_name(&self.credentials, self.quirks)
+            .map_or(Cow::Borrowed(&self.credentials.user), Cow::Owned)
     }
 
-    /// AUTH of POP3 and submission. The first message waits for leave if the command would be longer than `most` bytes.
-    pub fn authenticate(&mut self, most: usize) {
-        let credentials = self.credentials.clone();
-        let mechanism = credentials.backend_mechanism().name().as_bytes();
-        let message = credentials.initial_response();
-        if mechanism.len() + message.len() + 8 > most {
-            self.say(&[b"AUTH ", mechanism]);
-            self.owed.push_back(message);
-        } else {
-            self.say(&[b"AUTH ", mechanism, b" ", &message]);
+    /// Sends the first line of a login, and keeps the others until the backend asks for them.
+    pub fn send_login(&mut self, lines: Vec<Secret>) {
+        self.owed = lines.into();
+        if let Some(line) = self.owed.pop_front() {
+            self.say(&[&line]);
         }
+        self.has_credentials = self.owed.is_empty();
+    }
+
+    /// Begins a SASL login. The first message waits for leave if the command would be longer than `room` bytes.
+    pub fn authenticate(&mut self, command: &str, mechanism: Mechanism, room: usize) {
+        let messages = sasl_messages(mechanism, &self.name(), &self.credentials);
+        self.send_login(sasl_lines(command, mechanism, messages, room));
     }
 
     /// The backend offers no way to log in, as `why` says. Without TLS that may be the reason.
     pub fn no_mechanism(&self, why: &str) -> Outcome {
-        match self.backend.is_secured() {
-            true => Outcome::broken(why),
-            false => Outcome::without_tls(format!("{why} without TLS"), false),
+        match self.backend.lacks_tls() {
+            false => Outcome::broken(why),
+            true => Outcome::without_tls(format!("{why} without TLS"), false),
         }
+    }
+
+    /// No method is left for these credentials.
+    fn no_method(&self) -> Outcome {
+        let why = self.backend.explain_no_method(&self.credentials);
+        let list = &self.backend.capabilities;
+        let mut names = list.mechanism_names(self.backend.syntax.mechanism_prefixes);
+        // Servers hide their mechanisms until TLS has begun.
+        if !self.backend.lacks_tls() || names.next().is_some() {
+            return Outcome::NoMethod(BackendFailureKind::Other, format!("it offers {why}"));
+        }
+        let start = match list.has("LOGINDISABLED") {
+            true => "LOGINDISABLED advertised, but SSL/TLS not enabled",
+            false => "it has no TLS",
+        };
+        let why = format!("{start}, and it offers {why}, or TLS");
+        Outcome::NoMethod(BackendFailureKind::NoTls, why)
     }
 
     /// Writes a line. One with CR, LF or NUL in it fails the login.
@@ -180,14 +205,32 @@ pub(crate) trait LoginDialogue: Debug + Send {
     /// The capabilities are known, and STARTTLS has not been sent.
     fn before_starttls(&mut self, _: &mut LoginContext) {}
 
+    /// A Dovecot's last list is still due. It takes a login right behind the question, which saves a round trip. If the
+    /// list lacks the method, the refusal leads to the next one.
+    fn anticipate(&mut self, _: &mut LoginContext) {}
+
     /// The backend has listed its capabilities, and waits for the login.
     fn begin(&mut self, login: &mut LoginContext) -> Option<Outcome> {
-        self.log_in(login);
+        match login.tried.is_empty() {
+            true => self.try_next_method(login),
+            false => None,
+        }
+    }
+
+    /// Logs in by the best method that is left.
+    fn try_next_method(&mut self, login: &mut LoginContext) -> Option<Outcome> {
+        let backend = &login.backend;
+        let Some(method) = backend.login_method(&login.credentials, login.quirks, &login.tried)
+        else {
+            return Some(login.no_method());
+        };
+        login.tried.push(method);
+        self.log_in(login, method);
         None
     }
 
-    /// Sends the first command of the login. It stands in for `begin` where no new list follows STARTTLS.
-    fn log_in(&mut self, login: &mut LoginContext);
+    /// Sends the first command of the login. Only a protocol that has one gets [`LoginMethod::Command`].
+    fn log_in(&mut self, login: &mut LoginContext, method: LoginMethod);
 
     /// Takes one line of the backend.
     fn line(&mut self, login: &mut LoginContext, line: &[u8]) -> Option<Outcome>;
@@ -210,6 +253,7 @@ pub(crate) trait LoginDialogue: Debug + Send {
     fn challenge(&mut self, login: &mut LoginContext, text: &[u8]) -> Option<Outcome> {
         let mechanism = login.credentials.backend_mechanism();
         if let Some(message) = login.owed.pop_front() {
+            login.has_credentials = true;
             self.answer(login, &message);
         } else if mechanism.is_proof() {
             return Some(Outcome::Challenge(clean(text.trim_ascii())));

@@ -32,12 +32,25 @@ pub struct Offer {
     /// Mechanisms in addition to `PLAIN` and `LOGIN`: those that all backends in service offer, or the auth service.
     /// [`Mechanism::APOP`] is for the thread that greets: it gets a timestamp from the auth service.
     pub mechanisms: Vec<Mechanism>,
+    /// What becomes of a login by another mechanism.
+    pub unlisted: UnlistedMechanism,
     /// Whether a password can be checked: not if the auth service knows tokens alone.
     pub passwords: bool,
     /// What else all backends in service offer.
     pub features: Features,
     /// Whether TLS can begin after the greeting.
     pub starttls: bool,
+}
+
+/// What becomes of a login by a mechanism that is not offered. "Not known yet" must not be answered as "no".
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnlistedMechanism {
+    /// The offer is complete.
+    Unsupported,
+    /// No backend has said what it offers. The user's backend decides.
+    Tried,
+    /// The auth service has not said it. The client gets a temporary failure.
+    Deferred,
 }
 
 /// How a connection is protected.
@@ -220,6 +233,7 @@ impl ClientContext {
     pub fn has(&self, mechanism: Mechanism) -> bool {
         mechanism.is_translated() && self.offer.passwords
             || self.offer.mechanisms.contains(&mechanism)
+            || self.offer.unlisted == UnlistedMechanism::Tried
     }
 
     /// Whether TLS can begin.
@@ -289,7 +303,10 @@ pub(crate) trait Dialogue: Debug + Send {
             return None;
         }
         let Some(mechanism) = talk.find(name) else {
-            self.turn_down(talk, Fault::Unsupported);
+            match talk.offer.unlisted {
+                UnlistedMechanism::Deferred => self.refuse(talk, &Refusal::Temporary(None)),
+                _ => self.turn_down(talk, Fault::Unsupported),
+            }
             return None;
         };
         let initial = initial.map(|text| sasl::decode(if text == b"=" { b"" } else { text }));

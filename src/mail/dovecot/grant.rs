@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing_wire::line::{fields, number, unescape};
 
-use crate::check::{Denial, Grant, Mailbox, RefusalPolicy, Route, RouteTls, Verdict};
+use crate::check::{Denial, Grant, Mailbox, NO_PASSWORD, RefusalPolicy, Route, RouteTls, Verdict};
 use crate::dialogue::backend::BackendQuirks;
 use crate::sasl::{Credentials, Mechanism};
 use crate::text::clean;
@@ -55,7 +55,7 @@ pub(super) fn read(line: &[u8], protocol: Protocol, typed: Vec<u8>) -> (Verdict,
         return (said.barred(protocol), is_kept);
     }
     let user = String::from_utf8_lossy(&said.user).into_owned();
-    let verdict = match said.grant() {
+    let verdict = match said.grant(protocol) {
         Ok(grant) => Verdict::Accepted(Box::new(grant)),
         Err(why) => {
             // Both may have line ends, and the log takes this as one line.
@@ -102,6 +102,7 @@ impl Said {
             b"master" => self.master = value(),
             b"proxy_mech" => {
                 self.mechanism = value().to_ascii_uppercase();
+                self.quirks.names_mechanism = !self.mechanism.is_empty();
                 self.quirks.wants_sasl = self.mechanism == b"PLAIN";
                 self.quirks.wants_login = self.mechanism == b"LOGIN";
             }
@@ -167,7 +168,7 @@ impl Said {
 
     /// # Errors
     /// What of the passdb makes no sense.
-    fn grant(self) -> Result<Grant, String> {
+    fn grant(self, protocol: Protocol) -> Result<Grant, String> {
         if !self.is_proxied && !self.may_be_proxied {
             return Err("not to a backend: its passdb must say proxy=y".to_owned());
         }
@@ -194,9 +195,9 @@ impl Said {
                 return Err(format!("proxy_mech={other} is none that Homing speaks"));
             }
         };
-        let credentials = credentials.filter(|it| !it.lacks_password()).ok_or(
-            "without a name and a password for the backend: its passdb must say pass= if the reader's is not known",
-        )?;
+        // The session knows whether a submission backend needs one.
+        let is_enough = |it: &Credentials| !it.lacks_password() || protocol == Protocol::Submission;
+        let credentials = credentials.filter(is_enough).ok_or(NO_PASSWORD)?;
         Ok(Grant {
             mailbox: Mailbox::Known(credentials.mailbox().to_vec()),
             credentials: Arc::new(credentials),

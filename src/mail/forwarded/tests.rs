@@ -6,6 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::Protocol;
+use crate::dialogue::client::UnlistedMechanism;
 use crate::dialogue::client::{Offer, Protection};
 use crate::features::Features;
 use crate::front::Front;
@@ -20,6 +21,7 @@ fn front(protocol: Protocol, is_trusted: bool) -> Front {
         host: "proxy.example.org".into(),
         greeting: "Dovecot ready.".into(),
         mechanisms: Vec::new(),
+        unlisted: UnlistedMechanism::Unsupported,
         passwords: true,
         features: Features::default(),
         starttls: false,

@@ -2,18 +2,20 @@
 
 use super::*;
 use crate::dialogue::client::End;
+use crate::dialogue::client::UnlistedMechanism;
 use crate::features::Features;
 use crate::sasl::Credentials;
 
 const LIST: &str = "IMAP4rev1 LOGIN-REFERRALS ID ENABLE IDLE SASL-IR LITERAL+";
 
-fn offer() -> Arc<Offer> {
+fn offer(protocol: Protocol) -> Arc<Offer> {
     Arc::new(Offer {
         host: "proxy.example.org".into(),
         greeting: "Dovecot ready.".into(),
         mechanisms: vec![Mechanism::XOauth2, Mechanism::OauthBearer],
+        unlisted: UnlistedMechanism::Unsupported,
         passwords: true,
-        features: Features::usual(Protocol::ManageSieve),
+        features: Features::usual(protocol),
         starttls: true,
     })
 }
@@ -24,7 +26,7 @@ fn front(protocol: Protocol, private: bool) -> Front {
         private,
         is_trusted: false,
     };
-    Front::new(protocol, offer(), protection, None)
+    Front::new(protocol, offer(protocol), protection, None)
 }
 
 fn said(front: &mut Front) -> String {

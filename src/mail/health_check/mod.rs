@@ -1,15 +1,15 @@
 //! What is said to a backend to find out whether it works.
 //!
 //! Every check waits for the greeting. Without a login it then sends NOOP, which finds a server that greets and then
-//! hangs. With a login it also opens INBOX. It logs in as its settings say, and in as few steps as it can.
+//! hangs. With a login it also opens INBOX. It logs in as its settings say, or else as the backend offers.
 
 use crate::backend_dialogue::{
     Awaited, BackendDialogue, CapabilitySource, CheckCommand, DialogueError, Inquiry, Progress,
     Purpose, Response, Step,
 };
-use crate::dialogue::backend::StartTls;
+use crate::dialogue::backend::{BackendQuirks, StartTls};
 pub use crate::protocol::CheckProtocol as Protocol;
-use crate::sasl::Credentials;
+use crate::sasl::{Credentials, Mechanism};
 use crate::text::shown;
 
 /// As many characters of a backend's words are shown.
@@ -20,25 +20,27 @@ const MAX_QUOTED_CHARS: usize = 120;
 pub struct HealthDialogue {
     /// `None`: a connection is enough.
     backend: Option<BackendDialogue>,
-    commands: std::vec::IntoIter<CheckCommand>,
+    login: Option<Credentials>,
+    /// `None`: the backend is not ready for them, and its capabilities may still change.
+    commands: Option<std::vec::IntoIter<CheckCommand>>,
 }
 
 impl HealthDialogue {
-    /// `starttls`: TLS must be asked for. `login`: a name and a password, for IMAP and POP3. Its mechanism `LOGIN` stands
-    /// for the protocol's own command, all others for `PLAIN`.
+    /// `starttls`: TLS must be asked for. `login`: a name and a password, for IMAP and POP3. Its mechanism `LOGIN` prefers
+    /// the protocol's own command, all others `PLAIN`.
     pub fn new(protocol: Protocol, starttls: bool, login: Option<&Credentials>) -> HealthDialogue {
         let starttls = if starttls {
             StartTls::Required
         } else {
             StartTls::Never
         };
-        let syntax = protocol.syntax();
+        let logs_in = login.is_some();
+        let dialogue =
+            |syntax| BackendDialogue::new(syntax, Purpose::HealthCheck { logs_in }, starttls);
         HealthDialogue {
-            backend: syntax
-                .map(|syntax| BackendDialogue::new(syntax, Purpose::HealthCheck, starttls)),
-            commands: syntax
-                .map_or(Vec::new(), |syntax| (syntax.check)(login))
-                .into_iter(),
+            backend: protocol.syntax().map(dialogue),
+            login: login.cloned(),
+            commands: None,
         }
     }
 
@@ -52,10 +54,13 @@ impl HealthDialogue {
             (Some(Awaited::Capabilities), CapabilitySource::Hello(hello)) => {
                 return format!("no answer to {hello}");
             }
-            (Some(Awaited::Greeting | Awaited::Capabilities), _) => "no greeting",
+            (Some(Awaited::Greeting), _) => "no greeting",
             (Some(Awaited::StartTls), _) => "no answer to STARTTLS",
             (Some(Awaited::Noop), _) => "a greeting, and no answer to NOOP",
-            (Some(Awaited::Challenge | Awaited::Login), _) => "no answer to the login",
+            // A check asks for the list only as the first step of its login.
+            (Some(Awaited::Capabilities | Awaited::Challenge | Awaited::Login), _) => {
+                "no answer to the login"
+            }
             (Some(Awaited::Inbox), _) => "a login, and no answer to EXAMINE INBOX",
         };
         missing.to_owned()
@@ -105,7 +110,10 @@ impl Inquiry for HealthDialogue {
             match step {
                 Step::StartTls => return Ok(Progress::StartTls),
                 Step::Ready => {
-                    let Some(command) = self.commands.next() else {
+                    if self.commands.is_none() {
+                        self.commands = Some(commands(backend, self.login.as_ref())?.into_iter());
+                    }
+                    let Some(command) = self.commands.as_mut().and_then(Iterator::next) else {
                         backend.log_out();
                         return Ok(Progress::Done(()));
                     };
@@ -119,6 +127,26 @@ impl Inquiry for HealthDialogue {
 
     fn dialogue(&mut self) -> Option<&mut BackendDialogue> {
         self.backend.as_mut()
+    }
+}
+
+/// What a check sends to a backend that is ready.
+fn commands(
+    backend: &BackendDialogue,
+    login: Option<&Credentials>,
+) -> Result<Vec<CheckCommand>, DialogueError> {
+    let Some(credentials) = login else {
+        return Ok((backend.syntax.check)(None));
+    };
+    let quirks = BackendQuirks {
+        wants_sasl: credentials.mechanism != Mechanism::Login,
+        ..BackendQuirks::default()
+    };
+    match backend.login_method(credentials, quirks, &[]) {
+        Some(method) => Ok((backend.syntax.check)(Some((credentials, method)))),
+        None => Err(DialogueError::NoLoginMethod(
+            backend.explain_no_method(credentials),
+        )),
     }
 }
 

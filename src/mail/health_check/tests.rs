@@ -6,6 +6,9 @@ fn login(mechanism: Mechanism) -> Option<Credentials> {
     Credentials::of_password(mechanism, b"", b"probe", b"se\"cr\\et")
 }
 
+const GREETING: &str = "* OK [CAPABILITY IMAP4rev1 AUTH=PLAIN] ready";
+const POP3_LIST: &str = "+OK\r\nUSER\r\nSASL PLAIN\r\n.";
+
 /// What a driver does after these bytes, or why the check has failed.
 fn answer(dialogue: &mut Dialogue, bytes: &[u8]) -> Result<String, DialogueError> {
     let progress = dialogue.receive(bytes)?;
@@ -48,8 +51,8 @@ fn a_check_goes_on_after_preauth_and_stops_at_an_answer_out_of_turn() {
         &[("* PREAUTH ready", "h NOOP|")],
     );
     for (protocol, said) in [
-        (Protocol::Imap, ["* OK", "h OK"]),
-        (Protocol::Pop3, ["+OK", "+OK"]),
+        (Protocol::Imap, [GREETING, "h OK"]),
+        (Protocol::Pop3, ["+OK\r\n-ERR no CAPA", "+OK"]),
     ] {
         let dialogue = Dialogue::new(protocol, false, login(Mechanism::Plain).as_ref());
         assert_eq!(
@@ -110,7 +113,11 @@ fn starttls_comes_before_everything_else() {
         Dialogue::new(Protocol::Imap, true, login(Mechanism::Login).as_ref()),
         &[
             ("* OK ready", "h STARTTLS|"),
-            ("h OK Begin", "<tls>h LOGIN \"probe\" \"se\\\"cr\\\\et\"|"),
+            ("h OK Begin", "<tls>C CAPABILITY|"),
+            (
+                "* CAPABILITY IMAP4rev1\r\nC OK",
+                "h LOGIN \"probe\" \"se\\\"cr\\\\et\"|",
+            ),
             ("* CAPABILITY IMAP4rev1", ""),
             ("h OK Logged in", "h EXAMINE INBOX|"),
             ("* 3 EXISTS", ""),
@@ -154,7 +161,7 @@ fn logins_by_plain_and_by_commands() {
     talk(
         Dialogue::new(Protocol::Imap, false, login(Mechanism::Plain).as_ref()),
         &[
-            ("* OK ready", "h AUTHENTICATE PLAIN|"),
+            (GREETING, "h AUTHENTICATE PLAIN|"),
             ("+ ", plain),
             ("h OK Logged in", "h EXAMINE INBOX|"),
             ("h OK done", "<done h LOGOUT>"),
@@ -163,7 +170,8 @@ fn logins_by_plain_and_by_commands() {
     talk(
         Dialogue::new(Protocol::Pop3, false, login(Mechanism::Plain).as_ref()),
         &[
-            ("+OK ready", "AUTH PLAIN|"),
+            ("+OK ready", "CAPA|"),
+            (POP3_LIST, "AUTH PLAIN|"),
             ("+ ", plain),
             ("+OK Logged in.", "<done QUIT>"),
         ],
@@ -171,10 +179,53 @@ fn logins_by_plain_and_by_commands() {
     talk(
         Dialogue::new(Protocol::Pop3, false, login(Mechanism::Login).as_ref()),
         &[
-            ("+OK ready", "USER probe|"),
+            ("+OK ready", "CAPA|"),
+            (POP3_LIST, "USER probe|"),
             ("+OK", "PASS se\"cr\\et|"),
             ("+OK Logged in.", "<done QUIT>"),
         ],
+    );
+}
+
+#[test]
+fn a_check_logs_in_by_what_is_offered() {
+    let imap = |mechanism| Dialogue::new(Protocol::Imap, false, login(mechanism).as_ref());
+    talk(
+        imap(Mechanism::Login),
+        &[
+            (
+                "* OK [CAPABILITY IMAP4rev1 LOGINDISABLED AUTH=LOGIN] hi",
+                "h AUTHENTICATE LOGIN|",
+            ),
+            ("+ ", "cHJvYmU=|"),
+            ("+ ", "c2UiY3JcZXQ=|"),
+            ("h OK", "h EXAMINE INBOX|"),
+            ("* LIST () \"/\" {6}\r\nh NO\r\n", ""),
+            ("h OK", "<done h LOGOUT>"),
+        ],
+    );
+    let eight_bit = Credentials::of_password(Mechanism::Plain, b"", b"probe", "ä".as_bytes());
+    talk(
+        Dialogue::new(Protocol::Imap, false, eight_bit.as_ref()),
+        &[
+            ("* OK [CAPABILITY IMAP4rev1] hi", "h LOGIN \"probe\" {2}|"),
+            ("+", "ä|"),
+        ],
+    );
+    talk(
+        Dialogue::new(Protocol::Pop3, false, login(Mechanism::Plain).as_ref()),
+        &[("+OK", "CAPA|"), ("+OK\r\nUSER\r\n.", "USER probe|")],
+    );
+    talk(
+        Dialogue::new(Protocol::ManageSieve, false, None),
+        &[("\"SIEVE\" {4}\r\nNO\r\n", ""), ("OK", "NOOP|")],
+    );
+    assert_eq!(
+        fails(
+            imap(Mechanism::Plain),
+            &["* OK [CAPABILITY LOGINDISABLED AUTH=NTLM] hi"]
+        ),
+        "it offers no way to log in with a password (its mechanisms: NTLM, and LOGINDISABLED): enable PLAIN or LOGIN there"
     );
 }
 
@@ -196,12 +247,12 @@ fn what_is_wrong_is_told_in_the_servers_words() {
     assert_eq!(
         fails(
             imap(login(Mechanism::Login)),
-            &["* OK", "h NO [AUTHENTICATIONFAILED] x"]
+            &[GREETING, "h NO [AUTHENTICATIONFAILED] x"]
         ),
         "it refuses the login: h NO [AUTHENTICATIONFAILED] x"
     );
     assert_eq!(
-        fails(imap(login(Mechanism::Login)), &["* OK", "h OK", "h NO x"]),
+        fails(imap(login(Mechanism::Login)), &[GREETING, "h OK", "h NO x"]),
         "it does not open INBOX: h NO x"
     );
     assert_eq!(
@@ -274,7 +325,7 @@ fn each_response_has_its_own_limit() {
         Dialogue::new(Protocol::Imap, false, login(Mechanism::Login).as_ref()),
         &[
             (
-                &format!("* OK {}", "x".repeat(9000)),
+                &format!("{GREETING} {}", "x".repeat(9000)),
                 "h LOGIN \"probe\" \"se\\\"cr\\\\et\"|",
             ),
             (&long, "h EXAMINE INBOX|"),

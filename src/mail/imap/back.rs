@@ -3,12 +3,11 @@
 use std::fmt::Write as _;
 
 use super::command::quoted;
-use super::strip_word;
+use super::{login_lines, note_untagged, strip_word};
 use crate::Refusal;
-use crate::backend_dialogue::Capabilities;
+use crate::backend_dialogue::{Capabilities, LoginMethod};
 use crate::dialogue::Welcome;
 use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
-use crate::sasl::Proof;
 use crate::text::{Ip, clean, code_and_text, split_word};
 
 /// Bytes that ID usually takes at most.
@@ -19,15 +18,31 @@ const USUAL_ID: usize = 320;
 pub struct Imap {
     /// The login command is sent. Before that, only the answer to ID can be due.
     is_logging_in: bool,
-    /// It has sent the list since the login command, so that is the list for this user.
+    /// The password goes by literals or by AUTHENTICATE. BAD is then about that form. After a simple LOGIN it counts
+    /// as a wrong password, as in Dovecot.
+    is_form_unusual: bool,
+    /// ID is sent.
+    is_identified: bool,
+    /// The first list, if STARTTLS has followed, had LOGINDISABLED.
+    had_login_disabled: bool,
+    /// It had the LOGIN mechanism without PLAIN.
+    had_no_plain: bool,
+    /// It has sent the list since the last line of the login, so that is the list for this user.
     is_list_final: bool,
-    /// Lines for the client that came before the answer to its login.
+    /// Lines for the client, other than alerts, that came before the answer to its login.
     before: Vec<u8>,
 }
 
 impl LoginDialogue for Imap {
     fn before_starttls(&mut self, login: &mut LoginContext) {
-        if login.backend.capabilities.has("ID") && !login.quirks.is_stranger {
+        let list = &login.backend.capabilities;
+        if list.has("STARTTLS") {
+            self.had_login_disabled = list.has("LOGINDISABLED");
+            self.had_no_plain = list.has("AUTH=LOGIN") && !list.has("AUTH=PLAIN");
+        }
+        let is_due = !self.is_identified && !self.is_logging_in && !login.quirks.is_stranger;
+        if is_due && list.has("ID") {
+            self.is_identified = true;
             identify(login);
             if login.quirks.is_stepwise {
                 login.backend.pause();
@@ -35,17 +50,18 @@ impl LoginDialogue for Imap {
         }
     }
 
-    fn begin(&mut self, login: &mut LoginContext) -> Option<Outcome> {
-        if login.backend.capabilities.has("LOGINDISABLED") {
-            let why = "LOGINDISABLED advertised, but SSL/TLS not enabled";
-            return Some(Outcome::without_tls(why, false));
+    /// The list before STARTTLS only guides the guess. Dovecot has LOGIN exactly where it has PLAIN, and PLAIN is not
+    /// forbidden if LOGINDISABLED stays.
+    fn anticipate(&mut self, login: &mut LoginContext) {
+        if login.backend.is_secured() && !self.had_no_plain {
+            login.quirks.wants_sasl |= self.had_login_disabled;
+            self.try_next_method(login);
         }
-        self.log_in(login);
-        None
     }
 
     fn line(&mut self, login: &mut LoginContext, line: &[u8]) -> Option<Outcome> {
         if line.starts_with(b"+") && self.is_logging_in {
+            self.is_list_final = false;
             return self.challenge(login, &line[1..]);
         }
         let (tag, rest) = split_word(line);
@@ -54,43 +70,39 @@ impl LoginDialogue for Imap {
             (b"*", _) => self.untagged(line, rest, list),
             // Whether it has understood ID makes no difference.
             (b"I", false) => login.backend.resume(),
-            (b"I", true) => {}
-            (b"L", true) => return Some(self.completed(rest, list)),
+            (b"I", true) => self.is_list_final = false,
+            (b"L", true) => {
+                login.has_credentials &=
+                    !self.is_form_unusual || strip_word(rest, b"BAD").is_none();
+                return Some(self.completed(rest, list));
+            }
             _ => return Some(Outcome::unexpected(line)),
         }
         None
     }
 
-    fn log_in(&mut self, login: &mut LoginContext) {
-        self.is_logging_in = true;
-        let credentials = login.credentials.clone();
-        if let Proof::Password(password) = &credentials.proof
-            && credentials.mailbox.is_empty()
-            && !login.quirks.wants_sasl
-            && credentials.user.is_ascii()
-            && password.is_ascii()
-        {
-            let (user, password) = (quoted(&credentials.user), quoted(password));
-            login.say(&[b"L LOGIN ", &user, b" ", &password]);
-            return;
-        }
-        let mechanism = credentials.backend_mechanism().name().as_bytes();
-        let message = credentials.initial_response();
-        if login.backend.capabilities.has("SASL-IR") {
-            login.say(&[b"L AUTHENTICATE ", mechanism, b" ", &message]);
-        } else {
-            login.say(&[b"L AUTHENTICATE ", mechanism]);
-            login.owed.push_back(message);
-        }
+    fn log_in(&mut self, login: &mut LoginContext, method: LoginMethod) {
+        (self.is_logging_in, self.is_list_final) = (true, false);
+        let LoginMethod::Sasl(mechanism) = method else {
+            let lines = login_lines("L LOGIN", &login.name(), login.credentials.password());
+            self.is_form_unusual = lines.len() > 1;
+            return login.send_login(lines);
+        };
+        self.is_form_unusual = mechanism.is_translated();
+        let list = &login.backend.capabilities;
+        let has_room = list.has("SASL-IR") || !list.is_listed && list.greets_as_dovecot;
+        let room = if has_room { usize::MAX } else { 0 };
+        login.authenticate("L AUTHENTICATE", mechanism, room);
     }
 }
 
 impl Imap {
     fn untagged(&mut self, line: &[u8], rest: &[u8], capabilities: &mut Capabilities) {
-        if let Some(list) = strip_word(rest, b"CAPABILITY") {
-            capabilities.replace(list);
+        let alerts = capabilities.alerts.len();
+        if note_untagged(rest, capabilities) {
             self.is_list_final = self.is_logging_in;
         } else if self.is_logging_in
+            && capabilities.alerts.len() == alerts
             && [&b"OK"[..], b"NO", b"BAD"]
                 .iter()
                 .any(|word| strip_word(rest, word).is_some())
@@ -103,22 +115,26 @@ impl Imap {
 
     /// The answer to the login, behind its tag.
     fn completed(&mut self, rest: &[u8], capabilities: &mut Capabilities) -> Outcome {
+        let mut before = std::mem::take(&mut self.before);
         let Some(words) = strip_word(rest, b"OK") else {
             return refused(rest);
         };
+        before.splice(..0, capabilities.alerts.iter().copied());
         let (code, text) = code_and_text(words);
         let mut welcome = Welcome {
-            before: std::mem::take(&mut self.before),
+            before,
             ..Welcome::default()
         };
         let in_code = strip_word(code, b"CAPABILITY");
         if let Some(list) = in_code {
             capabilities.replace(list);
-            self.is_list_final = true;
+        } else if !self.is_list_final {
+            // The login may have changed the list. A client that gets none asks for it.
+            capabilities.clear();
         }
-        let lacks_unauthenticate = self.is_list_final && !capabilities.has("UNAUTHENTICATE");
+        let lacks_unauthenticate = capabilities.is_listed && !capabilities.has("UNAUTHENTICATE");
         welcome.extensions.lacks_unauthenticate = lacks_unauthenticate;
-        let list = self.after_login(capabilities, lacks_unauthenticate);
+        let list = after_login(capabilities, lacks_unauthenticate);
         if in_code.is_some() || code.is_empty() {
             welcome.capabilities = list;
             welcome.text = text.to_vec();
@@ -136,19 +152,17 @@ impl Imap {
         }
         Outcome::Accepted(welcome, Default::default())
     }
+}
 
-    /// The known list without what ends with the login, and without what the scanner of the session refuses.
-    fn after_login(&self, capabilities: &Capabilities, may_compress: bool) -> Vec<u8> {
-        let is_usable = |word: &&[u8]| {
-            let name = word.split(|&byte| byte == b'=').next().unwrap_or_default();
-            let is = |it: &str| name.eq_ignore_ascii_case(it.as_bytes());
-            let is_over = !self.is_list_final && (is("STARTTLS") || is("LOGINDISABLED"));
-            let is_refused = is("UNAUTHENTICATE") || is("COMPRESS") && !may_compress;
-            !is_over && !is_refused
-        };
-        let words = capabilities.entries().filter(is_usable);
-        words.collect::<Vec<_>>().join(&b' ')
-    }
+/// The list without what the scanner of the session refuses.
+fn after_login(capabilities: &Capabilities, may_compress: bool) -> Vec<u8> {
+    let is_usable = |word: &&[u8]| {
+        let name = word.split(|&byte| byte == b'=').next().unwrap_or_default();
+        let is = |it: &str| name.eq_ignore_ascii_case(it.as_bytes());
+        !is("UNAUTHENTICATE") && (may_compress || !is("COMPRESS"))
+    };
+    let words = capabilities.entries().filter(is_usable);
+    words.collect::<Vec<_>>().join(&b' ')
 }
 
 /// What a refusal means for the client. `rest` begins with `NO` or `BAD`.
@@ -163,8 +177,8 @@ fn refused(rest: &[u8]) -> Outcome {
             Refusal::Credentials
         }
         b"UNAVAILABLE" => Refusal::Temporary(Some(text.to_vec())),
-        // To follow a referral would bring the user to a second backend.
-        b"SERVERBUG" | b"REFERRAL" => Refusal::Broken,
+        // To follow a referral would bring the user to a second backend. Privacy is missing between proxy and backend.
+        b"SERVERBUG" | b"REFERRAL" | b"PRIVACYREQUIRED" => Refusal::Broken,
         _ if value.is_some() => Refusal::Credentials,
         _ => Refusal::Other {
             code: code.to_vec(),

@@ -7,8 +7,16 @@ use crate::forwarded::Heard;
 use crate::sasl::{Credentials, Mechanism};
 use crate::{Refusal, Secret};
 
-/// What every reader reads first, in the order of Dovecot 2.4.
-const CAPABILITIES: &[u8] = b"IMAP4rev1 LOGIN-REFERRALS ID ENABLE IDLE SASL-IR LITERAL+";
+/// These come first where they are offered, in the order of Dovecot 2.4.
+const FIRST: [&str; 7] = [
+    "IMAP4rev1",
+    "LOGIN-REFERRALS",
+    "ID",
+    "ENABLE",
+    "IDLE",
+    "SASL-IR",
+    "LITERAL+",
+];
 const EXPOSED: &[u8] =
     b"* BAD [ALERT] cleartext authentication not allowed without SSL/TLS, but your client did \
 it anyway. If anyone was listening, the password was exposed.";
@@ -184,7 +192,17 @@ impl Dialogue for Imap {
 }
 
 fn capabilities(talk: &ClientContext) -> Vec<u8> {
-    let mut list = CAPABILITIES.to_vec();
+    let features = &talk.offer.features;
+    let is_offered = |name: &&str| match *name {
+        "IMAP4rev1" => features.has(name) || !features.has("IMAP4rev2"),
+        "SASL-IR" => true,
+        // Another proxy names its client by it.
+        "ID" if talk.protection.is_trusted => true,
+        _ => features.has(name),
+    };
+    let others = features.names().filter(|name| !FIRST.contains(name));
+    let names: Vec<&str> = FIRST.into_iter().filter(is_offered).chain(others).collect();
+    let mut list = names.join(" ").into_bytes();
     if talk.can_start_tls() {
         list.extend_from_slice(b" STARTTLS");
     }

@@ -6,19 +6,41 @@ pub mod front;
 
 use std::time::Duration;
 
-use self::command::quoted;
+use self::command::{announced_literal, quoted};
 use crate::backend_dialogue::{
-    Awaited, BackendSyntax, Capabilities, CapabilitySource, CheckCommand, Response,
+    Awaited, BackendSyntax, Capabilities, CapabilitySource, CheckCommand, LoginCommand,
+    LoginMethod, Response, sasl_lines, sasl_messages,
 };
 use crate::capability_probe::{Offered, Trust, TrustQuery};
 use crate::denial::other;
 use crate::protocol::Descriptor;
-use crate::sasl::{Credentials, Mechanism};
+use crate::sasl::Credentials;
 use crate::scanner::{Framing, UNAUTHENTICATE};
 use crate::text::{
-    begins, code_and_text, is_one_of, names_dovecot, split_word, strip_prefix_ignore_case,
+    begins, clean, code_and_text, is_one_of, names_dovecot, split_word, strip_prefix_ignore_case,
 };
-use crate::{Protocol, ResponseState};
+use crate::{Protocol, ResponseState, Secret};
+
+/// Longest command that Dovecot takes before the login, with its line end. SASL messages may be longer.
+const MAX_LOGIN_LINE: usize = 1024;
+/// What Dovecot 2.4 offers before the login, in its order.
+const USUAL: [(&str, &str); 6] = [
+    ("IMAP4rev1", ""),
+    ("LOGIN-REFERRALS", ""),
+    ("ID", ""),
+    ("ENABLE", ""),
+    ("IDLE", ""),
+    ("LITERAL+", ""),
+];
+/// Capabilities, up to any `=`, that are Homing's own before the login, or that it may refuse after it.
+const NOT_PASSED_ON: [&str; 6] = [
+    "AUTH",
+    "COMPRESS",
+    "LOGINDISABLED",
+    "SASL-IR",
+    "STARTTLS",
+    UNAUTHENTICATE,
+];
 
 pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     title: "IMAP",
@@ -27,8 +49,12 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     alpn: &["imap"],
     greet: |client| Box::new(front::Imap::greet(client)),
     login: || Box::new(back::Imap::default()),
-    advertised: &[],
-    usual_features: &[],
+    advertised: |name| {
+        let stem = name.split(|&byte| byte == b'=').next().unwrap_or_default();
+        let is_atom = |byte: &u8| byte.is_ascii_graphic() && !b"(){%*\"\\]".contains(byte);
+        !is_one_of(stem, &NOT_PASSED_ON) && name.iter().all(is_atom)
+    },
+    usual_features: &USUAL,
     full: "* BYE [UNAVAILABLE] Too many connections. Try again later.\r\n",
     // A text may begin with a code of its own.
     refusal_code: |code, text| if text.starts_with(b"[") { b"" } else { code },
@@ -48,7 +74,15 @@ pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     port: 143,
     tls_port: Some(993),
     capabilities: CapabilitySource::Command("C CAPABILITY"),
-    mechanism_prefix: "AUTH=",
+    mechanism_prefixes: &["AUTH="],
+    login_command: Some(LoginCommand {
+        is_offered: |list| !list.has("LOGINDISABLED"),
+        fits: |user, password| {
+            let length = "L LOGIN \"\" \"\"\r\n".len() + user.len() + password.len();
+            user.is_ascii() && password.is_ascii() && length <= MAX_LOGIN_LINE
+        },
+    }),
+    literal,
     starttls: "S STARTTLS",
     logout: "Q LOGOUT",
     parse,
@@ -62,6 +96,39 @@ pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     }),
 };
 
+/// The text of a status response or a continuation has no literals, though it may end as if it had. A code may have some.
+fn literal(response: &[u8], line: &[u8]) -> Option<usize> {
+    let (size, _) = announced_literal(line)?;
+    let (tag, rest) = split_word(response);
+    match status_words(rest.unwrap_or_default()) {
+        Some(words) => (words.starts_with(b"[") && !words.contains(&b']')).then_some(size),
+        None => (tag == b"*").then_some(size),
+    }
+}
+
+/// What follows OK, NO, BAD, BYE or PREAUTH. `None`: the response, without its tag, is of another kind.
+fn status_words(response: &[u8]) -> Option<&[u8]> {
+    let (status, words) = split_word(response);
+    is_one_of(status, &["OK", "NO", "BAD", "BYE", "PREAUTH"]).then(|| words.unwrap_or_default())
+}
+
+/// Notes an alert, a list of capabilities or Dovecot's name in a response without its tag. Returns whether it had a list.
+fn note_untagged(response: &[u8], capabilities: &mut Capabilities) -> bool {
+    let words = status_words(response);
+    let code = words.map(|words| code_and_text(words).0);
+    if let Some(words) = words.filter(|_| code.is_some_and(|it| is_one_of(it, &["ALERT"]))) {
+        // BYE would end the client's connection, which may try again.
+        let is_ok = strip_word(response, b"OK").is_some();
+        let start: &[u8] = if is_ok { b"* OK " } else { b"* NO " };
+        let alert = [start, &clean(words), b"\r\n"].concat();
+        capabilities.alerts.extend(alert);
+    }
+    capabilities.greets_as_dovecot |= strip_word(response, b"ID").is_some_and(names_dovecot);
+    let list = strip_word(code.unwrap_or(response), b"CAPABILITY");
+    list.inspect(|list| capabilities.replace(&clean(list)))
+        .is_some()
+}
+
 fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Response {
     if awaited == Awaited::Greeting {
         return parse_greeting(line, capabilities);
@@ -70,12 +137,13 @@ fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Resp
     let rest = rest.unwrap_or_default();
     match (tag, awaited) {
         (b"*", _) => {
-            if let Some(list) = strip_word(rest, b"CAPABILITY") {
-                capabilities.replace(list);
-            }
+            note_untagged(rest, capabilities);
             Response::Pending
         }
-        (b"C", Awaited::Capabilities) => Response::Ok,
+        (b"C", Awaited::Capabilities) => {
+            note_untagged(rest, capabilities);
+            Response::Ok
+        }
         (b"S", Awaited::StartTls) => Response::complete(strip_word(rest, b"OK").is_some()),
         // A login sends ID before STARTTLS. Whether the backend has understood it makes no difference.
         (b"I", _) => Response::Pending,
@@ -99,14 +167,14 @@ fn parse_check(awaited: Awaited, line: &[u8]) -> Response {
 }
 
 fn parse_greeting(line: &[u8], capabilities: &mut Capabilities) -> Response {
-    let Some(words) = strip_word(line, b"* OK") else {
-        return strip_word(line, b"* PREAUTH")
-            .map_or(Response::Refused, |_| Response::Preauthenticated);
+    let Some(response) = line.strip_prefix(b"* ") else {
+        return Response::Refused;
     };
-    if let Some(list) = strip_word(code_and_text(words).0, b"CAPABILITY") {
-        capabilities.replace(list);
+    note_untagged(response, capabilities);
+    match strip_word(response, b"PREAUTH") {
+        Some(_) => Response::Preauthenticated,
+        None => Response::complete(strip_word(response, b"OK").is_some()),
     }
-    Response::Ok
 }
 
 /// Dovecot says from 2.4 on whether it trusts the sender of ID.
@@ -130,23 +198,35 @@ fn parse_id(line: &[u8], capabilities: &Capabilities, offered: &mut Offered) -> 
 }
 
 /// A check with a login also opens INBOX, read only.
-fn check(login: Option<&Credentials>) -> Vec<CheckCommand> {
-    let Some(login) = login else {
+fn check(login: Option<(&Credentials, LoginMethod)>) -> Vec<CheckCommand> {
+    let Some((login, method)) = login else {
         return vec![CheckCommand::new(&[b"h NOOP"], Awaited::Noop)];
     };
-    let inbox = CheckCommand::new(&[b"h EXAMINE INBOX"], Awaited::Inbox);
-    if login.mechanism == Mechanism::Login {
-        let (user, password) = (quoted(&login.user), quoted(login.password()));
-        return vec![
-            CheckCommand::new(&[b"h LOGIN ", &user, b" ", &password], Awaited::Login),
-            inbox,
-        ];
+    let mut commands = CheckCommand::login(match method {
+        LoginMethod::Command => login_lines("h LOGIN", &login.user, login.password()),
+        LoginMethod::Sasl(mechanism) => {
+            let messages = sasl_messages(mechanism, &login.user, login);
+            sasl_lines("h AUTHENTICATE", mechanism, messages, 0)
+        }
+    });
+    commands.push(CheckCommand::new(&[b"h EXAMINE INBOX"], Awaited::Inbox));
+    commands
+}
+
+/// LOGIN as lines, of which the backend asks for each but the first. What quotes cannot hold is a literal.
+fn login_lines(command: &str, user: &[u8], password: &[u8]) -> Vec<Secret> {
+    let (mut lines, mut line) = (Vec::new(), Secret::new(command.into()));
+    for text in [user, password] {
+        if text.is_ascii() && text.len() <= MAX_LOGIN_LINE {
+            line = Secret::new([&line[..], b" ", &quoted(text)].concat());
+        } else {
+            let size = format!(" {{{}}}", text.len());
+            lines.push(Secret::new([&line[..], size.as_bytes()].concat()));
+            line = Secret::new(text.to_vec());
+        }
     }
-    vec![
-        CheckCommand::new(&[b"h AUTHENTICATE PLAIN"], Awaited::Challenge),
-        CheckCommand::new(&[&login.initial_response()], Awaited::Login),
-        inbox,
-    ]
+    lines.push(line);
+    lines
 }
 
 fn response_state(line: &[u8]) -> ResponseState {

@@ -1,11 +1,12 @@
 //! The login at a ManageSieve backend.
 
-use super::{Status, status};
+use super::{Status, is_string, status};
 use crate::Refusal;
+use crate::backend_dialogue::{LoginMethod, sasl_messages};
 use crate::dialogue::Welcome;
 use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
 use crate::imap::command::{quoted, text};
-use crate::text::shown;
+use crate::text::{clean, shown};
 
 /// Longest quoted string (RFC 5804, section 4). Tokens may be longer, and go as literals.
 const MAX_QUOTED: usize = 1024;
@@ -29,10 +30,7 @@ pub struct ManageSieve {
 impl LoginDialogue for ManageSieve {
     fn line(&mut self, login: &mut LoginContext, line: &[u8]) -> Option<Outcome> {
         match (self.stage, status(line)) {
-            (Stage::Origin, Some((Status::Ok, _))) => {
-                self.log_in(login);
-                None
-            }
+            (Stage::Origin, Some((Status::Ok, _))) => self.try_next_method(login),
             (Stage::Origin, Some(_)) => {
                 Some(Outcome::broken(format!("XCLIENT failed: {}", shown(line))))
             }
@@ -44,12 +42,12 @@ impl LoginDialogue for ManageSieve {
                 Default::default(),
             )),
             (Stage::Login, Some((Status::No, words))) => Some(refused(words)),
-            // A string stands in quotes, or in the line after this.
-            (Stage::Login, None) if !line.starts_with(b"{") => {
-                let text = text(line).map_or(Vec::new(), |(text, _)| text.to_vec());
-                self.challenge(login, &text)
-            }
-            (Stage::Login, None) => None,
+            (Stage::Login, None) => match text(line) {
+                Ok((text, b"")) if is_string(line) => self.challenge(login, &text),
+                // Some list their capabilities again before the OK.
+                Ok(_) if is_string(line) => None,
+                _ => Some(Outcome::unexpected(line)),
+            },
             _ => Some(Outcome::unexpected(line)),
         }
     }
@@ -67,21 +65,25 @@ impl LoginDialogue for ManageSieve {
             let line = login.xclient();
             login.say(&[line.as_bytes()]);
             self.stage = Stage::Origin;
-        } else {
-            self.log_in(login);
+            return None;
         }
-        None
+        self.try_next_method(login)
     }
 
-    fn log_in(&mut self, login: &mut LoginContext) {
+    fn log_in(&mut self, login: &mut LoginContext, method: LoginMethod) {
+        let LoginMethod::Sasl(mechanism) = method else {
+            unreachable!("ManageSieve has no login command");
+        };
         self.stage = Stage::Login;
-        if login.begins_login() {
-            return login.say(&[b"AUTHENTICATE \"LOGIN\""]);
+        let command = format!("AUTHENTICATE \"{}\"", mechanism.name());
+        let messages = sasl_messages(mechanism, &login.name(), &login.credentials);
+        login.has_credentials = messages.len() == 1;
+        login.owed.clear();
+        if let [message] = messages.as_slice() {
+            return say_with_string(login, (command + " ").as_bytes(), message);
         }
-        let mechanism = login.credentials.backend_mechanism().name();
-        let command = format!("AUTHENTICATE \"{mechanism}\" ");
-        let message = login.credentials.initial_response();
-        say_with_string(login, command.as_bytes(), &message);
+        login.say(&[command.as_bytes()]);
+        login.owed = messages.into();
     }
 }
 
@@ -94,16 +96,25 @@ fn say_with_string(login: &mut LoginContext, command: &[u8], text: &[u8]) {
     login.say(&[text]);
 }
 
+/// The response code without its parentheses, and what stands behind it. A string in the code may hold a parenthesis.
+fn split_code(words: &[u8]) -> Option<(&[u8], &[u8])> {
+    let inner = words.strip_prefix(b"(")?;
+    let mut rest = inner;
+    loop {
+        rest = match rest {
+            [b')', after @ ..] => {
+                return Some((&inner[..inner.len() - rest.len()], after.trim_ascii_start()));
+            }
+            _ if is_string(rest) => text(rest).ok()?.1,
+            _ => rest.get(1..)?,
+        };
+    }
+}
+
 /// What a refusal means for the client. `words`: what stands behind `NO`.
 fn refused(words: &[u8]) -> Outcome {
-    let (code, rest) = match words.strip_prefix(b"(") {
-        Some(inner) => match memchr::memchr(b')', inner) {
-            Some(end) => (&inner[..end], inner[end + 1..].trim_ascii_start()),
-            None => (&b""[..], words),
-        },
-        None => (&b""[..], words),
-    };
-    let said = text(rest).map_or(Vec::new(), |(text, _)| text.to_vec());
+    let (code, rest) = split_code(words).unwrap_or((b"", words));
+    let said = text(rest).map_or(Vec::new(), |(text, _)| clean(text.trim_ascii_end()));
     let class = code.split(|&byte| byte == b'/').next().unwrap_or_default();
     let is_plain = |code: &[u8]| {
         code.iter()

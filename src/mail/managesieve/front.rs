@@ -160,7 +160,7 @@ fn bad(talk: &mut ClientContext) -> Option<ClientRequest> {
 
 /// The list, and the words that end it.
 fn capabilities(talk: &mut ClientContext, words: &str) {
-    for name in ["IMPLEMENTATION", "SIEVE", "NOTIFY"] {
+    for name in super::ADVERTISED {
         if let Some(value) = talk.offer.features.get(name) {
             let (name, value) = (quoted(name.as_bytes()), quoted(value.as_bytes()));
             talk.say(&[&name, b" ", &value]);
@@ -171,7 +171,9 @@ fn capabilities(talk: &mut ClientContext, words: &str) {
     if talk.can_start_tls() {
         talk.say(&[b"\"STARTTLS\""]);
     }
-    talk.say(&[b"\"VERSION\" \"1.0\""]);
+    if let Some(version) = talk.offer.features.get("VERSION") {
+        talk.say(&[b"\"VERSION\" ", &quoted(version.as_bytes())]);
+    }
     if talk.protection.is_trusted {
         talk.say(&[b"\"XCLIENT\""]);
     }

@@ -10,16 +10,25 @@ use crate::backend_dialogue::{
 };
 use crate::denial::other;
 use crate::features::{HOMING, IMPLEMENTATION};
-use crate::imap::command::text;
+use crate::imap::command::{announced_literal, text};
 use crate::protocol::Descriptor;
 use crate::scanner::{Framing, UNAUTHENTICATE};
-use crate::text::{is_one_of, split_word};
+use crate::text::{clean, is_one_of, split_word};
 use crate::{Protocol, ResponseState};
 
 /// What Pigeonhole has if nothing is set.
 const SIEVE: &str = "fileinto reject envelope encoded-character vacation subaddress comparator-i;ascii-numeric relational \
 regex imap4flags copy include body variables enotify environment mailbox date index ihave duplicate mime foreverypart \
 extracttext";
+
+/// Capabilities that clients are told, in this order. VERSION follows Homing's own.
+const ADVERTISED: [&str; 5] = [
+    IMPLEMENTATION,
+    "SIEVE",
+    "NOTIFY",
+    "EXTLISTS",
+    "MAXREDIRECTS",
+];
 
 pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     title: "ManageSieve",
@@ -28,8 +37,12 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     alpn: &["managesieve", "sieve"],
     greet: |client| Box::new(front::ManageSieve::greet(client)),
     login: || Box::new(back::ManageSieve::default()),
-    advertised: &[IMPLEMENTATION, "SIEVE", "NOTIFY"],
-    usual_features: &[(IMPLEMENTATION, HOMING), ("SIEVE", SIEVE)],
+    advertised: |name| is_one_of(name, &ADVERTISED) || is_one_of(name, &["VERSION"]),
+    usual_features: &[
+        (IMPLEMENTATION, HOMING),
+        ("SIEVE", SIEVE),
+        ("VERSION", "1.0"),
+    ],
     full: "BYE (TRYLATER) \"Too many connections. Try again later.\"\r\n",
     refusal_code: |_, _| b"",
     limit_code: b"TRYLATER",
@@ -50,7 +63,9 @@ pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     port: 4190,
     tls_port: None,
     capabilities: CapabilitySource::Greeting,
-    mechanism_prefix: "SASL ",
+    mechanism_prefixes: &["SASL "],
+    login_command: None,
+    literal: |_, line| announced_literal(line).map(|(size, _)| size),
     starttls: "STARTTLS",
     logout: "LOGOUT",
     parse,
@@ -77,17 +92,22 @@ fn parse_check(awaited: Awaited, line: &[u8]) -> Response {
     match (awaited, status(line)) {
         // Some know no NOOP before the login. That they answer is enough.
         (_, Some((Status::Ok, _))) | (Awaited::Noop, Some((Status::No, _))) => Response::Ok,
-        _ if line.starts_with(b"\"") => Response::Pending,
+        _ if is_string(line) => Response::Pending,
         _ => Response::Refused,
     }
 }
 
 /// `"NAME" "value"`, or `"NAME"` alone: the name in upper case, and the value. `None`: the line is none of a list.
 fn capability(line: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
-    let (name, rest) = text(line).ok().filter(|_| line.starts_with(b"\""))?;
+    let (name, rest) = text(line).ok().filter(|_| is_string(line))?;
     let value = rest.strip_prefix(b" ").and_then(|it| text(it).ok());
-    let value = value.map_or(Vec::new(), |(value, _)| value.to_vec());
-    Some((name.to_ascii_uppercase(), value))
+    let value = value.map_or(Vec::new(), |(value, _)| clean(&value));
+    Some((clean(&name).to_ascii_uppercase(), value))
+}
+
+/// Whether a quoted string or a literal begins here.
+fn is_string(text: &[u8]) -> bool {
+    matches!(text, [b'"' | b'{', ..])
 }
 
 /// The line that ends an answer.

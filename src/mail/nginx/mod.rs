@@ -115,6 +115,12 @@ pub fn request(
             header("Auth-SMTP-Helo", origin.hello.client.as_bytes())?;
         }
     }
+    let ends = origin.proxy_header.iter().flat_map(|it| it.iter());
+    for (name, address) in ["Proxy-Protocol", "Proxy-Protocol-Server"].iter().zip(ends) {
+        let (ip, port) = (address.ip().to_canonical(), address.port());
+        header(&format!("{name}-Addr"), ip.to_string().as_bytes())?;
+        header(&format!("{name}-Port"), port.to_string().as_bytes())?;
+    }
     if origin.tls {
         header("Auth-SSL", b"on")?;
     }

@@ -59,6 +59,13 @@ fn a_server_is_asked_as_nginx_asks() {
     assert!(text.contains("\r\nAuth-Protocol: smtp\r\n"), "{text}");
     let smtp = "\r\nClient-Host: [UNAVAILABLE]\r\nAuth-SMTP-Helo: client.example\r\n";
     assert!(text.contains(smtp), "{text}");
+    let ends = ["[2001:db8::9]:4711", "[2001:db8::1]:587"].map(|it| it.parse().unwrap());
+    Arc::make_mut(&mut about.origin).proxy_header = Some(Box::new(ends));
+    let request = super::request(server, &about, &credentials(), 1).unwrap();
+    let text = String::from_utf8(request.to_vec()).unwrap();
+    let balanced = "\r\nProxy-Protocol-Addr: 2001:db8::9\r\nProxy-Protocol-Port: 4711\r\n\
+                    Proxy-Protocol-Server-Addr: 2001:db8::1\r\nProxy-Protocol-Server-Port: 587\r\n";
+    assert!(text.contains(balanced), "{text}");
 }
 
 #[test]

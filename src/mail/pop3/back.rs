@@ -1,13 +1,15 @@
 //! The login at a POP3 backend.
 
+use super::MAX_COMMAND;
 use crate::Refusal;
+use crate::backend_dialogue::LoginMethod;
 use crate::dialogue::Welcome;
 use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
-use crate::sasl::{Mechanism, Proof};
+use crate::sasl::Mechanism;
 use crate::text::{code_and_text, shown};
 
-/// Longest command with its line end (RFC 2449, section 4).
-const MAX_COMMAND: usize = 255;
+/// Dovecot's answer to PASS where it lacks PLAIN.
+const NO_PLAIN: &[u8] = b"-ERR [AUTH] Unsupported authentication mechanism.";
 
 /// What is waited for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,27 +27,37 @@ enum Stage {
 #[derive(Debug, Default)]
 pub struct Pop3 {
     stage: Stage,
+    /// XCLIENT is sent, or not due.
+    is_introduced: bool,
 }
 
 impl LoginDialogue for Pop3 {
+    fn anticipate(&mut self, login: &mut LoginContext) {
+        self.try_next_method(login);
+    }
+
     fn line(&mut self, login: &mut LoginContext, line: &[u8]) -> Option<Outcome> {
         let ok = line.strip_prefix(b"+OK").map(<[u8]>::trim_ascii_start);
         match (self.stage, ok) {
             (Stage::Origin, Some(_)) => {
-                self.stage = next_stage(login);
+                let method = *login.tried.last()?;
+                self.stage = first_stage(method);
                 if login.quirks.is_stepwise {
-                    self.name(login);
+                    send_name(login, method);
                 }
                 None
             }
             (Stage::Origin, None) => {
                 Some(Outcome::broken(format!("XCLIENT failed: {}", shown(line))))
             }
+            // USER was sent before the list came.
+            (Stage::User, Some(_)) if !login.backend.offers(LoginMethod::Command) => {
+                self.try_next_method(login)
+            }
             (Stage::User, Some(_)) => {
                 let credentials = login.credentials.clone();
-                if let Proof::Password(password) = &credentials.proof {
-                    login.say(&[b"PASS ", password]);
-                }
+                login.say(&[b"PASS ", credentials.password()]);
+                login.has_credentials = true;
                 self.stage = Stage::Login;
                 None
             }
@@ -57,21 +69,28 @@ impl LoginDialogue for Pop3 {
                 Default::default(),
             )),
             (Stage::Login, None) if line.starts_with(b"+") => self.challenge(login, &line[1..]),
-            (Stage::User | Stage::Login, None) => Some(refused(line)),
+            (Stage::Login, None) if line == NO_PLAIN => self.try_next_method(login),
+            (Stage::User | Stage::Login, None) => {
+                let list = &login.backend.capabilities;
+                let has_codes = self.stage == Stage::Login && list.has("AUTH-RESP-CODE");
+                Some(refused(line, has_codes))
+            }
         }
     }
 
-    /// Sends the client's address and the name in one go, if the backend can take that. The password waits for the answer.
-    fn log_in(&mut self, login: &mut LoginContext) {
-        self.stage = next_stage(login);
-        let trusts = login.backend.capabilities.has_offered_xclient && !login.quirks.is_stranger;
-        if trusts {
+    /// Sends the client's address and the name in one go, if the backend can take that. PASS waits for the answer.
+    fn log_in(&mut self, login: &mut LoginContext, method: LoginMethod) {
+        self.stage = first_stage(method);
+        let introduces = !std::mem::replace(&mut self.is_introduced, true)
+            && login.backend.capabilities.has_offered_xclient
+            && !login.quirks.is_stranger;
+        if introduces {
             let line = login.xclient();
             login.say(&[line.as_bytes()]);
             self.stage = Stage::Origin;
         }
-        if !trusts || !login.quirks.is_stepwise {
-            self.name(login);
+        if !introduces || !login.quirks.is_stepwise {
+            send_name(login, method);
         }
     }
 
@@ -81,41 +100,34 @@ impl LoginDialogue for Pop3 {
     }
 }
 
-impl Pop3 {
-    fn name(&mut self, login: &mut LoginContext) {
-        if is_simple(login) {
-            let credentials = login.credentials.clone();
-            login.say(&[b"USER ", &credentials.user]);
-        } else {
-            login.authenticate(MAX_COMMAND);
-        }
+fn send_name(login: &mut LoginContext, method: LoginMethod) {
+    if let LoginMethod::Sasl(mechanism) = method {
+        return login.authenticate("AUTH", mechanism, MAX_COMMAND);
+    }
+    let name = login.name().into_owned();
+    login.say(&[b"USER ", &name]);
+    // A backend whose list lacks USER may refuse the command, not the name.
+    let list = &login.backend.capabilities;
+    login.has_credentials = !list.is_listed || list.has("USER");
+}
+
+fn first_stage(method: LoginMethod) -> Stage {
+    match method {
+        LoginMethod::Command => Stage::User,
+        LoginMethod::Sasl(_) => Stage::Login,
     }
 }
 
-/// Whether USER and PASS can say it.
-fn is_simple(login: &LoginContext) -> bool {
-    let credentials = &login.credentials;
-    let has_password = matches!(credentials.proof, Proof::Password(_));
-    has_password && credentials.mailbox.is_empty() && !login.quirks.wants_sasl
-}
-
-fn next_stage(login: &LoginContext) -> Stage {
-    if is_simple(login) {
-        Stage::User
-    } else {
-        Stage::Login
-    }
-}
-
-/// What a refusal means for the client.
-fn refused(line: &[u8]) -> Outcome {
+/// What a refusal means for the client. `has_codes`: the backend marks all wrong passwords with AUTH (RFC 3206).
+fn refused(line: &[u8], has_codes: bool) -> Outcome {
     let words = line
         .strip_prefix(b"-ERR")
         .unwrap_or(line)
         .trim_ascii_start();
     let (code, text) = code_and_text(words);
-    let refusal = match code {
-        b"" | b"AUTH" => Refusal::Credentials,
+    let refusal = match code.to_ascii_uppercase().as_slice() {
+        b"" if !has_codes => Refusal::Credentials,
+        b"AUTH" => Refusal::Credentials,
         b"SYS/TEMP" => Refusal::Temporary(Some(text.to_vec())),
         _ => Refusal::Other {
             code: code.to_vec(),

@@ -1,5 +1,6 @@
 //! A mail reader that speaks POP3, before its login.
 
+use super::{POLICIES, USUAL};
 use crate::Refusal;
 use crate::dialogue::Welcome;
 use crate::dialogue::client::{ClientContext, ClientRequest, Dialogue, End, Fault};
@@ -186,16 +187,12 @@ fn apop(timestamp: Option<&str>, argument: &[u8]) -> Result<Option<Credentials>,
 
 fn capabilities(talk: &mut ClientContext) {
     let is_private = talk.protection.private;
-    for line in [
-        &b"+OK"[..],
-        b"CAPA",
-        b"TOP",
-        b"UIDL",
-        b"RESP-CODES",
-        b"PIPELINING",
-        b"AUTH-RESP-CODE",
-    ] {
-        talk.say(&[line]);
+    talk.say(&[b"+OK"]);
+    let offer = talk.offer.clone();
+    for name in USUAL.map(|it| it.0).into_iter().chain(POLICIES) {
+        if let Some(value) = offer.features.get(name) {
+            talk.say(&[format!("{name} {value}").trim_end().as_bytes()]);
+        }
     }
     if talk.can_start_tls() {
         talk.say(&[b"STLS"]);

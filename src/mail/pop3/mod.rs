@@ -6,14 +6,29 @@ pub mod front;
 use std::time::Duration;
 
 use crate::backend_dialogue::{
-    Awaited, BackendSyntax, Capabilities, CapabilitySource, CheckCommand, Response,
+    Awaited, BackendSyntax, Capabilities, CapabilitySource, CheckCommand, LoginCommand,
+    LoginMethod, Response, sasl_lines, sasl_messages,
 };
 use crate::denial::other;
 use crate::protocol::Descriptor;
 use crate::sasl::{Credentials, Mechanism};
 use crate::scanner::Framing;
-use crate::text::{begins, code_and_text, split_word};
+use crate::text::{begins, code_and_text, is_one_of, split_word};
 use crate::{Protocol, ResponseState};
+
+/// Longest command with its line end (RFC 2449, section 4).
+const MAX_COMMAND: usize = 255;
+/// What Dovecot offers, in its order.
+const USUAL: [(&str, &str); 6] = [
+    ("CAPA", ""),
+    ("TOP", ""),
+    ("UIDL", ""),
+    ("RESP-CODES", ""),
+    ("PIPELINING", ""),
+    ("AUTH-RESP-CODE", ""),
+];
+/// Further capabilities that clients are told. UTF8 and LANG would be commands before the login.
+const POLICIES: [&str; 2] = ["EXPIRE", "LOGIN-DELAY"];
 
 pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     title: "POP3",
@@ -22,8 +37,8 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     alpn: &["pop3"],
     greet: |client| Box::new(front::Pop3::greet(client)),
     login: || Box::new(back::Pop3::default()),
-    advertised: &[],
-    usual_features: &[],
+    advertised: |name| is_one_of(name, &USUAL.map(|it| it.0)) || is_one_of(name, &POLICIES),
+    usual_features: &USUAL,
     full: "-ERR [SYS/TEMP] Too many connections. Try again later.\r\n",
     // A text may begin with a code of its own.
     refusal_code: |_, text| if text.starts_with(b"[") { b"" } else { b"AUTH" },
@@ -44,8 +59,18 @@ pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     name: "pop3",
     port: 110,
     tls_port: Some(995),
-    capabilities: CapabilitySource::OptionalCommand("CAPA"),
-    mechanism_prefix: "SASL ",
+    capabilities: CapabilitySource::Command("CAPA"),
+    mechanism_prefixes: &["SASL "],
+    login_command: Some(LoginCommand {
+        is_offered: offers_user,
+        fits: |user, password| {
+            // Only PASS may have blanks (RFC 1939, section 7), and some servers drop those at its ends.
+            let fits = |text: &[u8]| text.is_ascii() && text.len() + 7 <= MAX_COMMAND;
+            let has_bad_blanks = user.contains(&b' ') || password.trim_ascii() != password;
+            fits(user) && fits(password) && !has_bad_blanks
+        },
+    }),
+    literal: |_, _| None,
     starttls: "STLS",
     logout: "QUIT",
     parse,
@@ -54,6 +79,14 @@ pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     check,
     trust_query: None,
 };
+
+/// Dovecot lists USER also where it lacks PLAIN, which USER needs there. A list with neither USER nor SASL tells nothing.
+fn offers_user(list: &Capabilities) -> bool {
+    let mechanisms = list.mechanisms(SYNTAX.mechanism_prefixes);
+    let has_login_alone =
+        mechanisms.contains(&Mechanism::Login) && !mechanisms.contains(&Mechanism::Plain);
+    (list.has("USER") || !list.has("SASL")) && !has_login_alone
+}
 
 fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Response {
     match (awaited, line.strip_prefix(b"+OK")) {
@@ -87,16 +120,16 @@ fn parse_check(awaited: Awaited, line: &[u8]) -> Response {
 }
 
 /// The login itself opens INBOX.
-fn check(login: Option<&Credentials>) -> Vec<CheckCommand> {
+fn check(login: Option<(&Credentials, LoginMethod)>) -> Vec<CheckCommand> {
     match login {
         None => CheckCommand::noop(None),
-        Some(login) if login.mechanism == Mechanism::Login => vec![
+        Some((login, LoginMethod::Command)) => vec![
             CheckCommand::new(&[b"USER ", &login.user], Awaited::Login),
             CheckCommand::new(&[b"PASS ", login.password()], Awaited::Login),
         ],
-        Some(login) => vec![
-            CheckCommand::new(&[b"AUTH PLAIN"], Awaited::Challenge),
-            CheckCommand::new(&[&login.initial_response()], Awaited::Login),
-        ],
+        Some((login, LoginMethod::Sasl(mechanism))) => {
+            let messages = sasl_messages(mechanism, &login.user, login);
+            CheckCommand::login(sasl_lines("AUTH", mechanism, messages, 0))
+        }
     }
 }

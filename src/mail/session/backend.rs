@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use super::{Action, BackendFailureKind, Cause, Destination, Event, MAX_DETOURS, Session, Stage};
 use crate::Refusal;
+use crate::back::BackendLogin;
 use crate::denial;
-use crate::dialogue::backend::Outcome;
+use crate::dialogue::backend::{Outcome, StartTls};
 use crate::sasl::decode;
 use crate::scanner::Scanner;
 use crate::text::shown;
@@ -14,6 +15,42 @@ use crate::text::shown;
 const MAX_CHALLENGES: u8 = 8;
 
 impl Session {
+    /// The connection to the backend is there, with TLS if it begins with the first byte.
+    pub fn connected(&mut self) {
+        let (Stage::Connecting, Some(login)) = (&self.stage, &self.login) else {
+            return;
+        };
+        let starttls = login.place.map_or(StartTls::Never, |place| place.starttls);
+        let credentials = match &login.grant {
+            Some(grant) => &grant.credentials,
+            None => &login.credentials,
+        };
+        let back = BackendLogin::new(
+            self.policy.protocol,
+            credentials.clone(),
+            self.origin.clone(),
+            starttls,
+        );
+        let (mut quirks, forward) = match &login.grant {
+            Some(grant) => (grant.quirks, &grant.forward),
+            // Nobody here knows more than the proxy in front.
+            None => (Default::default(), &self.origin.forward),
+        };
+        quirks.needs_no_login |= self.policy.skips_smtp_auth && login.grant.is_some();
+        let separator = self.policy.names.master_separator;
+        quirks.master_separator = separator.and_then(|it| u8::try_from(it).ok());
+        self.back = Some(back.with(quirks, forward));
+        self.stage = Stage::LoggingIn;
+    }
+
+    /// TLS with the backend has begun, with its first byte or after [`Action::BackendTls`].
+    pub fn backend_secured(&mut self) {
+        match &mut self.back {
+            Some(back) => back.secured(),
+            None => self.connected(),
+        }
+    }
+
     /// The backend has sent something.
     pub fn from_backend(&mut self, bytes: &[u8], now: Duration) {
         let Some(back) = &mut self.back else {
@@ -37,7 +74,15 @@ impl Session {
     }
 
     fn heed_backend(&mut self, now: Duration) {
-        let Some(outcome) = self.back.as_mut().and_then(|back| back.next_outcome()) else {
+        let (Some(back), Some(login)) = (&mut self.back, &mut self.login) else {
+            return;
+        };
+        let outcome = back.next_outcome();
+        // A backend may close the connection right behind an alert.
+        if outcome.is_some() || login.alerts.len() != back.alerts().len() {
+            back.alerts().clone_into(&mut login.alerts);
+        }
+        let Some(outcome) = outcome else {
             return;
         };
         match outcome {
@@ -53,6 +98,10 @@ impl Session {
                     }
                     refusal => self.refused(refusal, &words, now),
                 }
+            }
+            Outcome::NoMethod(trouble, why) => {
+                self.hang_up();
+                self.give_up(why, trouble, Refusal::Temporary(None), now);
             }
             Outcome::Failed {
                 trouble,
@@ -194,5 +243,24 @@ impl Session {
             }
             (None, None) => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{at, logging_in, said};
+
+    #[test]
+    fn alerts_come_with_the_refusal_and_no_sooner() {
+        let mut session = logging_in();
+        let answer = b"* NO no such user\r\n* BYE [ALERT] Call us.\r\nL NO refused\r\n";
+        session.from_backend(answer, at(1));
+        session.delayed(at(4), at(1));
+        assert_eq!(said(&mut session), "");
+        session.tick(at(5));
+        assert_eq!(
+            said(&mut session),
+            "* NO [ALERT] Call us.\r\na NO [AUTHENTICATIONFAILED] Authentication failed.\r\nb OK NOOP completed.\r\n"
+        );
     }
 }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Action, BackendFailureKind, Cause, Event, Login, Session, Stage};
-use crate::check::{Denial, Grant, Mailbox, RefusalPolicy, Request, Route, Verdict};
+use crate::check::{Denial, Grant, Mailbox, NO_PASSWORD, RefusalPolicy, Request, Route, Verdict};
 use crate::origin::Origin;
 use crate::sasl::{Credentials, Proof};
-use crate::text::without_password;
+use crate::text::{shown, without_password};
 use crate::{Refusal, Secret};
 
 /// As long as Dovecot makes those wait whose password is wrong.
@@ -34,6 +34,15 @@ impl Session {
         }
         match verdict {
             Verdict::Challenge(text) => self.challenge(&text, None, now),
+            Verdict::Accepted(grant)
+                if grant.credentials.lacks_password()
+                    && !grant.quirks.needs_no_login
+                    && !self.policy.skips_smtp_auth =>
+            {
+                let user = shown(&grant.user);
+                let why = format!("Dovecot's auth has let {user} in, but {NO_PASSWORD}");
+                self.authenticated(Verdict::Failed(why), stamp, now);
+            }
             Verdict::Accepted(mut grant) => match grant.last.take() {
                 Some(text) => self.challenge(&text, Some(Verdict::Accepted(grant)), now),
                 None => self.granted(*grant, now),
@@ -119,6 +128,7 @@ impl Session {
             reconnects: 0,
             detours: 0,
             challenges: 0,
+            alerts: Vec::new(),
         });
         if lacks_password {
             return self.refuse_empty(now);

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::check::{About, RouteTls};
+use crate::dialogue::client::UnlistedMechanism;
 use crate::dovecot::Client;
 use crate::features::Features;
 use crate::penalty::{Attempt, Penalties};
@@ -56,6 +57,7 @@ impl<'a> Replay<'a> {
                 host: "proxy.example.org".into(),
                 greeting: "Dovecot ready.".into(),
                 mechanisms: vec![Mechanism::XOauth2, Mechanism::OauthBearer],
+                unlisted: UnlistedMechanism::Unsupported,
                 passwords: true,
                 features: features(protocol),
                 starttls: true,
@@ -66,6 +68,7 @@ impl<'a> Replay<'a> {
             backend_timeout: Duration::from_secs(30),
             reconnects: 3,
             closes_on_failure: false,
+            skips_smtp_auth: false,
         };
         let port = match implicit_tls {
             true => protocol.tls_port().unwrap(),
@@ -317,6 +320,9 @@ fn header(line: &str) -> Header {
 /// What the proxy that was recorded was set to offer.
 fn features(protocol: Protocol) -> Features {
     let mut features = Features::usual(protocol);
+    if protocol == Protocol::Imap {
+        return features;
+    }
     for (name, value) in [
         ("8BITMIME", ""),
         ("BURL", "imap"),

@@ -57,6 +57,8 @@ pub struct Policy {
     pub reconnects: u8,
     /// A reader that no backend can log in reads nothing: its connection is closed.
     pub closes_on_failure: bool,
+    /// A submission backend gets the name of a checked user by XCLIENT, and no password.
+    pub skips_smtp_auth: bool,
 }
 
 /// A backend for one login.
@@ -151,6 +153,8 @@ struct Login {
     detours: u8,
     /// How often a backend has asked the reader something. No other one can use the answers.
     challenges: u8,
+    /// What the last backend has said for the user to read. It waits for the refusal, which it would give away.
+    alerts: Vec<u8>,
 }
 
 /// One client's connection before its relay: inputs carry the time, and [`Action`]s come out.
@@ -259,38 +263,6 @@ impl Session {
             }
             Some(place) => self.dial(place),
             None => self.retry("no backend for this user".into(), Placement, now),
-        }
-    }
-
-    /// The connection to the backend is there, with TLS if it begins with the first byte.
-    pub fn connected(&mut self) {
-        let (Stage::Connecting, Some(login)) = (&self.stage, &self.login) else {
-            return;
-        };
-        let starttls = login.place.map_or(StartTls::Never, |place| place.starttls);
-        let credentials = match &login.grant {
-            Some(grant) => &grant.credentials,
-            None => &login.credentials,
-        };
-        let back = BackendLogin::new(
-            self.policy.protocol,
-            credentials.clone(),
-            self.origin.clone(),
-            starttls,
-        );
-        self.back = Some(match &login.grant {
-            Some(grant) => back.with(grant.quirks, &grant.forward),
-            // Nobody here knows more than the proxy in front.
-            None => back.with(Default::default(), &self.origin.forward),
-        });
-        self.stage = Stage::LoggingIn;
-    }
-
-    /// TLS with the backend has begun, with its first byte or after [`Action::BackendTls`].
-    pub fn backend_secured(&mut self) {
-        match &mut self.back {
-            Some(back) => back.secured(),
-            None => self.connected(),
         }
     }
 
@@ -567,6 +539,9 @@ impl Session {
         let is_failure = matches!(refusal, Refusal::Temporary(_) | Refusal::Broken);
         if is_failure && self.policy.closes_on_failure {
             return self.end(Ended::Refused, now);
+        }
+        if let Some(login) = &mut self.login {
+            self.front.out().append(&mut login.alerts);
         }
         self.front.refuse(refusal);
         if self.is_last {

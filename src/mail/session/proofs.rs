@@ -1,6 +1,6 @@
 //! Logins by SCRAM, whose proof works once.
 
-use super::tests::{GREETING, WELCOME, at, place, said, session_offering};
+use super::tests::{WELCOME, at, place, said, session_offering};
 use super::*;
 use crate::sasl::Mechanism;
 
@@ -24,7 +24,8 @@ fn asked() -> Session {
     session.placed(Some(place(1)), at(1));
     assert_eq!(session.next_action(), Some(Action::Dial(place(1))));
     session.connected();
-    session.from_backend(GREETING, at(1));
+    let greeting = b"* OK [CAPABILITY IMAP4rev1 AUTH=SCRAM-SHA-256] ready\r\n";
+    session.from_backend(greeting, at(1));
     session.from_backend(format!("+ \r\n+ {ASKED}\r\n").as_bytes(), at(1));
     let sent = session.backend_out().unwrap();
     let login = format!("L AUTHENTICATE SCRAM-SHA-256\r\n{FIRST}\r\n");

@@ -2,11 +2,12 @@
 
 use super::*;
 use crate::check::Verdict;
+use crate::dialogue::client::UnlistedMechanism;
 use crate::features::Features;
 use crate::log::{BackendFailureKind, Event};
 use crate::sasl::Mechanism;
 
-pub(super) const GREETING: &[u8] = b"* OK [CAPABILITY IMAP4rev1] ready\r\n";
+const GREETING: &[u8] = b"* OK [CAPABILITY IMAP4rev1] ready\r\n";
 pub(super) const WELCOME: &[u8] = b"L OK [CAPABILITY IMAP4rev1 SORT] Logged in\r\n";
 
 pub(super) fn at(seconds: u64) -> Duration {
@@ -45,6 +46,7 @@ fn session_with(protocol: Protocol, mechanisms: Vec<Mechanism>, is_trusted: bool
             host: "proxy.example.org".into(),
             greeting: "Homing ready.".into(),
             mechanisms,
+            unlisted: UnlistedMechanism::Unsupported,
             passwords: true,
             features: Features::default(),
             starttls: false,
@@ -55,6 +57,7 @@ fn session_with(protocol: Protocol, mechanisms: Vec<Mechanism>, is_trusted: bool
         backend_timeout: at(30),
         reconnects: 3,
         closes_on_failure: false,
+        skips_smtp_auth: false,
     };
     let origin = Origin::sample();
     let protection = Protection {

@@ -5,11 +5,12 @@ use std::collections::VecDeque;
 use std::fmt::Write;
 use std::net::IpAddr;
 
-use super::Reply;
+use super::{Reply, SYNTAX};
 use crate::Refusal;
+use crate::backend_dialogue::LoginMethod;
 use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
 use crate::dialogue::{BackendExtensions, Welcome};
-use crate::text::{is_one_of, shown};
+use crate::text::{clean, is_one_of, shown};
 
 /// Longest command with its line end (RFC 5321, section 4.5.3.1.4).
 const MAX_COMMAND: usize = 512;
@@ -36,6 +37,8 @@ pub struct Submission {
     held: VecDeque<String>,
     /// Whole lines that came before the last one of the answer to AUTH.
     before: Vec<u8>,
+    /// The texts of such lines of a refusal, each with a blank behind it.
+    reason: Vec<u8>,
 }
 
 impl LoginDialogue for Submission {
@@ -49,9 +52,18 @@ impl LoginDialogue for Submission {
                 self.before.extend_from_slice(b"\r\n");
                 None
             }
+            (Stage::Login, _) if !reply.is_last => {
+                self.reason.extend(clean(reply.enhanced().1));
+                self.reason.push(b' ');
+                None
+            }
             _ if !reply.is_last => None,
             (Stage::Origin(1), [b'2', ..]) => {
-                login.backend.ask_for_capabilities();
+                // The backend now takes this connection for the client's. In Postfix the last EHLO overrides HELO=.
+                let origin = login.origin.clone();
+                let name = Some(&*origin.hello.client).filter(|name| !name.is_empty());
+                login.say(&[b"EHLO ", name.unwrap_or(&origin.hello.own).as_bytes()]);
+                login.backend.await_capabilities();
                 None
             }
             (Stage::Origin(count), [b'2', ..]) => {
@@ -66,12 +78,14 @@ impl LoginDialogue for Submission {
             }
             (Stage::Login, b"235") => Some(self.accepted(login, reply.text)),
             (Stage::Login, b"334") => self.challenge(login, reply.text),
-            (Stage::Login, _) => Some(refused(reply)),
+            (Stage::Login, _) => Some(refused(reply, std::mem::take(&mut self.reason))),
         }
     }
 
     fn begin(&mut self, login: &mut LoginContext) -> Option<Outcome> {
-        let has_auth = login.backend.capabilities.has("AUTH");
+        let list = &login.backend.capabilities;
+        let has_auth =
+            list.has("AUTH") || list.mechanism_names(SYNTAX.mechanism_prefixes).count() > 0;
         let needs_no_login =
             login.quirks.needs_no_login || login.quirks.may_need_no_login && !has_auth;
         let about = fields(login, needs_no_login);
@@ -93,7 +107,8 @@ impl LoginDialogue for Submission {
         if login.quirks.needs_no_login && !self.is_named {
             // It would take mail from anybody who comes from the proxy's address.
             return Some(Outcome::broken(
-                "it takes no LOGIN by XCLIENT, which proxy_noauth needs",
+                "it takes no LOGIN by XCLIENT, which proxy_noauth needs, as does mail_backend_smtp_auth = false. In \
+                 Postfix add this proxy to smtpd_authorized_xclient_hosts",
             ));
         }
         // XCLIENT has logged the user in. AUTH may be offered now, since that can depend on the client's address.
@@ -103,16 +118,15 @@ impl LoginDialogue for Submission {
         if !has_auth {
             return Some(login.no_mechanism("it offers no AUTH"));
         }
-        self.log_in(login);
-        None
+        self.try_next_method(login)
     }
 
-    fn log_in(&mut self, login: &mut LoginContext) {
+    fn log_in(&mut self, login: &mut LoginContext, method: LoginMethod) {
+        let LoginMethod::Sasl(mechanism) = method else {
+            unreachable!("SMTP has no login command");
+        };
         self.stage = Stage::Login;
-        if login.begins_login() {
-            return login.say(&[b"AUTH LOGIN"]);
-        }
-        login.authenticate(MAX_COMMAND);
+        login.authenticate("AUTH", mechanism, MAX_COMMAND);
     }
 }
 
@@ -146,28 +160,30 @@ fn fields(login: &LoginContext, needs_no_login: bool) -> Vec<String> {
     let spoken = if hello.is_extended { "ESMTP" } else { "SMTP" };
     // Otherwise AUTH names the user.
     let user = match needs_no_login {
-        true => String::from_utf8_lossy(login.credentials.mailbox()).into_owned(),
-        false => String::new(),
+        true => login.credentials.mailbox(),
+        false => b"",
     };
+    let (ttl, port) = (origin.ttl.to_string(), origin.client.port().to_string());
+    let forwarded = login.forwarded();
     let all = [
-        ("HELO", hello.client.to_string()),
-        ("PROTO", spoken.to_owned()),
+        ("HELO", hello.client.as_bytes()),
+        ("PROTO", spoken.as_bytes()),
         ("LOGIN", user),
-        ("TTL", origin.ttl.to_string()),
-        ("PORT", origin.client.port().to_string()),
-        ("ADDR", address),
+        ("TTL", ttl.as_bytes()),
+        ("PORT", port.as_bytes()),
+        ("ADDR", address.as_bytes()),
         // Nobody has looked for it. Without a word Postfix takes the client for a machine with the proxy's name.
-        ("NAME", "[UNAVAILABLE]".to_owned()),
-        ("SESSION", origin.session.to_string()),
-        ("CLIENT-TRANSPORT", origin.transport().to_owned()),
-        ("FORWARD", login.forwarded()),
+        ("NAME", b"[UNAVAILABLE]"),
+        ("SESSION", origin.session.as_bytes()),
+        ("CLIENT-TRANSPORT", origin.transport().as_bytes()),
+        ("FORWARD", forwarded.as_bytes()),
     ];
     let wanted = login
         .backend
         .capabilities
         .value("XCLIENT")
         .unwrap_or_default();
-    let is_wanted = |(name, value): &(&str, String)| {
+    let is_wanted = |(name, value): &(&str, &[u8])| {
         !value.is_empty()
             && wanted
                 .split(u8::is_ascii_whitespace)
@@ -175,33 +191,40 @@ fn fields(login: &LoginContext, needs_no_login: bool) -> Vec<String> {
     };
     let known = all.into_iter().filter(is_wanted);
     known
-        .map(|(name, value)| format!("{name}={}", xtext(&value)))
+        .map(|(name, value)| format!("{name}={}", xtext(value)))
         .collect()
 }
 
-/// As many commands as it takes. Postfix forgets the name of a command when the next one has none: it is in the last.
+/// As many commands as it takes. Postfix forgets LOGIN with the next command, and takes no further one once ADDR or NAME
+/// have made it another client: these three stand together in the last.
 fn xclient(fields: &[String]) -> Vec<String> {
-    let mut fields: Vec<&String> = fields.iter().collect();
-    let length: usize = fields.iter().map(|field| field.len() + 1).sum();
-    if length + 10 > MAX_COMMAND {
-        fields.sort_by_key(|field| field.starts_with("LOGIN="));
+    let whole = format!("XCLIENT {}", fields.join(" "));
+    if whole.len() + 2 <= MAX_COMMAND {
+        return vec![whole];
     }
-    let mut commands = vec!["XCLIENT".to_owned()];
-    for field in fields {
-        let last = commands.len() - 1;
-        if commands[last].len() + field.len() + 3 > MAX_COMMAND {
-            commands.push("XCLIENT".to_owned());
+    let is_last = |field: &&str| {
+        ["LOGIN=", "ADDR=", "NAME="]
+            .iter()
+            .any(|it| field.starts_with(it))
+    };
+    let (last, others): (Vec<_>, Vec<_>) = fields.iter().map(String::as_str).partition(is_last);
+    let mut commands: Vec<String> = Vec::new();
+    for part in others.into_iter().chain([last.join(" ").as_str()]) {
+        match commands.last_mut() {
+            _ if part.is_empty() => {}
+            Some(command) if command.len() + part.len() + 3 <= MAX_COMMAND => {
+                let _ = write!(command, " {part}");
+            }
+            _ => commands.push(format!("XCLIENT {part}")),
         }
-        let last = commands.len() - 1;
-        let _ = write!(commands[last], " {field}");
     }
     commands
 }
 
 /// RFC 3461, section 4.
-fn xtext(value: &str) -> String {
+fn xtext(value: &[u8]) -> String {
     let mut out = String::with_capacity(value.len());
-    for byte in value.bytes() {
+    for &byte in value {
         if byte.is_ascii_graphic() && !b"+=".contains(&byte) {
             out.push(char::from(byte));
         } else {
@@ -211,17 +234,18 @@ fn xtext(value: &str) -> String {
     out
 }
 
-/// What a refusal means for the client.
-fn refused(reply: Reply<'_>) -> Outcome {
-    let (enhanced, text) = reply.enhanced();
+/// What a refusal means for the client. `text`: that of the lines before the last.
+fn refused(reply: Reply<'_>, mut text: Vec<u8>) -> Outcome {
+    let (enhanced, last) = reply.enhanced();
+    text.extend_from_slice(last);
     let refusal = match reply.code {
         b"535" => Refusal::Credentials,
-        [b'4', ..] => Refusal::Temporary(Some(text.to_vec())),
-        // It knows no such login, or wants TLS for it.
-        b"504" | b"538" => Refusal::Broken,
+        [b'4', ..] => Refusal::Temporary(Some(text)),
+        // It knows no such login, or wants TLS for it. A client would take these codes for its own fault.
+        b"500" | b"502" | b"503" | b"504" | b"523" | b"530" | b"538" => Refusal::Broken,
         [b'5', ..] => Refusal::Other {
             code: [reply.code, enhanced].join(&b' ').trim_ascii_end().to_vec(),
-            text: text.to_vec(),
+            text,
         },
         _ => return Outcome::unexpected(reply.code),
     };

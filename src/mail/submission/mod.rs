@@ -14,6 +14,22 @@ use crate::protocol::Descriptor;
 use crate::scanner::Framing;
 use crate::text::{is_one_of, split_word};
 
+/// Extensions that clients are told.
+const ADVERTISED: [&str; 12] = [
+    "8BITMIME",
+    "BINARYMIME",
+    "BURL",
+    "CHUNKING",
+    "DELIVERBY",
+    "DSN",
+    "ENHANCEDSTATUSCODES",
+    "FUTURERELEASE",
+    "MT-PRIORITY",
+    "PIPELINING",
+    "SIZE",
+    "SMTPUTF8",
+];
+
 pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     title: "submission",
     service: "submission",
@@ -21,17 +37,7 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     alpn: &["smtp", "submission"],
     greet: |client| Box::new(front::Submission::greet(client)),
     login: || Box::new(back::Submission::default()),
-    advertised: &[
-        "8BITMIME",
-        "BINARYMIME",
-        "BURL",
-        "CHUNKING",
-        "DSN",
-        "ENHANCEDSTATUSCODES",
-        "PIPELINING",
-        "SIZE",
-        "SMTPUTF8",
-    ],
+    advertised: |name| is_one_of(name, &ADVERTISED),
     usual_features: &[("ENHANCEDSTATUSCODES", ""), ("PIPELINING", "")],
     full: "421 4.3.2 Too many connections. Try again later.\r\n",
     refusal_code: |_, _| b"535 5.7.8",
@@ -51,7 +57,10 @@ pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     port: 587,
     tls_port: Some(465),
     capabilities: CapabilitySource::Hello("EHLO"),
-    mechanism_prefix: "AUTH ",
+    // Some servers have only the form of an early draft.
+    mechanism_prefixes: &["AUTH ", "AUTH="],
+    login_command: None,
+    literal: |_, _| None,
     starttls: "STARTTLS",
     logout: "QUIT",
     parse,

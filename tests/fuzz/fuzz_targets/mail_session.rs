@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_fuzz::{Script, auth, origin};
+use homing_mail::dialogue::client::UnlistedMechanism;
 use homing_mail::check::{About, Verdict};
 use homing_mail::dialogue::backend::StartTls;
 use homing_mail::dialogue::client::{MAX_COMMAND, Offer, Protection};
@@ -91,6 +92,7 @@ impl Scene {
                     true => auth.mechanisms().split_off(1),
                     false => Mechanism::ALL[2..].to_vec(),
                 },
+                unlisted: UnlistedMechanism::Unsupported,
                 passwords: true,
                 features: Features::usual(protocol),
                 starttls: has(1),
@@ -101,6 +103,7 @@ impl Scene {
             backend_timeout: Duration::from_secs(30),
             reconnects: 3,
             closes_on_failure: has(4),
+            skips_smtp_auth: false,
         };
         let protection = Protection {
             tls: false,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use homing_mail::check::{About, Request, Verdict};
 use homing_mail::dialogue::backend::StartTls;
+use homing_mail::dialogue::client::UnlistedMechanism;
 use homing_mail::dialogue::client::{Offer, Protection};
 use homing_mail::dovecot::Client;
 use homing_mail::features::Features;
@@ -34,7 +35,8 @@ const DONE: u8 = 9;
 fn backend_script(protocol: Protocol) -> (&'static str, &'static [Rule]) {
     match protocol {
         Protocol::Imap => (
-            "* OK [CAPABILITY IMAP4rev1 ID SASL-IR] ready",
+            "* OK [CAPABILITY IMAP4rev1 ID SASL-IR AUTH=PLAIN AUTH=XOAUTH2 AUTH=OAUTHBEARER AUTH=SCRAM-SHA-1 \
+             AUTH=SCRAM-SHA-256] ready",
             &[
                 (0, "I ID (%Q)", "I OK", 1),
                 (1, "L LOGIN %q %q", "L OK", DONE),
@@ -44,7 +46,13 @@ fn backend_script(protocol: Protocol) -> (&'static str, &'static [Rule]) {
         Protocol::Pop3 => (
             "+OK [XCLIENT] ready",
             &[
-                (0, "XCLIENT %X", "+OK", 1),
+                (
+                    0,
+                    "CAPA",
+                    "+OK\r\nUSER\r\nSASL PLAIN XOAUTH2 OAUTHBEARER SCRAM-SHA-1 SCRAM-SHA-256\r\n.",
+                    4,
+                ),
+                (4, "XCLIENT %X", "+OK", 1),
                 (1, "USER %t", "+OK", 2),
                 (2, "PASS %t", "+OK", DONE),
                 (1, "AUTH %w %w", "+OK", DONE),
@@ -53,7 +61,7 @@ fn backend_script(protocol: Protocol) -> (&'static str, &'static [Rule]) {
             ],
         ),
         Protocol::ManageSieve => (
-            "\"XCLIENT\"\r\nOK",
+            "\"SASL\" \"PLAIN XOAUTH2 OAUTHBEARER SCRAM-SHA-1 SCRAM-SHA-256\"\r\n\"XCLIENT\"\r\nOK",
             &[
                 (0, "XCLIENT %X", "OK", 1),
                 (1, "AUTHENTICATE %q %q", "OK", DONE),
@@ -72,7 +80,12 @@ fn backend_script(protocol: Protocol) -> (&'static str, &'static [Rule]) {
                 ),
                 (1, "XCLIENT %X", "220 ready", 1),
                 (1, "XCLIENT", "220 ready", 1),
-                (1, "EHLO proxy", "250 AUTH PLAIN", 2),
+                (
+                    1,
+                    "EHLO %w",
+                    "250 AUTH PLAIN XOAUTH2 OAUTHBEARER SCRAM-SHA-1 SCRAM-SHA-256",
+                    2,
+                ),
                 (2, "AUTH %w %w", "235 ok", DONE),
                 (2, "AUTH %w", "334 ", 3),
                 (3, "%w", "235 ok", DONE),
@@ -190,6 +203,7 @@ fn origin(name: &[u8]) -> Option<Origin> {
         client,
         local,
         socket: [client, local],
+        proxy_header: None,
         session: "SID".into(),
         ttl: 6,
         tls: true,
@@ -211,6 +225,7 @@ fn policy(protocol: Protocol, is_checked: bool) -> Policy {
                 true => Vec::new(),
                 false => Mechanism::ALL[2..].to_vec(),
             },
+            unlisted: UnlistedMechanism::Unsupported,
             passwords: true,
             features: Features::usual(protocol),
             starttls: false,
@@ -221,6 +236,7 @@ fn policy(protocol: Protocol, is_checked: bool) -> Policy {
         backend_timeout: Duration::from_secs(30),
         reconnects: 0,
         closes_on_failure: false,
+        skips_smtp_auth: false,
     }
 }
 

@@ -21,6 +21,7 @@ pub fn origin(ttl: u8) -> Origin {
         client,
         local,
         socket: [client, local],
+        proxy_header: None,
         session: "SID".into(),
         ttl,
         tls: false,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::*;
 use crate::check::{Request, Route, RouteTls};
 use crate::dialogue::backend::StartTls;
+use crate::dialogue::client::UnlistedMechanism;
 use crate::dialogue::client::{Offer, Protection};
 use crate::features::Features;
 use crate::log::{Cause, Event};
@@ -44,6 +45,7 @@ impl Scene {
             protocol,
             offer: Arc::new(Offer {
                 host: "proxy".into(),
+                unlisted: UnlistedMechanism::Unsupported,
                 passwords: true,
                 features: Features::usual(protocol),
                 greeting: "Homing ready.".into(),
@@ -60,6 +62,7 @@ impl Scene {
             backend_timeout: Duration::from_secs(30),
             reconnects: 3,
             closes_on_failure: false,
+            skips_smtp_auth: false,
         };
         let origin = Origin::sample();
         let protection = Protection {
@@ -151,11 +154,12 @@ impl Scene {
         assert_eq!(self.session.next_action(), Some(Action::Dial(place)));
         self.session.connected();
         let greeting: &[u8] = match self.protocol {
-            Protocol::Imap => b"* OK [CAPABILITY IMAP4rev1 SASL-IR ID] ready\r\n",
-            _ => b"+OK [XCLIENT] ready\r\n",
+            Protocol::Imap => b"* OK [CAPABILITY IMAP4rev1 SASL-IR ID AUTH=PLAIN] ready\r\n",
+            _ => b"+OK [XCLIENT] ready\r\n+OK\r\nUSER\r\n.\r\n",
         };
         self.session.from_backend(greeting, NOW);
-        String::from_utf8(self.session.backend_out().unwrap().to_vec()).unwrap()
+        let sent = String::from_utf8(self.session.backend_out().unwrap().to_vec()).unwrap();
+        sent.trim_start_matches("CAPA\r\n").to_owned()
     }
 }
 
