@@ -176,7 +176,11 @@ fn is_usual(key: &SubjectPublicKeyInfoDer<'_>) -> bool {
         rfc5912::RSA_ENCRYPTION => {
             let numbers = Vec::<UintRef<'_>>::from_der(key.subject_public_key.raw_bytes());
             let modulus = numbers.ok().and_then(|it| it.first().copied());
-            modulus.is_some_and(|it| RSA_BITS.contains(&(it.as_bytes().len() * 8)))
+            let bits =
+                |bytes: &[u8]| Some(bytes.len() * 8 - bytes.first()?.leading_zeros() as usize);
+            modulus
+                .and_then(|it| bits(it.as_bytes()))
+                .is_some_and(|it| RSA_BITS.contains(&it))
         }
         rfc5912::ID_EC_PUBLIC_KEY => matches!(
             key.algorithm.parameters_oid(),

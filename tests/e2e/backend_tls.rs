@@ -235,7 +235,10 @@ fn mail_backend_tls_chooses_and_a_self_signed_certificate_is_trusted_by_its_file
         ),
     ];
     for (host, (mode, port, more, expected)) in (21..).zip(cases) {
-        let settings = format!("mail_backend_tls = '{mode}'\nimap_backend_port = {port}\n{more}");
+        let settings = format!(
+            "mail_backend_tls = '{mode}'\nimap_backend_port = {port}\n{more}\n\
+             [[health_check]]\nprotocol = 'imap'\nport = {port}\ninterval = '2 s'\nrise = 1"
+        );
         let _homing = proxy(&site, host, &settings, &["imap"]);
         let user = format!("user{host}");
         match expected {
@@ -292,7 +295,7 @@ fn any_certificate_will_do_unverified_and_a_named_one_needs_its_name_and_dates()
     version_1(&site, "v1", P521, 2);
     version_1(&site, "expired", P256, -1);
     self_signed(&site, "p521", P521);
-    self_signed(&site, "small", "rsa:1024");
+    self_signed(&site, "small", "rsa:2047");
     self_signed(&site, "pss", "rsa-pss -pkeyopt rsa_keygen_bits:1024");
     self_signed(
         &site,
