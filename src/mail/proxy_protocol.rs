@@ -3,18 +3,21 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use proxy_header::{Error, ParseConfig, Protocol, ProxiedAddress, ProxyHeader, Tlv};
+use proxy_header::{Error, ParseConfig, ProxiedAddress, ProxyHeader};
 
 use crate::outbound::Word;
 
 /// Longest header. Real ones have some hundred bytes, with names and certificates.
 pub const MAX_HEADER: usize = 4096;
+/// What a header of version 2 begins with.
+const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
+const INVALID: &str = "its PROXY header is not a valid one";
 
 /// What a load balancer says of a connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Header {
     /// The client, and the address that it has connected to. `None`: the connection is the load balancer's own, mostly
-    /// a health check.
+    /// a health check, or its client has no TCP address.
     pub addresses: Option<(SocketAddr, SocketAddr)>,
     /// The client speaks TLS, which ends at the load balancer.
     pub tls: bool,
@@ -27,41 +30,97 @@ pub struct Header {
 /// # Errors
 /// The bytes are no header, or one of another kind: what they are.
 pub fn read(bytes: &[u8]) -> Result<Option<(Header, usize)>, &'static str> {
-    // A client that speaks first has no header, and may say less than one is long.
-    if !matches!(bytes.first(), None | Some(b'P' | b'\r')) {
-        return Err("it does not begin with a PROXY header");
-    }
     let bytes = &bytes[..bytes.len().min(MAX_HEADER)];
-    let config = ParseConfig {
-        include_tlvs: true,
-        ..ParseConfig::default()
-    };
-    let (header, length) = match ProxyHeader::parse(bytes, config) {
-        Ok(parsed) => parsed,
-        Err(Error::BufferTooShort) if bytes.len() < MAX_HEADER => return Ok(None),
-        Err(Error::BufferTooShort) => return Err("its PROXY header has no end"),
-        Err(_) => return Err("its PROXY header is not a valid one"),
-    };
-    let addresses = match header.proxied_address() {
-        Some(address) if address.protocol != Protocol::Stream => {
-            return Err("its PROXY header is for UDP");
-        }
-        Some(address) => Some((address.source, address.destination)),
+    let header = match bytes.first() {
         None => None,
+        Some(b'P') => read_version_1(bytes)?,
+        Some(b'\r') => read_version_2(bytes)?,
+        // A client that speaks first has no header, and may say less than one is long.
+        Some(_) => return Err("it does not begin with a PROXY header"),
     };
-    let mut read = Header {
-        addresses,
+    match header {
+        None if bytes.len() == MAX_HEADER => Err("its PROXY header has no end"),
+        header => Ok(header),
+    }
+}
+
+fn read_version_1(bytes: &[u8]) -> Result<Option<(Header, usize)>, &'static str> {
+    let (parsed, length) = match ProxyHeader::parse(bytes, ParseConfig::default()) {
+        Ok(parsed) => parsed,
+        Err(Error::BufferTooShort) => return Ok(None),
+        Err(_) => return Err(INVALID),
+    };
+    let header = Header {
+        addresses: parsed
+            .proxied_address()
+            .map(|it| (it.source, it.destination)),
         ..Header::default()
     };
-    for field in header.tlvs() {
-        match field {
-            Ok(Tlv::Ssl(ssl)) => read.tls = ssl.client_ssl(),
-            Ok(Tlv::Authority(name)) => read.name = Word::host(name.as_bytes()),
-            Ok(_) => {}
-            Err(_) => return Err("a field of its PROXY header is broken"),
-        }
+    Ok(Some((header, length)))
+}
+
+/// The library would refuse what the specification says to skip: the block of LOCAL, and families and fields of no use.
+fn read_version_2(bytes: &[u8]) -> Result<Option<(Header, usize)>, &'static str> {
+    let Some((start, rest)) = bytes.split_first_chunk::<16>() else {
+        return Ok(None);
+    };
+    let [signature @ .., command, family, high, low] = *start;
+    if signature != SIGNATURE || !matches!(command, 0x20 | 0x21) {
+        return Err(INVALID);
     }
-    Ok(Some((read, length)))
+    let Some(block) = rest.get(..usize::from(u16::from_be_bytes([high, low]))) else {
+        return Ok(None);
+    };
+    let header = match (command, family >> 4, family & 15) {
+        // LOCAL.
+        (0x20, ..) => Header::default(),
+        // TCP over IPv4 and IPv6.
+        (_, 1, 1) => with_addresses::<4>(block)?,
+        (_, 2, 1) => with_addresses::<16>(block)?,
+        // UNSPEC, UDP and Unix sockets. Fields count if they stand behind addresses of the family's size.
+        (_, family @ 0..=3, 0..=2) => {
+            let fields = block.get([0, 12, 36, 216][usize::from(family)]..);
+            fields.and_then(read_fields).unwrap_or_default()
+        }
+        _ => return Err(INVALID),
+    };
+    Ok(Some((header, start.len() + block.len())))
+}
+
+/// Reads two addresses of `N` bytes, two ports, and the fields behind them.
+fn with_addresses<const N: usize>(block: &[u8]) -> Result<Header, &'static str>
+where
+    IpAddr: From<[u8; N]>,
+{
+    let (client, rest) = block.split_first_chunk::<N>().ok_or(INVALID)?;
+    let (local, rest) = rest.split_first_chunk::<N>().ok_or(INVALID)?;
+    let (client_port, rest) = rest.split_first_chunk().ok_or(INVALID)?;
+    let (local_port, fields) = rest.split_first_chunk().ok_or(INVALID)?;
+    let address =
+        |ip: &[u8; N], port: &[u8; 2]| SocketAddr::new((*ip).into(), u16::from_be_bytes(*port));
+    Ok(Header {
+        addresses: Some((address(client, client_port), address(local, local_port))),
+        ..read_fields(fields).ok_or("a field of its PROXY header is broken")?
+    })
+}
+
+/// Reads the TLVs for TLS and the server's name, and skips all others. `None`: one is cut short.
+fn read_fields(mut fields: &[u8]) -> Option<Header> {
+    const AUTHORITY: u8 = 0x02;
+    const SSL: u8 = 0x20;
+    let mut header = Header::default();
+    while !fields.is_empty() {
+        let (&[kind, high, low], rest) = fields.split_first_chunk()?;
+        let (value, rest) = rest.split_at_checked(usize::from(u16::from_be_bytes([high, low])))?;
+        match kind {
+            AUTHORITY => header.name = Word::host(value),
+            // A byte of flags, whose lowest is for TLS, and four with the result of verification.
+            SSL => header.tls = value.first_chunk::<5>()?[0] & 1 == 1,
+            _ => {}
+        }
+        fields = rest;
+    }
+    Some(header)
 }
 
 /// A header of version 2 for a backend: the client, and the address that it has connected to. `None`: the connection is
@@ -161,6 +220,43 @@ mod tests {
     }
 
     #[test]
+    fn what_names_no_tcp_client_is_skipped() {
+        let ssl = [0x20, 0, 5, 1, 0, 0, 0, 0];
+        let rows: [(u8, u8, &[u8], &[u8], bool); 9] = [
+            (0x20, 0, &IPV4, &[], false),
+            (0x20, 0x11, &[], &[], false),
+            (0x20, 0xff, b"any", &[], false),
+            (0x20, 0x11, &IPV4, &ssl, false),
+            (0x21, 0, &IPV4, &[], false),
+            (0x21, 0x01, &[], &ssl, true),
+            (0x21, 0x12, &IPV4, &[], false),
+            (0x21, 0x31, &[], &[], false),
+            (0x21, 0x31, &[b'/'; 216], &ssl, true),
+        ];
+        for (command, family, addresses, fields, tls) in rows {
+            let bytes = version_2(command, family, addresses, fields);
+            let header = Header {
+                tls,
+                ..Header::default()
+            };
+            assert_eq!(read(&bytes), Ok(Some((header, bytes.len()))), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn fields_of_no_use_may_have_any_value() {
+        // A checksum, a namespace, and an unknown one.
+        let fields = [3, 0, 1, 0, 0x30, 0, 1, 0xff, 0xe0, 0, 0];
+        let (header, _) = read(&version_2(0x21, 0x11, &IPV4, &fields))
+            .unwrap()
+            .unwrap();
+        assert_eq!(
+            header.addresses,
+            addresses("192.0.2.9:4711", "192.0.2.1:143")
+        );
+    }
+
+    #[test]
     fn what_backends_are_told_can_be_read() {
         for (client, local, read_as) in [
             ("192.0.2.9:4711", "192.0.2.1:143", "192.0.2.1:143"),
@@ -198,8 +294,8 @@ mod tests {
                 "its PROXY header is not a valid one",
             ),
             (
-                &version_2(0x21, 0x12, &IPV4, &[]),
-                "its PROXY header is for UDP",
+                &version_2(0x21, 0x41, &IPV4, &[]),
+                "its PROXY header is not a valid one",
             ),
             (
                 &version_2(0x21, 0x11, &IPV4, &[2, 0, 9, b'x']),
@@ -217,7 +313,14 @@ mod tests {
 
     #[test]
     fn a_server_name_that_is_no_host_name_is_left_out() {
-        for name in [&b"a\r\nb NOOP"[..], b"a\0", b"a\"b", b"a b", b"a\tb"] {
+        for name in [
+            &b"a\r\nb NOOP"[..],
+            b"a\0",
+            b"a\"b",
+            b"a b",
+            b"a\tb",
+            b"\xe4",
+        ] {
             let field = [&[2, 0, name.len() as u8][..], name].concat();
             let bytes = version_2(0x21, 0x11, &IPV4, &field);
             let (header, _) = read(&bytes).unwrap().unwrap();

@@ -3,6 +3,7 @@
 use crate::Secret;
 use crate::dialogue::client::MAX_COMMAND;
 use crate::input::Input;
+use crate::text::split_word;
 
 /// Most arguments of a command, with the strings of its lists. ID has up to 30 pairs (RFC 2971), and a proxy adds up to 72.
 /// Each costs more memory than its two or three bytes.
@@ -129,17 +130,36 @@ pub fn parse_untagged(command: &[u8]) -> Option<Command> {
         .position(|byte| b" \r\n".contains(byte))
         .unwrap_or(command.len());
     let (name, arguments) = command.split_at(end);
-    (!name.is_empty()).then(|| Command {
+    let name = name.to_ascii_uppercase();
+    let arguments = match name.as_slice() {
+        b"" => return None,
+        b"AUTHENTICATE" => sasl_arguments(arguments),
+        _ => parse_arguments(arguments),
+    };
+    Some(Command {
         tag: Vec::new(),
-        name: name.to_ascii_uppercase(),
-        arguments: parse_arguments(arguments),
+        name,
+        arguments,
     })
 }
 
-/// Reads a line that is one string and nothing else.
+/// Without quotes and literals the initial response is the rest of the line, since base64 may have white space in it.
+fn sasl_arguments(rest: &[u8]) -> Result<Vec<Argument>, SyntaxError> {
+    match split_word(rest.trim_ascii()) {
+        (mechanism, Some(initial)) if !rest.iter().any(|byte| b"\"{".contains(byte)) => {
+            let texts = [mechanism, initial].map(|it| Argument::Text(Secret::new(it.to_vec())));
+            Ok(texts.into())
+        }
+        _ => parse_arguments(rest),
+    }
+}
+
+/// The string that a line begins with. As in Dovecot, further arguments mean nothing.
 pub fn parse_text(line: &[u8]) -> Option<Secret> {
-    let (text, rest) = text(line).ok()?;
-    matches!(rest, b"" | b"\n" | b"\r\n").then_some(text)
+    match parse_arguments(line).ok()?.into_iter().next()? {
+        Argument::Text(text) => Some(text),
+        Argument::List(_) => None,
+    }
 }
 
 /// `text` as a quoted string. It has no CR, LF and NUL.
@@ -311,6 +331,21 @@ mod tests {
         assert_eq!(texts(b"a ID (\"name\" \"x (y)\" \"v\" NIL) \n").len(), 1);
         assert_eq!(parse(b"GET\r\n"), None);
         assert_eq!(parse(b"* OK\r\n"), None);
+    }
+
+    #[test]
+    fn an_initial_response_is_the_rest_of_the_line() {
+        let spaced = texts(b"a authenticate PLAIN YW 5\ru\r\r\n");
+        assert_eq!(spaced, [&b"PLAIN"[..], b"YW 5\ru"]);
+        let quoted = texts(b"a AUTHENTICATE \"PLAIN\" {4+}\r\nYW5u\r\n");
+        assert_eq!(quoted, [&b"PLAIN"[..], b"YW5u"]);
+        assert_eq!(texts(b"a AUTHENTICATE PLAIN \r\n"), [b"PLAIN"]);
+    }
+
+    #[test]
+    fn a_response_is_the_first_string_of_its_line() {
+        assert_eq!(**parse_text(b" \"YW5u\" \"more\" \r\n").unwrap(), *b"YW5u");
+        assert_eq!(parse_text(b"\r\n"), None);
     }
 
     #[test]

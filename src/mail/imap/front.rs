@@ -51,12 +51,12 @@ impl Imap {
                 let words = b"Pre-login capabilities listed, post-login capabilities have more.";
                 ok(talk, tag, words)
             }
-            (b"STARTTLS", []) if talk.can_start_tls() => {
+            (b"STARTTLS", _) if talk.can_start_tls() => {
                 talk.say(&[tag, b" OK Begin TLS negotiation now."]);
                 self.started_tls = true;
                 Some(ClientRequest::StartTls)
             }
-            (b"STARTTLS", []) => {
+            (b"STARTTLS", _) => {
                 let words: &[u8] = match talk.protection.tls {
                     true => b" BAD TLS is already active.",
                     false => b" BAD TLS support isn't enabled.",
@@ -85,7 +85,7 @@ impl Imap {
                 }
                 self.authenticate(talk, mechanism, Some(initial))
             }
-            (b"ID", [Argument::List(list)]) => identify(talk, tag, list),
+            (b"ID", [Argument::List(list), ..]) => identify(talk, tag, list),
             (b"ID", [Argument::Text(nil)]) if nil.eq_ignore_ascii_case(b"NIL") => {
                 identify(talk, tag, &[])
             }

@@ -47,7 +47,7 @@ impl ManageSieve {
             (b"AUTHENTICATE", [Argument::Text(mechanism)]) => {
                 return self.authenticate(talk, mechanism, None);
             }
-            (b"AUTHENTICATE", [Argument::Text(mechanism), Argument::Text(initial)]) => {
+            (b"AUTHENTICATE", [Argument::Text(mechanism), Argument::Text(initial), ..]) => {
                 return self.authenticate(talk, mechanism, Some(initial));
             }
             (b"XCLIENT", words) => {
@@ -62,7 +62,7 @@ impl ManageSieve {
                 }
             }
             (b"NOOP", []) => answer(talk, b"OK", "NOOP Completed"),
-            (b"NOOP", [Argument::Text(tag)]) if !tag.iter().any(u8::is_ascii_control) => {
+            (b"NOOP", [Argument::Text(tag)]) if tag.iter().all(can_be_quoted) => {
                 talk.say(&[b"OK (TAG ", &quoted(tag), b") \"Done\""]);
             }
             (b"LOGOUT", []) => {
@@ -142,6 +142,11 @@ impl Dialogue for ManageSieve {
     fn part(&mut self, talk: &mut ClientContext, words: &str) {
         answer(talk, b"BYE", words);
     }
+}
+
+/// Other bytes would need a literal, by which a client's text could begin a line of the answer.
+fn can_be_quoted(byte: &u8) -> bool {
+    *byte == b'\t' || !byte.is_ascii_control()
 }
 
 fn answer(talk: &mut ClientContext, status: &[u8], words: &str) {

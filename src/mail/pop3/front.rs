@@ -34,7 +34,8 @@ impl Pop3 {
 
     fn obey(&mut self, talk: &mut ClientContext, line: &[u8]) -> Option<ClientRequest> {
         let (name, argument) = split_word(line);
-        let name = name.to_ascii_uppercase();
+        let mut name = name.to_ascii_uppercase();
+        name.retain(|&byte| byte != b'\r');
         let faults = talk.faults;
         // As in Dovecot, AUTH is the one known command that keeps the count.
         if name != b"AUTH" {
@@ -63,7 +64,7 @@ impl Pop3 {
                 let credentials = Credentials::of_password(Mechanism::Plain, b"", &user, password);
                 return self.log_in(talk, credentials);
             }
-            (b"AUTH", b"") => {
+            (b"AUTH", [] | [b' ', ..]) => {
                 talk.say(&[b"+OK"]);
                 let names: Vec<_> = talk.mechanisms().map(Mechanism::name).collect();
                 for name in names {

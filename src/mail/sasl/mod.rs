@@ -1,12 +1,13 @@
 //! SASL: the mechanisms that a password or a token can be told by (RFC 4616, RFC 7628, and LOGIN and XOAUTH2, which
 //! have none), and those by which a reader proves to its backend that it knows the password.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, PAD, STANDARD};
+use base64::{Engine, alphabet};
 
 use super::Secret;
 use super::text::without_blanks;
 
+mod bearer;
 mod echo;
 mod scram;
 
@@ -130,7 +131,7 @@ impl Mechanism {
 pub enum Proof {
     /// A password, without NUL, CR and LF.
     Password(Secret),
-    /// The client's whole message, with a token in it.
+    /// The mechanism's whole message, with a token in it.
     Token(Mechanism, Secret),
     /// The client's first message, which proves nothing yet. The backend asks for the rest.
     First(Mechanism, Secret),
@@ -211,8 +212,8 @@ impl Credentials {
     fn of_message(mechanism: Mechanism, message: Option<&[u8]>) -> Credentials {
         // For the log: these two begin with the name.
         let named = match mechanism.name() {
-            "XOAUTH2" => message.and_then(|it| token(Mechanism::XOauth2, it)),
-            "OAUTHBEARER" => message.and_then(|it| token(Mechanism::OauthBearer, it)),
+            "XOAUTH2" => message.and_then(|it| bearer::read(Mechanism::XOauth2, it)),
+            "OAUTHBEARER" => message.and_then(|it| bearer::read(Mechanism::OauthBearer, it)),
             _ => None,
         };
         Credentials {
@@ -221,43 +222,6 @@ impl Credentials {
             proof: Proof::Message(message.map(|it| Secret::new(it.to_vec()))),
             mechanism,
         }
-    }
-
-    /// A bearer token in the form of a mechanism. `None`: it is not one for tokens, or the name is none.
-    pub fn of_token(mechanism: Mechanism, user: &[u8], token: &[u8]) -> Option<Credentials> {
-        let user = without_blanks(user);
-        let is_carried = !token.is_empty() && !token.iter().any(u8::is_ascii_control);
-        if !is_name(user) || !is_carried {
-            return None;
-        }
-        let mut message = Secret::new(Vec::with_capacity(3 * user.len() + token.len() + 32));
-        match mechanism {
-            Mechanism::XOauth2 => {
-                message.extend_from_slice(b"user=");
-                message.extend_from_slice(user);
-            }
-            Mechanism::OauthBearer => {
-                message.extend_from_slice(b"n,a=");
-                for &byte in user {
-                    match byte {
-                        b',' => message.extend_from_slice(b"=2C"),
-                        b'=' => message.extend_from_slice(b"=3D"),
-                        _ => message.push(byte),
-                    }
-                }
-                message.push(b',');
-            }
-            _ => return None,
-        }
-        message.extend_from_slice(b"\x01auth=Bearer ");
-        message.extend_from_slice(token);
-        message.extend_from_slice(b"\x01\x01");
-        Some(Credentials {
-            user: user.to_vec(),
-            mailbox: Vec::new(),
-            proof: Proof::Token(mechanism, message),
-            mechanism,
-        })
     }
 
     /// Whose mailbox is opened.
@@ -318,9 +282,17 @@ pub fn encode(bytes: &[u8]) -> Secret {
 }
 
 /// What base64 stands for. `None`: it is none.
+///
+/// As in Dovecot, white space and the spare bits of the last digit mean nothing, and padding is required.
 pub fn decode(text: &[u8]) -> Option<Secret> {
-    let mut bytes = Secret::new(vec![0; text.len().div_ceil(4) * 3]);
-    let count = STANDARD.decode_slice(text, &mut bytes).ok()?;
+    const DECODER: GeneralPurpose = GeneralPurpose::new(
+        &alphabet::STANDARD,
+        PAD.with_decode_allow_trailing_bits(true),
+    );
+    let mut digits = Secret::new(text.to_vec());
+    digits.retain(|byte| !b" \t\r\n".contains(byte));
+    let mut bytes = Secret::new(vec![0; digits.len().div_ceil(4) * 3]);
+    let count = DECODER.decode_slice(&digits[..], &mut bytes).ok()?;
     bytes.truncate(count);
     Some(bytes)
 }
@@ -357,8 +329,8 @@ impl Exchange {
             (message, Mechanism::Passed(_)) => {
                 Step::Done(Credentials::of_message(mechanism, message))
             }
+            (None | Some([]), Mechanism::Login) => Step::Challenge(b"Username:"),
             (Some(message), _) => exchange.respond(message),
-            (None, Mechanism::Login) => Step::Challenge(b"Username:"),
             (None, _) => Step::Challenge(b""),
         };
         (exchange, step)
@@ -387,13 +359,14 @@ impl Exchange {
         let credentials = match self.mechanism {
             Mechanism::Plain => plain(message),
             Mechanism::Login => match self.user.take() {
+                None if !is_name(without_blanks(message)) => None,
                 None => {
                     self.user = Some(message.to_vec());
                     return Step::Challenge(b"Password:");
                 }
                 Some(user) => Credentials::of_password(Mechanism::Login, b"", &user, message),
             },
-            Mechanism::XOauth2 | Mechanism::OauthBearer => token(self.mechanism, message),
+            Mechanism::XOauth2 | Mechanism::OauthBearer => bearer::read(self.mechanism, message),
             Mechanism::ScramSha1 | Mechanism::ScramSha256 => {
                 return scram::begin(self.mechanism, message);
             }
@@ -410,36 +383,6 @@ fn plain(message: &[u8]) -> Option<Credentials> {
         return None;
     }
     Credentials::of_password(Mechanism::Plain, mailbox, user, password)
-}
-
-/// The message goes to the backend as it is. So it must name one user, in a way that all backends read alike.
-fn token(mechanism: Mechanism, message: &[u8]) -> Option<Credentials> {
-    let mut parts = message.split(|&byte| byte == 1);
-    let first = parts.next()?;
-    let user = match mechanism {
-        Mechanism::XOauth2 => first.strip_prefix(b"user=")?.to_vec(),
-        _ => authorization_name(first)?,
-    };
-    let value_length = |part: &[u8], key: &[u8]| {
-        let (start, value) = part.split_at_checked(key.len())?;
-        start.eq_ignore_ascii_case(key).then_some(value.len())
-    };
-    // Dovecot takes the last of several names.
-    let is_ambiguous =
-        message.contains(&0) || parts.clone().any(|it| value_length(it, b"user=").is_some());
-    let has_token =
-        parts.any(|it| value_length(it, b"auth=Bearer ").is_some_and(|length| length > 0));
-    (has_token && !is_ambiguous && is_name(&user)).then(|| Credentials {
-        user,
-        mailbox: Vec::new(),
-        proof: Proof::Token(mechanism, Secret::new(message.to_vec())),
-        mechanism,
-    })
-}
-
-/// The name in `n,a=NAME,` (RFC 5801).
-fn authorization_name(header: &[u8]) -> Option<Vec<u8>> {
-    scram::name(header.strip_prefix(b"n,a=")?.strip_suffix(b",")?)
 }
 
 #[cfg(test)]
@@ -479,6 +422,9 @@ mod tests {
         assert_eq!(credentials.user, b"ann");
         let (_, step) = Exchange::begin(Mechanism::Login, Some(b"ann"));
         assert_eq!(step, Step::Challenge(b"Password:"));
+        let (mut exchange, step) = Exchange::begin(Mechanism::Login, Some(b""));
+        assert_eq!(step, Step::Challenge(b"Username:"));
+        assert_eq!(exchange.respond(b""), Step::Invalid);
     }
 
     #[test]
@@ -510,7 +456,14 @@ mod tests {
     }
 
     #[test]
-    fn base64_is_strict() {
+    fn base64_may_have_white_space_and_spare_bits() {
+        for text in ["YW5uYQ==", " YW5u\tYQ= =\r\n", "YW5uYR=="] {
+            assert_eq!(**decode(text.as_bytes()).unwrap(), *b"anna", "{text}");
+        }
+    }
+
+    #[test]
+    fn base64_needs_its_padding_and_its_alphabet() {
         assert_eq!(decode(b"c2VjcmV0").unwrap().as_slice(), b"secret");
         assert_eq!(decode(b"").unwrap().as_slice(), b"");
         assert_eq!(decode(b"!!!!"), None);
