@@ -12,6 +12,7 @@ mod after_login;
 mod backend_haproxy;
 mod behind_dovecot;
 mod counts;
+mod differential;
 mod doveadm;
 mod everyday;
 mod failures;
