@@ -222,8 +222,8 @@ mod tests {
     #[test]
     fn what_names_no_tcp_client_is_skipped() {
         let ssl = [0x20, 0, 5, 1, 0, 0, 0, 0];
-        let rows: [(u8, u8, &[u8], &[u8], bool); 9] = [
-            (0x20, 0, &IPV4, &[], false),
+        let rows = [
+            (0x20, 0, &IPV4[..], &[][..], false),
             (0x20, 0x11, &[], &[], false),
             (0x20, 0xff, b"any", &[], false),
             (0x20, 0x11, &IPV4, &ssl, false),
