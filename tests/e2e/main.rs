@@ -13,6 +13,7 @@ mod backend_haproxy;
 mod backend_tls;
 mod behind_dovecot;
 mod counts;
+mod differential;
 mod doveadm;
 mod everyday;
 mod failures;
