@@ -4,10 +4,12 @@ use std::fmt::Display;
 
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
-use x509_cert::Certificate;
+use x509_cert::certificate::{CertificateInner, Raw};
 use x509_cert::der::oid::AssociatedOid;
 use x509_cert::der::{Decode, Encode};
-use x509_cert::ext::pkix::AuthorityInfoAccessSyntax;
+use x509_cert::ext::pkix::{
+    AuthorityInfoAccessSyntax, AuthorityKeyIdentifier, SubjectKeyIdentifier,
+};
 
 use crate::key_exchange::all_groups;
 use crate::pem::{self, FormatError};
@@ -55,15 +57,27 @@ pub struct CertificateFacts {
     /// It says where its issuer is published, as those of public CAs do.
     pub names_issuer_url: bool,
     public_key: Vec<u8>,
+    key_id: Option<Vec<u8>>,
+    issuer_key_id: Option<Vec<u8>>,
 }
 
 impl CertificateFacts {
     /// `None`: it cannot be parsed.
     pub fn of(der: &CertificateDer<'_>) -> Option<CertificateFacts> {
-        let certificate = Certificate::from_der(der).ok()?;
+        let certificate = CertificateInner::<Raw>::from_der(der).ok()?;
         let fields = certificate.tbs_certificate();
         let mut extensions = fields.extensions().into_iter().flatten();
+        let own = fields
+            .get_extension::<SubjectKeyIdentifier>()
+            .ok()
+            .flatten();
+        let issuer = fields
+            .get_extension::<AuthorityKeyIdentifier>()
+            .ok()
+            .flatten();
         Some(CertificateFacts {
+            key_id: own.map(|(_, it)| it.0.as_bytes().to_vec()),
+            issuer_key_id: issuer.and_then(|(_, it)| Some(it.key_identifier?.as_bytes().to_vec())),
             subject: fields.subject().to_string(),
             issuer: fields.issuer().to_string(),
             not_before: fields.validity().not_before.to_unix_duration().as_secs(),
@@ -75,7 +89,13 @@ impl CertificateFacts {
 
     /// Whether it is a root, or a server's own certificate.
     pub fn is_self_issued(&self) -> bool {
-        self.subject == self.issuer
+        self.is_issued_by(self)
+    }
+
+    /// A CA that gets a new key may keep its name.
+    fn is_issued_by(&self, other: &CertificateFacts) -> bool {
+        let ids = self.issuer_key_id.as_ref().zip(other.key_id.as_ref());
+        self.issuer == other.subject && ids.is_none_or(|(wanted, id)| wanted == id)
     }
 }
 
@@ -95,19 +115,23 @@ impl Chain {
     /// A file has the wrong format, or they do not belong together.
     pub fn of(cert_file: impl Display, cert: &[u8], key: &[u8]) -> Result<Chain, ChainError> {
         let all = pem::certificates(cert).map_err(ChainError::Certificate)?;
-        let key = pem::private_key(key).map_err(ChainError::Key)?;
-        let key = all_groups().key_provider.load_private_key(key.clone_key());
-        let key = key.map_err(|_| ChainError::Unsupported)?;
-        let public_key = key.public_key().ok_or(ChainError::Unsupported)?.to_vec();
-        let (chain, path) = in_order(all, &public_key);
-        let key = CertifiedKey::new(chain, key);
-        if path.is_empty() && key.keys_match().is_err() {
-            return Err(match key.cert.iter().find_map(CertificateFacts::of) {
+        let mut error = ChainError::Unsupported;
+        for key in pem::private_keys(key).map_err(ChainError::Key)?.iter() {
+            let Ok(key) = all_groups().key_provider.load_private_key(key.clone_key()) else {
+                continue;
+            };
+            let public_key = key.public_key().ok_or(ChainError::Unsupported)?.to_vec();
+            let (chain, path) = in_order(all.clone(), &public_key);
+            let key = CertifiedKey::new(chain, key);
+            if !path.is_empty() || key.keys_match().is_ok() {
+                return Ok(Chain { key, path });
+            }
+            error = match all.iter().find_map(CertificateFacts::of) {
                 Some(_) => ChainError::OtherKey(cert_file.to_string()),
                 None => ChainError::Malformed,
-            });
+            };
         }
-        Ok(Chain { key, path })
+        Err(error)
     }
 }
 
@@ -122,7 +146,7 @@ fn in_order(
     for _ in 0..rest.len() {
         let fits = |it: &CertificateFacts| match path.last() {
             None => it.public_key == public_key,
-            Some(last) => !last.is_self_issued() && it.subject == last.issuer,
+            Some(last) => !last.is_self_issued() && last.is_issued_by(it),
         };
         let candidates = rest.iter().enumerate().rev();
         let candidates = candidates.filter_map(|(at, it)| Some((at, it.0.as_ref()?)));

@@ -4,6 +4,7 @@
 
 use homing_wire::text;
 use homing_wire::wiping::Secret;
+use memchr::memchr;
 use memchr::memmem::find;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -34,7 +35,7 @@ pub enum FormatError {
     Passphrase,
     /// PKCS #12.
     #[error(
-        "it is a PFX (PKCS #12) file: convert it with `openssl pkcs12 -in FILE -nodes -out new.pem`"
+        "it is a PFX (PKCS #12) file: convert it with `openssl pkcs12 -in FILE -nodes -out new.pem`; an old one needs -legacy"
     )]
     Pfx,
     /// PKCS #7, in this encoding.
@@ -73,23 +74,26 @@ pub fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, FormatE
     Ok(found)
 }
 
-/// The first private key of a file.
+/// The private keys of a file, in its order.
 ///
 /// # Errors
 /// There is none without a passphrase, or a block is damaged.
-pub fn private_key(file: &[u8]) -> Result<Zeroizing<PrivateKeyDer<'static>>, FormatError> {
-    let mut error = FormatError::NoKey;
+pub fn private_keys(file: &[u8]) -> Result<Vec<Zeroizing<PrivateKeyDer<'static>>>, FormatError> {
+    let (mut found, mut error) = (Vec::new(), FormatError::NoKey);
     for item in items(file)? {
         match item {
             Item::Key(der) => {
-                let key = PrivateKeyDer::try_from(&der[..]).map_err(|_| FormatError::NoKey)?;
-                return Ok(Zeroizing::new(key.clone_key()));
+                let key = PrivateKeyDer::try_from(&der[..]);
+                found.extend(key.map(|it| Zeroizing::new(it.clone_key())));
             }
             Item::Unusable(why @ (FormatError::Passphrase | FormatError::Pfx)) => error = why,
             Item::Certificate(_) | Item::Unusable(_) => {}
         }
     }
-    Err(error)
+    if found.is_empty() {
+        return Err(error);
+    }
+    Ok(found)
 }
 
 fn items(file: &[u8]) -> Result<Vec<Item>, FormatError> {
@@ -99,15 +103,32 @@ fn items(file: &[u8]) -> Result<Vec<Item>, FormatError> {
     }
 }
 
-/// Blocks are found by their markers alone, wherever the lines end.
+/// Blocks are found by their markers, wherever the lines end. A marker behind other text is in a comment.
 fn pem_items(mut text: &[u8]) -> Result<Vec<Item>, FormatError> {
     let mut items = Vec::new();
-    while let Some(at) = find(text, BEGIN) {
-        let (label, rest) = until_dashes(&text[at + BEGIN.len()..])?;
+    loop {
+        // `cat` may have put DER between the blocks. No text has these two bytes.
+        if let start @ [SEQUENCE, 0x81 | 0x82, ..] = text.trim_ascii_start()
+            && let Some(value) = values(start).next()
+        {
+            items.extend(der_items(value));
+            text = &start[value.len()..];
+            continue;
+        }
+        let Some(at) = find(text, BEGIN) else {
+            return Ok(items);
+        };
+        let mut line = text[..at].iter().rev().take_while(|&&byte| byte != b'\n');
+        text = &text[at + BEGIN.len()..];
+        if line.any(u8::is_ascii_graphic) {
+            text = &text[memchr(b'\n', text).unwrap_or(text.len())..];
+            continue;
+        }
+        let (label, rest) = until_dashes(text)?;
         let (body, rest) = until_dashes(rest)?;
         // Its Proc-Type and DEK-Info headers have single dashes only.
         let is_encrypted = find(body, b"ENCRYPTED").is_some();
-        text = rest.strip_prefix(b"END ").ok_or(FormatError::Damaged)?;
+        (_, text) = until_dashes(rest.strip_prefix(b"END ").ok_or(FormatError::Damaged)?)?;
         items.push(match label {
             b"CERTIFICATE" | b"X509 CERTIFICATE" | b"TRUSTED CERTIFICATE" => {
                 // OpenSSL's trust settings follow a trusted certificate.
@@ -125,7 +146,6 @@ fn pem_items(mut text: &[u8]) -> Result<Vec<Item>, FormatError> {
             _ => continue,
         });
     }
-    Ok(items)
 }
 
 fn until_dashes(text: &[u8]) -> Result<(&[u8], &[u8]), FormatError> {

@@ -79,7 +79,7 @@ impl TlsPeer {
         }
     }
 
-    /// The setting with the authorities of its certificate.
+    /// The setting with the CAs of its certificate.
     fn authorities(self) -> &'static str {
         match self {
             TlsPeer::CheckedBackend => "tls_ca",
@@ -142,7 +142,7 @@ impl TlsPeer {
         let (what, remedy) = match alert {
             Alert::ProtocolVersion => self.old_version(),
             Alert::UnknownCA => (
-                "does not know the authority of Homing's certificate",
+                "does not know the CA of Homing's certificate",
                 "use a certificate that it trusts, with the intermediate certificates",
             ),
             Alert::CertificateExpired => (
@@ -207,14 +207,17 @@ impl TlsPeer {
                 )
             }
             (Why::UnknownIssuer, _) => format!(
-                "its authority is unknown; add that to {authorities}, and let the server send its intermediate certificates"
+                "its CA is unknown; add that to {authorities}, and let the server send its intermediate certificates"
             ),
             (Why::BadSignature, _) => format!(
-                "a signature is wrong; check the server's key, and that {authorities} has its authority, not another of \
+                "a signature is wrong; check the server's key, and that {authorities} has its CA, not another of \
                  the same name"
             ),
+            (_, Some(webpki::Error::CaUsedAsEndEntity | webpki::Error::UnsupportedCertVersion)) if self == TlsPeer::Director => {
+                "it is a CA's own, or of X.509 version 1; make one with `homing ring certificates`".into()
+            }
             (_, Some(webpki::Error::CaUsedAsEndEntity)) => format!(
-                "it is self-signed or an authority's own, and not trusted; add this very certificate to {authorities}"
+                "it is self-signed or a CA's own, and not trusted; add this very certificate to {authorities}"
             ),
             (_, Some(webpki::Error::UnsupportedCertVersion)) => format!(
                 "it is of X.509 version 1; issue one with subjectAltName, or add it to {authorities} if it is self-signed"

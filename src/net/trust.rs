@@ -13,7 +13,7 @@ use crate::pem::{self, FormatError};
 use crate::verifier::{Authorities, ServerVerifier};
 use homing_wire::text;
 
-/// Longest file in PEM. A bundle of every public authority has some 200 KB.
+/// Longest file in PEM. A bundle of every public CA has some 200 KB.
 pub const MAX_PEM: usize = 1 << 20;
 
 /// Why a file with a secret or with certificates cannot be used. The messages leave out its name.
@@ -75,7 +75,7 @@ pub fn trusting() -> ClientConfig {
     client(None)
 }
 
-/// For TLS with servers whose certificates come from these authorities, or are self-signed and among them.
+/// For TLS with servers whose certificates come from these CAs, or are self-signed and among them.
 /// `None`: none of them can be used.
 pub fn verifying(authorities: Vec<CertificateDer<'static>>) -> Option<ClientConfig> {
     Authorities::new(authorities).map(|it| client(Some(it)))

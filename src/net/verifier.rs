@@ -14,7 +14,7 @@ use x509_cert::der::asn1::UintRef;
 use x509_cert::der::oid::db::{rfc5280, rfc5912};
 use x509_cert::der::{Decode as _, Encode as _};
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{ExtendedKeyUsage, SubjectAltName};
+use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, SubjectAltName};
 use x509_cert::spki::SubjectPublicKeyInfoRef;
 use x509_cert::{Certificate, TbsCertificate};
 
@@ -36,9 +36,11 @@ impl Authorities {
     /// `None`: none of them can be used.
     pub fn new(certificates: Vec<CertificateDer<'static>>) -> Option<Authorities> {
         let mut roots = RootCertStore::empty();
+        // One that says that it is no CA vouches only for itself.
+        let (servers, cas): (Vec<_>, Vec<_>) = certificates.iter().cloned().partition(is_no_ca);
         // Systems have some that are too old to be understood.
-        roots.add_parsable_certificates(certificates.iter().cloned());
-        (!roots.is_empty()).then_some(Authorities {
+        roots.add_parsable_certificates(cas);
+        (!roots.is_empty() || !servers.is_empty()).then_some(Authorities {
             roots,
             certificates,
         })
@@ -53,7 +55,7 @@ impl Authorities {
     }
 }
 
-/// Accepts the servers of some authorities, or all servers.
+/// Accepts the servers of some CAs, or all servers.
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
     /// `None`: any certificate will do. The server's signature is still checked, if its kind of key allows that.
@@ -157,7 +159,14 @@ impl ServerCertVerifier for ServerVerifier {
     }
 }
 
-/// The parser that verifies chains comes first, so that the key is the one which an authority has signed.
+fn is_no_ca(certificate: &CertificateDer<'_>) -> bool {
+    Certificate::from_der(certificate).is_ok_and(|parsed| {
+        let constraints = parsed.tbs_certificate().get_extension::<BasicConstraints>();
+        matches!(constraints, Ok(Some((_, it))) if !it.ca)
+    })
+}
+
+/// The parser that verifies chains comes first, so that the key is the one which a CA has signed.
 fn public_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
     if let Ok(parsed) = ParsedCertificate::try_from(certificate) {
         return Some(parsed.subject_public_key_info());
@@ -253,5 +262,33 @@ fn is_name_of(presented: &str, server: &ServerName<'_>) -> bool {
             .split_once('.')
             .is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain)),
         _ => presented.eq_ignore_ascii_case(name),
+    }
+}
+
+#[test]
+fn a_certificate_that_is_no_ca_vouches_only_for_itself() {
+    use rcgen::{CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+    let params = |name: &str| CertificateParams::new([name.to_owned()]).unwrap();
+    let key = || KeyPair::generate().unwrap();
+    let ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    for (is_ca, signs) in [(IsCa::ExplicitNoCa, false), (ca, true)] {
+        let mut own = params("a.example");
+        own.is_ca = is_ca;
+        let own = CertifiedIssuer::self_signed(own, key()).unwrap();
+        let other = params("b.example").signed_by(&key(), &own).unwrap();
+        let algorithms = crate::key_exchange::all_groups().signature_verification_algorithms;
+        let verifier = ServerVerifier::new(Authorities::new(vec![own.der().clone()]), algorithms);
+        let accepts = |certificate, name: &'static str| {
+            let (name, time) = (
+                name.try_into().unwrap(),
+                std::time::Duration::from_secs(1 << 31),
+            );
+            let now = UnixTime::since_unix_epoch(time);
+            verifier
+                .verify_server_cert(certificate, &[], &name, &[], now)
+                .is_ok()
+        };
+        assert!(accepts(own.der(), "a.example"));
+        assert_eq!(accepts(other.der(), "b.example"), signs);
     }
 }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use crate::certificate_files::{self, Content};
+use crate::certificate_files::{self, Content, star};
 use crate::certificate_set::{CertificateSet, Fault, date};
 use crate::kept_file;
 use homing_core::Wall;
@@ -25,6 +25,8 @@ const ROOT_BUNDLES: [&str; 3] = [
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",
 ];
+/// Most earlier defaults that are remembered.
+const MAX_DEFAULTS: usize = 16;
 /// Names of a certificate in its log line.
 const LOGGED_NAMES: usize = 5;
 
@@ -57,9 +59,9 @@ pub struct Certificates {
     self_signed: CertificateSet,
     configured: ArcSwap<CertificateSet>,
     pairs: Vec<Certificate>,
-    /// The file of the certificate for clients without SNI.
-    default: Mutex<Option<PathBuf>>,
-    /// Where that name is kept for the next process.
+    /// Files that have been the default for clients without SNI, the oldest first. The first that is there serves.
+    defaults: Mutex<Vec<PathBuf>>,
+    /// Where these names are kept for the next process.
     default_file: Option<PathBuf>,
 }
 
@@ -70,13 +72,12 @@ impl Certificates {
         pairs: Vec<Certificate>,
         default_file: Option<PathBuf>,
     ) -> Certificates {
-        let line = default_file.iter().flat_map(fs::read_to_string).next();
-        let default = line.and_then(|it| Some(it.strip_suffix('\n')?.into()));
+        let text: String = default_file.iter().flat_map(fs::read_to_string).collect();
         Certificates {
             self_signed,
             configured: ArcSwap::default(),
             pairs,
-            default: Mutex::new(default),
+            defaults: Mutex::new(text.lines().map(PathBuf::from).collect()),
             default_file,
         }
     }
@@ -88,12 +89,15 @@ impl Certificates {
 
     /// Takes what is in the files for handshakes from now on. Faults and new certificates are logged.
     pub fn renew(&self, mut contents: Vec<Content>) {
-        let mut default = self.default.lock();
-        let first_pair = self.pairs.first();
-        let is_default = |it: &Content| {
-            Some(&it.pair.cert) == default.as_ref() && first_pair.is_some_and(|pair| it.is_of(pair))
+        let mut defaults = self.defaults.lock();
+        // Only a pattern leaves the default open.
+        let pattern = self.pairs.first().filter(|it| star(&it.cert).is_some());
+        let place = |file: &PathBuf| {
+            let is_it =
+                |it: &Content| it.pair.cert == *file && pattern.is_some_and(|pair| it.is_of(pair));
+            contents.iter().position(is_it)
         };
-        if let Some(at) = contents.iter().position(is_default) {
+        if let Some(at) = defaults.iter().find_map(place) {
             contents[..=at].rotate_right(1);
         }
         let before = self.configured.load_full();
@@ -104,20 +108,26 @@ impl Certificates {
         let Some(first) = set.iter().next() else {
             return;
         };
-        if default.replace(first.file.clone()).as_ref() != Some(&first.file) {
-            self.keep_default(&first.file);
+        if pattern.is_some() && !defaults.contains(&first.file) {
+            defaults.truncate(MAX_DEFAULTS - 1);
+            defaults.push(first.file.clone());
+            self.keep_defaults(&defaults);
+        }
+        if before.iter().next().is_some_and(|it| it.file != first.file) {
+            let file = first.file.display();
+            tracing::warn!("clients without SNI get the certificate {file} from now on");
         }
         log_new(&set, &before);
         self.configured.store(Arc::new(set));
     }
 
-    /// Only a pattern leaves the default open.
-    fn keep_default(&self, cert: &Path) {
-        let is_pattern = |pair: &Certificate| certificate_files::star(&pair.cert).is_some();
-        let is_open = self.pairs.first().is_some_and(is_pattern);
-        let line = format!("{}\n", cert.display());
-        if let Some(file) = self.default_file.as_deref().filter(|_| is_open)
-            && let Err(error) = kept_file::write(file, line.as_bytes(), 0o644)
+    fn keep_defaults(&self, defaults: &[PathBuf]) {
+        let lines: Vec<_> = defaults
+            .iter()
+            .map(|it| format!("{}\n", it.display()))
+            .collect();
+        if let Some(file) = &self.default_file
+            && let Err(error) = kept_file::write(file, lines.concat().as_bytes(), 0o644)
         {
             let file = file.display();
             tracing::warn!("{file}: {error}: a restart may change the default certificate");
@@ -186,6 +196,6 @@ mod tests {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
         let certificates = Certificates::new(CertificateSet::default(), Vec::new(), Some(file));
         let stored = "/etc/letsencrypt/live/mail.example.org/fullchain.pem";
-        assert_eq!(*certificates.default.lock(), Some(stored.into()));
+        assert_eq!(*certificates.defaults.lock(), [Path::new(stored)]);
     }
 }

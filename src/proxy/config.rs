@@ -55,8 +55,8 @@ pub enum SetupError {
     #[error("{0} is too long")]
     PathTooLong(PathBuf),
     /// TLS for clients cannot be set up.
-    #[error("{0}")]
-    ServerTls(String),
+    #[error("TLS for clients cannot be set up: the system gives no random numbers")]
+    ServerTls,
 }
 
 impl SetupError {
@@ -235,22 +235,22 @@ pub fn names(settings: &Config) -> Result<Rules, SetupError> {
     })
 }
 
-/// A sentence for each line of the alias file that has no effect, up to a screenful.
+/// A sentence for each line of the alias file that has no effect.
 pub fn alias_warnings(settings: &Config, rules: &Rules) -> Vec<String> {
-    const MOST: usize = 20;
-    let ignored = rules.aliases.ignored();
-    let more = ignored.len().saturating_sub(MOST);
-    let more = (more > 0).then(|| format!("{more} more lines have no effect"));
-    let lines = ignored.iter().take(MOST).map(ToString::to_string);
     let file = settings.username_alias_file.clone().unwrap_or_default();
     let sentence = |what| format!("username_alias_file: {}: {what}", file.display());
-    lines.chain(more).map(sentence).collect()
+    rules.aliases.ignored().iter().map(sentence).collect()
 }
 
 fn names_with_warnings(settings: &Config) -> Result<Rules, SetupError> {
+    const MOST_LOGGED: usize = 20;
     let rules = names(settings)?;
-    for warning in alias_warnings(settings, &rules) {
+    let warnings = alias_warnings(settings, &rules);
+    for warning in warnings.iter().take(MOST_LOGGED) {
         tracing::warn!("{warning}");
+    }
+    if warnings.len() > MOST_LOGGED {
+        tracing::warn!("username_alias_file: more lines have no effect: homing check names all");
     }
     Ok(rules)
 }
@@ -294,7 +294,7 @@ impl ServiceBuilder {
         let kept = own_certificate_file(settings);
         let kept = kept.filter(|it| it.parent().is_some_and(Path::is_dir));
         let certificates =
-            own_certificate(&name, kept.as_deref()).map_err(SetupError::ServerTls)?;
+            own_certificate(&name, kept.as_deref()).map_err(|_| SetupError::ServerTls)?;
         let list = tls_list(settings).filter(|it| it.parent().is_some_and(Path::is_dir));
         let default_file = list.as_ref().map(|it| it.with_extension("default-cert"));
         let pairs = settings.server_certificates();
@@ -308,7 +308,7 @@ impl ServiceBuilder {
         let limit = mail_sessions(settings);
         Ok(Some(ServiceBuilder {
             config: Arc::clone(settings),
-            server: tls::server(Arc::clone(&certificates)).map_err(SetupError::ServerTls)?,
+            server: tls::server(Arc::clone(&certificates)).map_err(|_| SetupError::ServerTls)?,
             certificates,
             password_check: PasswordCheck::of(settings)?,
             passed: Vec::new(),

@@ -11,14 +11,17 @@ use rustls::pki_types::ServerName;
 use zeroize::Zeroizing;
 
 use super::certificate_files::Content;
-use super::certificate_set::{CertificateSet, Fault};
+use super::certificate_set::CertificateSet;
 use super::kept_file;
 
 /// One for `name`: that of `file`, or a new one, which is left there. `None`: it is new at each start.
 ///
 /// # Errors
 /// Out of random numbers.
-pub(super) fn own_certificate(name: &str, file: Option<&Path>) -> Result<CertificateSet, String> {
+pub(super) fn own_certificate(
+    name: &str,
+    file: Option<&Path>,
+) -> Result<CertificateSet, rcgen::Error> {
     // No certificate is for a host name such as `12345`.
     let is_name = matches!(ServerName::try_from(name), Ok(ServerName::DnsName(_)));
     let name = if is_name { name } else { "localhost" };
@@ -31,8 +34,7 @@ pub(super) fn own_certificate(name: &str, file: Option<&Path>) -> Result<Certifi
         }
         _ => file,
     };
-    let made = rcgen::generate_simple_self_signed([name.to_owned()]);
-    let made = made.map_err(|error| error.to_string())?;
+    let made = rcgen::generate_simple_self_signed([name.to_owned()])?;
     let key = Zeroizing::new(made.signing_key.serialize_pem());
     let pem = Zeroizing::new(made.cert.pem() + &key);
     if let Some(file) = file
@@ -41,11 +43,7 @@ pub(super) fn own_certificate(name: &str, file: Option<&Path>) -> Result<Certifi
         let file = file.display();
         tracing::warn!("{file}: {error}: after a restart clients see another certificate");
     }
-    let (set, faults) = set_of(file.unwrap_or(Path::new("")), &pem);
-    match faults.into_iter().next() {
-        Some(fault) => Err(fault.sentence),
-        None => Ok(set),
-    }
+    Ok(set_of(file.unwrap_or(Path::new("")), &pem))
 }
 
 /// `None`: there is none, or it is for another name.
@@ -56,11 +54,11 @@ fn read(name: &str, file: &Path) -> io::Result<Option<CertificateSet>> {
         Err(error) => return Err(error),
     };
     let pem = std::str::from_utf8(&pem).unwrap_or_default();
-    let (set, _) = set_of(file, pem);
+    let set = set_of(file, pem);
     Ok(set.is_for(name).then_some(set))
 }
 
-fn set_of(file: &Path, pem: &str) -> (CertificateSet, Vec<Fault>) {
+fn set_of(file: &Path, pem: &str) -> CertificateSet {
     let content = Content {
         pair: Certificate {
             cert: file.to_owned(),
@@ -70,7 +68,7 @@ fn set_of(file: &Path, pem: &str) -> (CertificateSet, Vec<Fault>) {
         files: Ok((pem.into(), pem.into())),
     };
     let none = CertificateSet::default();
-    CertificateSet::of(&[content], &none, Default::default, clock::wall())
+    CertificateSet::of(&[content], &none, Default::default, clock::wall()).0
 }
 
 #[cfg(test)]

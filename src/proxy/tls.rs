@@ -12,8 +12,8 @@ use homing_net::key_exchange::ServerConfigs;
 ///
 /// # Errors
 /// The library has none of the versions that it says it has, or the system no random numbers.
-pub fn server(certificates: Arc<Certificates>) -> Result<ServerConfigs, String> {
-    let ticketer = Ticketer::new().map_err(|error| error.to_string())?;
+pub fn server(certificates: Arc<Certificates>) -> Result<ServerConfigs, rustls::Error> {
+    let ticketer = Ticketer::new()?;
     let configure = |provider| {
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
@@ -24,5 +24,5 @@ pub fn server(certificates: Arc<Certificates>) -> Result<ServerConfigs, String> 
         config.send_tls13_tickets = 1;
         Ok(config)
     };
-    ServerConfigs::new(configure).map_err(|error| error.to_string())
+    ServerConfigs::new(configure)
 }

@@ -138,9 +138,9 @@ declare_settings! {
     /// certificate's file holds its key. Only root need be able to read them if Homing is started as root.
     ssl_server_key_file: Vec<PathBuf> = "", Restart, accepting(PEM_FILES);
 
-    /// PEM file with the authorities of backends' certificates, for mail clients at Homing itself. With it a backend
-    /// gets no password without TLS and a certificate that is right. Changed files are used within seconds. Without it,
-    /// and without ssl_client_ca_dir, certificates of backends are not verified.
+    /// File with the CAs of backends' certificates, for mail clients at Homing itself. With it a backend gets no
+    /// password without TLS and a valid certificate, unless mail_backend_tls is none. Changed files are used within
+    /// seconds. Without it, and without ssl_client_ca_dir, certificates of backends are not verified.
     ssl_client_ca_file: Option<PathBuf> = "", Live;
 
     /// Directory of such files, as /etc/ssl/certs. May be set beside ssl_client_ca_file.

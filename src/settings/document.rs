@@ -39,13 +39,14 @@ pub(crate) fn read(text: &str, problems: &mut Problems<'_>) -> Option<(Document,
         return None;
     }
     let (mut document, mut config) = (Document::default(), Config::unresolved());
+    let mut checks = None;
     for (key, value) in root.get_ref() {
         let at = key.span().start;
         let name = key.get_ref().as_ref();
         if name == "listener" {
             document.listeners = listener::read(value.get_ref(), at, problems);
         } else if name == "health_check" {
-            config.health_checks = health::read(value.get_ref(), at, problems);
+            checks = Some((value.get_ref(), at));
         } else if let Some(spec) = table::find(name) {
             document.places.insert(spec.name, at);
             let mut items = written(spec, value.get_ref(), value.span(), problems);
@@ -54,6 +55,10 @@ pub(crate) fn read(text: &str, problems: &mut Problems<'_>) -> Option<(Document,
         } else {
             unknown(name, value.get_ref(), at, problems);
         }
+    }
+    // Their defaults follow the other settings.
+    if let Some(checks) = checks {
+        config.health_checks = health::read(checks, &config, problems);
     }
     Some((document, config))
 }

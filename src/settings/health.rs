@@ -27,8 +27,8 @@ const KEY: &str = "health_check";
 
 /// All tables of the key `health_check`. What is wrong inside one leaves it out.
 pub(crate) fn read(
-    value: &DeValue<'_>,
-    at: usize,
+    (value, at): (&DeValue<'_>, usize),
+    config: &Config,
     problems: &mut Problems<'_>,
 ) -> Vec<HealthCheck> {
     let mut checks: Vec<HealthCheck> = Vec::new();
@@ -36,7 +36,7 @@ pub(crate) fn read(
         KEY,
         (value, at),
         problems,
-        |table, at, problems| match read_table(table, at, problems) {
+        |table, at, problems| match read_table((table, at), config, problems) {
             Some(check) if checks.iter().any(|known| known.name == check.name) => {
                 let what = format!("Two checks are called '{}'", check.name);
                 let accepted = "a name of its own for each";
@@ -54,7 +54,13 @@ pub(crate) fn read(
 
 /// The checks of a file that has none: one for each service at which clients log in.
 pub(super) fn usual(config: &Config) -> Vec<HealthCheck> {
-    let check = |it: MailProtocol| Some(new(protocol(it.name()).ok()?, config.backend_port(it)));
+    let check = |it: MailProtocol| {
+        let mut check = new(protocol(it.name()).ok()?, config.backend_port(it));
+        if config.backend_tls_at(check.port) == BackendTls::Implicit {
+            (check.tls, check.tls_verify) = (CheckTls::Yes, false);
+        }
+        Some(check)
+    };
     served(config).filter_map(check).collect()
 }
 
@@ -93,22 +99,20 @@ pub(super) fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
     })
 }
 
-/// A port at which logins begin with a PROXY header or with TLS expects the same of checks.
+/// A port at which logins begin with a PROXY header expects the same of checks.
 pub(super) fn follow_logins(s: &mut Config) {
     let ports: Vec<u16> = served(s).map(|it| s.backend_port(it)).collect();
-    let mut tls_ports = ports.clone();
-    tls_ports.retain(|&port| s.backend_tls_at(port) == BackendTls::Implicit);
     for check in &mut s.health_checks {
-        let speaks_plain = check.tls == CheckTls::No && check.protocol != Protocol::Tcp;
-        if speaks_plain && tls_ports.contains(&check.port) {
-            (check.tls, check.tls_verify) = (CheckTls::Yes, false);
-        }
         let is_login = s.mail_backend_haproxy && ports.contains(&check.port);
         check.haproxy.get_or_insert(is_login);
     }
 }
 
-fn read_table(table: &DeTable<'_>, at: usize, problems: &mut Problems<'_>) -> Option<HealthCheck> {
+fn read_table(
+    (table, at): (&DeTable<'_>, usize),
+    config: &Config,
+    problems: &mut Problems<'_>,
+) -> Option<HealthCheck> {
     let before = problems.errors.len();
     let mut check = new(Protocol::Tcp, 0);
     keys::read_keys((KEY, table), &HEALTH_KEYS, problems, |name, value, _| {
@@ -118,7 +122,7 @@ fn read_table(table: &DeTable<'_>, at: usize, problems: &mut Problems<'_>) -> Op
         return None;
     }
     let is_set = |name: &str| table.keys().any(|key| key.get_ref() == name);
-    if let Err((key, what, accepted)) = complete(&mut check, is_set) {
+    if let Err((key, what, accepted)) = complete(&mut check, config, is_set) {
         problems.error(Some(at), &format!("{KEY}.{key}"), what, accepted);
         return None;
     }
@@ -159,7 +163,11 @@ fn read_key(name: &str, value: &DeValue<'_>, check: &mut HealthCheck) -> Result<
 type Conflict = (&'static str, &'static str, &'static str);
 
 /// Fills in the defaults that depend on other keys.
-fn complete(check: &mut HealthCheck, is_set: impl Fn(&str) -> bool) -> Result<(), Conflict> {
+fn complete(
+    check: &mut HealthCheck,
+    config: &Config,
+    is_set: impl Fn(&str) -> bool,
+) -> Result<(), Conflict> {
     if !is_set("protocol") {
         return Err(("protocol", "It is missing", HEALTH_KEYS[1].accepts));
     }
@@ -167,9 +175,8 @@ fn complete(check: &mut HealthCheck, is_set: impl Fn(&str) -> bool) -> Result<()
         let usual = check.protocol.usual_port(check.tls == CheckTls::Yes);
         check.port = usual.ok_or(("port", "A check of type tcp needs a port", "1 to 65535"))?;
     }
-    if !is_set("tls") && check.protocol != Protocol::Tcp && is_tls_port(check.port) {
-        check.tls = CheckTls::Yes;
-        check.tls_verify &= is_set("tls_verify") || is_set("tls_ca");
+    if !is_set("tls") && check.protocol != Protocol::Tcp {
+        follow_port(check, config, is_set("tls_verify") || is_set("tls_ca"));
     }
     if !is_set("name") {
         check.name = new(check.protocol, check.port).name;
@@ -199,6 +206,26 @@ fn complete(check: &mut HealthCheck, is_set: impl Fn(&str) -> bool) -> Result<()
         Err(("timeout", what, "interval or less"))
     } else {
         Ok(())
+    }
+}
+
+/// Begins with TLS where the port does. Unless the table says how, it verifies only to protect a password as logins do.
+fn follow_port(check: &mut HealthCheck, config: &Config, says_how: bool) {
+    let is_login = |it| config.backend_port(it) == check.port;
+    let as_logins = config.backend_tls_at(check.port) == BackendTls::Implicit;
+    if !(is_tls_port(check.port) || as_logins && MailProtocol::ALL.into_iter().any(is_login)) {
+        return;
+    }
+    check.tls = CheckTls::Yes;
+    if !says_how {
+        check.tls_verify = check.user.is_some() && config.verifies_backends();
+    }
+    if !says_how && check.tls_verify {
+        check.tls_ca.clone_from(&config.ssl_client_ca_file);
+        check.tls_name = check
+            .tls_name
+            .take()
+            .or(config.mail_backend_tls_name.clone());
     }
 }
 

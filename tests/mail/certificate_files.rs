@@ -55,6 +55,14 @@ fn check(site: &Site) -> (i32, String) {
 fn every_form_of_a_file_gives_the_same_chain() {
     let forms = [
         ("plain", "cat $n.crt middle.crt $n.key"),
+        (
+            "comments",
+            "sed 's/^/# /' root.crt; cat $n.crt middle.crt $n.key; echo 'see -----BEGIN X-----'",
+        ),
+        (
+            "mixed",
+            "openssl x509 -in $n.crt -outform der; cat root.key $n.key; openssl x509 -in middle.crt -outform der",
+        ),
         ("reversed", "cat $n.key middle.crt $n.crt"),
         ("twice", "cat $n.crt middle.crt $n.crt middle.crt $n.key"),
         (
@@ -98,7 +106,7 @@ fn every_form_of_a_file_gives_the_same_chain() {
     }
     let log = stage.homing.log();
     assert!(
-        log.contains("my certs/der.all (default) for der.example expires 2"),
+        log.contains("my certs/comments.all (default) for comments.example expires 2"),
         "{log}"
     );
     assert!(
@@ -207,6 +215,8 @@ fn the_default_and_a_good_certificate_survive_changes_and_upgrades() {
     wait_until("the next default", || {
         seen("other.example") == earlier_in_alphabet
     });
+    let back = make(live.path(), "m.example");
+    wait_until("the first default", || seen("other.example") == back);
 }
 
 #[test]

@@ -142,7 +142,7 @@ fn a_client_with_only_foreign_alpn_names_or_only_cbc_is_refused_and_the_log_says
         ("-tls1_2 -cipher SHA1", Some("a device with only CBC")),
         (
             "-verify_return_error",
-            Some("does not know the authority of Homing's certificate (alert 48)"),
+            Some("does not know the CA of Homing's certificate (alert 48)"),
         ),
     ] {
         let words = format!("s_client -starttls imap {options} -connect {}", stage.imap);

@@ -143,6 +143,27 @@ fn checks_begin_with_tls_where_logins_do_and_contradictions_are_warned_of() {
 }
 
 #[test]
+fn the_password_of_a_check_is_protected_as_those_of_logins() {
+    let of = |settings: &str, keys: &str| {
+        let port = "mail_backend_tls = 'implicit'\nimap_backend_port = 1993";
+        let text =
+            format!("{port}\n{settings}\n[[health_check]]\nprotocol = 'imap'\nport = 1993\n{keys}");
+        read(&text).map(|mut loaded| loaded.settings.health_checks.remove(0))
+    };
+    let (login, ca) = (
+        "user = 'u'\npassword_file = '/p'",
+        "ssl_client_ca_file = '/ca'",
+    );
+    let verified = of(&format!("{ca}\nmail_backend_tls_name = 'a.example'"), login).unwrap();
+    assert!(verified.tls_verify && verified.tls_ca == Some("/ca".into()));
+    assert_eq!(verified.tls_name.as_deref(), Some("a.example"));
+    assert!(of("ssl_client_ca_dir = '/ca'", login).is_err());
+    assert!(!of("", login).unwrap().tls_verify && !of(ca, "").unwrap().tls_verify);
+    assert!(of("", "tls_ca = '/other'").unwrap().tls_verify);
+    assert_eq!(of(ca, "tls = 'no'").unwrap().tls, CheckTls::No);
+}
+
+#[test]
 fn everything_can_be_set() {
     let all = check(
         "name = 'x'\nprotocol = 'pop3'\nport = 1\ntls = 'starttls'\ntls_verify = true\ntls_ca = '/ca'\n\

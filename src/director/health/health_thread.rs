@@ -439,7 +439,7 @@ impl Worker {
             }
             // Of ours, not of the backend.
             Err(error) if is_our_own(&error) => self.not_begun(probe, &error),
-            Err(error) => self.ended(probe, Err(without_errno(&error))),
+            Err(error) => self.failed(probe, without_errno(&error)),
         }
     }
 
@@ -463,7 +463,8 @@ impl Worker {
             Err((_, UpstreamError::Connect(error))) if is_our_own(&error) => {
                 self.not_begun(probe, &error)
             }
-            result => self.ended(probe, result.map_err(|(why, _)| why)),
+            Err((why, _)) => self.failed(probe, why),
+            Ok(()) => self.health.probed(probe, Ok(()), self.now, clock::wall()),
         }
     }
 
@@ -484,12 +485,13 @@ impl Worker {
             .collect();
         for (token, probe, why) in late {
             self.end_probe(token);
-            self.ended(probe, Err(why));
+            self.failed(probe, why);
         }
     }
 
-    fn ended(&mut self, probe: Probe, result: Result<(), String>) {
-        self.health.probed(probe, result, self.now, clock::wall());
+    /// `why` is the reason that `homing health` shows.
+    fn failed(&mut self, probe: Probe, why: String) {
+        self.health.probed(probe, Err(why), self.now, clock::wall());
     }
 
     /// A number for a new socket.

@@ -29,7 +29,7 @@ enum FaultKind {
     Conflict,
     #[error("this alias leads in a circle, or over more than {LONGEST} others")]
     Circle,
-    #[error("no effect: a command, a file or an include is no mailbox")]
+    #[error("no effect: a command, a file, an include or an error is no mailbox")]
     NoMailbox,
     #[error("no effect: patterns are not supported; write @DOMAIN @DOMAIN for a whole domain")]
     Pattern,
@@ -162,6 +162,8 @@ impl Aliases {
 fn entries(text: &str) -> Vec<(usize, String)> {
     let mut entries: Vec<(usize, String)> = Vec::new();
     for (at, line) in text.lines().enumerate() {
+        // Files of Windows that were joined have a byte order mark in the middle.
+        let line = line.trim_start_matches('\u{feff}');
         let line = line.split('#').next().unwrap_or_default().trim_end();
         match entries.last_mut() {
             _ if line.is_empty() => {}
@@ -193,10 +195,15 @@ fn pair(line: &str) -> Result<(&str, &str), FaultKind> {
         }
         _ => line.split_once(':').ok_or(FaultKind::NoPair)?,
     };
-    // The backslash of sendmail only stops further aliasing.
+    // sendmail's ways to write a name. Its backslash stops no chain here: a mailbox has one backend by any name.
     let target = target.trim_start().trim_start_matches('\\');
+    let in_brackets = target.strip_prefix('<').and_then(|it| it.strip_suffix('>'));
+    let target = in_brackets.unwrap_or(target);
     let unquoted = target.trim_start_matches('"');
-    if unquoted.starts_with(['|', '/']) || unquoted.starts_with(":include:") {
+    if ["|", "/", ":include:", "error:"]
+        .iter()
+        .any(|it| unquoted.starts_with(it))
+    {
         return Err(FaultKind::NoMailbox);
     }
     let is_list = |name: &str| name.contains(',') || name.contains(char::is_whitespace);
@@ -281,6 +288,7 @@ mod tests {
             "a: b",
             "a:b",
             "a :b",
+            "\u{feff}a: <b@example.org>",
             "a : b",
             "a:\tb\r\n",
             "  a:b # c",
@@ -309,6 +317,7 @@ mod tests {
             ("list: \"|/usr/bin/list post\"", FaultKind::NoMailbox),
             ("list:|/usr/bin/list post", FaultKind::NoMailbox),
             ("spam: /dev/null", FaultKind::NoMailbox),
+            ("gone error:nouser No such user", FaultKind::NoMailbox),
             ("all: :include:/etc/all", FaultKind::NoMailbox),
             ("all :include:/etc/all", FaultKind::NoMailbox),
             ("*@example.org ben", FaultKind::Pattern),

@@ -22,11 +22,12 @@ pub(crate) struct ServerCertificate {
     pub key: Arc<CertifiedKey>,
     /// The servers that it is for, in lower case.
     pub names: Vec<String>,
-    /// When it or its intermediate expires.
+    /// When it or one of its intermediates expires.
     pub expires: Wall,
     not_before: Wall,
     /// The intermediate, if that expires first.
     expiring_issuer: Option<String>,
+    intermediates: Vec<String>,
     missing_issuer: Option<CertificateDefect>,
 }
 
@@ -34,24 +35,25 @@ impl ServerCertificate {
     /// `is_root` says whether this system trusts a CA of that name.
     fn new(file: &Path, chain: Chain, is_root: &dyn Fn(&str) -> bool) -> ServerCertificate {
         let leaf = chain.path.first();
-        let issuer = chain.path.get(1).filter(|it| !it.is_self_issued());
-        let expiring = issuer.filter(|it| leaf.is_some_and(|leaf| it.not_after < leaf.not_after));
+        // Clients need no cross-signed copy of a root that they have, and nothing above it.
+        let above = chain.path.iter().skip(1);
+        let above = above.take_while(|it| !it.is_self_issued() && !is_root(&it.subject));
+        let needed: Vec<_> = leaf.into_iter().chain(above).collect();
+        let expiring = needed.iter().enumerate().min_by_key(|(_, it)| it.not_after);
         ServerCertificate {
             file: file.to_owned(),
             names: names(&chain.key),
-            expires: expiring.or(leaf).map_or(NEVER, |it| Wall(it.not_after)),
-            not_before: Wall(leaf.map_or(0, |it| it.not_before)),
-            expiring_issuer: expiring.map(|it| it.subject.clone()),
-            missing_issuer: missing_issuer(&chain.path, is_root),
+            expires: expiring.map_or(NEVER, |(_, it)| Wall(it.not_after)),
+            not_before: Wall(needed.iter().map(|it| it.not_before).max().unwrap_or(0)),
+            expiring_issuer: expiring.and_then(|(at, it)| (at > 0).then(|| it.subject.clone())),
+            intermediates: needed.iter().skip(1).map(|it| it.subject.clone()).collect(),
+            missing_issuer: missing_issuer(&chain.path[..needed.len()], &chain.path, is_root),
             key: Arc::new(chain.key),
         }
     }
 
-    /// Lower is better: first those that are valid now, and of them those with a complete chain.
-    fn rank(&self, now: Wall) -> (bool, bool) {
-        let is_valid = self.not_before <= now && now < self.expires;
-        let is_incomplete = self.missing_issuer.as_ref();
-        (!is_valid, is_incomplete.is_some_and(|it| it.is_refused()))
+    fn is_valid(&self, now: Wall) -> bool {
+        self.not_before <= now && now < self.expires
     }
 
     fn defect(&self, now: Wall) -> Option<CertificateDefect> {
@@ -66,21 +68,34 @@ impl ServerCertificate {
         self.missing_issuer.clone()
     }
 
-    /// Whether it is a worse one than `other`, which it would replace.
-    fn is_worse_than(&self, other: &ServerCertificate, now: Wall) -> bool {
-        let badness = |it: &ServerCertificate| (it.rank(now), it.missing_issuer.is_some());
-        let (is_outdated, _) = other.rank(now);
-        !is_outdated && badness(other) < badness(self)
+    /// Whether it must not replace `old`.
+    fn is_worse_than(&self, old: &ServerCertificate, now: Wall) -> bool {
+        old.is_valid(now) && (!self.is_valid(now) || self.has_lost_chain_of(old))
+    }
+
+    /// An issuer that may be a private root is no reason to keep the old one: its key may be compromised.
+    fn has_lost_chain_of(&self, old: &ServerCertificate) -> bool {
+        let Some(CertificateDefect::MissingIssuer { issuer, is_certain }) = &self.missing_issuer
+        else {
+            return false;
+        };
+        old.intermediates
+            .iter()
+            .any(|it| *is_certain || it == issuer)
     }
 }
 
-/// A chain may end below a root that clients have. Only this system's roots are known here, so a private chain with an
+/// `needed` is the start of `path` below any root. Only this system's roots are known here, so a private chain with an
 /// intermediate counts as complete.
 fn missing_issuer(
+    needed: &[CertificateFacts],
     path: &[CertificateFacts],
     is_root: &dyn Fn(&str) -> bool,
 ) -> Option<CertificateDefect> {
-    let last = path.last().filter(|it| !it.is_self_issued())?;
+    let has_root = needed.len() < path.len();
+    let last = needed
+        .last()
+        .filter(|it| !has_root && !it.is_self_issued())?;
     let is_public = last.names_issuer_url;
     let is_missing = (path.len() == 1 || is_public) && !is_root(&last.issuer);
     is_missing.then(|| CertificateDefect::MissingIssuer {
@@ -181,7 +196,7 @@ impl CertificateSet {
         let Some(old) = old.filter(|old| new.is_worse_than(old, now)) else {
             return self.add(&new);
         };
-        match new.missing_issuer.is_some() && old.missing_issuer.is_none() {
+        match new.has_lost_chain_of(old) {
             true => [old, &new].map(|one| self.add(one)),
             false => [&new, old].map(|one| self.add(one)),
         };
@@ -228,8 +243,19 @@ impl CertificateSet {
 
     /// What is wrong with certificates that clients get, and with renewals. One that another has superseded is left out.
     pub fn warnings(&self, now: Wall) -> BTreeSet<CertificateWarning> {
-        let of_names = self.by_name.keys().map(|name| best(self.named(name), now));
-        let served = of_names.chain([best(self.all.iter(), now)]).flatten();
+        // A client may understand only one type of key.
+        let of_name = |name| {
+            self.named(name).filter_map(move |one| {
+                let algorithm = one.key.key.algorithm();
+                best(
+                    self.named(name)
+                        .filter(|it| it.key.key.algorithm() == algorithm),
+                    now,
+                )
+            })
+        };
+        let of_names = self.by_name.keys().map(String::as_str).flat_map(of_name);
+        let served = of_names.chain(best(self.all.iter(), now));
         let warning = |one: &ServerCertificate, defect| CertificateWarning {
             file: one.file.display().to_string(),
             defect,
@@ -269,22 +295,14 @@ impl CertificateSet {
     }
 }
 
-/// The first of the best rank. A handshake usually looks at one only.
+/// The first that is valid, or else the first.
 fn best<'c>(
     all: impl Iterator<Item = &'c Arc<ServerCertificate>>,
     now: Wall,
 ) -> Option<&'c Arc<ServerCertificate>> {
-    let mut best = None;
-    for one in all {
-        let rank = one.rank(now);
-        if rank == (false, false) {
-            return Some(one);
-        }
-        if best.is_none_or(|(lowest, _)| rank < lowest) {
-            best = Some((rank, one));
-        }
-    }
-    best.map(|(_, one)| one)
+    let mut all = all.peekable();
+    let first = *all.peek()?;
+    all.find(|one| one.is_valid(now)).or(Some(first))
 }
 
 #[cfg(test)]

@@ -143,7 +143,25 @@ fn a_chain_is_judged_by_its_issuers() {
     assert_eq!(defect(&public, &middle, ""), missing("middle", true));
     let (on, issuer) = (date(Y2020), Some("CN=outdated".to_owned()));
     let expired = CertificateDefect::Expired { on, issuer };
-    assert_eq!(defect(&leaf, &outdated, &outdated.pem()), Some(expired));
+    assert_eq!(
+        defect(&leaf, &outdated, &outdated.pem()),
+        Some(expired.clone())
+    );
+    let below = ca("below", 2040, Some(&outdated));
+    assert_eq!(
+        defect(&leaf, &below, &(below.pem() + &outdated.pem())),
+        Some(expired)
+    );
+    let cross_signed = ca("known", 2020, Some(&private));
+    assert_eq!(defect(&leaf, &known, &cross_signed.pem()), None);
+    let mut names_key = leaf.clone();
+    names_key.use_authority_key_identifier_extension = true;
+    let other_key = ca("middle", 2040, Some(&private));
+    assert_eq!(defect(&names_key, &middle, &middle.pem()), None);
+    assert_eq!(
+        defect(&names_key, &middle, &other_key.pem()),
+        missing("middle", false)
+    );
 }
 
 #[test]
@@ -188,4 +206,31 @@ fn a_renewal_that_came_early_serves_once_it_is_valid() {
     let later = Wall(Y2030.0 - 1);
     assert!(chosen(&after, None, later).expires > Y2030);
     assert_eq!(warnings(&after, later), [""; 0]);
+}
+
+#[test]
+fn a_renewal_by_a_private_root_is_taken() {
+    let self_signed = set(&[content("a", "a.example", (2020, 2036))]);
+    let root = ca("private", 2040, None);
+    let new = issued("a", &params("a.example", (2020, 2030)), Some(&root), "");
+    assert_eq!(
+        chosen(&renewed(&self_signed, &[new]), None, NOW).expires,
+        Y2030
+    );
+}
+
+#[test]
+fn an_expired_one_is_named_beside_a_valid_one_with_another_type_of_key() {
+    let mut other = content("other", "a.example", (2010, 2020));
+    let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+    let mut params = params("a.example", (2010, 2020));
+    // Longer than RFC 5280 allows.
+    params.serial_number = Some(vec![1; 23].into());
+    other.files = Ok((
+        params.self_signed(&key).unwrap().pem().into(),
+        key.serialize_pem().into(),
+    ));
+    let both = set(&[content("valid", "a.example", (2020, 2030)), other]);
+    let expired = "certificate other: it expired on 2020-01-01 00:00 UTC: renew it";
+    assert_eq!(warnings(&both, NOW), [expired]);
 }
