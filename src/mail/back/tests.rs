@@ -195,7 +195,7 @@ fn refusals_say_whose_fault_it_is() {
             Refusal::Credentials,
         ),
         ("L NO Login incorrect", Refusal::Credentials),
-        ("L BAD what", Refusal::Credentials),
+        ("L BAD what", Refusal::Broken),
         (
             "L NO [UNAVAILABLE] Backend is busy",
             Refusal::Temporary(Some(b"Backend is busy".to_vec())),

@@ -18,8 +18,7 @@ const USUAL_ID: usize = 320;
 pub struct Imap {
     /// The login command is sent. Before that, only the answer to ID can be due.
     is_logging_in: bool,
-    /// The password goes by literals or by AUTHENTICATE. BAD is then about that form. After a simple LOGIN it counts
-    /// as a wrong password, as in Dovecot.
+    /// The password goes by literals or by AUTHENTICATE. BAD is then about that form, and another one is tried.
     is_form_unusual: bool,
     /// ID is sent.
     is_identified: bool,
@@ -168,7 +167,8 @@ fn after_login(capabilities: &Capabilities, may_compress: bool) -> Vec<u8> {
 /// What a refusal means for the client. `rest` begins with `NO` or `BAD`.
 fn refused(rest: &[u8]) -> Outcome {
     let Some(words) = strip_word(rest, b"NO") else {
-        return Outcome::Refused(Refusal::Credentials, rest.to_vec());
+        // The command was not understood, so the password was not checked.
+        return Outcome::Refused(Refusal::Broken, rest.to_vec());
     };
     let (code, text) = code_and_text(words);
     let (name, value) = split_word(code);

@@ -1,5 +1,6 @@
 //! What backends say during a login, and what their readers answer.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Action, BackendFailureKind, Cause, Destination, Event, MAX_DETOURS, Session, Stage};
@@ -15,6 +16,14 @@ use crate::text::shown;
 const MAX_CHALLENGES: u8 = 8;
 
 impl Session {
+    /// A PROXY header makes the backend take this connection for the client's. So SMTP uses the client's name in EHLO.
+    pub fn speak_as_client(&mut self) {
+        if !self.origin.hello.client.is_empty() {
+            let hello = &mut Arc::make_mut(&mut self.origin).hello;
+            hello.own = hello.client.to_string();
+        }
+    }
+
     /// The connection to the backend is there, with TLS if it begins with the first byte.
     pub fn connected(&mut self) {
         let (Stage::Connecting, Some(login)) = (&self.stage, &self.login) else {

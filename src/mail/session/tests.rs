@@ -108,6 +108,17 @@ fn a_user_is_entered_after_the_backend_has_said_yes() {
 }
 
 #[test]
+fn behind_a_proxy_header_ehlo_has_the_name_of_the_client() {
+    let mut session = session_by(Protocol::Submission);
+    session.from_client(b"EHLO laptop\r\nAUTH PLAIN AGFubgB4\r\n", at(1));
+    session.placed(Some(place(1)), at(1));
+    session.speak_as_client();
+    session.connected();
+    session.from_backend(b"220 ready\r\n", at(1));
+    assert_eq!(**session.backend_out().unwrap(), *b"EHLO laptop\r\n");
+}
+
+#[test]
 fn a_user_who_lives_elsewhere_is_logged_in_there() {
     let mut session = logging_in();
     session.from_backend(WELCOME, at(1));

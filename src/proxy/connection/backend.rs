@@ -193,7 +193,11 @@ impl Conn {
         if let (Stage::Login(login), Some(backend)) = (&mut self.stage, &mut self.backend) {
             let origin = login.session.origin();
             let header = ProxyHeader::Client(origin.client, origin.local);
-            backend.connected(self.service.link.header(header), context.io);
+            let header = self.service.link.header(header);
+            if header != ProxyHeader::None {
+                login.session.speak_as_client();
+            }
+            backend.connected(header, context.io);
             let tls = |to: SocketAddr| {
                 checked::tls(login.session.route(), &self.service.config, to.port())
             };
