@@ -334,7 +334,10 @@ impl Worker {
             known.next = next;
             let why = match &answer {
                 Err(UpstreamError::Tls(error)) => Some(error.explain(TlsPeer::Backend)),
-                Err(error @ UpstreamError::NoGreeting) => Some(error.to_string()),
+                // The first probes of a process are cut short.
+                Err(error @ UpstreamError::NoGreeting) if timeout == PROBE_TIMEOUT => {
+                    Some(error.to_string())
+                }
                 _ => None,
             };
             let was_unusable = replace(&mut known.is_unusable, why.is_some());
