@@ -93,6 +93,10 @@ impl CapabilityProbe {
                 .features
                 .note(self.protocol, name, value.unwrap_or_default());
         }
+        // Servers that are older than CAPA have UIDL and TOP too. Without UIDL clients fetch all mail again.
+        if self.protocol == Protocol::Pop3 && !list.is_listed {
+            self.offered.features = Features::usual(self.protocol);
+        }
         let Some(query) = &syntax.trust_query else {
             self.offered.is_dovecot = list.greets_as_dovecot;
             if list.has_offered_xclient {
@@ -218,8 +222,12 @@ mod tests {
         assert_eq!(probe.receive(list), Ok(Progress::Done(offered)));
         let mut old = CapabilityProbe::new(Protocol::Pop3);
         old.receive(b"+OK ready\r\n").unwrap();
-        let nothing = Progress::Done(Offered::default());
-        assert_eq!(old.receive(b"-ERR what\r\n"), Ok(nothing));
+        let usual = Offered {
+            features: Features::usual(Protocol::Pop3),
+            ..Offered::default()
+        };
+        assert!(usual.features.has("UIDL") && usual.features.has("TOP"));
+        assert_eq!(old.receive(b"-ERR what\r\n"), Ok(Progress::Done(usual)));
     }
 
     #[test]

@@ -12,12 +12,12 @@ const WORDS: [(&str, &str); 3] = [
     ("$password", "c2VjcmV0"),
 ];
 
-fn password(mailbox: &str, password: &str) -> Credentials {
+pub(super) fn password(mailbox: &str, password: &str) -> Credentials {
     let (mailbox, password) = (mailbox.as_bytes(), password.as_bytes());
     Credentials::of_password(Mechanism::Plain, mailbox, b"ann", password).unwrap()
 }
 
-fn begin(protocol: Protocol, credentials: Credentials) -> BackendLogin {
+pub(super) fn begin(protocol: Protocol, credentials: Credentials) -> BackendLogin {
     let mut origin = Origin::sample();
     (origin.hello.own, origin.hello.client) = ("proxy".into(), "laptop".into());
     BackendLogin::new(
@@ -28,13 +28,13 @@ fn begin(protocol: Protocol, credentials: Credentials) -> BackendLogin {
     )
 }
 
-fn ann(protocol: Protocol) -> BackendLogin {
+pub(super) fn ann(protocol: Protocol) -> BackendLogin {
     begin(protocol, password("", "secret"))
 }
 
 /// Plays what the backend says, byte by byte, each time with what it must be sent then. `|` ends a line.
 #[track_caller]
-fn play(back: &mut BackendLogin, script: &[(&str, &str)]) -> Outcome {
+pub(super) fn play(back: &mut BackendLogin, script: &[(&str, &str)]) -> Outcome {
     let spelled = |text: &str| {
         let text = text.replace('|', "\r\n");
         WORDS
@@ -57,7 +57,10 @@ fn play(back: &mut BackendLogin, script: &[(&str, &str)]) -> Outcome {
 }
 
 #[track_caller]
-fn accepted(mut back: BackendLogin, script: &[(&str, &str)]) -> crate::dialogue::Welcome {
+pub(super) fn accepted(
+    mut back: BackendLogin,
+    script: &[(&str, &str)],
+) -> crate::dialogue::Welcome {
     match play(&mut back, script) {
         Outcome::Accepted(welcome, _) => welcome,
         other => panic!("{other:?}"),
@@ -93,7 +96,7 @@ fn the_login_mechanism_serves_where_it_is_the_only_one() {
     accepted(ann(Imap), &imap);
     let pop3 = [
         ("+OK|", "CAPA|"),
-        ("+OK|USER|SASL LOGIN|.|", "AUTH LOGIN|"),
+        ("+OK|SASL LOGIN|.|", "AUTH LOGIN|"),
         ("+ |", "$user|"),
         ("+ |", "$password|"),
         ("+OK|", ""),
@@ -140,7 +143,8 @@ fn what_was_said_before_starttls_is_forgotten() {
         ("+OK|", "CAPA|"),
         ("+OK|USER|STLS|.|", "STLS|"),
         ("+OK|", "CAPA|"),
-        ("+OK|SASL PLAIN|.|", "AUTH PLAIN $plain|"),
+        ("+OK|SASL PLAIN|.|", "AUTH PLAIN|"),
+        ("+ |", "$plain|"),
         ("+OK|", ""),
     ];
     accepted(ann(Pop3), &pop3);
@@ -148,15 +152,22 @@ fn what_was_said_before_starttls_is_forgotten() {
 
 #[test]
 fn dovecot_gets_the_login_behind_the_question_and_another_one_if_that_was_wrong() {
+    let stranger = || {
+        let quirks = BackendQuirks {
+            is_stranger: true,
+            ..BackendQuirks::default()
+        };
+        ann(Imap).with(quirks, &[])
+    };
     let trusting = [
         (
             "* OK [CAPABILITY IMAP4rev1 STARTTLS AUTH=PLAIN] Dovecot ready.|",
             "S STARTTLS|",
         ),
-        ("S OK|", "C CAPABILITY|L LOGIN \"ann\" \"secret\"|"),
+        ("S OK|", "C CAPABILITY|L AUTHENTICATE PLAIN $plain|"),
         ("* CAPABILITY IMAP4rev1 AUTH=PLAIN|C OK|L OK|", ""),
     ];
-    assert_eq!(accepted(ann(Imap), &trusting).capabilities, b"");
+    assert_eq!(accepted(stranger(), &trusting).capabilities, b"");
     let login_alone = [
         (
             "* OK [CAPABILITY IMAP4rev1 STARTTLS LOGINDISABLED] Dovecot ready.|",
@@ -170,7 +181,7 @@ fn dovecot_gets_the_login_behind_the_question_and_another_one_if_that_was_wrong(
         ),
         ("+ |+ |L OK|", "$user|$password|"),
     ];
-    accepted(ann(Imap), &login_alone);
+    accepted(stranger(), &login_alone);
     let pop3 = [
         ("+OK Dovecot ready.|+OK|STLS|.|", "CAPA|STLS|"),
         ("+OK|", "CAPA|USER ann|"),
@@ -238,7 +249,11 @@ fn without_a_method_no_password_is_called_wrong() {
             "* OK [CAPABILITY IMAP4rev1 AUTH=NTLM] hi|",
             "",
         ),
-        (ann(Pop3), "+OK|+OK|SASL NTLM|.|", "CAPA|"),
+        (
+            ann(Pop3),
+            "+OK|+OK|SASL NTLM|.|-ERR what|",
+            "CAPA|USER ann|",
+        ),
         (
             ann(Pop3),
             &format!("+OK|+OK|USER|SASL NTLM|.|{no_plain}"),

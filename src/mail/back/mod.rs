@@ -17,6 +17,8 @@ use super::{Protocol, Refusal, Secret};
 pub struct BackendLogin {
     login: LoginContext,
     dialogue: Box<dyn LoginDialogue>,
+    /// SCRAM: the client has answered no challenge yet.
+    owes_proof: bool,
     is_over: bool,
 }
 
@@ -30,6 +32,7 @@ impl BackendLogin {
     ) -> BackendLogin {
         let purpose = Purpose::Login(Arc::clone(&origin));
         BackendLogin {
+            owes_proof: credentials.backend_mechanism().is_proof(),
             login: LoginContext {
                 credentials,
                 origin,
@@ -39,6 +42,9 @@ impl BackendLogin {
                 owed: VecDeque::new(),
                 tried: Vec::new(),
                 has_credentials: false,
+                is_method_refused: false,
+                has_initial_response: false,
+                is_auth_kept: false,
             },
             dialogue: (protocol.descriptor().login)(),
             is_over: false,
@@ -49,6 +55,11 @@ impl BackendLogin {
     pub fn with(mut self, quirks: BackendQuirks, forward: &[(Vec<u8>, Vec<u8>)]) -> BackendLogin {
         (self.login.quirks, self.login.forward) = (quirks, forward.to_vec());
         self
+    }
+
+    /// For what only the session knows.
+    pub(crate) fn context(&mut self) -> &mut LoginContext {
+        &mut self.login
     }
 
     /// Takes what the backend has sent.
@@ -75,6 +86,13 @@ impl BackendLogin {
                     Some(Outcome::Refused(refusal, _)) if self.is_about_method(&refusal) => {
                         self.try_next_method(&line)
                     }
+                    Some(Outcome::Accepted(..))
+                        if self.owes_proof || !self.login.owed.is_empty() =>
+                    {
+                        Some(Outcome::broken(
+                            "it accepts the login before it has had the credentials",
+                        ))
+                    }
                     outcome => outcome.map(|outcome| self.redact(outcome, &line)),
                 },
                 Err(error) => Some(self.failure(&error)),
@@ -93,9 +111,8 @@ impl BackendLogin {
 
     fn anticipate(&mut self) {
         let login = &mut self.login;
-        let list = &login.backend.capabilities;
         if login.backend.awaits_last_list()
-            && (list.greets_as_dovecot || list.has_offered_xclient)
+            && login.backend.capabilities.seems_dovecot()
             && login.tried.is_empty()
             && !login.quirks.is_stepwise
         {
@@ -110,7 +127,9 @@ impl BackendLogin {
             .tried
             .last()
             .is_none_or(|it| login.backend.offers(*it));
-        !is_offered || !login.has_credentials && *refusal == Refusal::Credentials
+        login.is_method_refused
+            || !is_offered
+            || !login.has_credentials && *refusal == Refusal::Credentials
     }
 
     /// If no method is left, the log gets the `refusal` of the last one too.
@@ -156,6 +175,10 @@ impl BackendLogin {
                         let words = shown(line.strip_prefix(tag.as_bytes()).unwrap_or(line));
                         Outcome::without_tls(format!("{name} failed: {words}"), true)
                     }
+                    (Awaited::Capabilities, _) if self.login.backend.knows_client() => {
+                        let refusal = self.dialogue.client_refused(line);
+                        refusal.unwrap_or_else(|| Outcome::unexpected(line))
+                    }
                     _ => Outcome::unexpected(line),
                 };
                 self.redact(outcome, line)
@@ -174,6 +197,7 @@ impl BackendLogin {
 
     /// What the client says to [`Outcome::Challenge`].
     pub fn answer(&mut self, message: &[u8]) {
+        self.owes_proof = false;
         self.dialogue.answer(&mut self.login, &encode(message));
     }
 
@@ -194,6 +218,8 @@ impl BackendLogin {
     }
 }
 
+#[cfg(test)]
+mod fallback_tests;
 #[cfg(test)]
 mod guard_tests;
 #[cfg(test)]

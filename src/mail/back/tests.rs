@@ -169,8 +169,8 @@ fn a_token_goes_where_it_has_room() {
         let begin =
             |protocol| BackendLogin::new(protocol, credentials.clone(), origin(), StartTls::Never);
         let mut pop3 = begin(Protocol::Pop3);
-        answer(&mut pop3, "+OK ready\r\n");
-        let command = answer(&mut pop3, "+OK\r\nSASL XOAUTH2\r\n.\r\n");
+        let list = "+OK Dovecot ready.\r\n+OK\r\nSASL XOAUTH2\r\n.\r\n";
+        let command = answer(&mut pop3, list).replace("CAPA\r\n", "");
         if in_command {
             assert_eq!(command, format!("AUTH XOAUTH2 {message}\r\n"));
         } else {
@@ -401,7 +401,7 @@ fn what_a_backend_asks_goes_to_the_reader() {
         ),
         (
             Protocol::Pop3,
-            "+OK ready\r\n+OK\r\nSASL SCRAM-SHA-256\r\n.\r\n",
+            "+OK Dovecot ready.\r\n+OK\r\nSASL SCRAM-SHA-256\r\n.\r\n",
             format!("CAPA\r\nAUTH SCRAM-SHA-256 {FIRST}\r\n"),
             format!("+ {SERVER}\r\n"),
             format!("{PROOF}\r\n"),

@@ -28,6 +28,11 @@ impl Capabilities {
         self.is_listed = false;
     }
 
+    /// In IMAP and POP3: whether the backend names Dovecot, or has its XCLIENT.
+    pub fn seems_dovecot(&self) -> bool {
+        self.greets_as_dovecot || self.has_offered_xclient
+    }
+
     /// Adds one capability: its name, and its value behind a blank. No part has an LF.
     pub fn add(&mut self, parts: &[&[u8]]) {
         if self.entries.is_empty() {

@@ -22,6 +22,8 @@ const LOGIN: LoginMethod = LoginMethod::Sasl(Mechanism::Login);
 pub(crate) struct LoginCommand {
     /// Whether a backend with this list takes it.
     pub is_offered: fn(&Capabilities) -> bool,
+    /// Whether the list omits it, so that all other methods come first.
+    pub is_last_try: fn(&Capabilities) -> bool,
     /// Whether every backend reads this name and password in its simplest form. If not, PLAIN is preferred.
     pub fits: fn(&[u8], &[u8]) -> bool,
 }
@@ -65,8 +67,10 @@ impl BackendDialogue {
             _ => &[LoginMethod::Sasl(credentials.backend_mechanism())],
         };
         let is_named = |it| quirks.names_mechanism && it == order[0] && it != LoginMethod::Command;
-        let mut untried = order.iter().copied().filter(|it| !tried.contains(it));
-        untried.find(|it| is_named(*it) || self.offers(*it))
+        let is_last_try = command.is_some_and(|it| (it.is_last_try)(list));
+        let untried = order.iter().copied().filter(|it| !tried.contains(it));
+        let usable = untried.filter(|it| is_named(*it) || self.offers(*it));
+        usable.min_by_key(|it| is_last_try && *it == LoginMethod::Command)
     }
 
     /// For the log: why [`BackendDialogue::login_method`] has found none, and the remedy.

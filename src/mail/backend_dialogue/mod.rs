@@ -142,6 +142,15 @@ enum Phase {
     Open,
 }
 
+/// Whose name EHLO has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum HelloName {
+    Own,
+    Client,
+    /// Homing's own, since the client has none that the backend can read.
+    Substitute,
+}
+
 /// Our side of a connection to a backend: bytes in, steps and bytes out.
 #[derive(Debug)]
 pub struct BackendDialogue {
@@ -154,6 +163,7 @@ pub struct BackendDialogue {
     purpose: Purpose,
     starttls: StartTls,
     phase: Phase,
+    hello_name: HelloName,
     /// STARTTLS has succeeded.
     is_secured: bool,
     /// Bytes of all lines so far.
@@ -179,6 +189,7 @@ impl BackendDialogue {
             purpose,
             starttls,
             phase: Phase::Awaiting(Awaited::Greeting),
+            hello_name: HelloName::Own,
             is_secured: false,
             consumed: 0,
             line_start: 0,
@@ -222,6 +233,12 @@ impl BackendDialogue {
                 (Purpose::HealthCheck { .. }, _) => (self.syntax.parse_check)(awaited, line),
                 _ => parsed,
             };
+            if self.is_client_name_invalid(awaited, response, line) {
+                self.input.discard(length);
+                self.hello_name = HelloName::Substitute;
+                self.ask_for_capabilities();
+                continue;
+            }
             let is_complete = match (response, &self.purpose) {
                 (Response::Ok, _) => true,
                 (Response::Pending, _) | (Response::Unknown, Purpose::Login(_)) => false,
@@ -239,6 +256,13 @@ impl BackendDialogue {
                 return Ok(Some(step));
             }
         }
+    }
+
+    /// Whether `line` ends a syntax error for the client's name in EHLO. Exim has one for `my_pc`.
+    fn is_client_name_invalid(&self, awaited: Awaited, response: Response, line: &[u8]) -> bool {
+        (awaited, response) == (Awaited::Capabilities, Response::Unexpected)
+            && self.hello_name == HelloName::Client
+            && matches!(line, [b'5', b'0', b'0' | b'1', ..])
     }
 
     /// The TLS handshake is done. Nothing follows from it unless it was begun by [`Step::StartTls`].
@@ -296,7 +320,8 @@ impl BackendDialogue {
 
     /// Forgets the list and reads a new one. [`Step::Listed`] follows.
     pub(crate) fn ask_for_capabilities(&mut self) {
-        self.await_capabilities();
+        self.capabilities.clear();
+        self.phase = Phase::Awaiting(Awaited::Capabilities);
         match self.syntax.capabilities {
             CapabilitySource::Greeting => self.phase = Phase::Awaiting(Awaited::Greeting),
             CapabilitySource::Command(command) => self.say(&[command.as_bytes()]),
@@ -305,16 +330,29 @@ impl BackendDialogue {
                     Purpose::Login(origin) => Some(Arc::clone(origin)),
                     _ => None,
                 };
-                let name = origin.as_ref().map_or("homing.invalid", |it| &it.hello.own);
+                let name = match (&origin, self.hello_name) {
+                    (None, _) => "homing.invalid",
+                    (Some(origin), HelloName::Client) => &*origin.hello.client,
+                    (Some(origin), _) => &origin.hello.own,
+                };
                 self.say(&[command.as_bytes(), b" ", name.as_bytes()]);
             }
         }
     }
 
-    /// As [`BackendDialogue::ask_for_capabilities`], with a command that the owner has written.
-    pub(crate) fn await_capabilities(&mut self) {
-        self.capabilities.clear();
-        self.phase = Phase::Awaiting(Awaited::Capabilities);
+    /// The backend takes this connection for the client's from now on. So EHLO has the client's name, if it can.
+    pub(crate) fn speak_as_client(&mut self) {
+        if let (Purpose::Login(origin), HelloName::Own) = (&self.purpose, self.hello_name) {
+            self.hello_name = match origin.hello.client.is_empty() {
+                true => HelloName::Substitute,
+                false => HelloName::Client,
+            };
+        }
+    }
+
+    /// Whether [`BackendDialogue::speak_as_client`] was called.
+    pub(crate) fn knows_client(&self) -> bool {
+        self.hello_name != HelloName::Own
     }
 
     /// Sends a command of a health check. [`Step::Ready`] follows its positive response.

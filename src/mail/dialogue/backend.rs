@@ -129,6 +129,12 @@ pub(crate) struct LoginContext {
     pub tried: Vec<LoginMethod>,
     /// The backend has had credentials by that method. A refusal before that is about the method.
     pub has_credentials: bool,
+    /// The backend's refusal is about the method, whatever it was sent.
+    pub is_method_refused: bool,
+    /// The command had an initial response, and no challenge has followed yet.
+    pub has_initial_response: bool,
+    /// `mail_backend_smtp_auth` is false, but the auth service may have left the password to the backend.
+    pub is_auth_kept: bool,
 }
 
 impl LoginContext {
@@ -167,6 +173,13 @@ impl LoginContext {
     pub fn authenticate(&mut self, command: &str, mechanism: Mechanism, room: usize) {
         let messages = sasl_messages(mechanism, &self.name(), &self.credentials);
         self.send_login(sasl_lines(command, mechanism, messages, room));
+        self.has_initial_response = self.owed.is_empty();
+    }
+
+    /// The best method that is left.
+    pub fn next_method(&self) -> Option<LoginMethod> {
+        self.backend
+            .login_method(&self.credentials, self.quirks, &self.tried)
     }
 
     /// The backend offers no way to log in, as `why` says. Without TLS that may be the reason.
@@ -219,12 +232,12 @@ pub(crate) trait LoginDialogue: Debug + Send {
 
     /// Logs in by the best method that is left.
     fn try_next_method(&mut self, login: &mut LoginContext) -> Option<Outcome> {
-        let backend = &login.backend;
-        let Some(method) = backend.login_method(&login.credentials, login.quirks, &login.tried)
-        else {
+        let Some(method) = login.next_method() else {
             return Some(login.no_method());
         };
         login.tried.push(method);
+        login.owed.clear();
+        (login.is_method_refused, login.has_initial_response) = (false, false);
         self.log_in(login, method);
         None
     }
@@ -234,6 +247,12 @@ pub(crate) trait LoginDialogue: Debug + Send {
 
     /// Takes one line of the backend.
     fn line(&mut self, login: &mut LoginContext, line: &[u8]) -> Option<Outcome>;
+
+    /// What the `line` means by which a backend that knows the client refuses to list its capabilities. `None`: it is
+    /// a failure like any other.
+    fn client_refused(&self, _line: &[u8]) -> Option<Outcome> {
+        None
+    }
 
     /// Sends a message of the login, in base64.
     fn answer(&mut self, login: &mut LoginContext, message: &[u8]) {
@@ -252,6 +271,10 @@ pub(crate) trait LoginDialogue: Debug + Send {
     /// login with a token.
     fn challenge(&mut self, login: &mut LoginContext, text: &[u8]) -> Option<Outcome> {
         let mechanism = login.credentials.backend_mechanism();
+        // Some backends ignore an initial response, and ask for it.
+        if std::mem::take(&mut login.has_initial_response) && text.trim_ascii().is_empty() {
+            login.owed.push_back(login.credentials.initial_response());
+        }
         if let Some(message) = login.owed.pop_front() {
             login.has_credentials = true;
             self.answer(login, &message);

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::command::quoted;
-use super::{login_lines, note_untagged, strip_word};
+use super::{login_lines, note_alert, note_untagged, one_line, strip_word};
 use crate::Refusal;
 use crate::backend_dialogue::{Capabilities, LoginMethod};
 use crate::dialogue::Welcome;
@@ -22,10 +22,6 @@ pub struct Imap {
     is_form_unusual: bool,
     /// ID is sent.
     is_identified: bool,
-    /// The first list, if STARTTLS has followed, had LOGINDISABLED.
-    had_login_disabled: bool,
-    /// It had the LOGIN mechanism without PLAIN.
-    had_no_plain: bool,
     /// It has sent the list since the last line of the login, so that is the list for this user.
     is_list_final: bool,
     /// Lines for the client, other than alerts, that came before the answer to its login.
@@ -35,10 +31,6 @@ pub struct Imap {
 impl LoginDialogue for Imap {
     fn before_starttls(&mut self, login: &mut LoginContext) {
         let list = &login.backend.capabilities;
-        if list.has("STARTTLS") {
-            self.had_login_disabled = list.has("LOGINDISABLED");
-            self.had_no_plain = list.has("AUTH=LOGIN") && !list.has("AUTH=PLAIN");
-        }
         let is_due = !self.is_identified && !self.is_logging_in && !login.quirks.is_stranger;
         if is_due && list.has("ID") {
             self.is_identified = true;
@@ -49,30 +41,36 @@ impl LoginDialogue for Imap {
         }
     }
 
-    /// The list before STARTTLS only guides the guess. Dovecot has LOGIN exactly where it has PLAIN, and PLAIN is not
-    /// forbidden if LOGINDISABLED stays.
+    /// Only AUTHENTICATE can go ahead of the list, which may forbid LOGIN. An ID that is still due must come first.
     fn anticipate(&mut self, login: &mut LoginContext) {
-        if login.backend.is_secured() && !self.had_no_plain {
-            login.quirks.wants_sasl |= self.had_login_disabled;
-            self.try_next_method(login);
+        let awaits_id = !self.is_identified && !login.quirks.is_stranger;
+        if login.backend.is_secured() && !awaits_id && !login.quirks.wants_login {
+            let method = LoginMethod::Sasl(login.credentials.backend_mechanism());
+            login.tried.push(method);
+            self.log_in(login, method);
         }
     }
 
     fn line(&mut self, login: &mut LoginContext, line: &[u8]) -> Option<Outcome> {
+        let line = &*one_line(line);
         if line.starts_with(b"+") && self.is_logging_in {
             self.is_list_final = false;
             return self.challenge(login, &line[1..]);
         }
         let (tag, rest) = split_word(line);
         let (rest, list) = (rest.unwrap_or_default(), &mut login.backend.capabilities);
+        // A tagged OK or NO to the login takes its own alert to the client.
+        let is_bad = strip_word(rest, b"BAD").is_some();
+        if tag == b"I" || tag == b"L" && is_bad {
+            note_alert(rest, list);
+        }
         match (tag, self.is_logging_in) {
             (b"*", _) => self.untagged(line, rest, list),
             // Whether it has understood ID makes no difference.
             (b"I", false) => login.backend.resume(),
             (b"I", true) => self.is_list_final = false,
             (b"L", true) => {
-                login.has_credentials &=
-                    !self.is_form_unusual || strip_word(rest, b"BAD").is_none();
+                login.is_method_refused = self.is_form_unusual && is_bad;
                 return Some(self.completed(rest, list));
             }
             _ => return Some(Outcome::unexpected(line)),
@@ -171,7 +169,7 @@ fn refused(rest: &[u8]) -> Outcome {
         return Outcome::Refused(Refusal::Broken, rest.to_vec());
     };
     let (code, text) = code_and_text(words);
-    let (name, value) = split_word(code);
+    let name = split_word(code).0;
     let refusal = match name.to_ascii_uppercase().as_slice() {
         b"" | b"AUTHENTICATIONFAILED" | b"AUTHORIZATIONFAILED" | b"NONEXISTENT" => {
             Refusal::Credentials
@@ -179,7 +177,6 @@ fn refused(rest: &[u8]) -> Outcome {
         b"UNAVAILABLE" => Refusal::Temporary(Some(text.to_vec())),
         // To follow a referral would bring the user to a second backend. Privacy is missing between proxy and backend.
         b"SERVERBUG" | b"REFERRAL" | b"PRIVACYREQUIRED" => Refusal::Broken,
-        _ if value.is_some() => Refusal::Credentials,
         _ => Refusal::Other {
             code: code.to_vec(),
             text: text.to_vec(),

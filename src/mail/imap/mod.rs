@@ -4,6 +4,7 @@ pub mod back;
 pub mod command;
 pub mod front;
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use self::command::{announced_literal, quoted};
@@ -77,6 +78,7 @@ pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     mechanism_prefixes: &["AUTH="],
     login_command: Some(LoginCommand {
         is_offered: |list| !list.has("LOGINDISABLED"),
+        is_last_try: |_| false,
         fits: |user, password| {
             let length = "L LOGIN \"\" \"\"\r\n".len() + user.len() + password.len();
             user.is_ascii() && password.is_ascii() && length <= MAX_LOGIN_LINE
@@ -101,7 +103,8 @@ fn literal(response: &[u8], line: &[u8]) -> Option<usize> {
     let (size, _) = announced_literal(line)?;
     let (tag, rest) = split_word(response);
     match status_words(rest.unwrap_or_default()) {
-        Some(words) => (words.starts_with(b"[") && !words.contains(&b']')).then_some(size),
+        // The code was still open before this line. A bracket within a literal does not close it.
+        Some(words) => (words.starts_with(b"[") && !line.contains(&b']')).then_some(size),
         None => (tag == b"*").then_some(size),
     }
 }
@@ -112,24 +115,51 @@ fn status_words(response: &[u8]) -> Option<&[u8]> {
     is_one_of(status, &["OK", "NO", "BAD", "BYE", "PREAUTH"]).then(|| words.unwrap_or_default())
 }
 
-/// Notes an alert, a list of capabilities or Dovecot's name in a response without its tag. Returns whether it had a list.
-fn note_untagged(response: &[u8], capabilities: &mut Capabilities) -> bool {
-    let words = status_words(response);
-    let code = words.map(|words| code_and_text(words).0);
-    if let Some(words) = words.filter(|_| code.is_some_and(|it| is_one_of(it, &["ALERT"]))) {
+/// A response without control characters, fit for clients. A code with literals keeps only its name.
+fn one_line(response: &[u8]) -> Cow<'_, [u8]> {
+    if !response.iter().any(u8::is_ascii_control) {
+        return Cow::Borrowed(response);
+    }
+    let words = status_words(split_word(response).1.unwrap_or_default());
+    let Some([b'[', code @ ..]) = words.filter(|it| it.contains(&b'\n')) else {
+        return Cow::Owned(clean(response));
+    };
+    let mut rest = code;
+    while let Some(end) = memchr::memchr(b'\n', rest) {
+        let size = announced_literal(rest[..end].trim_ascii_end()).map_or(0, |it| it.0);
+        rest = rest[end + 1..].get(size..).unwrap_or_default();
+    }
+    let text = memchr::memchr(b']', rest).map_or(&b"]"[..], |end| &rest[end..]);
+    let name = code
+        .iter()
+        .take_while(|byte| !b" ({".contains(byte))
+        .count();
+    let start = &response[..response.len() - code.len() + name];
+    Cow::Owned(clean(&[start, text].concat()))
+}
+
+/// Keeps an alert for the client. `response` is one line, without its tag.
+fn note_alert(response: &[u8], capabilities: &mut Capabilities) {
+    let is_alert = |words: &&[u8]| is_one_of(code_and_text(words).0, &["ALERT"]);
+    if let Some(words) = status_words(response).filter(is_alert) {
         // BYE would end the client's connection, which may try again.
         let is_ok = strip_word(response, b"OK").is_some();
         let start: &[u8] = if is_ok { b"* OK " } else { b"* NO " };
-        let alert = [start, &clean(words), b"\r\n"].concat();
-        capabilities.alerts.extend(alert);
+        capabilities.alerts.extend([start, words, b"\r\n"].concat());
     }
+}
+
+/// Notes an alert, a list or Dovecot's name in a response without its tag. Returns whether it had a list.
+fn note_untagged(response: &[u8], capabilities: &mut Capabilities) -> bool {
+    note_alert(response, capabilities);
+    let code = status_words(response).map(|words| code_and_text(words).0);
     capabilities.greets_as_dovecot |= strip_word(response, b"ID").is_some_and(names_dovecot);
     let list = strip_word(code.unwrap_or(response), b"CAPABILITY");
-    list.inspect(|list| capabilities.replace(&clean(list)))
-        .is_some()
+    list.inspect(|list| capabilities.replace(list)).is_some()
 }
 
 fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Response {
+    let line = &*one_line(line);
     if awaited == Awaited::Greeting {
         return parse_greeting(line, capabilities);
     }
@@ -146,7 +176,10 @@ fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Resp
         }
         (b"S", Awaited::StartTls) => Response::complete(strip_word(rest, b"OK").is_some()),
         // A login sends ID before STARTTLS. Whether the backend has understood it makes no difference.
-        (b"I", _) => Response::Pending,
+        (b"I", _) => {
+            note_alert(rest, capabilities);
+            Response::Pending
+        }
         _ => Response::Unexpected,
     }
 }

@@ -61,6 +61,14 @@ impl LoginDialogue for ManageSieve {
         if mechanisms.is_some_and(<[u8]>::is_empty) {
             return Some(login.no_mechanism("it offers no way to log in"));
         }
+        // A list without that line tells nothing, so the usual mechanism is worth a try.
+        if mechanisms.is_none() {
+            let usual = login.credentials.backend_mechanism().name();
+            login
+                .backend
+                .capabilities
+                .add(&[b"SASL ", usual.as_bytes()]);
+        }
         if login.backend.capabilities.has("XCLIENT") && !login.quirks.is_stranger {
             let line = login.xclient();
             login.say(&[line.as_bytes()]);
@@ -78,7 +86,7 @@ impl LoginDialogue for ManageSieve {
         let command = format!("AUTHENTICATE \"{}\"", mechanism.name());
         let messages = sasl_messages(mechanism, &login.name(), &login.credentials);
         login.has_credentials = messages.len() == 1;
-        login.owed.clear();
+        login.has_initial_response = login.has_credentials;
         if let [message] = messages.as_slice() {
             return say_with_string(login, (command + " ").as_bytes(), message);
         }

@@ -6,7 +6,7 @@ use crate::backend_dialogue::LoginMethod;
 use crate::dialogue::Welcome;
 use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
 use crate::sasl::Mechanism;
-use crate::text::{code_and_text, shown};
+use crate::text::{clean, code_and_text, shown};
 
 /// Dovecot's answer to PASS where it lacks PLAIN.
 const NO_PLAIN: &[u8] = b"-ERR [AUTH] Unsupported authentication mechanism.";
@@ -63,7 +63,7 @@ impl LoginDialogue for Pop3 {
             }
             (Stage::Login, Some(words)) => Some(Outcome::Accepted(
                 Welcome {
-                    text: words.to_vec(),
+                    text: clean(words),
                     ..Welcome::default()
                 },
                 Default::default(),
@@ -72,8 +72,10 @@ impl LoginDialogue for Pop3 {
             (Stage::Login, None) if line == NO_PLAIN => self.try_next_method(login),
             (Stage::User | Stage::Login, None) => {
                 let list = &login.backend.capabilities;
-                let has_codes = self.stage == Stage::Login && list.has("AUTH-RESP-CODE");
-                Some(refused(line, has_codes))
+                let has_codes = self.stage == Stage::Login
+                    && login.has_credentials
+                    && list.has("AUTH-RESP-CODE");
+                Some(refused(&clean(line), has_codes))
             }
         }
     }
@@ -102,7 +104,9 @@ impl LoginDialogue for Pop3 {
 
 fn send_name(login: &mut LoginContext, method: LoginMethod) {
     if let LoginMethod::Sasl(mechanism) = method {
-        return login.authenticate("AUTH", mechanism, MAX_COMMAND);
+        // Some servers refuse an initial response, in the same words as a wrong password.
+        let has_room = login.backend.capabilities.seems_dovecot();
+        return login.authenticate("AUTH", mechanism, if has_room { MAX_COMMAND } else { 0 });
     }
     let name = login.name().into_owned();
     login.say(&[b"USER ", &name]);

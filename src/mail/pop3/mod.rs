@@ -63,6 +63,7 @@ pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     mechanism_prefixes: &["SASL "],
     login_command: Some(LoginCommand {
         is_offered: offers_user,
+        is_last_try: omits_user,
         fits: |user, password| {
             // Only PASS may have blanks (RFC 1939, section 7), and some servers drop those at its ends.
             let fits = |text: &[u8]| text.is_ascii() && text.len() + 7 <= MAX_COMMAND;
@@ -80,12 +81,18 @@ pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     trust_query: None,
 };
 
-/// Dovecot lists USER also where it lacks PLAIN, which USER needs there. A list with neither USER nor SASL tells nothing.
+/// A list with neither USER nor SASL tells nothing.
+fn omits_user(list: &Capabilities) -> bool {
+    list.has("SASL") && !list.has("USER")
+}
+
+/// Dovecot lists USER also where it lacks PLAIN, which USER needs there. Other servers may take USER without listing
+/// it, and a refused USER gives away no password.
 fn offers_user(list: &Capabilities) -> bool {
     let mechanisms = list.mechanisms(SYNTAX.mechanism_prefixes);
     let has_login_alone =
         mechanisms.contains(&Mechanism::Login) && !mechanisms.contains(&Mechanism::Plain);
-    (list.has("USER") || !list.has("SASL")) && !has_login_alone
+    !list.seems_dovecot() || !omits_user(list) && !has_login_alone
 }
 
 fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Response {

@@ -1,6 +1,5 @@
 //! What backends say during a login, and what their readers answer.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Action, BackendFailureKind, Cause, Destination, Event, MAX_DETOURS, Session, Stage};
@@ -18,10 +17,7 @@ const MAX_CHALLENGES: u8 = 8;
 impl Session {
     /// A PROXY header makes the backend take this connection for the client's. So SMTP uses the client's name in EHLO.
     pub fn speak_as_client(&mut self) {
-        if !self.origin.hello.client.is_empty() {
-            let hello = &mut Arc::make_mut(&mut self.origin).hello;
-            hello.own = hello.client.to_string();
-        }
+        self.speaks_as_client = true;
     }
 
     /// The connection to the backend is there, with TLS if it begins with the first byte.
@@ -34,7 +30,7 @@ impl Session {
             Some(grant) => &grant.credentials,
             None => &login.credentials,
         };
-        let back = BackendLogin::new(
+        let mut back = BackendLogin::new(
             self.policy.protocol,
             credentials.clone(),
             self.origin.clone(),
@@ -45,7 +41,11 @@ impl Session {
             // Nobody here knows more than the proxy in front.
             None => (Default::default(), &self.origin.forward),
         };
-        quirks.needs_no_login |= self.policy.skips_smtp_auth && login.grant.is_some();
+        let context = back.context();
+        context.is_auth_kept = self.policy.skips_smtp_auth && !quirks.needs_no_login;
+        if self.speaks_as_client {
+            context.backend.speak_as_client();
+        }
         let separator = self.policy.names.master_separator;
         quirks.master_separator = separator.and_then(|it| u8::try_from(it).ok());
         self.back = Some(back.with(quirks, forward));
@@ -257,7 +257,63 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{at, logging_in, said};
+    use std::sync::Arc;
+
+    use super::super::tests::{at, logging_in, place, said, session_by};
+    use super::*;
+    use crate::Protocol;
+    use crate::check::{About, Request};
+    use crate::dovecot::Client;
+
+    /// With `mail_backend_smtp_auth = false` Dovecot's auth returns `fields` for the password `x`. What a backend
+    /// with this line in its list is sent then.
+    fn sender(fields: &str, offer: &str) -> (String, Session) {
+        let protocol = Protocol::Submission;
+        let mut session = session_by(protocol);
+        let policy = Arc::make_mut(&mut session.policy);
+        (policy.is_checked, policy.skips_smtp_auth) = (true, true);
+        session.from_client(b"EHLO pc\r\nAUTH PLAIN AGFubgB4\r\n", at(1));
+        let Some(Action::Authenticate(Request::Begin(credentials, _))) = session.next_action()
+        else {
+            panic!("auth is not asked");
+        };
+        let (mut auth, origin) = (Client::new(1), session.shared_origin());
+        auth.receive(b"MECH\tPLAIN\nDONE\n").unwrap();
+        auth.begin(&About { protocol, origin }, &credentials);
+        let answer = format!("OK 1 user=ann {fields}\n").replace(' ', "\t");
+        auth.receive(answer.as_bytes()).unwrap();
+        session.authenticated(auth.next_verdict().unwrap().1, "", at(1));
+        session.placed(Some(place(1)), at(1));
+        session.connected();
+        let list = format!("220 me\r\n250-{offer}\r\n250 XCLIENT ADDR LOGIN\r\n");
+        session.from_backend(list.repeat(2).as_bytes(), at(1));
+        let sent = session
+            .backend_out()
+            .map(|it| it.escape_ascii().to_string());
+        (sent.unwrap_or_default(), session)
+    }
+
+    #[test]
+    fn a_password_that_the_passdb_may_not_have_checked_goes_to_the_backend() {
+        for (fields, is_named) in [
+            ("proxy pass=x", false),
+            ("proxy pass=other", false),
+            ("director_proxy_maybe pass=x", false),
+            ("proxy master=admin pass=x", false),
+            ("proxy master=admin pass=other", true),
+            ("proxy proxy_noauth", true),
+        ] {
+            let sent = sender(fields, "AUTH PLAIN").0;
+            let seen = (sent.contains("LOGIN=ann"), sent.contains("AUTH PLAIN"));
+            assert_eq!(seen, (is_named, !is_named), "{fields}: {sent}");
+        }
+        for fields in ["proxy pass=x", "proxy"] {
+            let mut session = sender(fields, "DSN").1;
+            assert!(said(&mut session).contains("\r\n454 "));
+            let events = format!("{:?}", session.take_events());
+            assert!(events.contains("return proxy_noauth"), "{events}");
+        }
+    }
 
     #[test]
     fn alerts_come_with_the_refusal_and_no_sooner() {

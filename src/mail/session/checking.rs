@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Action, BackendFailureKind, Cause, Event, Login, Session, Stage};
-use crate::check::{Denial, Grant, Mailbox, NO_PASSWORD, RefusalPolicy, Request, Route, Verdict};
+use crate::check::{
+    AUTH_IS_KEPT, Denial, Grant, Mailbox, NO_PASSWORD, RefusalPolicy, Request, Route, Verdict,
+};
 use crate::origin::Origin;
 use crate::sasl::{Credentials, Proof};
 use crate::text::{shown, without_password};
@@ -15,7 +17,7 @@ const EMPTY_PAUSE: Duration = Duration::from_secs(2);
 
 impl Session {
     /// What came of [`Action::Authenticate`]. `stamp`: where and when, for a reader that reads of a failure.
-    pub fn authenticated(&mut self, verdict: Verdict, stamp: &str, now: Duration) {
+    pub fn authenticated(&mut self, mut verdict: Verdict, stamp: &str, now: Duration) {
         match &mut self.stage {
             Stage::Checking => {}
             // The service is gone, or has lost its patience. A reader that is asked something has to answer first.
@@ -32,15 +34,19 @@ impl Session {
             self.leave(now);
             return;
         }
+        if let Verdict::Accepted(grant) = &mut verdict {
+            grant.quirks.needs_no_login |= self.policy.skips_smtp_auth && self.is_final(grant);
+        }
         match verdict {
             Verdict::Challenge(text) => self.challenge(&text, None, now),
             Verdict::Accepted(grant)
-                if grant.credentials.lacks_password()
-                    && !grant.quirks.needs_no_login
-                    && !self.policy.skips_smtp_auth =>
+                if grant.credentials.lacks_password() && !grant.quirks.needs_no_login =>
             {
                 let user = shown(&grant.user);
-                let why = format!("Dovecot's auth has let {user} in, but {NO_PASSWORD}");
+                let mut why = format!("Dovecot's auth has let {user} in, but {NO_PASSWORD}");
+                if self.policy.skips_smtp_auth {
+                    why = format!("{why}. {AUTH_IS_KEPT}");
+                }
                 self.authenticated(Verdict::Failed(why), stamp, now);
             }
             Verdict::Accepted(mut grant) => match grant.last.take() {
@@ -58,6 +64,19 @@ impl Session {
                 self.give_up(why, BackendFailureKind::Other, refusal, now);
             }
         }
+    }
+
+    /// Whether the service has left no check of the client's password to the backend. An nginx auth server never does.
+    /// Dovecot's answer to a proxy hides `nopassword`, so only a master password shows it.
+    fn is_final(&self, grant: &Grant) -> bool {
+        let given = &grant.credentials;
+        // After a master login Dovecot repeats the master user and the password that the client has sent.
+        let is_repeated = self
+            .credentials()
+            .is_none_or(|it| it.password() == given.password());
+        let has_master_password =
+            !given.mailbox.is_empty() && !given.lacks_password() && !is_repeated;
+        grant.quirks.may_need_no_login || has_master_password
     }
 
     /// How the user's backend is reached, as far as the service has said.

@@ -176,6 +176,8 @@ pub struct Session {
     is_abandoned: bool,
     /// The reader sends nothing more, and may still read.
     is_half_closed: bool,
+    /// Backends get a PROXY header that names the client.
+    speaks_as_client: bool,
     actions: VecDeque<Action>,
     events: Vec<Event>,
 }
@@ -202,6 +204,7 @@ impl Session {
             is_last: false,
             is_abandoned: false,
             is_half_closed: false,
+            speaks_as_client: false,
             actions: VecDeque::new(),
             events: Vec::new(),
         }

@@ -25,7 +25,7 @@ pub(super) fn session() -> Session {
     session_by(Protocol::Imap)
 }
 
-fn session_by(protocol: Protocol) -> Session {
+pub(super) fn session_by(protocol: Protocol) -> Session {
     session_of(protocol, false)
 }
 

@@ -8,6 +8,8 @@ use std::net::IpAddr;
 use super::{Reply, SYNTAX};
 use crate::Refusal;
 use crate::backend_dialogue::LoginMethod;
+use crate::check::AUTH_IS_KEPT;
+use crate::denial::other;
 use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
 use crate::dialogue::{BackendExtensions, Welcome};
 use crate::text::{clean, is_one_of, shown};
@@ -48,7 +50,7 @@ impl LoginDialogue for Submission {
         };
         match (self.stage, reply.code) {
             (Stage::Login, b"235") if !reply.is_last => {
-                self.before.extend_from_slice(line);
+                self.before.extend(clean(line));
                 self.before.extend_from_slice(b"\r\n");
                 None
             }
@@ -60,10 +62,8 @@ impl LoginDialogue for Submission {
             _ if !reply.is_last => None,
             (Stage::Origin(1), [b'2', ..]) => {
                 // The backend now takes this connection for the client's. In Postfix the last EHLO overrides HELO=.
-                let origin = login.origin.clone();
-                let name = Some(&*origin.hello.client).filter(|name| !name.is_empty());
-                login.say(&[b"EHLO ", name.unwrap_or(&origin.hello.own).as_bytes()]);
-                login.backend.await_capabilities();
+                login.backend.speak_as_client();
+                login.backend.ask_for_capabilities();
                 None
             }
             (Stage::Origin(count), [b'2', ..]) => {
@@ -78,7 +78,26 @@ impl LoginDialogue for Submission {
             }
             (Stage::Login, b"235") => Some(self.accepted(login, reply.text)),
             (Stage::Login, b"334") => self.challenge(login, reply.text),
-            (Stage::Login, _) => Some(refused(reply, std::mem::take(&mut self.reason))),
+            (Stage::Login, code) => {
+                login.is_method_refused = code == b"504" && login.next_method().is_some();
+                Some(refused(reply, std::mem::take(&mut self.reason)))
+            }
+        }
+    }
+
+    /// A policy about the client's name or address would refuse every further try too.
+    fn client_refused(&self, line: &[u8]) -> Option<Outcome> {
+        let reply = Reply::of(line)?;
+        let (enhanced, text) = reply.enhanced();
+        let code = [reply.code, enhanced].join(&b' ');
+        match reply.code {
+            // Homing's own name was tried too.
+            b"500" | b"501" => Some(Outcome::broken(format!("EHLO failed: {}", shown(line)))),
+            b"450" | [b'5', ..] => {
+                let refusal = other(code.trim_ascii_end(), &clean(text));
+                Some(Outcome::Refused(refusal, line.to_vec()))
+            }
+            _ => None,
         }
     }
 
@@ -116,7 +135,11 @@ impl LoginDialogue for Submission {
             return Some(self.accepted(login, b"2.7.0 Logged in."));
         }
         if !has_auth {
-            return Some(login.no_mechanism("it offers no AUTH"));
+            let mut outcome = login.no_mechanism("it offers no AUTH");
+            if let (true, Outcome::Failed { why, .. }) = (login.is_auth_kept, &mut outcome) {
+                *why = format!("{why}. {AUTH_IS_KEPT}");
+            }
+            return Some(outcome);
         }
         self.try_next_method(login)
     }
@@ -134,7 +157,7 @@ impl Submission {
     fn accepted(&mut self, login: &LoginContext, text: &[u8]) -> Outcome {
         let welcome = Welcome {
             before: std::mem::take(&mut self.before),
-            text: text.to_vec(),
+            text: clean(text),
             extensions: BackendExtensions {
                 has_chunking: login.backend.capabilities.has("CHUNKING"),
                 ..BackendExtensions::default()
@@ -237,7 +260,7 @@ fn xtext(value: &[u8]) -> String {
 /// What a refusal means for the client. `text`: that of the lines before the last.
 fn refused(reply: Reply<'_>, mut text: Vec<u8>) -> Outcome {
     let (enhanced, last) = reply.enhanced();
-    text.extend_from_slice(last);
+    text.extend(clean(last));
     let refusal = match reply.code {
         b"535" => Refusal::Credentials,
         [b'4', ..] => Refusal::Temporary(Some(text)),
