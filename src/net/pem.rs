@@ -30,6 +30,9 @@ pub enum FormatError {
     /// A block has no END line, or invalid base64.
     #[error("a PEM block is truncated or damaged: copy the file again")]
     Damaged,
+    /// Its encoding is broken.
+    #[error(transparent)]
+    Encoding(#[from] text::BrokenUtf16),
     /// The key is encrypted.
     #[error("the key has a passphrase: remove it with `openssl pkey -in FILE -out new.key`")]
     Passphrase,
@@ -97,9 +100,10 @@ pub fn private_keys(file: &[u8]) -> Result<Vec<Zeroizing<PrivateKeyDer<'static>>
 }
 
 fn items(file: &[u8]) -> Result<Vec<Item>, FormatError> {
-    match text::utf8_secret(Secret::new(file.to_vec())) {
-        Ok(text) if find(&text, BEGIN).is_some() => pem_items(&text),
-        _ => Ok(der_items(file)),
+    let text = text::utf8_secret(Secret::new(file.to_vec()))?;
+    match find(&text, BEGIN) {
+        Some(_) => pem_items(&text),
+        None => Ok(der_items(file)),
     }
 }
 

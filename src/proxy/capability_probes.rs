@@ -71,6 +71,7 @@ impl CapabilityProbes {
                 listeners,
                 secured,
                 known: BTreeMap::new(),
+                counted: BTreeMap::new(),
                 refused: Vec::new(),
                 registry,
                 unreachable,
@@ -101,6 +102,8 @@ struct Worker {
     listeners: Arc<Listeners>,
     secured: Arc<Secured>,
     known: BTreeMap<(IpAddr, u16), ProbedBackend>,
+    /// How many backends of each group had answered at the last log line.
+    counted: BTreeMap<Group, usize>,
     /// Files of authorities that cannot be used, as they were then.
     refused: Vec<Mark>,
     registry: Arc<Registry>,
@@ -420,7 +423,8 @@ impl Worker {
             let (common, count) = (common(&known), known.len());
             let names: Vec<&str> = common.mechanisms.iter().map(|it| it.name()).collect();
             let change = |config: &mut ServiceBuilder| config.offer(group.clone(), common.clone());
-            if self.listeners.change(change) {
+            let has_other_count = self.counted.insert(group.clone(), count) != Some(count);
+            if self.listeners.change(change) || has_other_count {
                 tracing::info!(
                     "{}: mechanisms in addition to PLAIN and LOGIN that all {} backends in service offer: {}",
                     group.0.name(),

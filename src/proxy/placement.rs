@@ -117,8 +117,12 @@ impl Placement {
     pub fn has_left(&mut self, key: UserKey, backend: IpAddr) -> bool {
         let snapshot = self.snapshot.load();
         let known = self.user_table.peek(key, clock::wall(), snapshot);
-        known.is_some_and(|entry| entry.is_killing())
-            || matches!(Home::of(known.as_ref(), key, snapshot), Home::At(home) if home != backend)
+        // Not by `Home`, which waits while this director joins its ring.
+        let slot = known
+            .map(|entry| entry.backend())
+            .or_else(|| snapshot.choose(key));
+        let home = slot.and_then(|slot| snapshot.backend(slot));
+        known.is_some_and(|entry| entry.is_killing()) || home.is_some_and(|it| it.ip != backend)
     }
 
     /// Whether a move of this user is under way, which ends with a kick.

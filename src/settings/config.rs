@@ -207,7 +207,8 @@ declare_settings! {
     mail_master_logins: bool = "yes", Live;
 
     /// Whether Homing logs senders in at a submission backend with AUTH, like nginx's proxy_smtp_auth. With false it names
-    /// them by XCLIENT LOGIN, without a password. That needs an auth service in mail_auth.
+    /// them by XCLIENT LOGIN, without a password. That needs an auth service in mail_auth. Dovecot's passdb must also
+    /// give proxy_noauth, since it may leave the password to the backend.
     mail_backend_smtp_auth: bool = "yes", Live;
 
     /// Networks of load balancers. At a listener with haproxy = true their connections begin with a PROXY header, which

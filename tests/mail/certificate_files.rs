@@ -23,37 +23,8 @@ echo basicConstraints=CA:TRUE > ca.ext
 request middle | sign middle root ca.ext
 "#;
 
-fn make_files(dir: &Path, script: &str) {
-    let mut shell = Command::new("bash");
-    let shell = shell.arg("-c").arg(OPENSSL.to_owned() + script);
-    let made = shell.current_dir(dir).output().expect("bash");
-    assert!(made.status.success(), "{made:?}");
-}
-
-/// The common names of the chain that a client gets, which must verify.
-fn chain(imap: SocketAddr, name: &str, root: &Path) -> Vec<String> {
-    let words = format!("s_client -starttls imap -connect {imap} -servername {name}.example");
-    let mut client = Command::new("openssl");
-    let client = client.args(words.split(' ')).arg("-CAfile").arg(root);
-    let said = client.stdin(Stdio::null()).output().expect("openssl");
-    let said = String::from_utf8(said.stdout).unwrap();
-    assert!(said.contains("Verification: OK"), "{name}: {said}");
-    let subject = |line: &str| Some(line.replace(' ', "").split_once("s:CN=")?.1.to_owned());
-    said.lines().filter_map(subject).collect()
-}
-
-fn check(site: &Site) -> (i32, String) {
-    site.write();
-    let mut command = Command::new(PROGRAM);
-    command.args(["check", "--can-start", "--config"]);
-    command.arg(site.config());
-    let (status, out, error) = run(command, &site.path(""));
-    (status, out + &error)
-}
-
-#[test]
-fn every_form_of_a_file_gives_the_same_chain() {
-    let forms = [
+/// Shell commands that write the key and the chain of `$n` into one file.
+const FORMS: [(&str, &str); 14] = [
         ("plain", "cat $n.crt middle.crt $n.key"),
         (
             "comments",
@@ -87,20 +58,60 @@ fn every_form_of_a_file_gives_the_same_chain() {
             "der",
             "for c in middle $n; do openssl x509 -in $c.crt -outform der; done; openssl pkey -in $n.key -outform der",
         ),
+        // What the messages say to convert.
         (
             "pfx",
-            "openssl pkcs12 -export -in $n.crt -inkey $n.key -certfile middle.crt -passout pass: | openssl pkcs12 -nodes -passin pass:",
+            "openssl pkcs12 -export -in $n.crt -inkey $n.key -certfile middle.crt -passout pass: -out $n.pfx
+             openssl pkcs12 -in $n.pfx -nodes -out new.pem -passin pass:; cat new.pem",
+        ),
+        (
+            "converted",
+            "openssl crl2pkcs7 -nocrl -certfile middle.crt -certfile $n.crt -out $n.p7b
+             openssl pkcs7 -in $n.p7b -print_certs -out new.pem
+             openssl pkey -in $n.key -aes256 -passout pass:sesame -out $n.locked
+             openssl pkey -in $n.locked -out new.key -passin pass:sesame; cat new.pem new.key",
         ),
     ];
+
+fn make_files(dir: &Path, script: &str) {
+    let mut shell = Command::new("bash");
+    let shell = shell.arg("-c").arg(OPENSSL.to_owned() + script);
+    let made = shell.current_dir(dir).output().expect("bash");
+    assert!(made.status.success(), "{made:?}");
+}
+
+/// The common names of the chain that a client gets, which must verify.
+fn chain(imap: SocketAddr, name: &str, root: &Path) -> Vec<String> {
+    let words = format!("s_client -starttls imap -connect {imap} -servername {name}.example");
+    let mut client = Command::new("openssl");
+    let client = client.args(words.split(' ')).arg("-CAfile").arg(root);
+    let said = client.stdin(Stdio::null()).output().expect("openssl");
+    let said = String::from_utf8(said.stdout).unwrap();
+    assert!(said.contains("Verification: OK"), "{name}: {said}");
+    let subject = |line: &str| Some(line.replace(' ', "").split_once("s:CN=")?.1.to_owned());
+    said.lines().filter_map(subject).collect()
+}
+
+fn check(site: &Site) -> (i32, String) {
+    site.write();
+    let mut command = Command::new(PROGRAM);
+    command.args(["check", "--can-start", "--config"]);
+    command.arg(site.config());
+    let (status, out, error) = run(command, &site.path(""));
+    (status, out + &error)
+}
+
+#[test]
+fn every_form_of_a_file_gives_the_same_chain() {
     let dir = tempfile::tempdir().unwrap();
     let write = |(name, form)| format!("n={name}; leaf $n; ({form}) > 'my certs'/$n.all\n");
     make_files(
         dir.path(),
-        &format!("mkdir 'my certs'\n{}", forms.map(write).concat()),
+        &format!("mkdir 'my certs'\n{}", FORMS.map(write).concat()),
     );
     let pattern = format!("{:?}", dir.path().join("my certs/*.all"));
     let stage = Stage::start(|site| lone(site).set("ssl_server_cert_file", &pattern));
-    for (name, _) in forms {
+    for (name, _) in FORMS {
         let sent = chain(stage.imap, name, &dir.path().join("root.crt"));
         assert_eq!(sent, [name, "middle"]);
     }

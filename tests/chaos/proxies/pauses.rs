@@ -27,8 +27,10 @@ fn a_woken_proxy_relays_nothing_to_a_flushed_backend_and_brings_nobody_back() {
     moved.expect_end(PATIENCE);
     assert_eq!(rig.wait_closed(&login), [""; 0]);
     wait_until("the log has the cause", PATIENCE, || {
-        rig.log(2)
-            .contains("User was moved while this proxy was stalled")
+        let is_it = |line: &str| {
+            line.contains(&login.user) && line.contains("moved while this proxy was stalled")
+        };
+        rig.log(2).lines().any(is_it)
     });
     rig.wait_synced(&PROXIES);
     crowd.wait_served(&PROXIES);

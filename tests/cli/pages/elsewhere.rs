@@ -8,6 +8,7 @@ use super::meant;
 use super::shown::{commands, variants};
 
 const PACKAGES: &str = "tests/packages/run.sh";
+const CERTIFICATE_FILES: &str = "tests/mail/certificate_files.rs";
 
 /// Never run here, with whatever arguments.
 const CHANGES: [&str; 7] = [
@@ -57,7 +58,22 @@ const ELSEWHERE: [(&str, &str); 21] = [
 ];
 
 /// The same for commands whose words stand one by one in a test: what is there.
-const WORD_BY_WORD: [(&str, &str, &str); 4] = [
+const WORD_BY_WORD: [(&str, &str, &str); 7] = [
+    (
+        "openssl pkey -in FILE -out new.key",
+        CERTIFICATE_FILES,
+        "openssl pkey -in $n.locked -out new.key",
+    ),
+    (
+        "openssl pkcs12 -in FILE -nodes -out new.pem",
+        CERTIFICATE_FILES,
+        "openssl pkcs12 -in $n.pfx -nodes -out new.pem",
+    ),
+    (
+        "openssl pkcs7 -in FILE -print_certs -out new.pem",
+        CERTIFICATE_FILES,
+        "openssl pkcs7 -in $n.p7b -print_certs -out new.pem",
+    ),
     (
         "kill -9",
         "tests/e2e/supervised.rs",
