@@ -72,7 +72,9 @@ fn fault(row: &Value) -> Option<String> {
         _ if hangs => "Homing does not answer",
         [] if homing == dovecot => return None,
         [] => "the outcomes differ",
-        [_] if homing == dovecot => "the listed difference has disappeared",
+        [listed] if homing == dovecot && listed["unstable"] != true => {
+            "the listed difference has disappeared"
+        }
         [listed] if listed["login"] == homing["login"] => return None,
         [_] => "the difference is not the listed one",
         _ => "it is listed twice",

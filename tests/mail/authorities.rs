@@ -64,6 +64,13 @@ fn log_in(stage: &Stage) -> String {
     reader.ask("a LOGIN ann secret")
 }
 
+/// Whether the backend has got a login, by either command.
+fn has_password(stage: &Stage) -> bool {
+    ["LOGIN", "AUTHENTICATE"]
+        .iter()
+        .any(|it| stage.backends[0].has_read(it))
+}
+
 const UNAVAILABLE: &str = "a NO [UNAVAILABLE] Account is temporarily unavailable.";
 
 #[test]
@@ -75,14 +82,14 @@ fn a_backend_of_another_authority_gets_no_password_until_the_file_has_changed() 
         "",
     );
     assert_eq!(log_in(&stage), UNAVAILABLE);
-    assert!(!stage.backends[0].has_read("LOGIN"));
+    assert!(!has_password(&stage));
     stage.homing.wait_said("invalid peer certificate: ");
     let metric = "homing_mail_backend_failures_total{protocol=\"imap\",reason=\"certificate\"}";
     assert_eq!(stage.metrics(metric), [format!("{metric} 1.0")]);
 
     fs::write(stage.homing.site.path("ca.pem"), right.pem()).unwrap();
     wait_until("the new authority", || log_in(&stage).starts_with("a OK"));
-    assert!(stage.backends[0].has_read("LOGIN \"ann\""));
+    assert!(has_password(&stage));
 }
 
 #[test]

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_fuzz::{Script, auth, origin};
-use homing_mail::dialogue::client::UnlistedMechanism;
 use homing_mail::check::{About, Verdict};
 use homing_mail::dialogue::backend::StartTls;
+use homing_mail::dialogue::client::UnlistedMechanism;
 use homing_mail::dialogue::client::{MAX_COMMAND, Offer, Protection};
 use homing_mail::features::Features;
 use homing_mail::log::BackendFailureKind;

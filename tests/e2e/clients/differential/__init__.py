@@ -59,7 +59,9 @@ def compare(order):
             },
         }
 
-    named = [({"reason": reason, "login": login}, patterns) for reason, login, *patterns in intended.DIFFERENCES]
+    named = [
+        ({"reason": it[0], "login": it[1], "unstable": it in intended.UNSTABLE}, it[2:]) for it in intended.DIFFERENCES
+    ]
     names = [it.name for it in everything]
     unused = [pattern for _, patterns in named for pattern in patterns if not fnmatch.filter(names, pattern)]
     return {"rows": [row(name) for name in names], "unused": unused}

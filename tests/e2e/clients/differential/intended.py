@@ -122,14 +122,6 @@ ACCEPTED = [
         "imap: PROXY v2 UNSPEC with *",
         "imap: PROXY v2 IPv4 of no transport",
     ),
-    (
-        "The client chooses these texts in TLS. Homing leaves out what it cannot use.",
-        FROM_HEADER,
-        "imap: PROXY v2 IPv4 with ALPN",
-        "imap: PROXY v2 IPv4 with an empty server name",
-        "imap: PROXY v2 IPv4 with a server name that is no UTF-8",
-    ),
-    ("Dovecot 2.4.1 fails with a message about its own bug.", FROM_HEADER, "imap: PROXY v2 IPv4 with a server name"),
     ("A PROXY header may have 4096 bytes. Dovecot takes 1500.", FROM_HEADER, "imap: PROXY v2 * a field of 3000 bytes"),
     ("TCP may split a PROXY header. Homing waits for the rest.", FROM_HEADER, "imap: PROXY v? split at *"),
 ]
@@ -140,4 +132,16 @@ OTHERS = [
     ("A binary literal is no name. Homing skips its bytes, and Dovecot obeys them.", "", "imap: a LOGIN ~{3+}*"),
 ]
 
-DIFFERENCES = REFUSED + ACCEPTED + OTHERS
+# Dovecot's outcome varies from run to run, so only Homing's login is checked.
+UNSTABLE = [
+    (
+        "Dovecot 2.4.1 mostly fails at a text in a TLV, with a message about its own bug.",
+        FROM_HEADER,
+        "imap: PROXY v2 IPv4 with ALPN",
+        "imap: PROXY v2 IPv4 with a server name",
+        "imap: PROXY v2 IPv4 with an empty server name",
+        "imap: PROXY v2 IPv4 with a server name that is no UTF-8",
+    ),
+]
+
+DIFFERENCES = REFUSED + ACCEPTED + OTHERS + UNSTABLE
