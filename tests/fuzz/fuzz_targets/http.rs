@@ -38,7 +38,7 @@ fn tokens(data: &[u8]) {
         assert_eq!(known.find(token).is_some(), token == TOKEN);
     }
     match Tokens::parse(data) {
-        Err(fault) => assert!(fault.line > 0 && !fault.what.is_empty()),
+        Err(fault) => assert!(fault.line > 0 && !fault.what.to_string().is_empty()),
         Ok(tokens) => {
             assert_eq!(tokens.find(b"no such token, since it has blanks"), None);
             // What is read is found by its last word, unless only its digest is there.
