@@ -39,6 +39,7 @@ impl ServerCertificate {
         let above = chain.path.iter().skip(1);
         let above = above.take_while(|it| !it.is_self_issued() && !is_root(&it.subject));
         let needed: Vec<_> = leaf.into_iter().chain(above).collect();
+        let has_root = needed.len() < chain.path.len();
         let expiring = needed.iter().enumerate().min_by_key(|(_, it)| it.not_after);
         ServerCertificate {
             file: file.to_owned(),
@@ -47,7 +48,7 @@ impl ServerCertificate {
             not_before: Wall(needed.iter().map(|it| it.not_before).max().unwrap_or(0)),
             expiring_issuer: expiring.and_then(|(at, it)| (at > 0).then(|| it.subject.clone())),
             intermediates: needed.iter().skip(1).map(|it| it.subject.clone()).collect(),
-            missing_issuer: missing_issuer(&chain.path[..needed.len()], &chain.path, is_root),
+            missing_issuer: missing_issuer(&chain.path, is_root).filter(|_| !has_root),
             key: Arc::new(chain.key),
         }
     }
@@ -85,17 +86,12 @@ impl ServerCertificate {
     }
 }
 
-/// `needed` is the start of `path` below any root. Only this system's roots are known here, so a private chain with an
-/// intermediate counts as complete.
+/// Only this system's roots are known here, so a private chain with an intermediate counts as complete.
 fn missing_issuer(
-    needed: &[CertificateFacts],
     path: &[CertificateFacts],
     is_root: &dyn Fn(&str) -> bool,
 ) -> Option<CertificateDefect> {
-    let has_root = needed.len() < path.len();
-    let last = needed
-        .last()
-        .filter(|it| !has_root && !it.is_self_issued())?;
+    let last = path.last().filter(|it| !it.is_self_issued())?;
     let is_public = last.names_issuer_url;
     let is_missing = (path.len() == 1 || is_public) && !is_root(&last.issuer);
     is_missing.then(|| CertificateDefect::MissingIssuer {
