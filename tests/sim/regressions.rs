@@ -43,4 +43,6 @@ mended! {
     two_directors_each_took_their_own_state_of_a_backend_for_the_later_one: 1346,
     users_came_back_to_a_drained_backend_by_a_conflict: 1456,
     a_user_near_its_expiry_left_its_move_for_a_director_that_did_not_know_of_it: 637,
+    a_director_insisted_on_a_move_from_before_the_removal_of_its_backend: 2011 2480,
+    a_ring_stayed_open_after_a_second_process_had_used_higher_numbers: 1777,
 }

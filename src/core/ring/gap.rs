@@ -37,6 +37,7 @@ impl Ring {
     /// Our SYNC is home, or did not come in time.
     pub(super) fn ask_whether_open(&mut self) {
         if self.standing.open && self.standing.synced {
+            self.raise_sync_number();
             self.round_again();
         }
     }

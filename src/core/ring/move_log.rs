@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::{ConnId, Kick, Output, Ring, Table};
+use crate::backends::Backend;
 use crate::ip_text::ip_order;
 use crate::users::{Entry, StaleSide, shard_of};
 use crate::{BackendSlot, TagId, UserHash, UserKey, Wall};
@@ -32,6 +33,12 @@ pub(super) struct LoggedMove {
 }
 
 impl LoggedMove {
+    /// Whether the backend's users were forgotten since. Sender and receiver of MOVED must agree on this, or the sender
+    /// insists for ever.
+    fn is_void_at(self, backend: &Backend) -> bool {
+        backend.emptied.0 > self.stamp >> COUNTER_BITS
+    }
+
     /// `Greater`: this one counts. Of two with one stamp the lower address does.
     fn against(self, other: LoggedMove) -> Ordering {
         let by_stamp = self.stamp.cmp(&other.stamp);
@@ -121,7 +128,8 @@ impl Ring {
         let is_near = self.snapshot.expiry.is_near(entry.stamp(), self.now.wall);
         let is_fresh = entry.is_killing() || !is_near && !entry.is_weak();
         let is_there = self.address_of(entry.backend()) == Some(logged.host);
-        (is_fresh && is_there).then_some(logged)
+        let is_void = logged.is_void_at(self.director.backends().find(logged.host)?);
+        (is_fresh && is_there && (!is_void || self.held.contains_key(&key))).then_some(logged)
     }
 
     fn moved_line(&self, key: UserKey, logged: LoggedMove) -> Option<Command<'static>> {
@@ -207,14 +215,14 @@ impl Ring {
     /// MOVED.
     pub(super) fn moved_received<T: Table>(&mut self, id: ConnId, line: Moved, table: &mut T) {
         let Moved { host, stamp, .. } = line;
+        let new = LoggedMove { host, stamp };
         let backend = self.director.backends().find(host);
-        // Its users were forgotten since.
-        let backend = backend.filter(|it| it.emptied.0 <= stamp >> COUNTER_BITS || line.is_held);
+        let backend = backend.filter(|it| !new.is_void_at(it) || line.is_held);
         let Some((tag, slot)) = backend.map(|it| (it.tag, it.slot)) else {
             return;
         };
         let hash = UserHash(line.hash.get());
-        let (key, new) = (UserKey { tag, hash }, LoggedMove { host, stamp });
+        let key = UserKey { tag, hash };
         let is_elsewhere = |entry: Entry| entry.backend() != slot;
         let is_binding = line.is_held && self.lease.is_some();
         let is_news = match self.move_log.get(key).map(|known| known.against(new)) {

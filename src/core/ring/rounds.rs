@@ -320,6 +320,13 @@ impl Ring {
         }
     }
 
+    /// After a SYNC that was lost. Another process of our name may have used higher numbers, and others drop ours then.
+    pub(super) fn raise_sync_number(&mut self) {
+        if self.is_between_homing() {
+            self.round.seq = self.round.seq.max(short(self.now.wall));
+        }
+    }
+
     /// Our SYNC has not come home yet, or came home with old news.
     pub(super) fn resend_sync(&mut self) {
         self.round.resend_at = None;
@@ -327,10 +334,7 @@ impl Ring {
             return;
         }
         if self.left.is_some() && self.right.is_some() {
-            // Another process of our name may have used higher numbers: ours are old news then.
-            if self.is_between_homing() {
-                self.round.seq = self.round.seq.max(short(self.now.wall));
-            }
+            self.raise_sync_number();
             self.send_sync();
         } else {
             self.round.resend_at = Some(self.now.mono.after(self.resend_pause()));
