@@ -89,7 +89,6 @@ pub use ending::Group;
 pub use error::Error;
 pub use latency::Percentiles;
 pub use machine::Machine;
-pub use mail::AnyCertificate;
 pub use merge::{Merged, merge};
 pub use objective::FailIf;
 pub use pin::pin_this_thread;

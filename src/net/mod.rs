@@ -43,7 +43,7 @@ pub mod wiping_allocator;
 
 pub use stream::Stream;
 pub use tls::{Tls, TlsError, TlsErrorKind};
-pub use tls_failure::{TlsPeer, presented_names};
+pub use tls_failure::{TlsPeer, certificate_date, presented_names};
 
 use std::io::Error;
 use std::net::{IpAddr, SocketAddr};

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
 use x509_cert::der::DateTime;
 
@@ -27,6 +26,8 @@ pub enum TlsPeer {
     AuthServer,
     /// Another member of the ring.
     Director,
+    /// A server that loadgen measures.
+    LoadTarget,
     /// Any of them, after the handshake.
     Established,
 }
@@ -75,6 +76,7 @@ impl TlsPeer {
             TlsPeer::Backend | TlsPeer::CheckedBackend => "the backend",
             TlsPeer::AuthServer => "the auth server",
             TlsPeer::Director => "the director",
+            TlsPeer::LoadTarget => "the server",
             TlsPeer::Established => "the peer",
         }
     }
@@ -84,6 +86,7 @@ impl TlsPeer {
         match self {
             TlsPeer::CheckedBackend => "tls_ca",
             TlsPeer::Director => "director_ring_tls_ca",
+            TlsPeer::LoadTarget => "--tls-ca",
             _ => "ssl_client_ca_file",
         }
     }
@@ -97,6 +100,7 @@ impl TlsPeer {
             }
             TlsPeer::AuthServer => "check the port and https:// in mail_auth",
             TlsPeer::Director => "set director_ring_tls_cert on all directors",
+            TlsPeer::LoadTarget => "check the port and the scheme in --target",
             TlsPeer::Established => NETWORK,
         }
     }
@@ -188,10 +192,10 @@ impl TlsPeer {
         };
         match (why, detail) {
             (Why::ExpiredContext { not_after, .. }, _) => {
-                format!("certificate expired at {}; renew it", date(*not_after))
+                format!("certificate expired at {}; renew it", certificate_date(not_after.as_secs()))
             }
             (Why::NotValidYetContext { not_before, .. }, _) => {
-                format!("certificate not valid before {}; check the clocks", date(*not_before))
+                format!("certificate not valid before {}; check the clocks", certificate_date(not_before.as_secs()))
             }
             (Why::NotValidForNameContext { expected, presented }, _) => {
                 let (name, names) = (expected.to_str(), presented_names(presented));
@@ -199,6 +203,7 @@ impl TlsPeer {
                     TlsPeer::CheckedBackend => "tls_name",
                     TlsPeer::AuthServer => "mail_auth",
                     TlsPeer::Director => "director_servers",
+                    TlsPeer::LoadTarget => "--tls-name",
                     _ => "mail_backend_tls_name",
                 };
                 format!(
@@ -236,9 +241,13 @@ impl TlsPeer {
     }
 }
 
-fn date(time: UnixTime) -> String {
-    let date = DateTime::from_unix_duration(Duration::from_secs(time.as_secs()));
-    date.map_or_else(|_| "an invalid date".to_owned(), |it| it.to_string())
+/// A date of a certificate, from seconds since 1970: `2027-01-31 12:00 UTC`.
+pub fn certificate_date(seconds: u64) -> String {
+    let date = DateTime::from_unix_duration(Duration::from_secs(seconds));
+    let date = date.unwrap_or(DateTime::INFINITY);
+    let (year, month, day) = (date.year(), date.month(), date.day());
+    let (hour, minute) = (date.hour(), date.minutes());
+    format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02} UTC")
 }
 
 /// The names of a refused certificate, fit for a log line. rustls gives them as `DnsName("a")` and `IpAddress(::1)`.

@@ -3,9 +3,11 @@
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
+use std::sync::Arc;
 
 use homing_wire::wiping::Secret;
 use rustls::ClientConfig;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 
 use crate::key_exchange::all_groups;
@@ -72,22 +74,30 @@ pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TrustFi
 
 /// For TLS with servers whose certificates nobody has been told to check.
 pub fn trusting() -> ClientConfig {
-    client(None)
+    client(all_groups(), None).expect("no CA is needed")
 }
 
 /// For TLS with servers whose certificates come from these CAs, or are self-signed and among them.
 /// `None`: none of them can be used.
 pub fn verifying(authorities: Vec<CertificateDer<'static>>) -> Option<ClientConfig> {
-    Authorities::new(authorities).map(|it| client(Some(it)))
+    client(all_groups(), Some(authorities))
 }
 
-fn client(authorities: Option<Authorities>) -> ClientConfig {
-    let provider = all_groups();
+/// [`verifying`] or, without CAs, [`trusting`], with the groups and suites of `provider`.
+pub fn client(
+    provider: Arc<CryptoProvider>,
+    authorities: Option<Vec<CertificateDer<'static>>>,
+) -> Option<ClientConfig> {
+    let authorities = match authorities {
+        Some(certificates) => Some(Authorities::new(certificates)?),
+        None => None,
+    };
     let verifier = ServerVerifier::new(authorities, provider.signature_verification_algorithms);
-    ClientConfig::builder_with_provider(provider)
+    let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the provider has the default versions of TLS")
         .dangerous()
         .with_custom_certificate_verifier(verifier)
-        .with_no_client_auth()
+        .with_no_client_auth();
+    Some(config)
 }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use loadgen::AnyCertificate;
+use homing_net::trust;
 use mio::net::TcpStream;
 use mio::{Events, Poll};
 use rustls::client::Resumption;
@@ -75,12 +75,7 @@ fn tls_with(group: &'static dyn SupportedKxGroup, resume: bool) -> Arc<ClientCon
         cipher_suites: vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256],
         ..ring::default_provider()
     });
-    let mut config = ClientConfig::builder_with_provider(Arc::clone(&provider))
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .expect("the provider has TLS 1.3")
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
-        .with_no_client_auth();
+    let mut config = trust::client(provider, None).expect("no CA is needed");
     config.resumption = match resume {
         true => Resumption::in_memory_sessions(8 * NAMES),
         false => Resumption::disabled(),

@@ -4,8 +4,6 @@
 mod dialogue;
 mod transport;
 
-pub use transport::AnyCertificate;
-
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::io;

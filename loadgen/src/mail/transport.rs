@@ -5,16 +5,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
+use homing_net::{TlsPeer, trust};
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 use rustls::client::Resumption;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{
-    ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme,
-};
+use rustls::crypto::ring;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection};
 
 use socket2::{Domain, Socket, Type};
 
@@ -79,7 +76,7 @@ impl Transport {
         name: &ServerName<'static>,
     ) -> io::Result<()> {
         let tls = ClientConnection::new(Arc::clone(config), name.clone());
-        self.tls = Some(Box::new(tls.map_err(io::Error::other)?));
+        self.tls = Some(Box::new(tls.map_err(explained)?));
         Ok(())
     }
 
@@ -141,7 +138,7 @@ fn decrypted(
     scratch: &mut [u8],
     inbox: &mut Vec<u8>,
 ) -> io::Result<()> {
-    tls.process_new_packets().map_err(io::Error::other)?;
+    tls.process_new_packets().map_err(explained)?;
     loop {
         match tls.reader().read(scratch) {
             Ok(0) => return Ok(()),
@@ -155,7 +152,6 @@ fn decrypted(
 /// How TLS is done: version 1.3, every handshake a full one, as of a client that comes for the
 /// first time.
 pub(crate) fn tls_config(session: &Session) -> Result<Arc<ClientConfig>, Error> {
-    let failed = |error: rustls::Error| Error::kernel("cannot use TLS")(io::Error::other(error));
     #[expect(deprecated, reason = "ring has no post-quantum group")]
     let provider = Arc::new(rustls::crypto::CryptoProvider {
         // As usual clients list them. The key share is for the first.
@@ -166,79 +162,20 @@ pub(crate) fn tls_config(session: &Session) -> Result<Arc<ClientConfig>, Error> 
         ],
         ..ring::default_provider()
     });
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()
-        .map_err(failed)?;
-    let mut config = match &session.tls_ca {
-        Some(path) => builder
-            .with_root_certificates(roots(path)?)
-            .with_no_client_auth(),
-        None => builder
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
-            .with_no_client_auth(),
+    let path = session.tls_ca.as_deref();
+    let wrong = |problem: String| Error::Plan {
+        setting: "--tls-ca",
+        problem: format!("{}: {problem}", path.unwrap_or(Path::new("")).display()),
+        right: "a file of certificates in PEM or DER",
     };
+    let authorities = path.map(trust::certificates).transpose();
+    let authorities = authorities.map_err(|error| wrong(error.to_string()))?;
+    let config = trust::client(provider, authorities);
+    let mut config = config.ok_or_else(|| wrong("it has no usable certificate".to_owned()))?;
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }
 
-fn roots(path: &Path) -> Result<RootCertStore, Error> {
-    let wrong = |problem: String| Error::Plan {
-        setting: "--tls-ca",
-        problem: format!("{}: {problem}", path.display()),
-        right: "a file of certificates in PEM",
-    };
-    let mut roots = RootCertStore::empty();
-    let found = CertificateDer::pem_file_iter(path).map_err(|error| wrong(error.to_string()))?;
-    for certificate in found {
-        let certificate = certificate.map_err(|error| wrong(error.to_string()))?;
-        roots
-            .add(certificate)
-            .map_err(|error| wrong(error.to_string()))?;
-    }
-    if roots.is_empty() {
-        return Err(wrong("no certificate in it".to_owned()));
-    }
-    Ok(roots)
-}
-
-/// Trusts any certificate; signatures are still checked, as they are part of the work.
-#[derive(Debug)]
-pub struct AnyCertificate(pub Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
+fn explained(error: rustls::Error) -> io::Error {
+    io::Error::other(TlsPeer::LoadTarget.explain(&error))
 }

@@ -59,13 +59,13 @@ fn certificates_are_verified_unless_the_plan_says_any() {
     };
     let untrusted = with(&|plan| plan.session.tls_ca = Some(strange.clone()));
     let untrusted = untrusted.unwrap_err().to_string();
-    assert!(untrusted.contains("certificate"), "{untrusted}");
+    assert!(untrusted.contains("--tls-ca"), "{untrusted}");
     let misnamed = with(&|plan| {
         plan.session.tls_ca = Some(ca(directory.path()));
         plan.session.tls_name = Some("other.example".to_owned());
     });
     let misnamed = misnamed.unwrap_err().to_string();
-    assert!(misnamed.contains("certificate"), "{misnamed}");
+    assert!(misnamed.contains("into --tls-name"), "{misnamed}");
     let any = with(&|plan| plan.session.tls_any = true);
     assert!(any.unwrap());
     let neither = with(&|_| {}).unwrap_err().to_string();
