@@ -73,14 +73,14 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     if let Ok((_, warnings)) = ring::certificates(&settings) {
         warnings.iter().for_each(|warning| warn(warning));
     }
-    faults::warnings(&settings).iter().for_each(|it| warn(it));
-    let found = faults::find(&Subject {
+    let (found, warnings) = faults::find(&Subject {
         file,
         settings: &settings,
         to_make: (!args.dovecot_service).then_some(&settings.listeners),
         who: who.as_ref(),
         begins: true,
     });
+    warnings.iter().for_each(|it| warn(it));
     for fault in found {
         match fault.ends {
             None if args.can_start => warn(&fault.sentence),

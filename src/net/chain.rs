@@ -28,7 +28,7 @@ pub enum ChainError {
     Key(FormatError),
     /// The key cannot sign handshakes.
     #[error(
-        "this type or size of key is not supported: use RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519"
+        "this type or size of key is not supported: use RSA of 2048 to 8192 bits, ECDSA P-256, P-384 or P-521, or Ed25519"
     )]
     Unsupported,
     /// The key belongs to no certificate of this file.

@@ -1,7 +1,7 @@
 //! Chooses the group of the TLS key exchange, and the library for each job.
 //!
-//! AWS-LC exchanges keys and verifies signatures: it has X25519MLKEM768 and P-521. `ring` signs, hashes and protects
-//! the records, where it is up to twice as fast.
+//! AWS-LC exchanges keys, signs and verifies: it has X25519MLKEM768 and P-521, and uses AVX-512 for RSA. `ring` hashes
+//! and protects the records, where it is up to twice as fast.
 //!
 //! A rustls server prefers P-384 to X25519 and P-256, whatever the configured order. Common clients list P-384 but send
 //! no key share for it. That would cost a second round trip, and more than twice the CPU time. So a server offers the
@@ -39,10 +39,11 @@ pub fn all_groups() -> Arc<CryptoProvider> {
 
 #[expect(deprecated, reason = "ring's groups are replaced")]
 fn provider(groups: &[Groups]) -> Arc<CryptoProvider> {
-    let verifying = handshake::default_provider().signature_verification_algorithms;
+    let signatures = handshake::default_provider();
     Arc::new(CryptoProvider {
         kx_groups: groups.concat(),
-        signature_verification_algorithms: verifying,
+        signature_verification_algorithms: signatures.signature_verification_algorithms,
+        key_provider: signatures.key_provider,
         ..ring::default_provider()
     })
 }

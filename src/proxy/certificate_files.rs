@@ -36,17 +36,44 @@ impl Content {
         pattern.is_some_and(matches) || self.pair == *pair
     }
 
-    /// The error is a sentence that names the file, like that of [`Content::files`].
-    pub(crate) fn chain(&self) -> Result<Chain, String> {
-        let (cert, key) = self.files.as_ref().map_err(String::clone)?;
-        let pair = &self.pair;
-        Chain::of(pair.cert.display(), cert, key).map_err(|error| match error {
-            ChainError::Key(FormatError::NoKey) if pair.key == pair.cert => {
-                format!("{}: {error}: set ssl_server_key_file", pair.key.display())
-            }
-            _ if error.is_of_key() => format!("{}: {error}", pair.key.display()),
-            _ => format!("{}: {error}", pair.cert.display()),
+    pub(crate) fn chain(&self) -> Result<Chain, CertificateFileError> {
+        let Certificate { cert, key } = &self.pair;
+        let error = |sentence: String| CertificateFileError {
+            // The keeper's errors are text, and begin with the file's name.
+            is_of_key: key != cert && sentence.starts_with(&format!("{}: ", key.display())),
+            found: self.found,
+            sentence,
+        };
+        let files = self.files.as_ref().map_err(|it| error(it.clone()))?;
+        Chain::of(cert.display(), &files.0, &files.1).map_err(|why| {
+            error(match why {
+                ChainError::Key(FormatError::NoKey) if key == cert => {
+                    format!("{}: {why}: set ssl_server_key_file", key.display())
+                }
+                _ if why.is_of_key() => format!("{}: {why}", key.display()),
+                _ => format!("{}: {why}", cert.display()),
+            })
         })
+    }
+}
+
+/// Why a pair of files cannot be used. The message names the file.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{sentence}")]
+pub struct CertificateFileError {
+    sentence: String,
+    is_of_key: bool,
+    /// A pattern has found it: others count without it.
+    pub found: bool,
+}
+
+impl CertificateFileError {
+    /// The setting that names the file.
+    pub fn setting(&self) -> &'static str {
+        match self.is_of_key {
+            true => "ssl_server_key_file",
+            false => "ssl_server_cert_file",
+        }
     }
 }
 

@@ -3,15 +3,15 @@
 use std::collections::{BTreeSet, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use crate::certificate_files::{self, Content, star};
-use crate::certificate_set::{CertificateSet, Fault, date};
+use crate::certificate_files::{self, CertificateFileError, Content, star};
+use crate::certificate_set::{CertificateSet, date};
 use crate::kept_file;
 use homing_core::Wall;
 use homing_core::availability::CertificateWarning;
@@ -37,10 +37,12 @@ pub struct CertificateStatus {
     pub expires: Option<Wall>,
     /// What is wrong with them.
     pub warnings: BTreeSet<CertificateWarning>,
+    /// The set that this is about, and how many of its dates had passed.
+    basis: (Weak<CertificateSet>, usize),
 }
 
 /// Reads the configured files, as a start would.
-pub fn read(pairs: &[Certificate]) -> (CertificateSet, Vec<Fault>) {
+pub fn read(pairs: &[Certificate]) -> (CertificateSet, Vec<CertificateFileError>) {
     let (contents, none) = (certificate_files::read(pairs), CertificateSet::default());
     CertificateSet::of(&contents, &none, system_roots, clock::wall())
 }
@@ -102,8 +104,8 @@ impl Certificates {
         }
         let before = self.configured.load_full();
         let (set, faults) = CertificateSet::of(&contents, &before, system_roots, clock::wall());
-        for Fault { sentence, .. } in faults {
-            tracing::error!("the certificate for mail clients stays as it was: {sentence}");
+        for error in faults {
+            tracing::error!("the certificate for mail clients stays as it was: {error}");
         }
         let Some(first) = set.iter().next() else {
             return;
@@ -134,15 +136,23 @@ impl Certificates {
         }
     }
 
-    /// Logs the warnings that `before` has not had. They change with the time too.
-    pub fn status(&self, before: &CertificateStatus) -> CertificateStatus {
-        let set = self.configured.load();
-        let warnings = set.warnings(clock::wall());
+    /// Logs the warnings that `before` has not had. They change with the time too. `None`: `before` still holds.
+    pub fn status(&self, before: &CertificateStatus) -> Option<CertificateStatus> {
+        let (set, now) = (self.configured.load_full(), clock::wall());
+        let basis = (Arc::downgrade(&set), set.dates_passed(now));
+        if basis.0.ptr_eq(&before.basis.0) && basis.1 == before.basis.1 {
+            return None;
+        }
+        let warnings = set.warnings(now);
         for warning in warnings.difference(&before.warnings) {
             tracing::warn!("{warning}");
         }
         let expires = set.expires();
-        CertificateStatus { expires, warnings }
+        Some(CertificateStatus {
+            expires,
+            warnings,
+            basis,
+        })
     }
 
     /// A file whose good certificate only this process still has, and what is wrong with it.

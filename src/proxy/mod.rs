@@ -301,9 +301,13 @@ impl MailThreads {
 
     /// Brings the status of the certificates up to date, and logs new warnings.
     pub fn check_certificates(&self) {
-        if let Some(certificates) = &self.certificates {
-            let shown = &self.registry.certificates;
-            shown.store(Arc::new(certificates.status(&shown.load())));
+        let shown = &self.registry.certificates;
+        if let Some(status) = self
+            .certificates
+            .as_ref()
+            .and_then(|it| it.status(&shown.load()))
+        {
+            shown.store(Arc::new(status));
         }
     }
 

@@ -24,7 +24,7 @@ request middle | sign middle root ca.ext
 "#;
 
 /// Shell commands that write the key and the chain of `$n` into one file.
-const FORMS: [(&str, &str); 14] = [
+const FORMS: [(&str, &str); 16] = [
         ("plain", "cat $n.crt middle.crt $n.key"),
         (
             "comments",
@@ -33,6 +33,15 @@ const FORMS: [(&str, &str); 14] = [
         (
             "mixed",
             "openssl x509 -in $n.crt -outform der; cat root.key $n.key; openssl x509 -in middle.crt -outform der",
+        ),
+        (
+            "p521",
+            "request $n '-pkeyopt ec_paramgen_curve:P-521' | sign $n middle name.ext; cat $n.crt middle.crt $n.key",
+        ),
+        (
+            "pkcs1",
+            "openssl genrsa -traditional -out $n.key 2048
+             openssl req -new -key $n.key -subj /CN=$n | sign $n middle name.ext; cat $n.crt middle.crt $n.key",
         ),
         ("reversed", "cat $n.key middle.crt $n.crt"),
         ("twice", "cat $n.crt middle.crt $n.crt middle.crt $n.key"),
@@ -146,6 +155,9 @@ fn check_names_the_fault_of_a_file_and_its_remedy() {
     for (cert, key, status, words) in [
         ("chain", "a.key", 0, ": valid, "),
         ("version1.crt", "a2.key", 0, ": valid, "),
+        ("chain", "old.key", 78, ": ssl_server_key_file: "),
+        ("chain", "absent", 78, ": ssl_server_key_file: "),
+        ("empty", "a.key", 78, ": ssl_server_cert_file: "),
         ("old.crt", "old.key", 0, "old.crt: it expired on "),
         (
             "a.crt",

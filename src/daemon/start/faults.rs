@@ -71,13 +71,14 @@ pub fn unprivileged_user() -> Option<&'static str> {
 }
 
 /// What is wrong with the certificates for mail clients. One of many that a pattern has found ends no start.
-fn certificates(settings: &Config) -> Vec<Fault> {
+fn certificates(settings: &Config, warnings: &mut Vec<String>) -> Vec<Fault> {
     if !serves_mail(settings) {
         return Vec::new();
     }
     let (set, faults) = proxy::certificates::read(&settings.server_certificates());
-    let fault = |it: proxy::certificate_set::Fault| {
-        let sentence = format!("ssl_server_cert_file: {}", it.sentence);
+    warnings.extend(set.warnings(clock::wall()).iter().map(ToString::to_string));
+    let fault = |it: proxy::certificate_files::CertificateFileError| {
+        let sentence = format!("{}: {it}", it.setting());
         match it.found && !set.is_empty() {
             true => Fault::nonfatal(sentence),
             false => Fault::ending(Refused::config(sentence)),
@@ -86,19 +87,10 @@ fn certificates(settings: &Config) -> Vec<Fault> {
     faults.into_iter().map(fault).collect()
 }
 
-/// What `homing check` warns of: bad certificates, and aliases without effect. A running process logs them itself.
-pub fn warnings(settings: &Config) -> Vec<String> {
-    let names = proxy::config::names(settings).unwrap_or_default();
-    let mut warnings = proxy::config::alias_warnings(settings, &names);
-    if serves_mail(settings) {
-        let (set, _) = proxy::certificates::read(&settings.server_certificates());
-        warnings.extend(set.warnings(clock::wall()).iter().map(ToString::to_string));
-    }
-    warnings
-}
-
-/// All faults, those that end a start first.
-pub fn find(subject: &Subject<'_>) -> Vec<Fault> {
+/// All faults, those that end a start first, and the warnings for `homing check`: bad certificates, and aliases without
+/// effect. A running process logs those itself.
+pub fn find(subject: &Subject<'_>) -> (Vec<Fault>, Vec<String>) {
+    let mut warnings = Vec::new();
     let mut faults = Vec::new();
     if subject.to_make.is_some() && subject.settings.listeners.is_empty() {
         let what = "the settings have no [[listener]]: nobody could reach the director";
@@ -116,12 +108,12 @@ pub fn find(subject: &Subject<'_>) -> Vec<Fault> {
     }
     // The keeper stays whom this process is.
     if subject.begins && (privileges::is_root() || other_user(subject.settings).is_none()) {
-        faults.extend(certificates(subject.settings));
+        faults.extend(certificates(subject.settings, &mut warnings));
     }
     let ring = ring::build(subject.settings, ring::SavedRing::default()).err();
     let descriptors = preflight::reachable(subject.settings.client_limit).err();
     faults.extend(ring.into_iter().chain(descriptors).map(Fault::ending));
-    let as_user = || files(subject);
+    let mut as_user = || files(subject, &mut warnings);
     let found = match subject.who {
         None => Ok(as_user()),
         Some(who) => who.borrowed(as_user),
@@ -131,7 +123,7 @@ pub fn find(subject: &Subject<'_>) -> Vec<Fault> {
         Err(error) => faults.push(Fault::ending(Refused::config(error))),
     }
     faults.sort_by_key(|fault| fault.ends.is_none());
-    faults
+    (faults, warnings)
 }
 
 /// For a start: what will not work is logged.
@@ -139,7 +131,7 @@ pub fn find(subject: &Subject<'_>) -> Vec<Fault> {
 /// # Errors
 /// The first fault that ends it.
 pub fn report(subject: &Subject<'_>) -> Result<(), Refused> {
-    for Fault { sentence, ends } in find(subject) {
+    for Fault { sentence, ends } in find(subject).0 {
         match ends {
             Some(exit) => return Err(Refused { exit, sentence }),
             None => tracing::warn!("{sentence}"),
@@ -168,7 +160,7 @@ fn place(listener: &Listener) -> Option<Fault> {
 }
 
 /// What the user who runs must be able to use.
-fn files(subject: &Subject<'_>) -> Vec<Fault> {
+fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
     let settings = subject.settings;
     // Anyone who looks into it is often root, who can read everything.
     let by_whom = |mut sentence: String| {
@@ -184,6 +176,7 @@ fn files(subject: &Subject<'_>) -> Vec<Fault> {
         ring::certificates(settings).err().map(|it| it.sentence),
         http::config(settings).err().map(|it| it.sentence),
         proxy::config::names(settings)
+            .map(|names| warnings.extend(proxy::config::alias_warnings(settings, &names)))
             .err()
             .map(|it| it.to_string()),
         proxy::config::check_auth(settings)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use rustls::sign::CertifiedKey;
 
-use crate::certificate_files::Content;
+use crate::certificate_files::{CertificateFileError, Content};
 use homing_core::Wall;
 use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_net::chain::{CertificateFacts, Chain};
@@ -111,18 +111,7 @@ fn names(key: &CertifiedKey) -> Vec<String> {
 
 /// As `2027-01-31 12:00 UTC`.
 pub(crate) fn date(time: Wall) -> String {
-    let time = jiff::Timestamp::from_second(time.0.cast_signed());
-    let time = time.unwrap_or(jiff::Timestamp::MAX);
-    time.strftime("%Y-%m-%d %H:%M UTC").to_string()
-}
-
-/// A pair of files that cannot be used.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fault {
-    /// Which file is at fault, and why.
-    pub sentence: String,
-    /// A pattern has found it: others count without it.
-    pub found: bool,
+    homing_net::certificate_date(time.0)
 }
 
 /// All certificates.
@@ -151,7 +140,7 @@ impl CertificateSet {
         before: &CertificateSet,
         roots: impl FnOnce() -> HashSet<String>,
         now: Wall,
-    ) -> (CertificateSet, Vec<Fault>) {
+    ) -> (CertificateSet, Vec<CertificateFileError>) {
         let roots = LazyCell::new(roots);
         let is_root = |name: &str| roots.contains(name);
         let mut earlier = HashMap::<&Path, Vec<_>>::new();
@@ -168,14 +157,13 @@ impl CertificateSet {
                     let new = Arc::new(ServerCertificate::new(file, chain, &is_root));
                     set.add_renewed(new, old, now);
                 }
-                (Err(sentence), old) => {
+                (Err(error), old) => {
                     if let Some(old) = old {
                         set.add(old);
-                        let renewal = Renewal::Unreadable(sentence.clone());
+                        let renewal = Renewal::Unreadable(error.to_string());
                         set.kept.push((Arc::clone(old), renewal));
                     }
-                    let found = content.found;
-                    faults.push(Fault { sentence, found });
+                    faults.push(error);
                 }
             }
         }
@@ -235,6 +223,12 @@ impl CertificateSet {
         let last_of = |name: &String| self.named(name).map(|one| one.expires).max();
         let of_all = self.all.iter().map(|one| one.expires).max();
         self.by_name.keys().filter_map(last_of).chain(of_all).min()
+    }
+
+    /// How many starts and ends of validity have passed. [`CertificateSet::warnings`] changes only with this.
+    pub(crate) fn dates_passed(&self, now: Wall) -> usize {
+        let dates = self.all.iter().flat_map(|it| [it.not_before, it.expires]);
+        dates.filter(|&date| date <= now).count()
     }
 
     /// What is wrong with certificates that clients get, and with renewals. One that another has superseded is left out.
