@@ -45,4 +45,7 @@ mended! {
     a_user_near_its_expiry_left_its_move_for_a_director_that_did_not_know_of_it: 637,
     a_director_insisted_on_a_move_from_before_the_removal_of_its_backend: 2011 2480,
     a_ring_stayed_open_after_a_second_process_had_used_higher_numbers: 1777,
+    a_move_that_was_outdated_at_one_director_was_in_force_at_the_others: 3185,
+    a_flush_by_a_clock_that_was_ahead_voided_new_logins: 3242,
+    a_director_that_lacked_a_backend_repaired_for_ever: 3253,
 }

@@ -216,18 +216,22 @@ impl Ring {
     pub(super) fn moved_received<T: Table>(&mut self, id: ConnId, line: Moved, table: &mut T) {
         let Moved { host, stamp, .. } = line;
         let new = LoggedMove { host, stamp };
-        let backend = self.director.backends().find(host);
-        let backend = backend.filter(|it| !new.is_void_at(it) || line.is_held);
-        let Some((tag, slot)) = backend.map(|it| (it.tag, it.slot)) else {
+        let Some(backend) = self.director.backends().find(host) else {
             return;
         };
+        let (tag, slot) = (backend.tag, backend.slot);
         let hash = UserHash(line.hash.get());
         let key = UserKey { tag, hash };
+        if new.is_void_at(backend) && !line.is_held {
+            return self.outbid_move(key, slot, table);
+        }
         let is_elsewhere = |entry: Entry| entry.backend() != slot;
         let is_binding = line.is_held && self.lease.is_some();
         let is_news = match self.move_log.get(key).map(|known| known.against(new)) {
+            Some(Ordering::Greater) if self.send_move(id, key, table) => false,
             // The sender will let the user in there, unless it learns of a later move.
-            Some(Ordering::Greater) => !self.send_move(id, key, table) && is_binding,
+            Some(Ordering::Greater) if is_binding => true,
+            Some(Ordering::Greater) => return self.outbid_move(key, slot, table),
             Some(Ordering::Equal) => {
                 // A joining director may have received it as finished, from one that knew no better.
                 let must_hold = is_binding && !self.standing.handshaked;
@@ -240,6 +244,26 @@ impl Ring {
             let sender = self.conns.director(id);
             self.follow_move((key, slot), new, line.is_held, sender, table);
         }
+    }
+
+    /// Another director holds a move to `theirs` for in force, and here it is outdated. That director drops all lines
+    /// against it. So the backend that is known here is logged as a later move. With fencing [`Ring::overrules`] does that.
+    fn outbid_move<T: Table>(&mut self, key: UserKey, theirs: BackendSlot, table: &mut T) {
+        let entry = self.entry_of(key, table);
+        let is_settled = |it: &Entry| self.is_fresh(it) && !it.is_killing();
+        let ours = entry.filter(is_settled).map(|it| it.backend());
+        if let Some(slot) = ours.filter(|&slot| slot != theirs && self.lease.is_none())
+            && let Some(host) = self.address_of(slot)
+        {
+            let stamp = self.move_log.next_stamp(self.now.wall);
+            self.follow_move((key, slot), LoggedMove { host, stamp }, false, None, table);
+        }
+    }
+
+    /// Whether an entry is certain: not near its expiry, not being confirmed, and not from a state file.
+    fn is_fresh(&self, entry: &Entry) -> bool {
+        let is_near = self.snapshot.expiry.is_near(entry.stamp(), self.now.wall);
+        !is_near && !entry.is_weak() && !entry.is_remembered()
     }
 
     /// Takes a move that this director has missed: the user lives there, and its sessions elsewhere end.
@@ -326,8 +350,7 @@ impl Ring {
         if self.send_move(id, key, table) {
             return true;
         }
-        let is_near = self.snapshot.expiry.is_near(entry.stamp(), self.now.wall);
-        let is_fresh = !is_near && !entry.is_weak() && !entry.is_remembered();
+        let is_fresh = self.is_fresh(&entry);
         // What a director with a lease has told counts more than what another joining director remembers.
         if has_fencing && is_fresh && past == StaleSide::Both && self.informant().is_some() {
             return true;

@@ -368,9 +368,14 @@ impl Ring {
             SyncVerdict::Repair => {
                 let lately = |(at, told)| told == hash && self.now.mono.since(at) < REPAIR_PAUSE;
                 if !self.round.repaired.is_some_and(lately) {
+                    let was_in_vain = self.round.repaired.is_some_and(|(_, told)| told == hash);
                     self.round.repaired = Some((self.now.mono, hash));
                     self.say(Event::Repair(sync.director));
                     self.tell_all_hosts();
+                    // We may lack a backend. Others send theirs only when a SYNC of ours differs.
+                    if was_in_vain && self.standing.synced {
+                        self.sync_ring();
+                    }
                 }
             }
             SyncVerdict::Stale | SyncVerdict::TooOften | SyncVerdict::Differs => {}

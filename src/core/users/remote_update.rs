@@ -402,7 +402,8 @@ fn choose(
     hearing: &mut UpdateResult,
 ) -> BackendSlot {
     let ours = entry.backend();
-    let is_forgotten = is_before_flush(entry.stamp(), emptied(ours, snapshot));
+    // A flush by a clock that runs ahead must not void the logins of now.
+    let is_forgotten = is_before_flush(entry.stamp(), emptied(ours, snapshot).min(now));
     let is_remembered = entry.is_remembered() || is_forgotten;
     match (entry.is_weak(), heard.weak) {
         (true, false) => {
