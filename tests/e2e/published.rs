@@ -15,7 +15,7 @@ use crate::rig::{
     wait_until,
 };
 
-const README: &str = include_str!("../../README.md");
+const DIRECTOR: &str = include_str!("../../docs/director.md");
 const MIGRATION: &str = include_str!("../../docs/migration.md");
 const SERVICE: &str = include_str!("../../docs/protocol/dovecot-service.md");
 const KICKS: &str = include_str!("../../docs/protocol/kicks.md");
@@ -25,7 +25,7 @@ const LOGIN: &str = include_str!("../../docs/protocol/login.md");
 const OWN_IMAP: &str =
     "imap_backend_port = 10143\n\n[[listener]]\ntype = \"imap\"\naddress = \"@ADDRESS@:1143\"\n";
 
-/// What users are told to write is all that the proxy knows of its director: for 2.4 the README's block, for 2.3 the
+/// What users are told to write is all that the proxy knows of its director: for 2.4 the page's block, for 2.3 the
 /// published file. Then Homing is a service of that proxy.
 fn included(case: Case) {
     let users = ["ann", "ben"].map(User::proxied).to_vec();
@@ -110,13 +110,13 @@ fn commands_name_the_backend(tier: &Tier) {
     }
 }
 
-/// The README's commands for operators, with Ann's backend in the place of theirs. Her session ends. The next one is
+/// The commands of docs/director.md with Ann's backend in the place of theirs. Her session ends. The next one is
 /// elsewhere.
 fn commands_empty_a_backend(tier: &Tier) {
     let mut client = Client::new();
     let home = crate::kicks::idle(tier, &mut client, "ann");
     let address = tier.backend_address(crate::kicks::number(&home));
-    let page = blocks(README);
+    let page = blocks(DIRECTOR);
     let block = page
         .iter()
         .find(|(_, block)| block.contains("homing flush 10.2.0.11"));
@@ -287,7 +287,7 @@ fn run(block: &str, place: &str) {
 
 /// Whether this is one of the blocks for 2.4 through which users log in, above.
 fn has_readers(block: &str) -> bool {
-    let used = [README, SERVICE, KICKS].map(|page| first(page, Version::V24));
+    let used = [MIGRATION, SERVICE, KICKS].map(|page| first(page, Version::V24));
     used.iter()
         .any(|it| it.split_whitespace().eq(block.split_whitespace()))
 }
@@ -321,7 +321,7 @@ fn blocks_of_dovecots_configuration_run() {
             found.push((place.clone(), kind.to_owned()));
         }
     }
-    for page in ["README.md", "migration.md", "dovecot-service.md"] {
+    for page in ["migration.md", "dovecot-service.md"] {
         for kind in ["dovecot-2.3", "dovecot-2.4"] {
             let known = found.iter().any(|(place, it)| place == page && it == kind);
             assert!(known, "no {kind} in {page}: {found:?}");
@@ -382,7 +382,7 @@ fn a_block_puts_homing_in_the_place_of_dovecots_director() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}");
     let settings = write_settings(&tier.site, &String::from_utf8_lossy(&output.stdout));
-    let block = first(README, Version::V23);
+    let block = first(MIGRATION, Version::V23);
     let service = format!("{HOMING} dovecot-service --config {}", settings.display());
     let line = block.replace("/usr/bin/homing dovecot-service", &service);
     assert!(line.contains(&service), "{block}");

@@ -52,10 +52,10 @@ pub fn with_file(block: &str, version: Version) -> String {
     block.replace(&include, file(version))
 }
 
-/// The README's block for 2.4, which has the only passdb, and includes the file. The test's backends do not listen at the
+/// The block of docs/migration.md for 2.4, which has the only passdb, and includes the file. The test's backends do not listen at the
 /// usual ports, so each protocol gets another one.
-fn of_the_readme() -> String {
-    let block = first(include_str!("../../../README.md"), Version::V24);
+fn of_the_page() -> String {
+    let block = first(include_str!("../../../docs/migration.md"), Version::V24);
     let ports = ["IMAP", "POP3", "SIEVE", "SUBMISSION"].map(|name| {
         let protocol = name.to_lowercase();
         let port = format!("port = @PORT_{name}@");
@@ -68,7 +68,7 @@ fn of_the_readme() -> String {
 pub fn proxy(version: Version, template: &str) -> String {
     let (own_users, told) = match version {
         Version::V23 => (&[][..], file(version).to_owned()),
-        Version::V24 => (&OWN_USERS[..], of_the_readme()),
+        Version::V24 => (&OWN_USERS[..], of_the_page()),
     };
     let mut kept = Vec::new();
     let mut end = None;
