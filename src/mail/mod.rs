@@ -12,6 +12,7 @@
 //! | [`backend_dialogue`] | greeting, capabilities and STARTTLS at a backend, for logins, probes and health checks |
 //! | `protocol` | the list of protocols, and what each must supply |
 //! | `imap`, `pop3`, `managesieve`, `submission`, `lmtp` | all that is special to one protocol |
+//! | [`routed`] | services whose client names users without a login: what their dialogues and the proxy tell each other |
 //! | [`scanner`] | a client's commands after its login, and which of them end the session |
 //! | [`dialogue`] | what the dialogues of all protocols have in common |
 //! | `input`, `text` | what has come and is not understood yet; text that others send |
@@ -58,6 +59,7 @@ pub mod origin;
 pub mod outbound;
 pub mod penalty;
 pub mod proxy_protocol;
+pub mod routed;
 pub mod sasl;
 pub mod scanner;
 pub mod session;
