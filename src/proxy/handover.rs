@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::link::{ThreadCommand, ThreadLink};
 use super::placement::{PlaceCheck, Placement};
-use super::registry::{LiveSession, Registry, SessionGuard, SessionInfo};
+use super::registry::{LiveSession, Registry, SessionGuard, SessionInfo, SessionProtocol};
 use homing_core::{Mono, UserHash, UserKey};
 use homing_net::clock;
 use homing_net::process_channel::{Channel, ChannelError};
@@ -47,6 +47,7 @@ pub(super) fn tell(
     if !channel.knows_permits && !permit.is_lease() {
         permit.set(u64::MAX, Lapse::Pause);
     }
+    registry.close_all_gates();
     let (homes, sessions) = frames(&registry.sessions.all());
     let mut known: BTreeSet<u64> = sessions.iter().map(|it| it.number).collect();
     channel.allow(LIMIT);
@@ -257,8 +258,11 @@ impl InheritedSessions {
         let key = tag
             .as_deref()
             .and_then(|tag| self.placement.identity(tag, hash));
+        let mut activity = session.protocol.splitn(2, ' ');
+        let (protocol, command) = (activity.next(), activity.next());
+        let protocol = protocol.and_then(SessionProtocol::of);
         let about = SessionInfo {
-            protocol: Protocol::of(&session.protocol).unwrap_or(Protocol::Imap),
+            protocol: protocol.unwrap_or(Protocol::Imap.into()),
             hash,
             tag: tag.map(Into::into),
             is_relayed,
@@ -269,9 +273,9 @@ impl InheritedSessions {
             port: session.backend.port(),
             tls: session.tls,
         };
-        let entered = self
-            .link
-            .enter(session.number, about, &session.id, Mono(session.since));
+        let (owner, since) = ((self.link.thread, session.number), Mono(session.since));
+        let registry = &self.link.registry;
+        let entered = registry.enter_with(owner, (about, command), &session.id, since);
         entered.touch(Mono(session.active), session.bytes.0, session.bytes.1);
         InheritedSession {
             key,
@@ -320,7 +324,7 @@ mod tests {
         let registry = Arc::new(Registry::default());
         let enter = |tag: Option<&[u8]>, is_relayed| {
             let about = SessionInfo {
-                protocol: Protocol::Submission,
+                protocol: Protocol::Submission.into(),
                 hash: UserHash(7),
                 tag: tag.map(Into::into),
                 is_relayed,

@@ -183,7 +183,7 @@ pub(super) fn enter(
 ) -> Option<SessionGuard> {
     let (origin, backend) = (session.origin(), session.backend()?);
     let about = SessionInfo {
-        protocol: service.policy.protocol,
+        protocol: service.policy.protocol.into(),
         hash: context.placement.key(session.mailbox()).hash,
         tag: (!checked::is_fixed(session, service)).then(|| session.tag().into()),
         is_relayed: service.pool.is_some(),

@@ -16,12 +16,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use arc_swap::{ArcSwap, Guard};
 use homing_core::UserHash;
 use homing_core::user_hash::Template;
-use homing_mail::Protocol;
 use homing_mail::name::Rules;
 use homing_mail::penalty::network;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
-use super::session::{ListPosition, LiveSession};
+use super::session::{ListPosition, LiveSession, SessionProtocol};
 
 /// Locks, so that threads seldom wait for each other.
 pub(super) const SHARDS: usize = 16;
@@ -69,7 +68,7 @@ struct Shard {
     /// Only sessions whose name leads to another hash than their user's, as when an auth service names the mailbox.
     by_name: ByHash,
     by_backend: BTreeMap<IpAddr, BTreeSet<Listed>>,
-    by_protocol: [usize; Protocol::ALL.len()],
+    by_protocol: [usize; SessionProtocol::COUNT],
 }
 
 impl Shard {
@@ -131,7 +130,7 @@ impl SessionIndex {
         let name = naming.hash(&about.user);
         let mut shard = self.shard(about.hash);
         shard.by_user.insert(live.key(), Arc::clone(live));
-        shard.by_protocol[about.protocol as usize] += 1;
+        shard.by_protocol[about.protocol.index()] += 1;
         let backend = shard.by_backend.entry(about.backend).or_default();
         backend.insert(Listed(Arc::clone(live)));
         // New rules are stored before their shards are read: either this sees the rules, or they see the session.
@@ -147,7 +146,7 @@ impl SessionIndex {
         let mut shard = self.shard(about.hash);
         shard.set_name(live, about.hash);
         shard.by_user.remove(&live.key());
-        shard.by_protocol[about.protocol as usize] -= 1;
+        shard.by_protocol[about.protocol.index()] -= 1;
         if let Some(backend) = shard.by_backend.get_mut(&about.backend) {
             backend.remove(&live.position);
             if backend.is_empty() {
@@ -189,8 +188,9 @@ impl SessionIndex {
     }
 
     /// How many sessions a protocol has.
-    pub fn count_of(&self, protocol: Protocol) -> usize {
-        let count = |shard: &Mutex<Shard>| shard.lock().by_protocol[protocol as usize];
+    pub fn count_of(&self, protocol: impl Into<SessionProtocol>) -> usize {
+        let index = protocol.into().index();
+        let count = |shard: &Mutex<Shard>| shard.lock().by_protocol[index];
         self.shards.iter().map(count).sum()
     }
 
@@ -201,9 +201,11 @@ impl SessionIndex {
         all.filter(|(_, live)| test(live)).count()
     }
 
-    /// How many sessions a user hash has from an address, or from its /64.
+    /// How many logins a user hash has from an address, or from its /64.
     pub(crate) fn count_from(&self, user: UserHash, client: IpAddr) -> usize {
-        self.count(user, |live| network(live.about.client) == network(client))
+        self.count(user, |live| {
+            !live.about.protocol.is_task() && network(live.about.client) == network(client)
+        })
     }
 
     /// Every session, in no order.

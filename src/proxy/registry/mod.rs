@@ -2,6 +2,7 @@
 
 mod index;
 mod session;
+mod tasks;
 #[cfg(test)]
 mod tests;
 
@@ -24,7 +25,8 @@ use crate::maintenance::Maintenance;
 use crate::unreachable::Unreachable;
 pub use index::SessionIndex;
 pub(crate) use session::SessionGuard;
-pub use session::{ListPosition, LiveSession, SessionInfo};
+pub use session::{ListPosition, LiveSession, SessionInfo, SessionProtocol};
+use tasks::Gates;
 
 /// After all sessions of a user were found quiet, the next kick is graceful for this long: a command may have begun since.
 const QUIET_MARK: u64 = 5 * Mono::SECOND;
@@ -49,6 +51,7 @@ pub struct Registry {
     pub certificates: ArcSwap<CertificateStatus>,
     /// Users whose sessions were quiet and are about to end, and until when that counts.
     marked_quiet: Mutex<BTreeMap<UserHash, Mono>>,
+    gates: Mutex<Gates>,
     /// Sessions that were kicked. Some have ended.
     ending: Mutex<Vec<Weak<LiveSession>>>,
     /// A process before this one still has sessions, of users that are not known here.
@@ -101,8 +104,20 @@ impl Registry {
         id: &str,
         since: Mono,
     ) -> SessionGuard {
+        self.enter_with(owner, (about, None), id, since)
+    }
+
+    /// As [`Registry::enter`], with the name of a doveadm command.
+    pub(crate) fn enter_with(
+        self: &Arc<Self>,
+        owner: (usize, u64),
+        (about, command): (SessionInfo, Option<&str>),
+        id: &str,
+        since: Mono,
+    ) -> SessionGuard {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        let live = Arc::new(LiveSession::new(owner, about, (id, number), since));
+        let live = LiveSession::new(owner, about, (id, number), since);
+        let live = Arc::new(live.with_command(command));
         self.sessions.insert(&live);
         let registry = Arc::clone(self);
         SessionGuard { live, registry }
@@ -145,13 +160,18 @@ impl Registry {
         let meant = match kick {
             Kick::Moved(key) => placed(key.hash, None),
             Kick::Hash(hash, home) => placed(*hash, Some(*home)),
-            Kick::User(name) => self.sessions.of_name(name),
+            // A cut delivery may come twice, and a cut command goes on unseen at its backend.
+            Kick::User(name) => {
+                let mut all = self.sessions.of_name(name);
+                all.retain(|it| !it.about.protocol.is_task());
+                all
+            }
             // No passdb has told anything of them.
             Kick::Alt(..) => Vec::new(),
         };
         let (graceful, others): (Vec<_>, Vec<_>) = meant
             .into_iter()
-            .partition(|it| self.is_marked_quiet(it.about.hash));
+            .partition(|it| !it.about.protocol.is_task() && self.is_marked_quiet(it.about.hash));
         for live in &graceful {
             live.may_finish.store(true, Ordering::Relaxed);
         }
@@ -166,6 +186,7 @@ impl Registry {
         let mut marked = self.marked_quiet.lock();
         if let Kick::Moved(UserKey { hash, .. }) | Kick::Hash(hash, _) = kick {
             marked.remove(hash);
+            self.gates.lock().open(*hash);
         }
         for live in graceful {
             marked.remove(&live.about.hash);

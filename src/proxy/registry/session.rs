@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use homing_core::{Mono, UserHash};
+use homing_mail::routed::RoutedProtocol;
 use homing_mail::{Protocol, ResponseState};
 use homing_net::clock::{self, nanos};
 use homing_wire::admin::MailSessionRow;
@@ -17,12 +18,68 @@ use super::Registry;
 const LONG_SILENCE: u64 = 30 * Mono::SECOND;
 /// Bytes of a name that lists have room for. Nobody's is longer, but some backends take any.
 const MAX_LISTED_NAME: usize = 1000;
+/// Characters of a command's name that are kept. Dovecot's longest has 30.
+const MAX_COMMAND: usize = 40;
+/// A younger task counts as quiet: the move itself waits for it, and holds up new ones. It must not do that for as long
+/// as an older one may take.
+const LONG_TASK: u64 = 10 * Mono::SECOND;
+
+/// What is spoken in a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionProtocol {
+    /// A client has logged in.
+    Login(Protocol),
+    /// One delivery, command or quota check: see [`Registry::enter_task`].
+    Task(RoutedProtocol),
+}
+
+impl SessionProtocol {
+    pub(super) const COUNT: usize = Protocol::ALL.len() + RoutedProtocol::ALL.len();
+
+    /// As in settings, logs and metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            SessionProtocol::Login(protocol) => protocol.name(),
+            SessionProtocol::Task(protocol) => protocol.name(),
+        }
+    }
+
+    /// The protocol of this name.
+    pub fn of(name: &str) -> Option<SessionProtocol> {
+        let task = || RoutedProtocol::of(name).map(SessionProtocol::Task);
+        Protocol::of(name).map(SessionProtocol::Login).or_else(task)
+    }
+
+    /// Whether a planned move waits for such a session.
+    pub fn is_task(self) -> bool {
+        matches!(self, SessionProtocol::Task(_))
+    }
+
+    pub(super) fn index(self) -> usize {
+        match self {
+            SessionProtocol::Login(protocol) => protocol as usize,
+            SessionProtocol::Task(protocol) => Protocol::ALL.len() + protocol as usize,
+        }
+    }
+}
+
+impl From<Protocol> for SessionProtocol {
+    fn from(protocol: Protocol) -> SessionProtocol {
+        SessionProtocol::Login(protocol)
+    }
+}
+
+impl From<RoutedProtocol> for SessionProtocol {
+    fn from(protocol: RoutedProtocol) -> SessionProtocol {
+        SessionProtocol::Task(protocol)
+    }
+}
 
 /// What does not change while a session lives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionInfo {
     /// What is spoken.
-    pub protocol: Protocol,
+    pub protocol: SessionProtocol,
     /// The hash of its mailbox.
     pub hash: UserHash,
     /// The group of backends to which its user belongs. `None`: the user is not placed: the auth service has named
@@ -92,6 +149,8 @@ pub struct LiveSession {
     pub(super) name_hash: AtomicU32,
     to_backend: AtomicU64,
     to_client: AtomicU64,
+    /// The name of a doveadm command. Behind one pointer, since other sessions have none.
+    command: Option<Box<Box<str>>>,
     /// The thread that serves it, and its key there.
     pub(crate) owner: (usize, u64),
 }
@@ -117,8 +176,29 @@ impl LiveSession {
             may_finish: AtomicBool::new(false),
             to_backend: AtomicU64::new(0),
             to_client: AtomicU64::new(0),
+            command: None,
             owner,
         }
+    }
+
+    /// A client has chosen the name, and it goes into logs and lines of other protocols.
+    pub(super) fn with_command(mut self, command: Option<&str>) -> LiveSession {
+        let shown = |c: char| if matches!(c, ' '..='~') { c } else { '?' };
+        let kept = |name: &str| name.chars().take(MAX_COMMAND).map(shown).collect();
+        self.command = command.map(|name| Box::new(kept(name)));
+        self
+    }
+
+    /// The name of a doveadm command.
+    pub fn command(&self) -> Option<&str> {
+        self.command.as_deref().map(|it| &**it)
+    }
+
+    /// The protocol, and behind a space the command if there is one.
+    pub fn activity(&self) -> String {
+        let protocol = self.about.protocol.name();
+        self.command()
+            .map_or_else(|| protocol.to_owned(), |it| format!("{protocol} {it}"))
     }
 
     pub(super) fn key(&self) -> (UserHash, u64) {
@@ -133,7 +213,9 @@ impl LiveSession {
     /// Whether nothing is under way, as far as one can see that from outside of its thread. `is_graceful`: there is time to
     /// be sure.
     pub fn is_quiet(&self, now: Mono, is_graceful: bool) -> bool {
-        let protocol = self.about.protocol;
+        let SessionProtocol::Login(protocol) = self.about.protocol else {
+            return now.since(self.since) < LONG_TASK;
+        };
         let pause = match is_graceful {
             true => protocol.gentle_pause(),
             false => protocol.pause(),
@@ -179,7 +261,7 @@ impl LiveSession {
         let about = &self.about;
         MailSession {
             number: self.position.number,
-            protocol: about.protocol.name().to_owned(),
+            protocol: self.activity(),
             hash: about.hash.0,
             user: about.user.to_vec(),
             follows_rules: about.follows_rules,

@@ -1,6 +1,7 @@
 use std::net::IpAddr;
 
 use homing_core::user_hash::Template;
+use homing_mail::routed::RoutedProtocol;
 use homing_mail::{Protocol, ResponseState};
 use homing_net::mailbox::Mailbox;
 
@@ -46,7 +47,7 @@ fn with_threads() -> (Arc<Registry>, impl Fn() -> Vec<(usize, KickCommand)>) {
 
 fn about(user: &str, hash: u32, backend: u8) -> SessionInfo {
     SessionInfo {
-        protocol: Protocol::Imap,
+        protocol: Protocol::Imap.into(),
         hash: UserHash(hash),
         tag: Some(Box::default()),
         is_relayed: false,
@@ -237,4 +238,43 @@ fn a_session_without_a_place_goes_on_when_its_user_moves() {
     assert_eq!(ended(), [1]);
     registry.kick(&Kick::User(b"ann".to_vec()));
     assert!(ended().contains(&2), "an operator means all");
+}
+
+fn purge(registry: &Arc<Registry>, user: &str) -> Option<SessionGuard> {
+    let about = SessionInfo {
+        protocol: RoutedProtocol::Doveadm.into(),
+        ..about(user, hash(user), 1)
+    };
+    registry.enter_task((1, 4), (about, Some("purge\n")), "SID", clock::mono())
+}
+
+#[test]
+fn no_task_begins_between_the_question_of_a_move_and_the_move() {
+    let (registry, _) = with_threads();
+    let ann = UserHash(hash("ann"));
+    let _login = registry.enter((0, 1), about("ann", ann.0, 1), "SID", Mono(5));
+    let task = purge(&registry, "ann").unwrap();
+    assert_eq!(
+        registry.close_gate(ann).unwrap().activity(),
+        "doveadm purge?"
+    );
+    assert!(purge(&registry, "ann").is_none() && purge(&registry, "ben").is_some());
+    drop(task);
+    assert!(registry.close_gate(ann).is_none(), "a login is no task");
+    assert!(purge(&registry, "ann").is_none());
+    registry.kick(&Kick::Hash(ann, [10, 0, 0, 2].into()));
+    assert!(purge(&registry, "ann").is_some());
+    registry.close_all_gates();
+    assert!(purge(&registry, "ben").is_none());
+}
+
+#[test]
+fn a_kick_spares_a_task_and_a_move_ends_it_at_once() {
+    let (registry, kicks) = with_threads();
+    let ann = UserHash(hash("ann"));
+    let _task = purge(&registry, "ann").unwrap();
+    assert!(registry.kick(&Kick::User(b"ann".into())).is_empty());
+    assert!(registry.is_quiet(ann, true));
+    registry.kick(&Kick::Hash(ann, [10, 0, 0, 2].into()));
+    assert!(matches!(kicks()[..], [(1, kick)] if kick.key == 4 && !kick.is_graceful));
 }

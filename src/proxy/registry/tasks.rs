@@ -1,0 +1,84 @@
+//! Tasks: sessions that are one delivery, command or quota check. A planned move waits for them.
+//!
+//! The ring asks each proxy before such a move. The question closes the user's gate, so that no new task begins. The
+//! move opens the gate again. If none comes, the gate opens by itself.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use homing_core::{Mono, UserHash};
+use homing_net::clock;
+
+use super::{LiveSession, Registry, SessionGuard, SessionInfo};
+
+/// How long a question closes a gate. The ring repeats its question sooner, and moves the user within 2 s or asks again.
+const CLOSED_FOR: u64 = 5 * Mono::SECOND;
+
+/// The users for whom no task may begin.
+#[derive(Default)]
+pub(super) struct Gates {
+    closed_until: BTreeMap<UserHash, Mono>,
+    /// When those that have opened by themselves are removed next.
+    next_purge: Mono,
+    /// Another process has taken over, and would not know of a new task.
+    are_all_closed: bool,
+}
+
+impl Gates {
+    fn is_closed(&self, user: UserHash, now: Mono) -> bool {
+        self.are_all_closed || self.closed_until.get(&user).is_some_and(|it| now < *it)
+    }
+
+    fn close(&mut self, user: UserHash, now: Mono) {
+        if now >= self.next_purge {
+            self.next_purge = now.after(CLOSED_FOR);
+            self.closed_until.retain(|_, until| now < *until);
+        }
+        self.closed_until.insert(user, now.after(CLOSED_FOR));
+    }
+
+    pub fn open(&mut self, user: UserHash) {
+        self.closed_until.remove(&user);
+    }
+}
+
+impl Registry {
+    /// Enters a task. `command`: the name of a doveadm command. `None`: a move waits for the user's other tasks, or
+    /// another process has taken over. The caller treats that as a user who is being moved, and may try again.
+    ///
+    /// The caller must:
+    /// - enter the task, then read the user's place again, and only then name the user to a backend. A move changes the
+    ///   user table and then looks for sessions, so one of the two sees the other.
+    /// - keep the guard until the backend has answered or is gone, also if the client has left. It keeps none between
+    ///   requests, since a planned move waits for every guard.
+    /// - share one guard among requests of a connection for the same user. A second one would wait for the first.
+    /// - on [`crate::link::ThreadCommand::Kick`] reset the backend's connection at once, and then drop the guard. Only a
+    ///   move that does not wait sends one, and it is never graceful. An operator's `kick` spares tasks.
+    /// - check the place on [`crate::link::ThreadCommand::CheckPlace`], and refresh the user, as for a login's session.
+    ///
+    /// Both commands carry the key in `owner`.
+    pub(crate) fn enter_task(
+        self: &Arc<Self>,
+        owner: (usize, u64),
+        (about, command): (SessionInfo, Option<&str>),
+        id: &str,
+        since: Mono,
+    ) -> Option<SessionGuard> {
+        // Held throughout: either the ring's question sees the task, or the task sees the closed gate.
+        let gates = self.gates.lock();
+        let is_held_up = about.tag.is_some() && gates.is_closed(about.hash, clock::mono());
+        (!is_held_up).then(|| self.enter_with(owner, (about, command), id, since))
+    }
+
+    /// A user is to move: no new task begins for a while. Returns the oldest task that is under way.
+    pub fn close_gate(&self, user: UserHash) -> Option<Arc<LiveSession>> {
+        self.gates.lock().close(user, clock::mono());
+        let mut sessions = self.sessions.of_hash(user).into_iter();
+        sessions.find(|it| it.about.protocol.is_task() && it.about.tag.is_some())
+    }
+
+    /// Another process has taken over, and is about to be told of all sessions.
+    pub(crate) fn close_all_gates(&self) {
+        self.gates.lock().are_all_closed = true;
+    }
+}
