@@ -13,6 +13,7 @@
 //! | `protocol` | the list of protocols, and what each must supply |
 //! | `imap`, `pop3`, `managesieve`, `submission`, `lmtp` | all that is special to one protocol |
 //! | [`routed`] | services whose client names users without a login: what their dialogues and the proxy tell each other |
+//! | [`doveadm`], [`quota_status`] | commands of doveadm and Postfix's quota checks, each for its user's backend |
 //! | [`scanner`] | a client's commands after its login, and which of them end the session |
 //! | [`dialogue`] | what the dialogues of all protocols have in common |
 //! | `input`, `text` | what has come and is not understood yet; text that others send |
@@ -45,6 +46,7 @@ pub mod capability_probe;
 pub mod check;
 mod denial;
 pub mod dialogue;
+pub mod doveadm;
 pub mod dovecot;
 pub mod features;
 mod forwarded;
@@ -59,6 +61,7 @@ pub mod origin;
 pub mod outbound;
 pub mod penalty;
 pub mod proxy_protocol;
+pub mod quota_status;
 pub mod routed;
 pub mod sasl;
 pub mod scanner;

@@ -6,6 +6,7 @@ mod properties;
 use homing_mail::proxy_protocol;
 use homing_mail::sasl::encode;
 use properties::{CountingAllocator, SEPARATOR, after_login, proxy_header, whole_login};
+use properties::{doveadm, quota_status};
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
@@ -137,5 +138,48 @@ fn no_framing_hides_a_forbidden_command() {
             input.extend((random.below(2) == 0).then_some(SEPARATOR));
         }
         [vec![kind, random.below(256) as u8], random.cut(input)].concat()
+    });
+}
+
+/// Up to four of a client's requests, each followed by something that may happen meanwhile.
+fn requests(
+    random: &mut Random,
+    request: fn(&mut Random) -> String,
+    events: &'static str,
+) -> Vec<u8> {
+    let mut script = Vec::new();
+    for _ in 0..random.below(5) {
+        script.extend(format!("c{}", request(random)).bytes().chain([SEPARATOR]));
+        script.extend(random.pick(events).bytes().chain([SEPARATOR]));
+    }
+    script
+}
+
+#[test]
+fn no_form_of_an_option_selects_users_at_a_backend() {
+    let command = |random: &mut Random| {
+        let name = random.pick("save|mailbox status|purge|expunge|plugin|plugin|dsync-server|who");
+        let arguments = "-A|-u|-ua*|-F|-m|-t|-f|-d|-tA|-mA|-fu|-t-|--|--|-|x|--user|--al|--mailbox|--field=x|\x01-A|--\x010";
+        let arguments = (0..random.below(5)).map(|_| random.pick(arguments));
+        let arguments = arguments.fold(String::new(), |all, it| all + "\t" + it);
+        let data = if name == "save" { "x\n.\n" } else { "" };
+        format!("\tann\t{name}{arguments}\n{data}")
+    };
+    let events =
+        "b\0\0\0\0\x03\n+\n|b\0\0\0\0\x03\n+\n|b\0\0\0\0\x09a|bL\0\0\0\x01x|bx|e|f|h|l|m|r|t|";
+    run(20_000, doveadm, |random| requests(random, command, events));
+}
+
+#[test]
+fn any_policy_request_is_one_request_at_its_backend() {
+    let request = |random: &mut Random| {
+        let lines =
+            "recipient=ann\n|recipient=\"a\\\"\"@b\r\n|protocol_state=RCPT\n|size=1\n|\0\n|\r\n|x";
+        let lines: String = (0..random.below(4)).map(|_| random.pick(lines)).collect();
+        lines + "\n"
+    };
+    let events = "baction=OK\n\n|baction=\n\n|bx|e|f|h|l|m|r|t|";
+    run(5000, quota_status, |random| {
+        requests(random, request, events)
     });
 }

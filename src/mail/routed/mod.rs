@@ -13,6 +13,9 @@
 //!
 //! The dialogue chooses the numbers of holds and upstreams. It never uses one twice.
 
+#[cfg(test)]
+pub(crate) mod transcript;
+
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -173,6 +176,8 @@ pub enum Event<'a> {
     Revoked(HoldId, &'static str),
     /// The answer to [`Action::Keep`], unless [`Event::Revoked`] comes in its place.
     Kept(HoldId),
+    /// The answer to [`Action::ListBackends`].
+    Backends(Vec<Target>),
     /// The answer to [`Action::Seal`].
     Sealed(Result<(), SpoolError>),
     /// The next piece of the message for this upstream, which has room for it.
@@ -225,6 +230,10 @@ pub enum Action {
     Release(HoldId, Outcome, String),
     /// Connect to the target of a hold.
     Dial(UpstreamId, HoldId),
+    /// Name the backends that are up, of all tags.
+    ListBackends,
+    /// Connect to one of them, for a command that opens no mailbox.
+    DialBackend(UpstreamId, Target),
     /// Append to the client's message in the spool. The shell reads no more from the client while the disk is behind.
     Store(Vec<u8>),
     /// The message is whole.

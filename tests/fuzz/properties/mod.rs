@@ -4,11 +4,13 @@ mod allocations;
 mod header;
 mod login;
 mod relay;
+mod requests;
 
 pub use allocations::CountingAllocator;
 pub use header::proxy_header;
 pub use login::whole_login;
 pub use relay::after_login;
+pub use requests::{doveadm, quota_status};
 
 /// Stands between the pieces of an input.
 pub const SEPARATOR: u8 = 255;

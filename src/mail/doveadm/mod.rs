@@ -1,0 +1,203 @@
+//! The proxy for `doveadm -S` and dsync: each command runs on its user's backend.
+//!
+//! Homing says minor version 2 to both sides, which every Dovecot from 2.3 on speaks. Each command gets a connection of
+//! its own to a backend. That drops what real servers send behind a status, and data that they have not read.
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `handshake` | versions and passwords |
+//! | `command` | a client's line, and the line that a backend gets |
+//! | `catalog` | what is known of each command |
+//! | `options` | removes `-A`, `-F` and `-u` |
+//! | `job` | one command, from its line to its status |
+//! | `call` | one connection to a backend |
+//! | `frames` | frames, answers, and the data behind a command |
+//! | `output` | what the client is sent |
+
+mod call;
+mod catalog;
+mod command;
+mod frames;
+mod handshake;
+mod job;
+mod options;
+mod output;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::input::Input;
+use crate::log::Level;
+use crate::routed::{Action, Context, Dialogue, Event, Peer, Reading};
+use command::Command;
+pub use handshake::DoveadmPasswords;
+use handshake::{MAX_HANDSHAKE_LINE, minor_version};
+use job::{Job, Shared};
+use output::ClientOutput;
+
+/// From the connect to the right password. Programs log in at once.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longest command, as in Dovecot.
+const MAX_COMMAND_LINE: usize = 1 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ClientStage {
+    Version,
+    Password,
+    Tls,
+    Commands,
+}
+
+/// One doveadm client.
+#[derive(Debug)]
+pub struct DoveadmDialogue {
+    shared: Shared,
+    stage: ClientStage,
+    input: Input,
+    job: Option<Job>,
+    login_deadline: Duration,
+    /// The client sends no more. Commands that it has sent ahead still run.
+    has_finished: bool,
+    is_retiring: bool,
+}
+
+impl DoveadmDialogue {
+    /// Before [`Event::Begin`].
+    pub fn new(passwords: Arc<DoveadmPasswords>) -> DoveadmDialogue {
+        DoveadmDialogue {
+            shared: Shared {
+                passwords,
+                client: ClientOutput::default(),
+                last_id: 0,
+            },
+            stage: ClientStage::Version,
+            input: Input::default(),
+            job: None,
+            login_deadline: Duration::MAX,
+            has_finished: false,
+            is_retiring: false,
+        }
+    }
+
+    /// Does all that the client's bytes allow.
+    fn advance(&mut self, context: &mut Context) {
+        loop {
+            if let Some(job) = &mut self.job {
+                job.feed(&mut self.input, context);
+                if self.has_finished || self.shared.client.is_closed {
+                    job.client_ended(&mut self.shared, context);
+                }
+                let Some(status) = job.status() else {
+                    return;
+                };
+                self.shared.client.status(status, context);
+                self.job = None;
+            }
+            if self.is_retiring || self.shared.client.is_closed {
+                return self.shared.client.close(context);
+            }
+            let limit = match self.stage {
+                ClientStage::Tls => return,
+                ClientStage::Commands => MAX_COMMAND_LINE,
+                _ => MAX_HANDSHAKE_LINE,
+            };
+            if self.input.exceeds(0, limit) {
+                return self.reject(&format!("a line is longer than {limit} bytes"), context);
+            }
+            match self.input.take_line() {
+                Some(line) => self.line(&line, context),
+                None if self.has_finished => return self.shared.client.close(context),
+                None => return,
+            }
+        }
+    }
+
+    fn line(&mut self, line: &[u8], context: &mut Context) {
+        match self.stage {
+            ClientStage::Version => {
+                let Some(minor) = minor_version(line, b"doveadm-server") else {
+                    let why =
+                        "the client does not speak doveadm's protocol; its HTTP API is not served";
+                    return self.reject(why, context);
+                };
+                self.shared.client.minor = minor;
+                if minor > 0 {
+                    context.send(Peer::Client, b"VERSION\tdoveadm-client\t1\t2\n");
+                }
+                context.send(Peer::Client, b"-\n");
+                self.stage = ClientStage::Password;
+            }
+            ClientStage::Password if line == b"STARTTLS" && !context.origin.tls => {
+                let hello = self.input.take_all().to_vec();
+                context.act(Action::StartTls(Peer::Client, hello));
+                self.stage = ClientStage::Tls;
+            }
+            ClientStage::Password if self.shared.passwords.admit(line) => {
+                context.send(Peer::Client, b"+\n");
+                self.stage = ClientStage::Commands;
+            }
+            ClientStage::Password | ClientStage::Tls => {
+                context.send(Peer::Client, b"-\n");
+                self.reject("wrong password; see doveadm_password_file", context);
+            }
+            ClientStage::Commands => match Command::parse(line) {
+                Ok(command) if command.is_option() => {}
+                Ok(command) => self.job = Some(Job::begin(command, &mut self.shared, context)),
+                Err(error) => self.reject(&error.to_string(), context),
+            },
+        }
+    }
+
+    /// Ends the connection of a client that has no command under way.
+    fn reject(&mut self, why: &str, context: &mut Context) {
+        if self.stage == ClientStage::Commands {
+            self.shared.client.explain(why, context);
+            self.shared.client.status(b"-USAGE", context);
+        }
+        context.act(Action::Log(Level::Warning, why.to_owned()));
+        self.shared.client.close(context);
+    }
+}
+
+impl Dialogue for DoveadmDialogue {
+    fn handle(&mut self, event: Event<'_>, context: &mut Context) {
+        match (event, &mut self.job) {
+            (Event::Begin, _) => self.login_deadline = context.now + LOGIN_TIMEOUT,
+            (Event::Received(Peer::Client, bytes), _) => self.input.push(bytes),
+            (Event::Finished(Peer::Client), _) => self.has_finished = true,
+            (Event::ClientLost, _) => self.shared.client.is_closed = true,
+            (Event::Secured(Peer::Client), _) if self.stage == ClientStage::Tls => {
+                self.stage = ClientStage::Password;
+            }
+            (Event::Retire, _) | (Event::Stop, None) => self.is_retiring = true,
+            (Event::Tick, None) => {
+                if self.deadline().is_some_and(|at| at <= context.now) {
+                    self.reject("the client has not logged in in time", context);
+                }
+            }
+            (event, Some(job)) => {
+                self.is_retiring |= event == Event::Stop;
+                job.handle(event, &mut self.shared, context);
+            }
+            (_, None) => {}
+        }
+        self.advance(context);
+    }
+
+    fn reads(&self, from: Peer) -> Reading {
+        match &self.job {
+            Some(job) => job.reads(from, self.shared.client.is_closed),
+            None => Reading::For(Peer::Client),
+        }
+    }
+
+    fn deadline(&self) -> Option<Duration> {
+        match (&self.job, self.stage) {
+            (Some(job), _) => job.deadline(),
+            (None, ClientStage::Commands) => None,
+            (None, _) => Some(self.login_deadline).filter(|_| !self.shared.client.is_closed),
+        }
+    }
+}

@@ -1,0 +1,320 @@
+use super::command::CommandRefusal::{self, *};
+use super::frames::{Channel, DotScanner, FrameReader};
+use super::options::OptionError::*;
+use super::*;
+use crate::dialogue::backend::StartTls;
+use crate::routed::transcript::{Transcript, placed, target};
+use crate::routed::{HoldId, Unplaced, UpstreamFailure, UpstreamId};
+
+type Talk = Transcript<DoveadmDialogue>;
+
+/// The password is `front`.
+const PLAIN: &str = "PLAIN|AGRvdmVhZG0AZnJvbnQ=\n";
+const PURGE: &str = "|ann|purge|-A|--\n";
+
+fn begin() -> Talk {
+    let passwords = DoveadmPasswords {
+        client: b"front".to_vec().into(),
+        backend: b"back".to_vec().into(),
+    };
+    Transcript::begin(DoveadmDialogue::new(Arc::new(passwords)))
+}
+
+/// A script of minor 0, which gets neither frames nor log lines.
+fn script() -> Talk {
+    let mut it = begin();
+    let said = it.client(&format!("VERSION|doveadm-server|1|0\n{PLAIN}"));
+    assert_eq!(said, "C -\n+\n");
+    it
+}
+
+fn frame(channel: char, data: &str) -> String {
+    format!("{channel}\0\0\0{}{data}", char::from(data.len() as u8))
+}
+
+/// A backend of 2.4 accepts the login; what it is sent then.
+fn log_in(it: &mut Talk, id: u64) -> String {
+    let version = it.tell(Event::Connected(UpstreamId(id)));
+    assert_eq!(version, format!("B{id} VERSION|doveadm-server|1|2\n"));
+    let plain = it.backend(id, "VERSION|doveadm-client|1|3\n-\n");
+    assert_eq!(plain, format!("B{id} PLAIN|AGRvdmVhZG0AYmFjaw==\n"));
+    it.backend(id, "+\n")
+}
+
+/// Upstream 2 has the command; what it was sent.
+fn running(command: &str) -> (Talk, String) {
+    let mut it = script();
+    assert_eq!(it.client(command), "hold ann");
+    assert_eq!(it.tell(placed(1, target(1))), "dial B2");
+    let sent = log_in(&mut it, 2);
+    (it, sent)
+}
+
+/// The line for a backend, between a client and a backend of these minor versions.
+fn rewritten(line: &str, [client, backend]: [u32; 2]) -> Result<String, CommandRefusal> {
+    let mut command = Command::parse(line.replace('|', "\t").as_bytes()).unwrap();
+    command.admit(client)?;
+    let line = String::from_utf8(command.line(backend)?).unwrap();
+    Ok(line.trim_end().replace('\t', "|"))
+}
+
+#[test]
+fn options_that_select_users_go_in_every_form() {
+    for (given, sent) in [
+        ("purge|-A|--", "purge|--"),
+        ("purge|-F||--", "purge|--"),
+        ("purge|-F/x|-Aubob", "purge"),
+        ("purge|--user|a*|--user=b", "purge"),
+        ("purge|\x01-A", "purge"),
+        (
+            "mailbox|status|all|-tAu|bob|INBOX",
+            "mailbox|status|all|-t|INBOX",
+        ),
+        ("mailbox status|-tfA|-A", "mailbox status|-t|-f|A"),
+        ("save|-m|-A|-A", "save|-m|-A"),
+        ("save|-m|--|-A", "save|-m|--"),
+        ("purge|-u|--|-A", "purge"),
+        ("expunge|-d|--|subject|-A", "expunge|-d|--|subject|-A"),
+        ("sync|-uann|-1|ssh|-u|bob", "sync|-1|ssh|-u|bob"),
+        ("plugin do|-A|-x|y|--|z\x01t", "plugin do|-x|y|--|z\x01t"),
+        ("user delete|-A", "user delete"),
+    ] {
+        let line = rewritten(&format!("v|ann|{given}"), [3, 3]);
+        assert_eq!(line, Ok(format!("v|ann|{sent}")), "{given}");
+    }
+}
+
+#[test]
+fn what_is_ambiguous_or_for_one_machine_is_refused() {
+    for (line, refusal) in [
+        ("|ann|purge|--all-users", Options(LongSelector)),
+        ("|ann|purge|--a", Options(LongSelector)),
+        ("|ann|purge|--user-f=x", Options(LongSelector)),
+        ("|ann|purge|-S|x", Options(SocketPath)),
+        ("|ann|purge|--so=x", Options(SocketPath)),
+        ("|ann|purge|-u", Options(MissingValue)),
+        ("|ann|plugin|-xA", Options(Ambiguous)),
+        ("|ann|plugin|-x|--|-A", Options(Ambiguous)),
+        ("|ann|save|--mailbox|--|--all", Options(Ambiguous)),
+        ("|ann|expunge|-d-", Options(Ambiguous)),
+        ("|ann|sieve|-A|put", SplitName),
+        ("||purge|-A", NoUser),
+        ("|a*|purge", BadUser),
+        ("|ann|stop", OneMachine),
+        ("|ann|fs|get|posix|x", OneMachine),
+        ("||service stop|imap", OneMachine),
+        ("||proxy kick|ann", OwnCommand),
+    ] {
+        assert_eq!(rewritten(line, [3, 3]), Err(refusal), "{line}");
+    }
+}
+
+#[test]
+fn only_a_backend_of_23_prints_the_column_for_a_client_of_23() {
+    for selector in ["-A", "-F|", "-u|a*"] {
+        let line = format!("|ann|mailbox|list|{selector}|--");
+        let plain = Ok("|ann|mailbox|list|--".to_owned());
+        assert_eq!(rewritten(&line, [2, 2]).unwrap(), "|ann|mailbox|list|-A|--");
+        assert_eq!(rewritten(&line, [2, 3]), Err(NoUserColumn));
+        assert_eq!(rewritten(&line, [3, 2]), plain);
+        assert_eq!(rewritten(&line, [3, 3]), plain);
+    }
+    assert_eq!(rewritten("|ann|purge|-A", [2, 3]).unwrap(), "|ann|purge");
+}
+
+#[test]
+fn only_the_right_password_admits() {
+    let version = "VERSION|doveadm-server|1|3\n";
+    for wrong in [
+        "\0doveadm\0",
+        "\0doveadm\0fron",
+        "\0doveadm\0frontfront",
+        "\0ann\0front",
+        "\0doveadm\0back",
+    ] {
+        let plain = crate::sasl::encode(wrong.as_bytes());
+        let said = begin().client(&format!("{version}PLAIN|{}\n{PURGE}", plain.escape_ascii()));
+        assert_eq!(said, "C VERSION|doveadm-client|1|2\n-\n-\n & log & close C");
+    }
+    assert!(!DoveadmPasswords::default().admit(b"PLAIN\tAGRvdmVhZG0A"));
+    assert_eq!(
+        begin().client("POST /doveadm/v1 HTTP/1.1\r\n"),
+        "log & close C"
+    );
+    assert_eq!(begin().client(&"x".repeat(5000)), "log & close C");
+    assert_eq!(begin().expire(), "log & close C");
+}
+
+#[test]
+fn bytes_behind_starttls_belong_to_tls() {
+    let mut it = begin();
+    let said = it.client("VERSION|doveadm-server|1|0\nSTARTTLS\n\x16\n");
+    assert_eq!(said, "C -\n & StartTls(Client, [22, 10])");
+    it.context.origin.tls = true;
+    it.tell(Event::Secured(Peer::Client));
+    assert_eq!(it.client(&format!("{PLAIN}{PURGE}")), "C +\n & hold ann");
+    let mut secure = target(1);
+    secure.starttls = StartTls::Required;
+    it.tell(placed(1, secure));
+    let said = it.backend(2, "VERSION|doveadm-client|1|2\n-\n");
+    assert_eq!(
+        said,
+        "B2 STARTTLS\n & StartTls(Upstream(UpstreamId(2)), [])"
+    );
+    let said = it.tell(Event::Secured(Peer::Upstream(UpstreamId(2))));
+    assert!(said.starts_with("B2 PLAIN|"), "{said}");
+}
+
+#[test]
+fn a_command_is_a_session_until_its_status() {
+    let (mut it, sent) = running(&format!("{PURGE}|bob|purge\n"));
+    assert_eq!(sent, "B2 |ann|purge|--\n");
+    assert_eq!(it.backend(2, &frame('L', "\x04\n+\n")), "");
+    let said = it.backend(2, &frame('\0', "\n+\n0|"));
+    assert_eq!(said, "keep & close B2 & release Ok & C \n+\n & hold bob");
+    let moving = it.tell(Event::Placed(HoldId(3), Err(Unplaced::Moving)));
+    assert_eq!(moving, "release Failed & C \n-TEMPFAIL\n");
+}
+
+#[test]
+fn only_a_user_whom_the_backend_knows_is_kept() {
+    let answer = |text: &str| running(PURGE).0.backend(2, &frame('\0', text));
+    assert_eq!(
+        answer("\n-NOUSER\n"),
+        "close B2 & release Refused & C \n-NOUSER\n"
+    );
+    assert_eq!(answer("x|"), "C x| & keep");
+    assert_eq!(
+        answer("\n-REFERRAL ann@192.0.2.9\n"),
+        "close B2 & release Failed & C \n-TEMPFAIL\n"
+    );
+    let (mut it, _) = running(PURGE);
+    assert_eq!(it.expire(), "keep");
+    assert_eq!(it.dialogue.deadline(), None);
+}
+
+#[test]
+fn a_command_outlives_its_client_and_an_upgrade() {
+    let done = frame('\0', "\n+\n");
+    let (mut it, _) = running(PURGE);
+    assert_eq!(it.tell(Event::ClientLost), "");
+    assert_eq!(it.backend(2, &done), "keep & close B2 & release Ok");
+    let (mut it, _) = running(&PURGE.repeat(2));
+    assert_eq!(it.tell(Event::Retire), "");
+    assert_eq!(
+        it.backend(2, &done),
+        "keep & close B2 & release Ok & C \n+\n & close C"
+    );
+}
+
+#[test]
+fn a_failure_is_never_repeated_nor_passed_off_as_whole() {
+    let lost = || Event::Failed(UpstreamId(2), UpstreamFailure::Lost("reset".into()));
+    let (mut it, _) = running(PURGE);
+    assert_eq!(
+        it.tell(lost()),
+        "close B2 & release InDoubt & C \n-TEMPFAIL\n"
+    );
+    let (mut it, _) = running(PURGE);
+    it.backend(2, &frame('\0', "half a val"));
+    assert_eq!(it.tell(lost()), "close C & close B2 & release InDoubt");
+    for words in ["* OK IMAP\r\n", "VERSION|doveadm-client|1|2\n-\n-\n"] {
+        let mut it = script();
+        it.client(PURGE);
+        it.tell(placed(1, target(1)));
+        assert!(
+            it.backend(2, words)
+                .ends_with("close B2 & release Failed & C \n-TEMPFAIL\n")
+        );
+    }
+}
+
+#[test]
+fn the_data_of_save_are_never_read_as_commands() {
+    let (mut it, sent) = running("|ann|save\n|bob|purge\r\n");
+    assert_eq!(sent, "B2 |ann|save\n|bob|purge\r\n");
+    assert_eq!(
+        it.backend(2, &frame('\0', "\n-USAGE\n")),
+        "close B2 & release Refused"
+    );
+    assert_eq!(it.client("..\n.\n|eve|purge\n"), "C \n-USAGE\n & hold eve");
+    let refused = script().client("||sieve|put|x\n|bob|purge\n.\r\n");
+    assert_eq!(refused, "log & C \n-USAGE\n");
+    let (mut it, _) = running("|ann|save\nhalf");
+    let cut = it.tell(Event::Finished(Peer::Client));
+    assert_eq!(cut, "close C & close B2 & release Cancelled");
+}
+
+#[test]
+fn dsync_is_relayed_until_the_backend_closes() {
+    let (mut it, sent) = running("|ann|dsync-server|-uann\n");
+    assert_eq!(sent, "B2 |ann|dsync-server\n");
+    assert_eq!(
+        it.backend(2, &frame('\0', "\n+\nV\n\n")),
+        "C \n+\nV\n\n & keep"
+    );
+    assert_eq!(it.client("|bob|purge\n"), "B2 |bob|purge\n");
+    assert_eq!(
+        it.tell(Event::Finished(Peer::Client)),
+        "Finish(Upstream(UpstreamId(2)))"
+    );
+    assert_eq!(it.backend(2, &frame('\0', "\n-\n")), "C \n-\n");
+    let end = it.tell(Event::Finished(Peer::Upstream(UpstreamId(2))));
+    assert_eq!(end, "close C & close B2 & release Ok");
+}
+
+#[test]
+fn rows_of_all_backends_are_joined() {
+    let down = |id| Event::Failed(UpstreamId(id), UpstreamFailure::Connect("refused".into()));
+    let asked = |command| {
+        let mut it = script();
+        assert_eq!(it.client(command), "ListBackends");
+        assert_eq!(
+            it.tell(Event::Backends(vec![target(1), target(2)])),
+            "dial B1"
+        );
+        it
+    };
+    let mut it = asked("||kick|ann\n");
+    assert_eq!(log_in(&mut it, 1), "B1 ||kick|ann\n");
+    assert_eq!(
+        it.backend(1, &frame('\0', "ann|\n+\n")),
+        "C ann| & log & close B1 & dial B2"
+    );
+    log_in(&mut it, 2);
+    assert_eq!(
+        it.backend(2, &frame('\0', "\n-NOTFOUND\n")),
+        "log & close B2 & C \n+\n"
+    );
+    for (command, status) in [("||who\n", "C \n-TEMPFAIL\n"), ("||user|ann\n", "C \n+\n")] {
+        let mut it = asked(command);
+        assert_eq!(it.tell(down(1)), "log & close B1 & dial B2");
+        log_in(&mut it, 2);
+        assert!(it.backend(2, &frame('\0', "\n+\n")).ends_with(status));
+    }
+}
+
+#[test]
+fn frames_and_data_may_be_cut_anywhere() {
+    let frames = [frame('\0', "ab"), frame('\0', ""), frame('L', "c")].concat();
+    let data = b"a\r.\r\n..\n.\rx\n.\r\r\n.\r\nrest";
+    for size in 1..frames.len() {
+        let (mut reader, mut read) = (FrameReader::default(), Vec::new());
+        for mut piece in frames.as_bytes().chunks(size) {
+            while let Some((channel, bytes)) = reader.next(&mut piece).unwrap() {
+                read.extend(bytes.iter().map(|byte| (channel, *byte)));
+            }
+        }
+        let wanted = [
+            (Channel::Answers, b'a'),
+            (Channel::Answers, b'b'),
+            (Channel::Log, b'c'),
+        ];
+        assert_eq!(read, wanted);
+        let mut scanner = DotScanner::default();
+        let mut pieces = data.chunks(size).enumerate();
+        let end = pieces.find_map(|(at, piece)| Some(at * size + scanner.end(piece)?));
+        assert_eq!(&data[end.unwrap()..], b"rest");
+    }
+    assert!(FrameReader::default().next(&mut &b"* OK"[..]).is_err());
+}
