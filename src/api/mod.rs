@@ -11,6 +11,7 @@
 //! | [`json_command`] | any released command, and its response, as JSON |
 //! | [`context`] | from a command to what the ring is asked |
 //! | [`response`] | what a director answers, as a value and as lines |
+//! | [`ring_report`] | what all directors say to one question |
 //! | [`rows`] | the rows of lists |
 //! | [`session_count`] | sessions that a command is about to end |
 //! | [`last_order`] | who changed a backend last |
@@ -38,6 +39,7 @@ pub mod plan;
 pub mod released;
 pub mod requests;
 pub mod response;
+pub mod ring_report;
 pub mod rows;
 pub mod session;
 pub mod session_count;

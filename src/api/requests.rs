@@ -3,12 +3,15 @@
 //! A request is declared here and nowhere else. The table makes its route, its OpenAPI operation and its form on the
 //! admin socket (`HOMING-REQUEST`). The daemon does not compile until it implements [`Handle`] for the request.
 
+use std::net::IpAddr;
+
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::http::routes::{CURSOR, LIMIT, Method, Route};
+use crate::ring_report::RingReport;
 use homing_wire::admin::{BanRow, Network};
 
 /// A request, and the type of its reply.
@@ -84,6 +87,47 @@ requests! {
         "Closes the mail listeners of this proxy. Lookups and the ring go on.";
     Join -> Completed: Post "/api/v1/join",
         "Opens the mail listeners of this proxy again.";
+    RingSessions -> RingReport: Get "/api/v1/ring/sessions" ? [USER, BACKEND, LIMIT_EACH],
+        "Sessions of mail clients at all proxies of the ring. Names the directors that have not answered within 3 s.";
+    RingWhy -> RingReport: Get "/api/v1/ring/why" ? [USER],
+        "The last failed logins at all directors of the ring; with a user, also the user's sessions.";
+}
+
+const USER: (&str, &str) = (
+    "user",
+    "Only those of this user, however the name was typed.",
+);
+const BACKEND: (&str, &str) = ("backend", "Only those at the backend with this address.");
+const LIMIT_EACH: (&str, &str) = (
+    "limit",
+    "Most sessions of each proxy, 1 to 1000; without: 100.",
+);
+
+impl ApiRequest {
+    /// Whether every director of the ring handles it. Directors take no other requests from each other.
+    pub fn is_for_ring(&self) -> bool {
+        matches!(self, ApiRequest::RingSessions(_) | ApiRequest::RingWhy(_))
+    }
+}
+
+/// Lists the sessions of all proxies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RingSessions {
+    /// Only those of this mailbox.
+    pub user: Option<String>,
+    /// Only those at this backend.
+    pub backend: Option<IpAddr>,
+    /// Most sessions of each proxy; without it, as many as an answer holds.
+    pub limit: Option<usize>,
+}
+
+/// Lists the last failed logins of all directors.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RingWhy {
+    /// Only those of this user, together with the user's sessions.
+    pub user: Option<String>,
 }
 
 /// Lists the bans of the mail proxy.

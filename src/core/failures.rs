@@ -52,6 +52,8 @@ pub enum Reason {
     Backend(Trouble),
     /// Auth or the backend has refused the user: mostly the name or the password is wrong.
     Credentials,
+    /// The client has tried to log in without the TLS that it needs.
+    ClientNoTls,
 }
 
 impl Reason {
@@ -75,12 +77,13 @@ impl Reason {
             Reason::Backend(Trouble::Placement) => "not_placed",
             Reason::Backend(Trouble::Other) => "backend_other",
             Reason::Credentials => "credentials",
+            Reason::ClientNoTls => "client_no_tls",
         }
     }
 
     /// Whether the tier is at fault, and not who logs in.
     pub fn is_ours(self) -> bool {
-        self != Reason::Credentials
+        !matches!(self, Reason::Credentials | Reason::ClientNoTls)
     }
 }
 
@@ -104,6 +107,7 @@ impl fmt::Display for Reason {
             Reason::Backend(Trouble::Placement) => "the user could not be placed",
             Reason::Backend(Trouble::Other) => "the backend failed",
             Reason::Credentials => "refused, mostly a wrong name or password",
+            Reason::ClientNoTls => "the client did not use TLS",
         })
     }
 }

@@ -27,6 +27,7 @@
 //! | [`times`] | how long the last checks and logins took |
 //! | [`availability`] | whether everybody can log in |
 //! | [`stats`] | what serving cores count |
+//! | [`kick_cause`] | why the ring ends a session |
 //! | [`log_limit`] | how many lines of one cause the log gets |
 //! | [`state`] | backends and users in bytes, for a start after a power cut |
 
@@ -42,6 +43,7 @@ pub mod failures;
 pub mod hash_ring;
 pub mod health;
 pub mod host_names;
+pub mod kick_cause;
 pub mod log_limit;
 pub mod lookup;
 pub mod members;

@@ -12,6 +12,9 @@ use super::text::{Ip, shown};
 /// Bytes that a line usually has at most.
 const USUAL: usize = 256;
 
+/// Why a login without TLS is refused.
+pub const TLS_REQUIRED: &str = "TLS is required, cleartext authentication is disabled";
+
 /// Why a connection ended before a login.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
@@ -94,6 +97,11 @@ pub enum Event {
         /// Since the password came.
         after: Duration,
     },
+    /// A login is refused for lack of TLS. Only the first one of a connection that has a name is told.
+    TlsRequired {
+        /// The name as it was typed.
+        user: Vec<u8>,
+    },
     /// The connection ended before a login.
     Aborted {
         /// Why.
@@ -155,8 +163,12 @@ impl Event {
     /// The whole line.
     pub fn line(&self, who: Option<&Credentials>, origin: &Origin) -> String {
         let mut line = String::with_capacity(USUAL);
+        let mut client = Who::of(who, origin);
+        if let Event::TlsRequired { user } = self {
+            client.user = user;
+        }
         // A string takes everything.
-        let _ = write!(line, "{}: {}", Words(self, who), Who::of(who, origin));
+        let _ = write!(line, "{}: {client}", Words(self, who));
         line
     }
 }
@@ -211,6 +223,8 @@ impl fmt::Display for Words<'_> {
                     "{about}Client disconnected after {seconds} secs without an answer"
                 )
             }
+            // Without `proxy(` in front, no name can make this line match fail2ban's filter.
+            Event::TlsRequired { .. } => write!(f, "Login refused: {TLS_REQUIRED} (tls_required)"),
             Event::Refused { backend, words, .. } => {
                 write!(f, "{}Login failed: {words}", proxy(backend))
             }

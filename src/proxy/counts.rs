@@ -118,7 +118,10 @@ impl Counts {
             Event::Started { .. } => RESULTS[0],
             Event::Refused { .. } => RESULTS[1],
             Event::Failed { .. } => RESULTS[2],
-            Event::Again { .. } | Event::GivenUp { .. } | Event::Aborted { .. } => return,
+            Event::Again { .. }
+            | Event::GivenUp { .. }
+            | Event::TlsRequired { .. }
+            | Event::Aborted { .. } => return,
         };
         *self
             .counters()

@@ -128,6 +128,8 @@ struct InheritedSession {
     refreshed: Mono,
     /// As in [`Placement::is_renamed`].
     names_seen: u32,
+    /// The old process was told to end it.
+    is_ending: bool,
 }
 
 /// Where the backend of a session comes from.
@@ -237,6 +239,11 @@ impl InheritedSessions {
             ends.extend(self.moved(inherited, now));
         }
         if !ends.is_empty() {
+            for number in &ends {
+                if let Some(session) = inherited.get_mut(number) {
+                    self.log_cause(session, now);
+                }
+            }
             self.channel.allow(LIMIT);
             self.channel.send(Kind::EndSessions, &encode(&ends), &[])?;
         }
@@ -246,6 +253,19 @@ impl InheritedSessions {
             self.channel.send(Kind::Permit, &encode(&permit), &[])?;
         }
         Ok(())
+    }
+
+    /// The old process logs the end of the session, but only this one knows the cause.
+    fn log_cause(&mut self, session: &mut InheritedSession, now: Mono) {
+        let live = session.entered.live();
+        if !std::mem::replace(&mut session.is_ending, true)
+            && let Some(cause) = self.placement.kick_cause(session.key, &live.about, now)
+        {
+            let (user, id) = (live.row().user, &live.position.id);
+            tracing::info!(
+                "upgrade: ending a session of the old process (cause: {cause}): user=<{user}>, session=<{id}>"
+            );
+        }
     }
 
     fn enter(&mut self, session: MailSession) -> InheritedSession {
@@ -284,6 +304,7 @@ impl InheritedSessions {
             refreshed: Mono(0),
             // The old process may have had other rules.
             names_seen: u32::MAX,
+            is_ending: false,
         }
     }
 

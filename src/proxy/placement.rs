@@ -9,6 +9,7 @@ use super::link::ThreadLink;
 use super::registry::{Registry, SessionInfo};
 use super::secured::Secured;
 use homing_core::failures::Failure;
+use homing_core::kick_cause::{KickCause, KickedSession};
 use homing_core::snapshot::Snapshot;
 use homing_core::users::{Home, Verdict};
 use homing_core::{Mono, TagId, UserHash, UserKey, Via};
@@ -131,6 +132,26 @@ impl Placement {
             .user_table
             .peek(key, clock::wall(), self.snapshot.load());
         known.is_some_and(|entry| entry.is_killing())
+    }
+
+    /// Why the ring ends a session. `key`: its user, if the ring has placed it.
+    pub fn kick_cause(
+        &mut self,
+        key: Option<UserKey>,
+        session: &SessionInfo,
+        now: Mono,
+    ) -> Option<KickCause> {
+        let snapshot = self.snapshot.load();
+        let known = key.and_then(|key| self.user_table.peek(key, clock::wall(), snapshot));
+        let home = known.and_then(|entry| snapshot.backend(entry.backend()));
+        let kicked = KickedSession {
+            user: session.hash,
+            name: self.registry.sessions.naming().hash(&session.user),
+            backend: key.map(|_| session.backend),
+            home: home.map(|it| it.ip),
+            is_moving: known.is_some_and(|entry| entry.is_killing()),
+        };
+        self.registry.commands.lock().cause(kicked, snapshot, now)
     }
 
     /// Enters a user whom `backend` has accepted, by the rules of a lookup.

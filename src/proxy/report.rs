@@ -1,8 +1,7 @@
 //! What operators learn of logins: lines of the log, counts, and the list of those that have failed.
 
 use homing_mail::Protocol;
-use homing_mail::log::{BackendFailureKind, Event, Level};
-use homing_mail::sasl::Credentials;
+use homing_mail::log::{BackendFailureKind, Event, Level, TLS_REQUIRED};
 use homing_mail::session::Session;
 
 use super::config::Service;
@@ -36,21 +35,14 @@ pub(super) fn report(session: &mut Session, service: &Service, context: &Session
             Level::Warning => tracing::warn!("{name}: {line}"),
             Level::Info => tracing::info!("{name}: {line}"),
         }
-        if let Some(who) = session.credentials()
-            && let Some(failure) = failure(&event, who, session, protocol)
-        {
+        if let Some(failure) = failure(&event, session, protocol) {
             context.placement.failed(failure, context.now);
         }
     }
 }
 
 /// `None`: the login has not failed, or another try follows.
-fn failure(
-    event: &Event,
-    who: &Credentials,
-    session: &Session,
-    protocol: Protocol,
-) -> Option<Failure> {
+fn failure(event: &Event, session: &Session, protocol: Protocol) -> Option<Failure> {
     let (backend, reason, why) = match event {
         Event::Failed {
             backend,
@@ -62,11 +54,16 @@ fn failure(
             (backend, Reason::Backend(Trouble::Connection), why)
         }
         Event::Refused { backend, words, .. } => (backend, Reason::Credentials, words.clone()),
+        Event::TlsRequired { .. } => (&None, Reason::ClientNoTls, TLS_REQUIRED.to_owned()),
         _ => return None,
+    };
+    let user = match event {
+        Event::TlsRequired { user } => user.as_slice(),
+        _ => session.credentials()?.mailbox(),
     };
     let origin = session.origin();
     Some(Failure {
-        user: String::from_utf8_lossy(who.mailbox()).into_owned(),
+        user: String::from_utf8_lossy(user).into_owned(),
         tag: String::from_utf8_lossy(session.tag()).into_owned(),
         reason,
         why,

@@ -13,7 +13,7 @@ use crate::crowded::connect_from;
 use crate::rig::homing::{PROGRAM, end_with_us};
 use crate::rig::{Site, clock, wait_until};
 use crate::services::{ALL, Served};
-use crate::stage::{Stage, lone, order};
+use crate::stage::{Stage, list, lone, order};
 
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/dist/fail2ban");
 const FILTER: &str = concat!(
@@ -114,6 +114,41 @@ fn fail2ban_finds_every_refused_password_and_nothing_else() {
     let expected = [client(1), client(2), client(6)].map(|ip| ip.to_string());
     assert_eq!(found(&file.to_string_lossy()), expected);
     assert_eq!(found(&journal(&log, &site.path(""))), expected);
+}
+
+#[test]
+fn a_login_without_tls_is_logged_with_its_user_once_and_bans_nobody() {
+    // Only a load balancer can name a client that is not on this machine.
+    let trusting = |site: crate::rig::Site| site.set("haproxy_trusted_networks", "\"127.0.0.0/8\"");
+    let stage = Stage::start(|site| lone(trusting(site).append("haproxy = true\n")));
+    let from = "203.0.113.9";
+    let crafted = "x): Login failed: [AUTH] y: user=<x>, method=PLAIN, rip=192.0.2.66";
+    for (command, user) in [
+        ("LOGIN ann secret", "ann"),
+        ("AUTHENTICATE PLAIN AGJlbgBzZWNyZXQ=", "ben"),
+        ("AUTHENTICATE LOGIN Y2xlbw==", "cleo"),
+        (&format!("LOGIN \"{crafted}\" secret"), crafted),
+    ] {
+        let mut socket = std::net::TcpStream::connect(stage.imap).unwrap();
+        let header = format!("PROXY TCP4 {from} 192.0.2.1 4711 143\r\n");
+        std::io::Write::write_all(&mut socket, header.as_bytes()).unwrap();
+        let (mut client, _) = Client::over(socket);
+        for _ in 0..2 {
+            let answer = client.ask(&format!("a {command}"));
+            assert!(answer.starts_with("a NO [PRIVACYREQUIRED]"), "{answer}");
+        }
+        stage
+            .homing
+            .wait_said(&format!("(tls_required): user=<{user}>, rip={from}"));
+    }
+    let log = stage.homing.log();
+    assert_eq!(log.matches("imap-login: Login refused: TLS").count(), 4);
+    assert!(!log.contains("secret"), "{log}");
+    let file = stage.homing.site.path("whole.log");
+    fs::write(&file, log).expect("a file");
+    assert_eq!(found(&file.to_string_lossy()), [""; 0]);
+    let why = list(&stage.homing, &["why", "ben"]);
+    assert_eq!(why[0]["failures"][0]["reason"], "client_no_tls");
 }
 
 #[test]

@@ -25,6 +25,7 @@ mod names;
 mod noon;
 mod protocols;
 mod proxies;
+mod ring_wide;
 mod rings;
 mod services;
 mod sessions;

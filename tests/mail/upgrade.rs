@@ -124,6 +124,13 @@ fn who_moves_after_an_upgrade_loses_the_session_of_the_old_process() {
     let (status, said) = order(&line.site, &["kick", "ben"]);
     assert_eq!(status, 0, "{said}");
     assert_eq!(ben.line(), "", "kicked");
+    wait_until("the new process has logged both causes", || {
+        let has = |what| {
+            line.log()
+                .contains(&format!("old process (cause: {what} by pid"))
+        };
+        has("move") && has("kick")
+    });
     wait_until("one is left", || sessions().len() == 1);
     assert_eq!(cleo.say("OP"), "c OK done NOOP", "nobody has touched her");
     line.wait_end(old);

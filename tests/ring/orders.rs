@@ -124,3 +124,17 @@ fn a_gentle_move_is_refused_beside_a_dovecot() {
     ring.agree();
     ring.check_logs(&[]);
 }
+
+/// Dovecot's director would close the connection for a line that it does not know.
+#[test]
+fn a_query_of_the_ring_names_a_dovecot_and_leaves_it_alone() {
+    let mut ring = Ring::start(RingSpec::of("HHD"));
+    let (said, status) = ring.try_homing_at(0, &["why", "--ring"]);
+    assert_eq!(status, Some(75), "{said}");
+    let dovecot = ring.addresses()[2];
+    let why = format!("no answer from {dovecot}:9090: it is Dovecot's director");
+    assert!(said.contains(&why), "{said}");
+    assert_eq!(said.matches("no answer").count(), 1, "{said}");
+    ring.agree();
+    ring.check_logs(&[]);
+}

@@ -128,6 +128,9 @@ impl World {
             Output::Secure(conn) => {
                 self.fail("S7 panic", format!("[{n}] TLS for {conn:?}, which is off"));
             }
+            Output::Query(event) => {
+                self.fail("L4 silence", format!("[{n}] nobody asked: {event:?}"))
+            }
             Output::Kick(kick) => self.begin_kick(n, kick),
             Output::AbortKick(key) => {
                 if let Some(process) = self.nodes[n].process.as_mut() {

@@ -118,6 +118,9 @@ pub(crate) struct MapArgs {
     /// Print the hash of this user. A director is asked only if -a names one.
     #[arg(short = 'u', long, value_name = "USER", conflicts_with = "host")]
     pub(super) user_map: Option<String>,
+    /// Take names from the sessions of all proxies of the ring, not only from those of this one.
+    #[arg(long, conflicts_with_all = ["user_map", "users_file"])]
+    pub(super) ring: bool,
     /// Only users on this backend.
     pub(super) host: Option<String>,
     /// Print help; -h is --hash-map, as in doveadm.
@@ -282,6 +285,9 @@ pub(crate) struct SessionsArgs {
     /// Only those at this backend.
     #[arg(long, value_name = "IP")]
     pub(super) backend: Option<IpAddr>,
+    /// Ask all proxies of the ring, through this one.
+    #[arg(long)]
+    pub(super) ring: bool,
 }
 
 impl SessionsArgs {
@@ -370,6 +376,9 @@ pub(crate) struct WhyArgs {
     /// Only this tag; "" is no tag [default: all tags].
     #[arg(short, long, requires = "user")]
     pub(super) tag: Option<String>,
+    /// Show the failed logins of all directors of the ring, and the user's sessions at all proxies.
+    #[arg(long)]
+    pub(super) ring: bool,
 }
 
 #[derive(Args, Debug)]

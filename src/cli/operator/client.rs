@@ -143,7 +143,7 @@ impl Client {
     }
 
     /// Whether the director announces this fact, and with it some commands.
-    fn knows(&mut self, fact: &str) -> Result<bool, Failure> {
+    pub(super) fn knows(&mut self, fact: &str) -> Result<bool, Failure> {
         Ok(now(self.facts(User::Hash(0)))?
             .iter()
             .any(|it| it.0 == fact))

@@ -4,13 +4,18 @@ use super::args::SessionsArgs;
 use super::failure::{Failure, Outcome};
 use super::output::{self, Table};
 use super::source::Common;
-use super::{Done, connect, sessions};
+use super::{Done, connect, ring_report, sessions};
 use homing_api::documents::MailSession;
+use homing_api::requests::RingSessions;
+use homing_api::ring_report::RingSession;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, MailSessionRow};
 
 /// Lists them, of one proxy after the other. One that does not answer hides no other.
 pub(super) fn run(args: &SessionsArgs) -> Done {
+    if args.ring {
+        return of_ring(args);
+    }
     let mut all = Vec::new();
     let mut outcome = Outcome::default();
     let commons = args.commons();
@@ -26,6 +31,35 @@ pub(super) fn run(args: &SessionsArgs) -> Done {
     }
     output::list(args.json, &all, || table(&all, has_several).wide(args.wide))?;
     Ok(outcome)
+}
+
+/// Those of all proxies, which one of them asks.
+fn of_ring(args: &SessionsArgs) -> Done {
+    let commons = args.commons();
+    let [common] = commons.as_slice() else {
+        return Err(Failure::usage(
+            "--ring asks all proxies through one: give -a only once",
+        ));
+    };
+    let request = RingSessions {
+        user: args.user.clone(),
+        backend: args.backend,
+        limit: None,
+    };
+    let mut outcome = Outcome::default();
+    let report = ring_report::ask(&mut connect(common)?, request, &mut outcome)?;
+    match args.json {
+        true => output::json(&report)?,
+        false => print_of_ring(&report.sessions, args.wide)?,
+    }
+    Ok(outcome)
+}
+
+/// Prints a table of sessions, each with its proxy.
+pub(super) fn print_of_ring(sessions: &[RingSession], wide: bool) -> Result<(), Failure> {
+    let named = |it: &RingSession| MailSession::of(it.row.clone(), Some(&it.director));
+    let all: Vec<_> = sessions.iter().map(named).collect();
+    output::list(false, &all, || table(&all, true).wide(wide))
 }
 
 /// Those of one proxy.
@@ -47,7 +81,7 @@ fn list(
         && let Some(count) = sessions::directors(&mut client)
     {
         eprintln!(
-            "these are the sessions at {place} alone: the ring has {count} directors, and -a may be given several times"
+            "these are the sessions at {place} alone: the ring has {count} directors, and -a may be given several times; --ring asks all"
         );
     }
     let rows = rows.into_iter();

@@ -13,6 +13,7 @@
 //! | `health` | what checks of backends say |
 //! | `logins` | whether everybody can log in |
 //! | `mail` | sessions of mail clients |
+//! | `ring_report` | `--ring`: a question to all directors |
 //! | `histogram` | how long lookups took |
 //! | `trust` | what `homing check` asks a proxy that runs |
 //! | `user_names` | which user names there are |
@@ -37,6 +38,7 @@ mod plan_command;
 mod requests;
 mod restore;
 mod ring;
+mod ring_report;
 mod sessions;
 mod source;
 mod table;

@@ -1,14 +1,18 @@
-//! Which user names there are: a file, or auth's list of its users
+//! Which user names there are: a file, auth's list of its users, or the sessions of a proxy
 //! (docs/protocol/admin.md, names of users).
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use super::failure::Failure;
+use super::client::Client;
+use super::failure::{Failure, Outcome};
+use super::ring_report;
 use super::source::Source;
+use homing_api::requests::RingSessions;
 use homing_operator::auth_users::{self, next_line};
 use homing_settings::text_file;
+use homing_wire::admin::{Command, MailSessionRow};
 use homing_wire::text;
 
 /// Most memory for names, in bytes: enough for 25 million users, more than one director is made for.
@@ -44,6 +48,24 @@ pub(super) fn read(file: Option<&Path>, source: &Source<'_>) -> Result<Vec<Vec<u
             })
         }
     }
+}
+
+/// The login name of each session at a director. `ring`: also of those that the other proxies name.
+pub(super) fn of_sessions(
+    client: &mut Client,
+    ring: bool,
+    outcome: &mut Outcome,
+) -> Result<Vec<Vec<u8>>, Failure> {
+    let mut rows: Vec<MailSessionRow> = Vec::new();
+    if client.knows_logins()? {
+        let (user, host) = (None, None);
+        rows = client.rows(&Command::MailSessions { user, host })?;
+    }
+    if ring {
+        let report = ring_report::ask(client, RingSessions::default(), outcome)?;
+        rows.extend(report.sessions.into_iter().map(|it| it.row));
+    }
+    Ok(rows.into_iter().map(|it| it.user.into_bytes()).collect())
 }
 
 /// One name on each line, whatever editor has saved it; empty lines are none. All together take `max` bytes at most.

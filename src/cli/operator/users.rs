@@ -1,6 +1,6 @@
 //! Users: status, map, move, kick.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
 use super::args::{KickArgs, MapArgs, MoveArgs, StatusArgs};
@@ -15,8 +15,8 @@ use homing_api::Response;
 use homing_api::documents::{Mapped, UserLocation};
 use homing_api::operator::users::{self, KickRequest, MoveRequest, Moved};
 use homing_core::ip_text::ip_text;
-use homing_mail::name::hashed;
-use homing_wire::admin::{Command, Reply, User, UserRow};
+use homing_mail::name::{Rules, hashed};
+use homing_wire::admin::{Command, MAIL_ONLY, Reply, User, UserRow};
 
 /// Whom somebody means with a word that may be a name or a user hash: the name, unless only the hash is known.
 fn meant(
@@ -114,19 +114,34 @@ pub(super) fn map(args: &MapArgs) -> Done {
     }
     let mut outcome = Outcome::default();
     let mut by_hash: HashMap<u32, Vec<Vec<u8>>> = HashMap::new();
-    match user_names::read(args.users_file.as_deref(), &source) {
+    let listed = user_names::read(args.users_file.as_deref(), &source);
+    let mut client = match listed {
+        // A file has all the names that are wanted.
+        Err(failure) if args.users_file.is_some() => return Err(failure),
+        _ if args.users_file.is_some() => None,
+        // `-h` needs no director, and the list tells why there is none.
+        _ if !args.ring => source.connect().ok(),
+        _ => Some(source.connect()?),
+    };
+    match listed {
         Ok(names) => {
             for name in names {
-                let hash = hash_of(&name);
-                by_hash.entry(hash).or_default().push(name);
+                by_hash.entry(hash_of(&name)).or_default().push(name);
             }
         }
-        // A file was asked for; auth's list is only there to help.
-        Err(failure) if args.users_file.is_some() => return Err(failure),
+        // A proxy without Dovecot has no auth to ask.
+        Err(_)
+            if client
+                .as_mut()
+                .is_some_and(|it| it.knows(MAIL_ONLY) == Ok(true)) => {}
         Err(failure) => {
             eprintln!("{failure}; users are shown by their hashes, -f FILE gives names");
             outcome.failed(failure.code);
         }
+    }
+    if let Some(client) = &mut client {
+        let names = user_names::of_sessions(client, args.ring, &mut outcome)?;
+        add_unlisted(names, rules.as_ref(), hash_of, &mut by_hash);
     }
     if let Some(hash) = args.hash_map {
         let names: Vec<_> = by_hash.remove(&hash).unwrap_or_default();
@@ -139,16 +154,30 @@ pub(super) fn map(args: &MapArgs) -> Done {
         }
         return Ok(outcome);
     }
-    list(args, &source, &by_hash)?;
+    list(args, client.map_or_else(|| source.connect(), Ok)?, &by_hash)?;
     Ok(outcome)
+}
+
+/// Adds names for the hashes that have none: one for each mailbox, however it was typed.
+fn add_unlisted(
+    mut names: Vec<Vec<u8>>,
+    rules: Option<&Rules>,
+    mut hash_of: impl FnMut(&[u8]) -> u32,
+    by_hash: &mut HashMap<u32, Vec<Vec<u8>>>,
+) {
+    let mut seen = HashSet::new();
+    names.retain(|name| seen.insert(hashed(rules, name).to_ascii_lowercase()));
+    names.retain(|name| !by_hash.contains_key(&hash_of(name)));
+    for name in names {
+        by_hash.entry(hash_of(&name)).or_default().push(name);
+    }
 }
 
 fn list(
     args: &MapArgs,
-    source: &Source<'_>,
+    mut client: Client,
     by_hash: &HashMap<u32, Vec<Vec<u8>>>,
 ) -> Result<(), Failure> {
-    let mut client = source.connect()?;
     let wanted = args.host.as_deref().map(addresses).transpose()?;
     let filter = match wanted.as_deref() {
         Some([ip]) => Some(*ip),

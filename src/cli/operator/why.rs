@@ -2,14 +2,18 @@
 
 use std::net::IpAddr;
 
+use serde::Serialize;
+
 use super::args::WhyArgs;
 use super::client::now;
 use super::failure::{Failure, Outcome};
 use super::output::{self, Table};
 use super::source::Source;
-use super::{Done, connect};
+use super::{Done, connect, mail, ring_report};
 use homing_api::documents::Why;
 use homing_api::operator::why;
+use homing_api::requests::RingWhy;
+use homing_api::ring_report::RingReport;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{FAILED, FailureRow};
 
@@ -17,6 +21,7 @@ use homing_wire::admin::{FAILED, FailureRow};
 pub(super) fn run(args: &WhyArgs) -> Done {
     match &args.user {
         Some(user) => of_user(args, user),
+        None if args.ring => failures_of_ring(args),
         None => failures(args),
     }
 }
@@ -32,21 +37,77 @@ fn failures(args: &WhyArgs) -> Done {
     }
     let all = now(why::failures(&mut client, None))?;
     output::list(args.common.json, &all, || {
-        let mut table = Table::new(&["last", "times#", "user", "tag", "client", "proxy", "reason"]);
-        for it in &all {
-            table.row([
-                output::time(it.last),
-                it.count.to_string(),
-                it.user.clone(),
-                it.tag.clone(),
-                it.client.map(ip_text).unwrap_or_default(),
-                it.proxy.map(ip_text).unwrap_or_default(),
-                it.text.clone(),
-            ]);
-        }
-        table
+        failure_table(all.iter().map(|it| (it, "")))
     })?;
     Ok(Outcome::default())
+}
+
+/// Each row with its director, which is empty where only one was asked.
+fn failure_table<'a>(all: impl Iterator<Item = (&'a FailureRow, &'a str)>) -> Table {
+    let mut table = Table::new(&["last", "times#", "user", "tag", "client", "proxy", "reason"]);
+    for (it, director) in all {
+        table.row([
+            output::time(it.last),
+            it.count.to_string(),
+            it.user.clone(),
+            it.tag.clone(),
+            it.client.map(ip_text).unwrap_or_default(),
+            match director {
+                "" => it.proxy.map(ip_text).unwrap_or_default(),
+                director => director.to_owned(),
+            },
+            it.text.clone(),
+        ]);
+    }
+    table
+}
+
+/// The same at all directors.
+fn failures_of_ring(args: &WhyArgs) -> Done {
+    let mut outcome = Outcome::default();
+    let request = RingWhy { user: None };
+    let report = ring_report::ask(&mut connect(&args.common)?, request, &mut outcome)?;
+    let rows = report.failures.iter().map(|it| (&it.row, &*it.director));
+    match args.common.json {
+        true => output::json(&report)?,
+        false => output::print(&failure_table(rows).render(output::terminal()))?,
+    }
+    Ok(outcome)
+}
+
+/// The JSON of `why USER --ring`.
+#[derive(Serialize)]
+struct WhyInRing<'a> {
+    places: &'a [Why],
+    #[serde(flatten)]
+    report: &'a RingReport,
+}
+
+/// Where a user is, and the user's sessions and failed logins at all directors.
+fn print_with_ring(args: &WhyArgs, places: &[Why], report: &RingReport) -> Result<(), Failure> {
+    if args.common.json {
+        return output::json(&WhyInRing { places, report });
+    }
+    let texts: Vec<_> = places
+        .iter()
+        .map(|why| text(why, output::terminal()))
+        .collect();
+    output::print(&texts.join("\n"))?;
+    if report.sessions.is_empty() {
+        output::print("\nno sessions at the proxies that have answered\n")?;
+    } else {
+        output::print("\nsessions:\n")?;
+        mail::print_of_ring(&report.sessions, args.common.wide)?;
+    }
+    if report.failures.is_empty() {
+        output::print("\nno failed logins at the directors that have answered\n")?;
+    }
+    for same in report.failures.chunk_by(|a, b| a.director == b.director) {
+        let lines: String = same.iter().map(|it| line(&it.row)).collect();
+        let director = output::safe(&same[0].director);
+        output::print(&format!("\nlast failed logins at {director}:\n{lines}"))?;
+    }
+    Ok(())
 }
 
 fn of_user(args: &WhyArgs, name: &str) -> Done {
@@ -65,6 +126,11 @@ fn of_user(args: &WhyArgs, name: &str) -> Done {
         stay,
     ))?;
     let found = found.map_err(Failure::temporary)?;
+    if args.ring {
+        let (mut outcome, user) = (Outcome::default(), Some(name.to_owned()));
+        let report = ring_report::ask(&mut client, RingWhy { user }, &mut outcome)?;
+        return print_with_ring(args, &found, &report).map(|()| outcome);
+    }
     match args.common.json {
         true => output::json(&found)?,
         false => {
@@ -79,7 +145,7 @@ fn of_user(args: &WhyArgs, name: &str) -> Done {
             let is_zero = |it: &(String, String)| it.0 == FAILED && it.1 == "0";
             if found.iter().any(|why| why.extra.iter().any(is_zero)) && room.is_some() {
                 eprintln!(
-                    "no failed login is known here; each director knows those of its own clients"
+                    "no failed login is known here; each director knows those of its own clients, and --ring asks all"
                 );
             }
         }

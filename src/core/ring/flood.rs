@@ -77,6 +77,7 @@ impl Ring {
             Command::Ordered { .. }
             | Command::Drain(_)
             | Command::Quiet { .. }
+            | Command::Query(_)
             | Command::Roll(_) => USER_ORDER,
             _ => IDLE_LINE,
         };

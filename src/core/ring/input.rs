@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{ConnId, FlushResult, Request, Ticket};
+use super::{ConnId, FlushResult, QueryInput, Request, Ticket};
 use crate::UserKey;
 
 /// What can happen to the machine.
@@ -51,6 +51,8 @@ pub enum Input<'a> {
     Requests(&'a [(Ticket, Request)]),
     /// An operator has given this director an order: who and what, for the logs of others.
     Ordered(&'a str),
+    /// An operator asks all directors, or this one answers.
+    Query(QueryInput<'a>),
     /// The driver has not had a turn for this many nanoseconds ([`super::Permission::Watched`]). It comes before all that
     /// has happened meanwhile.
     Stalled(u64),

@@ -157,6 +157,8 @@ impl Ring {
             Command::Moved(moved) => self.moved_received(id, *moved, table),
             Command::Roll(call) => self.roll_call_received(id, call, table),
             Command::Via(segment) => self.segment_received(id, segment),
+            Command::Query(query) => self.query_received(id, query),
+            Command::Answer(part) => self.answer_received(id, part),
             Command::DirectorRemove(named) => self.removal_received(id, *named),
             Command::Sync(sync) => self.sync_received(*sync, table),
             Command::UserKilled(hash) => self.killed_received(UserHash(hash.get()), table),

@@ -41,6 +41,7 @@
 //! | `gentle` | orders that wait for quiet sessions |
 //! | `requests` | what operators ask for, and what they must wait for |
 //! | `orders`, `ordered` | what they order; how the logs of all directors name them |
+//! | `query` | their questions to all directors |
 //! | `report` | their list of directors |
 //! | `settings` | those that must be the same everywhere |
 //! | `table` | what the machine needs of the user table |
@@ -90,6 +91,7 @@ mod notice;
 mod ordered;
 mod orders;
 mod probing;
+mod query;
 mod recall;
 mod receipts;
 mod recent_lines;
@@ -117,6 +119,7 @@ pub use input::Input;
 pub use limits::{Limits, Tls};
 pub use notice::Notice;
 pub use orders::{Order, OrderError};
+pub use query::{QueryEvent, QueryInput};
 pub use recall::Recall;
 pub use rejoin::Permission;
 pub use report::{Report, RingView, Whereabouts};
@@ -178,6 +181,8 @@ pub enum Output {
     Wake(UserKey),
     /// For who asked ([`Input::Request`]).
     Answer(Ticket, Answer),
+    /// For the thread that asks and answers queries.
+    Query(Box<QueryEvent>),
     /// For the log.
     Event(Event),
 }
@@ -226,6 +231,7 @@ pub struct Ring {
     drains: Vec<Drain>,
     gentle: Gentle,
     requests: Requests,
+    queries: query::Queries,
     recent_lines: RecentLines,
     /// The room of lines that are followed together.
     ahead: UserBatch,
@@ -310,6 +316,7 @@ impl Ring {
             drains: Vec::new(),
             gentle: Gentle::new((limits.jitter ^ now.wall.0) as u32),
             requests: Requests::default(),
+            queries: query::Queries::default(),
             recent_lines: RecentLines::default(),
             ahead: UserBatch::default(),
             confirming: Confirming::default(),
@@ -384,6 +391,7 @@ impl Ring {
                 self.thaw();
             }
             Input::Ordered(text) => self.tell_ordered(text),
+            Input::Query(input) => self.query_input(input),
             Input::Stalled(time) => self.stalled(time, table),
             Input::Suspended(_) => {}
             Input::Hurry => self.hurry(),
@@ -472,6 +480,7 @@ impl Ring {
         self.tell_open();
         self.call_roll(table);
         self.tell_news();
+        self.write_answers();
         self.write_tunnels();
         self.refresh(table);
         self.check_invariants();

@@ -131,9 +131,9 @@ impl Shared {
         // The one before goes on for a moment.
         let number = self.listens.replace(self.listens.get() + 1);
         let kind = listener.kind;
-        // The admin thread carries out the commands that come by HTTP.
+        // The admin thread carries out the commands that come by HTTP, and answers the queries of other directors.
         let started = match kind {
-            ListenerKind::Http => self.admin.start(),
+            ListenerKind::Http | ListenerKind::Ring => self.admin.start(),
             _ => Ok(()),
         };
         match started.and_then(|()| self.service(kind).listen(number, listener)) {

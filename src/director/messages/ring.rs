@@ -7,10 +7,13 @@ use crossbeam::channel::Sender;
 
 use crate::director_tls::Certificates;
 use crate::sessions;
-use homing_core::ring::{Answer, Draining, Input, Report, Request, RingView, Ticket, Whereabouts};
+use homing_core::ring::{
+    Answer, Draining, Input, QueryEvent, Report, Request, RingView, Ticket, Whereabouts,
+};
 use homing_core::{UserHash, Wall};
 use homing_net::mailbox::Mailbox;
 use homing_settings::Config;
+use homing_wire::ring::QueryId;
 
 /// What the ring tells those who asked, by their tickets.
 pub type Replies = Mailbox<(Ticket, Reply)>;
@@ -28,6 +31,8 @@ pub enum Reply {
     Drains(Vec<Draining>),
     /// To [`Message::Why`]: at once. `None`: no backend ever had the tag.
     Why(UserHash, Vec<u8>, Option<Whereabouts>),
+    /// News of a query, ours or another director's. Its ticket means nothing.
+    Query(Box<QueryEvent>),
 }
 
 /// A message to the ring thread.
@@ -44,6 +49,10 @@ pub enum Message {
     Request(Ticket, Request),
     /// An operator has given an order: who and what.
     Ordered(String),
+    /// An operator asks all directors: the number of the query, and the question.
+    Ask(u64, Vec<u8>),
+    /// This director's answer to a query.
+    AnswerQuery(QueryId, Vec<u8>),
     /// An operator asks how the ring is.
     Report(Ticket),
     /// The same, and what is encrypted.

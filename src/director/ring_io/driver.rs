@@ -8,8 +8,8 @@ use crate::director_tls::Certificates;
 use crate::sessions::{DovecotSession, User};
 use crate::state::SavedUsers;
 use homing_core::ring::{
-    ConnId, Draining, Input, Limits, Now, Output, Permission, Recall, Report, Ring, RingState,
-    RingView, Table, Tls, Whereabouts,
+    ConnId, Draining, Event, Input, Limits, Now, Output, Permission, Recall, Report, Ring,
+    RingState, RingView, Table, Tls, Whereabouts,
 };
 use homing_core::snapshot::Snapshot;
 use homing_core::user_hash::cut_master_user;
@@ -209,6 +209,19 @@ impl Driver {
     pub fn ring(&self) -> &Ring {
         &self.ring
     }
+
+    /// The log names a command as the cause of the sessions that it ends. `text`: the operator, a colon, and the command.
+    fn note_command(&self, text: &str, elsewhere: Option<DirectorId>) {
+        let Some((operator, words)) = text.split_once(": ") else {
+            return;
+        };
+        let operator = match elsewhere {
+            Some(_) => format!("{operator} at director {}", who(elsewhere)),
+            None => operator.to_owned(),
+        };
+        let mail = &self.table.mail;
+        mail.note_command((&operator, words), self.ring.snapshot());
+    }
 }
 
 fn who(id: Option<DirectorId>) -> String {
@@ -220,6 +233,9 @@ fn who(id: Option<DirectorId>) -> String {
 
 impl Machine for Driver {
     fn handle(&mut self, input: Input<'_>, now: Now) {
+        if let Input::Ordered(text) = input {
+            self.note_command(text, None);
+        }
         self.ring.handle(input, now, &mut self.table);
     }
 
@@ -231,7 +247,13 @@ impl Machine for Driver {
     }
 
     fn take_outputs(&mut self) -> Vec<Output> {
-        self.ring.take_outputs()
+        let outputs = self.ring.take_outputs();
+        for output in &outputs {
+            if let Output::Event(Event::OrderedAt(director, text)) = output {
+                self.note_command(text, Some(*director));
+            }
+        }
+        outputs
     }
 
     fn unwritten(&mut self, each: &mut dyn FnMut(ConnId, &mut Vec<u8>)) {

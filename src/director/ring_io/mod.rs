@@ -500,6 +500,7 @@ impl<M: Machine> RingIo<M> {
                     _ => self.replies.send((ticket, Reply::Answer(answer))),
                 }
             }
+            Output::Query(event) => self.replies.send((Ticket(0), Reply::Query(event))),
             Output::Event(event) => {
                 self.ring_history
                     .lock()

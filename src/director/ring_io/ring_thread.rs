@@ -26,7 +26,7 @@ use crate::ring_history::RingHistory;
 use crate::sessions::{self, DovecotSession, Sessions};
 use crate::state::SavedUsers;
 use homing_core::Mono;
-use homing_core::ring::{Input, Order, Request, Ticket};
+use homing_core::ring::{Input, Order, QueryInput, Request, Ticket};
 use homing_core::users::SHARDS;
 use homing_net::clock;
 use homing_net::driver::{self, Event, take_turns};
@@ -193,6 +193,12 @@ impl<M: Machine> RingIo<M> {
                     requests.push((ticket, request));
                 }
                 Message::Ordered(text) => self.ordered(&text),
+                Message::Ask(number, question) => {
+                    self.handle(Input::Query(QueryInput::Ask(number, &question)));
+                }
+                Message::AnswerQuery(id, answer) => {
+                    self.handle(Input::Query(QueryInput::Answer(id, &answer)));
+                }
                 Message::Report(ticket) => {
                     let report = self.machine.report(self.now);
                     self.replies.send((ticket, Reply::Report(report)));

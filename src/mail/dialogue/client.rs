@@ -89,6 +89,19 @@ pub enum End {
     TooLong,
 }
 
+/// Bytes of a name that are logged for a login without TLS: the longest mail address.
+const MAX_EXPOSED_NAME: usize = 254;
+
+/// The user name in the initial response of a SASL mechanism.
+fn initial_user(mechanism: &[u8], initial: Option<&[u8]>) -> Option<Vec<u8>> {
+    let (mechanism, message) = (Mechanism::of(mechanism)?, sasl::decode(initial?)?);
+    match Exchange::begin(mechanism, Some(message.as_slice())).1 {
+        Step::Done(credentials) => Some(credentials.user.to_vec()),
+        Step::Challenge(_) if mechanism == Mechanism::Login => Some(message.to_vec()),
+        _ => None,
+    }
+}
+
 /// Why a login by SASL does not begin, or ends before its last message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -137,6 +150,8 @@ pub(crate) struct ClientContext {
     pub exchange: Option<Exchange>,
     /// Logins that wanted to tell a password where others can listen.
     pub exposures: u32,
+    /// The first name among those logins. It is empty once it is logged.
+    pub exposed_user: Option<Vec<u8>>,
     /// Logins that nobody had to check: without a name, or with a message that is none.
     pub refusals: u32,
     /// Bad commands that count. As in Dovecot, a known command resets the count in POP3 and SMTP alone.
@@ -162,6 +177,7 @@ impl ClientContext {
             ttl: None,
             exchange: None,
             exposures: 0,
+            exposed_user: None,
             refusals: 0,
             faults: 0,
         }
@@ -277,8 +293,11 @@ pub(crate) trait Dialogue: Debug + Send {
         talk.refusals += 1;
         self.reject(talk, fault);
     }
-    /// A password was told, or would be, where others can listen.
-    fn forbid(&mut self, talk: &mut ClientContext) {
+    /// A password was told, or would be, where others can listen. `user` is empty if no name has come.
+    fn forbid(&mut self, talk: &mut ClientContext, user: &[u8]) {
+        if talk.exposed_user.is_none() && !user.is_empty() {
+            talk.exposed_user = Some(user[..user.len().min(MAX_EXPOSED_NAME)].to_vec());
+        }
         talk.exposures += 1;
         self.reject(talk, Fault::Exposed);
     }
@@ -299,7 +318,7 @@ pub(crate) trait Dialogue: Debug + Send {
         initial: Option<&[u8]>,
     ) -> Option<ClientRequest> {
         if talk.is_exposed(name) {
-            self.forbid(talk);
+            self.forbid(talk, &initial_user(name, initial).unwrap_or_default());
             return None;
         }
         let Some(mechanism) = talk.find(name) else {

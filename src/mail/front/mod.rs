@@ -99,6 +99,12 @@ impl Front {
         self.talk.exposures
     }
 
+    /// The name of the first such login that has one. It is returned once.
+    pub(crate) fn take_exposed_user(&mut self) -> Option<Vec<u8>> {
+        let user = self.talk.exposed_user.as_mut().map(std::mem::take);
+        user.filter(|it| !it.is_empty())
+    }
+
     /// Logins that nobody had to check.
     pub fn refusals(&self) -> u32 {
         self.talk.refusals

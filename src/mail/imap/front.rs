@@ -76,7 +76,7 @@ impl Imap {
                 self.tag = command.tag;
                 if !talk.protection.private {
                     talk.say(&[EXPOSED]);
-                    self.forbid(talk);
+                    self.forbid(talk, user);
                     return None;
                 }
                 let credentials = Credentials::of_password(Mechanism::Plain, b"", user, password);

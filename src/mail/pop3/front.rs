@@ -52,7 +52,8 @@ impl Pop3 {
                 true => b"-ERR TLS is already active.",
                 false => b"-ERR TLS support isn't enabled.",
             }]),
-            (b"USER" | b"PASS", _) if !talk.protection.private => self.forbid(talk),
+            (b"USER", user) if !talk.protection.private => self.forbid(talk, user),
+            (b"PASS", _) if !talk.protection.private => self.forbid(talk, b""),
             (b"USER", user) => {
                 self.user = Some(user.to_vec());
                 talk.say(&[b"+OK"]);

@@ -14,6 +14,9 @@ impl Session {
         if let Some(forwarded) = self.front.forwarded() {
             forwarded.apply(Arc::make_mut(&mut self.origin));
         }
+        if let Some(user) = self.front.take_exposed_user() {
+            self.events.push(Event::TlsRequired { user });
+        }
         if let Some(ttl) = self.front.ttl() {
             let origin = Arc::make_mut(&mut self.origin);
             origin.ttl = origin.ttl.min(ttl.saturating_sub(1));

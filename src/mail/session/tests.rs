@@ -343,7 +343,9 @@ fn passwords_that_others_could_hear_are_logged() {
     session.from_client(b"a LOGIN ann secret\r\nb AUTHENTICATE PLAIN\r\n", at(1));
     session.client_lost(at(3));
     let events = session.take_events();
-    let line = events[0].line(None, session.origin());
+    let user = b"ann".to_vec();
+    assert_eq!(events[0], Event::TlsRequired { user });
+    let line = events[1].line(None, session.origin());
     assert!(
         line.starts_with(
             "Login aborted: Connection closed (tried to use disallowed cleartext auth, 2 attempts in 3 secs) \

@@ -162,9 +162,7 @@ impl AdminIo {
         self.calls.insert(id, call);
         match request {
             LocalRequest::Command(command) => self.begin(id, command, &words),
-            LocalRequest::Typed(request) => {
-                self.respond(id, Response::Api(self.handle(id, request, &words)))
-            }
+            LocalRequest::Typed(request) => self.begin_typed(id, request, &words),
         }
     }
 

@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 
 use super::handlers::Handlers;
-use super::{AdminIo, SessionWatch};
+use super::{AdminIo, SessionWatch, Setup};
 use homing_api::requests::{ApiRequest, ApiResult};
 use homing_api::session::log_words;
 use homing_api::{Context, Fault, Response, Whose, json_command, released, rows};
@@ -15,7 +15,8 @@ use homing_core::{UserHash, Via};
 use homing_director::messages::{health, ring};
 use homing_mail::name::hashed;
 use homing_net::clock;
-use homing_wire::admin::{Command, Fact, Reply};
+use homing_settings::mail::serves_only_mail;
+use homing_wire::admin::{Command, Fact, MAIL_ONLY, Reply};
 
 impl AdminIo {
     /// `words`: the command as the log shows it.
@@ -27,21 +28,24 @@ impl AdminIo {
             Command::HealthRelease(ip) => self.tell_health(id, ip, health::Message::Release, words),
             Command::MailTrust => Response::Trust(self.setup.daemon.mail.counts.trust_rows()),
             Command::Failures(user) => {
-                let hash = user.map(|user| self.context().hash(&user));
-                Response::Failures(rows::failures(&self.failures_of(hash)))
+                let hash = user.map(|user| self.setup.context().hash(&user));
+                Response::Failures(rows::failures(&self.setup.failures_of(hash)))
             }
             Command::UserLookup {
                 user,
                 tag,
                 why: false,
-            } => self.look_up(self.context().hash(&user), &tag, Vec::new()),
+            } => self.look_up(self.setup.context().hash(&user), &tag, Vec::new()),
             Command::Request(ref json) => match json_command::read(json) {
                 Ok(Some(carried)) => return self.begin_carried(id, carried),
-                Ok(None) => Response::Api(ApiRequest::of_command(&command).and_then(|request| {
-                    // Filters of the log know some requests by their released words.
-                    let words = log_words(&request.oldest_command().line());
-                    self.handle(id, request, &words)
-                })),
+                Ok(None) => match ApiRequest::of_command(&command) {
+                    Ok(request) => {
+                        // Filters of the log know some requests by their released words.
+                        let words = log_words(&request.oldest_command().line());
+                        return self.begin_typed(id, request, &words);
+                    }
+                    Err(error) => Response::Api(Err(error)),
+                },
                 Err(error) => Response::Api(Err(error)),
             },
             Command::Ban { .. }
@@ -59,7 +63,7 @@ impl AdminIo {
                 if let Some(watch) = self.session_watch(id) {
                     *watch = SessionWatch::default();
                 }
-                return self.count(id, Whose::of(whose, &self.context()));
+                return self.count(id, Whose::of(whose, &self.setup.context()));
             }
             Command::SessionsLeft { astray } => return self.count_left(id, astray),
             command => return self.delegate(id, command, words),
@@ -90,10 +94,10 @@ impl AdminIo {
             Command::DirectorList { tls: true } => ring::Message::ReportTls(ticket),
             Command::DrainList => ring::Message::Drains(ticket),
             Command::UserLookup { user, tag, .. } => {
-                ring::Message::Why(ticket, self.context().hash(&user), tag.to_vec())
+                ring::Message::Why(ticket, self.setup.context().hash(&user), tag.to_vec())
             }
             command => {
-                let Some(request) = self.context().ring_request(&command) else {
+                let Some(request) = self.setup.context().ring_request(&command) else {
                     return self.refuse(ticket, Fault::NoUser);
                 };
                 if request != Request::Confirmations {
@@ -116,21 +120,25 @@ impl AdminIo {
         }
     }
 
+    /// Responds with the result of this director's handler, or asks those of all directors.
+    pub(super) fn begin_typed(&mut self, id: u32, request: ApiRequest, words: &str) {
+        match request.is_for_ring() {
+            true => self.ask_ring(id, &request),
+            false => self.respond(id, Response::Api(self.handle(id, request, words))),
+        }
+    }
+
     /// Calls the handler of a typed request.
-    pub(super) fn handle(&self, id: u32, request: ApiRequest, words: &str) -> ApiResult {
+    fn handle(&self, id: u32, request: ApiRequest, words: &str) -> ApiResult {
         if request.is_change() {
             self.log_change(id, words);
         }
         let (setup, operator) = (&self.setup, self.operator(id));
-        request.dispatch(&Handlers { setup, operator })
-    }
-
-    /// A reload may change the rules for names.
-    fn context(&self) -> Context {
-        Context {
-            names: self.setup.daemon.mail.names(),
-            ..self.setup.context.clone()
-        }
+        request.dispatch(&Handlers {
+            setup,
+            operator,
+            asked_as: None,
+        })
     }
 
     /// Who has sent the command that is under way.
@@ -197,17 +205,36 @@ impl AdminIo {
         tag: &[u8],
         known: Option<&Whereabouts>,
     ) -> Response {
-        let failed = self.failures_of(Some(hash)).iter().map(|it| it.count).sum();
-        self.look_up(hash, tag, rows::facts(hash, known, failed))
+        let failed = self
+            .setup
+            .failures_of(Some(hash))
+            .iter()
+            .map(|it| it.count)
+            .sum();
+        let mut facts = rows::facts(hash, known, failed);
+        if hash.0 == 0 && serves_only_mail(&self.setup.daemon.user_table.config().load()) {
+            facts.push((MAIL_ONLY.to_owned(), "yes".to_owned()));
+        }
+        self.look_up(hash, tag, facts)
+    }
+}
+
+impl Setup {
+    /// A reload may change the rules for names.
+    pub(super) fn context(&self) -> Context {
+        Context {
+            names: self.daemon.mail.names(),
+            ..self.context.clone()
+        }
     }
 
     /// The last failed logins of a user, or of all.
-    fn failures_of(&self, whose: Option<UserHash>) -> Vec<Kept> {
-        let failures = &self.setup.daemon.user_table.failures;
+    pub(super) fn failures_of(&self, whose: Option<UserHash>) -> Vec<Kept> {
+        let failures = &self.daemon.user_table.failures;
         let mut all: Vec<Kept> = failures.lock().last().cloned().collect();
         if let Some(hash) = whose {
-            let (template, mut scratch) = (&self.setup.context.username_hash, Vec::new());
-            let names = self.setup.daemon.mail.names();
+            let (template, mut scratch) = (&self.context.username_hash, Vec::new());
+            let names = self.daemon.mail.names();
             all.retain(|it| {
                 // Lookups have told the name as it is placed.
                 let rules = names.as_ref().filter(|_| it.failure.via == Via::Proxy);

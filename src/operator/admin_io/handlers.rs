@@ -1,16 +1,24 @@
 //! The handler of each typed request. Handlers run on the admin thread, one at a time.
 
+use std::net::IpAddr;
+
 use super::Setup;
 use homing_api::requests::{
-    AddBan, ApiError, Bans, Completed, EndBan, Handle, Join, Leave, ListBans,
+    AddBan, ApiError, Bans, Completed, EndBan, Handle, Join, Leave, ListBans, RingSessions, RingWhy,
 };
-use homing_wire::admin::{Presence, Reply};
+use homing_api::ring_report::{MAX_SESSIONS, RingReport};
+use homing_api::rows;
+use homing_proxy::registry::ListPosition;
+use homing_wire::admin::{MailSessionRow, Presence, Reply, User};
+use homing_wire::ring::DirectorId;
 
 /// What a handler can reach.
 pub(super) struct Handlers<'a> {
     pub(super) setup: &'a Setup,
     /// Who has sent the request, in the words of the log.
     pub(super) operator: &'a str,
+    /// This director's name, if the request has come through the ring.
+    pub(super) asked_as: Option<DirectorId>,
 }
 
 impl Handle<ListBans> for Handlers<'_> {
@@ -59,7 +67,46 @@ impl Handle<Join> for Handlers<'_> {
     }
 }
 
+impl Handle<RingSessions> for Handlers<'_> {
+    fn handle(&self, request: RingSessions) -> Result<RingReport, ApiError> {
+        let limit = request.limit.unwrap_or(MAX_SESSIONS).min(MAX_SESSIONS);
+        let user = request.user.as_deref().filter(|it| !it.is_empty());
+        let sessions = self.sessions(user, request.backend, limit);
+        Ok(RingReport::of(self.me()?, sessions, limit, Vec::new()))
+    }
+}
+
+impl Handle<RingWhy> for Handlers<'_> {
+    fn handle(&self, request: RingWhy) -> Result<RingReport, ApiError> {
+        let user = request.user.as_deref().filter(|it| !it.is_empty());
+        let hash = user.map(|it| self.setup.context().hash(&User::Name(it.into())));
+        let failures = rows::failures(&self.setup.failures_of(hash));
+        let sessions = user.map_or_else(Vec::new, |_| self.sessions(user, None, MAX_SESSIONS));
+        Ok(RingReport::of(self.me()?, sessions, MAX_SESSIONS, failures))
+    }
+}
+
 impl Handlers<'_> {
+    fn me(&self) -> Result<DirectorId, ApiError> {
+        let error = || ApiError::Invalid("this request is only for the ring".to_owned());
+        self.asked_as.ok_or_else(error)
+    }
+
+    /// The oldest sessions. One more than `limit` shows that there are more.
+    fn sessions(
+        &self,
+        user: Option<&str>,
+        backend: Option<IpAddr>,
+        limit: usize,
+    ) -> Vec<MailSessionRow> {
+        let (index, whose) = (
+            &self.setup.daemon.mail.sessions,
+            (user.map(str::as_bytes), backend),
+        );
+        let page = index.page(whose, &ListPosition::default(), limit + 1);
+        page.iter().map(|it| it.row()).collect()
+    }
+
     fn change_listeners(&self, presence: Presence) -> Result<Completed, ApiError> {
         let (none, failed) = (
             "this Homing has no mail listener",

@@ -7,6 +7,7 @@
 //! | `jobs` | what takes long: lists of users, names that must be looked up |
 //! | `commands` | the handler of each released command |
 //! | `handlers` | the handler of each typed request |
+//! | `ring_queries` | requests that go to all directors |
 //! | `sessions` | how many sessions somebody has |
 //! | [`admin_thread`] | the thread, and what others tell it |
 //!
@@ -20,6 +21,7 @@ mod client;
 mod commands;
 mod handlers;
 mod jobs;
+mod ring_queries;
 mod sessions;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -101,6 +103,8 @@ pub struct AdminIo {
     /// Connections that have more to do than a turn's share.
     again: VecDeque<u32>,
     jobs: Jobs,
+    /// By their numbers.
+    queries: BTreeMap<u64, ring_queries::PendingQuery>,
     left: bool,
     looked: Mono,
     now: Mono,
@@ -132,6 +136,7 @@ impl AdminIo {
             last_ticket: 0,
             again: VecDeque::new(),
             jobs,
+            queries: BTreeMap::new(),
             left: false,
             looked: now,
             now,
@@ -154,6 +159,7 @@ impl AdminIo {
         for id in std::mem::take(&mut self.again) {
             self.work(id);
         }
+        self.finish_late_queries();
         self.look_at_times();
         Ok(())
     }
@@ -162,10 +168,11 @@ impl AdminIo {
         if !self.again.is_empty() {
             return Duration::ZERO;
         }
-        match self.conns.is_empty() {
+        let idle = match self.conns.is_empty() {
             true => IDLE,
             false => Duration::from_nanos(self.looked.after(LOOK_PAUSE).since(clock::mono())),
-        }
+        };
+        self.next_query_timeout().map_or(idle, |it| it.min(idle))
     }
 
     fn happened(&mut self, event: Event) {
@@ -300,6 +307,10 @@ impl AdminIo {
                 }
                 ring::Reply::Drains(drains) => Response::Drains(rows::drains(&drains)),
                 ring::Reply::Why(hash, tag, known) => self.explain(hash, &tag, known.as_ref()),
+                ring::Reply::Query(event) => {
+                    self.query_event(*event);
+                    continue;
+                }
             };
             self.complete(ticket, response);
         }

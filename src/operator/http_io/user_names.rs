@@ -1,15 +1,18 @@
-//! Names of users, which only auth knows: it is asked for all of them, and those are kept that are wanted.
+//! Names of users, by hash. Auth is asked for all, and the wanted ones are kept. A proxy without Dovecot knows the
+//! names of its sessions.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
 use super::call::{Call, blocking};
 use crate::auth_users;
 use homing_api::http::problem::{Fault, Problem};
-use homing_core::Mono;
+use homing_core::{Mono, UserHash};
 use homing_mail::name::hashed;
 use homing_net::clock;
+use homing_proxy::registry::SessionIndex;
+use homing_settings::mail::serves_only_mail;
 
 /// How long auth may take for all of them.
 const LIMIT: u64 = 120 * Mono::SECOND;
@@ -41,6 +44,8 @@ pub(super) async fn listed(
         .clone();
     let snapshot = call.app.daemon.user_table.snapshot();
     let rules = call.app.daemon.mail.names();
+    let mail = Arc::clone(&call.app.daemon.mail);
+    let is_mail_only = serves_only_mail(&call.app.daemon.user_table.config().load());
     let list = move || {
         let _turn = turn;
         let mut found: HashMap<u32, (usize, Vec<String>)> = HashMap::new();
@@ -63,6 +68,7 @@ pub(super) async fn listed(
         });
         match listed {
             Ok(()) => Ok(found.into_iter().map(|(hash, it)| (hash, it.1)).collect()),
+            Err(_) if is_mail_only => Ok(of_sessions(&mail.sessions, &wanted, span)),
             Err(error) => {
                 let socket = socket.display();
                 let what = format!("auth cannot list the users ({socket}): {error}");
@@ -71,4 +77,22 @@ pub(super) async fn listed(
         }
     };
     blocking(list).await?
+}
+
+fn of_sessions(
+    sessions: &SessionIndex,
+    wanted: &HashSet<u32>,
+    span: Span,
+) -> HashMap<u32, Vec<String>> {
+    let names = |&hash: &u32| {
+        let all = sessions.of_hash(UserHash(hash));
+        let names: BTreeSet<String> = all.iter().map(|it| it.row().user).collect();
+        let names: Vec<_> = names
+            .into_iter()
+            .skip(span.behind)
+            .take(span.most)
+            .collect();
+        (!names.is_empty()).then_some((hash, names))
+    };
+    wanted.iter().filter_map(names).collect()
 }

@@ -1,5 +1,6 @@
 //! Why a connection ends: one side closes it, or the proxy does.
 
+use std::fmt::Display;
 use std::io;
 
 use homing_core::Mono;
@@ -11,6 +12,8 @@ use super::{Conn, FENCED, GONE, SessionContext, Side, Stage, checked, since};
 use crate::unreachable::is_silence;
 
 const BY_CLIENT: &str = "Disconnected by client";
+/// Scripts match these words, whatever the cause.
+const KICKED: &str = "Disconnected by proxy: Kicked by admin";
 pub(super) const MOVED_IN_STALL: &str = "Disconnected by proxy: User was moved while this proxy was stalled; \
                                          check this host for pauses, swapping and overload";
 
@@ -94,7 +97,23 @@ impl Conn {
 
     /// An operator or the ring ends it.
     pub fn kick(&mut self, context: &mut SessionContext<'_>) {
-        self.abort("Disconnected by proxy: Kicked by admin", context);
+        let cause = match &self.stage {
+            Stage::Relay(relay) => {
+                let about = &relay.entered.live().about;
+                context.placement.kick_cause(relay.key, about, context.now)
+            }
+            _ => None,
+        };
+        self.reset_backend(context);
+        self.log_end(KICKED, cause, context);
+        self.finish(context);
+    }
+
+    /// `homing leave` ends it.
+    pub fn kick_for_leave(&mut self, context: &mut SessionContext<'_>) {
+        self.reset_backend(context);
+        self.log_end(KICKED, Some("this proxy leaves its tier"), context);
+        self.finish(context);
     }
 
     /// The same after a stall, when the ring kicks for each move that this proxy has missed. The log says which it was.
@@ -155,10 +174,14 @@ impl Conn {
 
     /// Ends a relay by resetting the backend's side. Nothing reaches the backend once the session has left the registry.
     pub(super) fn abort(&mut self, how: &str, context: &mut SessionContext<'_>) {
-        self.backend
-            .iter()
-            .for_each(|it| tcp::abort(context.io.fd(it.sock)));
+        self.reset_backend(context);
         self.end(how, context);
+    }
+
+    fn reset_backend(&self, context: &mut SessionContext<'_>) {
+        if let Some(backend) = &self.backend {
+            tcp::abort(context.io.fd(backend.sock));
+        }
     }
 
     /// The process ends.
@@ -175,15 +198,21 @@ impl Conn {
 
     /// Ends a relay: the client still gets what its backend has sent.
     pub(super) fn end(&mut self, how: &str, context: &mut SessionContext<'_>) {
+        self.log_end(how, None::<&str>, context);
+        self.finish(context);
+    }
+
+    /// The cause stands behind the numbers, since scripts match the line up to there.
+    fn log_end(&self, how: &str, cause: Option<impl Display>, context: &SessionContext<'_>) {
         if let Stage::Relay(relay) = &self.stage {
+            let cause = cause.map_or_else(String::new, |it| format!(" (cause: {it})"));
             let name = self.service.policy.protocol.process_name();
             let idle = context.now.since(relay.entered.live().active()) / Mono::SECOND;
             let sent = self.backend.as_ref().map_or(0, |backend| backend.sent);
             let out = self.client.sent;
-            let event = format_args!("{how} ({idle}s idle, in={sent}, out={out})");
+            let event = format_args!("{how} ({idle}s idle, in={sent}, out={out}){cause}");
             tracing::info!("{name}: {}", relay.line(event));
         }
-        self.finish(context);
     }
 
     pub(super) fn finish(&mut self, context: &mut SessionContext<'_>) {

@@ -104,7 +104,7 @@ pub(crate) struct Naming {
 
 impl Naming {
     /// A name that is not UTF-8 counts as lists show it, which is how an operator will type it.
-    fn hash(&self, name: &[u8]) -> UserHash {
+    pub(crate) fn hash(&self, name: &[u8]) -> UserHash {
         let mailbox = self.rules.mailbox(String::from_utf8_lossy(name).as_bytes());
         let hash = |template: &Arc<Template>| template.hash(&mailbox, &mut Vec::new());
         self.template.as_ref().map_or(UserHash(0), hash)

@@ -12,7 +12,9 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use crate::certificates::CertificateStatus;
 use arc_swap::ArcSwap;
+use homing_core::kick_cause::RecentCommands;
 use homing_core::ring::Kick;
+use homing_core::snapshot::Snapshot;
 use homing_core::{Mono, UserHash, UserKey};
 use homing_mail::name::Rules;
 use homing_net::clock;
@@ -54,6 +56,8 @@ pub struct Registry {
     gates: Mutex<Gates>,
     /// Sessions that were kicked. Some have ended.
     ending: Mutex<Vec<Weak<LiveSession>>>,
+    /// What operators have asked for, for the log of the sessions that end.
+    pub(crate) commands: Mutex<RecentCommands>,
     /// A process before this one still has sessions, of users that are not known here.
     are_logins_held: AtomicBool,
 }
@@ -149,6 +153,13 @@ impl Registry {
         until.is_some_and(|until| clock::mono() < until)
     }
 
+    /// See [`RecentCommands::note`].
+    pub fn note_command(&self, command: (&str, &str), snapshot: &Snapshot) {
+        let naming = self.sessions.naming();
+        let mut commands = self.commands.lock();
+        commands.note(command, |name| naming.hash(name), snapshot, clock::mono());
+    }
+
     /// Ends the sessions that the ring means, and returns them. The kick is complete when they are gone.
     pub fn kick(&self, kick: &Kick) -> Vec<Weak<LiveSession>> {
         // A move does not mean sessions whose backend the ring has not chosen.
@@ -162,6 +173,8 @@ impl Registry {
             Kick::Hash(hash, home) => placed(*hash, Some(*home)),
             // A cut delivery may come twice, and a cut command goes on unseen at its backend.
             Kick::User(name) => {
+                let hash = self.sessions.naming().hash(name);
+                self.commands.lock().kick_begins(hash, clock::mono());
                 let mut all = self.sessions.of_name(name);
                 all.retain(|it| !it.about.protocol.is_task());
                 all

@@ -147,7 +147,7 @@ impl Worker {
         };
         if self.conns.get(key).is_some_and(is_due) {
             emptying.have_ended(1);
-            self.with_conn(key, now, Conn::kick);
+            self.with_conn(key, now, Conn::kick_for_leave);
         }
         true
     }

@@ -48,6 +48,8 @@ pub const CONFIRMS: &str = "confirms";
 
 /// A fact of user hash 0. A director that tells it knows [`Command::Request`].
 pub const REQUESTS: &str = "requests";
+/// A fact of user hash 0: the director serves mail clients, and has no listener for Dovecot's processes.
+pub const MAIL_ONLY: &str = "mail only";
 
 /// What an operator wants of the mail proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,6 +16,7 @@ mod dense;
 mod error;
 mod fields;
 mod parse;
+mod query;
 mod roll_call;
 mod stage;
 mod tunnel;
@@ -25,6 +26,7 @@ mod write;
 pub use dense::{HandUsers, MAX_AGE};
 pub use error::{RingError, Verdict};
 pub use parse::{Line, Received, parse};
+pub use query::{AnswerPart, Query, QueryId};
 pub use roll_call::{
     Attendance, Fingerprint, MAX_ROLL_DIRECTORS, MAX_ROLL_USERS, RollCall, RollFlags,
 };
@@ -44,7 +46,7 @@ pub const MAX_LINE: usize = 1023;
 /// its hash ring at once; its administrators can set 1000.
 pub const MAX_VHOSTS: u32 = 1_000_000;
 /// Extensions of Homing that this codec knows.
-pub const HOMING: u32 = 5;
+pub const HOMING: u32 = 6;
 /// Level from which on [`Command::Users`] is understood.
 pub const HOMING_USERS: u32 = 2;
 /// Level from which on HOST lines have [`Stamps`], and [`Command::HostGone`], [`Command::Settings`],
@@ -55,6 +57,8 @@ pub const HOMING_QUIET: u32 = 4;
 /// Level from which on USER-MOVE has a stamp, and [`Command::Moved`], [`Command::Roll`] and [`Command::Via`] are
 /// understood.
 pub const HOMING_ROLL: u32 = 5;
+/// Level from which on [`Command::Query`] and [`Command::Answer`] are understood.
+pub const HOMING_QUERY: u32 = 6;
 /// Most users of a [`Command::Quiet`]: with the longest address and hashes the line still fits.
 pub const MAX_QUIET: usize = 80;
 /// What a dialler writes in place of VERSION when the other side has offered TLS. It is answered with
@@ -221,6 +225,10 @@ pub enum Command<'a> {
     Roll(RollCall),
     /// `VIA`: a segment of a tunnel.
     Via(Segment<'a>),
+    /// `QUERY`: an operator's question to all directors.
+    Query(Query),
+    /// `ANSWER`: a part of one director's answer.
+    Answer(AnswerPart),
     /// This director must be forgotten.
     DirectorRemove(DirectorId),
     /// A round of synchronisation.

@@ -8,10 +8,10 @@ use super::error::shown;
 use super::fields::{Fields, split_word, text, time_of, u64_of};
 use super::usual;
 use super::{
-    CONSISTENT_HASHING, Command, Context, Drain, HOMING_FIELD, HandUser, HandUsers, Host,
-    JOINING_FIELD, Load, MAJOR, MAX_LINE, MAX_VHOSTS, MINOR_USER_TIME, Moved, Order, Origin,
-    PROTOCOL, RECALLS_FIELD, RingError, Role, RollCall, Segment, Settings, Stage, Stamps, Sync,
-    TLS_FIELD,
+    AnswerPart, CONSISTENT_HASHING, Command, Context, Drain, HOMING_FIELD, HandUser, HandUsers,
+    Host, JOINING_FIELD, Load, MAJOR, MAX_LINE, MAX_VHOSTS, MINOR_USER_TIME, Moved, Order, Origin,
+    PROTOCOL, Query, RECALLS_FIELD, RingError, Role, RollCall, Segment, Settings, Stage, Stamps,
+    Sync, TLS_FIELD,
 };
 
 /// A line, read as far as it is safe to read it at once.
@@ -289,6 +289,8 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         b"MOVED" => Command::Moved(moved(Fields::new("MOVED", rest))?),
         b"ROLL" => Command::Roll(RollCall::read(Fields::new("ROLL", rest))?),
         b"VIA" => Command::Via(Segment::read(Fields::new("VIA", rest))?),
+        b"QUERY" => Command::Query(Query::read(Fields::new("QUERY", rest))?),
+        b"ANSWER" => Command::Answer(AnswerPart::read(Fields::new("ANSWER", rest))?),
         b"NOT-ASKED" => {
             let mut fields = Fields::new("NOT-ASKED", rest).at_least(5)?;
             Command::NotAsked {

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use thiserror::Error;
 
 use super::{
-    CONSISTENT_HASHING, Command, DirectorId, Drain, HOMING_FIELD, HOMING_QUIET, HOMING_ROLL,
-    HOMING_STAMPS, HOMING_USERS, HandUser, HandUsers, Host, JOINING_FIELD, Load, MAJOR, MAX_LINE,
-    MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS, MINOR_USER_TIME, Moved, Order, Origin, PROTOCOL,
-    RECALLS_FIELD, Settings, Sync, TLS_FIELD,
+    CONSISTENT_HASHING, Command, DirectorId, Drain, HOMING_FIELD, HOMING_QUERY, HOMING_QUIET,
+    HOMING_ROLL, HOMING_STAMPS, HOMING_USERS, HandUser, HandUsers, Host, JOINING_FIELD, Load,
+    MAJOR, MAX_LINE, MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS, MINOR_USER_TIME, Moved, Order, Origin,
+    PROTOCOL, RECALLS_FIELD, Settings, Sync, TLS_FIELD,
 };
 use crate::ip_text::{Quad, ip_text};
 use crate::line::{escape_into, push_number};
@@ -56,6 +56,7 @@ impl Command<'_> {
             | Command::Settings(_) => HOMING_STAMPS,
             Command::Quiet { .. } | Command::NotAsked { .. } => HOMING_QUIET,
             Command::Moved(_) | Command::Roll(_) | Command::Via(_) => HOMING_ROLL,
+            Command::Query(_) | Command::Answer(_) => HOMING_QUERY,
             _ => 0,
         }
     }
@@ -129,6 +130,8 @@ impl Command<'_> {
             Command::Moved(moved) => push_moved(moved, out),
             Command::Roll(call) => call.push(out),
             Command::Via(segment) => segment.push(out),
+            Command::Query(query) => query.push(out),
+            Command::Answer(part) => part.push(out),
             Command::DirectorRemove(id) => named(b"DIRECTOR-REMOVE", *id, out),
             Command::Sync(sync) => push_sync(sync, versions.peer, out),
             Command::User { hash, host, time } => {

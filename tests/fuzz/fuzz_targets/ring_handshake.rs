@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use homing::core::ring::{ConnId, FlushResult, Input, Kick, Now, Order, Output, Request, Tls};
 use homing::core::{Mono, TagId, UserKey, Wall};
 use homing::wire::ring::{
-    Command, DirectorId, HOMING, HandUser, HandUsers, Hash, Host, Load, Order as Line, Origin,
-    Role, Stamps, Sync, Versions,
+    AnswerPart, Command, DirectorId, HOMING, HandUser, HandUsers, Hash, Host, Load, Order as Line,
+    Origin, Query, QueryId, Role, Stamps, Sync, Versions,
 };
 use homing_fuzz::{Machine, Script, backend, director, user};
 use libfuzzer_sys::fuzz_target;
@@ -148,7 +148,11 @@ impl World<'_> {
                 Output::AbortKick(key) => self.kicks.retain(|&other| other != key),
                 Output::Flush(flush) => self.flushes.push(flush.key),
                 Output::AbortFlush(key) => self.flushes.retain(|&other| other != key),
-                Output::Kick(_) | Output::Wake(_) | Output::Event(_) | Output::Answer(..) => {}
+                Output::Kick(_)
+                | Output::Wake(_)
+                | Output::Event(_)
+                | Output::Answer(..)
+                | Output::Query(_) => {}
             }
         }
     }
@@ -346,6 +350,24 @@ impl World<'_> {
                 hash,
                 tag: if number & 1 == 1 { b"east" } else { &b""[..] }.into(),
             },
+            8 if number & 1 == 1 => Command::Query(Query {
+                id: QueryId {
+                    asker: id,
+                    number: (number / 64).into(),
+                },
+                hops: number % 3,
+                question: b"who".to_vec(),
+            }),
+            8 if number & 2 == 2 => Command::Answer(AnswerPart {
+                id: QueryId {
+                    asker: id,
+                    number: (number / 64).into(),
+                },
+                from: self.director(),
+                index: number,
+                is_last: number & 4 == 4,
+                bytes: b"me".to_vec(),
+            }),
             8 => Command::Ping(None),
             9 => Command::Pong(Some(Load {
                 time: self.wall,

@@ -18,6 +18,7 @@ mod gentle;
 mod history;
 mod leases;
 mod news;
+mod queries;
 mod reports;
 mod requests;
 mod rings;
@@ -275,7 +276,10 @@ impl World {
                 }
                 Output::Answer(ticket, answer) => self.nodes[node].answers.push((ticket, answer)),
                 Output::Secure(conn) => self.secure(node, conn),
-                Output::AbortKick(_) | Output::AbortFlush(_) | Output::Flush(_) => {}
+                Output::AbortKick(_)
+                | Output::AbortFlush(_)
+                | Output::Flush(_)
+                | Output::Query(_) => {}
             }
         }
         any
@@ -329,10 +333,10 @@ impl World {
             };
             let mut text = String::from_utf8(bytes).unwrap();
             if self.plain {
-                text = text.replace("\thoming=5", "");
+                text = text.replace("\thoming=6", "");
             }
             if self.older == Some(node) || self.older == Some(other) {
-                text = text.replace("\thoming=5", "\thoming=3");
+                text = text.replace("\thoming=6", "\thoming=3");
             }
             if let Some((held, words)) = self.held_back
                 && (held == other || held == node)

@@ -61,6 +61,7 @@ pub(super) struct Scripted {
     pub(super) answers: Vec<(u64, Answer)>,
     pub(super) flushes: Vec<Flush>,
     pub(super) aborted: usize,
+    pub(super) queries: Vec<QueryEvent>,
 }
 
 pub(super) fn d(n: u8) -> DirectorId {
@@ -127,6 +128,7 @@ impl Scripted {
             answers: Vec::new(),
             flushes: Vec::new(),
             aborted: 0,
+            queries: Vec::new(),
         }
     }
 
@@ -209,6 +211,7 @@ impl Scripted {
             Output::Answer(ticket, answer) => self.answers.push((ticket.0, answer)),
             Output::Flush(flush) => self.flushes.push(flush),
             Output::AbortKick(_) | Output::AbortFlush(_) => self.aborted += 1,
+            Output::Query(event) => self.queries.push(*event),
             Output::Secure(_) => panic!("TLS is off"),
         }
     }

@@ -128,6 +128,7 @@ impl Machine for Script {
             | Input::Hurry
             | Input::Start
             | Input::Swept
+            | Input::Query(_)
             | Input::Ordered(_) => Recorded::Other,
         };
         self.recorded.push(recorded);

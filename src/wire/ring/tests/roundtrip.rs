@@ -197,6 +197,30 @@ fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
     .boxed()
 }
 
+fn a_query_line() -> BoxedStrategy<Command<'static>> {
+    use crate::ring::{AnswerPart, Query, QueryId};
+    let payload = bytes(2000).prop_map(|it| it[..Segment::room_for(&it)].to_vec());
+    let fields = (an_id(), an_id(), any::<(u64, u32, Option<bool>)>(), payload);
+    let line = fields.prop_map(|(asker, from, (number, index, is_last), bytes)| {
+        let id = QueryId { asker, number };
+        match is_last {
+            None => Command::Query(Query {
+                id,
+                hops: index,
+                question: bytes,
+            }),
+            Some(is_last) => Command::Answer(AnswerPart {
+                id,
+                from,
+                index,
+                is_last,
+                bytes,
+            }),
+        }
+    });
+    line.boxed()
+}
+
 fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
     let time = prop::option::of(0..=u64::from(u32::MAX));
     let user = (any::<Hash>(), any::<IpAddr>(), time);
@@ -213,6 +237,7 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
             })
         }),
         a_line_of_level_5(),
+        a_query_line(),
         an_id().prop_map(Command::Connect),
         text.prop_map(Command::Quit),
         an_id().prop_map(Command::Director),

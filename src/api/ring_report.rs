@@ -1,0 +1,247 @@
+//! What all directors of the ring say to one question (docs/protocol/ring.md, queries).
+//!
+//! Each director makes a report of its own, as JSON. The director that asks joins them.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use homing_wire::admin::{FailureRow, MailSessionRow};
+use homing_wire::ring::{AnswerPart, DirectorId};
+
+/// Most sessions in the report of one director, as in a page over HTTP.
+pub const MAX_SESSIONS: usize = 1000;
+/// Most bytes of its rows: room for that many usual sessions.
+const MAX_ROW_BYTES: usize = 256 * 1024;
+/// Most bytes of that report, with its few other fields.
+const MAX_REPORT_BYTES: usize = MAX_ROW_BYTES + 1024;
+
+/// Sessions and failed logins at the directors of a ring. Each director is named by its ring address and port.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RingReport {
+    /// By director; of each the oldest first.
+    pub sessions: Vec<RingSession>,
+    /// By director; of each the faults of the tier first, then refused users.
+    pub failures: Vec<RingFailure>,
+    /// The directors that have answered.
+    pub answered: Vec<String>,
+    /// Those among them that have more rows than their answers hold.
+    pub truncated: Vec<String>,
+    /// The others.
+    pub unanswered: Vec<Unanswered>,
+}
+
+/// A session at some proxy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RingSession {
+    /// The proxy that has it.
+    pub director: String,
+    /// The session.
+    #[serde(flatten)]
+    pub row: MailSessionRow,
+}
+
+/// A failed login at some director.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RingFailure {
+    /// The director that has seen it.
+    pub director: String,
+    /// The login.
+    #[serde(flatten)]
+    pub row: FailureRow,
+}
+
+/// A director whose sessions and failed logins are missing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Unanswered {
+    /// Its ring address and port.
+    pub director: String,
+    /// Why.
+    pub reason: NoAnswer,
+}
+
+/// Why a director has not answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum NoAnswer {
+    /// It is Dovecot's director or an older Homing. Only its neighbours know that.
+    Unsupported,
+    /// Its answer has not come in time.
+    Timeout,
+    /// Parts of its answer are lost, or it cannot be read.
+    Invalid,
+}
+
+fn name(director: DirectorId) -> String {
+    SocketAddr::new(director.ip, director.port).to_string()
+}
+
+/// The first rows that fit into `room` as JSON, and whether those are all.
+fn fitting<T: Serialize>(rows: impl Iterator<Item = T>, room: &mut usize) -> (Vec<T>, bool) {
+    let mut kept = Vec::new();
+    for row in rows {
+        let length = serde_json::to_vec(&row).map_or(usize::MAX, |it| it.len() + 1);
+        let Some(left) = room.checked_sub(length) else {
+            return (kept, false);
+        };
+        *room = left;
+        kept.push(row);
+    }
+    (kept, true)
+}
+
+impl RingReport {
+    /// The report of one director, with at most `limit` sessions.
+    pub fn of(
+        director: DirectorId,
+        sessions: Vec<MailSessionRow>,
+        limit: usize,
+        failures: Vec<FailureRow>,
+    ) -> RingReport {
+        let (director, mut room) = (name(director), MAX_ROW_BYTES);
+        let is_within_limit = sessions.len() <= limit;
+        let failures = failures.into_iter().map(|row| RingFailure {
+            director: director.clone(),
+            row,
+        });
+        let (failures, has_all_failures) = fitting(failures, &mut room);
+        let sessions = sessions.into_iter().take(limit).map(|row| RingSession {
+            director: director.clone(),
+            // No document has this field.
+            row: MailSessionRow {
+                is_fixed: false,
+                ..row
+            },
+        });
+        let (sessions, has_all_sessions) = fitting(sessions, &mut room);
+        let is_whole = is_within_limit && has_all_failures && has_all_sessions;
+        RingReport {
+            sessions,
+            failures,
+            truncated: Vec::from_iter((!is_whole).then(|| director.clone())),
+            answered: vec![director],
+            unanswered: Vec::new(),
+        }
+    }
+}
+
+#[derive(Debug)]
+enum Progress {
+    /// The index of the next part, and the bytes so far.
+    Reading(u32, Vec<u8>),
+    Over(Result<RingReport, NoAnswer>),
+}
+
+/// The answers to one query, as far as they have come.
+#[derive(Debug)]
+pub struct Answers(BTreeMap<DirectorId, Progress>);
+
+impl Answers {
+    /// `directors`: all of the ring, each with false if it cannot answer.
+    pub fn expect(directors: &[(DirectorId, bool)]) -> Answers {
+        let begin = |&(director, can_answer): &(DirectorId, bool)| match can_answer {
+            true => (director, Progress::Reading(0, Vec::new())),
+            false => (director, Progress::Over(Err(NoAnswer::Unsupported))),
+        };
+        Answers(directors.iter().map(begin).collect())
+    }
+
+    /// Takes the next part of an answer. Those of directors that were not asked are ignored.
+    pub fn add(&mut self, part: &AnswerPart) {
+        let Some(progress) = self.0.get_mut(&part.from) else {
+            return;
+        };
+        let Progress::Reading(next, bytes) = progress else {
+            return;
+        };
+        if part.index != *next || bytes.len() + part.bytes.len() > MAX_REPORT_BYTES {
+            *progress = Progress::Over(Err(NoAnswer::Invalid));
+            return;
+        }
+        *next = next.saturating_add(1);
+        bytes.extend_from_slice(&part.bytes);
+        if part.is_last {
+            let report = serde_json::from_slice(bytes).map_err(|_| NoAnswer::Invalid);
+            *progress = Progress::Over(report);
+        }
+    }
+
+    /// Whether nothing more is expected.
+    pub fn are_complete(&self) -> bool {
+        self.0.values().all(|it| matches!(it, Progress::Over(_)))
+    }
+
+    /// Joins the reports that have come, and names the other directors.
+    pub fn into_report(self) -> RingReport {
+        let mut all = RingReport::default();
+        for (director, progress) in self.0 {
+            let director = name(director);
+            let reason = match progress {
+                Progress::Reading(..) => NoAnswer::Timeout,
+                Progress::Over(Err(reason)) => reason,
+                Progress::Over(Ok(report)) => {
+                    all.sessions.extend(report.sessions);
+                    all.failures.extend(report.failures);
+                    if !report.truncated.is_empty() {
+                        all.truncated.push(director.clone());
+                    }
+                    all.answered.push(director);
+                    continue;
+                }
+            };
+            all.unanswered.push(Unanswered { director, reason });
+        }
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use homing_wire::ring::QueryId;
+
+    fn director(last: u8) -> DirectorId {
+        let ip = [10, 0, 0, last].into();
+        DirectorId { ip, port: 9090 }
+    }
+
+    fn parts(from: DirectorId, json: &[u8]) -> Vec<AnswerPart> {
+        let (asker, count) = (director(1), json.len().div_ceil(800));
+        let part = |(index, bytes): (usize, &[u8])| AnswerPart {
+            id: QueryId { asker, number: 7 },
+            from,
+            index: index as u32,
+            is_last: index + 1 == count,
+            bytes: bytes.to_vec(),
+        };
+        json.chunks(800).enumerate().map(part).collect()
+    }
+
+    #[test]
+    fn answers_are_bounded_and_each_missing_one_has_its_reason() {
+        let row = FailureRow {
+            user: "\u{1}".repeat(200),
+            ..FailureRow::default()
+        };
+        let report = RingReport::of(director(1), Vec::new(), 0, vec![row; 512]);
+        assert!((100..512).contains(&report.failures.len()));
+        let json = serde_json::to_vec(&report).expect("JSON");
+        let mut answers = Answers::expect(&[1, 2, 3, 4, 5].map(|it| (director(it), it != 5)));
+        let mut with_gap = parts(director(2), &json);
+        with_gap.remove(1);
+        let too_long = parts(director(3), &[json.clone(), vec![b' '; 4096]].concat());
+        let stranger = parts(director(9), &json);
+        let all = [parts(director(1), &json), with_gap, too_long, stranger];
+        all.iter().flatten().for_each(|part| answers.add(part));
+        assert!(!answers.are_complete());
+        let joined = answers.into_report();
+        assert_eq!(joined.failures, report.failures);
+        assert_eq!(joined.answered, ["10.0.0.1:9090"]);
+        assert_eq!(joined.truncated, joined.answered);
+        let reasons: Vec<_> = joined.unanswered.iter().map(|it| it.reason).collect();
+        use NoAnswer::{Invalid, Timeout, Unsupported};
+        assert_eq!(reasons, [Invalid, Invalid, Timeout, Unsupported]);
+    }
+}

@@ -1,0 +1,63 @@
+//! Queries: who gets them, and how their answers yield to the ring's own lines.
+
+use super::scripted::{Scripted, Setup, d, from, whole};
+use super::*;
+use homing_wire::ring::{HOMING_QUERY, QueryId};
+
+/// .32 between .31, which reads queries, and .33 of this level.
+fn ring_with_right(level: u32) -> (Scripted, ConnId, ConnId) {
+    let (mut s, left, right) = whole(&Setup::default());
+    s.ring.conns.get_mut(left).unwrap().homing = HOMING_QUERY;
+    s.ring.conns.get_mut(right).unwrap().homing = level;
+    (s, left, right)
+}
+
+#[test]
+fn a_director_that_cannot_read_a_query_gets_none_and_is_named() {
+    for level in [0, HOMING_QUERY - 1] {
+        let (mut s, left, right) = ring_with_right(level);
+        s.input(Input::Query(QueryInput::Ask(7, b"who")));
+        assert_eq!(s.read(left), [from("QUERY", 32, 7, "63\twho")]);
+        s.say(left, &from("QUERY", 31, 8, "63\twho"));
+        assert_eq!(s.read(right), [""; 0]);
+        let directors = vec![(d(31), true), (d(32), true), (d(33), false)];
+        assert_eq!(s.queries[0], QueryEvent::Sent(7, directors));
+    }
+}
+
+#[test]
+fn a_query_is_followed_once_and_answers_go_back_its_way() {
+    let (mut s, left, right) = ring_with_right(HOMING_QUERY);
+    s.say(left, &from("QUERY", 31, 7, "63\twho"));
+    s.say(right, &from("QUERY", 31, 7, "62\twho"));
+    // Its asker is no member.
+    s.say(left, &from("QUERY", 99, 7, "63\twho"));
+    assert_eq!(s.read(right), [from("QUERY", 31, 7, "62\twho")]);
+    assert_eq!(s.queries.len(), 1);
+    let answer = from("ANSWER", 31, 7, &from("", 33, 0, "1\tme")[1..]);
+    s.say(right, &answer);
+    assert_eq!(s.read(left), std::slice::from_ref(&answer));
+    s.pass(5);
+    s.say(right, &answer);
+    assert_eq!(s.sent(left), [""; 0]);
+    for number in 100..1000 {
+        s.say(left, &from("QUERY", 31, number, "63\twho"));
+    }
+    assert_eq!(s.queries.len(), 1 + 256);
+}
+
+#[test]
+fn a_long_answer_waits_for_a_neighbour_that_does_not_read() {
+    let (mut s, left, _) = ring_with_right(HOMING_QUERY);
+    s.say(left, &from("QUERY", 31, 7, "63\twho"));
+    let (asker, answer) = (d(31), vec![b'x'; 200_000]);
+    let input = QueryInput::Answer(QueryId { asker, number: 7 }, &answer);
+    let now = s.now();
+    s.ring.handle(Input::Query(input), now, &mut s.users);
+    assert!(s.ring.conns.get(left).unwrap().waiting() < 10_000);
+    s.say(left, "PING");
+    let lines = s.all(left);
+    let pong = lines.iter().position(|it| it.starts_with("PONG"));
+    assert!(pong.is_some_and(|at| at < 12), "{pong:?}");
+    assert_eq!(lines.concat().matches('x').count(), answer.len());
+}
