@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""`make bench`: measures Homing beside Dovecot's director, and writes benches/results.md.
+"""`make bench`: measures Homing beside Dovecot's director, and writes its part of benches/results.md.
 
     benches/bench.py [--rounds 10] [--seconds 2] [--nice -10] [--part "Beside Dovecot"]
 
@@ -30,7 +30,7 @@ import side_by_side as single
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 RESULTS = ROOT / "benches" / "results.md"
-APART = "## Measured apart\n"
+FIRST, APART = "## The director\n", "## Measured apart\n"
 
 # Homing's share of Dovecot's CPU time for each lookup, at most. The last case is about its p99.
 LIMITS = {
@@ -41,7 +41,7 @@ LIMITS = {
     "authreply 16 x 32": 0.2,
     "open loop, 150,000/s": None,
 }
-P99_CASE, P99_LIMIT = "open loop, 150,000/s", 0.15
+P99_CASE = "open loop, 150,000/s"
 NEW_LIMIT, NEW_BYTES = 0.25, 28
 JOINED, JOIN_RATE = 1_000_000, 5_000
 MEMORY_USERS = [1_000_000, 10_000_000]
@@ -69,7 +69,7 @@ def director_table(results):
         mine, theirs, floors = (of(results, case, name, single.cpu)
                                 for name in ("homing", "dovecot", "null relay"))
         ratios, limit = figures.ratios(mine, theirs), LIMITS[case]
-        late = [single.milliseconds(statistics.median(of(results, case, name, p99)))
+        late = [single.milliseconds(statistics.median(of(results, case, name, p99))) if case != P99_CASE else ""
                 for name in ("dovecot", "homing")]
         floor_ratios = figures.ratios(floors, theirs) if floors else []
         rows.append([case, middle(theirs), middle(floors), middle(mine),
@@ -78,9 +78,9 @@ def director_table(results):
     mine, theirs, floors = (of(results, P99_CASE, name, p99)
                             for name in ("homing", "dovecot", "null relay"))
     ratios, floor_ratios = figures.ratios(mine, theirs), figures.ratios(floors, theirs)
-    late = [single.milliseconds(statistics.median(values)) for values in (theirs, floors, mine)]
+    late = [figures.spread([value / 1000 for value in values]) + " ms" for values in (theirs, floors, mine)]
     rows.append([f"p99 of {P99_CASE}", *late, figures.spread(floor_ratios, "{:.3f}"), figures.spread(ratios, "{:.3f}"),
-                 P99_LIMIT, figures.verdict(ratios, P99_LIMIT, floor_ratios), "", ""])
+                 "", "", "", ""])
     return figures.table(head, rows)
 
 
@@ -127,10 +127,8 @@ def ring_options(options, **more):
 
 def ring_table(results):
     ratios = figures.ratios(*([run["cpu"] for run in results[name]] for name in ("homing", "dovecot")))
-    reached = [[f"Homing / Dovecot at most {RING_LIMIT}", figures.spread(ratios, "{:.3f}"),
-                figures.verdict(ratios, RING_LIMIT)]]
-    tables = [ring.table(results), ring.parts_table(results), figures.table(["", "ratio", "reached"], reached)]
-    return "\n\n".join(tables)
+    print(f"the ring takes at most {RING_LIMIT} of Dovecot's: {figures.verdict(ratios, RING_LIMIT)}", file=sys.stderr)
+    return f"{ring.table(results)}\n\n{ring.parts_table(results)}"
 
 
 def ring_sizes(options):
@@ -168,20 +166,18 @@ def parts(options):
     joining = argparse.Namespace(**{**vars(options), **joined})
     return {
         "Beside Dovecot": lambda: director_table(cases()),
-        "All runs of these cases": lambda: single.table(
-            cases(), dict.fromkeys(name for _, name in cases()), options.rounds),
         "p99 by the rate at which logins come": lambda: rates.measure(options),
-        f"epoll or io_uring, {knobs.DRIVER_ROUNDS} rounds": lambda: knobs.drivers(options),
+        f"epoll or io_uring, {knobs.DRIVER_ROUNDS} rounds": lambda: figures.without(
+            knobs.drivers(options), "epoll, µs", "io_uring, µs"),
         f"{options.new_users:,} new users, 16 x 32": lambda: new_table(new_users(options)),
         f"A ring of {options.directors}, all logins at one of them, {options.rate:,} a second, "
         "summed over the directors": lambda: ring_table(rings()),
         f"Rings of other sizes, {SMALL_RATE:,} logins a second": lambda: ring_sizes(options),
         f"A director joins a ring with {JOINED:,} users, {JOIN_RATE:,} logins a second at a neighbour":
             lambda: join.table(join.measure(joining)),
-        f"`lookup_batch_delay`, a ring of {options.directors} on one CPU, {options.rate:,} logins a second":
-            lambda: knobs.batch_delay(options, rings()["dovecot"], RING_LIMIT),
+        f"Other values of `lookup_batch_delay`, a ring of {options.directors} on one CPU, {options.rate:,} logins a second":
+            lambda: knobs.batch_delay(options, rings()["dovecot"]),
         "To spin or to sleep": lambda: knobs.spinning(options),
-        "Login mode": lambda: knobs.login_mode(options),
         "Cores": lambda: knobs.cores(options),
         f"A busy neighbour, {knobs.RATE:,} logins a second": lambda: knobs.neighbour(options),
         "Clients that come back": lambda: limits.coming_back(options),
@@ -189,7 +185,7 @@ def parts(options):
         "Connections": lambda: limits.connections(options),
         "Expiry": lambda: limits.expiry(options),
         "Memory of users": lambda: memory.table(options.binaries, MEMORY_USERS),
-        "Beside the floor": lambda: floor_table(cases()),
+        "Beside the floor": lambda: figures.without(floor_table(cases()), "null relay", "Homing"),
         "One thread and two": threads_table,
     }
 
@@ -265,7 +261,7 @@ def today():
 
 def section(title, text):
     print(f"## {title}\n\n{text}\n", file=sys.stderr)
-    return f"## {title}\n\n{text}\n\n"
+    return f"## {title}\n\n{figures.for_the_page(text)}\n\n"
 
 
 def again(options, measures):
@@ -285,9 +281,11 @@ def again(options, measures):
 def whole(options, measures):
     before = figures.load()
     sections = [section(title, measure()) for title, measure in measures.items()]
-    head = wrapped(f"""# What `make bench` measured
+    head = wrapped(f"""{FIRST}
+These sections are about Homing behind Dovecot's login processes. A case such as 16 x 32 has 16 connections with 32
+lookups in flight on each. The null relay copies bytes and does nothing else.
 
-`benches/bench.py` writes this page down to [Measured apart](#measured-apart). {today()}, {options.rounds} rounds of
+`make bench` writes from here down to [Measured apart](#measured-apart). {today()}, {options.rounds} rounds of
 {options.seconds:g} s, all targets of a case in turns in each. Figures are medians; behind them in brackets is
 where the median lies with 95 % confidence (order statistics, from six rounds on). CPU time is that of the
 director's process for each lookup, director and generator on a CPU each.
@@ -296,9 +294,9 @@ Machine: {figures.machine()}.
 Processes that ran or wanted to: {before:.1f} before, {figures.load():.1f} after;
 with more than two or three the CPUs were shared, and only the ratios say something.
 """)
-    # What other programs have measured is kept by hand.
-    apart = RESULTS.read_text().partition(APART)
-    return head + "\n" + "".join(sections) + "".join(apart[1:])
+    # The proxy's sections come first. What other programs have measured is kept by hand.
+    page = RESULTS.read_text()
+    return page.partition(FIRST)[0] + head + "\n" + "".join(sections) + "".join(page.partition(APART)[1:])
 
 
 if __name__ == "__main__":

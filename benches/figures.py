@@ -85,3 +85,22 @@ def verdict(mine: list[float], limit: float, relay: list[float] | None = None) -
     if round(statistics.median(mine), 2) <= limit:
         return "yes"
     return "no, nor does the relay" if relay and round(statistics.median(relay), 2) > limit else "**no**"
+
+
+def without(text: str, *columns: str) -> str:
+    """The text without these columns of its tables."""
+    lines, kept = [], None
+    for line in text.split("\n"):
+        if not line.startswith("|"):
+            kept = None
+        else:
+            cells = line.split("|")[1:-1]
+            kept = kept or [cell.strip() not in columns for cell in cells]
+            line = "|" + "".join(cell + "|" for cell, is_kept in zip(cells, kept) if is_kept)
+        lines.append(line)
+    return "\n".join(lines)
+
+
+def for_the_page(text: str) -> str:
+    """results.md has measurements alone. Targets and verdicts are for the terminal."""
+    return without(text, "at most", "at least", "target", "reached")

@@ -12,7 +12,6 @@ import side_by_side as single
 
 # Case, and how many logins one read brings in it at most.
 CASES = [("16 x 32", 32), ("16 x 1", 1), ("1000 x 4", 4), ("connection per login, 16", 1)]
-LIMIT = 1.2
 CRITERION_LIMIT = 3600  # seconds, in which it may have to be compiled
 
 
@@ -37,7 +36,7 @@ def work(target):
 
 
 def table(results, works):
-    head = ["case", "null relay", "work", "Homing", f"Homing / (null relay + work), {LIMIT} at most"]
+    head = ["case", "null relay", "work", "Homing", "Homing / (null relay + work)"]
     rows = []
     for case, together in CASES:
         null, homing = ([single.cpu(run) for run in results[case, name]]

@@ -14,7 +14,7 @@ import ring
 import side_by_side as single
 
 RATE = 20_000  # logins a second that come at times of their own
-DELAYS = [0, 1000, 2000, 4000, 8000]  # µs
+DELAYS = [0, 1000, 2000, 8000]  # µs  # the ring's own section has the default, 4000
 CORES_LOAD = ["--connections", "64", "--in-flight", "32"]
 DRIVERS, DRIVER_ROUNDS = ["epoll", "io_uring"], 20  # the difference is small
 DRIVER_CASES = ["16 x 32", "16 x 1", "1000 x 4", "connection per login, 16"]
@@ -71,7 +71,7 @@ def drivers(options):
     return figures.table(["case", "epoll, µs", "io_uring, µs", "io_uring / epoll"], rows)
 
 
-def batch_delay(options, dovecot, limit):
+def batch_delay(options, dovecot):
     """Directors that share a CPU: one that has it for itself lets nothing gather. `dovecot`: runs of such a ring."""
     theirs, rows = statistics.median(run["cpu"] for run in dovecot), []
     for delay in DELAYS:
@@ -82,7 +82,7 @@ def batch_delay(options, dovecot, limit):
         middle = lambda key: statistics.median(run[key] for run in runs)
         rows.append([f"`lookup_batch_delay = {delay}`", f"{middle('cpu'):.2f} µs",
                      f"{middle('cpu') / theirs:.3f}", *(single.milliseconds(middle(key)) for key in ("p50", "p99"))])
-    head = ["", "CPU a login, all directors", f"ratio to Dovecot's ring, at most {limit}", "p50", "p99"]
+    head = ["", "CPU a login, all directors", "ratio to Dovecot's ring", "p50", "p99"]
     return figures.table(head, rows)
 
 
@@ -101,16 +101,6 @@ def spinning(options):
                 rows.append([name, *cells(target, load, options, directory)])
             finally:
                 target.stop()
-    return figures.table(HEAD, rows)
-
-
-def login_mode(options):
-    rows = []
-    for name, load in [("one login process with many clients: connections are kept", []),
-                       ("a login process for each client: a connection for each login",
-                        ["--connection-per-login"])]:
-        print(name, file=sys.stderr)
-        rows.append([name, *drive(options, ["--connections", "16", "--in-flight", "1", *load])])
     return figures.table(HEAD, rows)
 
 

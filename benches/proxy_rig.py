@@ -251,7 +251,8 @@ def write(heading: str, paragraphs: list[str], tables: str) -> None:
     _, mark, rest = rest.partition("\n## ")
     paragraphs = [*paragraphs, f"Machine: {figures.machine()}."]
     about = "\n\n".join(textwrap.fill(part, 120, break_on_hyphens=False) for part in paragraphs)
-    RESULTS.write_text(f"{head.rstrip()}\n\n{heading}\n\n{about}\n\n{tables.rstrip()}\n{mark}{rest}")
+    tables = figures.for_the_page(tables).rstrip()
+    RESULTS.write_text(f"{head.rstrip()}\n\n{heading}\n\n{about}\n\n{tables}\n{mark}{rest}")
 
 
 def about_medians(rounds: int) -> str:

@@ -6,7 +6,7 @@ import statistics
 import figures
 import side_by_side as single
 
-RATES = [100_000, 150_000, 200_000, 225_000]
+RATES = [100_000, 200_000, 225_000]  # 150,000 is a case of side_by_side.py
 
 
 def measure(options):

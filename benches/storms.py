@@ -99,8 +99,7 @@ def handshakes(options: argparse.Namespace, builds: list[Target]) -> str:
 def write(text: str, rounds: int) -> None:
     proxy_rig.write(HEADING, [
         (f"Written by `make bench-storm`, {rounds} rounds. The proxy has one CPU, clients and backends have the "
-         "other. Each client has its own address. A target is reached if the worst round reaches it. A round ends "
-         "after 30 s."),
+         "other. Each client has its own address. A round ends after 30 s."),
         (f"Logins: all clients connect at once, without TLS. A backend takes {LOGIN_SECONDS} s for a login. A client "
          "that is closed or refused tries again after 1 s."),
         ("Handshakes: all clients connect, then send the same prepared ClientHello with an X25519 share. The proxy "
