@@ -293,7 +293,7 @@ fn a_reload_of_the_service_keeps_what_the_master_decided() {
     let dovecot = Dovecot::start(address, &body);
     let homing = eventually("the service", || child_named(dovecot.master.id(), "homing"));
     eventually("it serves", || {
-        dovecot.log().contains("serving cores").then_some(())
+        dovecot.log().contains("serving core").then_some(())
     });
     // Again and again, since Dovecot's log process may hold lines back until more arrive.
     let done = eventually("the reload", || {
@@ -346,7 +346,7 @@ fn http_listeners_of_the_master_are_served() {
     );
     let dovecot = Dovecot::start(&address, &body);
     eventually("it serves", || {
-        dovecot.log().contains("serving cores").then_some(())
+        dovecot.log().contains("serving core").then_some(())
     });
     let path = dovecot.base().join("director-http");
     let answer = http_get(UnixStream::connect(path).unwrap(), "");

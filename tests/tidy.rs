@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 #[path = "tidy/comments.rs"]
 mod comments;
+#[path = "tidy/words.rs"]
+mod words;
 
 /// A longer file is cut in the wrong place.
 const FILE_LINES: usize = 600;

@@ -181,7 +181,7 @@ fn nothing_secret_is_left_in_freed_memory() {
     for new in [driver::by_epoll, driver::by_io_uring] {
         for passed in [false, true] {
             let freed = left_behind(|| through_a_driver(new, passed));
-            assert_eq!(freed, 0, "bytes that waited for a mail reader");
+            assert_eq!(freed, 0, "bytes that waited for a mail client");
         }
     }
 }

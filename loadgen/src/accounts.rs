@@ -49,7 +49,7 @@ impl Accounts {
                 {
                     list.push((name.into(), password.into()));
                 }
-                _ => return Err(format!("line {} is no account", at + 1)),
+                _ => return Err(format!("line {} is not a valid account", at + 1)),
             }
         }
         if list.is_empty() {

@@ -55,7 +55,7 @@ impl Errors {
             ("not connected", self.not_connected),
             ("unanswered", self.unanswered),
             ("timed out", self.timed_out),
-            ("wrong password taken", self.wrong_password_taken),
+            ("wrong password accepted", self.wrong_password_taken),
         ]
     }
 

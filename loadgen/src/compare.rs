@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::error::Error;
 use crate::report::table::{grouped, micros};
 use crate::saved::Saved;
+use homing_wire::words::counted;
 
 /// Pairs of one comparison; an interval gets hardly narrower with more.
 const MAX_PAIRS: usize = 1000;
@@ -151,15 +152,12 @@ pub fn compare(runs: &[Saved]) -> Result<Comparison, Error> {
         right,
     };
     if runs.len() < 2 || runs.len() % 2 == 1 || runs.len() / 2 > MAX_PAIRS {
-        let problem = format!("{} results", runs.len());
+        let problem = counted(runs.len(), "result");
         return Err(wrong(problem, "pairs: A.json B.json, and more of them"));
     }
     if let Some(run) = runs.iter().find(|run| run.json["passed"] != true) {
         let problem = format!("{}: its checks failed", run.name);
-        return Err(wrong(
-            problem,
-            "runs that passed: wrong replies have no speed",
-        ));
+        return Err(wrong(problem, "runs that passed their checks"));
     }
     let reference = &runs[0];
     for (at, run) in runs.iter().enumerate().skip(1) {
@@ -277,7 +275,7 @@ fn warnings(runs: &[Saved]) -> Vec<String> {
     if !names.is_empty() {
         warnings.push(format!(
             "logins waited for a free connection or slot in {names}: with other limits (--connections, \
-             --in-flight) the latencies may be others"
+             --in-flight) the latencies may differ"
         ));
     }
     let names = names_of(|verdict| verdict == "target");
@@ -322,11 +320,10 @@ fn warnings(runs: &[Saved]) -> Vec<String> {
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let pairs = if self.pairs == 1 { "pair" } else { "pairs" };
+        let pairs = counted(self.pairs, "pair");
         writeln!(
             f,
-            "{} {pairs}; geometric means; 95 % confidence interval (t)\n",
-            self.pairs
+            "{pairs}; geometric means; 95 % confidence interval (t)\n"
         )?;
         let [first, second] = &self.names;
         writeln!(f, "A  {first}\nB  {second}\n")?;

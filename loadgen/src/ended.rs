@@ -34,8 +34,8 @@ impl Ended {
                 "no target answered anything for {:?} (--reply-timeout)",
                 plan.reply_timeout
             ),
-            Self::TimeLimit => format!("the time limit of {:?} was over", plan.time_limit),
-            Self::Interrupted => "it was stopped from outside".to_owned(),
+            Self::TimeLimit => format!("the time limit of {:?} was reached", plan.time_limit),
+            Self::Interrupted => "it was stopped by a signal".to_owned(),
             Self::Failed(reason) => reason.clone(),
         }
     }

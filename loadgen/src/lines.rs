@@ -54,7 +54,7 @@ impl Inbox {
                 return Ok(Reading::Ended);
             }
             if self.start_of_line.len() > LINE_MAX {
-                return Err(io::Error::other("the peer sent an endless line"));
+                return Err(io::Error::other("the peer sent an overlong line"));
             }
             if count < scratch.len() && !until_end {
                 return Ok(Reading::Drained);

@@ -103,7 +103,7 @@ fn stop_by_signal() -> Result<Arc<AtomicBool>, Error> {
         signal_hook::flag::register_conditional_default(signal, Arc::clone(&stop))
             .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&stop)))
             .map_err(|source| Error::Kernel {
-                what: "cannot listen to signals",
+                what: "cannot install signal handlers",
                 source,
             })?;
     }

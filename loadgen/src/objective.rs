@@ -90,7 +90,11 @@ impl FromStr for FailIf {
             ("us" | "µs", _) if *measure != Measure::Rate => 1.0,
             ("ms", _) if *measure != Measure::Rate => 1e3,
             ("s", _) if *measure != Measure::Rate => 1e6,
-            _ => return Err(format!("{limit:?} is no value for {name}; {RIGHT}")),
+            _ => {
+                return Err(format!(
+                    "{limit:?} is not a valid value for {name}; {RIGHT}"
+                ));
+            }
         };
         let number = number.parse::<f64>().map_err(|_| RIGHT)?;
         Ok(Self {

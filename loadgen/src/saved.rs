@@ -141,7 +141,7 @@ impl Saved {
         let known = Known::deserialize(&json).map_err(|error| error.to_string())?;
         let finite = |point: &Point| point.micros.is_finite() && point.quantile.is_finite();
         if !known.distribution.iter().all(finite) {
-            return Err("a latency that is no number".to_owned());
+            return Err("a latency that is not a number".to_owned());
         }
         Ok(Self {
             name,

@@ -87,7 +87,7 @@ pub fn search(
     let (Load::Open { rate }, Amount::Time(_)) = (plan.load, plan.amount) else {
         return Err(Error::Plan {
             setting: "search",
-            problem: "the rate is what is looked for".to_owned(),
+            problem: "the search chooses the rate".to_owned(),
             right: "--rate for the first run and --seconds for each, without --ramp-to, --storm and --lookups",
         });
     };

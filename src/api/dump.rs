@@ -43,10 +43,10 @@ pub enum DumpError {
     #[error("format {0} is not known, only {FORMAT}")]
     UnknownFormat(u32),
     /// A backend has this text for its address.
-    #[error("'{0}' is no address")]
+    #[error("'{0}' is not an IP address")]
     BadAddress(String),
     /// A backend is listed twice.
-    #[error("{0} is there twice")]
+    #[error("{0} is listed twice")]
     Duplicate(String),
 }
 
@@ -440,10 +440,13 @@ mod tests {
     fn a_wrong_file_is_refused_with_its_reason() {
         for (text, reason) in [
             (TEXT.replace("= 1\n", "= 2\n"), "format 2 is not known"),
-            (TEXT.replace("10.0.0.1", "host"), "'host' is no address"),
+            (
+                TEXT.replace("10.0.0.1", "host"),
+                "'host' is not an IP address",
+            ),
             (
                 TEXT.replace("10.0.0.9", "10.0.0.1"),
-                "10.0.0.1 is there twice",
+                "10.0.0.1 is listed twice",
             ),
             (TEXT.replace("\"up\"", "\"on\""), "unknown variant"),
             (TEXT.replace("vhosts = 100, ", ""), "missing field `vhosts`"),

@@ -41,7 +41,7 @@ impl ApiRequest {
                 .map_err(|error| ApiError::Invalid(error.to_string()))?,
             _ => {
                 return Err(ApiError::Invalid(format!(
-                    "{} is no typed request",
+                    "{} is not a typed request",
                     command.word()
                 )));
             }

@@ -78,9 +78,9 @@ macro_rules! requests {
 
 requests! {
     ListBans -> Bans: Get "/api/v1/bans" ? [LIMIT, CURSOR],
-        "The networks whose clients this proxy turns away.";
+        "The networks that are banned at this proxy.";
     AddBan -> Completed: Put "/api/v1/bans/{network}",
-        "Turns the clients of an address or a network away at this proxy, or changes the time of a ban.";
+        "Bans an address or a network at this proxy, or changes the duration of a ban.";
     EndBan -> Completed: Delete "/api/v1/bans/{network}",
         "Ends a ban.";
     Leave -> Completed: Post "/api/v1/leave",

@@ -21,10 +21,10 @@ use homing_settings::{self as settings, Config, Loaded, Problem, Sockets};
 pub(super) struct CheckArgs {
     #[command(flatten)]
     config: ConfigArgs,
-    /// Settings file, as with --config.
+    /// Configuration file, as with --config.
     #[arg(conflicts_with = "config")]
     file: Option<PathBuf>,
-    /// Succeed if the director would start, whatever will not work then.
+    /// Succeed if Homing would start, and report other problems as warnings.
     #[arg(long)]
     can_start: bool,
     /// For a service of Dovecot's master, which hands over the listeners.

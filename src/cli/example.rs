@@ -10,7 +10,7 @@ use super::USAGE;
 const FILES: [(&str, &str, &str); 11] = [
     (
         "homing.toml",
-        "settings, with every default",
+        "the configuration file, with every default",
         include_str!("../../dist/homing.toml"),
     ),
     (
@@ -35,7 +35,7 @@ const FILES: [(&str, &str, &str); 11] = [
     ),
     (
         "homing-upgrade",
-        "script that has a new program take over from a running one",
+        "script that upgrades a running Homing",
         include_str!("../../dist/homing-upgrade"),
     ),
     (
@@ -67,7 +67,7 @@ const FILES: [(&str, &str, &str); 11] = [
 
 #[derive(Args)]
 pub(super) struct ExampleArgs {
-    /// The file to print; without it, what there is.
+    /// The file to print; without it, list the files.
     name: Option<String>,
 }
 

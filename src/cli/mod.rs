@@ -27,6 +27,7 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
+use homing_core::words::counted;
 use homing_daemon::preflight::Exit;
 use homing_daemon::sockets;
 use homing_daemon::start::{RunOptions, USAGE, refuse, run};
@@ -49,29 +50,29 @@ enum Command {
     Run(RunArgs),
     /// Run the director as a service of Dovecot's master, which hands over its listeners.
     DovecotService(RunArgs),
-    /// Say whether a settings file is right, and what is wrong with it.
+    /// Check a configuration file, and report its errors.
     Check(check::CheckArgs),
-    /// Turn a Dovecot 2.3 configuration with a director into a settings file.
+    /// Convert the configuration of a Dovecot director or proxy for Homing.
     ImportDovecot(import::ImportArgs),
     /// Print the reference of all settings, as Markdown.
     Settings,
-    /// Show what a director has kept on disk for its next start.
+    /// Show the state file that a director has saved for its next start.
     State(state::StateArgs),
-    /// Show the director at work: some hundred thousand logins against built-in stubs.
+    /// Run a demo: IMAP sessions and lookups against built-in backends.
     Demo(demo::DemoArgs),
     #[command(flatten)]
     Operator(operator::OperatorCommand),
-    /// Print what a shell needs to complete command lines.
+    /// Print a shell completion script.
     Completions {
         /// The shell.
         shell: clap_complete::Shell,
     },
     /// Write a manual page for each command.
     Man {
-        /// Directory; made if it is not there.
+        /// Directory; created if missing.
         dir: PathBuf,
     },
-    /// Print an example file: settings, Dovecot's side, a unit, alerts, a dashboard.
+    /// Print an example file: configuration, Dovecot include, systemd unit, alerts, Grafana dashboard.
     Example(example::ExampleArgs),
     /// Remove sockets and FIFO that a killed director left behind.
     Clean(ConfigArgs),
@@ -85,7 +86,7 @@ enum Command {
 
 #[derive(Args)]
 struct ConfigArgs {
-    /// Settings file.
+    /// Configuration file.
     #[arg(long, short, default_value = "/etc/homing/homing.toml")]
     config: PathBuf,
 }
@@ -153,7 +154,10 @@ fn keep_sockets() -> ExitCode {
     match homing_daemon::keeper::rescue(main) {
         Ok(0) => ExitCode::SUCCESS,
         Ok(count) => {
-            println!("systemd keeps {count} sockets for the next start");
+            println!(
+                "systemd keeps {count} for the next start",
+                count = counted(count, "socket")
+            );
             ExitCode::SUCCESS
         }
         Err(error) => {

@@ -16,9 +16,9 @@ use super::print::{self, is_for_people};
 /// `homing state`.
 #[derive(clap::Args)]
 pub(super) struct StateArgs {
-    /// The file; that of the settings by default.
+    /// The state file; state_path by default.
     file: Option<PathBuf>,
-    /// Settings file.
+    /// Configuration file.
     #[arg(long, short, default_value = "/etc/homing/homing.toml")]
     config: PathBuf,
     /// As JSON.
@@ -29,7 +29,7 @@ pub(super) struct StateArgs {
 /// Why there is no state to show. Each variant names the file at fault.
 #[derive(Debug, thiserror::Error)]
 enum ShowStateError {
-    #[error("{} is not right (homing check), or name the file", .0.display())]
+    #[error("{} is invalid (see homing check): correct it, or name the state file", .0.display())]
     InvalidConfig(PathBuf),
     #[error("{} has no state_path: name the file", .0.display())]
     NoStatePath(PathBuf),

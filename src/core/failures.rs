@@ -101,7 +101,7 @@ impl fmt::Display for Reason {
             Reason::Misconfigured => "the passdb's answer cannot work",
             Reason::Crowded => "too many lookups were waiting",
             Reason::Auth => "Dovecot's auth failed, and its log says why",
-            Reason::Backend(Trouble::Certificate) => "the backend's certificate is not right",
+            Reason::Backend(Trouble::Certificate) => "the backend's certificate is invalid",
             Reason::Backend(Trouble::NoTls) => "the backend offers no TLS",
             Reason::Backend(Trouble::Connection) => "the backend did not answer",
             Reason::Backend(Trouble::Placement) => "the user could not be placed",

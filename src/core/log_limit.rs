@@ -1,6 +1,7 @@
 //! Keeps one cause from flooding the log.
 
 use crate::Mono;
+use crate::words::counted;
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -68,7 +69,10 @@ impl LogLimit {
 pub fn left_out(suppressed: u64) -> String {
     match suppressed {
         0 => String::new(),
-        n => format!(" ({n} similar lines left out before this one)"),
+        n => format!(
+            " ({n} left out before this one)",
+            n = counted(n, "similar line")
+        ),
     }
 }
 

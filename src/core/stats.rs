@@ -156,11 +156,11 @@ impl Stats {
         out.counter("homing_keep_alives", help, self.keep_alives);
         let help = "Keep-alive lines that were too long.";
         out.counter("homing_keep_alives_skipped", help, self.keep_alives_skipped);
-        let help = "Connections to Dovecot's auth that could not be made.";
+        let help = "Failed connection attempts to Dovecot's auth.";
         out.counter("homing_auth_dial_failures", help, self.dial_failures);
-        let help = "Connections to Dovecot's auth that auth has ended.";
+        let help = "Connections that Dovecot's auth has closed.";
         out.counter("homing_auth_connections_lost", help, self.auth_lost);
-        let help = "Lookups that wait now.";
+        let help = "Lookups that are waiting.";
         out.gauge("homing_lookups_waiting", help, self.parked);
         let help =
             "From reading auth's reply to having written the answer, of lookups that did not wait.";

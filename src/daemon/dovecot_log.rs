@@ -18,6 +18,7 @@ use tracing_subscriber::registry::LookupSpan;
 
 use homing_net::io::wait;
 use homing_wire::log::{DEBUG, ERROR, FATAL, INFO, WARNING, dovecot_line};
+use homing_wire::words::counted;
 
 /// How long a line may wait for room in the pipe. A log process that stands still must not stop
 /// logins: after this the line is dropped and counted.
@@ -88,7 +89,10 @@ impl<F: AsFd> LogPipe<F> {
     pub fn log(&self, level: u8, text: &str) {
         let lost = self.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
-            let note = format!("{lost} log lines lost: the log process did not take them");
+            let note = format!(
+                "{lost} lost: the log process is blocked",
+                lost = counted(lost, "log line")
+            );
             if !self.put(&dovecot_line(WARNING, self.pid, &note)) {
                 self.lost.fetch_add(lost + 1, Ordering::Relaxed);
                 return;
@@ -196,6 +200,6 @@ mod tests {
         drop(pipe);
         let mut rest = String::new();
         reader.read_to_string(&mut rest).unwrap();
-        assert!(rest.contains("1 log lines lost") && rest.ends_with(" after\n"));
+        assert!(rest.contains("1 log line lost") && rest.ends_with(" after\n"));
     }
 }

@@ -16,6 +16,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use homing_net::io::wait;
 use homing_net::threads::{self, Cpus};
 use homing_wire::log::harmless;
+use homing_wire::words::counted;
 
 /// Lines that may wait: some minutes of a busy director, a few megabytes.
 const ROOM: usize = 8192;
@@ -109,7 +110,10 @@ impl<W: FnMut(&[u8]) -> io::Result<()>> Output<W> {
     fn tell_of_losses(&self) {
         match self.lost.swap(0, Ordering::Relaxed) {
             0 => {}
-            lost => tracing::error!("{lost} lines of the log are lost: nobody took them"),
+            lost => tracing::error!(
+                "dropped {lost}: the output is blocked",
+                lost = counted(lost, "log line")
+            ),
         }
     }
 

@@ -71,7 +71,7 @@ pub fn make(cpu: usize) -> Option<LocalExecutor> {
         .preempt_timer(PREEMPTION)
         .make();
     let _ = prctl::set_name(&name);
-    made.inspect_err(|error| tracing::warn!("a thread does without io_uring: {}", reason(error)))
+    made.inspect_err(|error| tracing::warn!("a thread runs without io_uring: {}", reason(error)))
         .ok()
 }
 

@@ -34,7 +34,7 @@ pub enum PrivilegeError {
     #[error("cannot {0}: {1}: under systemd or in a container allow CAP_SETUID and CAP_SETGID")]
     Refused(&'static str, Errno),
     /// A bug or a broken sandbox: the process could become root again.
-    #[error("privileges came back after they were dropped; not going on")]
+    #[error("privileges could be regained after they were dropped; refusing to run")]
     CameBack,
 }
 

@@ -10,7 +10,7 @@ use super::sasl::Credentials;
 use super::{Protocol, Refusal, Secret};
 
 /// For the log, after a login that has shown the proxy no password.
-pub(crate) const NO_PASSWORD: &str = "without a name and a password for the backend: its passdb must say pass= if the reader's is not known";
+pub(crate) const NO_PASSWORD: &str = "without a name and a password for the backend: its passdb must say pass= if the client's password is not known";
 
 /// For the log: why a submission backend gets AUTH in spite of the setting, and the remedy.
 pub(crate) const AUTH_IS_KEPT: &str = "mail_backend_smtp_auth = false does not apply, since a passdb with proxy=y may \

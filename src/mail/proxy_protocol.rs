@@ -11,7 +11,7 @@ use crate::outbound::Word;
 pub const MAX_HEADER: usize = 4096;
 /// What a header of version 2 begins with.
 const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
-const INVALID: &str = "its PROXY header is not a valid one";
+const INVALID: &str = "its PROXY header is invalid";
 
 /// What a load balancer says of a connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub fn read(bytes: &[u8]) -> Result<Option<(Header, usize)>, &'static str> {
         Some(_) => return Err("it does not begin with a PROXY header"),
     };
     match header {
-        None if bytes.len() == MAX_HEADER => Err("its PROXY header has no end"),
+        None if bytes.len() == MAX_HEADER => Err("its PROXY header is not terminated"),
         header => Ok(header),
     }
 }
@@ -100,7 +100,7 @@ where
         |ip: &[u8; N], port: &[u8; 2]| SocketAddr::new((*ip).into(), u16::from_be_bytes(*port));
     Ok(Header {
         addresses: Some((address(client, client_port), address(local, local_port))),
-        ..read_fields(fields).ok_or("a field of its PROXY header is broken")?
+        ..read_fields(fields).ok_or("a field of its PROXY header is malformed")?
     })
 }
 
@@ -291,15 +291,15 @@ mod tests {
             (b"a", "it does not begin with a PROXY header"),
             (
                 b"PROXY TCP4 1.2.3 4.5.6.7 1 2\r\n",
-                "its PROXY header is not a valid one",
+                "its PROXY header is invalid",
             ),
             (
                 &version_2(0x21, 0x41, &IPV4, &[]),
-                "its PROXY header is not a valid one",
+                "its PROXY header is invalid",
             ),
             (
                 &version_2(0x21, 0x11, &IPV4, &[2, 0, 9, b'x']),
-                "a field of its PROXY header is broken",
+                "a field of its PROXY header is malformed",
             ),
         ];
         for (bytes, why) in rows {
@@ -307,7 +307,7 @@ mod tests {
         }
         let endless = version_2(0x21, 0x11, &IPV4, &[0; MAX_HEADER]);
         for bytes in [&endless[..MAX_HEADER], &endless] {
-            assert_eq!(read(bytes), Err("its PROXY header has no end"));
+            assert_eq!(read(bytes), Err("its PROXY header is not terminated"));
         }
     }
 

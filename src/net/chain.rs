@@ -21,7 +21,7 @@ pub enum ChainError {
     #[error(transparent)]
     Certificate(FormatError),
     /// No certificate in it can be parsed.
-    #[error("it is no valid X.509 certificate")]
+    #[error("it is not a valid X.509 certificate")]
     Malformed,
     /// The key file has the wrong format.
     #[error(transparent)]

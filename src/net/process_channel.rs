@@ -44,7 +44,7 @@ pub enum ChannelError {
     #[error("a connection has more to hand over than fits")]
     TooLarge,
     /// The kernel refused.
-    #[error("the other process cannot be spoken to: {0}")]
+    #[error("cannot communicate with the other process: {0}")]
     Io(#[source] io::Error),
 }
 

@@ -18,7 +18,7 @@ use homing_wire::wiping::make_room;
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum TlsError {
     /// The expected server name is neither a host name nor an address.
-    #[error("'{0}' is no name that a certificate can have")]
+    #[error("'{0}' is not a valid name for a certificate")]
     InvalidName(Box<str>),
     /// The library cannot make a connection from its configuration.
     #[error("TLS cannot begin: {}", TlsPeer::Established.explain(.0))]

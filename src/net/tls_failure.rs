@@ -43,7 +43,7 @@ impl TlsPeer {
             Error::PeerIncompatible(why) => self.incompatible(why),
             Error::InvalidMessage(InvalidMessage::UnknownProtocolVersion) => self.old_version(),
             Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-                ("sends something else than TLS", self.port_remedy())
+                ("sends data that is not TLS", self.port_remedy())
             }
             Error::NoApplicationProtocol => (
                 "asks for another protocol by ALPN",
@@ -56,7 +56,7 @@ impl TlsPeer {
             }
             Error::InappropriateMessage { .. }
             | Error::InappropriateHandshakeMessage { .. }
-            | Error::PeerMisbehaved(_) => ("breaks the rules of TLS", "update its TLS library"),
+            | Error::PeerMisbehaved(_) => ("violates the TLS protocol", "update its TLS library"),
             Error::FailedToGetRandomBytes => {
                 return "the kernel gives no random numbers; allow the system call getrandom"
                     .into();
@@ -150,11 +150,11 @@ impl TlsPeer {
                 "use a certificate that it trusts, with the intermediate certificates",
             ),
             Alert::CertificateExpired => (
-                "takes Homing's certificate for expired or not valid yet",
+                "considers Homing's certificate expired or not yet valid",
                 "renew it, or set the clock there",
             ),
             Alert::CertificateRevoked => {
-                ("takes Homing's certificate for revoked", "get a new one")
+                ("considers Homing's certificate revoked", "get a new one")
             }
             Alert::BadCertificate | Alert::CertificateUnknown | Alert::UnsupportedCertificate => (
                 "refuses Homing's certificate",
@@ -222,7 +222,7 @@ impl TlsPeer {
                 "it is a CA's own, or of X.509 version 1; make one with `homing ring certificates`".into()
             }
             (_, Some(webpki::Error::CaUsedAsEndEntity)) => format!(
-                "it is self-signed or a CA's own, and not trusted; add this very certificate to {authorities}"
+                "it is self-signed or a CA's own, and not trusted; add this certificate itself to {authorities}"
             ),
             (_, Some(webpki::Error::UnsupportedCertVersion)) => format!(
                 "it is of X.509 version 1; issue one with subjectAltName, or add it to {authorities} if it is self-signed"

@@ -14,6 +14,7 @@ use homing_mail::Protocol;
 use homing_mail::capability_probe::{CapabilityProbe, Offered, Trust};
 use homing_mail::features::Features;
 use homing_mail::sasl::Mechanism;
+use homing_wire::words::counted;
 
 use super::config::{Common, ServiceBuilder};
 use super::listeners::Listeners;
@@ -173,13 +174,11 @@ impl Worker {
                     }
                     is_known
                 });
-                tracing::info!("the authorities of backends' certificates were read again");
+                tracing::info!("the CA certificates for backends were reloaded");
                 self.known.values_mut().for_each(|it| it.next = Mono(0));
             }
             Err(error) => {
-                tracing::error!(
-                    "the authorities of backends' certificates stay as they were: {error}"
-                );
+                tracing::error!("the CA certificates for backends were not reloaded: {error}");
                 self.refused = marks;
             }
         }
@@ -359,7 +358,7 @@ impl Worker {
                 }
                 // Health checks, and logins that fail, say that a backend is bad.
                 Err(why) => tracing::debug!(
-                    "{} at {to} does not say what it offers: {why}",
+                    "{} at {to} does not list its capabilities: {why}",
                     protocol.name()
                 ),
             }
@@ -384,8 +383,8 @@ impl Worker {
                 && was != Some(Trust::No)
             {
                 tracing::warn!(
-                    "backend {ip} does not trust this proxy: all clients share one address there, and who guesses \
-                     passwords delays everybody. Add to its Dovecot: login_trusted_networks = {own}"
+                    "backend {ip} does not trust this proxy: all clients share one address there, and one brute \
+                     force attack delays everybody. Add to its Dovecot: login_trusted_networks = {own}"
                 );
             }
         }
@@ -394,8 +393,8 @@ impl Worker {
         if trust != self.registry.counts.trust() {
             let count = |is: Trust| trust.values().filter(|it| **it == is).count();
             tracing::info!(
-                "of {} backends {} trust this proxy, {} do not, and {} do not show it",
-                trust.len(),
+                "of {} {} trust this proxy, {} do not, and {} do not show it",
+                counted(trust.len(), "backend"),
                 count(Trust::Yes),
                 count(Trust::No),
                 count(Trust::Unknown)
@@ -426,9 +425,9 @@ impl Worker {
             let has_other_count = self.counted.insert(group.clone(), count) != Some(count);
             if self.listeners.change(change) || has_other_count {
                 tracing::info!(
-                    "{}: mechanisms in addition to PLAIN and LOGIN that all {} backends in service offer: {}",
+                    "{}: mechanisms in addition to PLAIN and LOGIN that the {} in service can use: {}",
                     group.0.name(),
-                    count,
+                    counted(count, "backend"),
                     if names.is_empty() {
                         "none".to_owned()
                     } else {

@@ -263,7 +263,7 @@ fn pools(settings: &Config) -> BTreeMap<SocketAddr, Arc<Pool>> {
 /// `is_kept`: the next process knows which backends have had TLS.
 fn warn_unverified(is_kept: bool) {
     tracing::warn!(
-        "certificates of backends are not verified: set ssl_client_ca_file, or anyone who sits between can read passwords"
+        "certificates of backends are not verified: set ssl_client_ca_file, or a man in the middle can read passwords"
     );
     if !is_kept {
         tracing::warn!(
@@ -284,7 +284,7 @@ impl ServiceBuilder {
         }
         if settings.ssl_server_cert_file.is_empty() {
             tracing::warn!(
-                "mail clients see a certificate that Homing has signed itself: set ssl_server_cert_file and \
+                "mail clients see a self-signed certificate: set ssl_server_cert_file and \
                  ssl_server_key_file"
             );
         }

@@ -245,8 +245,7 @@ impl Counts {
                     out.sample(&[("protocol", protocol), (label, value)], count);
                 }
             };
-        let help =
-            "Logins of mail clients: ok, refused by the backend, or failed since the backend did.";
+        let help = "Logins of mail clients: ok, refused by the backend, or failed because of a backend failure.";
         let logins = self.sum(|it| &it.logins);
         by_protocol("homing_mail_logins", help, ("result", &RESULTS), logins);
         let help = "Logins of mail clients that were refused: for their credentials, a limit, or another reason.";
@@ -257,7 +256,7 @@ impl Counts {
             ("reason", &REFUSALS),
             refusals,
         );
-        let help = "Tries to log a mail client in that have failed since the backend did.";
+        let help = "Login attempts that failed because of a backend failure.";
         let failures = self.sum(|it| &it.failures);
         by_protocol(
             "homing_mail_backend_failures",
@@ -265,8 +264,7 @@ impl Counts {
             ("reason", &FAILURES),
             failures,
         );
-        let help =
-            "Mail clients with whom TLS has failed, by the newest version that they offered.";
+        let help = "Failed TLS handshakes with mail clients, by the highest version that the client offered.";
         out.family("homing_mail_tls_failures", Kind::Counter, help);
         for ((protocol, version, reason), count) in self.sum(|it| &it.handshakes) {
             out.sample(
@@ -300,7 +298,7 @@ impl Counts {
             help,
             sum(|it| it.buffer_limit),
         );
-        let help = "Clients that were refused or closed before their login for lack of room.";
+        let help = "Clients that were refused or closed before their login because of overload.";
         out.family("homing_mail_turned_away", Kind::Counter, help);
         for (at, reason) in TURNED_AWAY.into_iter().enumerate() {
             let counts = self.stripes.iter().map(|it| it.lock().turned_away[at]);
@@ -309,13 +307,13 @@ impl Counts {
     }
 
     fn write_backends(&self, out: &mut Exposition) {
-        let help = "1 for each backend, with whether it takes clients' addresses from this proxy.";
+        let help =
+            "1 for each backend, with whether it trusts this proxy to forward client addresses.";
         out.family("homing_mail_backend_trust", Kind::Gauge, help);
         for (ip, trust) in self.trust() {
             out.sample(&[("backend", &ip_text(ip)), ("trust", trust.name())], true);
         }
-        let help =
-            "From the password to the backend's OK: the last login there, and 99 of a hundred.";
+        let help = "Login time at the backend, from the password to its OK: the last login, and the 99th percentile.";
         out.family("homing_mail_backend_login_seconds", Kind::Gauge, help);
         for (ip, took) in self.times().into_iter().take(BACKENDS_MAX) {
             for (of, micros) in [("last", took.last), ("p99", took.p99)] {

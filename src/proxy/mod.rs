@@ -387,7 +387,7 @@ impl MailThreads {
     pub fn hand_over(&self, channel: &Mutex<Channel>, user_table: &UserTable) {
         let is_over = || self.have_ended();
         if let Err(error) = handover::tell(&self.registry, &user_table.permit, channel, is_over) {
-            tracing::info!("mail clients are told to connect again now: {error}");
+            tracing::info!("mail clients must reconnect now: {error}");
         }
     }
 

@@ -52,7 +52,7 @@ impl Offers {
                 }
             }
             // Logins that fail say that it is bad.
-            Err(why) => tracing::debug!("Dovecot's auth does not say what it offers: {why}"),
+            Err(why) => tracing::debug!("Dovecot's auth does not list its capabilities: {why}"),
         }
     }
 }

@@ -46,7 +46,7 @@ impl SessionLimit {
     /// Writes it to the log.
     pub fn announce(&self) {
         let SessionLimit { most, set_by, .. } = self;
-        tracing::info!("up to {most} mail readers at a time, as {set_by} allows");
+        tracing::info!("up to {most} mail clients at a time, as {set_by} allows");
     }
 
     /// Bytes that this many connections leave for buffers.

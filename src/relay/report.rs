@@ -14,6 +14,7 @@ use homing_core::user_hash::cut_master_user;
 use homing_core::{DelayReason, Refusal, Via};
 use homing_wire::auth::Refused;
 use homing_wire::line::TooLong;
+use homing_wire::words::counted;
 
 /// Bytes of a long name that the log has.
 const NAME_SHOWN: usize = 40;
@@ -213,8 +214,9 @@ impl Context {
     pub(super) fn report_long_notify_lines(&mut self, count: usize) {
         if let Some(more) = self.limits.notify.allow(self.now) {
             tracing::warn!(
-                "notify: {count} lines longer than 1024 bytes skipped{}",
-                left_out(more)
+                "notify: {count} longer than 1024 bytes skipped{}",
+                left_out(more),
+                count = counted(count, "line")
             );
         }
     }

@@ -26,7 +26,7 @@ use super::value::{ProtocolPorts, SettingType};
 use super::{FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat, MailServer};
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
-const PEM_FILES: &str = "absolute paths, each perhaps with one * for a part of a name";
+const PEM_FILES: &str = "absolute paths, each optionally with one * wildcard";
 
 declare_settings! {
     /// All directors of the ring, this one included. Empty: alone. Without a port an item has the port of the ring
@@ -36,28 +36,28 @@ declare_settings! {
     /// Backends at start; must not be empty. A running ring's own list wins. Host names are looked up again, see
     /// resolve_interval.
     director_mail_servers: Vec<MailServer> = "" by resolve, RingDecides,
-        accepting("address, first-last or host name, each perhaps with @tag");
+        accepting("address, first-last or host name, each optionally with @tag");
 
     /// How often host names of director_mail_servers are looked up again; 0: never.
     resolve_interval: Duration = "60 s", Live, range(0, 86_400);
 
-    /// How long a user stays on its backend after its last sign of life. Must be the same on all directors.
+    /// How long a user stays on its backend after its last activity. Must be the same on all directors.
     director_user_expire: u32 = "15 min", Restart, kind(Kind::Time), at_least(10);
 
     /// A director serves only under a lease from a majority of the directors, so that a partition cannot put a user on
     /// two backends. Needs three directors, and must be the same on all. See docs/fencing.md.
     director_fencing: bool = "no", Restart;
 
-    /// What of the user name decides: %u whole name, %n before the @, %d behind it; L before the letter makes lower
-    /// case. Must be the same on all directors, login processes and doveadm.
+    /// The part of the user name that is hashed: %u whole name, %n local part, %d domain; L before the letter
+    /// converts to lower case. Must be the same on all directors, login processes and doveadm.
     director_username_hash: String = "%Lu", Restart;
 
     /// User names are cut before this character for the choice of a backend. Leave it empty in a ring with Dovecot
     /// directors of 2.3.19 and older, which ignore it.
     auth_master_user_separator: Option<u8> = "" by resolve, Restart;
 
-    /// Whom to ask when a user has been moved: unix:PATH, tcp:HOST:PORT or exec:PROGRAM, with %i and %h for address and
-    /// name of the new backend. A relative path is taken from base_dir.
+    /// The flush script to call when a user has been moved: unix:PATH, tcp:HOST:PORT or exec:PROGRAM, with %i and %h
+    /// for address and name of the new backend. A relative path is taken from base_dir.
     director_flush_socket: Option<FlushUri> = "" by resolve, Live, accepting(FLUSH_TARGETS);
 
     /// Older name of director_flush_socket; a plain absolute path means exec:.
@@ -67,11 +67,11 @@ declare_settings! {
     /// director_flush_socket.
     director_flush_command: Option<PathBuf> = "", Live;
 
-    /// A ring neighbour that sends nothing for this long after a PING is given up; a Homing director, or one whose host
-    /// does not answer, after 6 s at most.
+    /// A ring neighbour that sends nothing for this long after a PING is disconnected; a Homing director, or one whose
+    /// host does not answer, after 6 s at most.
     director_ping_idle_timeout: Duration = "30 s", Live, at_least(1);
 
-    /// A ring neighbour that answers no PING for this long is given up, whatever else it sends.
+    /// A ring neighbour that answers no PING for this long is disconnected, whatever else it sends.
     director_ping_max_timeout: Duration = "60 s", Live, at_least(1);
 
     /// Pause after the kicks of a move, before the user may log in again.
@@ -81,17 +81,17 @@ declare_settings! {
     /// sockets in base_dir; auto: whichever is there. none: sessions are not ended.
     kick_service: KickService = "auto", Live;
 
-    /// How long an answer of kick_service may take; then its connection is given up and the kick counts as failed.
+    /// How long an answer of kick_service may take; then its connection is closed and the kick counts as failed.
     kick_timeout: Duration = "10 s", Live, range(1, 3600);
 
-    /// How long a move may take, flush script included and director_user_kick_delay not: then the user may log in
-    /// whatever has ended. The same at all directors of a ring; Dovecot's have 30 s.
+    /// How long a move may take, flush script included and director_user_kick_delay not: then the user may log
+    /// in, even if old sessions are left. The same at all directors of a ring; Dovecot's have 30 s.
     move_timeout: Duration = "30 s", Live, range(5, 3600);
 
     /// Users moved at a time by one flush, unless the command says otherwise.
     director_max_parallel_moves: u32 = "100", Live, at_least(1);
 
-    /// Kicks by administrators that are under way at a time.
+    /// Kicks by administrators that may be in progress at a time.
     director_max_parallel_kicks: u32 = "100", Live, at_least(1);
 
     /// Bytes that may wait for one ring neighbour. One more ends the connection.
@@ -105,11 +105,11 @@ declare_settings! {
     /// the process must be able to read it.
     director_ring_tls_key: Option<PathBuf> = "", Live;
 
-    /// PEM file with the authorities that the other directors' certificates must come from.
+    /// PEM file with the CAs that must have signed the other directors' certificates.
     director_ring_tls_ca: Option<PathBuf> = "", Live;
 
     /// With certificates: directors without TLS are refused. no: TLS where the other side offers it, e.g. while Dovecot
-    /// directors are in the ring, or certificates are being rolled out; who can change what is sent can then prevent
+    /// directors are in the ring, or certificates are being rolled out; a man in the middle can then prevent
     /// TLS.
     director_ring_tls_required: bool = "yes", Live;
 
@@ -138,7 +138,7 @@ declare_settings! {
     /// certificate's file holds its key. Only root need be able to read them if Homing is started as root.
     ssl_server_key_file: Vec<PathBuf> = "", Restart, accepting(PEM_FILES);
 
-    /// File with the CAs of backends' certificates, for mail clients at Homing itself. With it a backend gets no
+    /// File with the CAs that the proxy trusts for the certificates of backends. With it a backend gets no
     /// password without TLS and a valid certificate, unless mail_backend_tls is none. Changed files are used within
     /// seconds. Without it, and without ssl_client_ca_dir, certificates of backends are not verified.
     ssl_client_ca_file: Option<PathBuf> = "", Live;
@@ -155,46 +155,46 @@ declare_settings! {
     /// director_mail_servers, or its address if it has none there.
     mail_backend_tls_name: Option<String> = "", Live;
 
-    /// Who checks the passwords of mail clients at Homing itself: backend, the user's backend; dovecot, Dovecot's auth
-    /// at auth_login_path; or an auth server as of nginx's mail module, as https://auth.example.org/mail or
+    /// What checks the passwords at the proxy: backend, the user's backend; dovecot, Dovecot's auth
+    /// at auth_login_path; or an HTTP auth server for nginx's mail module, such as https://auth.example.org/mail or
     /// unix:/run/auth.sock. Its host name is looked up at the start and at every reload.
     mail_auth: MailAuth = "backend" by resolve, Live;
 
-    /// File with headers that an auth server is sent, a line for each, as X-Auth-Key: SECRET. With them it knows who
-    /// asks. It is read again at every reload.
+    /// File with extra headers for the auth server, one on each line, such as X-Auth-Key: SECRET to authenticate the
+    /// proxy. It is read again at every reload.
     mail_auth_header_file: Option<PathBuf> = "", Live;
 
     /// An auth server on another machine must be https://. no: passwords may cross the network in clear text, and
     /// anyone who reads them there can use them.
     mail_auth_tls_required: bool = "yes", Live;
 
-    /// Where backends listen for the PROTOCOL sessions of Homing's own proxy.
+    /// Where backends listen for the PROTOCOL sessions of the proxy.
     backend_port: ProtocolPorts = "", Restart, range(1, 65_535), port_per_protocol();
 
-    /// The name that listeners of type submission have for mail programs and backends. Empty: that of the machine.
+    /// The host name that submission listeners announce to clients and backends. Empty: that of the machine.
     hostname: String = "", Restart;
 
-    /// Connections of Homing's own proxy to backends begin with a PROXY header of version 2, which names the client:
+    /// Connections of the proxy to backends begin with a PROXY header of version 2, which names the client:
     /// for backends that learn it in no other way, as Stalwart's. Every backend must expect it (Dovecot: haproxy =
     /// yes).
     mail_backend_haproxy: bool = "no", Live;
 
-    /// Addresses of this machine from which Homing's own proxy connects to backends, in turn. Each gives some thirty
-    /// thousand more connections to one backend. Behind a ? those count that the machine has. Empty: the system
+    /// Source addresses for connections to backends, used round robin. Each allows some 28,000 connections to one
+    /// backend. With a leading ?, addresses that the machine lacks are ignored. Empty: the system
     /// chooses.
     login_source_ips: Vec<IpAddr> = "" by resolve, Live,
-        accepting("addresses and host names, the first perhaps behind a ?");
+        accepting("addresses and host names, the first optionally prefixed with ?");
 
-    /// Addresses of backends that may do without TLS. Others that have had it once get no password of a mail client
+    /// Addresses of backends that may be used without TLS. Any other backend that has once offered TLS gets no password
     /// without it, also after a restart if there is a state_path or a STATE_DIRECTORY, which the packages set; with
-    /// ssl_client_ca_file none does.
+    /// ssl_client_ca_file all others need TLS.
     mail_backends_without_tls: Vec<IpAddr> = "", Live, accepting("addresses");
 
-    /// Networks in which many people share an address: webmail, a campus, a carrier. Wrong passwords of others are
-    /// answered later each time, after 15 seconds at most. Limits for one address and bans do not hold there.
+    /// Networks in which many people share an address: webmail, a campus, a carrier. They are exempt from bans,
+    /// from limits per address, and from the growing delay against brute force.
     mail_unlimited_networks: Vec<IpNet> = "", Live;
 
-    /// Most sessions that a user may have at this proxy from one address. Those in mail_unlimited_networks may have
+    /// Maximum number of sessions of a user from one address, at this proxy. Those in mail_unlimited_networks may have
     /// more. 0: there is no limit but the backends' own.
     mail_max_userip_connections: usize = "100", Live, range(0, 100_000);
 
@@ -202,7 +202,7 @@ declare_settings! {
     /// that ask for a new password after any answer.
     mail_close_on_failure: bool = "no", Live;
 
-    /// Whether a client of Homing's own proxy may log in with an authorization name that differs from its user name.
+    /// Whether a client of the proxy may log in with an authorization name that differs from its user name.
     /// Set it to false for backends that ignore that name, such as Courier.
     mail_master_logins: bool = "yes", Live;
 
@@ -218,72 +218,73 @@ declare_settings! {
     /// A connection from haproxy_trusted_networks is closed when its PROXY header has not come by then.
     haproxy_timeout: Duration = "3 s", Live, range(1, 60);
 
-    /// Networks of mail proxies in front of Homing's own one. They may name the client's address by ID and XCLIENT, as
+    /// Networks of mail proxies in front of Homing. They may name the client's address by ID and XCLIENT, as
     /// Dovecot's proxy does. It gives no other right.
     login_trusted_networks: Vec<IpNet> = "", Live;
 
-    /// Networks from which Homing's own proxy takes passwords without TLS. Anyone who can listen there can read them.
+    /// Networks from which the proxy accepts passwords without TLS. An eavesdropper there can read them.
     login_plain_networks: Vec<IpNet> = "", Live;
 
-    /// How long mail clients at Homing itself may go on with what is under way when the process ends or another one
-    /// takes over. Sessions end as soon as nothing is; the last ones then.
+    /// Time for a graceful stop or upgrade. Each session ends when it is idle, and the rest after this
+    /// time.
     shutdown_timeout: Duration = "30 s", Live, range(0, 3600);
 
-    /// Homing's own proxy takes names without a domain for names of this one when it chooses a backend, which still
-    /// gets what was typed. Empty: they have none.
+    /// Domain that the proxy appends to names without one when it chooses a backend. The backend still gets the
+    /// name as typed. Empty: none.
     auth_default_domain: String = "", Live;
 
-    /// Pairs of characters. Homing's own proxy takes the first of each pair for the second when it chooses a backend.
+    /// Pairs of characters. The proxy replaces the first of each pair with the second when it chooses a backend.
     /// Set it as in Dovecot's auth, or to %@ for Cyrus.
     auth_username_translation: String = "", Live;
 
-    /// Homing's own proxy leaves out what follows one of these characters in the part of a name before the @, when it
-    /// chooses a backend. Empty: nothing.
+    /// The proxy strips the address extension after one of these characters when it chooses a backend. Empty:
+    /// none.
     recipient_delimiter: String = "+", Live;
 
-    /// Names that lead to another mailbox, for the choice of a backend by Homing's own proxy: lines of an alias and a
+    /// Names that lead to another mailbox, for the choice of a backend by the proxy: lines of an alias and a
     /// name, or of two domains that begin with @. It is read again at every reload.
     username_alias_file: Option<PathBuf> = "", Live;
 
-    /// This many directors must agree that a backend has failed, or is good again. 0: the majority of all directors of
+    /// This many directors must agree that a backend has failed, or has recovered. 0: the majority of all directors of
     /// the ring, reachable or not.
     health_quorum: u32 = "0", Live, range(0, 1024);
 
-    /// This many of a hundred of each tag's backends stay in service, whatever their health; at least one. Backends
+    /// This percentage of each tag's backends stays in service, whatever their health; at least one. Backends
     /// that an operator has taken out do not count.
     health_floor: u32 = "50", Live, range(0, 100);
 
     /// How long a backend that comes back takes to get its whole weight, in five steps. 0: at once.
     health_slow_start: Duration = "1 min", Live, range(0, 86_400);
 
-    /// A backend that fails again within this time after it has come back waits: it must have been good for 30 s, and
-    /// twice as long after each further relapse, for this at most. 0: it never waits.
+    /// Flap damping. A backend that fails again within this time after its return must pass its checks for 30 s
+    /// before the next one. That doubles with each relapse, up to this time. 0: off.
     health_relapse_wait: Duration = "10 min", Live, range(0, 86_400);
 
-    /// Whether backends that fail their checks are taken down. no: it is only told in the log and by homing health.
+    /// Whether backends that fail their checks are taken down. no: failures are only reported, in the log and by homing
+    /// health.
     health_act: bool = "yes", Live;
 
     /// Dovecot's run directory.
     base_dir: PathBuf = "/run/dovecot", Restart, kind(Kind::AbsolutePath);
 
-    /// Dovecot's socket for authentication clients, dialled once for each login connection.
+    /// Dovecot's socket for authentication clients, connected once for each login connection.
     auth_login_path: PathBuf = "auth-login", Live;
 
-    /// Dovecot's socket for authentication masters, dialled once for each userdb connection.
+    /// Dovecot's socket for authentication masters, connected once for each userdb connection.
     auth_userdb_path: PathBuf = "auth-userdb", Live;
 
     /// Longest time that a login waits for a backend before it fails temporarily. Mail clients give up after about 60
     /// s, and the login at the backend takes some of that.
     lookup_timeout: Duration = "45 s", Live, range(1, 3600);
 
-    /// Microseconds by which a login may be later because a core lets lookups gather: in a ring, with more than 30,000
+    /// Microseconds by which a core may delay lookups to batch them: in a ring, with more than 30,000
     /// a second on that core, by io_uring from Linux 6.12 on. 0: never.
     lookup_batch_delay: u32 = "4000", Live, range(0, 10_000);
 
-    /// Most users that are remembered. Beyond it new users fail temporarily, known ones are served.
+    /// Maximum size of the user table. Beyond it new users fail temporarily, known ones are served.
     user_table_limit: u64 = "10000000", Live, at_least(1);
 
-    /// Most new users in a second, over all cores; beyond it new users fail temporarily. 0: no limit.
+    /// Maximum number of new users per second, over all cores; beyond it new users fail temporarily. 0: no limit.
     new_user_rate: u32 = "0", Live;
 
     /// File in which backends and users are kept for the next start: a director that finds no running ring begins with
@@ -291,7 +292,7 @@ declare_settings! {
     /// none.
     state_path: Option<PathBuf> = "", Restart;
 
-    /// How often state_path is written. It is also written at an orderly end; 0: then only.
+    /// How often state_path is written. It is also written at a clean shutdown; 0: only then.
     state_interval: Duration = "60 s", Live, range(0, 86_400);
 
     /// Unix user to become when started as root. Empty: stay; with a listener for mail clients homing or nobody.
@@ -303,7 +304,8 @@ declare_settings! {
     /// Cores that serve logins. 0: every CPU that the process may use.
     cores: Option<usize> = "0", Restart, range(0, 1024);
 
-    /// Most client connections at a time, over all listeners. Each login connection needs two descriptors.
+    /// Maximum number of connections from Dovecot's processes, over all their listeners. Each needs two file
+    /// descriptors. Mail clients at the proxy do not count.
     client_limit: u32 = "8192", Restart, range(1, 4_000_000);
 
     /// How threads wait for sockets. auto: by io_uring where the kernel allows it, else by epoll. epoll: the process
@@ -314,7 +316,7 @@ declare_settings! {
     /// info,homing::wire=debug. An unknown level counts as info.
     log_level: String = "info", Live;
 
-    /// How it is written: as text, as JSON, or with fields for systemd's journal; auto is the journal under systemd and
+    /// The log format: text, JSON, or fields for systemd's journal; auto is the journal under systemd and
     /// text elsewhere. A service of Dovecot's master always logs through Dovecot.
     log_format: LogFormat = "auto", Restart;
 }

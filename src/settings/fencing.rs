@@ -1,6 +1,7 @@
 //! What `director_fencing` needs of the other settings.
 
 use homing_wire::ring::MAX_ROLL_DIRECTORS;
+use homing_wire::words::counted;
 
 use super::listener_kind::Clients;
 use super::problem::Problems;
@@ -17,7 +18,10 @@ pub(crate) fn check(s: &Config, at: Option<usize>, has_dovecot: bool, problems: 
     }
     let directors = s.director_servers.len();
     if !(3..=MAX_ROLL_DIRECTORS).contains(&directors) {
-        let what = format!("director_servers has {directors} directors");
+        let what = format!(
+            "director_servers has {directors}",
+            directors = counted(directors, "director")
+        );
         let accepted = format!(
             "3 to {MAX_ROLL_DIRECTORS} directors; for two proxies add a witness, a director without listeners for clients"
         );

@@ -38,7 +38,7 @@ pub(crate) fn read(
         problems,
         |table, at, problems| match read_table((table, at), config, problems) {
             Some(check) if checks.iter().any(|known| known.name == check.name) => {
-                let what = format!("Two checks are called '{}'", check.name);
+                let what = format!("Two checks are named '{}'", check.name);
                 let accepted = "a name of its own for each";
                 problems.error(Some(at), "health_check.name", what, accepted);
             }
@@ -127,7 +127,7 @@ fn read_table(
         return None;
     }
     if check.user.is_some() && check.tls == CheckTls::No {
-        let what = "The password goes over the network as it is: set tls";
+        let what = "The password crosses the network in clear text: set tls";
         problems.warning(Some(at), "health_check.password_file", what);
     }
     Some(check)
@@ -194,7 +194,7 @@ fn complete(
         Err(("tls", what, "yes or starttls"))
     } else if has_tls && check.tls_verify && check.tls_ca.is_none() {
         let what = "It is missing: certificates are verified";
-        let accepted = "a PEM file with authorities; or tls_verify = false";
+        let accepted = "a PEM file with CA certificates; or tls_verify = false";
         Err(("tls_ca", what, accepted))
     } else if check.user.is_some() != check.password_file.is_some() {
         let what = "One of user and password_file is missing";
@@ -266,7 +266,7 @@ fn text(value: &DeValue<'_>) -> Result<String, InvalidValue> {
 fn word(value: &DeValue<'_>) -> Result<String, InvalidValue> {
     let text = text(value)?;
     if text.contains(char::is_whitespace) {
-        return Err(format!("There is a blank in '{text}'").into());
+        return Err(format!("There is a space in '{text}'").into());
     }
     Ok(text)
 }

@@ -20,7 +20,7 @@ pub(super) fn odd_separator(text: &str) -> Option<(usize, String)> {
         c if c.is_control() => "a control character",
         _ => "a no-break space or another special one",
     };
-    let what = format!("Items are separated by blanks only, here is {found}");
+    let what = format!("Items are separated by spaces only, here is {found}");
     Some((at, what))
 }
 

@@ -52,7 +52,7 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "type",
             enumeration(ListenerKind::all().map(ListenerKind::name), "or"),
-            "What it speaks. Required.",
+            "The protocol. Required.",
         ),
         key(
             "path",
@@ -72,12 +72,12 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "owner",
             "a user name or number",
-            "Owner of the path. Default: who makes it.",
+            "Owner of the path. Default: that of the process that creates it.",
         ),
         key(
             "group",
             "a group name or number",
-            "Group of the path. Default: who makes it.",
+            "Group of the path. Default: that of the process that creates it.",
         ),
         key(
             "fifo",
@@ -86,7 +86,7 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         ),
         key(
             "allow",
-            "an array of networks, e.g. [\"10.0.0.0/8\", \"::1\"], or one string with items separated by blanks",
+            "an array of networks, e.g. [\"10.0.0.0/8\", \"::1\"], or one string with items separated by spaces",
             "Networks whose clients may connect over TCP. Required for admin and http on an address.",
         ),
         key(
@@ -109,9 +109,9 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         ),
         key(
             "backends",
-            "host, host:port, IPv6 or [IPv6]:port; an array of strings, or one string with items separated by blanks",
-            "Only for submission: where its logins go instead of director_mail_servers, as relays that have no mailboxes. \
-         Those that answer take turns, and users get no place by it.",
+            "host, host:port, IPv6 or [IPv6]:port; an array of strings, or one string with items separated by spaces",
+            "Only for submission: where its logins go instead of director_mail_servers, such as relays without mailboxes. \
+         They are used round robin, and such logins do not enter the user table.",
         ),
     ]
 });
@@ -127,7 +127,7 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "protocol",
             enumeration(CheckProtocol::ALL.iter().map(|it| it.name()), "or"),
-            "What is spoken: tcp only connects, the others want a greeting and an answer. Required.",
+            "The protocol. tcp only connects; the others expect a greeting and a reply. Required.",
         ),
         key(
             "port",
@@ -137,18 +137,18 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "tls",
             "no, yes or starttls",
-            "TLS not at all, from the first byte on, or after STARTTLS. Default: yes at 993, 995 and 465 and where logins \
+            "No TLS, implicit TLS, or STARTTLS. Default: yes at 993, 995 and 465 and where logins \
              begin with TLS, then verified only with tls_ca; else no.",
         ),
         key(
             "tls_verify",
             "true or false",
-            "A wrong certificate is a failure. Default true.",
+            "Whether an invalid certificate fails the check. Default true.",
         ),
         key(
             "tls_ca",
             "an absolute path",
-            "PEM file with the authorities of the backends' certificates. Required to verify them.",
+            "PEM file with the CA certificates that sign those of the backends. Required to verify them.",
         ),
         key(
             "tls_name",
@@ -158,7 +158,7 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "user",
             "a user name",
-            "Whom to log in. Only imap and pop3, with password_file. Over imap INBOX is opened as well.",
+            "The test user. Only imap and pop3, with password_file. Over imap INBOX is opened as well.",
         ),
         key(
             "password_file",
@@ -173,7 +173,7 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "interval",
             "a time of 1 s to 1 hour",
-            "From one probe of a backend to the next, a tenth more or less. Default 10 s.",
+            "Time between two probes of a backend, with 10 % jitter. Default 10 s.",
         ),
         key(
             "timeout",
@@ -183,17 +183,17 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "rise",
             "1 to 100",
-            "Successes in a row that make a backend good that was bad. Default 2.",
+            "Consecutive successes after which a failed backend counts as healthy. Default 2.",
         ),
         key(
             "fall",
             "1 to 100",
-            "Failures in a row that make a backend bad. Default 3.",
+            "Consecutive failures after which a backend counts as failed. Default 3.",
         ),
         key(
             "fall_share",
             "1 to 100",
-            "This many of a hundred probes of the last minute that fail make a backend bad too, in whatever order. 100: \
+            "A backend also counts as failed if this percentage of the last minute's probes failed. 100: \
          only fall counts. Default 60.",
         ),
         key(
@@ -203,7 +203,7 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         ),
         key(
             "backends",
-            "addresses, as an array or separated by blanks",
+            "addresses, as an array or separated by spaces",
             "Only these backends. Default: all.",
         ),
         key(
@@ -215,7 +215,7 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "source",
             "an address of this machine",
-            "Where probes come from. Default: the system chooses.",
+            "Source address of the probes. Default: the system chooses.",
         ),
     ]
 });

@@ -49,7 +49,7 @@ impl Kind {
             Kind::Text => "a string",
             Kind::Path => "a path; a relative one is taken from base_dir",
             Kind::AbsolutePath => "an absolute path",
-            Kind::List => "an array of strings, or one string with items separated by blanks",
+            Kind::List => "an array of strings, or one string with items separated by spaces",
         }
     }
 }

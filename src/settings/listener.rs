@@ -84,7 +84,7 @@ fn read_table(written: &DeTable<'_>, start: usize, problems: &mut Problems<'_>) 
     let read = |name, value: &DeValue<'_>, at| table.read_key(name, value, at);
     let is_valid = keys::read_keys((KEY, written), &LISTENER_KEYS, problems, read);
     if table.kind != Some(ListenerKind::Mail(Protocol::Submission)) {
-        let what = "Only submission goes to backends where users have no place of their own";
+        let what = "Only a submission listener can have its own backends";
         table.refuse("backends", what, "nothing", problems);
     }
     let mut listeners = Vec::new();
@@ -249,7 +249,7 @@ impl Table {
             self.refuse("haproxy", &what, ONLY_FOR_MAIL, problems);
         }
         if self.haproxy_secured && !self.haproxy {
-            let what = "Without a PROXY header there is nothing to be secured";
+            let what = "It has no effect without a PROXY header";
             self.refuse(
                 "haproxy_secured",
                 what,
@@ -339,11 +339,7 @@ pub(super) fn network(text: &str) -> Result<IpNet, InvalidValue> {
     let net: IpNet = text.parse().map_err(|_| invalid())?;
     match net.trunc() == net {
         true => Ok(net),
-        false => Err(format!(
-            "The network '{text}' has bits behind its prefix: {}?",
-            net.trunc()
-        )
-        .into()),
+        false => Err(format!("The network '{text}' has host bits set: {}?", net.trunc()).into()),
     }
 }
 
@@ -361,11 +357,11 @@ pub(crate) fn check_together(
         let earlier = places[..n].iter().position(|it| collide(it, &places[n]));
         if let Some(earlier) = earlier.map(|n| &listed[n]) {
             let what = format!(
-                "Two listeners at one place: {} and {}",
+                "Two listeners on the same address or path: {} and {}",
                 place_text(&earlier.listener.place),
                 place_text(&one.listener.place)
             );
-            let accepted = "a place of its own for each listener";
+            let accepted = "a different address or path for each listener";
             problems.error(Some(one.at), KEY, what, accepted);
         }
         if let Some(path) = places[n].path() {

@@ -34,7 +34,7 @@ pub fn load_with(
 ) -> Result<Loaded, Vec<Problem>> {
     let text = read(path).map_err(|what| {
         let mut problems = Problems::new(path, "");
-        problems.error(None, "", format!("The settings file {what}"), "");
+        problems.error(None, "", format!("The configuration file {what}"), "");
         problems.errors
     })?;
     parse(path, &text, network, sockets)

@@ -59,7 +59,7 @@ impl<'n> Asked<'n> {
             };
             if (0..threads).take_while(begin).count() == 0 {
                 for name in next.try_iter() {
-                    let answer = Err("not asked: there is no thread to be had".to_owned());
+                    let answer = Err("not asked: cannot create a thread".to_owned());
                     let _ = found.send((name, answer));
                 }
             }

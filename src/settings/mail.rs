@@ -70,7 +70,7 @@ pub(super) fn check(document: &Document, config: &Config, problems: &mut Problem
     ] {
         let name = document.text(key);
         if !name.is_empty() && DnsName::try_from(name).is_err() {
-            let what = format!("'{name}' is no name that {of} can have");
+            let what = format!("'{name}' is not a valid name for {of}");
             error(key, what, "a host name, as imap.example.org");
         }
     }
@@ -91,7 +91,7 @@ pub(super) fn check(document: &Document, config: &Config, problems: &mut Problem
     }
     let odd = |c: &char| !c.is_ascii_punctuation() || *c == '@';
     if let Some(odd) = config.recipient_delimiter.chars().find(odd) {
-        let what = format!("'{odd}' can begin no detail in a name");
+        let what = format!("'{odd}' cannot be a recipient delimiter");
         let accepted = "ASCII punctuation other than @, as \"+\" or \"+-\"";
         error(key::recipient_delimiter, what, accepted);
     }
@@ -116,7 +116,7 @@ pub(super) fn check_certificates(document: &Document, problems: &mut Problems<'_
         let files = [(keys[0].name, cert), (keys[1].name, key)];
         for (name, item) in files.into_iter().take(1 + usize::from(cert.at != key.at)) {
             if !item.text.starts_with('/') {
-                let what = format!("'{}' is no absolute path", item.text);
+                let what = format!("'{}' is not an absolute path", item.text);
                 problems.error(Some(item.at), name, what, "a path that begins with /");
             }
         }
@@ -156,7 +156,7 @@ pub(super) fn sources(
         for ip in found {
             let is_own = network.is_local(ip);
             if !is_own && !only_own {
-                let what = format!("{ip} is no address of this machine");
+                let what = format!("{ip} is not an address of this machine");
                 let accepted = "its addresses, or a ? before the first to leave out others";
                 problems.bearable(Some(item.at), key, what, accepted);
             }

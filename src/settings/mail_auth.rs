@@ -120,13 +120,13 @@ fn server(text: &str) -> Result<(AuthServer, u16), InvalidValue> {
         // As nginx writes it: unix:SOCKET:PATH.
         let (socket, path) = place.split_once(':').unwrap_or((place, "/"));
         if !socket.starts_with('/') {
-            return Err(format!("'{socket}' is no absolute path").into());
+            return Err(format!("'{socket}' is not an absolute path").into());
         }
         if socket.len() > MAX_SOCKET_PATH {
             return Err(format!("The path {socket} has more than {MAX_SOCKET_PATH} bytes").into());
         }
         if !path.starts_with('/') || path.parse::<Uri>().is_err() {
-            return Err(format!("'{path}' is no path of a server").into());
+            return Err(format!("'{path}' is not a valid URL path").into());
         }
         let place = AuthServerAddress::Unix(socket.into());
         return Ok((server(place, "localhost", path), 0));

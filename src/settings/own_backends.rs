@@ -33,7 +33,7 @@ pub(crate) struct Written {
 pub(super) fn read(value: &DeValue<'_>) -> Result<Vec<Written>, InvalidValue> {
     let array = value.as_array();
     if array.is_some_and(|items| items.iter().any(|it| !it.get_ref().is_str())) {
-        return Err("It has an item that is no string".into());
+        return Err("It has an item that is not a string".into());
     }
     keys::some(value, item)
 }

@@ -72,7 +72,7 @@ fn put_right(parts: &[&str]) -> Option<String> {
     let last = whole_end(first, last).unwrap_or_else(|| last.to_owned());
     let why = match other {
         Some(dash) => format!("a plain hyphen, not '{dash}'"),
-        None => "no blanks".to_owned(),
+        None => "no spaces".to_owned(),
     };
     Some(format!("A range has {why}: {first}-{last}{tag}"))
 }

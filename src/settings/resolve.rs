@@ -273,7 +273,7 @@ impl Check<'_, '_> {
         let required = key::director_ring_tls_required;
         let is_asked_for = s.director_ring_tls_required && self.document.place(required).is_some();
         if is_asked_for && !keys.iter().any(|key| self.is_set(key)) {
-            let what = "There are no certificates: connections of the ring are plain";
+            let what = "There are no certificates: ring connections are not encrypted";
             self.warning(required, what);
         }
     }

@@ -433,7 +433,7 @@ fn mail_item<'i>(
         return Ok((vec![ip], None));
     }
     if ranges::is_part(place) {
-        let what = "A range is two addresses with a hyphen between them, and no blanks";
+        let what = "A range is two addresses with a hyphen between them, and no spaces";
         return Err(format!("{what}: '{place}' is a part of one"));
     }
     match addresses_of(place, network) {

@@ -15,8 +15,8 @@ pub(super) type CheckSetting<'c> = &'c dyn Fn(&str) -> Option<(String, String)>;
 /// Everything that makes a text no TOML.
 pub(super) fn tell(text: &str, check: CheckSetting<'_>, problems: &mut Problems<'_>) {
     if let Some((key, at)) = open_array(text) {
-        let what = "The array that begins here has no end";
-        return problems.error(Some(at), key, what, "] behind the last item");
+        let what = "The array that begins here is not closed";
+        return problems.error(Some(at), key, what, "] after the last item");
     }
     // The second `[listener]` would be a fault, and each line below it.
     let (single, right) = brackets::doubled(text);

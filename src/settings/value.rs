@@ -229,7 +229,7 @@ impl FromText for Vec<IpNet> {
 impl FromText for Vec<IpAddr> {
     fn set(&mut self, _: &Spec, text: &str) -> Result<(), InvalidValue> {
         self.push(text.parse().map_err(|_| InvalidValue {
-            what: ranges::refusal(text).unwrap_or_else(|| format!("'{text}' is no address")),
+            what: ranges::refusal(text).unwrap_or_else(|| format!("'{text}' is not an IP address")),
             accepted: Some("addresses of backends"),
         })?);
         Ok(())

@@ -102,11 +102,11 @@ pub struct Head {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// Not of Homing, or damaged.
-    #[error("the other process says something that is no takeover")]
+    #[error("the other process does not speak the takeover protocol")]
     Foreign,
     /// Of another version.
     #[error(
-        "the other process hands over in form {0}, and this program knows form {VERSION}: restart \
+        "the other process uses takeover format {0}, and this program format {VERSION}: restart \
          the director instead"
     )]
     Version(u32),
@@ -374,7 +374,7 @@ mod tests {
         // Later versions may say more.
         newer.extend(b"and more");
         assert_eq!(check_hello(&newer), Err(Fault::Version(9)));
-        assert!(Fault::Version(9).to_string().contains("form 9"));
+        assert!(Fault::Version(9).to_string().contains("format 9"));
         assert_eq!(check_hello(b"GET / HTTP/1.0"), Err(Fault::Foreign));
         assert_eq!(check_hello(&hello()[..18]), Err(Fault::Foreign));
     }

@@ -7,7 +7,7 @@ use memchr::memchr;
 
 /// UTF-16 that is cut off, or has half a character.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it begins as UTF-16 and is none: save it as UTF-8")]
+#[error("it has a UTF-16 byte-order mark but is not valid UTF-16: save it as UTF-8")]
 pub struct BrokenUtf16;
 
 #[derive(Clone, Copy)]

@@ -192,7 +192,7 @@ fn waiting_lookups_are_bounded() {
     let log = homing.stop();
     let said = log.matches("too many lookups are waiting").count();
     assert!((1..500).contains(&said), "{said} lines about 1001 lookups");
-    assert!(log.contains("similar lines left out before this one"));
+    assert!(log.contains(" left out before this one"));
 }
 
 #[test]

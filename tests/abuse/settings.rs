@@ -58,7 +58,7 @@ fn check_names_file_line_and_key() {
             err.contains(&format!("{file}:2: {expected}")),
             "{line}: {err}"
         );
-        assert!(err.contains("in the settings"), "{err}");
+        assert!(err.contains("in the configuration"), "{err}");
     }
     std::fs::write(site.config(), b"user = \"\xff\"\n").unwrap();
     assert_eq!(check(&site).0, CONFIG);

@@ -144,9 +144,9 @@ fn damage_is_said_and_prevents_nothing() {
         bytes[at] ^= 0x40;
         bad.push((bytes, "is not used: it"));
     }
-    bad.push((good[..good.len() - 1].to_vec(), "it is cut off"));
-    bad.push((Vec::new(), "it is cut off at byte 0"));
-    bad.push((b"something else".to_vec(), "does not begin as"));
+    bad.push((good[..good.len() - 1].to_vec(), "it is truncated"));
+    bad.push((Vec::new(), "it is truncated at byte 0"));
+    bad.push((b"something else".to_vec(), "not a Homing state file"));
     for (bytes, why) in bad {
         std::fs::write(state_file(&homing), &bytes).unwrap();
         homing.start_again();
@@ -183,12 +183,12 @@ fn what_others_could_have_written_is_not_read() {
     std::fs::rename(&path, &elsewhere).unwrap();
     symlink(&elsewhere, &path).unwrap();
     homing.start_again();
-    homing.wait_said("it is no plain file");
+    homing.wait_said("it is not a regular file");
     homing.kill();
     std::fs::remove_file(&path).unwrap();
     nix::unistd::mkfifo(&path, nix::sys::stat::Mode::S_IRWXU).unwrap();
     homing.start_again();
-    homing.wait_said("it is no plain file");
+    homing.wait_said("it is not a regular file");
 }
 
 #[test]
@@ -272,7 +272,7 @@ fn a_disk_that_is_full_at_the_end_is_said_with_what_is_lost() {
     homing.signal(nix::sys::signal::Signal::SIGTERM);
     homing.wait_said("stopped");
     let log = homing.log();
-    let said = "cannot be written at the end: No space left on device (os error 28). What was ordered in the last ";
+    let said = "cannot be written at the end: No space left on device (os error 28). Changes made in the last ";
     assert_eq!(log.matches(said).count(), 1, "{log}");
 }
 
@@ -315,7 +315,7 @@ fn a_flush_that_a_restart_interrupts_is_named_by_the_next_start() {
         let left = homing.count("users:", &format!("backend {BACKEND}"));
         assert!(left > 0, "{end}: nobody is left");
         let said = format!(
-            "backend {BACKEND} was being flushed when the director ended, and {left} users were left there: \
+            "backend {BACKEND} was being flushed when the director ended, with {left} users left there: \
              homing flush {BACKEND} goes on with them"
         );
         homing.wait_said(&said);

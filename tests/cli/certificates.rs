@@ -194,7 +194,7 @@ fn one_certificate_is_renewed_at_a_time() {
     homing(&["ring", "certificates", &other, "10.1.0.2"], "").ok();
     fs::copy(format!("{other}/ca.pem"), format!("{dir}/ca.pem")).expect("a copy");
     let said = certificates(&renew).failed(64);
-    assert!(said.contains("is not the authority of"), "{said}");
+    assert!(said.contains("is not the CA certificate of"), "{said}");
     fs::remove_file(format!("{dir}/ca.key")).expect("a key");
     let said = certificates(&renew).failed(75);
     assert!(said.contains("ca.key"), "{said}");

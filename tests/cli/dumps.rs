@@ -109,7 +109,7 @@ fn what_cannot_be_restored_is_said(kind: DirectorKind) {
         .failed(64);
     assert_eq!(
         said,
-        "homing: standard input is no output of `homing dump`\n"
+        "homing: standard input is not the output of `homing dump`\n"
     );
     stand.homing(&["restore", "/nowhere/dump"]).failed(75);
     assert_eq!(stand.json(&["status"]).as_array().map(Vec::len), Some(3));
@@ -122,7 +122,7 @@ fn a_file_that_is_no_dump_is_named() {
     let path = text(&file);
     let dump = "format = 1\nbackends = []\nremoved = []\n";
     let settings = include_str!("../../dist/homing.toml");
-    let none = format!("{path} is no output of `homing dump`\n");
+    let none = format!("{path} is not the output of `homing dump`\n");
     let empty = format!("{path} is empty, not the output of `homing dump`\n");
     for (content, says) in [
         ("", empty.clone()),

@@ -90,7 +90,7 @@ fn nobody_there_or_somebody_else() {
             "silent",
             String::new(),
             75,
-            "disconnected before it had greeted",
+            "disconnected before its greeting",
         ),
         ("ends", greeting.to_owned(), 75, "hung up on HOST-LIST"),
         (

@@ -206,7 +206,7 @@ fn ports_993_995_465_and_a_version_1_certificate_serve_logins_probes_and_checks(
         for check in ["imap-993", "pop3-995", "submission-465"] {
             wait_log(&site, &format!("passes check {check}"));
         }
-        wait_log(&site, "of 1 backends 1 trust this proxy");
+        wait_log(&site, "of 1 backend 1 trust this proxy");
     }
 }
 
@@ -338,7 +338,7 @@ fn any_certificate_will_do_unverified_and_a_named_one_needs_its_name_and_dates()
             &["-tls1_3"],
             Some("p521"),
             NAME,
-            "add this very certificate to ssl_client_ca_file",
+            "add this certificate itself to ssl_client_ca_file",
         ),
         ("star", &["-tls1_1"], None, NAME, "neither TLS 1.2 nor 1.3"),
         (

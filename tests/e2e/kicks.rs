@@ -319,10 +319,10 @@ fn learns_in_ring(case: Case) {
     tier.director.run();
     let learnt = || fs::read_to_string(tier.director.log()).expect("a log");
     wait_until("Homing has asked for sessions", RING_LIMIT, || {
-        learnt().contains("INFO 2 sessions are there already")
+        learnt().contains("INFO found 2 existing sessions")
     });
     wait_until("the ring is whole", RING_LIMIT, || {
-        learnt().contains("users stay where their sessions are")
+        learnt().contains(" placed by existing sessions")
     });
     assert_eq!(
         tier.visit(&mut Client::new(), "imap", "moves"),

@@ -59,7 +59,7 @@ fn real_clients(case: Case, director_settings: &'static str) {
     }
     // mbsync takes the best that it is offered.
     tier.director
-        .wait_log("imap: mechanisms in addition to PLAIN and LOGIN that all 3 backends");
+        .wait_log("imap: mechanisms in addition to PLAIN and LOGIN that the 3 backends");
     let directory = tier.site.path().join("ann");
     fs::create_dir(&directory).expect("a directory");
     let ann = Ann {

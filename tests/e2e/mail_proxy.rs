@@ -154,9 +154,9 @@ fn backends_prove_themselves(tier: &Tier, client: &mut Client) {
         ("managesieve", "sieve.visit", 4190),
         ("submission", "submission.visit", 1587),
     ] {
-        let offer = "backends in service offer: SCRAM-SHA-1 SCRAM-SHA-256";
+        let offer = "backends in service can use: SCRAM-SHA-1 SCRAM-SHA-256";
         let offered =
-            format!("{protocol}: mechanisms in addition to PLAIN and LOGIN that all 3 {offer}");
+            format!("{protocol}: mechanisms in addition to PLAIN and LOGIN that the 3 {offer}");
         tier.director.wait_log(&offered);
         let mut order = order(tier, action, port, "Ben");
         order["scram"] = json!(true);

@@ -116,7 +116,7 @@ fn a_director_that_is_cut_off_empties_nothing() {
     let alone = three.homings[0].health(three.backend(0), "imap");
     assert_eq!(
         alone.reason,
-        "should be down: only 1 directors are heard, 2 must agree"
+        "should be down: only 1 director heard, 2 must agree"
     );
     // The others go on without it.
     three.mocks[2].be(Mood::Wedged);

@@ -273,7 +273,7 @@ fn a_gentle_drain_needs_no_rate() {
     assert_eq!(stage.get(path)["rate"], 1);
     let neither = stage.admin("PUT", path, "{}").expect(400);
     let detail = neither.problem("client");
-    assert!(detail.contains("rate or gentle"), "{detail}");
+    assert!(detail.contains("`rate` or `gentle`"), "{detail}");
 }
 
 #[test]

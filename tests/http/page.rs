@@ -65,7 +65,7 @@ fn a_wrong_token_is_refused_and_the_right_one_shows_the_tier() {
     let stage = Stage::start();
     stage.log_in(60);
     let browser = open(&stage, WRONG);
-    browser.wait_text("#door-fault", "in no line of http_tokens");
+    browser.wait_text("#door-fault", "not in http_tokens");
     browser.type_into("#token", READ);
     browser.click("#door-form button");
     browser.wait_text("#state", "serving alone");

@@ -213,7 +213,13 @@ fn what_is_not_there_is_a_problem_with_a_cause() {
             404,
             "127.61.0.99",
         ),
-        ("GET", "/api/v1/backends/host", "", 400, "no address"),
+        (
+            "GET",
+            "/api/v1/backends/host",
+            "",
+            400,
+            "neither an IP address",
+        ),
         (
             "PUT",
             "/api/v1/backends/127.61.0.11",

@@ -111,7 +111,7 @@ fn a_reader_that_is_too_old_is_named_with_its_version() {
     hello.extend([7; 32]);
     hello.extend([0, 0, 2, 0, 0x2f, 1, 0]);
     reader.send_raw(&hello);
-    let line = "the reader offers TLS 1.0 (tls_handshake_not_finished): user=<>";
+    let line = "the client offers TLS 1.0 (tls_handshake_not_finished): user=<>";
     stage.homing.wait_said(line);
     let forgets = "a restart forgets which backends have had TLS";
     assert!(stage.homing.log().contains(forgets), "it has no directory");

@@ -77,7 +77,7 @@ fn silent_connections_make_room_when_there_is_none_for_more_readers() {
     let mut ground = Ground::new(4, |at, address| Backend::start(address, OFFER, at));
     let site = std::mem::replace(&mut ground.site, Site::new());
     let homing = start_small(site, 2);
-    homing.wait_said("up to 24 mail readers at a time, as LimitNOFILE= allows");
+    homing.wait_said("up to 24 mail clients at a time, as LimitNOFILE= allows");
     let silent: Vec<TcpStream> = (0..48)
         .map(|_| connect_from(Ipv4Addr::new(127, 0, 0, 3), ground.imap))
         .collect();

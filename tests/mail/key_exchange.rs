@@ -137,7 +137,7 @@ fn a_client_with_only_foreign_alpn_names_or_only_cbc_is_refused_and_the_log_says
         ),
         (
             "-tls1_2 -alpn pop3",
-            Some("by ALPN; point it at the port of that protocol, the reader offers TLS 1.2"),
+            Some("by ALPN; point it at the port of that protocol, the client offers TLS 1.2"),
         ),
         ("-tls1_2 -cipher SHA1", Some("a device with only CBC")),
         (

@@ -17,7 +17,7 @@ fn a_mechanism_is_offered_if_all_backends_have_it() {
     let stage = Stage::with_offers(&[&one, &two], |site| site);
     stage
         .homing
-        .wait_said("PLAIN and LOGIN that all 2 backends in service offer: XOAUTH2");
+        .wait_said("PLAIN and LOGIN that the 2 backends in service can use: XOAUTH2");
     let (mut reader, greeting) = Client::connect(stage.imap);
     assert!(
         greeting.contains(" AUTH=PLAIN AUTH=LOGIN AUTH=XOAUTH2]"),
@@ -54,7 +54,7 @@ fn scram_leads_to_the_users_backend_and_no_password_is_heard() {
     let stage = Stage::with_offers(&[offer.as_str(); 8], |site| site);
     stage
         .homing
-        .wait_said("all 8 backends in service offer: SCRAM-SHA-1 SCRAM-SHA-256");
+        .wait_said("the 8 backends in service can use: SCRAM-SHA-1 SCRAM-SHA-256");
     for name in ["ann", "ben", "cleo"] {
         let home = stage.home(name);
         for typed in [name.to_uppercase(), format!("{name}+lists")] {
@@ -79,7 +79,7 @@ fn scram_is_not_offered_where_a_backend_would_bind_it_to_tls() {
     let stage = Stage::with_offers(&[&one, &two], |site| site);
     stage
         .homing
-        .wait_said("that all 2 backends in service offer: XOAUTH2");
+        .wait_said("that the 2 backends in service can use: XOAUTH2");
     let (_, greeting) = Client::connect(stage.imap);
     assert!(!greeting.contains("SCRAM"), "{greeting}");
 }
@@ -122,7 +122,7 @@ fn a_backend_that_is_being_emptied_still_decides_what_readers_are_offered() {
     assert_eq!(order(site, &["remove", &gone]).0, 0);
     stage
         .homing
-        .wait_said("that all 2 backends in service offer: XOAUTH2");
+        .wait_said("that the 2 backends in service can use: XOAUTH2");
 }
 
 #[test]

@@ -230,7 +230,7 @@ fn a_reader_that_closes_during_the_handshake_is_counted_and_named() {
     socket.read_exact(&mut [0]).unwrap();
     drop((reader, socket));
     stage.homing.wait_said(
-        "during the TLS handshake, the reader offers TLS 1.3 (tls_handshake_not_finished): user=<>",
+        "during the TLS handshake, the client offers TLS 1.3 (tls_handshake_not_finished): user=<>",
     );
     let labels = "protocol=\"imap\",version=\"TLS 1.3\",reason=\"closed\"";
     let metric = "homing_mail_tls_failures_total";

@@ -242,7 +242,7 @@ use_it() {
     kill_main
     wait_for "login after a kill" login alice
     [ "$(backend_of alice)" = "$alice" ] || fail "alice has moved at a kill"
-    wait_logged homing "users stay where they were"
+    wait_logged homing " restored"
     # Who changed that?
     must in_it homing update 127.0.0.11 100
     wait_for "line of the order" in_it sh -c "journalctl -u homing | grep 'admin client'" > "$work/orders"

@@ -7,10 +7,7 @@ use crate::e2e::{PATIENCE, wait_until};
 use crate::rig::{Change, Ring, RingSpec, backend};
 
 /// What directors say of a clock that is an hour off.
-const CLOCK: [&str; 2] = [
-    "its clock differs by 3",
-    "what it says of times is corrected",
-];
+const CLOCK: [&str; 2] = ["its clock differs by 3", "its timestamps are adjusted"];
 
 /// What one says that nobody answers.
 const ALONE: &str = "no other director can be reached: serving alone";

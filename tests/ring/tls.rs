@@ -9,7 +9,7 @@ for_each_ring!(
 );
 
 /// What a Homing says of a connection that TLS begins on.
-const SECURE: &str = "its certificate is right, TLS 1.3 begins";
+const SECURE: &str = "its certificate is valid, TLS 1.3 begins";
 
 fn mixed(members: &'static str) {
     let mut ring = Ring::start(RingSpec {

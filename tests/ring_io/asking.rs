@@ -161,5 +161,5 @@ fn a_joining_director_asks_inside_tls_for_thousands_of_users() {
     );
     let log = homing.stop();
     right.join().unwrap();
-    assert!(log.contains("its certificate is right, TLS 1.3 begins"));
+    assert!(log.contains("its certificate is valid, TLS 1.3 begins"));
 }

@@ -80,7 +80,7 @@ fn three_directors_are_one_ring_and_a_renewed_certificate_is_taken() {
     wait_until("a ring", || homings.iter().all(whole));
     is_one(&homings, "ann");
     for homing in &homings {
-        homing.wait_said("its certificate is right");
+        homing.wait_said("its certificate is valid");
         assert!(!homing.log().contains("PRIVATE KEY"));
     }
 
@@ -116,7 +116,7 @@ fn three_directors_are_one_ring_and_a_renewed_certificate_is_taken() {
     );
     assert!(said.contains("director_ring_tls_cert: "), "{said}");
     assert!(
-        said.contains("its subjectAltName has not the director's address"),
+        said.contains("its subjectAltName lacks the director's address"),
         "{said}"
     );
     is_one(&homings, "bob");
@@ -239,13 +239,13 @@ fn certificates_are_rolled_out_in_a_running_ring() {
     };
     let homings = [start(plain(own, other)), start(without(other, own))];
     wait_until("a plain ring", || homings.iter().all(whole));
-    assert!(!homings[0].log().contains("its certificate is right"));
+    assert!(!homings[0].log().contains("its certificate is valid"));
     let [first, second] = homings;
     second.stop();
     let homings = [first, start(plain(other, own))];
     wait_until("a ring", || homings.iter().all(whole));
     for homing in &homings {
-        homing.wait_said("its certificate is right");
+        homing.wait_said("its certificate is valid");
     }
     is_one(&homings, "ann");
     for homing in homings {

@@ -67,7 +67,7 @@ fn lists_get_the_quotes_that_they_lacked() {
         format!("{CHECK}backends"),
     ] {
         let found = problems(&format!("{BACKENDS}{list} = '10.0.0.1, 10.0.0.2'\n"));
-        let what = "Items are separated by blanks only, here is a comma";
+        let what = "Items are separated by spaces only, here is a comma";
         assert_eq!(found[0].what, what, "{list}");
     }
 }
@@ -160,16 +160,16 @@ fn tables_in_single_brackets() {
 #[test]
 fn ranges_with_blanks_or_another_dash() {
     for (written, why, right) in [
-        ("10.2.0.1 - 10.2.0.9", "no blanks", "10.2.0.1-10.2.0.9"),
-        ("10.2.0.1- 10.2.0.9", "no blanks", "10.2.0.1-10.2.0.9"),
-        ("10.2.0.1 -10.2.0.9", "no blanks", "10.2.0.1-10.2.0.9"),
-        ("10.2.0.1 - 9", "no blanks", "10.2.0.1-10.2.0.9"),
+        ("10.2.0.1 - 10.2.0.9", "no spaces", "10.2.0.1-10.2.0.9"),
+        ("10.2.0.1- 10.2.0.9", "no spaces", "10.2.0.1-10.2.0.9"),
+        ("10.2.0.1 -10.2.0.9", "no spaces", "10.2.0.1-10.2.0.9"),
+        ("10.2.0.1 - 9", "no spaces", "10.2.0.1-10.2.0.9"),
         (
             "10.2.0.1  -  10.2.0.9@a",
-            "no blanks",
+            "no spaces",
             "10.2.0.1-10.2.0.9@a",
         ),
-        ("fd00::1 - fd00::9", "no blanks", "fd00::1-fd00::9"),
+        ("fd00::1 - fd00::9", "no spaces", "fd00::1-fd00::9"),
         (
             "10.2.0.1–10.2.0.9",
             "a plain hyphen, not '–'",
@@ -289,7 +289,7 @@ fn an_array_without_an_end_is_named_where_it_begins() {
             panic!("{line}: {found:?}");
         };
         assert_eq!((problem.line, &*problem.key), (2, "director_mail_servers"));
-        assert!(problem.what.contains("has no end"), "{problem}");
+        assert!(problem.what.contains("is not closed"), "{problem}");
     }
 }
 
@@ -302,7 +302,7 @@ fn a_string_without_an_end_is_not_taken_for_an_open_array() {
     ] {
         let found = problems(&format!("{line}\nuser = 'a'\n"));
         assert!(!found.is_empty());
-        let is_open = |it: &Problem| it.what.contains("has no end");
+        let is_open = |it: &Problem| it.what.contains("is not closed");
         assert!(!found.iter().any(is_open), "{found:?}");
     }
 }

@@ -287,23 +287,23 @@ fn backends() {
     );
     check_backends(
         "'10.0.0.1,10.0.0.2'",
-        "Items are separated by blanks only, here is a comma",
+        "Items are separated by spaces only, here is a comma",
     );
     check_backends(
         "\"10.0.0.1\\t10.0.0.2\"",
-        "Items are separated by blanks only, here is a tab",
+        "Items are separated by spaces only, here is a tab",
     );
     check_backends(
         "'10.0.0.1;'",
-        "Items are separated by blanks only, here is a semicolon",
+        "Items are separated by spaces only, here is a semicolon",
     );
     check_backends(
         "'''10.0.0.1\n10.0.0.2'''",
-        "Items are separated by blanks only, here is a line break",
+        "Items are separated by spaces only, here is a line break",
     );
     check_backends(
         "\"::1\\u0085\"",
-        "Items are separated by blanks only, here is a control character",
+        "Items are separated by spaces only, here is a control character",
     );
     check_backends("5", "An integer is neither a string nor an array");
     let text = "director_mail_servers = [\n '10.0.0.1',\n 5 ]";
@@ -507,7 +507,7 @@ fn tcp_listeners() {
     );
     check_listener(
         "type = 'http'\naddress = '*:1'\nallow = ['10.0.0.1/8']",
-        "5: listener.allow: The network '10.0.0.1/8' has bits behind its prefix: 10.0.0.0/8?",
+        "5: listener.allow: The network '10.0.0.1/8' has host bits set: 10.0.0.0/8?",
     );
     check_listener(
         "type = 'http'\naddress = '*:1'\nallow = 1",
@@ -524,7 +524,7 @@ fn two_listeners_at_one_place() {
     };
     let want = |a: &str, b: &str| {
         vec![format!(
-            "t.toml:7: listener: Two listeners at one place: {a} and {b}"
+            "t.toml:7: listener: Two listeners on the same address or path: {a} and {b}"
         )]
     };
     assert_eq!(
@@ -583,17 +583,17 @@ fn the_file_itself() {
     assert_eq!(
         first(&path),
         format!(
-            "{shown}: The settings file cannot be read: No such file or directory (os error 2)"
+            "{shown}: The configuration file cannot be read: No such file or directory (os error 2)"
         )
     );
     std::fs::write(&path, b"# \xff").unwrap();
     assert_eq!(
         first(&path),
-        format!("{shown}: The settings file is not UTF-8 (byte 3)")
+        format!("{shown}: The configuration file is not UTF-8 (byte 3)")
     );
     std::fs::write(&path, "#".repeat(5 << 20)).unwrap();
     assert_eq!(
         first(&path),
-        format!("{shown}: The settings file is longer than 4194304 bytes")
+        format!("{shown}: The configuration file is longer than 4194304 bytes")
     );
 }

@@ -252,7 +252,7 @@ fn errors_say_what_is_wrong() {
         ),
         (
             "protocol = 'imap'\n[[health_check]]\nprotocol = 'imap'",
-            "4: health_check.name: Two checks are called 'imap-143'",
+            "4: health_check.name: Two checks are named 'imap-143'",
         ),
         (
             "protocol = 'imap'\npassword_file = 'x'",
@@ -293,7 +293,7 @@ fn what_is_probably_not_meant_is_told() {
     assert!(warnings(&format!("{servers}{listener}{votes}{check}")).is_empty());
     let login = "user = 'x'\npassword_file = '/x'\n";
     let said = warnings(&format!("{listener}{check}{login}"));
-    assert!(said[0].contains("as it is: set tls"), "{said:?}");
+    assert!(said[0].contains("in clear text: set tls"), "{said:?}");
 }
 
 #[test]

@@ -190,7 +190,7 @@ fn faulty_input() {
         ("!what x", "t:1: Unknown directive !what"),
         (
             "\u{a0}director_user_expire = 7 min",
-            "t:1: Unknown setting: there is no ordinary blank beside director_user_expire: type it anew",
+            "t:1: Unknown setting: there is no ordinary space beside director_user_expire: retype it",
         ),
         (
             "!include /nonexistent/x.conf",

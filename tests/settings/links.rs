@@ -40,7 +40,10 @@ fn a_link_to_the_login_directory_is_that_directory() {
             let what = check(&["OTHER/auth-login"]);
             assert!(what.starts_with("This is the socket"), "{what}");
             let what = check(&["OTHER/x", "BASE/x"]);
-            assert!(what.starts_with("Two listeners at one place"), "{what}");
+            assert!(
+                what.starts_with("Two listeners on the same address or path"),
+                "{what}"
+            );
             assert_eq!(check(&["OTHER/login/director/auth", "BASE/x"]), "");
         }
     }

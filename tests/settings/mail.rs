@@ -59,7 +59,7 @@ fn each_certificate_has_its_key() {
     };
     assert_eq!(
         wrong("'a.pem'", "'/a.key'"),
-        ["t.toml:2: ssl_server_cert_file: 'a.pem' is no absolute path"]
+        ["t.toml:2: ssl_server_cert_file: 'a.pem' is not an absolute path"]
     );
     assert_eq!(
         wrong("'/*/a.pem'", "'/a.key'"),
@@ -89,11 +89,11 @@ fn names_and_addresses_are_checked() {
     );
     check(
         "recipient_delimiter = '+x'",
-        "recipient_delimiter: 'x' can begin no detail in a name",
+        "recipient_delimiter: 'x' cannot be a recipient delimiter",
     );
     check(
         "mail_backends_without_tls = '10.2.0.11 mail1'",
-        "mail_backends_without_tls: 'mail1' is no address",
+        "mail_backends_without_tls: 'mail1' is not an IP address",
     );
     assert!(
         errors("director_mail_servers = '::1'\nmail_unlimited_networks = 'x'")[0]
@@ -147,8 +147,8 @@ fn passwords_cross_no_network_in_clear_text_unless_that_is_meant() {
             "https://ann:secret@10.2.0.9/",
             "An auth server's address has no user",
         ),
-        ("unix:auth.sock", "'auth.sock' is no absolute path"),
-        ("unix:/auth.sock:mail", "'mail' is no path of a server"),
+        ("unix:auth.sock", "'auth.sock' is not an absolute path"),
+        ("unix:/auth.sock:mail", "'mail' is not a valid URL path"),
     ] {
         check(
             &format!("mail_auth = '{value}'"),
@@ -180,10 +180,10 @@ fn submission_may_have_backends_of_its_own() {
         (
             "imap",
             "'10.3.0.2'",
-            "Only submission goes to backends where users have no place of their own",
+            "Only a submission listener can have its own backends",
         ),
         ("submission", "''", "It is empty"),
-        ("submission", "[1]", "It has an item that is no string"),
+        ("submission", "[1]", "It has an item that is not a string"),
         ("submission", "'10.3.0.2:0'", "port"),
         (
             "submission",

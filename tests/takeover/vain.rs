@@ -163,10 +163,10 @@ fn whoever_dies_or_hangs_in_the_midst_of_it_changes_nothing() {
     let mut stand = Stand::start(Line::start_with(site, command));
     let reasons = [
         ("nothing", "the new process has ended (exit status: 3)"),
-        ("garbage", "says something that is no takeover"),
+        ("garbage", "does not speak the takeover protocol"),
         (
             "version",
-            "hands over in form 999, and this program knows form 1",
+            "uses takeover format 999, and this program format 1",
         ),
         ("willing", "the new process has ended (exit status: 4)"),
         ("all", "the new process has ended (exit status: 0)"),
@@ -198,7 +198,7 @@ fn a_director_that_waits_for_the_next_one_can_be_stopped() {
     line.hear("STATUS=upgrade: starting");
     let log = line.stop();
     assert!(
-        log.contains("given up, this process goes on: it was told to end"),
+        log.contains("given up, this process goes on: it was told to stop"),
         "{log}"
     );
     assert!(log.contains("stopping: SIGTERM"), "{log}");

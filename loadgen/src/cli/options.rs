@@ -41,7 +41,7 @@ pub(super) struct Stub {
 pub(super) struct Run {
     /// What to drive: login:PATH, userdb:PATH, authreply:PATH, or a mail server or proxy as
     /// imap:HOST:PORT, imaps:, imap-starttls:, pop3:, pop3s:, pop3-starttls:. Can be repeated:
-    /// several doors to one service, such as the directors of a ring.
+    /// several entry points of one service, such as the directors of a ring.
     #[arg(long = "target", required = true)]
     targets: Vec<Target>,
     #[command(flatten)]
@@ -86,8 +86,8 @@ pub(super) struct Run {
     /// User names end with this, such as @example.com.
     #[arg(long, default_value = "")]
     suffix: String,
-    /// Every user's password; an n in braces in it is the user's number. Others on this machine can see
-    /// it: real passwords belong into --accounts.
+    /// Every user's password; an n in braces stands for the user's number. Others on this machine can see
+    /// it: real passwords belong in --accounts.
     #[arg(long, default_value = "pw", hide_default_value = true)]
     password: String,
     /// Users and passwords from this file: lines of NAME:PASSWORD.
@@ -99,10 +99,10 @@ pub(super) struct Run {
     /// Take any user= in replies: auth gives users other names than they log in with.
     #[arg(long)]
     any_reply_user: bool,
-    /// How often a client tries again whose login failed by no fault of its own.
+    /// Retries of a login after a temporary failure.
     #[arg(long, default_value_t = 0)]
     retries: u8,
-    /// Seconds before the second try; they double with each, varied by half.
+    /// Seconds before the first retry; doubled for each retry, with 50 % jitter.
     #[arg(long, default_value_t = 1.0)]
     backoff: f64,
     /// The wait between tries grows no longer than this many seconds.
@@ -230,7 +230,7 @@ impl Stub {
         match wish {
             Some((setting, _)) if !serves && !targets.iter().all(speaks) => Err(Error::Plan {
                 setting,
-                problem: "the generator does not speak for auth in this run".to_owned(),
+                problem: "the generator does not act as auth in this run".to_owned(),
                 right: "give --auth-stub or --userdb-stub too, or only authreply targets",
             }),
             _ => Ok((serves || wish.is_some()).then_some(config)),

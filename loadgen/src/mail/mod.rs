@@ -81,7 +81,7 @@ fn place(plan: &Plan, target: &Target) -> Result<Place, Error> {
         right: "a host that can be found, and a name that can be in a certificate",
     };
     let Target::Mail(mail) = target else {
-        return Err(wrong(format!("{} is no mail target", target.kind())));
+        return Err(wrong(format!("{} is not a mail target", target.kind())));
     };
     let found = (mail.host.as_str(), mail.port).to_socket_addrs();
     let found = found.map_err(|error| wrong(format!("{}: {error}", target.address())))?;
@@ -269,7 +269,7 @@ impl Sessions {
                     }
                 }
                 Step::Nonsense => {
-                    let error = io::Error::other("what came is not of this protocol");
+                    let error = io::Error::other("the reply is not of this protocol");
                     self.failed(shared, index, Failure::Disconnected, Some(error))?;
                     return Ok(false);
                 }
@@ -450,7 +450,7 @@ fn never(target: &Target, failure: Failure, error: Option<io::Error>) -> Error {
                 address,
                 problem: error.map_or(what.clone(), |error| format!("{what}: {error}")),
                 hint: "is this the port of that protocol, with or without TLS, and its certificate \
-                       trusted? One that is its own CA is trusted by --tls-any only",
+                       trusted? A self-signed one needs --tls-ca or --tls-any",
             }
         }
     }

@@ -84,7 +84,7 @@ impl Transport {
     pub(crate) fn read(&mut self, scratch: &mut [u8], inbox: &mut Vec<u8>) -> io::Result<bool> {
         loop {
             if inbox.len() > INBOX_MAX {
-                return Err(io::Error::other("the peer sent an endless line"));
+                return Err(io::Error::other("the peer sent an overlong line"));
             }
             let read = match &mut self.tls {
                 None => self.stream.read(scratch),

@@ -7,6 +7,7 @@ use crate::check::Backend;
 use crate::latency::Percentiles;
 use crate::plan::{Connections, Load, Plan, Popularity, Users};
 use crate::process::ProcessUse;
+use homing_wire::words::counted;
 
 /// Names of percentiles in tables, and in JSON.
 pub(crate) const PERCENTILES: [(&str, &str); 5] = [
@@ -40,7 +41,10 @@ impl Report {
             ..
         } = self.plan;
         let shape = match self.plan.lifetime {
-            Connections::Kept => format!("{connections} connections x {in_flight} in flight"),
+            Connections::Kept => format!(
+                "{connections} x {in_flight} in flight",
+                connections = counted(connections, "connection")
+            ),
             Connections::PerLogin => format!("one connection per login, {connections} at a time"),
         };
         let pace = match self.plan.load {
@@ -254,7 +258,7 @@ impl Report {
         if !self.plan.expects_host() {
             writeln!(
                 f,
-                "\nwhich backend a user is on was not told and is NOT CHECKED"
+                "\nwhich backend a user is on was not reported and is NOT CHECKED"
             )?;
         } else {
             let (all, stayed) = (grouped(self.users), grouped(self.users - self.users_moved));

@@ -52,7 +52,7 @@ pub(super) fn listen(path: &Path) -> Result<(UnixListener, Name), Error> {
     match fs::symlink_metadata(path) {
         // A file refuses connections as a dead socket does: its type tells them apart.
         Ok(found) if !found.file_type().is_socket() => {
-            let problem = "a file that is no socket is there";
+            let problem = "the path exists and is not a socket";
             return Err(failed(io::Error::new(
                 io::ErrorKind::AlreadyExists,
                 problem,
@@ -90,7 +90,7 @@ mod tests {
         fs::write(&path, "mailboxes").unwrap();
         let said = refused();
         assert!(
-            said.contains("no socket") && said.contains("nothing was changed"),
+            said.contains("not a socket") && said.contains("nothing was changed"),
             "{said}"
         );
         assert_eq!(fs::read_to_string(&path).unwrap(), "mailboxes");

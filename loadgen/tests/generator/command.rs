@@ -26,7 +26,7 @@ fn what_only_the_stub_could_do_is_refused_without_it() {
     };
     for option in ["--tags a,b", "--fail-share 0.1", "--auth-field a=b"] {
         let (name, _) = option.split_once(' ').unwrap();
-        let text = format!("loadgen: {name}: the generator does not speak for auth");
+        let text = format!("loadgen: {name}: the generator does not act as auth");
         refused(&format!("--target login:login {option}"), &text);
         refused(&format!("--target imap:127.0.0.1:1 {option}"), &text);
         let both = "--target authreply:authreply --target userdb:userdb";

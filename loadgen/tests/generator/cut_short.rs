@@ -158,7 +158,7 @@ fn a_file_in_the_stub_auth_servers_place_stays() {
         );
         let said = String::from_utf8_lossy(&refused.stderr).into_owned();
         assert!(
-            refused.status.code() == Some(2) && said.contains("no socket"),
+            refused.status.code() == Some(2) && said.contains("not a socket"),
             "{said}"
         );
         assert_eq!(fs::read_to_string(&file).unwrap(), "anna");

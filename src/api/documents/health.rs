@@ -24,7 +24,7 @@ pub struct BackendHealth {
     pub weight: u32,
     /// How long the last probe of the slowest check took, in microseconds.
     pub took_us: Option<u64>,
-    /// Of that check 99 of a hundred probes took at most so long.
+    /// 99th percentile of that check's probes.
     pub took_p99_us: Option<u64>,
 }
 

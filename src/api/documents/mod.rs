@@ -70,7 +70,7 @@ pub struct Backend {
     /// over the admin protocol.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub login_us: Option<u64>,
-    /// 99 of a hundred took at most so long.
+    /// The 99th percentile.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub login_p99_us: Option<u64>,
 }
@@ -198,7 +198,7 @@ pub struct Drain {
     pub director: Option<String>,
     /// When about all users have left at this rate; `null`: they are not leaving.
     pub ends: Option<u64>,
-    /// Users leave when nothing is under way in their sessions, and then in any case; `null`: they do not wait.
+    /// Users leave when their sessions are idle, and at this time at the latest; `null`: they do not wait.
     pub until: Option<u64>,
 }
 

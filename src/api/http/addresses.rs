@@ -15,7 +15,7 @@ pub fn address(text: &str) -> Result<IpAddr, Problem> {
     let ip = parse_lenient(text).filter(|_| !text.bytes().all(|byte| byte.is_ascii_digit()));
     ip.ok_or_else(|| {
         Problem::bad(format!(
-            "'{text}' is no address, nor a host name of a backend: names are not looked up here"
+            "'{text}' is neither an IP address nor the host name of a backend: names are not looked up here"
         ))
     })
 }

@@ -111,7 +111,7 @@ pub struct Happened {
     pub last: u64,
 }
 
-/// What the page draws.
+/// What the dashboard draws.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Live {
     /// Seconds from one sample to the next.
@@ -173,7 +173,7 @@ pub struct Quantiles {
     pub p50_us: u64,
     /// Nine of ten.
     pub p90_us: u64,
-    /// 99 of a hundred.
+    /// The 99th percentile.
     pub p99_us: u64,
     /// 999 of a thousand.
     pub p999_us: u64,
@@ -214,7 +214,7 @@ pub struct SettingsList {
 /// One setting.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Setting {
-    /// Its key in the settings file.
+    /// Its key in the configuration file.
     pub name: &'static str,
     /// Its value, as it would be written; empty for none.
     pub value: String,

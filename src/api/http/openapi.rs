@@ -73,7 +73,7 @@ fn operation(
         .map(|(name, about)| parameter(name, "query", about));
     let parameters: Vec<Value> = in_path.chain(in_query).collect();
     let done = json!({
-        "description": "What was asked for.",
+        "description": "The result.",
         "content": { media_type: { "schema": schema } },
     });
     let mut operation = json!({
@@ -83,7 +83,7 @@ fn operation(
         "responses": {
             "200": done,
             "default": {
-                "description": "Why not, and whose fault it is.",
+                "description": "The error and its cause.",
                 "content": { MEDIA_TYPE: { "schema": problem } },
             },
         },
@@ -98,7 +98,7 @@ fn operation(
     if let Some(role) = route.needs {
         operation["security"] = json!([{ "token": [] }]);
         operation["description"] = match role {
-            Role::Read => json!("Any token will do."),
+            Role::Read => json!("Needs a token of any role."),
             Role::Admin => json!("Needs a token with the role admin."),
         };
     }

@@ -18,7 +18,7 @@ pub fn cursor(text: &str) -> Result<Cursor, Problem> {
         let (ip, number) = text.rsplit_once('-')?;
         Some((address(ip).ok()?, number.parse().ok()?))
     };
-    read().ok_or_else(|| Problem::bad("cursor: it is none that was given out"))
+    read().ok_or_else(|| Problem::bad("invalid cursor"))
 }
 
 /// Which part of a list is wanted.

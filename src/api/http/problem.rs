@@ -70,12 +70,12 @@ impl Problem {
     pub fn of_reply(reply: Reply, what: &str) -> Problem {
         let text = reply.text();
         match reply {
-            Reply::Ok => Problem::director("an order succeeded and was taken for a failure"),
-            Reply::NotFound => Problem::not_found(format!("{what}: there is none")),
+            Reply::Ok => Problem::director("a command succeeded and was taken for a failure"),
+            Reply::NotFound => Problem::not_found(format!("{what}: not found")),
             Reply::TryAgain => Problem::new(
                 409,
                 Fault::State,
-                format!("{what}: something of the kind is under way; try again in a while"),
+                format!("{what}: another such operation is in progress; try again later"),
             ),
             Reply::SyncTimedOut => Problem::new(
                 503,

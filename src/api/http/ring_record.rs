@@ -33,13 +33,13 @@ pub struct Counts {
 impl Counts {
     /// Writes each number as a counter.
     pub fn write_metrics(&self, out: &mut Exposition) {
-        let help = "Times that the directors began to disagree.";
+        let help = "Times that the ring lost synchronisation.";
         out.counter("homing_ring_desyncs", help, self.desyncs);
         let help = "Users that two directors had placed differently.";
         out.counter("homing_double_placements", help, self.double_placements);
         let help = "Users moved whose sessions were ended here.";
         out.counter("homing_moves", help, self.moves);
-        let help = "Moves that took too long and were given up.";
+        let help = "Moves that timed out.";
         out.counter("homing_move_timeouts", help, self.move_timeouts);
         let help = "Flush scripts run.";
         out.counter("homing_flush_scripts", help, self.flush_scripts);
@@ -48,7 +48,7 @@ impl Counts {
         let help = "Kicks that were not part of a move, by whose sessions.";
         out.family("homing_kicks", Kind::Counter, help);
         out.samples("of", self.kicks.clone());
-        let help = "What happened in the ring, by cause.";
+        let help = "Ring events, by cause.";
         out.family("homing_ring_events", Kind::Counter, help);
         out.samples("cause", self.events.clone());
     }

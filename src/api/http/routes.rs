@@ -150,4 +150,4 @@ impl Route {
 /// The length of a part of a list.
 pub const LIMIT: (&str, &str) = ("limit", "Most items, 1 to 1000; without: 100.");
 /// The start of a part of a list.
-pub const CURSOR: (&str, &str) = ("cursor", "`next` of the part before.");
+pub const CURSOR: (&str, &str) = ("cursor", "`next` of the previous response.");

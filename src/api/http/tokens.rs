@@ -80,28 +80,28 @@ pub enum TokenLineError {
     WordCount,
     /// The name is not fit for log lines.
     #[error(
-        "the name has other characters than letters, digits, '.', '_', '@' and '-', or more than {NAME_MAX}"
+        "the name has characters other than letters, digits, '.', '_', '@' and '-', or more than {NAME_MAX}"
     )]
     InvalidName,
     /// There is no such role.
     #[error("the second word is neither read nor admin")]
     UnknownRole,
     /// The digest is malformed.
-    #[error("sha256: needs 64 hexadecimal digits behind it")]
+    #[error("sha256: must be followed by 64 hexadecimal digits")]
     InvalidDigest,
     /// The token is too short or too long.
     #[error(
-        "the token has not {TOKEN_MIN} to {TOKEN_MAX} characters: `openssl rand -hex 32` makes one"
+        "the token must have {TOKEN_MIN} to {TOKEN_MAX} characters: `openssl rand -hex 32` makes one"
     )]
     TokenLength,
     /// No Authorization header can hold the token.
-    #[error("the token has characters other than those of ASCII")]
+    #[error("the token has non-ASCII characters")]
     NotAscii,
     /// An earlier line has the same name.
-    #[error("the name is there twice")]
+    #[error("duplicate name")]
     DuplicateName,
     /// An earlier line has the same token.
-    #[error("the token is there twice: nobody could tell who it was")]
+    #[error("duplicate token: each name needs its own")]
     DuplicateToken,
     /// The earlier lines have reached the limit.
     #[error("more than {TOKENS_MAX} tokens")]
@@ -260,16 +260,19 @@ mod tests {
         for (file, what) in [
             ("a read\n".to_owned(), "not three words"),
             (format!("a root {SECRET}"), "neither read nor admin"),
-            (format!("a/b read {SECRET}"), "other characters"),
+            (
+                format!("a/b read {SECRET}"),
+                "characters other than letters",
+            ),
             (format!("a read {}", &SECRET[1..]), "20 to 256"),
             ("a read sha256:12".to_owned(), "64 hexadecimal"),
             (
                 format!("a read {SECRET}\na admin {SECRET}x"),
-                "line 2: the name",
+                "line 2: duplicate name",
             ),
             (
                 format!("a read {SECRET}\nb admin {SECRET}"),
-                "line 2: the token",
+                "line 2: duplicate token",
             ),
         ] {
             let said = Tokens::parse(file.as_bytes()).unwrap_err().to_string();

@@ -18,7 +18,7 @@ use homing_wire::admin::{Command, Host};
 pub struct DrainRequest {
     /// Users a second; without: the rate at which all could leave in half of the time of `gentle`.
     pub rate: Option<NonZeroU32>,
-    /// Wait until nothing is under way in each user's sessions, this many seconds at most.
+    /// Graceful: wait until each user's sessions are idle, this many seconds at most.
     pub gentle: Option<NonZeroU32>,
 }
 

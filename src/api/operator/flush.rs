@@ -21,9 +21,9 @@ pub struct FlushRequest {
     /// get sessions on two backends.
     #[serde(default)]
     pub force: bool,
-    /// Most users that move at a time; without: `director_max_parallel_moves`.
+    /// Maximum number of concurrent moves; without: `director_max_parallel_moves`.
     pub max_parallel: Option<NonZeroU32>,
-    /// Wait until nothing is under way in each user's sessions, this many seconds at most.
+    /// Graceful: wait until each user's sessions are idle, this many seconds at most.
     pub gentle: Option<NonZeroU32>,
 }
 

@@ -56,7 +56,7 @@ pub async fn places<C: Conversation>(
 pub struct MoveRequest {
     /// The address of a backend.
     pub backend: String,
-    /// Wait until nothing is under way in the user's sessions, this many seconds at most.
+    /// Graceful: wait until the user's sessions are idle, this many seconds at most.
     pub gentle: Option<NonZeroU32>,
 }
 
@@ -140,7 +140,7 @@ async fn fixed<C: Conversation>(director: &mut C, user: &str, host: IpAddr) -> V
 pub struct KickRequest {
     /// The passdb field that has the given value; without: the login name.
     pub passdb_field: Option<String>,
-    /// Wait until nothing is under way in the user's sessions, this many seconds at most.
+    /// Graceful: wait until the user's sessions are idle, this many seconds at most.
     pub gentle: Option<NonZeroU32>,
 }
 

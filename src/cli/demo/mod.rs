@@ -12,6 +12,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use clap::Args;
+use homing_core::words::counted;
 use homing_mail::Protocol;
 use loadgen::{
     Amount, Bar, Connections, MailProtocol, MailTarget, Plan, Report, Security, Session, StubAuth,
@@ -99,7 +100,7 @@ fn begin() -> Result<Scratch, Refused> {
     let user = faults::unprivileged_user().ok_or_else(|| {
         Refused::config(
             "mail clients are never served as root, and there is neither a user homing nor nobody: start the demo as \
-             somebody else",
+             another user",
         )
     })?;
     let who = privileges::account(user, None).map_err(refused)?;
@@ -121,12 +122,12 @@ fn run(args: &DemoArgs, place: &Scratch) -> Result<bool, Refused> {
     )?;
     let login = listen(&lookups, &settings.listeners[0])?;
     println!(
-        "Homing with {} serving cores and {} backends; a stub auth server answers for any \
-         user; {} logins of {} users through {}",
-        lookups.cores().count(),
+        "Homing with {} and {} backends; a stub auth server answers for any \
+         user; {} of {} through {}",
+        counted(lookups.cores().count(), "serving core"),
         BACKENDS.len(),
-        args.logins,
-        args.users,
+        counted(args.logins, "login"),
+        counted(args.users, "user"),
         settings.auth_login_path.with_file_name("login").display(),
     );
     let by_socket = drive(args, &settings, &lookups)?;
@@ -333,7 +334,7 @@ fn measure(plan: &Plan) -> Result<Report, Refused> {
     Ok(report)
 }
 
-/// As a director without a settings file, until interrupted.
+/// As a director without a configuration file, until interrupted.
 fn serve(
     (lookups, driver): (LookupService, Driver),
     settings: &Config,

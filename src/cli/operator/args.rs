@@ -27,9 +27,9 @@ pub(crate) enum OperatorCommand {
     Add(AddArgs),
     /// Change the weight of a backend. With 0 it gets no new users.
     Update(UpdateArgs),
-    /// Let a backend get new users again.
+    /// Put a backend back into service.
     Up(UpArgs),
-    /// Give a backend no new users; those that it has stay until they are flushed or expire.
+    /// Take a backend out of service for new users. Its users stay until they are flushed or expire.
     Down(HostArgs),
     /// Remove a backend. Its users are forgotten at once, their sessions at Dovecot's proxies go on.
     Remove(HostArgs),
@@ -37,27 +37,27 @@ pub(crate) enum OperatorCommand {
     Move(MoveArgs),
     /// End a user's sessions.
     Kick(KickArgs),
-    /// Move the users of a backend to where they belong.
+    /// Move the users of a backend to where the hash ring places them.
     Flush(FlushArgs),
-    /// Have the users of a backend leave it gradually. It gets no new ones: its weight becomes 0.
+    /// Drain a backend: set its weight to 0, and move its users away gradually.
     Drain(DrainArgs),
-    /// Show the health of the backends; or leave one alone, or to health again.
+    /// Show the health checks of the backends; or hold or release a backend.
     Health(HealthArgs),
-    /// Show the sessions of mail readers that are connected to Homing itself.
+    /// Show the sessions of mail clients at the proxy.
     Sessions(SessionsArgs),
     #[command(flatten)]
     Request(RequestCommand),
     /// Print all backends in a form that `restore` reads.
     Dump(Common),
-    /// Bring back the backends that `dump` printed.
+    /// Restore the backends from the output of `dump`.
     Restore(RestoreArgs),
     /// The directors of the ring.
     #[command(subcommand)]
     Ring(RingCommand),
-    /// Say what a change of backends would move, without making it.
+    /// Dry run: show which users a change of backends would move.
     #[command(subcommand)]
     Plan(PlanCommand),
-    /// Say why a user is where it is, and why its logins have failed.
+    /// Explain a user's backend, and show the user's failed logins.
     Why(WhyArgs),
     /// Show how long lookups took, and how long they waited for what.
     Histogram(HistogramArgs),
@@ -178,7 +178,7 @@ pub(crate) struct MoveArgs {
     pub(super) common: Common,
     #[command(flatten)]
     pub(super) hash: HashArgs,
-    /// Wait until nothing is under way in the user's sessions, and until then at most, as "10 min"; a number alone is seconds. New logins
+    /// Graceful: wait until the user's sessions are idle, for at most this time, such as "10 min" or 600. New logins
     /// go to the old backend meanwhile.
     #[arg(long, value_name = "TIME", value_parser = values::seconds)]
     pub(super) gentle: Option<NonZeroU32>,
@@ -195,7 +195,7 @@ pub(crate) struct KickArgs {
     /// USER is the value of this passdb field, not the login name.
     #[arg(short = 'f', long, value_name = "FIELD")]
     pub(super) passdb_field: Option<String>,
-    /// Wait until nothing is under way in the user's sessions, and until then at most, as "10 min"; a number alone is seconds.
+    /// Graceful: wait until the user's sessions are idle, for at most this time, such as "10 min" or 600.
     #[arg(long, value_name = "TIME", conflicts_with = "passdb_field", value_parser = values::seconds)]
     pub(super) gentle: Option<NonZeroU32>,
     /// Login name, exactly as the login processes know it.
@@ -210,10 +210,10 @@ pub(crate) struct FlushArgs {
     /// other backends.
     #[arg(short = 'F', long)]
     pub(super) force_flush: bool,
-    /// Most users that move at a time [default: director_max_parallel_moves].
+    /// Maximum number of concurrent moves [default: director_max_parallel_moves].
     #[arg(long, value_name = "N", conflicts_with = "force_flush", value_parser = values::parallel)]
     pub(super) max_parallel: Option<NonZeroU32>,
-    /// Each user moves when nothing is under way in its sessions, and all then, as "10 min"; a number alone is seconds. New
+    /// Graceful: move each user when its sessions are idle, and the rest after this time, such as "10 min" or 600. New
     /// logins go to the old backend meanwhile.
     #[arg(long, value_name = "TIME", conflicts_with = "force_flush", value_parser = values::seconds)]
     pub(super) gentle: Option<NonZeroU32>,
@@ -225,20 +225,21 @@ pub(crate) struct FlushArgs {
 pub(crate) struct DrainArgs {
     #[command(flatten)]
     pub(super) common: Common,
-    /// Users that leave in a second; of a backend that is being drained, from now on.
+    /// Users to move per second; also changes the rate of a running drain.
     #[arg(long, value_name = "N", value_parser = values::rate)]
     pub(super) rate: Option<NonZeroU32>,
     /// Choose the rate so that nobody is left at this local time, such as 12:00; today, or tomorrow if that has passed.
     #[arg(long, value_name = "HH:MM", conflicts_with = "rate", value_parser = values::seconds_until)]
     pub(super) by: Option<u64>,
-    /// Each user leaves when nothing is under way in its sessions, and all then, as "2 hours"; a number alone is seconds.
-    /// New logins of these users go to the old backend meanwhile. Without --rate all could leave in half of the time.
+    /// Graceful: move each user when its sessions are idle, and the rest after this time, such as "2 hours" or 7200.
+    /// New logins of these users go to the old backend meanwhile. The default --rate would move all users in half of
+    /// the time.
     #[arg(long, value_name = "TIME", conflicts_with = "by", value_parser = values::seconds)]
     pub(super) gentle: Option<NonZeroU32>,
     /// Wait until no user is left. The drain goes on if this is interrupted.
     #[arg(long)]
     pub(super) wait: bool,
-    /// End the drain, and give the backend the weight that it had before.
+    /// Cancel the drain, and restore the backend's weight.
     #[arg(long, conflicts_with_all = ["rate", "by", "gentle", "wait"])]
     pub(super) cancel: bool,
     /// Show the drain of HOST, or all.
@@ -262,7 +263,7 @@ pub(crate) struct HealthArgs {
 pub(super) enum HealthCommand {
     /// Keep a backend as it is, up or down, whatever its health. `up` and `down` do so as well.
     Hold(HostArgs),
-    /// Leave a backend to health again. One that is down comes back when it is good.
+    /// Return a backend to its health checks. One that is down comes back when they pass.
     Release(HostArgs),
 }
 
@@ -271,7 +272,7 @@ pub(crate) struct SessionsArgs {
     /// The proxy's admin socket, as of other commands. It may be given several times: each proxy knows its own sessions.
     #[arg(short = 'a', long = "socket-path", value_name = "SOCKET")]
     sockets: Vec<String>,
-    /// Settings file of the proxy [default: /etc/homing/homing.toml, if there is one].
+    /// Configuration file of the proxy [default: /etc/homing/homing.toml, if there is one].
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Print JSON, for programs (docs/cli.md).
@@ -308,7 +309,7 @@ pub(crate) struct RestoreArgs {
     /// What `homing dump` printed; - is standard input.
     #[arg(default_value = "-")]
     pub(super) file: PathBuf,
-    /// Only say what would be done.
+    /// Only show what would be done.
     #[arg(long)]
     pub(super) dry_run: bool,
     /// Remove the backends that the dump does not have.
@@ -324,7 +325,7 @@ pub(crate) enum RingCommand {
     Add(DirectorArgs),
     /// Remove a director from the ring.
     Remove(DirectorArgs),
-    /// Make the certificates by which directors know each other, or renew them. No director is asked.
+    /// Create or renew the TLS certificates of the ring. Needs no running director.
     Certificates(CertificatesArgs),
 }
 
@@ -333,7 +334,7 @@ pub(crate) struct CertificatesArgs {
     /// How long new certificates last.
     #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub(super) days: u32,
-    /// Directory of the authority and all certificates; made if it is not there. Keep it: renewals need it.
+    /// Directory of the CA and all certificates; created if missing. Keep it: renewals need it.
     pub(super) dir: PathBuf,
     /// Directors that get a new certificate [default: those of DIR whose certificates end within 30 days].
     pub(super) addresses: Vec<std::net::IpAddr>,

@@ -51,7 +51,7 @@ pub(super) fn run(args: &CertificatesArgs) -> Done {
         let ends = authority.end(&files, director, now).ok_or_else(|| {
             let (ca, key) = (files.ca.display(), authority.key_file.display());
             Failure::usage(format!(
-                "{ca} is not the authority of {key}, or not one that this command has made: sign with the tool \
+                "{ca} is not the CA certificate of {key}, or not one that this command has made: sign with the tool \
                  that has made it, or give another directory"
             ))
         })?;

@@ -48,7 +48,7 @@ impl Client {
         client.limit(Some(GREETING_LIMIT))?;
         client.send(GREETING)?;
         let Some(line) = client.line(MAX_ROW)? else {
-            let what = "disconnected before it had greeted: see its log";
+            let what = "disconnected before its greeting: see its log";
             return Err(Failure::temporary(format!("{} {what}", client.place)));
         };
         if handshake(&line).is_err() {
@@ -131,7 +131,7 @@ impl Client {
         match self.is_homing()? {
             true => Ok(()),
             false => Err(Failure::temporary(format!(
-                "{}: only a Homing {does}, and this director is none{instead}",
+                "{}: only a Homing {does}, and this director is not one{instead}",
                 self.place
             ))),
         }
@@ -221,7 +221,7 @@ impl Conversation for Client {
         let next_line = || {
             self.line(most)?.ok_or_else(|| {
                 Failure::temporary(format!(
-                    "{} hung up on {}: the director has ended, or does not take the arguments; its log says why",
+                    "{} hung up on {}: the director has stopped, or rejects the arguments; its log says why",
                     self.place,
                     command.word()
                 ))
@@ -243,7 +243,7 @@ impl Conversation for Client {
         };
         self.must_be_homing("sees whether sessions are quiet", ": leave --gentle out")?;
         eprintln!(
-            "waiting until nothing is under way in the sessions, until {} at most; the command goes on if this is interrupted",
+            "waiting until the sessions are idle, until {} at most; the command goes on if this is interrupted",
             output::time(clock::wall().0 + u64::from(seconds))
         );
         self.request(&command.gently(gentle))
@@ -289,7 +289,7 @@ fn dial(place: &Place) -> io::Result<Socket> {
 fn cannot_connect(place: &Place, error: &io::Error) -> Failure {
     let hint = match error.kind() {
         io::ErrorKind::NotFound => {
-            "; does the director run? -a names another socket, -c the director's settings file"
+            "; does the director run? -a names another socket, -c the director's configuration file"
         }
         io::ErrorKind::PermissionDenied => "; only the socket's owner may use it, usually root",
         io::ErrorKind::ConnectionRefused => "; nobody listens there: does the director run?",

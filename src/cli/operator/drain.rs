@@ -19,6 +19,7 @@ use homing_api::documents::Drain;
 use homing_api::operator::drain::{self, DrainRequest, Pace, users_of};
 use homing_api::operator::sessions::{astray_at, unconfirmed};
 use homing_core::ip_text::ip_text;
+use homing_core::words::counted;
 use homing_net::clock;
 use homing_wire::admin::{Command, DrainRow, Host};
 
@@ -53,7 +54,7 @@ pub(super) fn run(args: &DrainArgs) -> Done {
     let mut client = connect(&args.common)?;
     client.must_be_homing(
         "can drain",
-        "; `homing update HOST 0` and `homing flush --max-parallel N HOST` do the same less gently",
+        "; `homing update HOST 0` and `homing flush --max-parallel N HOST` do the same, but not gracefully",
     )?;
     if args.status {
         let (drains, hosts) = look(&mut client)?;
@@ -116,8 +117,9 @@ fn wait(mut client: Client, args: &DrainArgs, targets: &[IpAddr]) -> Done {
             let left = users(ip).unwrap_or(0);
             eprintln!(
                 "homing: {}: there is no drain of it (any more): it was cancelled, or the backend was \
-                 removed or has a weight again; {left} users are left",
-                ip_text(*ip)
+                 removed or has a weight again; {left} left",
+                ip_text(*ip),
+                left = counted(left, "user")
             );
             outcome.failed(Code::Temporary);
         }

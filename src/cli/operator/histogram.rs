@@ -12,6 +12,7 @@ use super::failure::{Failure, Outcome};
 use super::output::{self, Table};
 use super::{Done, connect};
 use homing_core::stats;
+use homing_core::words;
 use homing_wire::admin::Command;
 use homing_wire::admin::histograms::HistogramRow;
 use homing_wire::hgrm;
@@ -116,7 +117,10 @@ fn of_core(client: &mut Client, core: Option<u32>) -> Result<(u32, Vec<Counted>)
         _ => {
             if core.is_none() && counted < total {
                 let silent = total - counted;
-                eprintln!("homing: {silent} of {total} cores did not answer and are left out");
+                eprintln!(
+                    "homing: {silent} of {total} did not answer, and the result is incomplete",
+                    total = words::counted(total, "core")
+                );
             }
             Ok((u32::try_from(total).unwrap_or(u32::MAX), found))
         }

@@ -70,7 +70,7 @@ fn list(
 ) -> Result<Vec<MailSession>, Failure> {
     let mut client = connect(common)?;
     let place = client.place().to_string();
-    client.must_be_homing("has sessions of mail readers", "")?;
+    client.must_be_homing("has sessions of mail clients", "")?;
     let command = Command::MailSessions {
         user: args.user.as_deref().map(|user| user.as_bytes().into()),
         host: args.backend,

@@ -14,11 +14,11 @@ use homing_wire::admin::Network;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum RequestCommand {
-    /// Turn clients of Homing's own proxy away for a while; or show who is turned away.
+    /// Ban an address or a network at this proxy; or list the bans.
     Ban(BanArgs),
-    /// Take Homing's own proxy out of its tier: it accepts no mail clients until `homing join`. Lookups and the ring go on.
+    /// Take this proxy out of service: it accepts no mail clients until `homing join`. Lookups and the ring go on.
     Leave(LeaveArgs),
-    /// Have Homing's own proxy accept mail clients again.
+    /// Put this proxy back into service after `homing leave`.
     Join(Common),
 }
 
@@ -27,14 +27,14 @@ pub(crate) enum RequestCommand {
 pub(crate) struct BanArgs {
     #[command(flatten)]
     common: Common,
-    /// For how long, as "1 hour"; a number alone is seconds, and -1 is for good.
+    /// Duration, such as "1 hour" or 3600; -1 is permanent.
     #[arg(long = "for", value_name = "TIME", value_parser = values::ban_seconds, allow_negative_numbers = true,
         requires = "network")]
     time: Option<u32>,
-    /// Why, for people who look at the list later.
+    /// The reason, shown in the list of bans.
     #[arg(long, value_name = "TEXT", default_value = "", requires = "time")]
     why: String,
-    /// End the ban of NETWORK.
+    /// Lift the ban of NETWORK.
     #[arg(long, conflicts_with = "time", requires = "network")]
     end: bool,
     /// Address or network, as 192.0.2.0/24. Without it the bans are shown.
@@ -46,7 +46,7 @@ pub(crate) struct BanArgs {
 pub(crate) struct LeaveArgs {
     #[command(flatten)]
     common: Common,
-    /// End the sessions too: each when nothing is under way in it, and all by then, as "10 min"; a number alone is seconds.
+    /// Graceful: also end each session when it is idle, and the rest after this time, such as "10 min" or 600.
     #[arg(long, value_name = "TIME", value_parser = values::seconds)]
     gentle: Option<NonZeroU32>,
 }
@@ -104,7 +104,7 @@ fn change_listeners(common: &Common, request: impl TypedRequest) -> Result<(), F
 
 /// Bans a network, ends a ban, or lists the bans.
 fn ban(args: &BanArgs) -> Result<(), Failure> {
-    let mut client = connect_to_proxy(&args.common, "turns clients away")?;
+    let mut client = connect_to_proxy(&args.common, "bans clients")?;
     let Some(network) = args.network else {
         return list_bans(&args.common, &mut client);
     };

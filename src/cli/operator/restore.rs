@@ -97,7 +97,7 @@ fn parse(text: &str, path: &Path) -> Result<Dump, Failure> {
     Dump::parse(text).map_err(|error| {
         Failure::usage(match has_keys(text) {
             true => format!("{name}: {error}"),
-            false => format!("{name} is no output of `homing dump`"),
+            false => format!("{name} is not the output of `homing dump`"),
         })
     })
 }

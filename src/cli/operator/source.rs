@@ -21,26 +21,26 @@ use homing_wire::admin::User;
 
 /// Dovecot's own place for it.
 const DEFAULT_SOCKET: &str = "/run/dovecot/director-admin";
-/// The settings file that is read when there is one.
+/// The configuration file that is read when there is one.
 const DEFAULT_SETTINGS: &str = "/etc/homing/homing.toml";
 
 /// What every admin command takes.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Common {
     /// The director's admin socket: a path with a /, or host:port, or [IPv6]:port. Without it, that of
-    /// the settings file; without that, /run/dovecot/director-admin.
+    /// the configuration file; without that, /run/dovecot/director-admin.
     #[arg(short = 'a', long, value_name = "SOCKET")]
     socket_path: Option<String>,
-    /// Settings file of the director [default: /etc/homing/homing.toml, if there is one].
+    /// Configuration file of the director [default: /etc/homing/homing.toml, if there is one].
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Say what was done, on standard error.
+    /// Report what was done, on standard error.
     #[arg(short, long)]
     pub(super) verbose: bool,
     /// Print JSON, for programs (docs/cli.md).
     #[arg(long)]
     pub(super) json: bool,
-    /// Show all columns on a terminal, also where lines wrap. What is not a terminal gets all columns anyway.
+    /// Show all columns on a terminal, also where lines wrap. Pipes and files always get all columns.
     #[arg(long)]
     pub(super) wide: bool,
 }
@@ -59,7 +59,7 @@ impl Common {
 /// What a command takes that hashes user names.
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct HashArgs {
-    /// How user names are hashed [default: director_username_hash of the settings file, or %Lu]. It
+    /// How user names are hashed [default: director_username_hash of the configuration file, or %Lu]. It
     /// must be the director's.
     #[arg(long, value_name = "TEMPLATE")]
     username_hash: Option<String>,
@@ -115,7 +115,7 @@ impl<'a> Source<'a> {
             {
                 let lines = admin_listener(settings);
                 failure.text.push_str(&format!(
-                    ". The settings file has no [[listener]] of type \"admin\": without one, only a director that \
+                    ". The configuration file has no [[listener]] of type \"admin\": without one, only a director that \
                      Dovecot's master starts has such a socket. Add these lines, and start Homing again:\n\n{lines}"
                 ));
             }
@@ -205,7 +205,7 @@ fn load(file: &Path) -> Result<Config, Failure> {
     Err(Failure {
         code: Code::Settings,
         text: format!(
-            "the settings file cannot be used (-a and --username-hash do without):\n{}",
+            "the configuration file cannot be used (-a and --username-hash do without):\n{}",
             listed.join("\n")
         ),
     })

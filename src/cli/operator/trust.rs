@@ -20,8 +20,8 @@ pub(crate) fn remarks(settings: &Config) -> Vec<String> {
     match rows {
         Some(Ok(rows)) if !rows.is_empty() => of(&rows),
         _ => {
-            let unknown = "note: whether backends trust this proxy is unknown: a Homing that runs by these settings, \
-                           with an admin socket, finds it out";
+            let unknown = "note: whether backends trust this proxy is unknown: only a running Homing with this \
+                           configuration and an admin socket can tell";
             let mut listeners = settings.listeners.iter();
             vec![match listeners.any(|it| it.kind == ListenerKind::Admin) {
                 true => unknown.to_owned(),
@@ -44,7 +44,7 @@ fn of(rows: &[TrustRow]) -> Vec<String> {
     let distrust = rows.iter().filter(|row| row.trust == "no").map(|row| {
         let own = row.own.map_or_else(|| "this machine".to_owned(), ip_text);
         format!(
-            "warning: backend {} does not trust this proxy: all readers share one address there. Add to its Dovecot: \
+            "warning: backend {} does not trust this proxy: all clients share one address there. Add to its Dovecot: \
              login_trusted_networks = {own}",
             ip_text(row.backend)
         )

@@ -15,6 +15,7 @@ use super::{Backend, Health, Kind, Mark, Step, Verdict, View};
 use crate::Mono;
 use crate::ip_text::ip_text;
 use crate::ring::{Level, Order, Request};
+use crate::words::counted;
 use homing_wire::health::STEPS;
 use homing_wire::ring::DirectorId;
 
@@ -90,7 +91,11 @@ impl fmt::Display for Obstacle {
             Obstacle::NotJoined => f.write_str("the ring is not complete yet"),
             Obstacle::Mixed(id) => write!(f, "director {} has no vote", name(id)),
             Obstacle::NoQuorum(have, need) => {
-                write!(f, "only {have} directors are heard, {need} must agree")
+                write!(
+                    f,
+                    "only {have} heard, {need} must agree",
+                    have = counted(have, "director")
+                )
             }
             Obstacle::Other(id) => write!(f, "director {} decides", name(id)),
         }

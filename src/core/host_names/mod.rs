@@ -5,6 +5,7 @@
 //! come out. The list shows the result of a request. A change is asked for by one director of a ring: the one whose
 //! place comes first, unless it does not have the name, or is not there.
 
+use crate::words::counted;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -250,7 +251,10 @@ impl HostNames {
                 let stayed = empty.is_none() && is_due(since.after(self.stay));
                 if stayed && now >= since.after(self.stay) && self.may_ask(whose.ip, now) {
                     let (ip, users) = (ip_text(whose.ip), seen.users);
-                    let text = format!("{ip} still has {users} users: they are moved elsewhere");
+                    let text = format!(
+                        "{ip} still has {users}: moving them elsewhere",
+                        users = counted(users, "user")
+                    );
                     self.say(whose, Level::Warning, &text);
                     self.steps.push(Step::Flush(whose.ip));
                 }

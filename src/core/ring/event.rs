@@ -252,8 +252,9 @@ impl fmt::Display for Change {
             ),
             Change::Drains { ip, rate } => write!(
                 f,
-                "an operator drains backend {}: {rate} users a second",
-                ip_text(ip)
+                "an operator drains backend {}: {rate} a second",
+                ip_text(ip),
+                rate = counted(rate, "user")
             ),
             Change::DrainCancelled { ip, vhosts } => write!(
                 f,
@@ -393,7 +394,8 @@ fn drained(ip: IpAddr, users: u64, seconds: Option<u64>) -> String {
         }
         None => format!(
             "the drain of backend {ip} ends early, since it was removed or has a weight again; \
-             {users} users were moved"
+             {users} moved",
+            users = counted(users, "user")
         ),
     }
 }
@@ -414,8 +416,8 @@ fn differs(id: DirectorId, by: u64) -> String {
 fn corrected(id: DirectorId, ahead: i64) -> String {
     let side = if ahead > 0 { "ahead of" } else { "behind" };
     format!(
-        "director {}: its clock is {} s {side} ours; what it says of times is corrected by that. Put the wrong \
-         clock right (chronyc makestep)",
+        "director {}: its clock is {} s {side} ours; its timestamps are adjusted for that. Correct the \
+         wrong clock (chronyc makestep)",
         name(id),
         ahead.unsigned_abs()
     )
@@ -441,7 +443,10 @@ impl fmt::Display for Event {
             } => write!(f, "director {}: connection lost", whom(*director, *address)),
             Event::Quit(director, text) => match director {
                 Some(id) => write!(f, "director {} quits: {text}", name(*id)),
-                None => write!(f, "a director quits before it said who it is: {text}"),
+                None => write!(
+                    f,
+                    "a director quits before it has identified itself: {text}"
+                ),
             },
             Event::Unreachable(id) => write!(f, "director {}: cannot connect", name(*id)),
             Event::Refused(ip, why) => write!(f, "connection from {} refused: {why}", ip_text(*ip)),

@@ -165,7 +165,7 @@ impl Ring {
             Command::User { .. } | Command::Users(_) | Command::HandUsers(_) => {
                 unreachable!("several are followed together")
             }
-            Command::Order(..) => unreachable!("orders come with their origin read first"),
+            Command::Order(..) => unreachable!("commands come with their origin read first"),
         }
     }
 

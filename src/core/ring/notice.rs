@@ -40,7 +40,7 @@ impl fmt::Display for Notice {
                  ended and logins refused",
             ),
             Notice::CannotFence => f.write_str(
-                "fencing: no lease can be had, because a director of the ring is Dovecot or an older Homing: upgrade \
+                "fencing: no lease is possible, because a director of the ring is Dovecot or an older Homing: upgrade \
                  it, or set director_fencing = false",
             ),
             Notice::Unfenced => f.write_str(

@@ -135,8 +135,8 @@ pub enum OrderError {
     TooManyDrains,
     /// A director of the ring does not know [`Command::Quiet`].
     #[error(
-        "director {}:{} cannot say which sessions are quiet, since it is no Homing or an older one: upgrade it, or give the \
-         order without --gentle", ip_text(.0.ip), .0.port
+        "director {}:{} cannot say which sessions are quiet, since it is no Homing or an older one: upgrade it, or repeat \
+         the command without --gentle", ip_text(.0.ip), .0.port
     )]
     NotGentle(DirectorId),
     /// The same, and nobody has said which one.
@@ -146,7 +146,7 @@ pub enum OrderError {
     Unanswered,
     /// A gentle order was not carried out, since a later one is about the same user.
     #[error(
-        "another order for this user came meanwhile: `homing status USER` shows where the user is; give this order again if \
+        "another command for this user came meanwhile: `homing status USER` shows where the user is; repeat this command if \
          it is still wanted"
     )]
     Overtaken,

@@ -253,7 +253,7 @@ impl Anvil {
     pub fn line(&mut self, line: &[u8], common: &mut Common) -> Result<(), String> {
         match std::mem::replace(&mut self.doing, Doing::Nothing) {
             Doing::Greeting(_) => check_greeting(line).map_err(|error| error.to_string()),
-            Doing::Nothing => Err("anvil answers what nobody asked".to_owned()),
+            Doing::Nothing => Err("anvil sent an unsolicited reply".to_owned()),
             Doing::Kick(sent) => self.kicked(sent, line, common),
             Doing::Dump(mut dump, until) => {
                 match dump.line(line) {

@@ -131,7 +131,7 @@ impl Ipc {
             common.counts.ended += count;
         }
         match self.asked.pop_front() {
-            None => return Err("ipc answers what nobody asked".to_owned()),
+            None => return Err("ipc sent an unsolicited reply".to_owned()),
             Some(Asked::Kick(sent)) => self.kicked(sent, error, common),
             Some(Asked::More(id, _)) => {
                 if let Some((sent, error)) = self.masters.ended(id, error) {

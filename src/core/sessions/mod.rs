@@ -265,7 +265,9 @@ impl Sessions {
             return self.common.fail(id);
         }
         if self.common.waiting.len() >= WAITING_MAX {
-            return self.common.give_up(id, &kick, "too many orders wait");
+            return self
+                .common
+                .give_up(id, &kick, "too many commands are waiting");
         }
         self.common.waiting.push_back((id, kick));
     }

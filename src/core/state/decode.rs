@@ -24,7 +24,7 @@ const CRC: usize = 4;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Fault {
     /// Something else altogether.
-    #[error("it does not begin as a state of Homing does")]
+    #[error("it is not a Homing state file")]
     Foreign,
     /// Of another program.
     #[error("it is of version {0}, and this program reads version {VERSION}")]
@@ -41,7 +41,7 @@ pub enum Fault {
     #[error("it is damaged: a section at byte {0} is longer than any that is written")]
     TooLong(u64),
     /// There is no end.
-    #[error("it is cut off at byte {0}")]
+    #[error("it is truncated at byte {0}")]
     Cut(u64),
     /// The checksum is right and the content cannot be.
     #[error("its section at byte {at} is wrong: {what}")]
@@ -159,7 +159,7 @@ impl Decoder {
         if self.ended {
             return match bytes {
                 [] => Ok(None),
-                _ => Err(wrong(at, "there is something behind the end")),
+                _ => Err(wrong(at, "there is data after the end marker")),
             };
         }
         let Some((head, _)) = bytes.split_first_chunk::<SECTION_HEAD>() else {
@@ -197,11 +197,11 @@ impl Decoder {
     fn content(&mut self, kind: [u8; 4], payload: &mut Payload<'_>) -> Result<(), &'static str> {
         match (kind, &self.head) {
             (HEAD, None) => {
-                self.head = Some(payload.head().ok_or("its head is too short")?);
+                self.head = Some(payload.head().ok_or("its header is too short")?);
                 Ok(())
             }
-            (HEAD, Some(_)) => Err("there is a second head"),
-            (_, None) => Err("its head is missing"),
+            (HEAD, Some(_)) => Err("there is a second header"),
+            (_, None) => Err("its header is missing"),
             (BACKENDS, _) => self.read_backends(payload),
             (GONE, _) => self.read_gone(payload),
             (FLUSHING, _) => self.read_flushing(payload),
@@ -213,7 +213,7 @@ impl Decoder {
                     return Err("its end is too short");
                 };
                 if (backends as usize, users) != (self.backends.len(), self.user_count) {
-                    return Err("its end counts others than there are");
+                    return Err("the counts in its end marker are wrong");
                 }
                 self.ended = true;
                 Ok(())
@@ -230,9 +230,9 @@ impl Decoder {
             if self.backends.len() == MAX_BACKENDS {
                 return Err("there are more backends than a director can have");
             }
-            let record = payload.text().ok_or("a backend is cut off")?;
+            let record = payload.text().ok_or("a backend is truncated")?;
             let backend = Payload(record).backend();
-            self.backends.push(backend.ok_or("a backend is none")?);
+            self.backends.push(backend.ok_or("a backend is invalid")?);
             self.users.push(Vec::new());
         }
         Ok(())
@@ -241,7 +241,7 @@ impl Decoder {
     fn read_gone(&mut self, payload: &mut Payload<'_>) -> Result<(), &'static str> {
         while !payload.0.is_empty() {
             let (Some(ip), Some(when)) = (payload.address(), payload.u64()) else {
-                return Err("a removed backend is cut off");
+                return Err("a removed backend is truncated");
             };
             if self.gone.len() == MAX_GONE {
                 return Err("there are more removed backends than a director remembers");
@@ -253,7 +253,7 @@ impl Decoder {
 
     fn read_flushing(&mut self, payload: &mut Payload<'_>) -> Result<(), &'static str> {
         while !payload.0.is_empty() {
-            let ip = payload.address().ok_or("a flushed backend is cut off")?;
+            let ip = payload.address().ok_or("a flushed backend is truncated")?;
             if self.flushing.len() == MAX_BACKENDS {
                 return Err("there are more flushed backends than a director can have");
             }
@@ -264,30 +264,30 @@ impl Decoder {
 
     fn read_drains(&mut self, payload: &mut Payload<'_>) -> Result<(), &'static str> {
         while !payload.0.is_empty() {
-            let record = payload.text().ok_or("a drain is cut off")?;
+            let record = payload.text().ok_or("a drain is truncated")?;
             if self.drains.len() == MAX_BACKENDS {
                 return Err("there are more drains than a director can have");
             }
             self.drains
-                .push(Payload(record).drain().ok_or("a drain is none")?);
+                .push(Payload(record).drain().ok_or("a drain is invalid")?);
         }
         Ok(())
     }
 
     fn read_listed(&mut self, payload: &mut Payload<'_>) -> Result<(), &'static str> {
         let Some(head) = &mut self.head else {
-            return Err("its head is missing");
+            return Err("its header is missing");
         };
         let listed = head.listed.get_or_insert_default();
         while !payload.0.is_empty() {
             let record = payload
                 .text()
-                .ok_or("a backend of the settings is cut off")?;
+                .ok_or("a backend of the settings is truncated")?;
             let one = Payload(record).listed();
             if listed.len() == MAX_BACKENDS {
                 return Err("there are more backends of the settings than a director can have");
             }
-            listed.push(one.ok_or("a backend of the settings is none")?);
+            listed.push(one.ok_or("a backend of the settings is invalid")?);
         }
         Ok(())
     }
@@ -295,7 +295,7 @@ impl Decoder {
     fn read_users(&mut self, payload: &mut Payload<'_>) -> Result<(), &'static str> {
         while !payload.0.is_empty() {
             let (Some(backend), Some(count)) = (payload.u16(), payload.u16()) else {
-                return Err("a group of users is cut off");
+                return Err("a group of users is truncated");
             };
             let users = payload.take(usize::from(count) * 8);
             let users = users.ok_or("a group of users is shorter than it says")?;

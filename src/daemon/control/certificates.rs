@@ -50,8 +50,8 @@ impl Shared {
                 for pair in certificate_files::missing(self.mail.certificate_files(), &contents) {
                     let (cert, key) = (pair.cert.display(), pair.key.display());
                     tracing::error!(
-                        "clients do not see {cert} with {key}: the keeper process goes by earlier settings, since not \
-                         only root can change the file, or it is an older one: restart Homing"
+                        "clients do not see {cert} with {key}: the keeper process uses the earlier configuration, \
+                         because the file is writable by others than root, or the keeper is an older version: restart Homing"
                     );
                 }
                 self.mail.renew_certificates(contents);

@@ -14,11 +14,11 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Why work on another thread has no result.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BlockingError {
-    #[error("there is no thread to be had: {0}")]
+    #[error("cannot create a thread: {0}")]
     Spawn(io::Error),
     #[error("a thread panicked")]
     Panicked,
-    #[error("this process was told to end")]
+    #[error("this process was told to stop")]
     Cancelled,
 }
 

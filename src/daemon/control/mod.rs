@@ -76,6 +76,7 @@ use homing_relay::takeover::Carried;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{Config, Listener, Loaded, Problem};
 use homing_wire::health::MarkLine;
+use homing_wire::words::counted;
 use listening::{Accepted, Which};
 use periodic::{report_status, sweep, watch_over};
 use shared_handles::SharedHandles;
@@ -409,7 +410,10 @@ async fn look_after(
         // The process before may have said it last some time ago.
         let _ = systemd::notify("STATUS=\nWATCHDOG=1");
     }
-    tracing::info!("ready: {} serving cores", shared.lookups.cores().count());
+    tracing::info!(
+        "ready: {}",
+        counted(shared.lookups.cores().count(), "serving core")
+    );
     let successor = take_notices(&mut inputs, under_master, &shared).await;
     let _marks = successor.is_none().then(|| shared.mark_as_stopping());
     if successor.is_none() {

@@ -43,7 +43,7 @@ impl Shared {
         let is_cancelled = || self.put_off_notices(source, ends);
         let read = match elsewhere("reload", move || read(), is_cancelled).await {
             Ok(read) => read,
-            Err(why) => return tracing::error!("the settings are not read: {why}"),
+            Err(why) => return tracing::error!("the configuration was not read: {why}"),
         };
         let config = self.lookups.user_table().config();
         let reloaded = (reload.apply)(read, &config.current());

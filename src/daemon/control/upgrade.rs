@@ -17,6 +17,7 @@ use homing_core::state::Head;
 use homing_director::pause::Paused;
 use homing_net::clock;
 use homing_wire::takeover::{Listeners, Offer};
+use homing_wire::words::counted;
 
 /// Users that are being moved are waited for, for longer than a move takes by default: the next process
 /// would not know that their old sessions are still about to end.
@@ -39,20 +40,20 @@ pub struct Succession {
 /// Why an upgrade is given up.
 #[derive(Debug, thiserror::Error)]
 enum UpgradeError {
-    #[error("its end would be that of the container, whose first process it is")]
+    #[error("it is the container's first process, so its exit would stop the container")]
     InitProcess,
     #[error(
         "only a director that homing run has started can be taken over; Dovecot's master starts its own again when it \
          is reloaded"
     )]
     DovecotService,
-    #[error("it was told to end")]
+    #[error("it was told to stop")]
     Terminated,
     #[error("the thread of the admin listeners is busy")]
     AdminBusy,
     #[error("the thread of the ring is busy")]
     RingBusy,
-    #[error("the state is being written for too long")]
+    #[error("writing the state file takes too long")]
     StateBusy,
     #[error("{0} users are being moved: upgrade when that is over")]
     UsersMoving(usize),
@@ -126,8 +127,10 @@ impl Shared {
         let millis = clock::mono().since(began) / 1_000_000;
         let (relays, parked, pid) = (end.relays, end.parked, next.pid());
         tracing::info!(
-            "upgrade: process {pid} has taken over {relays} connections and {parked} lookups that wait; \
-             logins stood still for {millis} ms"
+            "upgrade: process {pid} has taken over {relays} and {parked}; \
+             logins stood still for {millis} ms",
+            relays = counted(relays, "connection"),
+            parked = counted(parked, "waiting lookup")
         );
         Ok(Successor {
             next,

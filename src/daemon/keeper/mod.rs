@@ -107,7 +107,7 @@ pub enum KeeperError {
     #[error("cannot describe the listeners to the keeper process: {0}")]
     Listeners(String),
     /// A bug.
-    #[error("the keeper process said something unknown: {0:?}")]
+    #[error("unexpected message from the keeper process: {0:?}")]
     Message(String),
 }
 

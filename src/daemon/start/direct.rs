@@ -207,7 +207,7 @@ fn apply(
             Err(problems) => {
                 let lines = settings::describe_problems(&problems);
                 lines.iter().for_each(|line| tracing::error!("{line}"));
-                tracing::error!("reload: the settings are wrong, nothing was changed");
+                tracing::error!("reload: the configuration is invalid, nothing was changed");
                 return None;
             }
         };

@@ -25,6 +25,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use homing_settings::{self as settings, Problem};
+use homing_wire::words::counted;
 
 use crate::preflight::Exit;
 
@@ -46,10 +47,9 @@ pub fn refuse(problems: &[Problem]) -> ExitCode {
     for line in settings::describe_problems(problems) {
         eprintln!("{line}");
     }
-    let count = problems.len();
     eprintln!(
-        "homing: {count} error{} in the settings",
-        if count == 1 { "" } else { "s" }
+        "homing: {} in the configuration",
+        counted(problems.len(), "error")
     );
     ExitCode::from(Exit::Config.code())
 }

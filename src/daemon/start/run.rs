@@ -116,7 +116,7 @@ pub fn dovecot_service(args: &RunOptions) -> ExitCode {
 }
 
 fn no_log(error: std::io::Error) -> Refused {
-    Refused::environment(format!("there is no thread for the log: {error}"))
+    Refused::environment(format!("cannot create the log thread: {error}"))
 }
 
 fn load(args: &RunOptions, sockets: &Sockets) -> Result<Loaded, Vec<Problem>> {

@@ -90,8 +90,9 @@ fn tell_flushes(saved: &Saved) {
         if left > 0 {
             let ip = ip_text(*ip);
             tracing::warn!(
-                "state: backend {ip} was being flushed when the director ended, and {left} users were left \
-                 there: homing flush {ip} goes on with them"
+                "state: backend {ip} was being flushed when the director ended, with {left} left \
+                 there: homing flush {ip} goes on with them",
+                left = counted(left, "user")
             );
         }
     }
@@ -227,7 +228,10 @@ pub(super) fn differences(
         tracing::info!("state: not as in director_mail_servers: {line}");
     }
     if let Some(more @ 1..) = lines.len().checked_sub(DIFFERENCES) {
-        tracing::info!("state: {more} more backends are not as in director_mail_servers");
+        tracing::info!(
+            "state: {more} not as in director_mail_servers",
+            more = counted(more, "more backend")
+        );
     }
     gone
 }

@@ -17,6 +17,7 @@ use homing_director::cores::{Cores, Message};
 use homing_net::process_channel::{Channel, ChannelError};
 use homing_relay::takeover::Carried;
 use homing_wire::takeover::Kind;
+use homing_wire::words::counted;
 
 /// Names with systemd begin so; a number follows.
 const PREFIX: &str = "connections-";
@@ -44,7 +45,10 @@ pub fn leave(cores: &Cores) -> bool {
     }
     // It must have them before this process ends.
     systemd::wait_until_heard(LIMIT);
-    tracing::info!("{count} connections are left for the next start");
+    tracing::info!(
+        "{count} kept for the next start",
+        count = counted(count, "connection")
+    );
     true
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_mail::Secret;
+use homing_wire::words::counted;
 use rustls::client::{
     Resumption, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
@@ -163,7 +164,7 @@ impl Certificates {
         let ends = self.ends?.0;
         let what = match ends.saturating_sub(now.0) {
             0 => "it has expired, and the other directors refuse it".to_owned(),
-            left if left < SOON => format!("it expires in {} days", left / DAY),
+            left if left < SOON => format!("it expires in {}", counted(left / DAY, "day")),
             _ => return None,
         };
         let what = format!("{what}: `homing ring certificates` makes a new one");

@@ -16,16 +16,16 @@ pub(super) fn certificate_fault(error: &Error) -> String {
             "it is not valid yet".to_owned()
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "it is from no authority of director_ring_tls_ca".to_owned()
+            "it is not signed by a CA of director_ring_tls_ca".to_owned()
         }
         CertificateError::NotValidForName => {
-            "its subjectAltName has not the director's address".to_owned()
+            "its subjectAltName lacks the director's address".to_owned()
         }
         CertificateError::NotValidForNameContext {
             expected,
             presented,
         } => format!(
-            "its subjectAltName has not the director's address {}, only [{}]",
+            "its subjectAltName lacks the director's address {}, only [{}]",
             expected.to_str(),
             presented_names(presented)
         ),
@@ -55,10 +55,8 @@ pub(super) fn fault(error: &Error) -> String {
 /// What an alert says of our certificate. It is Homing that sends it, so its choice is known.
 fn refusal(alert: AlertDescription) -> Option<&'static str> {
     Some(match alert {
-        AlertDescription::CertificateExpired => "for it, that is expired or not valid yet",
-        AlertDescription::UnknownCA | AlertDescription::DecryptError => {
-            "for it, that is from an unknown authority"
-        }
+        AlertDescription::CertificateExpired => "it considers it expired or not yet valid",
+        AlertDescription::UnknownCA | AlertDescription::DecryptError => "it does not know our CA",
         AlertDescription::BadCertificate => {
             "it cannot be read, or does not name the address that we connect from"
         }

@@ -121,7 +121,7 @@ impl Link {
                 let Some(end) = answer_end(bytes, matching) else {
                     *read += bytes.len();
                     if *read > ANSWER_WITHIN {
-                        return Err("it has offered TLS and does not begin it".to_owned());
+                        return Err("it offered TLS but did not start the handshake".to_owned());
                     }
                     return Ok(());
                 };

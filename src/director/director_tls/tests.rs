@@ -166,7 +166,7 @@ fn an_answer_that_does_not_come_is_not_waited_for() {
     let line = [&b"xSTARTTLS\n"[..], &[b'x'; 8000]].concat();
     let faults = (0..20).filter_map(|_| link.received(&line, &mut opened).err());
     let first = faults.into_iter().next().unwrap();
-    assert_eq!(first, "it has offered TLS and does not begin it");
+    assert_eq!(first, "it offered TLS but did not start the handshake");
     assert!(opened.plain.is_empty() && opened.out.is_empty());
 }
 
@@ -219,9 +219,9 @@ fn a_certificate_of_another_authority_is_refused() {
         // Who believes both, and is believed by one.
         let believed = format!("{}{}", authority.pem(), other.pem());
         let [bad, by] = refused(&certificates(&given, &believed), &good[1 - end], end);
-        let says = "its certificate is refused: it is from no authority of director_ring_tls_ca";
+        let says = "its certificate is refused: it is not signed by a CA of director_ring_tls_ca";
         assert_eq!(by, says);
-        assert!(bad.contains("unknown authority"), "{bad}");
+        assert!(bad.contains("does not know our CA"), "{bad}");
     }
 }
 
@@ -233,7 +233,7 @@ fn a_certificate_of_another_director_is_refused() {
         let given = authority.give(ip("10.0.0.3"));
         let [bad, by] = refused(&certificates(&given, &authority.pem()), &good[1 - end], end);
         let at = ["10.0.0.1", "10.0.0.2"][end];
-        let says = format!("has not the director's address {at}, only [");
+        let says = format!("lacks the director's address {at}, only [");
         assert!(by.contains(&says) && by.contains("10.0.0.3"), "{by}");
         assert!(bad.contains("does not name the address"), "{bad}");
     }
@@ -352,12 +352,12 @@ fn files_that_do_not_belong_together_are_refused() {
         (
             says(&cert, &key, &other.pem(), at),
             "tls_cert",
-            "it is from no authority of",
+            "it is not signed by a CA of",
         ),
         (
             says(&cert, &key, &ca, ip("10.0.0.9")),
             "tls_cert",
-            "not the director's address 10.0.0.9",
+            "lacks the director's address 10.0.0.9",
         ),
     ];
     for (result, setting, what) in cases {

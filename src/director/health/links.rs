@@ -85,9 +85,8 @@ impl Worker {
             return;
         };
         if !ring_view.directors.iter().any(|id| id.ip == peer) {
-            let text = || {
-                format!("health: connection from {peer} refused: it is none of director_servers")
-            };
+            let text =
+                || format!("health: connection from {peer} refused: it is not in director_servers");
             return self.warn(text);
         }
         let open = self.links.incoming.values().map(|conn| conn.peer);
@@ -226,7 +225,7 @@ impl Worker {
         }
         if id.ip != peer || !ring_view.directors.contains(&id) {
             return Err(format!(
-                "it says that it is {name}, which is none of director_servers"
+                "it says that it is {name}, which is not in director_servers"
             ));
         }
         Ok(())
@@ -317,7 +316,7 @@ impl Worker {
         out.next = self.now.after(pause);
         if !std::mem::replace(&mut out.complained, true) {
             let name = SocketAddr::new(id.ip, self.setup.port.unwrap_or(0));
-            self.warn(|| format!("health: director {name} hears nothing of us: {why}"));
+            self.warn(|| format!("health: director {name} does not get our votes: {why}"));
         }
     }
 
@@ -369,7 +368,7 @@ impl Worker {
         if out.read_greeting(id, &plain)? {
             if std::mem::take(&mut out.complained) {
                 let name = SocketAddr::new(id.ip, id.port);
-                tracing::info!("health: director {name} hears of us");
+                tracing::info!("health: director {name} gets our votes");
             }
             self.tell(id);
         }

@@ -20,6 +20,7 @@ use homing_proxy::registry::Registry;
 use homing_settings::Config;
 use homing_user_table::UserTable;
 use homing_wire::ring::DirectorId;
+use homing_wire::words::counted;
 
 /// The configuration in the units of the ring's state machine, which cannot read [`Config`] itself.
 pub fn limits(config: &Config) -> Limits {
@@ -308,7 +309,10 @@ impl Machine for Driver {
             let user_table = &self.table.user_table;
             users += usize::from(user_table.learn(key, backend.slot, now.wall, &snapshot));
         }
-        tracing::info!("{users} users stay where their sessions are");
+        tracing::info!(
+            "{users} placed by existing sessions",
+            users = counted(users, "user")
+        );
         true
     }
 
@@ -328,7 +332,7 @@ impl Machine for Driver {
                 if !self.ring.members().are_all_homing() {
                     user_table.tell_remembered();
                 }
-                tracing::info!("state: {} users stay where they were", saved.taken);
+                tracing::info!("state: {} restored", counted(saved.taken, "user"));
             }
             Recall::Never => {
                 tracing::info!("state: not needed, the ring tells of its backends and users");

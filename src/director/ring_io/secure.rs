@@ -54,7 +54,7 @@ impl<M: Machine> RingIo<M> {
         let unsent = conn.unsent;
         let (is_secure, peer) = (conn.link.is_secure(), conn.peer);
         if is_secure && !was_secure {
-            let text = || format!("director {peer}: its certificate is right, TLS 1.3 begins");
+            let text = || format!("director {peer}: its certificate is valid, TLS 1.3 begins");
             self.log.line(Level::Info, "tls", self.now.mono, text);
             self.handle(Input::Secured(id));
         }

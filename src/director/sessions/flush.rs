@@ -30,7 +30,7 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 /// Why a flush script has not succeeded. `output` is the beginning of what it has printed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FlushError {
-    #[error("a reload has taken it away")]
+    #[error("a reload has removed it")]
     Unconfigured,
     #[error(transparent)]
     BackendName(#[from] UnsafeBackendName),

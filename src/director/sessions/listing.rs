@@ -16,6 +16,7 @@ use homing_net::clock;
 use homing_net::io::read_until;
 use homing_settings::Config;
 use homing_wire::line::{Splitter, number};
+use homing_wire::words::counted;
 use homing_wire::{anvil, ipc};
 
 /// How long the start may wait for it.
@@ -74,16 +75,22 @@ pub fn learn(config: &Config) -> Vec<DovecotSession> {
     let milliseconds = clock::mono().since(begun) / 1_000_000;
     let count = learnt.len();
     match done {
-        Ok(()) => tracing::info!("{count} sessions are there already ({milliseconds} ms)"),
-        Err(Unlisted::Off) => tracing::debug!("sessions that are there are not asked for"),
+        Ok(()) => tracing::info!(
+            "found {count} ({milliseconds} ms)",
+            count = counted(count, "existing session")
+        ),
+        Err(Unlisted::Off) => tracing::debug!("existing sessions are not listed"),
         Err(Unlisted::Nobody(why)) => {
-            tracing::debug!("sessions that are there are not known: {why}");
+            tracing::debug!("existing sessions are not known: {why}");
         }
         Err(Unlisted::Denied(why)) => {
-            tracing::warn!("sessions that are there are not known: {why}");
+            tracing::warn!("existing sessions are not known: {why}");
         }
         Err(Unlisted::Cut(why)) => {
-            tracing::warn!("{count} sessions are there already, perhaps more: {why}");
+            tracing::warn!(
+                "found {count}, perhaps more: {why}",
+                count = counted(count, "existing session")
+            );
         }
     }
     learnt

@@ -45,7 +45,7 @@ pub fn open_doors(settings: &Config, uid: Option<u32>) {
     };
     // A later error names each path that is still closed.
     if let Err(error) = open(&settings.base_dir, uid) {
-        tracing::warn!("a directory of Dovecot's cannot be given away: {error}");
+        tracing::warn!("cannot change the owner of a Dovecot directory: {error}");
     }
 }
 
@@ -97,8 +97,8 @@ const SOCKET: &str = "the socket must belong to the user that Homing runs as";
 
 fn directory(path: &Path) -> String {
     format!(
-        "{}: the directory must belong to the user that Homing runs as, and Dovecot leaves it as it is: give it away by \
-         chown, or restart Homing as root",
+        "{}: the directory must belong to the user that Homing runs as, and Dovecot leaves it as it is: change its \
+         owner with chown, or restart Homing as root",
         path.display()
     )
 }

@@ -17,8 +17,10 @@ const OF_THE_UNIT: &str = "/var/lib/homing";
 pub fn look(path: &Path) -> Option<String> {
     let parent = path.parent()?;
     match (std::fs::metadata(parent), std::fs::symlink_metadata(path)) {
-        (Ok(meta), _) if !meta.is_dir() => Some(format!("{} is no directory", parent.display())),
-        (_, Ok(meta)) if !meta.is_file() => Some(format!("{} is no plain file", path.display())),
+        (Ok(meta), _) if !meta.is_dir() => Some(format!("{} is not a directory", parent.display())),
+        (_, Ok(meta)) if !meta.is_file() => {
+            Some(format!("{} is not a regular file", path.display()))
+        }
         (Err(_), _) if parent.parent().is_some_and(|above| !above.is_dir()) => {
             Some(format!("{} is not there", parent.display()))
         }
@@ -71,7 +73,7 @@ fn give(path: &Path, flags: i32, (uid, gid): (Uid, Gid)) -> io::Result<()> {
     let meta = file.metadata()?;
     // A file with other links may belong to another program.
     if meta.is_file() && meta.nlink() > 1 {
-        return Err(io::Error::other("the file has other names"));
+        return Err(io::Error::other("the file has hard links"));
     }
     if meta.uid() != uid.as_raw() || meta.gid() != gid.as_raw() {
         fchown(&file, Some(uid), Some(gid))?;

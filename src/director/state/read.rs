@@ -28,7 +28,7 @@ pub enum Unread {
     #[error("it cannot be read: {0}")]
     Io(io::Error),
     /// A directory, a device, a link.
-    #[error("it is no plain file")]
+    #[error("it is not a regular file")]
     NoFile,
     /// Somebody else could have written it.
     #[error("it belongs to user {0}: chown it to the user of the director, or remove it")]

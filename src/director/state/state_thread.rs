@@ -17,6 +17,7 @@ use homing_core::state::Head;
 use homing_net::clock;
 use homing_net::threads::{self, Cpus};
 use homing_user_table::UserTable;
+use homing_wire::words::counted;
 
 /// How long the end waits for the last file.
 const END_LIMIT: Duration = Duration::from_secs(10);
@@ -182,7 +183,10 @@ impl Writer {
                 self.counts.written.fetch_add(1, Ordering::Relaxed);
                 self.counts.last.store(wall.0, Ordering::Relaxed);
                 if std::mem::take(&mut self.failing) {
-                    tracing::info!("state: written again, {users} users in {took} ms");
+                    tracing::info!(
+                        "state: written again, {users} in {took} ms",
+                        users = counted(users, "user")
+                    );
                 } else {
                     tracing::debug!("state: {users} users written in {took} ms");
                 }
@@ -197,8 +201,8 @@ impl Writer {
                         last => format!("in the last {} s", wall.0.saturating_sub(last)),
                     };
                     tracing::error!(
-                        "state: {path} cannot be written at the end: {error}. What was ordered {since} is \
-                         lost, unless another director knows it"
+                        "state: {path} cannot be written at the end: {error}. Changes made {since} are \
+                         lost, unless another director has them"
                     );
                 } else if let Some(more) = self.limit.allow(clock::mono()) {
                     let more = left_out(more);

@@ -53,7 +53,7 @@ pub enum DialogueError {
     )]
     NoTls,
     /// Bytes in clear text follow the answer to STARTTLS. They would be taken for a part of what TLS protects.
-    #[error("it goes on in plain after its answer to STARTTLS")]
+    #[error("it sent plaintext after its reply to STARTTLS")]
     ClearText,
     /// A line exceeds the limit.
     #[error("a line of more than {0} bytes")]

@@ -192,7 +192,7 @@ impl Said {
             b"OAUTHBEARER" => Credentials::of_token(Mechanism::OauthBearer, name, password),
             other => {
                 let other = String::from_utf8_lossy(other);
-                return Err(format!("proxy_mech={other} is none that Homing speaks"));
+                return Err(format!("proxy_mech={other} is not supported"));
             }
         };
         // The session knows whether a submission backend needs one.
@@ -238,7 +238,7 @@ fn address(field: &str, text: &str) -> Result<Option<IpAddr>, String> {
         text => text
             .parse()
             .map(Some)
-            .map_err(|_| format!("{field}={text} is no address")),
+            .map_err(|_| format!("{field}={text} is not an IP address")),
     }
 }
 

@@ -285,7 +285,11 @@ fn plain_words_behind_the_answer_to_starttls_are_refused() {
     let mut dialogue = Dialogue::new(Protocol::Imap, true, None);
     answer(&mut dialogue, b"* OK\r\n").unwrap();
     let why = answer(&mut dialogue, b"h OK go\r\n* OK injected\r\n");
-    assert!(dialogue.explain(&why.unwrap_err()).contains("in plain"));
+    assert!(
+        dialogue
+            .explain(&why.unwrap_err())
+            .contains("sent plaintext")
+    );
 }
 
 #[test]

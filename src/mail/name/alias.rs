@@ -27,9 +27,9 @@ enum FaultKind {
     Mixed,
     #[error("this alias has led to another mailbox before")]
     Conflict,
-    #[error("this alias leads in a circle, or over more than {LONGEST} others")]
+    #[error("this alias forms a loop, or a chain of more than {LONGEST} others")]
     Circle,
-    #[error("no effect: a command, a file, an include or an error is no mailbox")]
+    #[error("no effect: a command, a file, an include or an error is not a mailbox")]
     NoMailbox,
     #[error("no effect: patterns are not supported; write @DOMAIN @DOMAIN for a whole domain")]
     Pattern,
@@ -361,15 +361,15 @@ mod tests {
             ("a, b\n", "line 1: expected an alias and one mailbox"),
             (
                 "a b\nx y\ny z\nz x\n",
-                "line 2: this alias leads in a circle, or over more than 16 others",
+                "line 2: this alias forms a loop, or a chain of more than 16 others",
             ),
             (
                 "@a.example @b.example\n@b.example @A.example\n",
-                "line 1: this alias leads in a circle, or over more than 16 others",
+                "line 1: this alias forms a loop, or a chain of more than 16 others",
             ),
             (
                 "@a.example @b.example\nx@b.example x@a.example\n",
-                "line 2: this alias leads in a circle, or over more than 16 others",
+                "line 2: this alias forms a loop, or a chain of more than 16 others",
             ),
         ] {
             assert_eq!(

@@ -66,7 +66,7 @@ pub struct Server<'s> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// The protocol has no header for a token or a proof.
-    #[error("it can only be told passwords")]
+    #[error("it supports only password logins")]
     NoPassword,
     /// A header would have started another one.
     #[error(transparent)]
@@ -207,7 +207,10 @@ impl Said<'_> {
                     .trim_matches(['[', ']'])
                     .parse();
                 Some(ip.map_err(|_| {
-                    format!("has an Auth-Server that is no address: {}", shown(text))
+                    format!(
+                        "has an Auth-Server that is not an IP address: {}",
+                        shown(text)
+                    )
                 })?)
             }
         };
@@ -215,7 +218,7 @@ impl Said<'_> {
             None | Some((b"", _)) => None,
             Some((text, number)) => match number.ok().and_then(|it| it.parse::<u16>().ok()) {
                 Some(port) if port > 0 => Some(port),
-                _ => return Err(format!("has an Auth-Port that is none: {}", shown(text))),
+                _ => return Err(format!("has an invalid Auth-Port: {}", shown(text))),
             },
         };
         let user = self
@@ -230,7 +233,7 @@ impl Said<'_> {
         // nginx ignores a name that PLAIN has in front of the user's, so the server has not been asked about it.
         let credentials = Credentials::of_password(Mechanism::Plain, b"", user, pass)
             .filter(|it| !it.lacks_password())
-            .ok_or("has a name or a password that no backend can be told")?;
+            .ok_or("has a name or a password that cannot be sent to a backend")?;
         Ok(Verdict::Accepted(Box::new(Grant {
             user: user.to_vec(),
             mailbox: Mailbox::Typed(credentials.mailbox().to_vec()),

@@ -157,7 +157,7 @@ fn what_makes_no_sense_lets_nobody_in() {
         ("SSH-2.0-OpenSSH\n\n", "no HTTP"),
         (
             "HTTP/1.0 200 OK\nAuth-Status: OK\nAuth-Server: mail.example.org\n\n",
-            "no address",
+            "not an IP address",
         ),
         (
             "HTTP/1.0 200 OK\nAuth-Status: OK\nAuth-Server: 10.0.0.9\nAuth-Port: 0\n\n",

@@ -72,7 +72,7 @@ impl Session {
         // It is read when the reader has answered.
         if back.is_flooding() {
             self.hang_up();
-            let why = "it talks while the reader has the word".to_owned();
+            let why = "it sent data while the client's response was due".to_owned();
             self.stage = Stage::Answering(Some(Box::new((why, BackendFailureKind::Other))));
         }
     }
@@ -213,7 +213,7 @@ impl Session {
         login.challenges += 1;
         if login.challenges > MAX_CHALLENGES {
             self.hang_up();
-            let why = "it asks again and again".to_owned();
+            let why = "it sent too many SASL challenges".to_owned();
             return self.give_up(
                 why,
                 BackendFailureKind::Other,

@@ -80,7 +80,10 @@ fn a_backend_that_asks_again_and_again_is_left() {
     session.from_client(&b"\r\n".repeat(10_000), at(2));
     session.from_backend(&b"+ \r\n".repeat(6000), at(2));
     let events = format!("{:?}", session.take_events());
-    assert!(events.contains("it asks again and again"), "{events}");
+    assert!(
+        events.contains("it sent too many SASL challenges"),
+        "{events}"
+    );
     let said = said(&mut session);
     assert!(said.contains(UNAVAILABLE), "{said}");
 }

@@ -28,7 +28,7 @@ const IDLE_WHEN_FULL: u64 = 10 * Mono::SECOND;
 /// Why a client over TCP is turned away.
 #[derive(Debug, thiserror::Error)]
 enum NotAdmitted {
-    #[error("it is in no network of the listener's allow list")]
+    #[error("it is not in the listener's allow list")]
     NotAllowed,
     #[error("it has {CONNS_OF_PEER} already")]
     TooMany,

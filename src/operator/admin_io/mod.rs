@@ -386,7 +386,7 @@ impl AdminIo {
             {
                 let (peer, more) = (&conn.peer, left_out(more));
                 tracing::info!(
-                    "admin client {peer}: it did nothing for {} s, closing the connection{more}",
+                    "admin client {peer}: idle for {} s, closing the connection{more}",
                     self.now.since(conn.active) / Mono::SECOND
                 );
             }

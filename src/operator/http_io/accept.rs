@@ -165,9 +165,7 @@ fn take(
         && !gate.lets_in(ip)
     {
         return app.complain(|| {
-            format!(
-                "HTTP connection from {ip} refused: it is in no network of the listener's allow list"
-            )
+            format!("HTTP connection from {ip} refused: it is not in the listener's allow list")
         });
     }
     if !app.conns.add(peer.ip) {

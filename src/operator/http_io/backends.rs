@@ -172,7 +172,7 @@ pub(super) async fn flush(call: Call, all: bool) -> Answer {
         return Err(Problem::bad(what));
     }
     if request.force && request.gentle.is_some() {
-        let what = "gentle has no meaning with force: no session ends";
+        let what = "`gentle` has no meaning with `force`: no session ends";
         return Err(Problem::bad(what));
     }
     let counts = call.counts()?;
@@ -227,7 +227,7 @@ pub(super) async fn drain_begin(call: Call) -> Answer {
         let what = format!("rate: 1 to {MAX_RATE} users a second");
         return Err(Problem::bad(what));
     }
-    let needed = || Problem::bad("rate or gentle is needed: how fast users leave");
+    let needed = || Problem::bad("`rate` or `gentle` is needed: how fast users leave");
     let pace = request.pace().ok_or_else(needed)?;
     let mut director = call.director().await?;
     answer(

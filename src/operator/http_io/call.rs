@@ -147,7 +147,7 @@ impl Call {
         let mut fields: Map<String, Value> = self.document()?;
         for (field, text) in self.path.iter().chain(&self.query) {
             if fields.insert(field.clone(), text.as_str().into()).is_some() {
-                return Err(Problem::bad(format!("'{field}' is there twice")));
+                return Err(Problem::bad(format!("'{field}' is given twice")));
             }
         }
         if self.route.query.iter().any(|(field, _)| *field == "limit") {

@@ -49,7 +49,7 @@ fn tokens_of(file: &Path) -> Result<Tokens, Unusable> {
     let bytes = read(TOKENS, file)?;
     let mode = std::fs::metadata(file).map_or(0, |it| it.mode());
     if mode & 0o007 != 0 {
-        let what = format!("{name}: everybody on this machine may use it: chmod o-rwx {name}");
+        let what = format!("{name}: all local users can access it: chmod o-rwx {name}");
         return Err(unusable(TOKENS, what));
     }
     let tokens =

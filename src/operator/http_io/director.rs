@@ -52,7 +52,7 @@ impl AdminLink {
     pub(super) async fn open(&self, operator: &str) -> Result<AdminCalls, Problem> {
         let place = timeout(PLACE_LIMIT, Arc::clone(&self.places).acquire_owned()).await;
         let Ok(Ok(place)) = place else {
-            let what = format!("{SESSIONS_MAX} orders are under way already; try again in a while");
+            let what = format!("{SESSIONS_MAX} commands are already in progress; try again later");
             return Err(Problem::new(503, Fault::State, what));
         };
         Ok(AdminCalls {
@@ -134,7 +134,7 @@ impl AdminCalls {
                 Command::Ban { .. } => format!(
                     "'why' is too long: the ban would have {bytes} bytes, and the limit is {MAX_LINE}"
                 ),
-                _ => format!("a name is too long: the order would have {bytes} bytes"),
+                _ => format!("a name is too long: the command would have {bytes} bytes"),
             };
             return Err(Problem::new(422, Fault::Client, what));
         }
@@ -153,11 +153,11 @@ impl AdminCalls {
     /// `None`: the response has not come in time, and the command goes on.
     async fn response_within(&mut self, limit: Duration) -> Result<Option<Response>, Problem> {
         let pending = self.pending.take();
-        let pending = pending.ok_or_else(|| Problem::director("no command is under way"))?;
+        let pending = pending.ok_or_else(|| Problem::director("no command is in progress"))?;
         let Ok(received) = timeout(limit, pending).await else {
             return Ok(None);
         };
-        let ended = "the director hung up: it ends, or does not take the order; its log says why";
+        let ended = "the director closed the connection: it is stopping, or rejects the command; its log says why";
         let (response, watch) = received.map_err(|_| Problem::new(503, Fault::Director, ended))?;
         self.watch = watch;
         Ok(Some(response))

@@ -58,17 +58,17 @@ macro_rules! endpoints {
 
 endpoints! {
     Page: Get "/" -> Other("text/html"), overview::page,
-        "The page for people.",
+        "The dashboard.",
         .open();
     PageStyle: Get "/page.css" -> Other("text/css"), |_| overview::file("text/css; charset=utf-8", page::CSS),
-        "How the page looks.",
+        "The dashboard's style sheet.",
         .open();
     PageScript: Get "/page.js" -> Other("text/javascript"),
         |_| overview::file("text/javascript; charset=utf-8", page::JS),
-        "What the page does.",
+        "The dashboard's script.",
         .open();
     PageIcon: Get "/favicon.svg" -> Other("image/svg+xml"), |_| overview::file("image/svg+xml", page::ICON),
-        "The page's icon.",
+        "The dashboard's icon.",
         .open();
     OpenApi: Get "/api/openapi.json" -> Other("application/json"), overview::openapi,
         "This description.",
@@ -76,7 +76,7 @@ endpoints! {
     Metrics: Get "/metrics" -> Other("text/plain"), overview::metrics,
         "Metrics, as OpenMetrics or in Prometheus' older text format by Accept.";
     Status: Get "/api/v1/status" -> Json(schema::<doc::Status>), overview::status,
-        "How this director and its ring are.";
+        "The status of this director and its ring.";
     Backends: Get "/api/v1/backends" -> Json(schema::<doc::Backends>), backends::list,
         "The backends.",
         .query(&[LIMIT, CURSOR]);
@@ -119,11 +119,11 @@ endpoints! {
     DrainShow: Get "/api/v1/backends/{address}/drain" -> Json(schema::<Drain>), backends::drain,
         "One drain.";
     DrainBegin: Put "/api/v1/backends/{address}/drain" -> DONE, backends::drain_begin,
-        "The backend's users leave it gradually, or at another rate.",
+        "Starts draining the backend, or changes the rate.",
         .body(schema::<DrainRequest>);
     DrainCancel: Delete "/api/v1/backends/{address}/drain" -> DONE,
         |call| backends::command(call, Command::DrainCancel),
-        "Users stay, and the backend gets its weight back.";
+        "Cancels the drain, and restores the backend's weight.";
     Users: Get "/api/v1/users" -> Json(schema::<doc::Users>), users::list,
         "The user table, by hashes.",
         .query(&[
@@ -148,7 +148,7 @@ endpoints! {
         "Where the user with a hash is and would go, and the login names with this hash, of those that auth lists.",
         .query(&[TAG, ("names", "false: no names, which spares auth a list of all its users."), LIMIT, CURSOR]);
     MailSessions: Get "/api/v1/sessions" -> Json(schema::<doc::MailSessions>), mail::sessions,
-        "Sessions of mail clients at this Homing itself, the oldest first.",
+        "Sessions at this proxy, the oldest first.",
         .query(&[
             ("user", "Only those of this user, however the name was typed."),
             ("backend", "Only those at this backend."),
@@ -177,7 +177,7 @@ endpoints! {
     Restore: Post "/api/v1/restore" -> Json(schema::<Restored>), backends::restore,
         "Makes the backends those of a dump.",
         .query(&[
-            ("dry_run", "true: only tell what would be done."),
+            ("dry_run", "true: dry run."),
             ("remove_others", "true: remove backends that are not in the dump."),
         ]).body(schema::<Dump>).body_max(DUMP_MAX);
     Histograms: Get "/api/v1/histograms" -> Json(schema::<doc::Histograms>), overview::histograms,
@@ -187,12 +187,12 @@ endpoints! {
             ("counts", "true: with the counts of each step, of which differences can be taken."),
         ]);
     Settings: Get "/api/v1/settings" -> Json(schema::<doc::SettingsList>), overview::settings,
-        "The settings in force.";
+        "The active settings.";
     Failures: Get "/api/v1/failures" -> Json(schema::<doc::Failures>), users::failures,
         "The last logins that have failed at this director, at most 512.",
         .query(&[("user", "Only those of this user, under whatever tag.")]);
     Events: Get "/api/v1/events" -> Json(schema::<doc::Happened>), overview::events,
-        "The last things that happened, at most 256.",
+        "The latest events, at most 256.",
         .query(&[("after", "Only those with a higher number.")]);
     Live: Get "/api/v1/live" -> Json(schema::<doc::Live>), overview::live,
         "Logins and latencies of the last five minutes.",

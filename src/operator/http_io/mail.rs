@@ -20,7 +20,7 @@ fn position(cursor: &str) -> Result<ListPosition, Problem> {
             &session.replace('_', "+"),
         ))
     };
-    read().ok_or_else(|| Problem::bad("cursor: it is none that was given out"))
+    read().ok_or_else(|| Problem::bad("invalid cursor"))
 }
 
 /// One page, in the order in which the sessions began.

@@ -89,7 +89,7 @@ pub(super) fn write_metrics(
     out.samples("core", cores.map(|core| (core, cpu_of(core, &threads))));
     let help = "1: the process has io_uring; 0: the kernel, a container or io_driver denies it, and epoll serves.";
     out.gauge("homing_io_uring", help, driver::serves_by_io_uring());
-    let help = "When the process began, since 1970.";
+    let help = "Start time of the process, in seconds since 1970.";
     out.gauge("process_start_time_seconds", help, started.0);
     let help = "Memory in use.";
     out.gauge("process_resident_memory_bytes", help, resident_bytes());

@@ -35,7 +35,7 @@ static UNAUTHORIZED: Counter = Counter::new(
 );
 static OVER_RATE: Counter = Counter::new(
     "homing_http_over_rate",
-    "Requests beyond what one peer may make.",
+    "Requests refused by the rate limit.",
 );
 
 /// All routes of the table.
@@ -118,7 +118,7 @@ fn same_origin(headers: &HeaderMap) -> Result<(), Problem> {
     match origin.map(|it| it.1) == host {
         true => Ok(()),
         false => {
-            let what = "the request comes from a page of another site";
+            let what = "cross-origin request refused";
             Err(Problem::new(403, Fault::Client, what))
         }
     }
@@ -142,7 +142,7 @@ fn query(route: &Route, request: &Request) -> Result<Vec<(String, String)>, Prob
             return Err(Problem::bad(format!("unknown parameter '{name}': {known}")));
         }
         if query.iter().filter(|(other, _)| other == name).count() > 1 {
-            return Err(Problem::bad(format!("'{name}' is there twice")));
+            return Err(Problem::bad(format!("'{name}' is given twice")));
         }
     }
     Ok(query)
@@ -153,7 +153,7 @@ async fn body(route: &Route, body: Body) -> Result<Bytes, Problem> {
     let most = route.body_max;
     let too_long = || {
         let what = match most {
-            0 => "a body, where none is taken".to_owned(),
+            0 => "this route takes no body".to_owned(),
             most => format!("a body of more than {most} bytes"),
         };
         Problem::new(413, Fault::Client, what)
@@ -185,7 +185,7 @@ impl App {
         let found = token.and_then(|token| credentials.tokens.find(token));
         let (name, now) = (found.map(|it| it.0), clock::mono());
         if !self.rates.lock().allow(peer.ip, name, now) {
-            return Err(self.over_rate("too many requests: ask less often"));
+            return Err(self.over_rate("too many requests: reduce the rate"));
         }
         let caller = match header {
             None if needs.is_none() => Caller {
@@ -204,7 +204,7 @@ impl App {
                         return Err(self.over_rate(what));
                     }
                     self.complain(|| format!("HTTP request of {} with a wrong token", peer.text));
-                    return Err(self.unauthorized("the token is in no line of http_tokens"));
+                    return Err(self.unauthorized("the token is not in http_tokens"));
                 };
                 Caller {
                     role,
@@ -213,7 +213,7 @@ impl App {
             }
         };
         if needs.is_some_and(|needs| needs > caller.role) {
-            let what = "the token may only ask: one with the role admin is needed";
+            let what = "the token is read-only: the role admin is needed";
             return Err(Problem::new(403, Fault::Client, what));
         }
         Ok(caller)
@@ -241,7 +241,7 @@ impl App {
     }
 
     pub(super) fn write_metrics(&self, out: &mut Exposition) {
-        let help = "Answers of this interface, by the first digit of their status.";
+        let help = "HTTP responses, by status class.";
         out.family("homing_http_answers", Kind::Counter, help);
         for (digit, count) in self.answers.iter().enumerate().skip(2) {
             out.sample(
@@ -249,7 +249,7 @@ impl App {
                 count.load(Ordering::Relaxed),
             );
         }
-        let help = "Open connections of this interface.";
+        let help = "Open HTTP connections.";
         out.gauge("homing_http_connections", help, self.conns.count());
     }
 

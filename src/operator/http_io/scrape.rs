@@ -77,9 +77,9 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
 }
 
 fn write_user_table(app: &App, out: &mut Exposition) {
-    let help = "Users that are known, those included that expire within seconds.";
+    let help = "Users in the user table, including those that are about to expire.";
     out.gauge("homing_users", help, app.daemon.user_table.users());
-    let help = "Most users that are remembered (user_table_limit).";
+    let help = "Maximum size of the user table (user_table_limit).";
     out.gauge(
         "homing_users_limit",
         help,

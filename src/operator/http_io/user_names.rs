@@ -31,7 +31,7 @@ pub(super) async fn listed(
     span: Span,
 ) -> Result<HashMap<u32, Vec<String>>, Problem> {
     let Ok(turn) = Arc::clone(&call.app.naming).try_acquire_owned() else {
-        let what = "auth is listing its users for somebody else; try again in a while";
+        let what = "auth is listing its users for another request; try again later";
         return Err(Problem::new(409, Fault::State, what));
     };
     let socket = call

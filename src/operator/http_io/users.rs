@@ -32,7 +32,7 @@ fn cursor(text: &str) -> Result<Cursor, Problem> {
         let (tag, hash) = text.split_once('-')?;
         Some((tag.parse().ok()?, hash.parse().ok()?))
     };
-    read().ok_or_else(|| Problem::bad("cursor: it is none that was given out"))
+    read().ok_or_else(|| Problem::bad("invalid cursor"))
 }
 
 pub(super) async fn list(call: Call) -> Answer {
@@ -212,7 +212,7 @@ pub(super) async fn kick(call: Call) -> Answer {
         ("count", call.said("count")? == Some(true)),
     ] {
         if is_said && field.is_some() {
-            let what = format!("{name}: which sessions have a passdb field nobody tells");
+            let what = format!("{name}: sessions cannot be counted by a passdb field");
             return Err(Problem::bad(what));
         }
     }

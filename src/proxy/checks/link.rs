@@ -140,7 +140,7 @@ impl Link {
             && !self.client.is_ready()
             && now.since(dialled) >= HANDSHAKE_LIMIT
         {
-            self.lost("it does not say what it offers", io);
+            self.lost("it does not list its capabilities", io);
         }
         let is_idle = self.tickets.is_empty() && self.own.is_empty();
         self.is_over = is_idle && now.since(self.used) >= IDLE;

@@ -20,10 +20,10 @@ pub(super) enum HandshakeFailure {
     /// It would take more memory than any client needs.
     #[error("the TLS handshake has a message of more than 16 KB")]
     TooLong,
-    #[error("commands in clear text behind STARTTLS")]
+    #[error("plaintext commands pipelined after STARTTLS")]
     ClearText,
     /// The client has sent no alert.
-    #[error("the reader has closed the connection during the TLS handshake")]
+    #[error("the client has closed the connection during the TLS handshake")]
     Closed,
 }
 
@@ -193,7 +193,7 @@ impl Conn {
         let offered = login.offered.unwrap_or("no TLS");
         let who = elements(login.session.credentials(), login.session.origin());
         tracing::info!(
-            "{name}: Login aborted: {why}, the reader offers {offered} (tls_handshake_not_finished): {who}"
+            "{name}: Login aborted: {why}, the client offers {offered} (tls_handshake_not_finished): {who}"
         );
     }
 }

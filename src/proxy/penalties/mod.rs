@@ -146,7 +146,7 @@ impl SharedPenalties {
         let client = client.to_canonical();
         if !self.is_unlimited(client) && self.hidden.lock().is_found(client, user.0) {
             tracing::warn!(
-                "practically all logins come from {client}: one person there who guesses passwords delays everybody. A load \
+                "practically all logins come from {client}: one brute force attack from there delays everybody. A load \
                  balancer must name its clients (haproxy = true at the listener, and haproxy_trusted_networks), and so \
                  must a mail proxy (login_trusted_networks). Add webmail to mail_unlimited_networks"
             );

@@ -76,7 +76,7 @@ impl Newcomers {
 impl Worker {
     pub(super) fn cannot_accept(&mut self, error: &io::Error, now: Mono) {
         if let Some(more) = self.log.allow(now) {
-            say!(Level::Warning, refusal("a mail reader", error), more);
+            say!(Level::Warning, refusal("a mail client", error), more);
         }
     }
 
@@ -350,7 +350,7 @@ impl Worker {
     ) {
         self.thread.link.counts().turn_away(reason);
         if let Some(more) = self.log.allow(now) {
-            tracing::warn!("a mail reader was turned away: {why}{}", left_out(more));
+            tracing::warn!("a mail client was refused: {why}{}", left_out(more));
         }
         say_full(fd, service);
     }

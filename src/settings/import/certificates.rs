@@ -75,7 +75,7 @@ fn file(set: &Set) -> Result<String, String> {
     let path = path.display().to_string();
     match path.contains(['*', '\n']) || path.contains(" /") {
         true => Err(format!(
-            "{path} is no file that Homing can name: its name has a *, or a blank before a /"
+            "{path} is not a usable path: its name has a *, or a space before a /"
         )),
         false => Ok(path),
     }

@@ -354,7 +354,7 @@ impl Reader {
             return Err(unreadable("too many files include each other".to_owned()));
         }
         if path.exists() && !path.is_file() {
-            return Err(unreadable("it is no file".to_owned()));
+            return Err(unreadable("it is not a file".to_owned()));
         }
         let text = match text_file::read_lossy(path, MAX_BYTES - self.bytes) {
             Ok(text) => text,

@@ -79,7 +79,7 @@ pub(super) fn parse(line: &str) -> Result<Line<'_>, String> {
     if key.contains(is_odd) {
         let name = key.trim_matches(is_odd);
         return Err(format!(
-            "Unknown setting: there is no ordinary blank beside {name}: type it anew"
+            "Unknown setting: there is no ordinary space beside {name}: retype it"
         ));
     }
     if let Some(value) = rest.strip_prefix('=') {

@@ -48,7 +48,7 @@ const NOTICES: [(&str, &[&str], &str); 7] = [
     (
         "ssl",
         &["no"],
-        "Homing offers TLS all the same, by STARTTLS. Without ssl_server_cert_file it signs a certificate itself",
+        "Homing offers TLS all the same, by STARTTLS. Without ssl_server_cert_file it uses a self-signed certificate",
     ),
     (
         "ssl",
@@ -80,14 +80,17 @@ const LEFT: [(&str, &str); 9] = [
         "ssl_server_key_password",
         "Homing needs keys without passphrase",
     ),
-    ("ssl_cipher_list", "Homing has ciphers of its own"),
+    (
+        "ssl_cipher_list",
+        "Homing has a fixed list of cipher suites",
+    ),
     (
         "ssl_server_request_client_cert",
         "Homing asks clients for no certificate",
     ),
     (
         "submission_relay_host",
-        "mail programs log in at the user's backend, or at the backends that the listener has",
+        "mail clients log in at the user's backend, or at the backends that the listener has",
     ),
     ("login_greeting", "Homing has a greeting of its own"),
     (
@@ -207,7 +210,7 @@ fn setting(import: &mut Import<'_>, name: &str, set: &Set) {
 
 /// What `ssl_client_ca_dir` is in Debian's files.
 const DEBIANS: &str = "/etc/ssl/certs";
-const VERIFIED: &str = "a backend without TLS and a right certificate then gets no password. Dovecot verifies a backend only if \
+const VERIFIED: &str = "a backend without TLS and a valid certificate then gets no password. Dovecot verifies a backend only if \
                         the passdb returns ssl or starttls";
 const TRUSTED: &str = "login_trusted_networks gives two rights in Dovecot. login_plain_networks has one of them: passwords \
                        without TLS. Take it out if all who come from there use TLS";

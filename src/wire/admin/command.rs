@@ -100,7 +100,7 @@ commands! {
     "HOST-RESET-USERS" HostResetUsers {
         /// Those of this backend; `None`: of all.
         host: Option<IpAddr> = host_or_all(),
-        /// Most users that move at a time; `None`: `director_max_parallel_moves`.
+        /// Maximum number of concurrent moves; `None`: `director_max_parallel_moves`.
         max_parallel: Option<NonZeroU32> = optional_number("number of parallel moves"),
     }
     /// Where a user is: a [`super::LookupRow`].

@@ -232,7 +232,7 @@ impl DirectorRow {
     }
 
     /// The row for DIRECTOR-LIST with `tls`. It also says whether a connection is encrypted, and when this
-    /// director's certificate ends, in seconds since 1970.
+    /// director's certificate expires, in seconds since 1970.
     pub fn peer_with_tls(&self, certificate_ends: Option<u64>) -> Peer {
         let mut peer = self.peer();
         match self {

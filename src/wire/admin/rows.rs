@@ -108,11 +108,11 @@ pub struct HealthRow {
     pub error: Option<String>,
     /// How long the last probe took, in microseconds; null: there was none, or an older director was asked.
     pub took_us: Option<u64>,
-    /// 99 of a hundred took at most so long.
+    /// The 99th percentile.
     pub took_p99_us: Option<u64>,
     /// How long the last login at the backend took through Homing's own proxy; null: there was none.
     pub login_us: Option<u64>,
-    /// 99 of a hundred took at most so long.
+    /// The 99th percentile.
     pub login_p99_us: Option<u64>,
     /// The last change of the backend by an operator, as a line of the admin protocol; null: none since the asked
     /// director's start.

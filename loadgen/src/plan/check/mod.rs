@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use crate::error::Error;
+use homing_wire::words::counted;
 
 use super::{
     Amount, Connections, Load, MAX_CONNECTIONS, MAX_IN_FLIGHT, MAX_INTERVALS, MAX_STORM,
@@ -86,7 +87,11 @@ impl Plan {
         if count == 0 || count > MAX_TARGETS || count > self.connections as usize {
             return wrong(
                 "--target",
-                format!("{count} targets for {} connections", self.connections),
+                format!(
+                    "{} for {}",
+                    counted(count, "target"),
+                    counted(self.connections, "connection")
+                ),
                 "1 to 64, and a connection for each",
             );
         }
@@ -131,7 +136,10 @@ impl Plan {
             if !known || self.new_share > 0.0 {
                 return wrong(
                     "--accounts",
-                    format!("the file has {} users, more are wanted", accounts.len()),
+                    format!(
+                        "the file has {}, more are wanted",
+                        counted(accounts.len(), "user")
+                    ),
                     "--users up to that number, without --new-users and --new-share",
                 );
             }
@@ -158,7 +166,7 @@ impl Plan {
                 return wrong(
                     "--storm",
                     "a storm of new users".to_owned(),
-                    "--users: who comes back was there before",
+                    "--users: only known users can reconnect",
                 );
             };
             within("--users", count.into(), MAX_STORM.into())?;
@@ -180,7 +188,7 @@ impl Plan {
         if self.wrong_share > 0.0 && (self.stub_auth.is_some() || !self.passwords_count()) {
             return wrong(
                 "--wrong-password-share",
-                "nobody there looks at passwords".to_owned(),
+                "this target does not check passwords".to_owned(),
                 "a login socket with real auth, or mail; the stub auth server has --fail-share",
             );
         }
@@ -220,7 +228,7 @@ impl Plan {
         if tls && (!trust || (self.session.tls_any && self.session.tls_ca.is_some())) {
             return wrong(
                 "--tls-ca",
-                "it is not said which certificates are trusted".to_owned(),
+                "no trusted certificates are specified".to_owned(),
                 "--tls-ca FILE, or --tls-any to trust all: one of them",
             );
         }

@@ -25,7 +25,7 @@ pub fn write_metrics(hosts: &[Host], drains: &[DrainRow], out: &mut Exposition) 
     each("homing_backend_vhosts", help, &|it| it.vhosts.into());
     let help = "Users on the backend.";
     each("homing_backend_users", help, &|it| it.users);
-    let help = "1: its users are leaving it gradually.";
+    let help = "1: the backend is being drained.";
     let is_drained = |host: &Host| drains.iter().any(|drain| drain.ip == host.ip).into();
     each("homing_backend_draining", help, &is_drained);
 }

@@ -16,7 +16,7 @@ pub fn write_metrics(rows: &[HealthRow], out: &mut Exposition) {
 
 /// What this director's own checks say.
 fn checks(rows: &[HealthRow], out: &mut Exposition) {
-    let help = "1: the backend passes a check of this director, 0: it fails it. While too little is known, none.";
+    let help = "1: the backend passes a check of this director, 0: it fails it. Absent while the state is unknown.";
     out.family("homing_backend_check_up", Gauge, help);
     let known = rows.iter().filter(|row| row.state != "unknown");
     for row in known.take(CHECKS_MAX) {
@@ -27,7 +27,7 @@ fn checks(rows: &[HealthRow], out: &mut Exposition) {
         ];
         out.sample(&labels, row.state == "up");
     }
-    let help = "How long a check takes: the last one, and 99 of a hundred.";
+    let help = "Duration of a health check: the last one, and the 99th percentile.";
     out.family("homing_backend_check_seconds", Gauge, help);
     let timed = rows
         .iter()
@@ -47,7 +47,7 @@ fn checks(rows: &[HealthRow], out: &mut Exposition) {
     let unknown = rows
         .iter()
         .filter(|row| row.state == "unknown" && !row.check.is_empty());
-    let help = "Checks of backends that say nothing yet, or that cannot be made.";
+    let help = "Health checks that have no result yet, or cannot run.";
     out.gauge("homing_backend_checks_unknown", help, unknown.count());
 }
 
@@ -66,9 +66,9 @@ fn decisions(rows: &[HealthRow], out: &mut Exposition) {
             );
         }
     };
-    let help = "Directors that say that the backend has failed.";
+    let help = "Directors that vote that the backend has failed.";
     each("homing_backend_votes_failed", help, |it| it.votes_failed);
-    let help = "Directors that say that the backend is good.";
+    let help = "Directors that vote that the backend is healthy.";
     each("homing_backend_votes_good", help, |it| it.votes_good);
     let help = "1: health has taken the backend down, or is about to.";
     each("homing_backend_down_by_health", help, |it| {

@@ -19,7 +19,7 @@ pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
     for tag in logins.tags.iter().take(BACKENDS_MAX) {
         out.sample(&[("tag", &tag.tag)], tag.passing);
     }
-    let help = "Directors of the list of which nothing is heard.";
+    let help = "Directors in the list that are unreachable.";
     let missing = logins.directors_missing.len();
     out.gauge("homing_ring_directors_missing", help, missing);
     let fencing = logins.fencing.as_ref();

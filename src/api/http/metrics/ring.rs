@@ -20,7 +20,7 @@ pub fn write_metrics(snapshot: &Snapshot, peers: &[Peer], out: &mut Exposition) 
     out.gauge("homing_ring_alone", help, snapshot.alone);
     let own = peers.iter().find(|it| it.kind == "self");
     let sync = own.and_then(|it| it.ping_ms).unwrap_or(0) as f64 / 1000.0;
-    let help = "The last round of synchronisation.";
+    let help = "Duration of the last ring synchronisation.";
     out.gauge("homing_ring_sync_duration_seconds", help, sync);
     let members = peers.iter().filter(|it| it.kind != "removed");
     let members: BTreeSet<_> = members.filter_map(|it| it.address.zip(it.port)).collect();
@@ -31,7 +31,7 @@ pub fn write_metrics(snapshot: &Snapshot, peers: &[Peer], out: &mut Exposition) 
     let help = "Neighbours that are connected, 0 to 2.";
     out.gauge("homing_ring_neighbours", help, neighbours);
     let ends = peers.iter().find_map(|it| it.certificate_ends);
-    let help = "When the other directors will refuse this one's certificate, seconds since 1970.";
+    let help = "When this director's ring certificate expires, in seconds since 1970.";
     out.gauge("homing_ring_certificate_expiry_seconds", help, ends);
     write_connections(peers, out);
 }
@@ -60,7 +60,7 @@ fn write_connections(peers: &[Peer], out: &mut Exposition) {
         }
     };
     let name = "homing_ring_connection_ping_seconds";
-    let help = "Last PING of a connection to its PONG.";
+    let help = "Round-trip time of the last PING on a connection.";
     each(name, Kind::Gauge, help, 1e-3, |it| it.ping_ms);
     let name = "homing_ring_connection_received_bytes";
     let help = "Bytes read from a connection.";

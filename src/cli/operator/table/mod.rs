@@ -133,7 +133,9 @@ impl Table {
         let mut notes = Vec::new();
         if problems > 0 && self.rows.len() > IN_SIGHT {
             let all = self.rows.len();
-            notes.push(format!("{problems} of {all} need a look: the first lines"));
+            notes.push(format!(
+                "{problems} of {all} need attention: see the first lines"
+            ));
         }
         let is_there = |at: usize| laid.iter().any(|it| it.0 == at);
         if (0..self.columns.len()).any(|at| !is_there(at) && !self.is_empty(at)) {

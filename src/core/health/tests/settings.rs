@@ -55,7 +55,7 @@ fn the_reason_is_the_true_one() {
     world.kill(0);
     world.kill(1);
     world.run(SOON);
-    let reason = "should be down: only 1 directors are heard, 2 must agree";
+    let reason = "should be down: only 1 director heard, 2 must agree";
     assert_eq!(world.decision(2, 2), reason);
 }
 

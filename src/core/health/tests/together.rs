@@ -65,7 +65,7 @@ fn a_director_that_is_cut_off_empties_nothing_and_the_others_go_on() {
     assert_eq!(world.orders(), 0);
     assert_eq!(
         world.decision(0, 1),
-        "should be down: only 1 directors are heard, 2 must agree"
+        "should be down: only 1 director heard, 2 must agree"
     );
     assert_eq!(world.decision(1, 1), "in service");
     world.fail(3);

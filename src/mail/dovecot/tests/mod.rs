@@ -485,7 +485,10 @@ ssl=any-cert\tdirector_tag=gold\tsource_ip=10.0.0.2\tproxy_nopipelining=y\tpass=
     wrong.logs_in();
     wrong.hears("OK\t1\tuser=ann\tproxy\tsource_ip=here\tpass=secret");
     let events = format!("{:?}", wrong.session.take_events());
-    assert!(events.contains("source_ip=here is no address"), "{events}");
+    assert!(
+        events.contains("source_ip=here is not an IP address"),
+        "{events}"
+    );
 }
 
 #[test]
