@@ -4,6 +4,8 @@
 CARGO ?= cargo
 # Where tests/setup.sh puts cargo-nextest and cargo-deny, if the machine has none.
 export PATH := /var/cache/homing/tools/bin:$(PATH)
+# Proxies of tests and benches leave this machine's /run/homing/admin alone. For cargo, .cargo/config.toml does that.
+export HOMING_ADMIN_SOCKET :=
 # Which tests, by .config/nextest.toml: default, or all.
 TESTS ?= default
 # Suites that run whole processes of Homing.

@@ -27,7 +27,7 @@ version=$("$homing" --version | cut -d' ' -f2)
 rm -rf "$work"
 mkdir -p "$work/completions" "$out"
 cp "$homing" "$work/homing"
-cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE docs dist/homing.toml \
+cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE docs dist/*.toml \
     dist/homing.service dist/homing.sysusers dist/homing-upgrade dist/homing-upgrade.8 dist/dovecot dist/prometheus \
     dist/grafana dist/fail2ban "$work"
 "$homing" man "$work/man"

@@ -16,6 +16,8 @@ mod support {
                 "two" | "two-more" => &["10.3.0.2", "10.3.0.1"],
                 "one.example.org" => &["10.3.0.9"],
                 "this-host" => &["127.0.1.1"],
+                "proxy-a" => &["10.1.0.2"],
+                "dual" => &["10.1.0.2", "2001:db8::2"],
                 "empty" => &[],
                 _ => return Err(io::Error::other("no such name")),
             };
@@ -23,7 +25,8 @@ mod support {
         }
 
         fn is_local(&self, ip: IpAddr) -> bool {
-            ip.is_loopback() || ["10.1.0.2", "10.1.9.2"].contains(&ip.to_string().as_str())
+            ip.is_loopback()
+                || ["10.1.0.2", "10.1.9.2", "2001:db8::2"].contains(&ip.to_string().as_str())
         }
 
         fn has_user(&self, name: &str) -> bool {
@@ -64,6 +67,8 @@ mod importing_sockets;
 mod links;
 #[path = "settings/mail.rs"]
 mod mail;
+#[path = "settings/own_address.rs"]
+mod own_address;
 #[path = "settings/pages.rs"]
 mod pages;
 #[path = "settings/total.rs"]

@@ -7,22 +7,24 @@
 Name:           homing
 Version:        %{homing_version}
 Release:        1
-Summary:        Mail director that keeps each user on one backend
+Summary:        Mail proxy that keeps each user on one backend
 License:        MIT OR Apache-2.0
-Recommends:     dovecot
+Suggests:       dovecot
 Requires(pre):  systemd
 
 %description
-Homing keeps all simultaneous connections of one mail user on one backend:
-the director that Dovecot 2.4 no longer has, for unpatched Dovecot 2.4 and
-2.3. It joins the director ring of Dovecot 2.3 as an equal member, so that
-a tier can be migrated one host at a time, and back.
+Homing is a proxy for IMAP, POP3, ManageSieve and submission. It keeps all
+simultaneous connections of one user on one backend, as shared mail storage
+needs. Several proxies form a ring, with health checks, failover and drains.
+
+It also works as the director behind the login processes of Dovecot 2.4 and
+2.3, and can join the director ring of Dovecot 2.3 for a migration.
 
 %install
 cd %{homing_files}
 install -D -m 0755 homing %{buildroot}/usr/bin/homing
 install -D -m 0755 homing-upgrade %{buildroot}/usr/sbin/homing-upgrade
-install -D -m 0644 homing.toml %{buildroot}/etc/homing/homing.toml
+install -d %{buildroot}/etc/homing
 install -D -m 0644 homing.service %{buildroot}%{_unitdir}/homing.service
 install -D -m 0644 homing.sysusers %{buildroot}%{_sysusersdir}/homing.conf
 install -D -m 0644 completions/homing %{buildroot}/usr/share/bash-completion/completions/homing
@@ -32,7 +34,7 @@ for page in man/*.1; do
     install -D -m 0644 "$page" "%{buildroot}/usr/share/man/man1/${page##*/}"
 done
 install -D -m 0644 homing-upgrade.8 %{buildroot}/usr/share/man/man8/homing-upgrade.8
-for file in dovecot/dovecot-2.3.conf dovecot/dovecot-2.4.conf prometheus/homing-alerts.yml grafana/homing.json; do
+for file in *.toml dovecot/dovecot-2.3.conf dovecot/dovecot-2.4.conf prometheus/homing-alerts.yml grafana/homing.json; do
     install -D -m 0644 "$file" "%{buildroot}/usr/share/homing/${file##*/}"
 done
 for dir in filter.d action.d jail.d; do
@@ -48,7 +50,8 @@ ln -s ../../../homing/dovecot-2.3.conf ../../../homing/dovecot-2.4.conf "$docs/e
 /usr/bin/homing
 /usr/sbin/homing-upgrade
 %dir /etc/homing
-%config(noreplace) /etc/homing/homing.toml
+# Only a first installation makes it. rpm would replace an unchanged one at an upgrade, even with noreplace.
+%ghost %config(noreplace) %attr(0644, root, root) /etc/homing/homing.toml
 %config(noreplace) /etc/fail2ban/*/homing.conf
 %{_unitdir}/homing.service
 %{_sysusersdir}/homing.conf
@@ -62,6 +65,10 @@ ln -s ../../../homing/dovecot-2.3.conf ../../../homing/dovecot-2.4.conf "$docs/e
 
 # Not started before it has settings, which nobody can guess.
 %post
+config=/etc/homing/homing.toml
+if [ "$1" = 1 ] && [ ! -e $config ] && [ ! -L $config ]; then
+    install -m 0644 /usr/share/homing/homing.toml $config
+fi
 [ -x /usr/bin/systemd-sysusers ] && systemd-sysusers %{_sysusersdir}/homing.conf
 [ -d /run/systemd/system ] && systemctl daemon-reload
 exit 0
@@ -71,6 +78,11 @@ if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
     systemctl --no-reload disable --now homing.service
     # Its sockets have stayed for a next start.
     homing clean || :
+fi
+# rpm removes a ghost file without a copy.
+config=/etc/homing/homing.toml
+if [ "$1" = 0 ] && [ -e $config ] && ! cmp -s /usr/share/homing/homing.toml $config; then
+    cp -p $config $config.rpmsave
 fi
 exit 0
 

@@ -1,6 +1,6 @@
 //! `homing check`: what is wrong with a settings file, as the director would find it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
@@ -54,7 +54,12 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     }
     let warn = |what: &str| println!("warning: {}: {what}", file.display());
     if let Some(user) = faults::default_user(&settings) {
-        warn(&format!("user is not set: it will run as {user}"));
+        // That user is for Homing alone.
+        let level = if user == "homing" { "note" } else { "warning" };
+        println!(
+            "{level}: {}: user is not set: it will run as {user}",
+            file.display()
+        );
         settings.user = Some(user);
     }
     let who = match faults::account(&settings) {
@@ -90,7 +95,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     if !problems.is_empty() {
         return refuse(&problems);
     }
-    describe_backends(&settings, args.can_start);
+    describe_backends(&settings, file, args.can_start);
     let backends = counted(settings.director_mail_servers.len(), "backend");
     let listeners = counted(settings.listeners.len(), "listener");
     let file = file.display();
@@ -99,14 +104,14 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
 }
 
 /// What backends must do for the mail proxy. `starts`: the director is about to start, and waits for nothing.
-fn describe_backends(settings: &Config, starts: bool) {
+fn describe_backends(settings: &Config, file: &Path, starts: bool) {
     if settings.mail_backend_haproxy {
         println!(
             "note: mail_backend_haproxy: every backend must expect a PROXY header from this proxy, or nobody can log in there"
         );
     }
     if serves_mail(settings) && !starts {
-        trust_remarks(settings)
+        trust_remarks(settings, file)
             .iter()
             .for_each(|remark| println!("{remark}"));
     }

@@ -7,11 +7,21 @@ use clap::Args;
 use super::USAGE;
 
 /// Name, what it is for, and the text.
-const FILES: [(&str, &str, &str); 11] = [
+const FILES: [(&str, &str, &str); 13] = [
     (
         "homing.toml",
-        "the configuration file, with every default",
+        "configuration of one proxy, with every default",
         include_str!("../../dist/homing.toml"),
+    ),
+    (
+        "tier.toml",
+        "one configuration for all proxies of a ring, with health checks and metrics",
+        include_str!("../../dist/tier.toml"),
+    ),
+    (
+        "director.toml",
+        "configuration of a director behind Dovecot's login processes",
+        include_str!("../../dist/director.toml"),
     ),
     (
         "dovecot-2.4.conf",

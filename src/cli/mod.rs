@@ -29,7 +29,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use homing_core::words::counted;
 use homing_daemon::preflight::Exit;
-use homing_daemon::sockets;
+use homing_daemon::sockets::{self, default_admin::DefaultAdmin};
 use homing_daemon::start::{RunOptions, USAGE, refuse, run};
 use homing_settings::{self as settings, ListenAddress};
 
@@ -37,7 +37,12 @@ use homing_settings::{self as settings, ListenAddress};
 #[derive(Parser)]
 #[command(name = "homing", version)]
 #[command(
-    about = "A mail director: keeps all connections of one user on one backend, for Dovecot 2.3 and 2.4"
+    about = "A mail proxy for IMAP, POP3, ManageSieve and submission that keeps each user on one backend",
+    long_about = "A mail proxy for IMAP, POP3, ManageSieve and submission that keeps each user on one backend.\n\n\
+                  Several proxies form a ring, with failover and drains of backends. Homing also works as the director \
+                  behind the login processes of Dovecot 2.3 and 2.4.\n\n\
+                  To start, edit /etc/homing/homing.toml, then use homing check and homing run. homing example prints \
+                  such a file."
 )]
 struct Cli {
     #[command(subcommand)]
@@ -46,7 +51,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run the director.
+    /// Run the proxy or director.
     Run(RunArgs),
     /// Run the director as a service of Dovecot's master, which hands over its listeners.
     DovecotService(RunArgs),
@@ -172,6 +177,9 @@ fn clean(file: &Path) -> ExitCode {
         Ok(loaded) => loaded.settings,
         Err(problems) => return refuse(&problems),
     };
+    if let Some(socket) = DefaultAdmin::of(&settings, file) {
+        socket.remove_stale();
+    }
     let login = settings.base_dir.join("login");
     for listener in &settings.listeners {
         sockets::remove_stale(listener);

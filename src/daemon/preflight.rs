@@ -122,13 +122,19 @@ pub fn check(settings: &Config) -> Result<Vec<String>, Refused> {
     let _ = raise(Resource::RLIMIT_MEMLOCK);
     let needs_all = !serves_only_mail(settings);
     descriptors(if needs_all { settings.client_limit } else { 0 })?;
+    let needed = auth_sockets(settings);
+    Ok(needed.filter_map(|(_, path)| auth_socket(path)).collect())
+}
+
+/// The sockets of Dovecot's auth that this configuration uses, each with its setting.
+pub(crate) fn auth_sockets(settings: &Config) -> impl Iterator<Item = (&'static str, &PathBuf)> {
+    let needs_all = !serves_only_mail(settings);
     let needs_login = needs_all || asks_dovecot(settings);
     let sockets = [
-        needs_login.then_some(&settings.auth_login_path),
-        needs_all.then_some(&settings.auth_userdb_path),
+        needs_login.then_some(("auth_login_path", &settings.auth_login_path)),
+        needs_all.then_some(("auth_userdb_path", &settings.auth_userdb_path)),
     ];
-    let needed = sockets.into_iter().flatten();
-    Ok(needed.filter_map(|path| auth_socket(path)).collect())
+    sockets.into_iter().flatten()
 }
 
 /// Dovecot's master may name a longer `base_dir` than the file did, whose paths were checked when it was read.

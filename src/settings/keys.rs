@@ -8,6 +8,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::ListenerKind;
 use super::problem::Problems;
+use super::servers::{HEALTH_PORT, RING_PORT};
 use super::unknown::unknown_in;
 use super::value::InvalidValue;
 
@@ -41,7 +42,8 @@ fn about_address() -> &'static str {
     let ports = enumeration(Protocol::ALL.iter().filter_map(port), "and");
     format!(
         "TCP. For mail clients without it: the protocol's usual ports, on IPv4 and IPv6. TLS begins with the first byte \
-         on ports {ports}, and by STARTTLS on others; ssl changes that."
+         on ports {ports}, and by STARTTLS on others; ssl changes that. For ring and health without it: this machine's \
+         entry in director_servers. The ring has that entry's port or {RING_PORT}, and health has {HEALTH_PORT}."
     )
     .leak()
 }

@@ -13,6 +13,7 @@ use super::keys::{self, LISTENER_KEYS, string, string_or_number};
 use super::network::Network;
 use super::own_backends::{self, Written};
 use super::problem::Problems;
+use super::servers::{HEALTH_PORT, RING_PORT};
 use super::value::InvalidValue;
 use super::written::place_text;
 use super::{Clients, Haproxy, ListenAddress, Listener, ListenerKind, address, kinds, ranges};
@@ -36,6 +37,11 @@ pub(crate) struct Listed {
 }
 
 impl Listed {
+    /// Whether its address is still to be taken from `director_servers`.
+    pub(super) fn needs_own_address(&self) -> bool {
+        self.listener.kind.clients() == Clients::Directors && self.table.address.is_none()
+    }
+
     /// Its own backends as they were written, and where.
     pub(super) fn own_backends(&self) -> Option<(&Listener, &[Written], usize)> {
         let at = self.table.place("backends")?;
@@ -107,6 +113,14 @@ fn read_table(written: &DeTable<'_>, start: usize, problems: &mut Problems<'_>) 
         (Some(kind @ ListenerKind::Mail(protocol)), None, None) => {
             listeners
                 .extend(usual_addresses(protocol).map(|it| table.on_tcp(kind, it, at, problems)));
+        }
+        (Some(kind @ (ListenerKind::Ring | ListenerKind::Health)), None, None) => {
+            let port = match kind {
+                ListenerKind::Ring => RING_PORT,
+                _ => HEALTH_PORT,
+            };
+            let for_now = (Ipv4Addr::UNSPECIFIED, port).into();
+            listeners.push(table.on_tcp(kind, for_now, at, problems));
         }
         (_, Some(_), Some(_)) => {
             let what = "It has a path and an address";

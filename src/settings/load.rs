@@ -71,7 +71,7 @@ pub fn parse(
 ) -> Result<Loaded, Vec<Problem>> {
     let mut problems = Problems::new(file, text);
     let settings = document::read(text, &mut problems).map(|(document, config)| {
-        resolve::resolve(&document, config, network, sockets, &mut problems)
+        resolve::resolve(document, config, network, sockets, &mut problems)
     });
     if settings.is_none() {
         syntax::tell(text, &wrong_value, &mut problems);

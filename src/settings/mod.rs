@@ -16,6 +16,7 @@
 //! | [`network`] | what settings need to know of this machine and its network |
 //! | [`text_file`] | text files of users, read whole |
 //! | `lookups` | host names, side by side |
+//! | `own_address` | ring and health listeners without an address |
 //! | `own_backends` | backends of one listener alone |
 //! | `written`, `unknown` | how values are written; what is said of unknown keys |
 //! | `items` | lists that are written as one string |
@@ -50,6 +51,7 @@ mod lookups;
 pub mod mail;
 pub mod mail_auth;
 pub mod network;
+mod own_address;
 mod own_backends;
 mod problem;
 mod ranges;

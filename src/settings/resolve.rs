@@ -14,6 +14,7 @@ use super::lookups::Asked;
 use super::mail;
 use super::mail_auth::MailAuth;
 use super::network::Network;
+use super::own_address;
 use super::own_backends;
 use super::problem::Problems;
 use super::table::Spec;
@@ -39,28 +40,18 @@ pub enum Sockets {
 
 /// Completes the configuration that was read with `document`. Useful only if `problems` has no errors afterwards.
 pub(crate) fn resolve(
-    document: &Document,
+    mut document: Document,
     mut s: Config,
     network: &dyn Network,
     sockets: &Sockets,
     problems: &mut Problems<'_>,
 ) -> Config {
+    let lists = [key::director_servers, key::director_mail_servers].map(|key| document.list(key));
+    let network = &Asked::new(network, servers::host_names(lists[0], lists[1]));
+    own_address::fill(&mut document, network, problems);
+    let document = &document;
     s.anchor_auth_paths();
-    let mut check = Check { document, problems };
-    check.username_hash(&s);
-    s.auth_master_user_separator = check.separator();
-    check.log_level(&s);
-    check.timeouts(&s);
-    s.director_flush_socket = check.flush(&s);
-    check.ring_tls(&s);
-    if check.is_set(key::http_tls_key) {
-        check.all_or_none(
-            &[key::http_tls_cert, key::http_tls_key],
-            "a certificate for the key",
-        );
-    }
-    check.http_listeners(&s);
-    check.base_dir(&s);
+    Check { document, problems }.all(&mut s);
     mail::check_certificates(document, problems);
     mail::check(document, &s, problems);
     let auth = [s.auth_login_path.as_path(), s.auth_userdb_path.as_path()];
@@ -104,7 +95,6 @@ pub(crate) fn resolve(
         Sockets::Unseen => vec![servers::likely_listener(directors)],
     };
     let ring = servers::ring_listeners(&handed, &s.listeners);
-    let network = &Asked::new(network, servers::host_names(directors, backends));
     (s.director_servers, s.director_self) = servers::directors(directors, &ring, network, problems);
     s.director_mail_servers = servers::mail_servers(backends, at, network, problems);
     s.mail_auth = MailAuth::of(document, &s, network, problems);
@@ -158,6 +148,23 @@ struct Check<'c, 'p> {
 }
 
 impl Check<'_, '_> {
+    fn all(&mut self, s: &mut Config) {
+        self.username_hash(s);
+        s.auth_master_user_separator = self.separator();
+        self.log_level(s);
+        self.timeouts(s);
+        s.director_flush_socket = self.flush(s);
+        self.ring_tls(s);
+        if self.is_set(key::http_tls_key) {
+            self.all_or_none(
+                &[key::http_tls_cert, key::http_tls_key],
+                "a certificate for the key",
+            );
+        }
+        self.http_listeners(s);
+        self.base_dir(s);
+    }
+
     fn error(&mut self, key: &Spec, what: String, accepted: &str) {
         self.problems
             .error(self.document.place(key), key.name, what, accepted);

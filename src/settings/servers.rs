@@ -22,17 +22,19 @@ pub const MAX_DIRECTORS: usize = 1_024;
 pub const START_VHOSTS: u32 = 100;
 
 /// The port that Dovecot's manual gives directors.
-const RING_PORT: u16 = 9090;
+pub(crate) const RING_PORT: u16 = 9090;
+/// The port of a health listener without an address. The manual has 9091 for admin listeners.
+pub(crate) const HEALTH_PORT: u16 = 9092;
 
 const DIRECTORS: &str = key::director_servers.name;
 const BACKENDS: &str = key::director_mail_servers.name;
 
 /// One entry of `director_servers` with its place in the file.
-struct Entry<'i> {
-    address: SocketAddr,
+pub(crate) struct Entry<'i> {
+    pub(crate) address: SocketAddr,
     at: usize,
     /// What it was looked up by.
-    name: Option<&'i str>,
+    pub(crate) name: Option<&'i str>,
 }
 
 /// The directors, sorted, and which of them we are. `ring` are our ring listeners in their order.
@@ -86,7 +88,7 @@ pub(crate) fn ring_listeners(handed: &[SocketAddr], listeners: &[Listener]) -> V
     handed.iter().copied().chain(own).collect()
 }
 
-fn director_entries<'i>(
+pub(crate) fn director_entries<'i>(
     items: &'i [Item],
     port: u16,
     network: &dyn Network,
@@ -206,7 +208,7 @@ fn warn_of_loopback<'e>(
     }
 }
 
-fn by_hosts_file(name: &str, ip: IpAddr) -> String {
+pub(crate) fn by_hosts_file(name: &str, ip: IpAddr) -> String {
     format!("{name} is {ip} here (take that line out of /etc/hosts, or write the address)")
 }
 
@@ -220,7 +222,7 @@ fn unusual(text: &str, at: usize, key: &str, problems: &mut Problems<'_>) {
     }
 }
 
-fn one_family(entries: &[Entry<'_>], problems: &mut Problems<'_>) -> bool {
+pub(crate) fn one_family(entries: &[Entry<'_>], problems: &mut Problems<'_>) -> bool {
     let odd = entries
         .iter()
         .find(|e| e.address.is_ipv4() != entries[0].address.is_ipv4());

@@ -334,7 +334,7 @@ fn blocks_of_dovecots_configuration_run() {
 fn no_block_of_dovecots_configuration_is_one_line() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut files = pages();
-    files.push(root.join("dist/homing.toml"));
+    files.extend(["homing", "director"].map(|it| root.join(format!("dist/{it}.toml"))));
     let kinds = [
         "service",
         "protocol",

@@ -13,6 +13,7 @@ mod certificate_files;
 mod certificates;
 mod client;
 mod crowded;
+mod default_admin;
 mod escapes;
 mod gentle;
 mod guessers;

@@ -1,11 +1,14 @@
-"""A cable between two hosts that are network namespaces: cable.py PID ADDRESS PID ADDRESS. Kernels without pairs of
-virtual Ethernet devices have TUN devices, whose packets are carried here. It ends with either host.
+"""A cable between hosts that are network namespaces: cable.py PID ADDRESS PID ADDRESS... Kernels without pairs of
+virtual Ethernet devices have TUN devices, whose packets are carried here. It ends with any host.
+
+A packet goes to the host with its IPv4 address. Any other packet goes to the first host, or from it to the second.
 """
 
 import ctypes
 import fcntl
 import os
 import selectors
+import socket
 import struct
 import subprocess
 import sys
@@ -14,6 +17,7 @@ CLONE_NEWNET = 0x40000000
 TUNSETIFF = 0x400454CA
 TUN_WITHOUT_HEADER = 0x1001
 PACKET = 65536
+DESTINATION = slice(16, 20)
 
 
 def end_of_cable(pid, address):
@@ -32,13 +36,17 @@ def end_of_cable(pid, address):
 
 
 def main():
-    ends = [end_of_cable(*sys.argv[at : at + 2]) for at in (1, 3)]
+    hosts = zip(sys.argv[1::2], sys.argv[2::2], strict=True)
+    ends = {socket.inet_aton(ip): end_of_cable(pid, ip) for pid, ip in hosts}
+    first, second, *_ = ends.values()
     with selectors.DefaultSelector() as selector:
-        for end, other in zip(ends, reversed(ends), strict=True):
-            selector.register(end, selectors.EVENT_READ, other)
+        for end in ends.values():
+            selector.register(end, selectors.EVENT_READ)
         while True:
             for key, _ in selector.select():
-                os.write(key.data, os.read(key.fd, PACKET))
+                packet = os.read(key.fd, PACKET)
+                other = second if key.fd == first else first
+                os.write(ends.get(packet[DESTINATION], other), packet)
 
 
 if __name__ == "__main__":

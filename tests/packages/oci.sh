@@ -117,10 +117,10 @@ base rust build-essential,ca-certificates docker.io/library/rust:1-bookworm \
 timeout --foreground "$BUILD" \
     podman build -f dist/oci/Containerfile -t homing . >> "$work/log" 2>&1 || fail "failed: podman build"
 
-# A container as the comment in the file has it, with the directory of Dovecot's sockets and one for the state.
+# A container as the comment in the file has it, with a directory for the state, and without Dovecot.
 made=$(images from --pull=never homing)
 root=$(images mount "$made")
-mkdir -p "$root/run/dovecot/login" "$root/var/lib/homing"
+mkdir -p "$root/var/lib/homing"
 settings=$(images inspect --type image --format \
     '{{range .OCIv1.Config.Env}}{{.}} {{end}}{{range .OCIv1.Config.Entrypoint}}{{.}} {{end}}' homing)
 command=$(images inspect --type image --format '{{range .OCIv1.Config.Cmd}}{{.}} {{end}}' homing)

@@ -1,6 +1,7 @@
 #!/bin/sh
 # The Debian package on a fresh Debian 12 (Dovecot 2.3) and Debian 13 (Dovecot 2.4): installed, started by a real systemd
-# beside a real Dovecot, used, upgraded, removed and purged. Needs root and debootstrap.
+# beside a real Dovecot, used, upgraded, removed and purged. Then as a proxy on hosts without Dovecot.
+# Needs root and debootstrap.
 #
 #   tests/packages/run.sh PACKAGE.deb [bookworm|trixie]
 #
@@ -60,6 +61,36 @@ boot() {
     nsenter -t "$init_pid" -n ip link set lo up
 }
 
+# One more host. Its first process is $another.
+boot_another() {
+    first_pid=$init_pid first_unshare=$unshare_pid first_work=$work
+    boot
+    another=$init_pid others="${others:-} $unshare_pid"
+    mv "$work" "$first_work/"
+    init_pid=$first_pid unshare_pid=$first_unshare work=$first_work inside=/proc/$first_pid/root
+}
+
+# lay_cable PID ADDRESS...
+lay_cable() {
+    python3 "$here/cable.py" "$@" 2> "$work/cable" &
+    others="$! $others"
+}
+
+# shellcheck disable=SC2086 # a list of processes
+halt_others() {
+    [ -n "${others:-}" ] || return 0
+    kill -KILL $others 2> /dev/null || true
+    wait $others 2> /dev/null || true
+    others=
+}
+
+# on PID COMMAND...: a command at the host whose first process this is.
+on() (
+    init_pid=$1 inside=/proc/$1/root
+    shift
+    "$@"
+)
+
 find_init() {
     init_pid=$(cat "/proc/$unshare_pid/task/$unshare_pid/children" 2> /dev/null | cut -d' ' -f1)
     [ -n "$init_pid" ] && [ "$(cat "/proc/$init_pid/comm" 2> /dev/null)" = systemd ]
@@ -79,7 +110,7 @@ in_it() {
 
 halt() {
     [ -n "$work" ] || return 0
-    halt_second
+    halt_others
     # Those of a test that has failed would go on for ever.
     for load in ${loads:-}; do
         kill "$load" 2> /dev/null || true
@@ -207,6 +238,7 @@ install_it() {
         must exists "$file"
     done
     must in_it getent passwd homing > "$work/passwd"
+    must cmp "$inside/etc/homing/homing.toml" "$here/../../dist/homing.toml"
     must in_it homing check
     must in_it systemd-analyze verify homing.service
     # It has no settings that anybody has looked at.
@@ -214,7 +246,34 @@ install_it() {
     must_not in_it systemctl is-enabled -q homing
 }
 
+# An earlier package had the director's configuration as a conffile. An upgrade keeps it, changed or not, and asks nothing.
+upgrade_conffile() {
+    mkdir -p "$inside/root/old/DEBIAN" "$inside/root/old/etc/homing"
+    cp "$here/../../dist/director.toml" "$inside/root/old/etc/homing/homing.toml"
+    echo /etc/homing/homing.toml > "$inside/root/old/DEBIAN/conffiles"
+    printf 'Package: homing\nVersion: 0.0.1\nArchitecture: all\nMaintainer: none\nDescription: old\n' \
+        > "$inside/root/old/DEBIAN/control"
+    must in_it dpkg-deb -b /root/old /root/old.deb > "$work/dpkg" 2>&1
+    cp "$package" "$inside/root/homing.deb"
+    for change in '' 'cores = 1'; do
+        must in_it dpkg -i /root/old.deb > "$work/dpkg" 2>&1
+        [ -z "$change" ] || sed -i "1i $change" "$inside/etc/homing/homing.toml"
+        cp "$inside/etc/homing/homing.toml" "$work/homing.toml"
+        must in_it dpkg -i /root/homing.deb < /dev/null > "$work/dpkg" 2>&1
+        must cmp "$inside/etc/homing/homing.toml" "$work/homing.toml"
+        must_not active homing
+        must in_it dpkg -P homing > "$work/dpkg" 2>&1
+        must_not exists /etc/homing
+    done
+}
+
+# The TCP ports on which somebody listens.
+ports() {
+    nsenter -t "$init_pid" -n ss -Hltn | awk '{ print $4 }' | sort
+}
+
 use_it() {
+    must in_it sh -c "$(page -n 's/.*`\(homing example director.toml [^`]*\)`.*/\1/p')"
     configure
     # The proxy runs already, and Dovecot 2.3 has a socket for its own director's administrators.
     sed '/^!include/d' "$here/proxy-$version.conf" > "$inside/etc/dovecot/dovecot.conf"
@@ -406,10 +465,12 @@ has_logged() {
 upgrade_it() {
     before=$(in_it systemctl show -P MainPID homing)
     restarts=$(in_it systemctl show -P NRestarts homing)
+    open=$(ports)
     begin_load alice
     must in_it dpkg -i /root/homing.deb > "$work/dpkg" 2>&1
     sleep 2
     end_load "an upgrade"
+    [ "$(ports)" = "$open" ] || fail "an upgrade has changed the ports: $(ports)"
     [ "$(backend_of alice)" = "$alice" ] || fail "alice has moved at an upgrade"
     must active homing
     [ "$(in_it systemctl show -P NRestarts homing)" = "$restarts" ] || fail "it was restarted, not upgraded"
@@ -434,7 +495,7 @@ upgrade_released() {
     wait_for "login of alice" login alice
     cp "$package" "$inside/root/homing.deb"
     begin_load alice
-    must in_it dpkg --force-confold -i /root/homing.deb > "$work/dpkg" 2>&1
+    must in_it dpkg -i /root/homing.deb < /dev/null > "$work/dpkg" 2>&1
     sleep 2
     end_load "the upgrade of a released package"
     wait_logged homing "has taken over"
@@ -477,6 +538,8 @@ steps() {
 
 # shellcheck source=tests/packages/walk.sh
 . "$here/walk.sh"
+# shellcheck source=tests/packages/quickstart.sh
+. "$here/quickstart.sh"
 
 remove_it() {
     must in_it dpkg -r homing > "$work/dpkg" 2>&1
@@ -503,6 +566,7 @@ trap 'exit 130' INT TERM
 for release in $releases; do
     fresh_root "$release"
     boot
+    upgrade_conffile
     install_it
     use_it
     use_stock
@@ -514,6 +578,7 @@ for release in $releases; do
     take_ports
     walk_it
     remove_it
+    quick_start
     halt
     if [ -n "${HOMING_RELEASED:-}" ]; then
         boot

@@ -4,10 +4,9 @@
 # with a cable between them. The first also has the backends.
 
 # A command at the second host.
-at_second() (
-    init_pid=$second_pid inside=/proc/$second_pid/root
-    "$@"
-)
+at_second() {
+    on "$second_pid" "$@"
+}
 
 # at_host NUMBER COMMAND...
 at_host() {
@@ -17,27 +16,16 @@ at_host() {
 }
 
 boot_second() {
-    first_pid=$init_pid first_unshare=$unshare_pid first_work=$work
-    boot
-    second_pid=$init_pid second_unshare=$unshare_pid second_work=$work
-    init_pid=$first_pid unshare_pid=$first_unshare work=$first_work inside=/proc/$first_pid/root
-    for number in 1 2 3; do nsenter -t "$first_pid" -n ip address add "10.1.0.1$number/32" dev lo; done
-    python3 "$here/cable.py" "$first_pid" 10.1.0.1 "$second_pid" 10.1.0.2 2> "$second_work/cable" &
-    cable_pid=$!
+    boot_another
+    second_pid=$another
+    for number in 1 2 3; do nsenter -t "$init_pid" -n ip address add "10.1.0.1$number/32" dev lo; done
+    lay_cable "$init_pid" 10.1.0.1 "$second_pid" 10.1.0.2
 }
 
 # Backends that both hosts reach, or as they were.
 backends_at() {
     sed "/^listen/s/127.0.0.1\([123]\)/$1\1/g" "$here/backends-$version.conf" > "$inside/etc/dovecot/backends.conf"
     must in_it systemctl restart dovecot-backends
-}
-
-halt_second() {
-    [ -n "${second_unshare:-}" ] || return 0
-    kill -KILL "$cable_pid" "$second_unshare" 2> /dev/null || true
-    wait "$cable_pid" "$second_unshare" 2> /dev/null || true
-    rm -rf --one-file-system "$second_work"
-    second_unshare=
 }
 
 # The configuration of a host with Dovecot's own director.
@@ -156,7 +144,7 @@ walk_it() {
         *) fail "homing status at host $host: dora is at $known" ;;
         esac
     done
-    halt_second
+    halt_others
     backends_at 127.0.0.1
     must in_it systemctl stop dovecot
     cp "$work/homing.toml" "$inside/etc/homing/homing.toml"

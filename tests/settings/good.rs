@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use homing::settings::mail::serves_only_mail;
 use homing::settings::table::{LISTENER_KEYS, Reload, TABLE};
 use homing::settings::{
     Config, FlushUri, ListenAddress, ListenerKind, Loaded, Sockets, diff, load_with, parse,
@@ -92,7 +93,7 @@ fn the_shipped_file_loads_and_shows_the_defaults() {
     let text = std::fs::read_to_string("dist/homing.toml").unwrap();
     let shipped = load(&text);
     assert_eq!(shipped.warnings, []);
-    assert_eq!(shipped.settings.listeners.len(), 4);
+    assert!(serves_only_mail(&shipped.settings) && shipped.settings.user.is_none());
     // With every commented setting turned on it still loads, one of each "one of the two".
     let on: String = text
         .lines()

@@ -362,6 +362,8 @@ fn serve(
     let mail = proxy::config::ServiceBuilder::of(lookups.user_table().config())
         .map_err(Refused::environment)?;
     let origin = Origin {
+        default_admin: None,
+        default_admin_fd: None,
         source,
         keeper: None,
         kept: Vec::new(),

@@ -13,10 +13,11 @@ use super::failure::{Code, Failure};
 use super::place::Place;
 use homing_api::operator::Conversation;
 use homing_core::user_hash::Template;
+use homing_daemon::sockets::default_admin;
 use homing_proxy as proxy;
 use homing_settings::mail::{serves_mail, serves_only_mail};
 use homing_settings::network::SystemNetwork;
-use homing_settings::{self as settings, Config, ListenerKind, Sockets};
+use homing_settings::{self as settings, Clients, Config, ListenerKind, Sockets};
 use homing_wire::admin::User;
 
 /// Dovecot's own place for it.
@@ -28,7 +29,7 @@ const DEFAULT_SETTINGS: &str = "/etc/homing/homing.toml";
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Common {
     /// The director's admin socket: a path with a /, or host:port, or [IPv6]:port. Without it, that of
-    /// the configuration file; without that, /run/dovecot/director-admin.
+    /// the configuration file; without that, /run/dovecot/director-admin, then /run/homing/admin.
     #[arg(short = 'a', long, value_name = "SOCKET")]
     socket_path: Option<String>,
     /// Configuration file of the director [default: /etc/homing/homing.toml, if there is one].
@@ -94,8 +95,8 @@ impl<'a> Source<'a> {
         Ok(self.settings.get().and_then(Option::as_ref))
     }
 
-    /// Where the director is.
-    pub(super) fn place(&self) -> Result<Place, Failure> {
+    /// Where the director is looked for first.
+    fn place(&self) -> Result<Place, Failure> {
         if let Some(text) = &self.common.socket_path {
             return Place::parse(text);
         }
@@ -107,20 +108,58 @@ impl<'a> Source<'a> {
 
     /// Connects to it.
     pub(super) fn connect(&self) -> Result<Client, Failure> {
-        Client::connect(self.place()?).map_err(|mut failure| {
-            let is_admin = |listener: &settings::Listener| listener.kind == ListenerKind::Admin;
-            if self.common.socket_path.is_none()
-                && let Ok(Some(settings)) = self.settings()
-                && !settings.listeners.iter().any(is_admin)
-            {
-                let lines = admin_listener(settings);
-                failure.text.push_str(&format!(
-                    ". The configuration file has no [[listener]] of type \"admin\": without one, only a director that \
-                     Dovecot's master starts has such a socket. Add these lines, and start Homing again:\n\n{lines}"
-                ));
+        match Client::connect(self.place()?) {
+            Err(failure) if self.common.socket_path.is_none() => self.connect_to_default(failure),
+            connected => connected,
+        }
+    }
+
+    /// Tries the default admin socket, unless it is that of another Homing than the one that is meant. `failure`: why the
+    /// first place has failed.
+    fn connect_to_default(&self, mut failure: Failure) -> Result<Client, Failure> {
+        let settings = self.settings()?;
+        let is_admin = |listener: &settings::Listener| listener.kind == ListenerKind::Admin;
+        let has_listener = settings.is_some_and(|it| it.listeners.iter().any(is_admin));
+        if let Some(socket) = default_admin::path() {
+            let named = self.common.config.as_deref();
+            let file = named.unwrap_or(Path::new(DEFAULT_SETTINGS));
+            let is_meant = default_admin::belongs_to(&socket, file);
+            let is_there = socket.exists();
+            let connect = || Client::connect(Place::Unix(socket.clone()));
+            if has_listener {
+                // The listener may be new in the file, and need a restart.
+                let client = is_meant.then(connect).and_then(Result::ok);
+                return client.ok_or(failure);
             }
-            failure
-        })
+            if is_there && (is_meant || named.is_none()) {
+                return connect();
+            }
+            let shown = socket.display();
+            match (settings.is_some_and(default_admin::is_wanted), is_there) {
+                (true, true) => {
+                    failure.text =
+                        format!("{shown} belongs to a Homing with another configuration file");
+                }
+                (true, false) => {
+                    return Err(Failure::temporary(format!(
+                        "cannot connect to {shown}: there is no such socket; does Homing run? If so, its log says why \
+                         it has no admin socket"
+                    )));
+                }
+                (false, false) => failure
+                    .text
+                    .push_str(&format!(". There is no {shown} either")),
+                (false, true) => {}
+            }
+        }
+        if let Some(settings) = settings.filter(|_| !has_listener) {
+            let lines = admin_listener(settings);
+            failure.text.push_str(&format!(
+                ". The configuration file has no [[listener]] of type \"admin\". Add these lines, and start Homing \
+                 again:\n\n{lines}"
+            ));
+        }
+        Err(failure)
     }
 
     /// Connects to the director that `-a` names. `None`: it names none.
@@ -220,13 +259,18 @@ fn without_ring(file: &Path) -> Option<Config> {
     let text = settings::read(file).ok()?;
     let mut table: toml::Table = text.parse().ok()?;
     table.remove(RING)?;
+    // These may take their address from the list.
+    if let Some(toml::Value::Array(listeners)) = table.get_mut("listener") {
+        let kind = |it: &toml::Value| ListenerKind::of(it.get("type")?.as_str()?);
+        listeners.retain(|it| kind(it).is_none_or(|kind| kind.clients() != Clients::Directors));
+    }
     let text = toml::to_string(&table).ok()?;
     let loaded = settings::parse(file, &text, &SystemNetwork, &Sockets::FromSettings);
     Some(loaded.ok()?.settings)
 }
 
 /// What the settings lack so that operators' commands find the director.
-pub(super) fn admin_listener(settings: &Config) -> String {
+fn admin_listener(settings: &Config) -> String {
     let path = match serves_only_mail(settings) {
         true => PathBuf::from("/run/homing-admin"),
         false => settings.base_dir.join("director-admin"),

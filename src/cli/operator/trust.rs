@@ -1,36 +1,31 @@
 //! Whether backends take readers' addresses from the proxy, as the one that runs by these settings has found out.
 
+use std::path::Path;
+
 use super::client::Client;
 use super::failure::Failure;
 use super::place::Place;
-use super::source::admin_listener;
 use homing_core::ip_text::ip_text;
+use homing_daemon::sockets::default_admin;
 use homing_settings::{Config, ListenAddress, ListenerKind};
 use homing_wire::admin::{Command, TrustRow};
 
 /// What there is to say about that, a line each.
-pub(crate) fn remarks(settings: &Config) -> Vec<String> {
+pub(crate) fn remarks(settings: &Config, file: &Path) -> Vec<String> {
     let mut listeners = settings.listeners.iter();
     let admin = listeners.find_map(|listener| match &listener.place {
-        ListenAddress::Unix(path) if listener.kind == ListenerKind::Admin => Some(path),
+        ListenAddress::Unix(path) if listener.kind == ListenerKind::Admin => Some(path.clone()),
         _ => None,
     });
+    let default = || default_admin::path().filter(|it| default_admin::belongs_to(it, file));
     // Other machines are not asked: this takes no time.
-    let rows = admin.map(|path| ask(Place::Unix(path.clone())));
+    let rows = admin.or_else(default).map(|path| ask(Place::Unix(path)));
     match rows {
         Some(Ok(rows)) if !rows.is_empty() => of(&rows),
-        _ => {
-            let unknown = "note: whether backends trust this proxy is unknown: only a running Homing with this \
-                           configuration and an admin socket can tell";
-            let mut listeners = settings.listeners.iter();
-            vec![match listeners.any(|it| it.kind == ListenerKind::Admin) {
-                true => unknown.to_owned(),
-                false => format!(
-                    "{unknown}. The settings have none. These lines make one, for all commands of operators:\n\n{}\n",
-                    admin_listener(settings)
-                ),
-            }]
-        }
+        _ => vec![
+            "note: whether backends trust this proxy is unknown: check again while Homing runs with this file"
+                .to_owned(),
+        ],
     }
 }
 

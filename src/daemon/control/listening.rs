@@ -28,6 +28,8 @@ pub(super) enum Which {
     Kept(usize),
     /// By its place among those that others have made.
     Handed(usize),
+    /// The default admin socket. An upgrade hands it over last.
+    DefaultAdmin,
 }
 
 /// A listener that is accepted from.
@@ -90,7 +92,7 @@ impl Shared {
         }
     }
 
-    fn hold(&self, which: Which, fd: OwnedFd) {
+    pub(super) fn hold(&self, which: Which, fd: OwnedFd) {
         self.held.borrow_mut().insert(which, fd);
     }
 
@@ -127,7 +129,7 @@ impl Shared {
     }
 
     /// Has the threads that serve this kind accept from a listener. `None`: they cannot.
-    fn listen(&self, listener: BoundListener) -> Option<Accepted> {
+    pub(super) fn listen(&self, listener: BoundListener) -> Option<Accepted> {
         // The one before goes on for a moment.
         let number = self.listens.replace(self.listens.get() + 1);
         let kind = listener.kind;

@@ -10,6 +10,7 @@
 //! | `shared_handles` | what several threads have in common |
 //! | `certificates` | those for mail clients |
 //! | `listening` | gives listeners to the threads that accept from them |
+//! | `default_admin` | the admin socket of a proxy without an admin listener |
 //! | `elsewhere` | work that blocks, on a thread of its own |
 //! | `reload` | the settings are read again |
 //! | `periodic` | expiry, the state for Dovecot's master, the watchdog |
@@ -19,6 +20,7 @@
 //! | `upgrade` | another process takes over |
 
 mod certificates;
+mod default_admin;
 mod elsewhere;
 mod listening;
 mod mail_clients;
@@ -42,6 +44,7 @@ use nix::errno::Errno;
 use super::dovecot_master::StatusReporter;
 use super::keeper::{Keeper, KeeperEvent};
 use super::signals::{ControlSource, Notice};
+use super::sockets::default_admin::DefaultAdmin;
 use super::systemd;
 use super::takeover::restart;
 use super::takeover::take::{InheritedState, LeavingProcess};
@@ -101,6 +104,10 @@ pub struct Origin {
     pub made: Vec<KeeperEvent>,
     /// Listeners that were handed over.
     pub handed: Vec<Handed>,
+    /// The default admin socket, if the configuration has one.
+    pub default_admin: Option<DefaultAdmin>,
+    /// Its descriptor, if it could be made.
+    pub default_admin_fd: Option<OwnedFd>,
     /// Connections that the process before this one has left with systemd.
     pub left: Vec<Carried>,
     /// The process that this one takes over from, with everything that it had.
@@ -176,6 +183,7 @@ struct Shared {
     /// Never borrowed across an await.
     keeper: RefCell<Option<Keeper>>,
     kept: Vec<Listener>,
+    default_admin: Option<DefaultAdmin>,
     stop: Cell<bool>,
     /// How often the settings were read again.
     reloads: Cell<u64>,
@@ -248,6 +256,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         own: handles.own,
         keeper: RefCell::new(origin.keeper.take()),
         kept: std::mem::take(&mut origin.kept),
+        default_admin: origin.default_admin.take(),
         stop: Cell::new(false),
         reloads: Cell::new(0),
         put_off: RefCell::default(),
@@ -268,6 +277,9 @@ fn serve(shared: Shared, tasks: Tasks, origin: Origin, reload: Reload) -> Result
     shared.look_for_predecessor();
     let made = shared.first_certificates(origin.made);
     shared.begin_listening(made, origin.handed, &relays);
+    if let Some(fd) = origin.default_admin_fd {
+        shared.listen_on_default_admin(fd);
+    }
     shared.take_up(relays);
     let inputs = ControlInputs {
         source: origin.source,
@@ -395,6 +407,7 @@ async fn look_after(
     }
     shared.ring.feed(Input::Start);
     begin(predecessor::admit_logins(Rc::clone(&shared)));
+    begin(default_admin::make_later(Rc::clone(&shared), takes_over));
     begin(sweep(Rc::clone(&shared)));
     let keeper = Rc::clone(&shared);
     begin(async move { keeper.watch_keeper().await });
@@ -518,6 +531,7 @@ impl Shared {
         // Anyone who ends has no say any more.
         self.health.leave();
         self.admin.leave();
+        self.close_default_admin();
         self.held.borrow_mut().clear();
         if let Some(keeper) = self.keeper.borrow_mut().take() {
             keeper.stop();

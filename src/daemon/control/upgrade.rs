@@ -10,6 +10,7 @@ use super::listening::Which;
 use crate::keeper::{Keeper, KeeperError, messages};
 use crate::signals::{ControlSource, Notice};
 use crate::systemd;
+use crate::takeover::DEFAULT_ADMIN;
 use crate::takeover::give::{HandoverError, HandoverState, NewProcess, Program};
 use crate::tasks::sleep;
 use homing_core::ring::Input;
@@ -231,6 +232,7 @@ impl Shared {
             match *which {
                 Which::Kept(at) => shown.listeners.kept.push(number(at)),
                 Which::Handed(at) => shown.listeners.handed.push(number(at)),
+                Which::DefaultAdmin => shown.listeners.handed.push(DEFAULT_ADMIN),
             }
             shown.descriptors.push(fd.as_fd());
         }

@@ -5,6 +5,7 @@
 //! over. A socket that does not answer is left from a crash, and is replaced.
 
 mod bind_check;
+pub mod default_admin;
 mod error;
 mod node;
 

@@ -103,7 +103,7 @@ pub fn find(subject: &Subject<'_>) -> (Vec<Fault>, Vec<String>) {
         && listeners.any(|listener| listener.kind.mail().is_some())
     {
         let what = "mail clients are never served as root: set user to Dovecot's default_internal_user, who may \
-                    use auth's sockets";
+                    use auth's sockets. Without Dovecot remove each [[listener]] of type login, userdb and notify";
         faults.push(Fault::ending(Refused::config(what)));
     }
     // The keeper stays whom this process is.
@@ -225,10 +225,7 @@ fn permission_warnings(subject: &Subject<'_>) -> Vec<String> {
         let program = program.display();
         said.push(format!("{key}: {program} cannot be run: {error}"));
     }
-    for (key, socket) in [
-        ("auth_login_path", &settings.auth_login_path),
-        ("auth_userdb_path", &settings.auth_userdb_path),
-    ] {
+    for (key, socket) in preflight::auth_sockets(settings) {
         // One that is not there yet may come with Dovecot.
         if let Err(nix::errno::Errno::EACCES) = may(socket, AccessFlags::W_OK) {
             let socket = socket.display();

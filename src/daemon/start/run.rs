@@ -18,6 +18,7 @@ use crate::dovecot_log;
 use crate::dovecot_master::{DovecotService, Inherited};
 use crate::keeper::{Keeper, Readable};
 use crate::preflight::{self, Exit, Refused};
+use crate::sockets::default_admin::DefaultAdmin;
 use crate::systemd;
 use crate::takeover::give::OPTION;
 use crate::takeover::restart;
@@ -161,6 +162,9 @@ fn start(
     drop(stored);
     let made = keeper.first_round().map_err(Refused::environment)?;
     made.iter().try_for_each(adopted::refuse_problem)?;
+    let who = faults::account(&settings).map_err(Refused::config)?;
+    let default_admin = DefaultAdmin::of(&settings, &args.file);
+    let default_admin_fd = default_admin.as_ref().and_then(|it| it.make(who.as_ref()));
     drop_privileges(&settings)?;
     let cores = args.cores;
     let kept = state::recall(&settings);
@@ -169,6 +173,8 @@ fn start(
         keeper: Some(keeper),
         kept: made_by_keeper,
         made,
+        default_admin,
+        default_admin_fd,
         left: restart::find(left),
         before: None,
         succession: Some(succession(&settings, &args.file)?),
@@ -233,6 +239,8 @@ fn start_service(
         keeper: None,
         kept: Vec::new(),
         made: Vec::new(),
+        default_admin: None,
+        default_admin_fd: None,
         left: Vec::new(),
         before: None,
         succession: None,

@@ -8,6 +8,8 @@ use super::{RunOptions, state};
 use crate::control::{Handed, Origin, Succession};
 use crate::keeper::{KeeperEvent, messages};
 use crate::preflight::Refused;
+use crate::sockets::default_admin::DefaultAdmin;
+use crate::takeover::DEFAULT_ADMIN;
 use crate::takeover::give::Program;
 use crate::takeover::take::OldProcess;
 use homing_settings::{Config, Listener, Sockets, place_text};
@@ -27,6 +29,10 @@ pub(super) fn take_over(
         .map_err(Refused::environment)?;
     let made = take(&mut all.listeners.kept).into_iter();
     let made = made.map(|(index, fd)| KeeperEvent::Made { index, fd });
+    let default_admin = DefaultAdmin::of(&settings, &args.file);
+    let others = &mut all.listeners.handed;
+    // Without it control makes one. Not here: logins stand still, and the old process may yet go on.
+    let inherited = others.pop_if(|(at, _)| *at == DEFAULT_ADMIN as usize);
     let handed = take(&mut all.listeners.handed)
         .into_iter()
         .filter_map(|(at, fd)| {
@@ -40,6 +46,8 @@ pub(super) fn take_over(
         keeper: None,
         kept,
         made: made.collect(),
+        default_admin,
+        default_admin_fd: inherited.map(|(_, fd)| fd),
         left: Vec::new(),
         before: Some(all),
         succession: Some(succession(&settings, &args.file)?),

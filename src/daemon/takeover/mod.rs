@@ -18,3 +18,7 @@
 pub mod give;
 pub mod restart;
 pub mod take;
+
+/// The number of the default admin socket among the listeners that others have made. It is in no offer. A release that
+/// lacks this socket finds no listener of that number, and closes the descriptor.
+pub(crate) const DEFAULT_ADMIN: u32 = u32::MAX;

@@ -4,6 +4,7 @@
 # start.sh.
 set -eu
 repository=$1
+unset HOMING_ADMIN_SOCKET
 
 block() {
     awk '/^```toml/ { inside = 1; next } /^```/ && inside { exit } inside'
@@ -53,13 +54,5 @@ for _ in range(200):
         sys.exit(any(session.select()[0] != "OK" for session in sessions))
 sys.exit(f"clients of each core: {clients}")
 END
-kill $proxy
-wait $proxy
-
-# With what `homing sessions` needs.
-{
-    cat first.toml
-    sed -n '/^## Sessions/,$p' "$repository/docs/proxy-operation.md" | block
-} > sessions.toml
-start sessions.toml
-until nsenter -t $proxy -n homing -c sessions.toml sessions; do sleep 0.2; done
+# The file has no admin listener, and this machine has a /run of its own.
+nsenter -t $proxy -n homing -c first.toml sessions > /dev/null

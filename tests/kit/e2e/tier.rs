@@ -147,7 +147,7 @@ impl Tier {
             backends: mail_servers.collect::<Vec<_>>().join(" "),
             expire: spec.expire,
             sockets: match spec.published {
-                // As in dist/homing.toml.
+                // As in dist/director.toml.
                 true => Sockets {
                     userdb: base.join("login/director/userdb"),
                     ..sockets(&base, placement)
