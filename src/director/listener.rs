@@ -59,9 +59,14 @@ pub trait Service {
 
 impl Service for MailThreads {
     fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
-        match listener.kind.mail() {
-            Some(protocol) => MailThreads::listen(self, number, listener.fd, protocol),
-            None => Err(io::ErrorKind::Unsupported.into()),
+        match listener.kind {
+            ListenerKind::Mail(protocol) => {
+                MailThreads::listen(self, number, listener.fd, protocol)
+            }
+            ListenerKind::Routed(protocol) => {
+                self.listen_routed(number, listener.fd, protocol, listener.gate.0)
+            }
+            _ => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 

@@ -53,6 +53,7 @@ mod forwarded;
 pub mod front;
 pub mod health_check;
 pub mod hello;
+pub mod lmtp;
 pub mod log;
 pub mod login_slots;
 pub mod name;
@@ -70,7 +71,6 @@ pub mod unnamed_proxy;
 
 mod imap;
 mod input;
-mod lmtp;
 mod managesieve;
 mod pop3;
 mod protocol;

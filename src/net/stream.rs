@@ -34,6 +34,11 @@ impl Stream {
         self.flush(io);
     }
 
+    /// Whether TLS has begun. Without it the driver's bytes are the plain text.
+    pub fn has_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
     /// Bytes can be sent: there is no TLS, or its handshake is done.
     pub fn is_ready(&self) -> bool {
         self.tls.as_ref().is_none_or(Tls::is_ready)

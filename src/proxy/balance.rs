@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crossbeam::queue::SegQueue;
 use crossbeam::utils::CachePadded;
 
-use crate::config::Service;
+use crate::config::Served;
 use crate::link::CommandQueue;
 use crate::session_limit::SessionLimit;
 use homing_core::Mono;
@@ -16,7 +16,7 @@ use homing_net::mailbox::Mailbox;
 use homing_net::spread::{Load, place};
 
 /// A connection, what is served there, and when it was accepted.
-type Accepted = (OwnedFd, Arc<Service>, Mono);
+type Accepted = (OwnedFd, Served, Mono);
 
 struct Member {
     mailbox: CommandQueue,
@@ -97,7 +97,7 @@ impl Balance {
         &self,
         (thread, own): (usize, usize),
         fd: OwnedFd,
-        service: &Arc<Service>,
+        served: &Served,
         arrived: Mono,
     ) -> Option<OwnedFd> {
         let to = place(thread, own, self.members.iter().map(|member| &member.load));
@@ -107,7 +107,7 @@ impl Balance {
         let member = &self.members[to];
         member.load.send();
         member.logins.fetch_add(1, Ordering::Relaxed);
-        member.given.push((fd, Arc::clone(service), arrived));
+        member.given.push((fd, served.clone(), arrived));
         member.mailbox.wake();
         None
     }

@@ -22,6 +22,7 @@ use super::offers::Offers;
 use super::password_check::PasswordCheck;
 use super::pool::Group;
 use super::registry::Registry;
+use super::routed::Utf8Offers;
 use super::secured::Secured;
 use super::unreachable::Unreachable;
 use super::upstream::{InquiryResult, ProxyHeader, UpstreamError, inquire_all};
@@ -77,6 +78,7 @@ impl CapabilityProbes {
                 registry,
                 unreachable,
                 offers: Offers::default(),
+                utf8: Utf8Offers::default(),
             }
             .work(&stopped);
         };
@@ -111,6 +113,7 @@ struct Worker {
     unreachable: Arc<Unreachable>,
     /// Those of Dovecot's auth.
     offers: Offers,
+    utf8: Utf8Offers,
 }
 
 impl Worker {
@@ -121,6 +124,8 @@ impl Worker {
             self.offers.look(&self.listeners, PROBE_TIMEOUT);
             self.unreachable.probe(&self.listeners.link());
             self.look(stopped);
+            self.utf8
+                .look(&self.listeners, self.snapshot.load(), FIRST_TIMEOUTS[0]);
             self.secured.save(clock::mono());
             if stopped.recv_timeout(BACKEND_SCAN_INTERVAL) != Err(RecvTimeoutError::Timeout) {
                 return;
@@ -131,6 +136,8 @@ impl Worker {
     /// Learns what to offer while the first clients wait, and lets them in.
     fn look_first(&mut self) {
         self.offers.look(&self.listeners, FIRST_TIMEOUTS[0]);
+        self.utf8
+            .look(&self.listeners, self.snapshot.load(), FIRST_TIMEOUTS[0]);
         let mut waiting: Vec<Group> = self.listeners.groups().into_keys().collect();
         for timeout in FIRST_TIMEOUTS {
             let deadline = clock::mono().after(clock::nanos(timeout));

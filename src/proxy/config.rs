@@ -22,6 +22,7 @@ use super::own_certificate::own_certificate;
 use super::password_check::PasswordCheck;
 use super::penalties::SharedPenalties;
 use super::pool::{Group, ListenerSpec, Pool, group_of};
+use super::routed::RoutedService;
 use super::secured::{self, Secured};
 use super::tls;
 use crate::session_limit::{SessionLimit, mail_sessions};
@@ -69,8 +70,8 @@ impl SetupError {
 /// Makes the `Service` of each listener, again whenever a reload or a backend changes what is served.
 pub struct ServiceBuilder {
     /// The version that `link`, `password_check` and `names` were read for.
-    config: Arc<Config>,
-    server: ServerConfigs,
+    pub(super) config: Arc<Config>,
+    pub(super) server: ServerConfigs,
     pub(super) certificates: Arc<Certificates>,
     /// To backends.
     pub(super) link: Arc<BackendLink>,
@@ -84,7 +85,9 @@ pub struct ServiceBuilder {
     pub(super) limit: SessionLimit,
     time_zone: TimeZone,
     /// Our name in SMTP.
-    host: String,
+    pub(super) host: String,
+    /// No backend is known to lack SMTPUTF8 in LMTP.
+    pub(super) offers_utf8: bool,
     /// Those of listeners that have their own, by the listener's address.
     pools: BTreeMap<SocketAddr, Arc<Pool>>,
     /// What all backends in service offer.
@@ -115,7 +118,36 @@ pub(super) struct Common {
     pub features: Features,
 }
 
-/// What a listener serves.
+/// What a listener of any kind serves.
+#[derive(Clone)]
+pub(super) enum Served {
+    /// Clients that log in.
+    Login(Arc<Service>),
+    /// LMTP, doveadm or quota-status.
+    Routed(Arc<RoutedService>),
+}
+
+impl Served {
+    /// Where all clients have connected to; `None`: the listener has several addresses, or none.
+    pub fn local(&self) -> Option<SocketAddr> {
+        match self {
+            Served::Login(service) => service.local,
+            Served::Routed(service) => service.spec.address.filter(|it| !it.ip().is_unspecified()),
+        }
+    }
+
+    /// What a client reads that finds no room.
+    pub fn full(&self) -> &'static str {
+        match self {
+            // Inside TLS it would cost more to say so than to serve it.
+            Served::Login(service) if service.implicit_tls => "",
+            Served::Login(service) => service.policy.protocol.full(),
+            Served::Routed(service) => service.refusal(),
+        }
+    }
+}
+
+/// What a listener for logins serves.
 pub(super) struct Service {
     /// The configuration that was in force when the connection came.
     pub config: Arc<Config>,
@@ -321,6 +353,7 @@ impl ServiceBuilder {
                 "" => name.into_owned(),
                 host => host.to_owned(),
             },
+            offers_utf8: true,
             time_zone: TimeZone::system(),
             pools: pools(settings),
             offers: BTreeMap::new(),
@@ -342,7 +375,7 @@ impl ServiceBuilder {
         self.config.backend_port(protocol)
     }
 
-    fn listener(&self, address: SocketAddr) -> Option<&Listener> {
+    pub(super) fn listener(&self, address: SocketAddr) -> Option<&Listener> {
         let mut listeners = self.config.listeners.iter();
         listeners.find(|it| it.place == ListenAddress::Tcp(address))
     }

@@ -224,6 +224,7 @@ impl Registry {
         let help = "Mail clients that are logged in through this proxy.";
         out.family("homing_mail_sessions", Kind::Gauge, help);
         out.samples("protocol", sessions);
+        self.routed.write_metrics(out);
         self.counts.write_logins(out);
         self.counts.write_load(out);
         self.counts.write_backends(out);

@@ -2,7 +2,7 @@
 //!
 //! | direction | what | type |
 //! |---|---|---|
-//! | in | configuration | [`Service`], one for each listener |
+//! | in | configuration | [`Served`], one for each listener |
 //! | in | commands | [`ThreadCommand`] |
 //! | out | events: a session begins, a backend is silent or has had TLS, a password is wrong | [`ThreadLink`] |
 //! | out | counters | [`Counts`] |
@@ -18,11 +18,12 @@ use homing_core::Mono;
 use homing_net::mailbox::Mailbox;
 
 use crate::accept_pause::AcceptPause;
-use crate::config::Service;
+use crate::config::Served;
 use crate::counts::Counts;
 use crate::login_turns::LoginTurns;
 use crate::penalties::SharedPenalties;
 use crate::registry::{Registry, SessionGuard, SessionInfo};
+use crate::routed::Spooled;
 use crate::secured::Secured;
 use crate::shutdown::Retirement;
 
@@ -40,9 +41,9 @@ pub(crate) struct KickCommand {
 /// A command for one mail thread.
 pub(crate) enum ThreadCommand {
     /// Accept from this listener, which has this number from now on.
-    Listen(usize, OwnedFd, Arc<Service>),
+    Listen(usize, OwnedFd, Served),
     /// New connections of this listener get this service.
-    Serve(usize, Arc<Service>),
+    Serve(usize, Served),
     /// Stop accepting from a listener.
     Unlisten(usize),
     /// Stop accepting from all listeners, then drop the pause. Sessions end as given; `None`: they go on.
@@ -59,6 +60,8 @@ pub(crate) enum ThreadCommand {
     MakeRoom(Mono),
     /// This connection's turn at the password check may have come.
     Wake(usize),
+    /// The spool's thread has done a job.
+    Spooled(Spooled),
     /// End sessions gracefully, and the thread with the last one. It answers when no session can begin any more.
     Retire(Retirement, Sender<()>),
     /// Answer, for the watchdog.

@@ -8,15 +8,18 @@ use std::time::Duration;
 
 use crossbeam::channel::{Receiver, RecvTimeoutError, bounded};
 use homing_mail::Protocol;
+use homing_mail::routed::RoutedProtocol;
+use ipnet::IpNet;
 use parking_lot::Mutex;
 use socket2::SockRef;
 
 use super::accept_pause::{AcceptPause, shut};
 use super::backend_link::BackendLink;
-use super::config::ServiceBuilder;
+use super::config::{Served, ServiceBuilder};
 use super::link::{CommandQueue, ThreadCommand};
 use super::password_check::PasswordCheck;
 use super::pool::{Group, ListenerSpec, Pool};
+use super::routed::{RoutedService, RoutedSpec};
 use super::shutdown::Retirement;
 use homing_core::Mono;
 use homing_net::BACKLOG;
@@ -41,10 +44,31 @@ struct State {
     is_retired: bool,
     /// Their clients wait in the kernel's queue until [`Listeners::release`]: a greeting must say what is offered.
     held: BTreeSet<Group>,
+    /// The same for LMTP.
+    is_lmtp_held: bool,
+}
+
+enum Spec {
+    Login(ListenerSpec),
+    Routed(RoutedSpec),
+}
+
+impl Spec {
+    /// A Unix socket cannot listen again once it is shut. It stays open, and the threads turn its clients away.
+    fn is_on_path(&self) -> bool {
+        matches!(self, Spec::Routed(spec) if spec.address.is_none())
+    }
+
+    fn served(&self, services: &ServiceBuilder) -> Served {
+        match self {
+            Spec::Login(spec) => Served::Login(Arc::new(services.service(spec))),
+            Spec::Routed(spec) => Served::Routed(Arc::new(RoutedService::new(spec, services))),
+        }
+    }
 }
 
 struct Listener {
-    spec: ListenerSpec,
+    spec: Spec,
     fd: OwnedFd,
     /// What the threads call it; `None`: they do not accept from it.
     number: Option<usize>,
@@ -54,6 +78,7 @@ impl Listeners {
     pub fn new(services: ServiceBuilder, mailboxes: Vec<CommandQueue>) -> Listeners {
         let state = State {
             held: services.groups().into_keys().collect(),
+            is_lmtp_held: true,
             services,
             listeners: BTreeMap::new(),
             next: 1,
@@ -90,14 +115,38 @@ impl Listeners {
             pool: state.services.pool(address),
             haproxy: state.services.haproxy(address),
         };
+        self.insert(&mut state, number, fd, Spec::Login(spec))
+    }
+
+    /// As [`Listeners::add`], for clients of the networks in `allow`.
+    ///
+    /// # Errors
+    /// Out of descriptors.
+    pub fn add_routed(
+        &self,
+        number: usize,
+        fd: OwnedFd,
+        protocol: RoutedProtocol,
+        allow: Vec<IpNet>,
+    ) -> io::Result<()> {
+        let address = SockRef::from(&fd).local_addr()?.as_socket();
+        let spec = RoutedSpec {
+            protocol,
+            address,
+            allow,
+        };
+        self.insert(&mut self.state.lock(), number, fd, Spec::Routed(spec))
+    }
+
+    fn insert(&self, state: &mut State, number: usize, fd: OwnedFd, spec: Spec) -> io::Result<()> {
         let mut listener = Listener {
             spec,
             fd,
             number: None,
         };
         match state.closed {
-            Some(_) => shut(&listener.fd),
-            None => self.accept(&mut state, &mut listener)?,
+            Some(_) if !listener.spec.is_on_path() => shut(&listener.fd),
+            _ => self.accept(state, &mut listener)?,
         }
         state.listeners.insert(number, listener);
         Ok(())
@@ -110,13 +159,17 @@ impl Listeners {
         }
         // The process before this one, or an operator, may have had it shut.
         SockRef::from(&listener.fd).listen(BACKLOG)?;
-        if state.held.contains(&listener.spec.group()) {
+        let is_held = match &listener.spec {
+            Spec::Login(spec) => state.held.contains(&spec.group()),
+            Spec::Routed(spec) => state.is_lmtp_held && spec.protocol == RoutedProtocol::Lmtp,
+        };
+        if is_held {
             return Ok(());
         }
-        let service = Arc::new(state.services.service(&listener.spec));
+        let service = listener.spec.served(&state.services);
         for mailbox in &self.mailboxes {
             let fd = listener.fd.try_clone()?;
-            mailbox.send(ThreadCommand::Listen(state.next, fd, Arc::clone(&service)));
+            mailbox.send(ThreadCommand::Listen(state.next, fd, service.clone()));
         }
         listener.number = Some(state.next);
         state.next += 1;
@@ -130,7 +183,8 @@ impl Listeners {
     /// Out of descriptors.
     pub fn close(&self, ending: Option<Retirement>) -> io::Result<()> {
         let mut state = self.state.lock();
-        let fds = state.listeners.values().map(|it| it.fd.try_clone());
+        let on_tcp = state.listeners.values().filter(|it| !it.spec.is_on_path());
+        let fds = on_tcp.map(|it| it.fd.try_clone());
         let fds = fds.collect::<io::Result<_>>()?;
         let is_wanted = Arc::new(Mutex::new(true));
         if let Some(before) = state.closed.replace(Arc::clone(&is_wanted)) {
@@ -146,7 +200,7 @@ impl Listeners {
         }
         drop((state, accept_pause));
         wait_for_threads(&shut);
-        Ok(())
+        self.resume()
     }
 
     /// Has no thread accept clients, who wait in the kernel's queue: for this process, or for another one that has the same
@@ -155,6 +209,7 @@ impl Listeners {
         let mut state = self.state.lock();
         // Only `resume` may end the pause.
         state.held.clear();
+        state.is_lmtp_held = false;
         let (letting_go, all) = bounded(0);
         for mailbox in &self.mailboxes {
             mailbox.send(ThreadCommand::Pause(letting_go.clone()));
@@ -172,10 +227,8 @@ impl Listeners {
     /// Out of descriptors.
     pub fn resume(&self) -> io::Result<()> {
         let mut state = self.state.lock();
-        match state.closed {
-            Some(_) => Ok(()),
-            None => self.accept_all(&mut state),
-        }
+        let is_open = state.closed.is_none();
+        self.accept_all(&mut state, is_open)
     }
 
     /// Accepts the clients that have waited since the start, but for those of the groups that stay `held`.
@@ -183,17 +236,20 @@ impl Listeners {
         let mut state = self.state.lock();
         let before = state.held.len();
         state.held.retain(held);
-        if state.held.len() < before
-            && state.closed.is_none()
-            && let Err(error) = self.accept_all(&mut state)
+        let is_open = state.closed.is_none();
+        if (std::mem::take(&mut state.is_lmtp_held) || state.held.len() < before)
+            && let Err(error) = self.accept_all(&mut state, is_open)
         {
             tracing::error!("cannot accept mail clients: {error}");
         }
     }
 
-    fn accept_all(&self, state: &mut State) -> io::Result<()> {
+    /// `is_open`: not only at Unix sockets.
+    fn accept_all(&self, state: &mut State, is_open: bool) -> io::Result<()> {
         let mut listeners = std::mem::take(&mut state.listeners);
-        let all = listeners.values_mut();
+        let all = listeners
+            .values_mut()
+            .filter(|it| is_open || it.spec.is_on_path());
         let tried: Vec<io::Result<()>> = all.map(|it| self.accept(state, it)).collect();
         state.listeners = listeners;
         tried.into_iter().collect()
@@ -212,7 +268,7 @@ impl Listeners {
         for mailbox in &self.mailboxes {
             mailbox.send(ThreadCommand::Reopen);
         }
-        self.accept_all(&mut state)?;
+        self.accept_all(&mut state, true)?;
         state.closed = None;
         Ok(())
     }
@@ -236,7 +292,10 @@ impl Listeners {
     pub fn groups(&self) -> BTreeMap<Group, Option<Arc<Pool>>> {
         let state = self.state.lock();
         let mut groups = state.services.groups();
-        let specs = state.listeners.values().map(|it| &it.spec);
+        let specs = state.listeners.values().filter_map(|it| match &it.spec {
+            Spec::Login(spec) => Some(spec),
+            Spec::Routed(_) => None,
+        });
         groups.extend(specs.map(|spec| (spec.group(), spec.pool.clone())));
         groups
     }
@@ -244,6 +303,15 @@ impl Listeners {
     /// Where backends listen.
     pub fn port(&self, protocol: Protocol) -> u16 {
         self.state.lock().services.port(protocol)
+    }
+
+    /// Where backends listen for LMTP. `None`: no listener delivers there.
+    pub fn lmtp_port(&self) -> Option<u16> {
+        let config = &self.state.lock().services.config;
+        let mut kinds = config.listeners.iter().map(|it| it.kind.routed());
+        kinds
+            .any(|it| it == Some(RoutedProtocol::Lmtp))
+            .then_some(config.lmtp_backend_port)
     }
 
     /// How backends are reached.
@@ -267,9 +335,9 @@ impl Listeners {
             let Some(number) = listener.number else {
                 continue;
             };
-            let service = Arc::new(state.services.service(&listener.spec));
+            let service = listener.spec.served(&state.services);
             for mailbox in &self.mailboxes {
-                mailbox.send(ThreadCommand::Serve(number, Arc::clone(&service)));
+                mailbox.send(ThreadCommand::Serve(number, service.clone()));
             }
         }
         true

@@ -22,6 +22,7 @@
 //! | `penalties` | when a login has its password checked, and how long a wrong one delays it |
 //! | `placement` | where a mailbox lives |
 //! | `pool` | backends of one listener alone |
+//! | `routed` | clients of LMTP, doveadm and quota-status, who name users without a login |
 //! | [`registry`] | the live sessions |
 //! | [`session_limit`] | how many clients this machine has room for |
 //! | `budget` | one thread's memory for buffers |
@@ -70,6 +71,7 @@ mod pool;
 mod proxy_headers;
 pub mod registry;
 mod report;
+mod routed;
 mod secured;
 pub mod session_limit;
 mod shutdown;
@@ -90,6 +92,8 @@ use std::time::Duration;
 
 use crossbeam::channel::bounded;
 use homing_mail::Protocol;
+use homing_mail::routed::RoutedProtocol;
+use ipnet::IpNet;
 use parking_lot::Mutex;
 use socket2::SockRef;
 
@@ -240,17 +244,33 @@ impl MailThreads {
     /// # Errors
     /// Out of descriptors.
     pub fn listen(&self, number: usize, fd: OwnedFd, protocol: Protocol) -> io::Result<()> {
-        // Connections have what their listener has: that saves these calls for each.
-        backend_link::keep_alive(&fd);
-        tcp::set_send_limit(fd.as_fd(), backend_link::SEND_LIMIT);
-        tcp::bound_unsent(fd.as_fd());
-        SockRef::from(&fd).set_tcp_nodelay(true)?;
-        match &self.listeners {
-            Some(listeners) => listeners.add(number, fd, protocol),
-            None => Err(io::Error::other(
-                "the settings had no listener for them at the start",
-            )),
+        self.prepare(&fd)?.add(number, fd, protocol)
+    }
+
+    /// As [`MailThreads::listen`], for LMTP, doveadm or quota-status. `allow`: who may connect over TCP.
+    ///
+    /// # Errors
+    /// Out of descriptors.
+    pub fn listen_routed(
+        &self,
+        number: usize,
+        fd: OwnedFd,
+        protocol: RoutedProtocol,
+        allow: Vec<IpNet>,
+    ) -> io::Result<()> {
+        self.prepare(&fd)?.add_routed(number, fd, protocol, allow)
+    }
+
+    /// Connections have what their listener has: that saves these calls for each.
+    fn prepare(&self, fd: &OwnedFd) -> io::Result<&Listeners> {
+        if !SockRef::from(fd).local_addr()?.is_unix() {
+            backend_link::keep_alive(fd);
+            tcp::set_send_limit(fd.as_fd(), backend_link::SEND_LIMIT);
+            tcp::bound_unsent(fd.as_fd());
+            SockRef::from(fd).set_tcp_nodelay(true)?;
         }
+        let none = || io::Error::other("the settings had no listener for them at the start");
+        self.listeners.as_deref().ok_or_else(none)
     }
 
     /// No longer accepts from a listener; its connections live on.

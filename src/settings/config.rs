@@ -171,7 +171,43 @@ declare_settings! {
     /// Where backends listen for the PROTOCOL sessions of the proxy.
     backend_port: ProtocolPorts = "", Restart, range(1, 65_535), port_per_protocol();
 
-    /// The host name that submission listeners announce to clients and backends. Empty: that of the machine.
+    /// Where backends listen for the deliveries of listeners of type lmtp.
+    lmtp_backend_port: u16 = "24", Restart, range(1, 65_535);
+
+    /// Where backends listen for the commands of listeners of type doveadm. 0: at the listener's port.
+    doveadm_backend_port: u16 = "0", Restart;
+
+    /// Where backends listen for the requests of listeners of type quota-status. 0: at the listener's port.
+    quota_status_backend_port: u16 = "0", Restart;
+
+    /// Maximum number of deliveries in progress from this proxy to one backend. Further recipients there get 451 at once. Keep it
+    /// below the MTA's concurrency, so that a backend that hangs cannot occupy all its slots.
+    lmtp_backend_max_connections: usize = "50", Live, range(1, 100_000);
+
+    /// How long a backend may take for each step of a delivery: an answer, or taking the message. Then its recipients
+    /// get 451. The passdb's proxy_timeout comes first.
+    lmtp_backend_timeout: Duration = "125 s", Live, range(1, 3600);
+
+    /// Largest message that LMTP takes, announced as SIZE. A larger one is refused with 552.
+    lmtp_max_message_size: u64 = "256 M", Live, kind(Kind::Size), range(1 << 10, 1 << 40);
+
+    /// Maximum number of recipients of one message in LMTP. Further ones get 452, and the MTA sends them in another transaction.
+    lmtp_max_recipients: usize = "1000", Live, range(1, 10_000);
+
+    /// Whether LMTP adds a Received header to each message.
+    lmtp_add_received_header: bool = "yes", Live;
+
+    /// Directory for the unnamed files that hold large messages until their backends have them. The user of the process
+    /// must be able to write there.
+    lmtp_spool_dir: PathBuf = "/var/tmp", Live, kind(Kind::AbsolutePath);
+
+    /// Maximum size of all messages in progress, in memory and in files. A message beyond it gets 452.
+    lmtp_spool_limit: u64 = "4 G", Live, kind(Kind::Size), range(1 << 10, 1 << 50);
+
+    /// Maximum size of all messages in memory. One message may have an eighth of it. Others go to files in lmtp_spool_dir.
+    lmtp_spool_memory: u64 = "64 M", Live, kind(Kind::Size), range(0, 1 << 34);
+
+    /// The host name that submission and LMTP listeners announce to clients and backends. Empty: that of the machine.
     hostname: String = "", Restart;
 
     /// Connections of the proxy to backends begin with a PROXY header of version 2, which names the client:

@@ -89,7 +89,7 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "allow",
             "an array of networks, e.g. [\"10.0.0.0/8\", \"::1\"], or one string with items separated by spaces",
-            "Networks whose clients may connect over TCP. Required for admin and http on an address.",
+            "Networks whose clients may connect over TCP. Required for admin, http, lmtp, doveadm and quota-status on an address.",
         ),
         key(
             "haproxy",

@@ -200,7 +200,7 @@ impl Table {
             Clients::Directors => Some(format!(
                 "A {name} listener needs an address: neighbours are known by theirs"
             )),
-            Clients::Dovecot | Clients::Operators => None,
+            Clients::Dovecot | Clients::Operators | Clients::Servers => None,
         };
         if let Some(what) = only_tcp {
             self.refuse("path", &what, "address = \"IP:PORT\"", problems);
@@ -236,7 +236,8 @@ impl Table {
             let what = "A listener with an address has none";
             self.refuse(key, what, "only with a path", problems);
         }
-        if kind.clients() == Clients::Operators && self.allow.is_empty() {
+        if matches!(kind.clients(), Clients::Operators | Clients::Servers) && self.allow.is_empty()
+        {
             let what = format!("A listener of type {name} on TCP needs a list of networks");
             let at = self.place("allow").or(Some(at));
             problems.error(at, "listener.allow", what, LISTENER_KEYS[7].accepts);
@@ -245,7 +246,7 @@ impl Table {
             let what = format!("A {name} listener accepts the directors of director_servers");
             self.refuse("allow", &what, "nothing", problems);
         }
-        if kind.mail().is_none() {
+        if !kind.is_proxied() {
             let what = format!("A listener of type {name} has no such choice");
             self.refuse("ssl", &what, ONLY_FOR_MAIL, problems);
         }

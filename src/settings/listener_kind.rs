@@ -2,6 +2,7 @@
 //! makes every listener of the settings, whatever its kind.
 
 use homing_mail::Protocol as MailProtocol;
+use homing_mail::routed::RoutedProtocol;
 
 use Clients::{Directors, Dovecot, Operators};
 use ListenerKind::*;
@@ -17,6 +18,8 @@ pub enum Clients {
     Operators,
     /// Mail clients, at an address; without one at the usual ports of the protocol.
     Mail,
+    /// MTAs and doveadm, which name any user without a login: at a path, or at an address with a list.
+    Servers,
 }
 
 /// How clients reach a listener of Dovecot's director service.
@@ -67,6 +70,8 @@ macro_rules! kinds {
             $($(#[$doc])* $kind,)*
             /// Mail clients.
             Mail(MailProtocol),
+            /// LMTP, doveadm or quota-status.
+            Routed(RoutedProtocol),
         }
 
         /// The kinds that a listener of Dovecot's director service can have.
@@ -78,6 +83,7 @@ macro_rules! kinds {
                 match self {
                     $($kind => ($name, $clients, $words),)*
                     Mail(protocol) => (protocol.name(), Clients::Mail, None),
+                    Routed(protocol) => (protocol.name(), Clients::Servers, None),
                 }
             }
         }
@@ -98,7 +104,8 @@ impl ListenerKind {
 
     /// Every kind, in the order of the settings reference.
     pub(crate) fn all() -> impl Iterator<Item = ListenerKind> {
-        IN_SERVICE.into_iter().chain(MailProtocol::ALL.map(Mail))
+        let with_logins = IN_SERVICE.into_iter().chain(MailProtocol::ALL.map(Mail));
+        with_logins.chain(RoutedProtocol::ALL.map(Routed))
     }
 
     /// The kind of this name, in any letter case.
@@ -121,6 +128,19 @@ impl ListenerKind {
             Transport::Fifo => Notify,
             Transport::Tcp => named.unwrap_or(Ring),
             Transport::Unix => named.unwrap_or(Login),
+        }
+    }
+
+    /// Whether the mail threads serve it.
+    pub fn is_proxied(self) -> bool {
+        matches!(self, Mail(_) | Routed(_))
+    }
+
+    /// The protocol of a listener whose clients name users without a login.
+    pub fn routed(self) -> Option<RoutedProtocol> {
+        match self {
+            Routed(protocol) => Some(protocol),
+            _ => None,
         }
     }
 
@@ -191,6 +211,7 @@ mod tests {
         let names = LISTENER_KEYS[0].accepts.replace(" or ", ", ");
         let named: Vec<_> = names.split(", ").map(ListenerKind::of).collect();
         let all = IN_SERVICE.into_iter().chain(MailProtocol::ALL.map(Mail));
+        let all = all.chain(RoutedProtocol::ALL.map(Routed));
         assert_eq!(named, all.map(Some).collect::<Vec<_>>());
     }
 }

@@ -11,12 +11,12 @@ use super::network::Network;
 use super::problem::Problems;
 use super::ranges;
 use super::table::Spec;
-use super::{BackendTls, Clients, Config, health, key};
+use super::{BackendTls, Clients, Config, ListenerKind, health, key};
 
 /// Whether there are listeners for mail clients.
 pub fn serves_mail(settings: &Config) -> bool {
     let mut listeners = settings.listeners.iter();
-    listeners.any(|listener| listener.kind.mail().is_some())
+    listeners.any(|listener| listener.kind.is_proxied())
 }
 
 /// Whether there are listeners for mail clients, and none for Dovecot's processes.
@@ -168,7 +168,7 @@ pub(super) fn sources(
     sources
 }
 
-/// A backend must not be this proxy itself: each login would come back to it.
+/// Backends need a port, and must not be this proxy itself: each login would come back to it.
 pub(super) fn check_backends(
     s: &Config,
     network: &dyn Network,
@@ -177,18 +177,27 @@ pub(super) fn check_backends(
 ) {
     let listeners = s.listeners.iter();
     for listener in listeners.filter(|it| it.backends.is_empty()) {
-        let (Some(protocol), Some(address)) = (listener.kind.mail(), listener.place.tcp()) else {
+        let (address, name) = (listener.place.tcp(), listener.kind.name());
+        let key = format!("{}_backend_port", name.replace('-', "_"));
+        let port = match listener.kind {
+            ListenerKind::Mail(protocol) => Some(s.backend_port(protocol)),
+            ListenerKind::Routed(protocol) => s.routed_backend_port(protocol, address),
+            _ => continue,
+        };
+        let Some(port) = port else {
+            let what =
+                format!("It is missing, and the {name} listener at a path has no port to go by");
+            problems.error(None, &key, what, "the port at which backends listen");
             continue;
         };
-        let port = s.backend_port(protocol);
+        let Some(address) = address else {
+            continue;
+        };
         let mut backends = s.director_mail_servers.iter().map(|it| it.ip);
         if let Some(ip) = backends.find(|&ip| network.reaches((ip, port).into(), address)) {
             let what =
                 format!("Backend {ip} is this proxy itself: it has a listener at port {port}");
-            let accepted = format!(
-                "backends on other machines, or at another port by {}_backend_port",
-                protocol.name()
-            );
+            let accepted = format!("backends on other machines, or at another port by {key}");
             problems.error(at, key::director_mail_servers.name, what, accepted);
         }
     }

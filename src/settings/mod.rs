@@ -89,6 +89,7 @@ use serde::{Deserialize, Serialize};
 use homing_core::user_hash::{Template, TemplateError};
 use homing_mail::Protocol as MailProtocol;
 use homing_mail::health_check::Protocol;
+use homing_mail::routed::RoutedProtocol;
 use homing_mail::sasl::Mechanism;
 use value::choice;
 
@@ -336,6 +337,22 @@ impl Config {
     /// Where backends listen for a protocol.
     pub fn backend_port(&self, protocol: MailProtocol) -> u16 {
         self.backend_port[protocol as usize]
+    }
+
+    /// Where backends listen for the clients of a listener with this address. `None`: nothing says so.
+    pub fn routed_backend_port(
+        &self,
+        protocol: RoutedProtocol,
+        listener: Option<SocketAddr>,
+    ) -> Option<u16> {
+        let set = match protocol {
+            RoutedProtocol::Lmtp => self.lmtp_backend_port,
+            RoutedProtocol::Doveadm => self.doveadm_backend_port,
+            RoutedProtocol::QuotaStatus => self.quota_status_backend_port,
+        };
+        Some(set)
+            .filter(|port| *port > 0)
+            .or(listener.map(|it| it.port()))
     }
 
     /// `mail_backend_tls` for a backend at this port. [`BackendTls::Auto`] is left where the offer decides.

@@ -115,8 +115,7 @@ pub(crate) fn resolve(
 /// A listener for mail clients that is everywhere is not on IPv6 where the machine has none.
 fn is_possible(listener: &Listener, network: &dyn Network) -> bool {
     let is_everywhere = |address: SocketAddr| address.ip() == Ipv6Addr::UNSPECIFIED;
-    let needs_ipv6 =
-        listener.kind.mail().is_some() && listener.place.tcp().is_some_and(is_everywhere);
+    let needs_ipv6 = listener.kind.is_proxied() && listener.place.tcp().is_some_and(is_everywhere);
     !needs_ipv6 || network.is_local(Ipv6Addr::LOCALHOST.into())
 }
 

@@ -20,6 +20,8 @@ mod guessers;
 mod half_close;
 mod key_exchange;
 mod limits;
+mod lmtp;
+mod lmtp_backend;
 mod mechanisms;
 mod memory;
 mod names;

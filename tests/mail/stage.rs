@@ -42,7 +42,7 @@ pub fn lone(site: Site) -> Site {
 }
 
 /// With a listener for mail readers the process may not serve as root.
-fn without_root(site: Site) -> Site {
+pub fn without_root(site: Site) -> Site {
     match nix::unistd::geteuid().is_root() {
         true => site.set("user", "\"nobody\""),
         false => site,

@@ -45,7 +45,7 @@ macro_rules! services {
             fn service(&self, kind: ListenerKind) -> &dyn Service {
                 match kind {
                     $(ListenerKind::$kind => &self.$service,)*
-                    ListenerKind::Mail(_) => &self.mail,
+                    ListenerKind::Mail(_) | ListenerKind::Routed(_) => &self.mail,
                 }
             }
         }

@@ -56,7 +56,11 @@ impl Shared {
             let Which::Kept(at) = *which else {
                 continue;
             };
-            let kind = self.kept.get(at).and_then(|listener| listener.kind.mail());
+            // A Unix socket could not listen again for the next process.
+            let kind = self
+                .kept
+                .get(at)
+                .filter(|it| it.kind.is_proxied() && it.place.tcp().is_some());
             if let Some(Err(error)) = kind.map(|_| SockRef::from(fd).shutdown(Shutdown::Both)) {
                 tracing::warn!("mail clients may still connect: {error}");
             }

@@ -21,7 +21,7 @@ const MARGIN: Duration = Duration::from_secs(5);
 
 impl Shared {
     fn stopping_names(&self) -> impl Iterator<Item = SocketAddr> {
-        let for_mail = self.kept.iter().filter(|it| it.kind.mail().is_some());
+        let for_mail = self.kept.iter().filter(|it| it.kind.is_proxied());
         for_mail.filter_map(|listener| match listener.place {
             ListenAddress::Tcp(address) => {
                 SocketAddr::from_abstract_name(format!("homing/stopping/{address}")).ok()

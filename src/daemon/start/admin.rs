@@ -10,7 +10,8 @@ use homing_settings::{Clients, Config, ListenAddress, ListenerKind};
 /// The gate of a listener at this place. Dovecot's master knows no list of networks: it is that of the
 /// listener in the settings that has the same type and address, or only this machine.
 pub(crate) fn gate(settings: &Config, kind: ListenerKind, place: &ListenAddress) -> Gate {
-    let (Clients::Operators, Some(address)) = (kind.clients(), place.tcp()) else {
+    let (Clients::Operators | Clients::Servers, Some(address)) = (kind.clients(), place.tcp())
+    else {
         return Gate::default();
     };
     let mut own = settings.listeners.iter();

@@ -100,7 +100,7 @@ pub fn find(subject: &Subject<'_>) -> (Vec<Fault>, Vec<String>) {
     let mut listeners = subject.settings.listeners.iter();
     if privileges::is_root()
         && subject.who.is_none()
-        && listeners.any(|listener| listener.kind.mail().is_some())
+        && listeners.any(|listener| listener.kind.is_proxied())
     {
         let what = "mail clients are never served as root: set user to Dovecot's default_internal_user, who may \
                     use auth's sockets. Without Dovecot remove each [[listener]] of type login, userdb and notify";

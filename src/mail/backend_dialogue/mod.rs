@@ -281,6 +281,11 @@ impl BackendDialogue {
         }
     }
 
+    /// A response is whole, in a dialogue that may have any number of them: [`MAX_DIALOGUE`] counts from here.
+    pub(crate) fn renew_allowance(&mut self) {
+        self.consumed = 0;
+    }
+
     /// Whether the backend might offer more if it had TLS.
     pub(crate) fn lacks_tls(&self) -> bool {
         !self.is_secured && self.starttls != StartTls::Never

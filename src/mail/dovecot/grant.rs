@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use homing_wire::line::{fields, number, unescape};
 
+use super::passdb::Found;
 use crate::check::{Denial, Grant, Mailbox, NO_PASSWORD, RefusalPolicy, Route, RouteTls, Verdict};
 use crate::dialogue::backend::BackendQuirks;
+use crate::routed::Unplaced;
 use crate::sasl::{Credentials, Mechanism};
-use crate::text::clean;
+use crate::text::{clean, shown};
 use crate::{Protocol, Refusal, Secret, denial};
 
 /// Most fields that are passed on to backends: they are told in one line.
@@ -64,6 +66,29 @@ pub(super) fn read(line: &[u8], protocol: Protocol, typed: Vec<u8>) -> (Verdict,
         }
     };
     (verdict, is_kept)
+}
+
+/// Reads the answer to a lookup without a password. Mistakes in the passdb are temporary failures.
+pub(super) fn found(line: &[u8]) -> Result<Found, Unplaced> {
+    let mut said = Said::default();
+    fields(line).skip(2).for_each(|field| said.take(field));
+    let mistake = |why: &str| {
+        Unplaced::Failed(shown(
+            format!("Dovecot's auth knows the user, but {why}").as_bytes(),
+        ))
+    };
+    match (said.is_proxied || said.may_be_proxied, &said.senseless) {
+        (false, _) if said.is_barred => Err(Unplaced::Disabled),
+        (false, _) => Err(mistake("its passdb must say proxy=y")),
+        (true, Some(senseless)) => Err(mistake(senseless)),
+        (true, None) => Ok(Found {
+            user: said.name().to_vec(),
+            route: said.route().map_err(|why| mistake(&why))?,
+            tag: said.tag,
+            forward: said.forward,
+            timeout: said.timeout,
+        }),
+    }
 }
 
 impl Said {

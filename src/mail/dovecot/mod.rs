@@ -19,6 +19,7 @@ use super::text::clean;
 use super::{Protocol, Refusal, Secret, denial};
 
 mod grant;
+pub mod passdb;
 
 /// A mechanism that auth has listed.
 #[derive(Debug)]

@@ -39,6 +39,23 @@ pub fn hashed<'n>(rules: Option<&Rules>, typed: &'n [u8]) -> Cow<'n, [u8]> {
     }
 }
 
+/// Where the detail of a name stands, with its delimiter. A name that begins with a delimiter is no user's detail.
+fn detail(name: &[u8], delimiters: &str) -> std::ops::Range<usize> {
+    let local = memchr::memrchr(b'@', name).unwrap_or(name.len());
+    let is_delimiter = |byte: &u8| delimiters.as_bytes().contains(byte);
+    let start = name[..local].iter().position(is_delimiter);
+    start.filter(|&at| at > 0).unwrap_or(local)..local
+}
+
+/// A name without its detail, and the detail with its delimiter.
+pub fn split_detail<'n>(name: &'n [u8], delimiters: &str) -> (Vec<u8>, &'n [u8]) {
+    let detail = detail(name, delimiters);
+    (
+        [&name[..detail.start], &name[detail.end..]].concat(),
+        &name[detail],
+    )
+}
+
 impl Rules {
     /// The name of the mailbox that somebody means who has typed this.
     pub fn mailbox(&self, typed: &[u8]) -> Vec<u8> {
@@ -51,7 +68,7 @@ impl Rules {
     }
 
     /// A name that has one form already, as lookups take it.
-    pub(crate) fn without_master(&self, name: &[u8]) -> Vec<u8> {
+    pub fn without_master(&self, name: &[u8]) -> Vec<u8> {
         self.cut_master(name).to_vec()
     }
 
@@ -80,18 +97,8 @@ impl Rules {
             let pair = pairs.rfind(|pair| pair[0] == *byte);
             *byte = pair.map_or(*byte, |pair| pair[1]).to_ascii_lowercase();
         }
-        let is_delimiter = |byte: &u8| self.detail_delimiters.as_bytes().contains(byte);
-        let domain = name.iter().rposition(|&byte| byte == b'@');
-        let local = domain.unwrap_or(name.len());
-        // A name that begins with a delimiter is no user's detail.
-        if let Some(at) = name[..local]
-            .iter()
-            .position(is_delimiter)
-            .filter(|&at| at > 0)
-        {
-            name.drain(at..local);
-        }
-        if domain.is_none() && !self.default_domain.is_empty() {
+        name.drain(detail(&name, &self.detail_delimiters));
+        if !name.contains(&b'@') && !self.default_domain.is_empty() {
             name.push(b'@');
             name.extend_from_slice(self.default_domain.to_ascii_lowercase().as_bytes());
         }

@@ -219,6 +219,9 @@ pub enum Action {
     /// Close. The client still gets what was sent. An upstream is reset if it has not taken all: its user may move.
     /// The dialogue is over when the client and all upstreams are closed. Holds that are left count as cancelled.
     Close(Peer),
+    /// The upstream has had its goodbye, and counts as closed. The shell lets the backend close first, for a few
+    /// seconds: whoever does so cannot use the pair of ports for a minute.
+    Part(UpstreamId),
     /// Reset an upstream.
     Abort(UpstreamId),
     /// Find a user's place, and enter a session there. It writes nothing to the user table.
@@ -238,10 +241,12 @@ pub enum Action {
     Store(Vec<u8>),
     /// The message is whole.
     Seal,
-    /// Bring the sealed message, as [`Event::Piece`]s. All replays of a message are asked for in one event.
+    /// Bring the sealed message, as [`Event::Piece`]s.
     Replay(UpstreamId),
     /// Forget the message, and end its replays.
     Discard,
+    /// Count a message that a backend may have saved without the client knowing.
+    CountDuplicate,
     /// Log these words, with the client's address.
     Log(Level, String),
 }

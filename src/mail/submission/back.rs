@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use super::{Reply, SYNTAX};
 use crate::Refusal;
-use crate::backend_dialogue::LoginMethod;
+use crate::backend_dialogue::{Capabilities, LoginMethod};
 use crate::check::AUTH_IS_KEPT;
 use crate::denial::other;
 use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
@@ -174,11 +174,7 @@ fn fields(login: &LoginContext, needs_no_login: bool) -> Vec<String> {
         return Vec::new();
     }
     let origin = &login.origin;
-    let client = origin.client.ip().to_canonical();
-    let address = match client {
-        IpAddr::V4(ip) => ip.to_string(),
-        IpAddr::V6(ip) => format!("IPV6:{ip}"),
-    };
+    let address = address_field(origin.client.ip());
     let hello = &origin.hello;
     let spoken = if hello.is_extended { "ESMTP" } else { "SMTP" };
     // Otherwise AUTH names the user.
@@ -201,18 +197,27 @@ fn fields(login: &LoginContext, needs_no_login: bool) -> Vec<String> {
         ("CLIENT-TRANSPORT", origin.transport().as_bytes()),
         ("FORWARD", forwarded.as_bytes()),
     ];
-    let wanted = login
-        .backend
-        .capabilities
-        .value("XCLIENT")
-        .unwrap_or_default();
+    xclient_fields(&login.backend.capabilities, &all)
+}
+
+/// An address as XCLIENT has it.
+pub(crate) fn address_field(client: IpAddr) -> String {
+    match client.to_canonical() {
+        IpAddr::V4(ip) => ip.to_string(),
+        IpAddr::V6(ip) => format!("IPV6:{ip}"),
+    }
+}
+
+/// `NAME=value` for each field that has a value, and that the backend lists.
+pub(crate) fn xclient_fields(list: &Capabilities, all: &[(&str, &[u8])]) -> Vec<String> {
+    let wanted = list.value("XCLIENT").unwrap_or_default();
     let is_wanted = |(name, value): &(&str, &[u8])| {
         !value.is_empty()
             && wanted
                 .split(u8::is_ascii_whitespace)
                 .any(|it| is_one_of(it, &[name]))
     };
-    let known = all.into_iter().filter(is_wanted);
+    let known = all.iter().copied().filter(is_wanted);
     known
         .map(|(name, value)| format!("{name}={}", xtext(value)))
         .collect()
@@ -220,7 +225,7 @@ fn fields(login: &LoginContext, needs_no_login: bool) -> Vec<String> {
 
 /// As many commands as it takes. Postfix forgets LOGIN with the next command, and takes no further one once ADDR or NAME
 /// have made it another client: these three stand together in the last.
-fn xclient(fields: &[String]) -> Vec<String> {
+pub(crate) fn xclient(fields: &[String]) -> Vec<String> {
     let whole = format!("XCLIENT {}", fields.join(" "));
     if whole.len() + 2 <= MAX_COMMAND {
         return vec![whole];
@@ -245,7 +250,7 @@ fn xclient(fields: &[String]) -> Vec<String> {
 }
 
 /// RFC 3461, section 4.
-fn xtext(value: &[u8]) -> String {
+pub(crate) fn xtext(value: &[u8]) -> String {
     let mut out = String::with_capacity(value.len());
     for &byte in value {
         if byte.is_ascii_graphic() && !b"+=".contains(&byte) {

@@ -176,7 +176,7 @@ impl Dialogue for Submission {
 }
 
 /// What xtext stands for (RFC 3461, section 4): `+3D` is `=`.
-fn plain(text: &[u8]) -> Vec<u8> {
+pub(crate) fn plain(text: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text;
     while let [byte, after @ ..] = rest {

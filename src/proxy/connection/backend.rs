@@ -152,7 +152,7 @@ impl Conn {
     pub(super) fn dial(&mut self, place: Destination, context: &mut SessionContext<'_>) {
         let until = context.now.after(CONNECT_TIMEOUT);
         let is_narrow = self.starts_narrow();
-        let token = Token::Backend(self.key(), 0);
+        let token = Token::Backend(self.key());
         let Stage::Login(login) = &mut self.stage else {
             return;
         };

@@ -123,7 +123,7 @@ pub(super) fn port(session: &Session, service: &Service) -> u16 {
 }
 
 /// When TLS begins with the backend at this port. The auth service's route comes before `mail_backend_tls`.
-pub(super) fn tls(route: Option<&Route>, config: &Config, port: u16) -> BackendTls {
+pub(crate) fn tls(route: Option<&Route>, config: &Config, port: u16) -> BackendTls {
     let configured = config.backend_tls_at(port);
     match route.map(|route| (route.tls, route.port)) {
         None | Some((RouteTls::Usual, _)) => configured,
@@ -135,7 +135,7 @@ pub(super) fn tls(route: Option<&Route>, config: &Config, port: u16) -> BackendT
 }
 
 /// With STARTTLS as [`tls`] says.
-pub(super) fn routed(route: Option<&Route>, config: &Config, place: Destination) -> Destination {
+pub(crate) fn routed(route: Option<&Route>, config: &Config, place: Destination) -> Destination {
     let starttls = match tls(route, config, place.address.port()) {
         BackendTls::Auto => place.starttls,
         BackendTls::Implicit | BackendTls::None => StartTls::Never,

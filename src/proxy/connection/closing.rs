@@ -16,7 +16,7 @@ const FEW: usize = 16 * 1024;
 
 /// A client whose last bytes are on their way.
 #[derive(Debug)]
-pub(super) struct Closing {
+pub(crate) struct Closing {
     /// The client was logged in.
     was_session: bool,
     /// It is looked at again then.
@@ -28,7 +28,7 @@ pub(super) struct Closing {
 }
 
 /// Bytes that were sent to one end, and that it has not confirmed.
-pub(super) fn untaken(end: &Stream, io: &dyn Driver) -> usize {
+pub(crate) fn untaken(end: &Stream, io: &dyn Driver) -> usize {
     io.waiting(end.sock) + unconfirmed(io.fd(end.sock))
 }
 

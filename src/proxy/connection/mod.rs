@@ -27,7 +27,8 @@ use homing_mail::penalty::Penalties;
 use homing_mail::session::{Action, Session};
 
 use self::buffers::Buffers;
-use self::closing::{Closing, untaken};
+pub(crate) use self::checked::{routed, tls as backend_tls};
+pub(crate) use self::closing::{Closing, untaken};
 use self::delivery::DeliveryWatch;
 use self::ending::ClientFlow;
 use self::handshake::{Handshake, HandshakeFailure};
@@ -51,9 +52,10 @@ use homing_net::driver::Driver;
 use homing_net::{Stream, tcp};
 
 /// A backend that does not answer at all by then is tried again, or another one in its place: three of TCP's own tries.
-const CONNECT_TIMEOUT: u64 = 10 * Mono::SECOND;
+pub(crate) const CONNECT_TIMEOUT: u64 = 10 * Mono::SECOND;
 /// Why a proxy with `director_fencing` serves nobody.
-const FENCED: &str = "this proxy is fenced: no majority of the directors grants its lease";
+pub(crate) const FENCED: &str =
+    "this proxy is fenced: no majority of the directors grants its lease";
 /// Why a login fails whose backend has closed the connection.
 const GONE: &str = "connection closed by the backend";
 

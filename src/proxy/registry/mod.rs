@@ -24,6 +24,7 @@ use crate::banned::Banned;
 use crate::counts::Counts;
 use crate::link::{CommandQueue, KickCommand, ThreadCommand};
 use crate::maintenance::Maintenance;
+use crate::routed::RoutedCounts;
 use crate::unreachable::Unreachable;
 pub use index::SessionIndex;
 pub(crate) use session::SessionGuard;
@@ -46,6 +47,8 @@ pub struct Registry {
     pub presence: Maintenance,
     /// Backends that this proxy cannot connect to.
     pub unreachable: Arc<Unreachable>,
+    /// The limits and the metrics of LMTP, doveadm and quota-status.
+    pub(crate) routed: Arc<RoutedCounts>,
     next_number: AtomicU64,
     /// By thread.
     threads: OnceLock<Vec<CommandQueue>>,

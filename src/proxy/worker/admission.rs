@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +17,13 @@ use homing_net::{clock, refusal, tcp};
 use socket2::SockRef;
 
 use super::Worker;
-use crate::config::Service;
+use crate::config::Served;
 use crate::connection::{Conn, since};
 use crate::counts::TurnedAway;
 use crate::link::ThreadCommand;
-use crate::origin::Peer;
+use crate::origin::{Peer, is_in};
 use crate::proxy_headers::Known;
+use crate::routed::RoutedService;
 use crate::session_limit::SessionLimit;
 
 /// Connections of one thread before their login. More would only wait longer at the backends.
@@ -37,6 +38,11 @@ const MAX_EVICTIONS: usize = 512;
 const STALE: u64 = Mono::SECOND / 20;
 /// After this long it gets a temporary failure. Clients give up near that time.
 const MAX_WAIT: u64 = 60 * Mono::SECOND;
+
+const NO_MEMORY: &str =
+    "slow clients use all the memory for buffers; raise the memory limit, or add a proxy";
+/// Both ends of a connection to a Unix socket, as logs and backends name them.
+const ON_PATH: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 struct Newcomer {
     client: Known,
@@ -82,9 +88,14 @@ impl Worker {
 
     /// A listener has accepted a connection.
     pub(super) fn accepted(&mut self, number: usize, fd: OwnedFd, now: Mono) {
-        let Some(service) = self.listeners.get(&number).map(Arc::clone) else {
+        let Some(service) = self.listeners.get(&number).cloned() else {
             return;
         };
+        if let Served::Routed(routed) = &service
+            && !self.is_allowed(&fd, routed, now)
+        {
+            return say_full(&fd, &service);
+        }
         // Each has a time of its own: only those that came before it make room for it.
         let arrived = clock::mono();
         self.count();
@@ -123,13 +134,54 @@ impl Worker {
         }
     }
 
-    fn serve(&mut self, fd: OwnedFd, service: Arc<Service>, arrived: Mono) {
+    /// Whether a client of LMTP, doveadm or quota-status is in its listener's `allow`. The log names one that is not.
+    fn is_allowed(&mut self, fd: &OwnedFd, service: &RoutedService, now: Mono) -> bool {
+        let Some(listener) = service.spec.address else {
+            return true;
+        };
+        let Some(client) = homing_net::peer(fd).map(|it| it.ip()) else {
+            return false;
+        };
+        let is_allowed = is_in(&service.spec.allow, client);
+        if !is_allowed && let Some(more) = self.log.allow(now) {
+            let (name, more) = (service.spec.protocol.name(), left_out(more));
+            tracing::warn!(
+                "{name}: a client at {client} was refused: it is not in allow of the listener {listener}{more}"
+            );
+        }
+        is_allowed
+    }
+
+    /// Clients of `allow` need no slot, and wait in no queue.
+    fn serve_routed(&mut self, fd: OwnedFd, service: Arc<RoutedService>) {
+        let (served, now) = (Served::Routed(Arc::clone(&service)), clock::mono());
+        if self.retiring.is_some() || self.is_closed {
+            return say_full(&fd, &served);
+        }
+        if self.thread.budget.is_exceeded() {
+            return self.turn_away(&fd, &served, (TurnedAway::Memory, NO_MEMORY), now);
+        }
+        let addresses = match service.spec.address {
+            Some(_) => addresses(&fd, &served),
+            None => Some((ON_PATH, ON_PATH)),
+        };
+        if let Some(peer) = addresses.map(Peer::direct) {
+            self.routed
+                .begin((fd, service, peer), &mut self.thread, now);
+        }
+    }
+
+    fn serve(&mut self, fd: OwnedFd, served: Served, arrived: Mono) {
+        let service = match &served {
+            Served::Login(service) => Arc::clone(service),
+            Served::Routed(service) => return self.serve_routed(fd, Arc::clone(service)),
+        };
         // Another process may have taken over: it serves the client's next try.
         if self.retiring.is_some() {
             return;
         }
         // A client that has gone already is nobody's concern.
-        let Some(addresses) = addresses(&fd, &service) else {
+        let Some(addresses) = addresses(&fd, &served) else {
             return;
         };
         if !service.is_balancer(addresses.0.ip()) {
@@ -223,8 +275,12 @@ impl Worker {
             return;
         }
         if self.thread.budget.is_exceeded() {
-            let why = "slow clients use all the memory for buffers; raise the memory limit, or add a proxy";
-            return self.turn_away(&fd, &service, (TurnedAway::Memory, why), now);
+            return self.turn_away(
+                &fd,
+                &Served::Login(service),
+                (TurnedAway::Memory, NO_MEMORY),
+                now,
+            );
         }
         make_slot(&mut self.conns);
         let place = self.conns.vacant_entry();
@@ -322,7 +378,7 @@ impl Worker {
             ..
         } in self.newcomers.queues.iter_mut().flat_map(|it| it.drain(..))
         {
-            say_full(&fd, &service);
+            say_full(&fd, &Served::Login(service));
         }
     }
 
@@ -337,14 +393,14 @@ impl Worker {
             ..
         }) = newcomer
         {
-            self.turn_away(&fd, &service, why, now);
+            self.turn_away(&fd, &Served::Login(service), why, now);
         }
     }
 
     fn turn_away(
         &mut self,
         fd: &OwnedFd,
-        service: &Service,
+        service: &Served,
         (reason, why): (TurnedAway, &str),
         now: Mono,
     ) {
@@ -360,10 +416,9 @@ fn limit_reached(SessionLimit { most, set_by, .. }: SessionLimit) -> String {
     format!("{most} are connected, and {set_by} allows no more")
 }
 
-fn say_full(fd: &OwnedFd, service: &Service) {
-    // Inside TLS it would cost more to say so than to serve it.
-    if !service.implicit_tls {
-        let _ = write(fd.as_fd(), service.policy.protocol.full().as_bytes());
+fn say_full(fd: &OwnedFd, service: &Served) {
+    if !service.full().is_empty() {
+        let _ = write(fd.as_fd(), service.full().as_bytes());
     }
 }
 
@@ -373,9 +428,9 @@ fn has_gone(fd: &OwnedFd) -> bool {
 }
 
 /// Both ends of a connection.
-fn addresses(fd: &OwnedFd, service: &Service) -> Option<(SocketAddr, SocketAddr)> {
+fn addresses(fd: &OwnedFd, service: &Served) -> Option<(SocketAddr, SocketAddr)> {
     let socket = SockRef::from(fd);
     let client = socket.peer_addr().ok()?.as_socket()?;
     let local = || socket.local_addr().ok()?.as_socket();
-    Some((client, service.local.or_else(local)?))
+    Some((client, service.local().or_else(local)?))
 }

@@ -11,6 +11,7 @@ use crate::accept_pause::AcceptPause;
 use crate::connection::Conn;
 use crate::context::SessionContext;
 use crate::link::KickCommand;
+use crate::routed::client_key;
 use crate::shutdown::{Retirement, Retiring};
 
 /// How long a session that ends gracefully may finish a command. A move that ends sooner ends the session too.
@@ -29,6 +30,9 @@ impl Worker {
 
     /// A graceful kick waits for a quiet moment, at most `until`.
     fn kick(&mut self, kick: KickCommand, end: EndSession, until: Mono, now: Mono) {
+        if let Some(key) = client_key(kick.key) {
+            return self.routed.kick(key, kick.number, &mut self.thread, now);
+        }
         let key = kick.key as usize;
         // Its connection may be another one's by now.
         let conn = self.conns.get_mut(key);
@@ -58,7 +62,7 @@ impl Worker {
         self.left |= self
             .retiring
             .as_ref()
-            .is_some_and(|it| it.is_over(now) || keys == 0);
+            .is_some_and(|it| it.is_over(now) || keys == 0 && self.routed.is_empty());
     }
 
     /// A ban also ends connections that were there before it, unless somebody has logged in.
@@ -86,6 +90,12 @@ impl Worker {
         for key in self.logins() {
             self.with_conn(key, clock::mono(), Conn::end_of_service);
         }
+        self.routed.retire(
+            how.until,
+            how.can_reconnect,
+            &mut self.thread,
+            clock::mono(),
+        );
         self.retiring = Some(Retiring::new(how, self.conns.len()));
         self.next_tick = clock::mono();
     }
@@ -111,6 +121,17 @@ impl Worker {
         self.unlisten_all();
         self.accept_pause = (!self.listeners.is_empty()).then_some(accept_pause);
         self.emptying = ending.map(|how| Retiring::new(how, self.conns.len()));
+        self.is_closed = true;
+        // Each request is a new session, so none begins even if sessions go on.
+        let until = ending.map_or(Mono(u64::MAX), |how| how.until);
+        self.routed
+            .retire(until, false, &mut self.thread, clock::mono());
+    }
+
+    /// The proxy is back in its tier.
+    pub(super) fn reopen(&mut self) {
+        (self.emptying, self.is_closed) = (None, false);
+        self.routed.reopen();
     }
 
     pub(super) fn pause(&mut self, pausing: Sender<()>) {

@@ -37,7 +37,8 @@ use super::proxy_headers::Arrivals;
 use super::shutdown::Retiring;
 use super::timers::{Timer, TimerQueue};
 use super::token::Token;
-use crate::config::Service;
+use crate::config::Served;
+use crate::routed::{RoutedClients, client_key};
 use admission::Newcomers;
 use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
@@ -59,8 +60,9 @@ const FAILED_PAUSE: u64 = Mono::SECOND / 20;
 pub(super) struct Worker {
     thread: ThreadResources,
     balance: Arc<Balance>,
-    listeners: BTreeMap<usize, Arc<Service>>,
+    listeners: BTreeMap<usize, Served>,
     conns: Slab<Conn>,
+    routed: RoutedClients,
     /// No connection ever had this key, or a higher one.
     keys_used: usize,
     timers: TimerQueue,
@@ -90,6 +92,8 @@ pub(super) struct Worker {
     /// An operator has taken the proxy out of its tier: held until no listener is left, and how sessions end.
     accept_pause: Option<Arc<AcceptPause>>,
     emptying: Option<Retiring>,
+    /// The same, until it is back: Unix sockets still bring clients.
+    is_closed: bool,
     /// Another process may be about to take over: held until no listener is left.
     pausing: Option<Sender<()>>,
     /// Sessions that end when nothing is under way in them, and when they end in any case.
@@ -123,6 +127,7 @@ impl Worker {
             balance: Arc::clone(balance),
             listeners: BTreeMap::new(),
             conns: Slab::new(),
+            routed: RoutedClients::new(balance, now),
             keys_used: 0,
             timers: TimerQueue::new(now),
             sweep,
@@ -142,6 +147,7 @@ impl Worker {
             left: false,
             accept_pause: None,
             emptying: None,
+            is_closed: false,
             pausing: None,
             ending: Vec::new(),
         }
@@ -155,6 +161,11 @@ impl Worker {
                 tracing::error!("the mail proxy cannot wait for its connections: {error}");
                 clock::sleep_until(clock::mono().after(FAILED_PAUSE));
             }
+        }
+        if !self.routed.is_empty() {
+            self.routed.stop(&mut self.thread, clock::mono());
+            // io_uring sends their last answers only now.
+            let _ = self.thread.io.wait(Duration::ZERO);
         }
         let context = &mut self.thread.context(clock::mono());
         for mut conn in self.conns.drain() {
@@ -175,6 +186,7 @@ impl Worker {
                 .chain(&self.emptying)
                 .any(Retiring::is_under_way)
             || self.timers.is_due(start)
+            || self.routed.has_work(start)
             || self.next_queue().is_some();
         let longest = match self.connections() == 0 && self.arrivals.is_empty() {
             _ if has_work || self.left => 0,
@@ -222,7 +234,7 @@ impl Worker {
 
     /// With the clients that wait for their greeting.
     fn connections(&self) -> usize {
-        self.conns.len() + self.newcomers.len()
+        self.conns.len() + self.newcomers.len() + self.routed.connections()
     }
 
     fn count(&self) {
@@ -260,7 +272,10 @@ impl Worker {
         let io = &mut *self.thread.io;
         let (key, side) = match Token::from(token) {
             Token::Client(key) => (key, Side::Client),
-            Token::Backend(key, _) => (key, Side::Backend),
+            Token::Backend(key) => (key, Side::Backend),
+            token @ (Token::RoutedClient(_) | Token::RoutedBackend(_) | Token::Passdb) => {
+                return self.routed.happened(token, event, &mut self.thread, now);
+            }
             Token::Auth(key) => return self.thread.checks.happened(key, event, io, now),
             Token::Balancer(key) => {
                 if let Some(known) = self.arrivals.readable(key, io) {
@@ -284,6 +299,7 @@ impl Worker {
         let end = now.after(HOUSEKEEPING_BUDGET);
         while self.kick_next(Conn::kick, now)
             | self.expire_next(now)
+            | self.routed_chore(now)
             | self.check_next(now)
             | self.retire_next(now)
             | self.empty_next(now)
@@ -292,6 +308,14 @@ impl Worker {
             if now >= end {
                 return;
             }
+        }
+    }
+
+    /// False: the routed clients have nothing to do.
+    fn routed_chore(&mut self, now: Mono) -> bool {
+        self.routed.has_work(now) && {
+            self.heed_permit();
+            self.routed.next_chore(&mut self.thread, now)
         }
     }
 
@@ -320,6 +344,7 @@ impl Worker {
             }
             self.plan_checks(now);
         }
+        self.routed.tick(&mut self.thread, now);
         self.turn_away_banned(now);
         self.make_room(now);
         self.plan_endings(now);
@@ -332,12 +357,14 @@ impl Worker {
         if thread.link.thread == 0 {
             thread.link.penalties.expire(since(now));
         }
-        for service in self.listeners.values() {
-            thread.checks.prepare(service, &mut *thread.io, now);
+        for served in self.listeners.values() {
+            if let Served::Login(service) = served {
+                thread.checks.prepare(service, &mut *thread.io, now);
+            }
         }
         let (buffers, buffer_limit) = thread.budget.usage();
         let load = ThreadLoad {
-            connections: self.conns.len(),
+            connections: self.conns.len() + self.routed.connections(),
             waiting: self.newcomers.len(),
             buffers,
             buffer_limit,
@@ -425,10 +452,18 @@ impl Worker {
                 }
                 ThreadCommand::Unlisten(number) => self.thread.io.unlisten(number),
                 ThreadCommand::Close(accept_pause, ending) => self.close(accept_pause, ending),
-                ThreadCommand::Reopen => self.emptying = None,
+                ThreadCommand::Reopen => self.reopen(),
                 ThreadCommand::Pause(pausing) => self.pause(pausing),
                 ThreadCommand::Kick(kick) => self.kicks.push_back(kick),
-                ThreadCommand::CheckPlace(key) => self.plan_check(key),
+                ThreadCommand::CheckPlace(key) => {
+                    let routed = key.map(|key| client_key(key as u64));
+                    if routed != Some(None) {
+                        self.routed
+                            .check_places(routed.flatten(), &mut self.thread, clock::mono());
+                    }
+                    self.plan_check(key);
+                }
+                ThreadCommand::Spooled(result) => self.routed.spooled(result),
                 ThreadCommand::MakeRoom(arrived) => self.newcomers.owe(arrived),
                 ThreadCommand::Wake(key) => self.woken.push(key),
                 ThreadCommand::Retire(how, done) => {

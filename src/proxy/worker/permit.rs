@@ -31,6 +31,7 @@ impl Worker {
         let is_fenced = lapse.is_some();
         if !std::mem::replace(&mut self.is_fenced, is_fenced) && is_fenced {
             self.for_each(clock::mono(), |_| true, Conn::fence);
+            self.routed.fence(&mut self.thread, clock::mono());
         }
     }
 
@@ -52,6 +53,8 @@ impl Worker {
     /// Carries out the kicks that wait, and ends each connection to a backend whose user lives elsewhere by now.
     fn end_misplaced(&mut self) {
         self.kick_all();
+        self.routed
+            .check_places(None, &mut self.thread, clock::mono());
         if self.knows_homes() {
             self.for_each(clock::mono(), Conn::is_relay, Conn::end_if_misplaced);
             self.for_each(clock::mono(), Conn::is_login, Conn::leave_old_backend);

@@ -1,0 +1,520 @@
+//! One connection to a backend, for one transaction.
+
+use std::collections::VecDeque;
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::SYNTAX;
+use super::body::Encoder;
+use super::command::Sender;
+use crate::backend_dialogue::{BackendDialogue, DialogueError, Purpose, Step};
+use crate::origin::Origin;
+use crate::routed::{Action, Context, HoldId, Peer, Target, UpstreamFailure, UpstreamId};
+use crate::submission::Reply;
+use crate::submission::back::{address_field, xclient, xclient_fields, xtext};
+use crate::text::{clean, shown};
+
+/// Bytes of a reply's text that a client gets. With the address they fit into the line that Postfix reads.
+const MAX_TEXT: usize = 400;
+
+/// Why a backend gives no more answers.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error(transparent)]
+    Upstream(#[from] UpstreamFailure),
+    #[error("connection closed by the backend")]
+    Closed,
+    #[error("no answer within {} s; see lmtp_backend_timeout", .0.as_secs())]
+    Timeout(Duration),
+    #[error("the backend offers no STARTTLS, which is required; see mail_backends_without_tls")]
+    NoTls,
+    #[error("unexpected answer: {0}")]
+    Protocol(String),
+    #[error("the backend has no SMTPUTF8, which the address needs")]
+    NoUtf8,
+    #[error(transparent)]
+    Spool(#[from] crate::routed::SpoolError),
+    #[error("the client has gone")]
+    ClientLost,
+    #[error("the process is shutting down")]
+    Stopped,
+}
+
+impl Failure {
+    /// For the client, who is not told of addresses and settings.
+    pub fn word(&self) -> &'static str {
+        match self {
+            Failure::Upstream(UpstreamFailure::Busy) => "backend busy",
+            Failure::Upstream(UpstreamFailure::Connect(_)) | Failure::NoTls => "connect",
+            Failure::Upstream(UpstreamFailure::Lost(_)) | Failure::Closed => "connection lost",
+            Failure::Upstream(UpstreamFailure::Aborted(_)) | Failure::ClientLost => "aborted",
+            Failure::Timeout(_) => "timed out",
+            Failure::Protocol(_) | Failure::NoUtf8 => "bad reply",
+            Failure::Spool(_) => "spool",
+            Failure::Stopped => "shutting down",
+        }
+    }
+}
+
+impl From<DialogueError> for Failure {
+    fn from(error: DialogueError) -> Failure {
+        match error {
+            DialogueError::NoTls => Failure::NoTls,
+            error => Failure::Protocol(error.to_string()),
+        }
+    }
+}
+
+/// A whole reply of a backend.
+#[derive(Clone, Debug)]
+pub(super) struct Answer {
+    pub code: [u8; 3],
+    /// Empty: it has none.
+    pub enhanced: Vec<u8>,
+    /// Of all its lines, without control characters.
+    pub text: Vec<u8>,
+}
+
+impl Answer {
+    pub fn is_positive(&self) -> bool {
+        self.code[0] == b'2'
+    }
+
+    pub fn shown(&self) -> String {
+        let parts = [&self.code[..], &self.enhanced, &self.text];
+        let parts: Vec<_> = parts.into_iter().filter(|it| !it.is_empty()).collect();
+        shown(&parts.join(&b' '))
+    }
+}
+
+/// What a backend has made of a recipient.
+#[derive(Debug)]
+pub(super) enum Verdict {
+    /// RCPT has succeeded.
+    Accepted,
+    /// The answer to the message, or a refusal before it.
+    Answered(Answer),
+    /// There will be no answer. True: the backend has had the whole message.
+    Failed(Failure, bool),
+}
+
+/// What backends have said since their owner last looked.
+pub(super) type Verdicts = Vec<(HoldId, Verdict)>;
+
+/// A RCPT for a backend.
+#[derive(Debug)]
+pub(super) struct Rcpt {
+    pub hold: HoldId,
+    pub address: Vec<u8>,
+    pub orcpt: Option<Vec<u8>>,
+    /// For XRCPTFORWARD.
+    pub forward: Vec<u8>,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// Up to the last list of capabilities.
+    Greeting,
+    /// The answers to this many XCLIENT are due.
+    Xclient(usize),
+    /// That to MAIL is.
+    Mail,
+    Recipients,
+    /// MAIL was refused, which answers each recipient.
+    Refused(Answer),
+    /// The answer to DATA is due.
+    Data,
+    /// The message is on its way: by BDAT, or behind DATA.
+    Sending(Option<Encoder>),
+    /// The answers to the message are due.
+    Sent,
+    /// The connection is closed: why, if it has failed.
+    Over(Option<Failure>),
+}
+
+/// The LMTP client.
+#[derive(Debug)]
+pub(super) struct Backend {
+    pub id: UpstreamId,
+    pub target: Target,
+    /// When the step that is under way has taken too long.
+    pub deadline: Option<Duration>,
+    timeout: Duration,
+    dialogue: BackendDialogue,
+    stage: Stage,
+    sender: Arc<Sender>,
+    /// The name of the session for XCLIENT, until it is sent.
+    session: Option<String>,
+    /// Not sent yet.
+    queued: VecDeque<Rcpt>,
+    /// Sent, and not answered.
+    asked: VecDeque<Rcpt>,
+    /// In the order of their answers to the message.
+    accepted: VecDeque<HoldId>,
+    /// No RCPT with ORCPT was refused for its syntax. Dovecot takes it without offering DSN, and Cyrus does not.
+    takes_orcpt: bool,
+    /// The first lines of a reply.
+    text: Vec<u8>,
+}
+
+impl Backend {
+    /// One that is being dialled.
+    pub fn new(
+        (id, target): (UpstreamId, Target),
+        (sender, session): (Arc<Sender>, String),
+        timeout: Duration,
+        context: &Context,
+    ) -> Backend {
+        let purpose = Purpose::Login(Arc::new(context.origin.clone()));
+        Backend {
+            id,
+            dialogue: BackendDialogue::new(&SYNTAX, purpose, target.starttls),
+            target,
+            deadline: Some(context.now + timeout),
+            timeout,
+            stage: Stage::Greeting,
+            sender,
+            session: Some(session),
+            queued: VecDeque::new(),
+            asked: VecDeque::new(),
+            accepted: VecDeque::new(),
+            takes_orcpt: true,
+            text: Vec::new(),
+        }
+    }
+
+    /// Asks for a recipient. A backend that has failed once costs this transaction no second timeout.
+    pub fn add(&mut self, rcpt: Rcpt, verdicts: &mut Verdicts, context: &mut Context) {
+        match &self.stage {
+            Stage::Over(failure) => {
+                let failure = failure.clone().unwrap_or(Failure::Closed);
+                verdicts.push((rcpt.hold, Verdict::Failed(failure, false)));
+            }
+            _ => {
+                self.queued.push_back(rcpt);
+                self.go_on(verdicts, context);
+            }
+        }
+    }
+
+    pub fn receive(&mut self, bytes: &[u8], verdicts: &mut Verdicts, context: &mut Context) {
+        self.dialogue.input.push(bytes);
+        while !matches!(self.stage, Stage::Over(_)) {
+            let done = match self.dialogue.next_step() {
+                Ok(None) => break,
+                Ok(Some(step)) => self.step(step, verdicts, context),
+                Err(error) => Err(error.into()),
+            };
+            if let Err(failure) = done {
+                self.fail(failure, verdicts, context);
+            }
+        }
+        self.go_on(verdicts, context);
+    }
+
+    pub fn secured(&mut self, context: &mut Context) {
+        self.dialogue.secured();
+        self.flush(context);
+    }
+
+    fn step(
+        &mut self,
+        step: Step,
+        verdicts: &mut Verdicts,
+        context: &mut Context,
+    ) -> Result<(), Failure> {
+        match step {
+            Step::Listed => {}
+            Step::StartTls => context.act(Action::StartTls(Peer::Upstream(self.id), Vec::new())),
+            Step::Ready => return self.begin(&context.origin),
+            Step::Line(line) => {
+                let reply = Reply::of(&line).ok_or_else(|| Failure::Protocol(shown(&line)))?;
+                let (enhanced, text) = reply.enhanced();
+                self.text.extend((!self.text.is_empty()).then_some(b' '));
+                self.text.extend(clean(text));
+                self.text.truncate(MAX_TEXT);
+                if reply.is_last {
+                    let answer = Answer {
+                        code: [reply.code[0], reply.code[1], reply.code[2]],
+                        enhanced: enhanced.to_vec(),
+                        text: take(&mut self.text),
+                    };
+                    self.dialogue.renew_allowance();
+                    self.deadline = None;
+                    return self.answered(answer, verdicts, context);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The capabilities are known: sends XCLIENT if that is still due, or else MAIL.
+    fn begin(&mut self, origin: &Origin) -> Result<(), Failure> {
+        let list = &self.dialogue.capabilities;
+        if let Some(session) = self.session.take() {
+            let (ttl, port) = (origin.ttl.to_string(), origin.client.port().to_string());
+            let address = address_field(origin.client.ip());
+            let all = [
+                ("HELO", origin.hello.client.as_bytes()),
+                ("PROTO", b"LMTP"),
+                ("SESSION", session.as_bytes()),
+                ("CLIENT-TRANSPORT", origin.transport().as_bytes()),
+                ("TTL", ttl.as_bytes()),
+                // A client at a Unix socket has none, and Dovecot refuses 0.
+                ("PORT", port.trim_start_matches('0').as_bytes()),
+                ("ADDR", address.as_bytes()),
+            ];
+            let fields = xclient_fields(list, &all);
+            if !fields.is_empty() {
+                let commands = xclient(&fields);
+                self.stage = Stage::Xclient(commands.len());
+                for command in commands {
+                    self.dialogue.say(&[command.as_bytes()]);
+                }
+                return Ok(());
+            }
+        }
+        let (sender, mut parameters) = (&self.sender, String::new());
+        if let Some(body) = sender.body.filter(|_| list.has("8BITMIME")) {
+            parameters += &format!(" BODY={body}");
+        }
+        if let Some(size) = sender.size.filter(|_| list.has("SIZE")) {
+            parameters += &format!(" SIZE={size}");
+        }
+        if sender.is_utf8 && list.has("SMTPUTF8") {
+            parameters += " SMTPUTF8";
+        }
+        if self.lacks_utf8(&sender.address) {
+            return Err(Failure::NoUtf8);
+        }
+        let command = [
+            b"MAIL FROM:<",
+            &sender.address[..],
+            b">",
+            parameters.as_bytes(),
+        ];
+        self.dialogue.say(&command);
+        self.stage = Stage::Mail;
+        Ok(())
+    }
+
+    /// Whether the client has sent this address only because it was offered SMTPUTF8. The backend's refusal would bounce it.
+    fn lacks_utf8(&self, address: &[u8]) -> bool {
+        self.sender.is_utf8 && !address.is_ascii() && !self.dialogue.capabilities.has("SMTPUTF8")
+    }
+
+    fn answered(
+        &mut self,
+        answer: Answer,
+        verdicts: &mut Verdicts,
+        context: &mut Context,
+    ) -> Result<(), Failure> {
+        let is_refusal = matches!(answer.code[0], b'4' | b'5') && &answer.code != b"421";
+        let is_answer = is_refusal || answer.is_positive();
+        match &self.stage {
+            Stage::Xclient(1) if answer.is_positive() => {
+                self.stage = Stage::Greeting;
+                self.dialogue.ask_for_capabilities();
+            }
+            Stage::Xclient(count) if answer.is_positive() => self.stage = Stage::Xclient(count - 1),
+            Stage::Mail if answer.is_positive() => self.stage = Stage::Recipients,
+            Stage::Mail if is_refusal => self.stage = Stage::Refused(answer),
+            Stage::Refused(refusal) if is_answer && !self.asked.is_empty() => {
+                let refused = |it: Rcpt| (it.hold, Verdict::Answered(refusal.clone()));
+                verdicts.extend(self.asked.pop_front().map(refused));
+            }
+            Stage::Recipients if is_answer && !self.asked.is_empty() => {
+                self.judged(answer, verdicts)
+            }
+            Stage::Data if &answer.code == b"354" => {
+                self.stage = Stage::Sending(Some(Encoder::default()));
+                context.act(Action::Replay(self.id));
+            }
+            Stage::Data if is_refusal => {
+                let refused = |hold| (hold, Verdict::Answered(answer.clone()));
+                verdicts.extend(self.accepted.drain(..).map(refused));
+                self.quit(context);
+            }
+            // It cannot have saved what it has not got.
+            Stage::Sending(_) if is_refusal => self.delivered(answer, verdicts, context),
+            Stage::Sent if is_answer => self.delivered(answer, verdicts, context),
+            _ => return Err(Failure::Protocol(answer.shown())),
+        }
+        Ok(())
+    }
+
+    /// The answer to the oldest RCPT.
+    fn judged(&mut self, answer: Answer, verdicts: &mut Verdicts) {
+        let Some(mut rcpt) = self.asked.pop_front() else {
+            return;
+        };
+        if answer.is_positive() {
+            self.accepted.push_back(rcpt.hold);
+            verdicts.push((rcpt.hold, Verdict::Accepted));
+        } else if matches!(&answer.code, b"500" | b"501" | b"555") && rcpt.orcpt.take().is_some() {
+            self.takes_orcpt = false;
+            self.queued.push_back(rcpt);
+        } else {
+            verdicts.push((rcpt.hold, Verdict::Answered(answer)));
+        }
+    }
+
+    /// The next answer to the message.
+    fn delivered(&mut self, answer: Answer, verdicts: &mut Verdicts, context: &mut Context) {
+        let hold = self.accepted.pop_front();
+        verdicts.extend(hold.map(|hold| (hold, Verdict::Answered(answer))));
+        match self.stage {
+            _ if !self.accepted.is_empty() => {}
+            Stage::Sent if self.pipelines() => self.part(context),
+            _ => self.quit(context),
+        }
+    }
+
+    fn pipelines(&self) -> bool {
+        self.dialogue.capabilities.has("PIPELINING")
+    }
+
+    /// Sends the recipients that can go now, and starts the timeout if an answer is due.
+    fn go_on(&mut self, verdicts: &mut Verdicts, context: &mut Context) {
+        while !self.queued.is_empty() {
+            let may_ask = match &self.stage {
+                Stage::Mail => self.pipelines(),
+                Stage::Recipients => self.asked.is_empty() || self.pipelines(),
+                Stage::Refused(refusal) => {
+                    let refused = |it: Rcpt| (it.hold, Verdict::Answered(refusal.clone()));
+                    verdicts.extend(self.queued.drain(..).map(refused));
+                    false
+                }
+                _ => false,
+            };
+            let Some(rcpt) = may_ask.then(|| self.queued.pop_front()).flatten() else {
+                break;
+            };
+            self.ask(rcpt, verdicts);
+        }
+        self.flush(context);
+        let waits = match self.stage {
+            Stage::Recipients | Stage::Refused(_) => !self.asked.is_empty(),
+            Stage::Over(_) => false,
+            _ => true,
+        };
+        self.deadline = waits.then(|| self.deadline.unwrap_or(context.now + self.timeout));
+    }
+
+    fn ask(&mut self, mut rcpt: Rcpt, verdicts: &mut Verdicts) {
+        if self.lacks_utf8(&rcpt.address) {
+            return verdicts.push((rcpt.hold, Verdict::Failed(Failure::NoUtf8, false)));
+        }
+        rcpt.orcpt.take_if(|_| !self.takes_orcpt);
+        let mut line = [b"RCPT TO:<", &rcpt.address[..], b">"].concat();
+        if let Some(orcpt) = &rcpt.orcpt {
+            line.extend([b" ORCPT=", &orcpt[..]].concat());
+        }
+        if !rcpt.forward.is_empty() && self.dialogue.capabilities.has("XRCPTFORWARD") {
+            line.extend(format!(" XRCPTFORWARD={}", xtext(&rcpt.forward)).bytes());
+        }
+        self.dialogue.say(&[&line]);
+        self.asked.push_back(rcpt);
+    }
+
+    fn flush(&mut self, context: &mut Context) {
+        if !self.dialogue.output.is_empty() {
+            context.send(Peer::Upstream(self.id), &take(&mut self.dialogue.output));
+        }
+    }
+
+    /// The message is whole, and has this size. Announces it, or says goodbye if there is no recipient here.
+    pub fn announce(&mut self, size: u64, context: &mut Context) {
+        if self.accepted.is_empty() {
+            return self.quit(context);
+        }
+        self.deadline = Some(context.now + self.timeout);
+        if self.dialogue.capabilities.has("CHUNKING") {
+            self.stage = Stage::Sending(None);
+            context.send(
+                Peer::Upstream(self.id),
+                format!("BDAT {size} LAST\r\n").as_bytes(),
+            );
+            context.act(Action::Replay(self.id));
+        } else {
+            self.stage = Stage::Data;
+            context.send(Peer::Upstream(self.id), b"DATA\r\n");
+        }
+    }
+
+    /// Whether it still owes this recipient an answer.
+    pub fn knows(&self, hold: HoldId) -> bool {
+        let mut open = self.asked.iter().chain(&self.queued);
+        self.accepted.contains(&hold) || open.any(|it| it.hold == hold)
+    }
+
+    /// Whether it has had the whole message, and owes answers.
+    pub fn has_message(&self) -> bool {
+        matches!(self.stage, Stage::Sent)
+    }
+
+    pub fn piece(&mut self, piece: Vec<u8>, context: &mut Context) {
+        let piece = match &mut self.stage {
+            Stage::Sending(None) => piece,
+            Stage::Sending(Some(encoder)) => encoder.piece(piece),
+            _ => return,
+        };
+        context.act(Action::Send(Peer::Upstream(self.id), piece));
+    }
+
+    /// All pieces are sent.
+    pub fn end_message(&mut self, context: &mut Context) {
+        let Stage::Sending(encoder) = &self.stage else {
+            return;
+        };
+        if let Some(encoder) = encoder {
+            context.send(Peer::Upstream(self.id), encoder.end());
+        }
+        (self.stage, self.deadline) = (Stage::Sent, Some(context.now + self.timeout));
+        if self.pipelines() {
+            self.dialogue.log_out();
+            self.flush(context);
+        }
+    }
+
+    /// The deadline has passed.
+    pub fn time_out(&mut self, verdicts: &mut Verdicts, context: &mut Context) {
+        self.fail(Failure::Timeout(self.timeout), verdicts, context);
+    }
+
+    /// Resets the connection. Answers that have come stay as they are; all other recipients fail.
+    pub fn fail(&mut self, failure: Failure, verdicts: &mut Verdicts, context: &mut Context) {
+        if matches!(self.stage, Stage::Over(_)) {
+            return;
+        }
+        let has_message = self.has_message();
+        let open = self.asked.drain(..).chain(self.queued.drain(..));
+        let holds = self.accepted.drain(..).chain(open.map(|it| it.hold));
+        verdicts.extend(holds.map(|hold| (hold, Verdict::Failed(failure.clone(), has_message))));
+        (self.stage, self.deadline) = (Stage::Over(Some(failure)), None);
+        self.dialogue.output.clear();
+        context.act(Action::Abort(self.id));
+    }
+
+    /// Says goodbye. A connection with something under way is reset instead.
+    pub fn quit(&mut self, context: &mut Context) {
+        match self.stage {
+            Stage::Over(_) => {}
+            Stage::Recipients | Stage::Refused(_) | Stage::Data | Stage::Sent
+                if self.asked.is_empty() =>
+            {
+                self.dialogue.log_out();
+                self.flush(context);
+                self.part(context);
+            }
+            _ => self.fail(Failure::ClientLost, &mut Vec::new(), context),
+        }
+    }
+
+    fn part(&mut self, context: &mut Context) {
+        (self.stage, self.deadline) = (Stage::Over(None), None);
+        self.accepted.clear();
+        context.act(Action::Part(self.id));
+    }
+}

@@ -1,0 +1,178 @@
+//! The arguments of MAIL, RCPT and BDAT. What passes here has no control character, so it can begin no line elsewhere.
+
+use crate::submission::front::plain;
+use crate::text::{is_one_of, split_word, strip_prefix_ignore_case};
+
+/// Longest address. RFC 5321 has 254 bytes, which forwarders and mailing lists exceed.
+const MAX_ADDRESS: usize = 1024;
+/// Longest ORCPT (RFC 3461, section 4.2).
+const MAX_ORCPT: usize = 500;
+
+/// Why a command is refused. The message is the reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum SyntaxError {
+    #[error("501 5.5.4 Invalid parameters")]
+    Invalid,
+    #[error("501 5.5.4 Invalid address")]
+    Address,
+    #[error("555 5.5.4 Unsupported parameters")]
+    Unsupported,
+}
+
+/// What MAIL says.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Sender {
+    /// Without brackets. Empty: a bounce.
+    pub address: Vec<u8>,
+    pub body: Option<&'static str>,
+    pub size: Option<u64>,
+    pub is_utf8: bool,
+}
+
+/// What RCPT says.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Recipient {
+    /// Without brackets.
+    pub address: Vec<u8>,
+    /// In xtext, behind its type.
+    pub orcpt: Option<Vec<u8>>,
+    /// XRCPTFORWARD of a trusted proxy, decoded.
+    pub forward: Vec<u8>,
+}
+
+impl Sender {
+    pub fn parse(argument: &[u8]) -> Result<Sender, SyntaxError> {
+        let (address, rest) = path(argument, "FROM:")?;
+        let mut sender = Sender {
+            address,
+            ..Sender::default()
+        };
+        for (name, value) in parameters(rest) {
+            match (name.as_slice(), value) {
+                (b"BODY", Some(value)) => {
+                    let known = ["7BIT", "8BITMIME"];
+                    let body = known.into_iter().find(|it| is_one_of(value, &[it]));
+                    sender.body = Some(body.ok_or(SyntaxError::Unsupported)?);
+                }
+                (b"SIZE", Some(value)) => sender.size = Some(size(value)?),
+                (b"SMTPUTF8", None) => sender.is_utf8 = true,
+                _ => return Err(SyntaxError::Unsupported),
+            }
+        }
+        Ok(sender)
+    }
+}
+
+impl Recipient {
+    /// `is_trusted`: the client may pass on fields of its passdb.
+    pub fn parse(argument: &[u8], is_trusted: bool) -> Result<Recipient, SyntaxError> {
+        let (address, rest) = path(argument, "TO:")?;
+        if address.is_empty() {
+            return Err(SyntaxError::Address);
+        }
+        let mut recipient = Recipient {
+            address,
+            ..Recipient::default()
+        };
+        for (name, value) in parameters(rest) {
+            match (name.as_slice(), value) {
+                (b"ORCPT", Some(value)) if value.len() <= MAX_ORCPT && value.contains(&b';') => {
+                    recipient.orcpt = Some(value.to_vec());
+                }
+                (b"ORCPT", _) => return Err(SyntaxError::Invalid),
+                (b"XRCPTFORWARD", Some(value)) if is_trusted => recipient.forward = plain(value),
+                _ => return Err(SyntaxError::Unsupported),
+            }
+        }
+        Ok(recipient)
+    }
+
+    /// The address without quotes and backslashes: `"ann"@example.org` is ann's mailbox.
+    pub fn user(&self) -> Vec<u8> {
+        let (mut user, mut bytes) = (Vec::new(), self.address.iter().copied());
+        while let Some(byte) = bytes.next() {
+            match byte {
+                b'"' => {}
+                b'\\' => user.extend(bytes.next()),
+                _ => user.push(byte),
+            }
+        }
+        user
+    }
+}
+
+/// The address of a user with this detail. `None`: no address can have the name.
+pub(super) fn address_of(user: &[u8], detail: &[u8]) -> Option<Vec<u8>> {
+    let at = memchr::memrchr(b'@', user).unwrap_or(user.len());
+    let (local, domain) = ([&user[..at], detail].concat(), &user[at..]);
+    let is_special = |byte: &u8| b" \"\\<>()[],;:@".contains(byte);
+    if local.iter().chain(domain).any(u8::is_ascii_control)
+        || domain.iter().any(|it| b" \"\\<>".contains(it))
+    {
+        return None;
+    }
+    if !local.iter().any(is_special) {
+        return Some([&local, domain].concat());
+    }
+    let mut quoted = vec![b'"'];
+    for byte in local {
+        quoted.extend(b"\"\\".contains(&byte).then_some(b'\\'));
+        quoted.push(byte);
+    }
+    Some([&quoted, &b"\""[..], domain].concat())
+}
+
+/// The size of a BDAT chunk, and whether it is the last.
+pub(super) fn chunk(argument: &[u8]) -> Result<(u64, bool), SyntaxError> {
+    match split_word(argument) {
+        (count, None) => Ok((size(count)?, false)),
+        (count, Some(last)) if is_one_of(last, &["LAST"]) => Ok((size(count)?, true)),
+        _ => Err(SyntaxError::Invalid),
+    }
+}
+
+/// A number too large for 64 bits is above every limit too.
+fn size(digits: &[u8]) -> Result<u64, SyntaxError> {
+    if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
+        return Err(SyntaxError::Invalid);
+    }
+    let add = |sum: u64, digit: &u8| sum.saturating_mul(10).saturating_add((digit - b'0').into());
+    Ok(digits.iter().fold(0, add))
+}
+
+/// The address behind `prefix`, without a source route, and what follows it.
+fn path<'a>(argument: &'a [u8], prefix: &str) -> Result<(Vec<u8>, &'a [u8]), SyntaxError> {
+    let rest = strip_prefix_ignore_case(argument, prefix.as_bytes());
+    let rest = rest.filter(|it| !it.iter().any(u8::is_ascii_control));
+    let rest = rest.ok_or(SyntaxError::Invalid)?.trim_ascii_start();
+    let mut inner = rest.strip_prefix(b"<").ok_or(SyntaxError::Address)?;
+    if inner.starts_with(b"@") {
+        inner = &inner[memchr::memchr(b':', inner).ok_or(SyntaxError::Address)? + 1..];
+    }
+    let (mut is_quoted, mut is_escaped) = (false, false);
+    for (at, &byte) in inner.iter().enumerate().take(MAX_ADDRESS + 1) {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' if is_quoted => is_escaped = true,
+            b'"' => is_quoted = !is_quoted,
+            _ if is_quoted => {}
+            // A second route would name another mailbox to the backend than to placement.
+            b'@' if at == 0 => break,
+            b'>' if inner.get(at + 1).is_none_or(|it| *it == b' ') => {
+                return Ok((inner[..at].to_vec(), &inner[at + 1..]));
+            }
+            b' ' | b'<' | b'>' | b'\\' => break,
+            _ => {}
+        }
+    }
+    Err(SyntaxError::Address)
+}
+
+/// Names in upper case, and values.
+fn parameters(text: &[u8]) -> impl Iterator<Item = (Vec<u8>, Option<&[u8]>)> {
+    let words = text.split(|&byte| byte == b' ').filter(|it| !it.is_empty());
+    words.map(|word| match memchr::memchr(b'=', word) {
+        Some(at) => (word[..at].to_ascii_uppercase(), Some(&word[at + 1..])),
+        None => (word.to_ascii_uppercase(), None),
+    })
+}

@@ -1,0 +1,442 @@
+//! One client of a routed service: its socket, and the actions of its dialogue.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::mem::take;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use homing_core::Mono;
+use homing_mail::Secret;
+use homing_mail::hello::groups;
+use homing_mail::log::{Level, Who};
+use homing_mail::outbound::Word;
+use homing_mail::routed::{Action, Context, Dialogue, Event, HoldId, Peer, Reading, UpstreamId};
+use homing_net::driver::{self, Driver};
+use homing_net::{Stream, Tls, TlsError, TlsPeer, clock, tcp};
+use rustls::ServerConnection;
+
+use super::holds::Hold;
+use super::links::Link;
+use super::spool::Message;
+use super::{Env, RoutedService};
+use crate::budget::{Charge, NARROW_COST};
+use crate::connection::{Closing, since};
+use crate::origin::{self, origin};
+use crate::timers::Timer;
+use crate::token::Token;
+
+/// While this many bytes wait for a peer, nothing more is read for it.
+pub(super) const MAX_WAITING: usize = 48 * 1024;
+/// How long a TLS handshake with a client may take.
+const HANDSHAKE_TIMEOUT: u64 = 30 * Mono::SECOND;
+
+enum State {
+    Open,
+    /// TLS is being made, until then at most. `is_first`: the dialogue begins behind it.
+    Handshake {
+        until: Mono,
+        is_first: bool,
+        has_hello: bool,
+    },
+    /// The dialogue has closed it, and its last bytes are on their way.
+    Closing(Closing),
+}
+
+/// A client with all its users and backends.
+pub(super) struct Client {
+    /// Its index in the thread's table.
+    pub key: usize,
+    pub service: Arc<RoutedService>,
+    dialogue: Box<dyn Dialogue>,
+    pub context: Context,
+    /// `None`: it is closed.
+    pub stream: Option<Stream>,
+    state: State,
+    /// What is sent when all actions are done, in one write.
+    out: Vec<u8>,
+    /// Nothing more comes from it.
+    has_finished: bool,
+    /// Its sending side is closed once all is sent.
+    is_finishing: bool,
+    pub holds: BTreeMap<HoldId, Hold>,
+    pub links: BTreeMap<UpstreamId, Link>,
+    pub message: Option<Message>,
+    pub timer: Timer,
+    charge: Charge,
+}
+
+impl Client {
+    /// `None`: out of memory, or its protocol has no dialogue.
+    pub fn new(
+        fd: OwnedFd,
+        key: usize,
+        service: Arc<RoutedService>,
+        peer: origin::Peer,
+        io: &mut dyn Driver,
+    ) -> Option<Client> {
+        let dialogue = service.dialogue(peer.client.ip())?;
+        let sock = io.adopt(fd, Token::RoutedClient(key).into()).ok()?;
+        Some(Client {
+            key,
+            dialogue,
+            context: Context {
+                now: std::time::Duration::ZERO,
+                wall: 0,
+                origin: origin(peer, &service.config),
+                actions: VecDeque::new(),
+            },
+            service,
+            stream: Some(Stream::new(sock)),
+            state: State::Open,
+            out: Vec::new(),
+            has_finished: false,
+            is_finishing: false,
+            holds: BTreeMap::new(),
+            links: BTreeMap::new(),
+            message: None,
+            timer: Timer::OFF,
+            charge: Charge::default(),
+        })
+    }
+
+    pub fn begin(&mut self, env: &mut Env<'_>) {
+        if let Some(stream) = self.stream.as_ref().filter(|_| env.budget.starts_narrow()) {
+            tcp::narrow(env.io.fd(stream.sock));
+        }
+        match self.service.implicit_tls {
+            true => self.await_tls(true, env.now),
+            false => self.tell(Event::Begin, env),
+        }
+    }
+
+    /// Gives the dialogue an event. [`Client::settle`] carries out what follows.
+    pub fn tell(&mut self, event: Event<'_>, env: &mut Env<'_>) {
+        match self.state {
+            // The dialogue has not begun, so this is the end of the client or of the service.
+            State::Handshake { is_first: true, .. } => self.close_socket(env.io),
+            _ => {
+                (self.context.now, self.context.wall) = (since(env.now), clock::wall().0);
+                self.dialogue.handle(event, &mut self.context);
+            }
+        }
+    }
+
+    /// Something has happened to the client's socket.
+    pub fn happened(&mut self, event: driver::Event, env: &mut Env<'_>) {
+        let Some(stream) = &mut self.stream else {
+            return;
+        };
+        match (event, &self.state) {
+            (driver::Event::Received(_), State::Closing(_)) => {}
+            (driver::Event::Received(_), State::Handshake { .. }) => {
+                let bytes = env.io.received().to_vec();
+                self.shake_hands(&bytes, env);
+            }
+            (driver::Event::Received(_), State::Open) if !stream.has_tls() => {
+                (self.context.now, self.context.wall) = (since(env.now), clock::wall().0);
+                let event = Event::Received(Peer::Client, env.io.received());
+                self.dialogue.handle(event, &mut self.context);
+            }
+            (driver::Event::Received(_), State::Open) => {
+                let opened = stream.open(env.io);
+                self.opened(opened, env);
+            }
+            (driver::Event::Ended(_, None), State::Open | State::Closing(_))
+                if !env.io.is_write_closed(stream.sock) =>
+            {
+                self.finished(env);
+            }
+            (driver::Event::Ended(..) | driver::Event::WriteClosed(_), _) => self.lost(env),
+            _ => {}
+        }
+    }
+
+    /// Takes what TLS has made of the client's bytes.
+    fn opened(&mut self, opened: Result<Secret, TlsError>, env: &mut Env<'_>) {
+        match opened {
+            Ok(plain) if plain.is_empty() => {}
+            Ok(plain) => self.tell(Event::Received(Peer::Client, &plain), env),
+            Err(error) => {
+                self.log(Level::Info, &error.explain(TlsPeer::Client));
+                return self.lost(env);
+            }
+        }
+        if self.stream.as_ref().is_some_and(Stream::has_finished) {
+            self.finished(env);
+        }
+    }
+
+    fn finished(&mut self, env: &mut Env<'_>) {
+        if !std::mem::replace(&mut self.has_finished, true) && matches!(self.state, State::Open) {
+            self.tell(Event::Finished(Peer::Client), env);
+        }
+    }
+
+    fn lost(&mut self, env: &mut Env<'_>) {
+        self.close_socket(env.io);
+        if !matches!(self.state, State::Closing(_)) {
+            self.tell(Event::ClientLost, env);
+        }
+    }
+
+    fn close_socket(&mut self, io: &mut dyn Driver) {
+        if let Some(stream) = self.stream.take() {
+            io.close(stream.sock);
+        }
+    }
+
+    fn await_tls(&mut self, is_first: bool, now: Mono) {
+        self.state = State::Handshake {
+            until: now.after(HANDSHAKE_TIMEOUT),
+            is_first,
+            has_hello: false,
+        };
+    }
+
+    /// Only clients of `allow` come here, so their handshakes wait in no queue.
+    fn shake_hands(&mut self, bytes: &[u8], env: &mut Env<'_>) {
+        let (
+            Some(stream),
+            State::Handshake {
+                is_first,
+                has_hello,
+                ..
+            },
+        ) = (&mut self.stream, &mut self.state)
+        else {
+            return;
+        };
+        if !std::mem::replace(has_hello, true) {
+            let config = self.service.server.for_groups(groups(bytes).into_iter());
+            match ServerConnection::new(config) {
+                Ok(tls) => stream.begin_tls(Tls::new(tls), env.io),
+                Err(error) => return self.opened(Err(TlsError::Setup(error.into())), env),
+            }
+        }
+        let opened = stream.open_kept(bytes, env.io);
+        if opened.is_ok() && stream.is_ready() {
+            let origin = &mut self.context.origin;
+            (origin.tls, origin.suite) = (true, stream.suite());
+            origin.name = stream
+                .server_name()
+                .and_then(|it| Word::host(it.as_bytes()));
+            let event = match is_first {
+                true => Event::Begin,
+                false => Event::Secured(Peer::Client),
+            };
+            self.state = State::Open;
+            self.tell(event, env);
+        }
+        self.opened(opened, env);
+    }
+
+    fn flush(&mut self, io: &mut dyn Driver) {
+        let out = take(&mut self.out);
+        // Nothing may go out in clear text once TLS is agreed.
+        if let (Some(stream), State::Open, false) = (&mut self.stream, &self.state, out.is_empty())
+        {
+            stream.send(Secret::new(out), io);
+        }
+    }
+
+    fn act(&mut self, action: Action, env: &mut Env<'_>) {
+        match action {
+            Action::Send(Peer::Client, bytes) if self.out.is_empty() => self.out = bytes,
+            Action::Send(Peer::Client, bytes) => self.out.extend_from_slice(&bytes),
+            Action::StartTls(Peer::Client, behind) => {
+                self.flush(env.io);
+                self.await_tls(false, env.now);
+                if !behind.is_empty() {
+                    self.shake_hands(&behind, env);
+                }
+            }
+            Action::Finish(Peer::Client) => {
+                self.flush(env.io);
+                self.stream.iter_mut().for_each(|it| it.finish(env.io));
+                self.is_finishing = true;
+            }
+            Action::Close(Peer::Client) => self.close(env),
+            Action::Send(Peer::Upstream(id), bytes) => self.with_link(id, |it| it.queue(bytes)),
+            Action::StartTls(Peer::Upstream(id), behind) => self.start_link_tls(id, &behind, env),
+            Action::Finish(Peer::Upstream(id)) => self.with_link(id, |it| it.finish(env.io)),
+            Action::Part(id) => self.with_link(id, |it| it.part(env)),
+            Action::Close(Peer::Upstream(id)) => self.close_link(id, false, env),
+            Action::Abort(id) => self.close_link(id, true, env),
+            Action::Dial(id, hold) => self.dial(id, hold, env),
+            Action::DialBackend(id, target) => self.dial_backend(id, Ok(target), env),
+            Action::ListBackends => self.list_backends(env),
+            Action::Hold(id, wanted) => self.hold(id, wanted, env),
+            Action::Keep(id) => self.keep(id, env),
+            Action::Release(id, outcome, words) => self.release(id, outcome, &words, env),
+            Action::Store(bytes) => self.store(bytes, env),
+            Action::Seal => self.seal(env),
+            Action::Replay(id) => self.replay(id, env),
+            Action::Discard => self.discard(env),
+            Action::CountDuplicate => env.link.registry.routed.count_duplicate(),
+            Action::Log(level, words) => self.log(level, &words),
+        }
+    }
+
+    fn with_link(&mut self, id: UpstreamId, act: impl FnOnce(&mut Link)) {
+        if let Some(link) = self.links.get_mut(&id) {
+            act(link);
+        }
+    }
+
+    fn close(&mut self, env: &mut Env<'_>) {
+        if !matches!(self.state, State::Closing(_)) {
+            self.flush(env.io);
+            self.stream.iter_mut().for_each(|it| it.finish(env.io));
+            self.state = State::Closing(Closing::new(true, env.now));
+        }
+    }
+
+    /// The time for requests is over.
+    pub fn stop(&mut self, env: &mut Env<'_>) {
+        self.tell(Event::Stop, env);
+        self.carry_out(env);
+        self.close(env);
+        for id in Vec::from_iter(self.links.keys().copied()) {
+            self.close_link(id, false, env);
+        }
+    }
+
+    fn carry_out(&mut self, env: &mut Env<'_>) {
+        while let Some(action) = self.context.actions.pop_front() {
+            self.act(action, env);
+        }
+    }
+
+    /// Carries out the dialogue's actions, and asks for what is to come next. True: it is over, and all is given back.
+    pub fn settle(&mut self, env: &mut Env<'_>) -> bool {
+        self.carry_out(env);
+        // After a stall the places are checked first, and that settles each client again.
+        if !self.links.is_empty() && env.placement.permit().lapse().is_none() {
+            while self.replay_next(env) {
+                self.carry_out(env);
+            }
+            self.links.values_mut().for_each(|it| it.flush(env.io));
+        }
+        self.flush(env.io);
+        if let (Some(stream), State::Closing(closing)) = (&self.stream, &self.state)
+            && closing.is_over(stream, env.io)
+        {
+            self.close_socket(env.io);
+        }
+        let is_over = self.stream.is_none() && self.links.is_empty();
+        if is_over {
+            self.discard(env);
+            self.release_all(env);
+        }
+        let sockets = usize::from(!is_over) + self.links.len();
+        let bytes =
+            sockets * NARROW_COST + self.message.as_ref().map_or(0, |it| it.memory(sockets));
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        env.budget.charge(
+            &mut self.charge,
+            Charge {
+                bytes,
+                is_login: false,
+            },
+        );
+        self.listen(env.io);
+        is_over
+    }
+
+    /// Whether the dialogue wants the bytes of a peer now.
+    fn reads(&self, from: Peer, io: &dyn Driver) -> bool {
+        let sock = match self.dialogue.reads(from) {
+            Reading::No => return false,
+            Reading::Yes => None,
+            Reading::For(Peer::Client) => self.stream.as_ref().map(|it| it.sock),
+            Reading::For(Peer::Upstream(id)) => self.links.get(&id).map(Link::sock),
+        };
+        sock.is_none_or(|sock| io.has_room(sock, MAX_WAITING))
+    }
+
+    fn listen(&mut self, io: &mut dyn Driver) {
+        for (id, link) in &self.links {
+            link.listen(self.reads(Peer::Upstream(*id), io), io);
+        }
+        let Some(stream) = &self.stream else {
+            return;
+        };
+        self.is_finishing = self.is_finishing && !stream.half_close(io);
+        match &self.state {
+            _ if self.has_finished => {}
+            State::Closing(closing) => closing.listen(stream, io),
+            State::Handshake { .. } => io.read(stream.sock),
+            State::Open if self.message.as_ref().is_some_and(Message::is_behind) => {}
+            State::Open if self.reads(Peer::Client, io) => io.read_ahead(stream.sock),
+            State::Open => {}
+        }
+    }
+
+    /// When [`Client::tick`] has something to do.
+    pub fn next_due(&self, now: Mono) -> Option<Mono> {
+        let own = self.stream.as_ref().and_then(|_| match &self.state {
+            State::Open => None,
+            State::Handshake { until, .. } => Some(*until),
+            State::Closing(closing) => Some(closing.due),
+        });
+        let dialogue = self.dialogue_due().map(|at| at.max(now.after(1)));
+        let holds = self.holds.values().filter_map(|it| it.next_due(now));
+        let links = self.links.values().filter_map(Link::next_due);
+        holds.chain(links).chain(own).chain(dialogue).min()
+    }
+
+    fn dialogue_due(&self) -> Option<Mono> {
+        let has_begun = !matches!(self.state, State::Handshake { is_first: true, .. });
+        self.dialogue
+            .deadline()
+            .filter(|_| has_begun)
+            .map(|at| Mono(clock::nanos(at)))
+    }
+
+    /// Its timer has expired.
+    pub fn tick(&mut self, env: &mut Env<'_>) {
+        match (&mut self.state, &self.stream) {
+            (State::Handshake { until, .. }, Some(_)) if env.now >= *until => {
+                self.log(Level::Info, "the TLS handshake has timed out");
+                self.lost(env);
+            }
+            (State::Closing(closing), Some(stream)) => {
+                if closing.tick(stream, env.io, env.now) {
+                    self.close_socket(env.io);
+                }
+            }
+            _ => {}
+        }
+        self.tick_links(env);
+        self.tick_holds(env);
+        if self.dialogue_due().is_some_and(|at| at <= env.now) {
+            self.tell(Event::Tick, env);
+        }
+    }
+
+    /// The end of a line in the log.
+    pub fn who<'a>(&'a self, user: &'a [u8]) -> Who<'a> {
+        let origin = &self.context.origin;
+        Who {
+            user,
+            mechanism: None,
+            client: origin.client.ip(),
+            local: origin.local.ip(),
+            tls: origin.tls,
+            session: &origin.session,
+        }
+    }
+
+    fn log(&self, level: Level, words: &str) {
+        self.log_line(level, format_args!("{words}: {}", self.who(b"")));
+    }
+
+    pub fn log_line(&self, level: Level, line: std::fmt::Arguments<'_>) {
+        let name = self.service.spec.protocol.name();
+        match level {
+            Level::Error => tracing::error!("{name}: {line}"),
+            Level::Warning => tracing::warn!("{name}: {line}"),
+            Level::Info => tracing::info!("{name}: {line}"),
+        }
+    }
+}

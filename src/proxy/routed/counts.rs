@@ -1,0 +1,162 @@
+//! What the routed clients of all threads share: the limits of the spool and of each backend, and the metrics.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use homing_core::ip_text::ip_text;
+use homing_mail::routed::{Outcome, RoutedProtocol};
+use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
+use parking_lot::Mutex;
+
+/// `result` in metrics, in the order of [`Outcome`].
+const RESULTS: [&str; 5] = ["ok", "refused", "failed", "in_doubt", "cancelled"];
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct RoutedCounts {
+    requests: [[AtomicU64; RESULTS.len()]; RoutedProtocol::ALL.len()],
+    duplicates: AtomicU64,
+    spool_failures: AtomicU64,
+    /// Transactions that have found their backend at its limit.
+    capped: AtomicU64,
+    /// Bytes of all messages, and of those in memory.
+    spooled: AtomicU64,
+    in_memory: AtomicU64,
+    /// LMTP connections by backend.
+    connections: Mutex<BTreeMap<IpAddr, usize>>,
+}
+
+impl RoutedCounts {
+    pub(super) fn count(&self, protocol: RoutedProtocol, outcome: Outcome) {
+        self.requests[protocol as usize][outcome as usize].fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn count_duplicate(&self) {
+        self.duplicates.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn count_spool_failure(&self) {
+        self.spool_failures.fetch_add(1, Relaxed);
+    }
+
+    /// `None`: the backend has `most` connections already.
+    pub(super) fn take_slot(self: &Arc<Self>, backend: IpAddr, most: usize) -> Option<BackendSlot> {
+        let mut connections = self.connections.lock();
+        let count = connections.entry(backend).or_default();
+        if *count >= most {
+            self.capped.fetch_add(1, Relaxed);
+            return None;
+        }
+        *count += 1;
+        Some(BackendSlot(Arc::clone(self), backend))
+    }
+
+    pub fn write_metrics(&self, out: &mut Exposition) {
+        let help = "LMTP recipients, doveadm commands and quota checks, by how they have ended.";
+        out.family("homing_mail_requests", Kind::Counter, help);
+        for (protocol, counts) in RoutedProtocol::ALL.into_iter().zip(&self.requests) {
+            for (result, count) in RESULTS.into_iter().zip(counts) {
+                out.sample(
+                    &[("protocol", protocol.name()), ("result", result)],
+                    count.load(Relaxed),
+                );
+            }
+        }
+        let help = "Recipients whose mail a backend may have saved without the client knowing.";
+        out.counter(
+            "homing_lmtp_possible_duplicates",
+            help,
+            self.duplicates.load(Relaxed),
+        );
+        let help = "Messages that the spool could not hold: its limit, or the disk.";
+        out.counter(
+            "homing_lmtp_spool_failures",
+            help,
+            self.spool_failures.load(Relaxed),
+        );
+        let help = "Deliveries that were deferred by lmtp_backend_max_connections.";
+        out.counter("homing_lmtp_backend_busy", help, self.capped.load(Relaxed));
+        let (all, memory) = (self.spooled.load(Relaxed), self.in_memory.load(Relaxed));
+        out.family(
+            "homing_lmtp_spool_bytes",
+            Kind::Gauge,
+            "Messages that wait for their backends.",
+        );
+        out.samples(
+            "place",
+            [("memory", memory), ("file", all.saturating_sub(memory))],
+        );
+        out.family(
+            "homing_lmtp_backend_connections",
+            Kind::Gauge,
+            "Deliveries in progress at a backend.",
+        );
+        for (ip, count) in self.connections.lock().iter().take(BACKENDS_MAX) {
+            out.sample(&[("backend", &ip_text(*ip))], *count);
+        }
+    }
+}
+
+/// One connection's share of `lmtp_backend_max_connections`.
+pub(super) struct BackendSlot(Arc<RoutedCounts>, IpAddr);
+
+impl Drop for BackendSlot {
+    fn drop(&mut self) {
+        let mut connections = self.0.connections.lock();
+        match connections.get_mut(&self.1) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(connections.remove(&self.1)),
+        }
+    }
+}
+
+/// One message's share of `lmtp_spool_limit` and `lmtp_spool_memory`.
+pub(super) struct SpoolShare {
+    counts: Arc<RoutedCounts>,
+    bytes: u64,
+    is_in_memory: bool,
+}
+
+impl SpoolShare {
+    pub fn new(counts: &Arc<RoutedCounts>) -> SpoolShare {
+        SpoolShare {
+            counts: Arc::clone(counts),
+            bytes: 0,
+            is_in_memory: true,
+        }
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Takes `more` bytes, and returns how many all messages have in memory. `None`: all together exceed `most`.
+    pub fn grow(&mut self, more: u64, most: u64) -> Option<u64> {
+        self.bytes += more;
+        let own = if self.is_in_memory { more } else { 0 };
+        let in_memory = self.counts.in_memory.fetch_add(own, Relaxed) + own;
+        (self.counts.spooled.fetch_add(more, Relaxed) + more <= most).then_some(in_memory)
+    }
+
+    pub fn move_to_file(&mut self) {
+        if std::mem::take(&mut self.is_in_memory) {
+            self.counts.in_memory.fetch_sub(self.bytes, Relaxed);
+        }
+    }
+
+    pub fn clear(&mut self) {
+        self.move_to_file();
+        self.counts
+            .spooled
+            .fetch_sub(std::mem::take(&mut self.bytes), Relaxed);
+    }
+}
+
+impl Drop for SpoolShare {
+    fn drop(&mut self) {
+        self.clear();
+    }
+}

@@ -1,0 +1,269 @@
+//! The shell of LMTP, doveadm and quota-status: it gives a [dialogue](homing_mail::routed) its sockets, places and spool.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `service` | what a listener serves, and which dialogue a client gets |
+//! | `client` | one client: its socket, and the actions of its dialogue |
+//! | `holds` | the places of its users, and their sessions |
+//! | `links` | its connections to backends |
+//! | `spool`, `spool_files` | its message; the thread that writes and reads large ones |
+//! | `passdb` | lookups at Dovecot's auth |
+//! | `counts` | what all threads share: limits and metrics |
+//! | `offers` | whether the backends have SMTPUTF8 |
+
+mod client;
+mod counts;
+mod holds;
+mod links;
+mod offers;
+mod passdb;
+mod service;
+mod spool;
+mod spool_files;
+
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use homing_core::Mono;
+use homing_mail::routed::{Event, UpstreamId};
+use homing_net::driver::{self, Driver};
+use slab::Slab;
+
+use crate::balance::Balance;
+use crate::budget::Budget;
+use crate::context::ThreadResources;
+use crate::link::ThreadLink;
+use crate::origin::Peer;
+use crate::placement::Placement;
+use crate::timers::{Timer, TimerQueue};
+use crate::token::Token;
+use client::Client;
+pub(crate) use counts::RoutedCounts;
+pub(crate) use offers::Utf8Offers;
+use passdb::Passdb;
+pub(crate) use service::{RoutedService, RoutedSpec};
+use spool_files::SpoolFiles;
+pub(crate) use spool_files::Spooled;
+
+/// Marks the key of a routed client in the registry, which also has the keys of logins.
+const KEY_MARK: u64 = 1 << 31;
+
+/// The routed client that a key of the registry names. `None`: it names a login's connection.
+pub(crate) fn client_key(key: u64) -> Option<usize> {
+    (key & KEY_MARK != 0).then_some((key & !KEY_MARK) as usize)
+}
+
+/// What the routed clients of one thread have in common.
+struct Common {
+    /// The client and the upstream of each [`Token::RoutedBackend`].
+    links: Slab<(usize, UpstreamId)>,
+    passdb: Passdb,
+    files: SpoolFiles,
+    balance: Arc<Balance>,
+    /// False after an upgrade: the new process looks after places.
+    knows_homes: bool,
+}
+
+/// All that a client needs of its thread, for one event.
+struct Env<'a> {
+    io: &'a mut dyn Driver,
+    placement: &'a mut Placement,
+    budget: &'a mut Budget,
+    link: &'a ThreadLink,
+    common: &'a mut Common,
+    now: Mono,
+}
+
+/// The routed clients of one thread.
+pub(crate) struct RoutedClients {
+    clients: Slab<Client>,
+    common: Common,
+    timers: TimerQueue,
+    /// Results of the spool's thread. They wait for the loop, since they may lead to a write to a backend.
+    spooled: Vec<Spooled>,
+    /// When requests that are still under way are ended.
+    last_moment: Option<Mono>,
+}
+
+impl RoutedClients {
+    pub fn new(balance: &Arc<Balance>, now: Mono) -> RoutedClients {
+        RoutedClients {
+            clients: Slab::new(),
+            common: Common {
+                links: Slab::new(),
+                passdb: Passdb::default(),
+                files: SpoolFiles::default(),
+                balance: Arc::clone(balance),
+                knows_homes: true,
+            },
+            timers: TimerQueue::new(now),
+            spooled: Vec::new(),
+            last_moment: None,
+        }
+    }
+
+    /// What they count as against the limit of clients, each of which has two descriptors. A client's second one is for
+    /// its file in the spool.
+    pub fn connections(&self) -> usize {
+        self.clients.len() + self.common.links.len().div_ceil(2)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.clients.is_empty()
+    }
+
+    /// Whether [`RoutedClients::next_chore`] has something to do.
+    pub fn has_work(&self, now: Mono) -> bool {
+        !self.spooled.is_empty() || self.common.passdb.has_answers() || self.timers.is_due(now)
+    }
+
+    /// A client that is allowed has connected.
+    pub fn begin(
+        &mut self,
+        (fd, service, peer): (OwnedFd, Arc<RoutedService>, Peer),
+        thread: &mut ThreadResources,
+        now: Mono,
+    ) {
+        let place = self.clients.vacant_entry();
+        let key = place.key();
+        if let Some(client) = Client::new(fd, key, service, peer, &mut *thread.io) {
+            place.insert(client);
+            self.with_client(key, thread, now, Client::begin);
+        }
+    }
+
+    /// Something has happened to one of their sockets.
+    pub fn happened(
+        &mut self,
+        token: Token,
+        event: driver::Event,
+        thread: &mut ThreadResources,
+        now: Mono,
+    ) {
+        match token {
+            Token::RoutedClient(key) => {
+                self.with_client(key, thread, now, |client, env| client.happened(event, env));
+            }
+            Token::RoutedBackend(link) => {
+                if let Some(&(key, id)) = self.common.links.get(link) {
+                    self.with_client(key, thread, now, |client, env| {
+                        client.link_happened(id, event, env)
+                    });
+                }
+            }
+            _ => self.common.passdb.happened(&event, &mut *thread.io),
+        }
+    }
+
+    pub fn spooled(&mut self, result: Spooled) {
+        self.spooled.push(result);
+    }
+
+    /// Takes the next result of the spool or the passdb, or the next timer. False: there is none.
+    pub fn next_chore(&mut self, thread: &mut ThreadResources, now: Mono) -> bool {
+        if let Some(result) = self.spooled.pop() {
+            self.with_client(result.client, thread, now, |client, env| {
+                client.spooled(result, env)
+            });
+        } else if let Some(answer) = self.common.passdb.next_answer() {
+            self.with_client(answer.client, thread, now, |client, env| {
+                client.looked_up(answer, env)
+            });
+        } else if let Some((key, timer)) = self.timers.pop(now) {
+            if let Some(client) = self.clients.get_mut(key).filter(|it| it.timer == timer) {
+                client.timer = Timer::OFF;
+                self.with_client(key, thread, now, Client::tick);
+            }
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Ten times a second.
+    pub fn tick(&mut self, thread: &mut ThreadResources, now: Mono) {
+        self.common.passdb.tick(&mut *thread.io, now);
+        if self.last_moment.take_if(|at| now >= *at).is_some() {
+            self.stop(thread, now);
+        }
+    }
+
+    /// A move ends the session with this number, if the client still has it.
+    pub fn kick(&mut self, key: usize, number: u64, thread: &mut ThreadResources, now: Mono) {
+        self.with_client(key, thread, now, |client, env| client.kick(number, env));
+    }
+
+    /// Ends the requests of one client, or of all, whose users live elsewhere by now.
+    pub fn check_places(&mut self, key: Option<usize>, thread: &mut ThreadResources, now: Mono) {
+        match key {
+            Some(key) => self.with_client(key, thread, now, Client::check_places),
+            None => self.with_each(thread, now, Client::check_places),
+        }
+    }
+
+    /// The lease has lapsed: nothing more may reach a backend.
+    pub fn fence(&mut self, thread: &mut ThreadResources, now: Mono) {
+        self.with_each(thread, now, Client::fence);
+    }
+
+    /// Clients finish their request by `until`, and begin no other. `is_succeeded`: another process has taken over.
+    pub fn retire(
+        &mut self,
+        until: Mono,
+        is_succeeded: bool,
+        thread: &mut ThreadResources,
+        now: Mono,
+    ) {
+        self.last_moment = Some(until);
+        self.common.knows_homes &= !is_succeeded;
+        self.with_each(thread, now, |client, env| client.tell(Event::Retire, env));
+    }
+
+    /// The proxy is back in its tier: requests have their time again.
+    pub fn reopen(&mut self) {
+        self.last_moment = None;
+    }
+
+    /// Ends all requests now.
+    pub fn stop(&mut self, thread: &mut ThreadResources, now: Mono) {
+        self.with_each(thread, now, Client::stop);
+    }
+
+    fn with_each(
+        &mut self,
+        thread: &mut ThreadResources,
+        now: Mono,
+        act: impl Fn(&mut Client, &mut Env<'_>),
+    ) {
+        for key in Vec::from_iter(self.clients.iter().map(|(key, _)| key)) {
+            self.with_client(key, thread, now, &act);
+        }
+    }
+
+    /// Has a client do something, if it is still there, and then all that follows from it.
+    fn with_client(
+        &mut self,
+        key: usize,
+        thread: &mut ThreadResources,
+        now: Mono,
+        act: impl FnOnce(&mut Client, &mut Env<'_>),
+    ) {
+        let Some(client) = self.clients.get_mut(key) else {
+            return;
+        };
+        let env = &mut Env {
+            io: &mut *thread.io,
+            placement: &mut thread.placement,
+            budget: &mut thread.budget,
+            link: &thread.link,
+            common: &mut self.common,
+            now,
+        };
+        act(client, env);
+        if client.settle(env) {
+            self.clients.remove(key);
+        } else if let Some(due) = client.next_due(now) {
+            self.timers.arm(&mut client.timer, key, due);
+        }
+    }
+}

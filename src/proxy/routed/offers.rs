@@ -1,0 +1,56 @@
+//! Asks the backends whether their LMTP has SMTPUTF8. Clients are offered it unless one is known to lack it: an MTA
+//! bounces mail that needs it where it is not offered.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use homing_core::Mono;
+use homing_core::snapshot::Snapshot;
+use homing_mail::lmtp::Utf8Probe;
+use homing_net::clock;
+
+use crate::listeners::Listeners;
+use crate::upstream::inquire_all;
+
+/// A backend is asked again after this time, or after the second if it has not answered.
+const INTERVALS: [u64; 2] = [600 * Mono::SECOND, 30 * Mono::SECOND];
+/// Backends that are asked in one round.
+const AT_ONCE: usize = 64;
+
+/// What each backend in service has said last, and when it is asked again.
+#[derive(Default)]
+pub(crate) struct Utf8Offers(BTreeMap<IpAddr, (Option<bool>, Mono)>);
+
+impl Utf8Offers {
+    /// Asks those that are due, for at most `timeout`, and tells the listeners.
+    pub fn look(&mut self, listeners: &Listeners, snapshot: &Snapshot, timeout: Duration) {
+        let Some(port) = listeners.lmtp_port() else {
+            return;
+        };
+        let in_service = snapshot
+            .backends
+            .iter()
+            .flatten()
+            .filter(|it| !it.shown.down);
+        let known = |ip| (ip, self.0.get(&ip).copied().unwrap_or_default());
+        self.0 = in_service.map(|it| known(it.ip)).collect();
+        let (now, link) = (clock::mono(), listeners.link());
+        let due = self.0.iter_mut().filter(|(_, (_, next))| now >= *next);
+        let due: Vec<_> = due.take(AT_ONCE).collect();
+        if !due.is_empty() {
+            let route =
+                |ip| link.route(SocketAddr::new(ip, port), link.name(snapshot.host_name(ip)));
+            let probes = due
+                .iter()
+                .map(|(ip, _)| (Utf8Probe::default(), route(**ip)));
+            let answers = inquire_all(probes, |to| link.socket_from(None, to), timeout);
+            for ((_, known), answer) in due.into_iter().zip(answers.unwrap_or_default()) {
+                let next = now.after(INTERVALS[usize::from(answer.is_err())]);
+                *known = (answer.ok().map(|(has, _)| has).or(known.0), next);
+            }
+        }
+        let offers = self.0.values().all(|(has, _)| *has != Some(false));
+        listeners.change(|services| std::mem::replace(&mut services.offers_utf8, offers) != offers);
+    }
+}

@@ -1,0 +1,94 @@
+//! What a listener of type lmtp, doveadm or quota-status serves.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use homing_mail::lmtp::{self, Lmtp};
+use homing_mail::name::Rules;
+use homing_mail::quota_status::QuotaStatusDialogue;
+use homing_mail::routed::{Dialogue, RoutedProtocol};
+use homing_net::io::UnixAddress;
+use homing_net::key_exchange::ServerConfigs;
+use homing_settings::Config;
+use homing_settings::mail_auth::MailAuth;
+use ipnet::IpNet;
+
+use crate::backend_link::BackendLink;
+use crate::config::ServiceBuilder;
+use crate::origin::may_name;
+
+/// Properties of a listener that a reload does not change.
+#[derive(Clone, Debug)]
+pub(crate) struct RoutedSpec {
+    pub protocol: RoutedProtocol,
+    /// `None`: it is a Unix socket, whose mode says who may connect.
+    pub address: Option<SocketAddr>,
+    pub allow: Vec<IpNet>,
+}
+
+/// What a listener serves. A client keeps the one that was in force when it came.
+pub(crate) struct RoutedService {
+    pub spec: RoutedSpec,
+    pub config: Arc<Config>,
+    /// TLS begins with the first byte.
+    pub implicit_tls: bool,
+    pub backend_port: u16,
+    /// For clients.
+    pub server: ServerConfigs,
+    /// To backends.
+    pub link: Arc<BackendLink>,
+    pub names: Rules,
+    /// Dovecot's `auth-userdb`. `None`: users are not looked up.
+    pub passdb: Option<UnixAddress>,
+    lmtp: Arc<lmtp::Policy>,
+}
+
+impl RoutedService {
+    pub fn new(spec: &RoutedSpec, builder: &ServiceBuilder) -> RoutedService {
+        let config = &builder.config;
+        let listener = spec.address.and_then(|address| builder.listener(address));
+        let asks_dovecot = config.mail_auth == MailAuth::Dovecot;
+        RoutedService {
+            spec: spec.clone(),
+            config: Arc::clone(config),
+            implicit_tls: listener.is_some_and(|it| it.ssl == Some(true)),
+            // The settings refuse a Unix socket without a port for backends.
+            backend_port: config
+                .routed_backend_port(spec.protocol, spec.address)
+                .unwrap_or_default(),
+            server: builder.server.with_alpn(&[]),
+            link: Arc::clone(&builder.link),
+            names: builder.names.clone(),
+            passdb: UnixAddress::new(&config.auth_userdb_path).filter(|_| asks_dovecot),
+            lmtp: Arc::new(lmtp::Policy {
+                host: builder.host.clone(),
+                max_size: config.lmtp_max_message_size,
+                max_recipients: config.lmtp_max_recipients,
+                backend_timeout: config.lmtp_backend_timeout,
+                adds_received: config.lmtp_add_received_header,
+                detail_delimiters: config.recipient_delimiter.clone(),
+                offers_utf8: builder.offers_utf8,
+            }),
+        }
+    }
+
+    /// What a client reads that is not served. It must be a temporary failure.
+    pub fn refusal(&self) -> &'static str {
+        match self.spec.protocol {
+            RoutedProtocol::Lmtp if !self.implicit_tls => lmtp::FULL,
+            _ => "",
+        }
+    }
+
+    /// The dialogue with a client at this address. `None`: the protocol has none.
+    pub(super) fn dialogue(&self, client: IpAddr) -> Option<Box<dyn Dialogue>> {
+        match self.spec.protocol {
+            RoutedProtocol::Lmtp => {
+                let is_trusted = may_name(&self.config, client);
+                Some(Box::new(Lmtp::new(Arc::clone(&self.lmtp), is_trusted)))
+            }
+            RoutedProtocol::QuotaStatus => Some(Box::new(QuotaStatusDialogue::default())),
+            RoutedProtocol::Doveadm => None,
+        }
+    }
+}

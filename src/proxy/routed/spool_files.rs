@@ -1,0 +1,146 @@
+//! The thread `mail-spool`, which makes, writes, reads and closes the files of large messages for one mail thread.
+//!
+//! The files have no name, so nothing is left of them after a crash. They are never synced: the client keeps its copy
+//! until a backend has answered.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+use std::sync::Arc;
+
+use crossbeam::channel::{Receiver, Sender, unbounded};
+use homing_mail::routed::{SpoolError, UpstreamId};
+use homing_net::threads::{self, Cpus};
+use homing_settings::Config;
+
+use crate::link::{CommandQueue, ThreadCommand, ThreadLink};
+
+/// What is to be done with the file of a message.
+pub(super) enum Job {
+    /// Append these pieces. The first job makes the file, in the directory of this configuration.
+    Write(Arc<Config>, Vec<Vec<u8>>),
+    /// For this upstream: read from this offset this many bytes.
+    Read(UpstreamId, u64, usize),
+    Close,
+}
+
+pub(super) enum Done {
+    /// This many bytes.
+    Written(Result<usize, SpoolError>),
+    Read(UpstreamId, Result<Vec<u8>, SpoolError>),
+}
+
+/// The result of a job.
+pub(crate) struct Spooled {
+    pub(super) client: usize,
+    pub(super) message: u64,
+    pub(super) done: Done,
+}
+
+/// The key of a client, and the number of its message.
+type Owner = (usize, u64);
+
+/// A mail thread's end. The thread starts with the first large message, and ends with this.
+#[derive(Default)]
+pub(super) struct SpoolFiles {
+    /// Each message bounds its own jobs.
+    jobs: Option<Sender<(Owner, Job)>>,
+    last_number: u64,
+}
+
+impl SpoolFiles {
+    pub fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    /// The result comes as [`ThreadCommand::Spooled`].
+    pub fn begin(&mut self, owner: Owner, job: Job, link: &ThreadLink) -> Result<(), SpoolError> {
+        let failed = |why: &dyn std::fmt::Display| {
+            SpoolError::File(format!("the spool has no thread: {why}"))
+        };
+        let jobs = match &mut self.jobs {
+            Some(jobs) => jobs,
+            none => {
+                let ((jobs, queue), results) = (unbounded(), Arc::clone(&link.commands));
+                let spawned =
+                    threads::spawn("mail-spool", Cpus::All, move || work(&queue, &results));
+                spawned.map_err(|error| failed(&error))?;
+                none.insert(jobs)
+            }
+        };
+        jobs.send((owner, job)).map_err(|error| failed(&error))
+    }
+
+    pub fn close(&self, message: u64) {
+        if let Some(jobs) = &self.jobs {
+            // A thread that has ended has no files.
+            let _ = jobs.send(((0, message), Job::Close));
+        }
+    }
+}
+
+fn work(queue: &Receiver<(Owner, Job)>, results: &CommandQueue) {
+    let mut files: HashMap<u64, File> = HashMap::new();
+    for ((client, message), job) in queue {
+        let done = match job {
+            Job::Write(config, pieces) => {
+                let directory = &config.lmtp_spool_dir;
+                let written = append(files.entry(message), directory, &pieces);
+                Done::Written(written.map_err(|error| {
+                    SpoolError::File(format!(
+                        "cannot write to lmtp_spool_dir {}: {error}",
+                        directory.display()
+                    ))
+                }))
+            }
+            Job::Read(id, offset, length) => {
+                let mut piece = vec![0; length];
+                let file = files.get(&message).ok_or(io::ErrorKind::NotFound.into());
+                let read = file.and_then(|file| file.read_exact_at(&mut piece, offset));
+                let failed =
+                    |error| SpoolError::File(format!("cannot read from lmtp_spool_dir: {error}"));
+                Done::Read(id, read.map(|()| piece).map_err(failed))
+            }
+            Job::Close => {
+                files.remove(&message);
+                continue;
+            }
+        };
+        results.send(ThreadCommand::Spooled(Spooled {
+            client,
+            message,
+            done,
+        }));
+    }
+}
+
+fn append(file: Entry<'_, u64, File>, directory: &Path, pieces: &[Vec<u8>]) -> io::Result<usize> {
+    let file = match file {
+        Entry::Occupied(file) => file.into_mut(),
+        Entry::Vacant(place) => place.insert(unnamed_file(directory)?),
+    };
+    pieces.iter().try_for_each(|piece| file.write_all(piece))?;
+    Ok(pieces.iter().map(Vec::len).sum())
+}
+
+fn unnamed_file(directory: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).mode(0o600);
+    match options
+        .clone()
+        .custom_flags(libc::O_TMPFILE | libc::O_EXCL)
+        .open(directory)
+    {
+        // NFS and some overlays have no O_TMPFILE.
+        Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => {
+            let path = directory.join(format!("homing-{:016x}", homing_net::random::seed()));
+            let file = options.create_new(true).open(&path)?;
+            std::fs::remove_file(path).map(|()| file)
+        }
+        opened => opened,
+    }
+}

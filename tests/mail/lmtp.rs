@@ -1,0 +1,320 @@
+//! Deliveries through a real proxy: each recipient's own answer, the spool, the limits, and moves.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::net::UnixStream;
+use std::process::Command;
+
+use nix::sys::signal::Signal;
+use socket2::{Domain, Socket, Type};
+
+use crate::client::Client;
+use crate::line::Line;
+use crate::lmtp_backend::{Fault, Tier, codes, deliver, envelope, hello, send, wait_metric};
+use crate::rig::{SOON, wait_until};
+use crate::stage::{give, list};
+
+const DUPLICATES: &str = "homing_lmtp_possible_duplicates_total";
+
+/// Numbered lines that begin with a dot: as they are sent behind DATA, and as they are meant.
+fn dotted(lines: usize) -> (Vec<u8>, Vec<u8>) {
+    let text = |dots: &str| String::from_iter((0..lines).map(|at| format!("{dots}{at:097}\r\n")));
+    (text("..").into(), text(".").into())
+}
+
+#[test]
+fn each_of_100_recipients_on_20_backends_gets_its_own_answer() {
+    let (tier, site) = Tier::new(20);
+    let proxy = site.set("lmtp_backend_timeout", "\"3 s\"").start();
+    let mut client = tier.connect();
+    let names: Vec<String> = (0..100).map(|at| format!("user{at}@example.org")).collect();
+    assert_eq!(envelope(&mut client, &names), ["250"; 100]);
+    let mut used = Vec::from_iter(names.iter().map(|it| tier.home(it).address));
+    let homes = used.clone();
+    used.sort();
+    used.dedup();
+    let faults = [
+        (Fault::HangsAfterData, "451"),
+        (Fault::ClosesAfterData, "451"),
+        (Fault::Refuses, "552"),
+    ];
+    let fault_at = |home: SocketAddr| {
+        used.iter()
+            .zip(faults)
+            .find(|it| *it.0 == home)
+            .map(|it| it.1)
+    };
+    for backend in &tier.backends {
+        backend.set(fault_at(backend.address).map_or(Fault::None, |it| it.0));
+    }
+    let (sent, meant) = dotted(1000);
+    send(&mut client, &sent);
+    let mut in_doubt = 0;
+    for (name, home) in names.iter().zip(homes) {
+        let (answer, code) = (client.line(), fault_at(home).map_or("250", |it| it.1));
+        assert!(
+            answer.starts_with(code) && answer.contains(&format!("<{name}>")),
+            "{answer}"
+        );
+        let saved = tier.home(name).saved(name);
+        assert_eq!(saved.len(), usize::from(code != "552"), "{name}");
+        assert!(saved.iter().all(
+            |it| it.starts_with(b"Received: from mta.example ([127.0.0.1])")
+                && it.ends_with(&meant)
+        ));
+        in_doubt += u64::from(code == "451");
+    }
+    wait_metric(&proxy.site, DUPLICATES, in_doubt);
+    assert_eq!(client.say("QUIT"), "221 2.0.0 Bye");
+}
+
+#[test]
+fn names_are_placed_as_logins_are_and_unknown_ones_do_not_stay() {
+    let (tier, site) = Tier::new(8);
+    std::fs::write(site.path("aliases"), "postmaster ann\n").unwrap();
+    let aliases = format!("{:?}", site.path("aliases"));
+    let proxy = site.set("username_alias_file", &aliases).start();
+    let mut client = tier.connect();
+    let names = [
+        "ann",
+        "ANN+lists",
+        "unknown1",
+        "\"ann\"",
+        "postmaster",
+        "unknown2",
+    ];
+    assert_eq!(
+        envelope(&mut client, &names),
+        ["250", "250", "550", "250", "250", "550"]
+    );
+    let sessions = list(&proxy, &["sessions"]);
+    assert!(
+        matches!(&sessions[..], [one] if one["protocol"] == "lmtp" && one["user"] == "ann"),
+        "{sessions:?}"
+    );
+    client.send_raw(b"BDAT 3\r\nab\nBDAT 2 LAST\r\n.\n");
+    assert_eq!(codes(&mut client, 5), ["250"; 5]);
+    for name in ["ANN+lists", "\"ann\"", "postmaster"] {
+        assert!(
+            tier.home("ann").saved(name)[0].ends_with(b"+0000\r\nab\r\n.\r\n"),
+            "{name}"
+        );
+    }
+    assert_eq!((proxy.users(), list(&proxy, &["sessions"]).len()), (1, 0));
+    wait_metric(
+        &proxy.site,
+        "homing_mail_requests_total{protocol=\"lmtp\",result=\"refused\"}",
+        2,
+    );
+    assert!(
+        proxy.log().contains("Sent message: 250 2.0.0 Saved"),
+        "{}",
+        proxy.log()
+    );
+}
+
+#[test]
+fn large_messages_go_through_a_file_and_limits_follow_a_reload() {
+    let (tier, site) = Tier::new(2);
+    let mut proxy = site.set("lmtp_spool_memory", "\"64 k\"").start();
+    let mut client = tier.connect();
+    let names: Vec<String> = (0..8).map(|at| format!("user{at}")).collect();
+    assert_eq!(envelope(&mut client, &names), ["250"; 8]);
+    assert!(tier.backends.iter().all(|it| it.has_read("RCPT")));
+    tier.backends[0].set(Fault::HangsAfterData);
+    let (sent, meant) = dotted(20_000);
+    send(&mut client, &sent);
+    wait_until("all have it", || {
+        names.iter().all(|it| !tier.home(it).saved(it).is_empty())
+    });
+    let saved = tier.home("user0").saved("user0").remove(0);
+    wait_metric(
+        &proxy.site,
+        "homing_lmtp_spool_bytes{place=\"file\"}",
+        saved.len() as u64,
+    );
+    tier.backends[0].set(Fault::None);
+    assert_eq!(codes(&mut client, 8), ["250"; 8]);
+    assert!(
+        saved.ends_with(&meant)
+            && names
+                .iter()
+                .all(|it| tier.home(it).saved(it) == [saved.clone()])
+    );
+    wait_metric(&proxy.site, "homing_lmtp_spool_bytes{place=\"file\"}", 0);
+
+    proxy.site.change("lmtp_spool_limit", "\"500 k\"");
+    proxy.site.change("lmtp_max_message_size", "\"1 M\"");
+    proxy.site.change("lmtp_max_recipients", "2");
+    proxy.site.write();
+    proxy.signal(Signal::SIGHUP);
+    wait_until("the new size is offered", || {
+        hello(&mut tier.connect()).contains(&"SIZE 1048576".to_owned())
+    });
+    proxy.wait_log("reload: done");
+    let mut client = tier.connect();
+    assert!(
+        client
+            .say("MAIL FROM:<> SIZE=1048577")
+            .starts_with("552 5.3.4")
+    );
+    assert!(deliver(&mut client, "ann", &sent).starts_with("552 5.3.4"));
+    assert!(deliver(&mut client, "ann", &dotted(7000).0).starts_with("452 4.3.1"));
+    assert!(deliver(&mut client, "ann", &dotted(3000).0).starts_with("250 "));
+    assert_eq!(tier.home("ann").saved("ann").len(), 1);
+    assert_eq!(
+        envelope(&mut client, &["ann", "ben", "cem"]),
+        ["250", "250", "452"]
+    );
+}
+
+/// Needs root: the proxy has a small file system of its own.
+#[test]
+fn a_full_disk_defers_the_message_and_the_next_one_is_delivered() {
+    let (tier, mut site) = Tier::new(1);
+    let spool = site.path("spool");
+    std::fs::create_dir(&spool).unwrap();
+    site.change("lmtp_spool_dir", &format!("{spool:?}"));
+    site.change("lmtp_spool_memory", "0");
+    site.write();
+    let (plain, mut command) = (site.command(), Command::new("unshare"));
+    let script = "mount -t tmpfs -o size=512k,mode=1777 spool \"$0\" && exec \"$@\"";
+    command
+        .args(["--mount", "sh", "-c", script])
+        .arg(spool)
+        .arg(plain.get_program())
+        .args(plain.get_args());
+    let mut proxy = crate::rig::Homing::start(site, command);
+    let mut client = tier.connect();
+    assert!(deliver(&mut client, "ann", &dotted(20_000).0).starts_with("452 4.3.1"));
+    proxy.wait_log("No space left on device");
+    assert!(deliver(&mut client, "ann", &dotted(3000).0).starts_with("250 "));
+    assert_eq!(tier.backends[0].saved("ann").len(), 1);
+    wait_metric(&proxy.site, "homing_lmtp_spool_failures_total", 1);
+}
+
+#[test]
+fn a_hanging_backend_occupies_no_more_than_its_cap_and_a_failover_resets_it() {
+    let (tier, site) = Tier::new(2);
+    let proxy = site.set("lmtp_backend_max_connections", "2").start();
+    let mut hanging = [tier.hang("ann"), tier.hang("ann")];
+    let home = tier.home("ann");
+    let mut client = tier.connect();
+    let names: Vec<String> = (0..8)
+        .map(|at| format!("user{at}"))
+        .chain(["ann".into()])
+        .collect();
+    let answers = envelope(&mut client, &names);
+    assert!(
+        answers[8] == "451" && answers.contains(&"250".to_owned()),
+        "{answers:?}"
+    );
+    assert!(!home.has_read("RCPT TO:<user"));
+    wait_metric(&proxy.site, "homing_lmtp_backend_busy_total", 1);
+    assert_eq!(client.say("RSET"), "250 2.0.0 OK");
+
+    let ip = home.address.ip().to_string();
+    give(&proxy, &["down", &ip]);
+    give(&proxy, &["flush", "--force-flush", &ip]);
+    for client in &mut hanging {
+        assert!(
+            client
+                .line()
+                .starts_with("451 4.4.0 <ann> Proxy failed (aborted")
+        );
+    }
+    wait_until("the backend sees a reset", || home.was_reset());
+    wait_metric(&proxy.site, DUPLICATES, 2);
+    assert!(deliver(&mut client, "ann", b"again\r\n").starts_with("250 "));
+    assert_eq!(home.saved("ann").len(), 2);
+}
+
+#[test]
+fn a_client_that_leaves_before_its_answer_keeps_the_session_and_is_counted() {
+    let (tier, site) = Tier::new(1);
+    let proxy = site.start();
+    let mut client = tier.hang("ann");
+    client.finish_with(b"");
+    assert_eq!(list(&proxy, &["sessions"]).len(), 1);
+    tier.backends[0].set(Fault::None);
+    assert!(client.line().starts_with("250 ") && client.is_cut_off());
+    wait_metric(&proxy.site, DUPLICATES, 1);
+}
+
+#[test]
+fn only_allowed_networks_and_the_unix_socket_are_served_and_leave_lets_a_delivery_finish() {
+    let (tier, site) = Tier::new(2);
+    let path = site.path("lmtp");
+    let site = site.set("login_trusted_networks", "\"127.0.0.1\"");
+    let mut proxy = site
+        .append(&format!("[[listener]]\ntype = \"lmtp\"\npath = {path:?}\n"))
+        .start();
+    let stranger = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    stranger
+        .bind(&SocketAddr::from((tier.network.address(99), 0)).into())
+        .unwrap();
+    stranger.connect(&tier.lmtp.into()).unwrap();
+    let (mut stranger, greeting) = Client::over(TcpStream::from(stranger));
+    assert!(greeting.starts_with("421 ") && stranger.is_cut_off());
+    proxy.wait_log("it is not in allow of the listener");
+
+    let mut client = tier.connect();
+    assert!(
+        !hello(&mut client).contains(&"SMTPUTF8".to_owned()),
+        "one backend lacks it"
+    );
+    assert!(client.say("STARTTLS").starts_with("220 "));
+    let (mut client, _) = client.begin_tls("proxy.example.org");
+    assert!(
+        client
+            .say("XCLIENT ADDR=192.0.2.9 PORT=4711 TTL=3")
+            .starts_with("220 ")
+    );
+    assert!(!hello(&mut client).contains(&"STARTTLS".to_owned()));
+    assert_eq!(
+        envelope(&mut client, &["ann", "ben", "cem", "dan"]),
+        ["250"; 4]
+    );
+    assert!(tier.backends[0].has_read("XCLIENT HELO=mta.example TTL=2 PORT=4711 ADDR=192.0.2.9"));
+    assert_eq!(client.say("RSET"), "250 2.0.0 OK");
+
+    let over_path = || {
+        let (mut socket, mut answers) = (UnixStream::connect(&path).unwrap(), String::new());
+        socket.set_read_timeout(Some(SOON)).unwrap();
+        // A proxy that has left may have closed by now.
+        let _ = socket
+            .write_all(b"LHLO mta\r\nMAIL FROM:<>\r\nRCPT TO:<eve>\r\nBDAT 1 LAST\r\nxQUIT\r\n");
+        let _ = socket.read_to_string(&mut answers);
+        answers
+    };
+    assert!(over_path().contains("\r\n250 2.0.0 <eve> "));
+    let mut hanging = tier.hang("ann");
+    std::thread::scope(|scope| {
+        scope.spawn(|| give(&proxy, &["leave"]));
+        assert!(client.line().starts_with("421 4.3.2 ") && client.is_cut_off());
+        wait_until("the socket turns clients away", || {
+            over_path().starts_with("421 ")
+        });
+        tier.home("ann").set(Fault::None);
+        assert_eq!(codes(&mut hanging, 2), ["250", "421"]);
+    });
+    give(&proxy, &["join"]);
+    assert!(over_path().contains("\r\n250 2.0.0 <eve> "));
+}
+
+#[test]
+fn an_upgrade_and_a_stop_let_a_delivery_finish() {
+    let (tier, site) = Tier::new(1);
+    let mut line = Line::start(site);
+    for is_upgrade in [true, false] {
+        let (mut idle, mut hanging) = (tier.connect(), tier.hang("ann"));
+        match is_upgrade {
+            true => drop(line.succeed()),
+            false => line.signal(Signal::SIGTERM),
+        }
+        assert!(idle.line().starts_with("421 4.3.2 "));
+        tier.backends[0].set(Fault::None);
+        assert_eq!(codes(&mut hanging, 2), ["250", "421"]);
+    }
+    assert_eq!(tier.backends[0].saved("ann").len(), 2);
+}
