@@ -58,6 +58,10 @@ pub(super) fn tell(
     for some in sessions.chunks(AT_ONCE) {
         channel.send(Kind::Sessions, &encode(&some), &[])?;
     }
+    // A frame that is not full tells the new process that it knows all.
+    if sessions.len() % AT_ONCE == 0 {
+        channel.send(Kind::Sessions, &encode(&&sessions[..0]), &[])?;
+    }
     let mut next_look = clock::mono();
     // A permit counts a moment after it has come: sessions that were to end before it are gone by then.
     let mut renewed: Option<(Mono, takeover::Permit)> = None;
@@ -156,6 +160,8 @@ struct Due {
     renewal: Mono,
     /// The end of the last permit that was sent.
     sent_until: u64,
+    /// The old process has listed all its tasks.
+    knows_all: bool,
 }
 
 /// The new process's side, on a thread of its own.
@@ -180,12 +186,16 @@ impl InheritedSessions {
         while !self.stop.load(Ordering::Relaxed) {
             match self.turn(&mut inherited, &mut due) {
                 Ok(()) => {}
-                Err(ChannelError::Ended) => return,
+                Err(ChannelError::Ended) => break,
                 Err(error) => {
                     // It ends them all when it finds that nobody listens.
-                    return tracing::error!("upgrade: mail clients of the old process: {error}");
+                    tracing::error!("upgrade: mail clients of the old process: {error}");
+                    break;
                 }
             }
+        }
+        if !due.knows_all {
+            self.link.registry.set_misses_tasks(false);
         }
     }
 
@@ -203,8 +213,12 @@ impl InheritedSessions {
                 }
                 Kind::Sessions => {
                     let sessions: Vec<MailSession> = decode(frame.kind, &frame.payload)?;
+                    let is_last = sessions.len() < AT_ONCE;
                     for session in sessions {
                         inherited.insert(session.number, self.enter(session));
+                    }
+                    if is_last && !std::mem::replace(&mut due.knows_all, true) {
+                        self.link.registry.set_misses_tasks(false);
                     }
                 }
                 Kind::Ended => {

@@ -347,6 +347,7 @@ impl MailThreads {
     /// Another process may be about to take over: new clients wait in the kernel's queue, until this one or the other
     /// accepts them.
     pub fn pause(&self) {
+        self.registry.set_misses_tasks(true);
         if let Some(listeners) = &self.listeners {
             listeners.pause();
         }
@@ -354,6 +355,7 @@ impl MailThreads {
 
     /// The other process has not taken over.
     pub fn resume(&self) {
+        self.registry.set_misses_tasks(false);
         let resumed = self.listeners.as_ref().map(|it| it.resume());
         if let Some(Err(error)) = resumed {
             tracing::error!("cannot accept mail clients any more: {error}");
@@ -425,7 +427,10 @@ impl MailThreads {
         match threads::spawn("mail-handover", Cpus::All, move || inherited.look_after()) {
             Ok(thread) => *self.inherited.lock() = Some((stop, thread)),
             // The old process notices, and ends them.
-            Err(error) => tracing::error!("mail clients of the old process: {error}"),
+            Err(error) => {
+                self.registry.set_misses_tasks(false);
+                tracing::error!("mail clients of the old process: {error}");
+            }
         }
     }
 

@@ -119,6 +119,8 @@ pub(super) struct Conn {
     pub homing: u32,
     /// The peer was in no complete ring when it said VERSION. It has what it remembers and, if it has served alone, sessions.
     pub joining: bool,
+    /// ASK-FIRST has gone one way or the other.
+    pub asks_first: bool,
     /// TLS is about to begin: lines that are not inside are nobody's.
     pub securing: bool,
     /// Inside TLS.
@@ -197,6 +199,7 @@ impl Conn {
             peer_minor: 0,
             homing: 0,
             joining: false,
+            asks_first: false,
             securing: false,
             secure: false,
             greeted: false,

@@ -8,6 +8,8 @@ use std::num::NonZeroU32;
 
 use super::gentle::Purpose;
 use super::moving::MoveStart;
+use super::planned::Plan;
+use super::waitlist::Waitlist;
 use super::{Change, Event, OrderError, Ring, Table};
 use crate::backends::{Backend, BackendError};
 use crate::moves::Moving;
@@ -36,6 +38,9 @@ const ROOM_PAUSE: u64 = Mono::SECOND / 100;
 
 /// How soon is looked again at everything else that must change first.
 const PAUSE: u64 = Mono::SECOND;
+
+/// A user whose task has outlasted the wait is left alone for this many times as long, so that its mail is delivered.
+const REST: u64 = 2;
 
 /// How long a drain may be known before the weight of its backend is.
 const NEWS: u64 = 30 * Mono::SECOND;
@@ -320,6 +325,10 @@ impl Ring {
             }
             return again;
         }
+        if !self.move_free_users(drain, table) {
+            drain.shown.state = DrainState::Full;
+            return Some(now.after(ROOM_PAUSE));
+        }
         drain.next = drain.next.max(Mono(now.0.saturating_sub(CATCH_UP)));
         let is_gentle = drain.shown.until.is_some_and(|until| self.now.wall < until);
         // The time for quiet sessions is over: nobody who is left waits for a turn.
@@ -334,11 +343,7 @@ impl Ring {
                     drain.shown.state = DrainState::Full;
                     return Some(now.after(ROOM_PAUSE));
                 }
-                let ip = drain.shown.ip;
-                let left = match is_gentle {
-                    true => self.propose(key, Purpose::Drain(ip), table),
-                    false => self.leave_backend(ip, key, table),
-                };
+                let left = self.drain_one(drain.shown.ip, key, is_gentle, table);
                 match left {
                     MoveStart::Moves | MoveStart::Asked => {
                         drain.shown.moved += u64::from(left == MoveStart::Moves);
@@ -369,6 +374,60 @@ impl Ring {
                 drain.shard += 1;
             }
         }
+    }
+
+    fn drain_one<T: Table>(
+        &mut self,
+        ip: IpAddr,
+        key: UserKey,
+        is_gentle: bool,
+        table: &mut T,
+    ) -> MoveStart {
+        if is_gentle {
+            self.propose(key, Purpose::Drain(ip), table)
+        } else if self.waits_for_tasks(ip) {
+            self.ask_to_leave(ip, key, Some(self.end_of_wait()), table)
+        } else {
+            self.leave_backend(ip, key, table)
+        }
+    }
+
+    /// Has a user wait for its tasks. `until`: `None` asks once.
+    pub(super) fn ask_to_leave<T: Table>(
+        &mut self,
+        ip: IpAddr,
+        key: UserKey,
+        until: Option<Mono>,
+        table: &mut T,
+    ) -> MoveStart {
+        if let Err(why_not) = self.next_backend(ip, key, table) {
+            return why_not;
+        }
+        let rest = REST * self.longest_wait();
+        let list = self.planned.list(Plan::Drain(ip));
+        list.release_staying(rest, self.now.mono);
+        if list.is_full(self.limits.max_parallel_moves) {
+            MoveStart::Full
+        } else if list.add(key, until) {
+            MoveStart::Asked
+        } else {
+            MoveStart::Passed
+        }
+    }
+
+    /// Moves the users whose tasks have ended. False: there is no room for all.
+    fn move_free_users<T: Table>(&mut self, drain: &mut Drain, table: &mut T) -> bool {
+        let (ip, most) = (drain.shown.ip, self.limits.max_parallel_moves);
+        while self.moves.moving() < most {
+            let Some(key) = self.planned.take_free(Plan::Drain(ip), most, self.now.mono) else {
+                return true;
+            };
+            drain.shown.moved += u64::from(self.leave_backend(ip, key, table) == MoveStart::Moves);
+        }
+        !self
+            .planned
+            .get(Plan::Drain(ip))
+            .is_some_and(Waitlist::has_free)
     }
 
     /// All shards were looked through. `true`: nobody is there any more, nor has sessions there; `false`:

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 
+use super::Staying;
 use super::notice::Notice;
 use crate::ip_text::ip_text;
 use crate::words::{Utc, counted};
@@ -121,6 +122,8 @@ pub enum Event {
     DrainOver(IpAddr, u64, u64),
     /// A drain has ended early, since its backend has gone or has a weight again: users moved.
     DrainEnded(IpAddr, u64),
+    /// A flush or drain has left a user where it is. True: it tries again later.
+    Stays(Box<Staying>, bool),
     /// PONG took long, in nanoseconds.
     SlowPong(DirectorId, u64),
     /// A peer's clock is elsewhere, by this many seconds.
@@ -305,6 +308,7 @@ impl Event {
             | Event::Ignored(_)
             | Event::MoveTimedOut(..)
             | Event::DrainEnded(..)
+            | Event::Stays(..)
             | Event::SlowPong(..)
             | Event::Clock(..)
             | Event::Corrected(..) => Level::Warning,
@@ -333,6 +337,7 @@ impl Event {
             Event::OrderedAt(..) => "order",
             Event::Ignored(_) => "ignored",
             Event::MoveTimedOut(..) => "move",
+            Event::Stays(..) => "stays",
             Event::ResetOver(..) => "reset",
             Event::DrainOver(..) | Event::DrainEnded(..) => "drain",
             Event::SlowPong(..) => "pong",
@@ -483,6 +488,8 @@ impl fmt::Display for Event {
             Event::ResetOver(users, hosts, took) => f.write_str(&moved(*users, *hosts, *took)),
             Event::DrainOver(ip, users, took) => f.write_str(&drained(*ip, *users, Some(*took))),
             Event::DrainEnded(ip, users) => f.write_str(&drained(*ip, *users, None)),
+            Event::Stays(who, false) => who.fmt(f),
+            Event::Stays(who, true) => write!(f, "{who}; the drain tries again later"),
             Event::SlowPong(id, nanos) => write!(
                 f,
                 "director {}: PONG took {} ms",

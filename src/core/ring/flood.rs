@@ -78,6 +78,7 @@ impl Ring {
             | Command::Drain(_)
             | Command::Quiet { .. }
             | Command::Query(_)
+            | Command::MayMove(_)
             | Command::Roll(_) => USER_ORDER,
             _ => IDLE_LINE,
         };

@@ -7,6 +7,7 @@
 use std::net::IpAddr;
 
 use super::moving::MoveStart;
+use super::planned::Plan;
 use super::{ConnId, Gently, Order, OrderError, Request, RequestError, Ring, Table, Ticket};
 use crate::backends::BackendError;
 use crate::users::shard_of;
@@ -94,6 +95,16 @@ impl Gentle {
             .min()
     }
 
+    /// Whether this order about one user waits.
+    pub fn has(&self, ticket: Ticket) -> bool {
+        self.waiting.iter().any(|it| it.ticket == ticket)
+    }
+
+    /// It is carried out.
+    pub fn forget(&mut self, ticket: Ticket) {
+        self.waiting.retain(|it| it.ticket != ticket);
+    }
+
     fn len(&self) -> usize {
         self.unproven.len() + self.waiting.len()
     }
@@ -161,7 +172,7 @@ impl Ring {
         let waiting = &mut self.gentle.waiting;
         let before = waiting.extract_if(.., |it| it.user == user);
         let before: Vec<Ticket> = before.map(|it| it.ticket).collect();
-        for ticket in before {
+        for ticket in before.into_iter().chain(self.drop_planned_moves(user)) {
             self.answer(ticket, Err(OrderError::Overtaken.into()));
         }
     }
@@ -217,6 +228,7 @@ impl Ring {
         let now = self.now.mono;
         self.gentle.waiting.iter_mut().for_each(|it| it.until = now);
         self.refuse_unproven(|_| true, &OrderError::Unanswered);
+        self.planned.is_hurried = true;
     }
 
     fn look_through_waiting<T: Table>(&mut self, table: &mut T) {
@@ -374,15 +386,15 @@ impl Ring {
                 continue;
             }
             match purpose {
-                // It is proposed again.
+                // It is proposed again, as is one that turns out to have a task.
                 Purpose::Drain(_) | Purpose::Reset(..) if !self.may_leave(purpose) => {}
-                Purpose::Order(ticket) => {
-                    let waiting = &mut self.gentle.waiting;
-                    if let Some(at) = waiting.iter().position(|it| it.ticket == ticket) {
-                        let it = waiting.swap_remove(at);
-                        self.run(ticket, &it.request, table);
-                    }
+                Purpose::Drain(ip) if self.waits_for_tasks(ip) => {
+                    self.ask_to_leave(ip, key, None, table);
                 }
+                Purpose::Reset(ticket, ip) if self.waits_for_tasks(ip) => {
+                    self.planned.list(Plan::Reset(ticket, ip)).add(key, None);
+                }
+                Purpose::Order(ticket) => self.run_quiet(ticket, table),
                 Purpose::Drain(ip) | Purpose::Reset(_, ip) => {
                     if self.leave_backend(ip, key, table) == MoveStart::Moves {
                         self.count_moved(purpose);
@@ -390,6 +402,25 @@ impl Ring {
                 }
             }
         }
+    }
+
+    /// The user of an order is quiet everywhere.
+    fn run_quiet<T: Table>(&mut self, ticket: Ticket, table: &mut T) {
+        let Some(at) = self
+            .gentle
+            .waiting
+            .iter()
+            .position(|it| it.ticket == ticket)
+        else {
+            return;
+        };
+        if let Request::Order(Order::Move(user, host)) = self.gentle.waiting[at].request
+            && self.move_waits(user, host, table)
+        {
+            return self.ask_for_move((ticket, user, host), None);
+        }
+        let it = self.gentle.waiting.swap_remove(at);
+        self.run(ticket, &it.request, table);
     }
 
     /// One more user of a drain or a flush is on its way.

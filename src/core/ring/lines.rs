@@ -159,6 +159,8 @@ impl Ring {
             Command::Via(segment) => self.segment_received(id, segment),
             Command::Query(query) => self.query_received(id, query),
             Command::Answer(part) => self.answer_received(id, part),
+            Command::AskFirst => self.ask_first_received(id),
+            Command::MayMove(question) => self.may_move_received(question, table),
             Command::DirectorRemove(named) => self.removal_received(id, *named),
             Command::Sync(sync) => self.sync_received(*sync, table),
             Command::UserKilled(hash) => self.killed_received(UserHash(hash.get()), table),

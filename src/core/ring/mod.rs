@@ -38,7 +38,7 @@
 //! | `after_outage` | whose memory counts when all were off |
 //! | `reset` | backends are emptied |
 //! | `drain`, `drain_lines` | backends are emptied gradually, and all directors know |
-//! | `gentle` | orders that wait for quiet sessions |
+//! | `gentle`, `planned`, `waitlist` | orders that wait for quiet sessions; moves that wait for deliveries and commands; their users |
 //! | `requests` | what operators ask for, and what they must wait for |
 //! | `orders`, `ordered` | what they order; how the logs of all directors name them |
 //! | `query` | their questions to all directors |
@@ -90,6 +90,7 @@ mod neighbours;
 mod notice;
 mod ordered;
 mod orders;
+mod planned;
 mod probing;
 mod query;
 mod recall;
@@ -110,6 +111,7 @@ mod tests;
 mod timers;
 mod tunnel;
 mod users;
+mod waitlist;
 
 pub use drain::{DrainState, Draining, MAX_DRAINS, MAX_RATE};
 pub use ending::{Flush, FlushResult, Kick};
@@ -119,6 +121,7 @@ pub use input::Input;
 pub use limits::{Limits, Tls};
 pub use notice::Notice;
 pub use orders::{Order, OrderError};
+pub use planned::{LocalTask, Staying};
 pub use query::{QueryEvent, QueryInput};
 pub use recall::Recall;
 pub use rejoin::Permission;
@@ -230,6 +233,7 @@ pub struct Ring {
     /// Backends that are being drained, or are drained.
     drains: Vec<Drain>,
     gentle: Gentle,
+    planned: planned::Planned,
     requests: Requests,
     queries: query::Queries,
     recent_lines: RecentLines,
@@ -315,6 +319,7 @@ impl Ring {
             resets: Vec::new(),
             drains: Vec::new(),
             gentle: Gentle::new((limits.jitter ^ now.wall.0) as u32),
+            planned: planned::Planned::new((limits.jitter ^ now.wall.0) as u32),
             requests: Requests::default(),
             queries: query::Queries::default(),
             recent_lines: RecentLines::default(),
@@ -359,6 +364,7 @@ impl Ring {
             self.suspended(time);
         }
         self.check_lease(table);
+        self.look_for_tasks(table);
         match input {
             Input::Start => {
                 self.presume_leases();
@@ -456,6 +462,7 @@ impl Ring {
             self.forget_emptied(table);
             self.go_on_draining(table);
             self.go_on_gently(table);
+            self.go_on_planning(table);
             self.renew_moving(table);
             self.insist();
             self.tell_news();

@@ -24,7 +24,7 @@ pub(super) enum MoveStart {
     Passed,
     /// No backend can take it.
     Nowhere,
-    /// All directors are asked whether its sessions are quiet.
+    /// All directors are asked whether its sessions are quiet, or its tasks have ended.
     Asked,
     /// Too many others are asked for.
     Full,
@@ -333,21 +333,32 @@ impl Ring {
         key: UserKey,
         table: &mut T,
     ) -> MoveStart {
+        match self.next_backend(host, key, table) {
+            Ok(ip) => {
+                self.start_move(key, ip, table);
+                MoveStart::Moves
+            }
+            Err(why_not) => why_not,
+        }
+    }
+
+    /// Where [`Ring::leave_backend`] would move a user.
+    pub(super) fn next_backend<T: Table>(
+        &mut self,
+        host: IpAddr,
+        key: UserKey,
+        table: &mut T,
+    ) -> Result<IpAddr, MoveStart> {
         if self
             .still_on(host, key, table)
             .is_none_or(|entry| entry.is_killing())
         {
-            return MoveStart::Passed;
+            return Err(MoveStart::Passed);
         }
         let snapshot = self.fresh(table);
         let choice = snapshot.choose(key).and_then(|slot| snapshot.backend(slot));
-        match choice.map(|backend| backend.ip) {
-            Some(ip) if ip != host => {
-                self.start_move(key, ip, table);
-                MoveStart::Moves
-            }
-            _ => MoveStart::Nowhere,
-        }
+        let elsewhere = choice.map(|backend| backend.ip).filter(|ip| *ip != host);
+        elsewhere.ok_or(MoveStart::Nowhere)
     }
 
     /// The users of a backend in one shard, those that are wanted.

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 
 use thiserror::Error;
 
-use super::{Change, Event, Kick, Ring, Table};
+use super::{Change, Event, Kick, Ring, Staying, Table};
 use crate::backends::{BackendError, NewBackend};
 use crate::ip_text::ip_text;
 use crate::users::{Ordered, shard_of};
@@ -150,6 +150,17 @@ pub enum OrderError {
          it is still wanted"
     )]
     Overtaken,
+    /// A delivery or command has outlasted the wait. Other users of a flush have moved.
+    #[error(
+        "{0}. Wait until it has ended, or end its process on the backend, and then repeat the command"
+    )]
+    Stays(Box<Staying>),
+    /// No question has come round the ring in time.
+    #[error(
+        "the user was not moved, because not all proxies have said whether a delivery or command is under way. Check \
+         `homing ring status`, and repeat the command"
+    )]
+    TasksUnknown,
     /// With fencing: this director is not in a ring with a majority, or does not know yet that it is.
     #[error(
         "this director is not part of a majority (director_fencing), or does not know it yet: try again in 10 s, or give \

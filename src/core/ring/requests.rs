@@ -40,7 +40,7 @@ impl Ticket {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// An order. A kick runs when fewer than [`super::Limits::max_parallel_kicks`] are under way; a move
-    /// at once; all others when the ring is synced.
+    /// when the user's deliveries and commands have ended; all others when the ring is synced.
     Order(Order),
     /// The users of a backend, or of all, are moved to where they belong. Answered when all were looked
     /// at; some may be moving still.
@@ -250,6 +250,9 @@ impl Ring {
     pub(super) fn run<T: Table>(&mut self, ticket: Ticket, request: &Request, table: &mut T) {
         self.requests.asker = ticket.asker();
         let done = match request {
+            Request::Order(Order::Move(user, host)) if self.move_waits(*user, *host, table) => {
+                return self.plan_move(ticket, *user, *host);
+            }
             Request::Order(order) | Request::KickNoWait(order) => {
                 let done = self.carry_out_order(order, table);
                 done.map_err(RequestError::Order)

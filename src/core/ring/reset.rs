@@ -5,7 +5,9 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::gentle::Purpose;
-use super::{Event, Kick, OrderError, RequestError, Ring, Table, Ticket};
+use super::planned::Plan;
+use super::waitlist::Waitlist;
+use super::{Event, Kick, OrderError, RequestError, Ring, Staying, Table, Ticket};
 use crate::backends::BackendError;
 use crate::moves::{Begin, Old};
 use crate::users::{Entry, SHARDS, shard_of};
@@ -66,6 +68,8 @@ pub(super) struct Reset {
     until: Option<Mono>,
     /// Some did not move in this pass.
     busy: bool,
+    /// Users whose tasks have outlasted the wait, on the backends that it is done with.
+    staying: Option<Box<Staying>>,
 }
 
 impl Reset {
@@ -114,6 +118,7 @@ impl Ring {
             count,
             until,
             busy: false,
+            staying: None,
         });
         // A gentle one may begin between two inputs.
         self.timers.reset = Some(self.now.mono);
@@ -137,7 +142,8 @@ impl Ring {
             if self.reset_some(&mut reset, &mut shards, table) {
                 let took = self.now.mono.since(reset.begun);
                 self.say(Event::ResetOver(reset.moved, reset.count, took));
-                self.answer(reset.ticket, Ok(()));
+                let failure = reset.staying.map(OrderError::Stays);
+                self.answer(reset.ticket, failure.map_or(Ok(()), |it| Err(it.into())));
             } else {
                 self.resets.push(reset);
             }
@@ -155,6 +161,7 @@ impl Ring {
         shards: &mut usize,
         table: &mut T,
     ) -> bool {
+        self.reset_free_users(reset, table);
         if self.is_resting(reset) {
             return false;
         }
@@ -163,22 +170,18 @@ impl Ring {
             let Some(&host) = reset.hosts.front() else {
                 return true;
             };
-            while let Some(&key) = reset.found.last() {
-                if self.moves.moving() >= reset.max && self.moves.state(key).is_none() {
-                    // Goes on when one ends.
-                    return false;
-                }
-                reset.found.pop();
-                if reset.until.is_some_and(|until| self.now.mono < until) {
-                    // Whether it has gone is seen in the next pass.
-                    reset.busy = true;
-                    self.propose(key, Purpose::Reset(reset.ticket, host), table);
-                } else {
-                    self.reset_one(reset, host, key, table);
-                }
+            if !self.reset_found_users(reset, host, table) {
+                return false;
             }
+            let list = self.planned.get(Plan::Reset(reset.ticket, host));
             if reset.shard < SHARDS {
                 self.find_users(reset, host, table);
+            } else if !reset.busy && list.is_some_and(|it| it.waiting() > 0) {
+                // Each answer brings a turn, but a question may be lost.
+                self.timers
+                    .reset
+                    .get_or_insert(self.now.mono.after(QUIET_PAUSE));
+                return false;
             } else {
                 self.host_is_reset(reset, host);
                 if self.is_resting(reset) {
@@ -188,6 +191,56 @@ impl Ring {
         }
         self.timers.reset = Some(self.now.mono);
         false
+    }
+
+    /// False: it goes on when a move ends, or an answer comes.
+    fn reset_found_users<T: Table>(
+        &mut self,
+        reset: &mut Reset,
+        host: IpAddr,
+        table: &mut T,
+    ) -> bool {
+        let is_gentle = reset.until.is_some_and(|until| self.now.mono < until);
+        let waits = !is_gentle && self.waits_for_tasks(host);
+        while let Some(&key) = reset.found.last() {
+            if waits {
+                let until = self.end_of_wait();
+                let list = self.planned.list(Plan::Reset(reset.ticket, host));
+                // They are asked for while others move, so the question costs no time.
+                if list.is_full(reset.max) {
+                    return false;
+                }
+                list.add(key, Some(until));
+            } else if self.moves.moving() >= reset.max && self.moves.state(key).is_none() {
+                return false;
+            } else if is_gentle {
+                // Whether it has gone is seen in the next pass.
+                reset.busy = true;
+                self.propose(key, Purpose::Reset(reset.ticket, host), table);
+            } else {
+                self.reset_one(reset, host, key, table);
+            }
+            reset.found.pop();
+        }
+        true
+    }
+
+    /// Moves the users whose tasks have ended. If the backend has gone down, none waits any longer.
+    fn reset_free_users<T: Table>(&mut self, reset: &mut Reset, table: &mut T) {
+        let Some(&host) = reset.hosts.front() else {
+            return;
+        };
+        let plan = Plan::Reset(reset.ticket, host);
+        if !self.waits_for_tasks(host)
+            && let Some(list) = self.planned.remove(plan)
+        {
+            reset.found.extend(list.into_users());
+        }
+        while self.moves.moving() < reset.max
+            && let Some(key) = self.planned.take_free(plan, reset.max, self.now.mono)
+        {
+            self.reset_one(reset, host, key, table);
+        }
     }
 
     /// Whether it waits for what others may still say of its backend's users.
@@ -310,12 +363,15 @@ impl Ring {
             // sessions: all are looked at once more.
             return;
         }
+        let plan = Plan::Reset(reset.ticket, host);
+        let staying = self.planned.get(plan).map_or(0, Waitlist::staying);
         if !stranded.is_empty() {
             // Sessions elsewhere, and new ones here, would be left behind when the user is forgotten; and
             // before SYNC, after which it may be placed again.
             self.round.frozen = true;
             // With fencing they stay: a user that is forgotten would be placed again without waiting for its sessions.
-            if self.lease.is_none() {
+            // The same holds for a user with a task.
+            if self.lease.is_none() && staying == 0 {
                 let _ = self.drop_backend(host, false);
             }
             for hash in stranded {
@@ -326,6 +382,11 @@ impl Ring {
         if !self.must_look_again(reset, host) {
             reset.checked = false;
             reset.hosts.pop_front();
+            let task = self.planned.remove(plan).and_then(|it| it.last_task);
+            if let Some(task) = task.filter(|_| staying > 0) {
+                let count = staying + reset.staying.as_ref().map_or(0, |it| it.count);
+                reset.staying = Some(Box::new(Staying { count, task }));
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::LocalTask;
 use crate::snapshot::Snapshot;
 use crate::users::Shard;
 use crate::{Refusal, UserHash, UserKey};
@@ -27,6 +28,21 @@ pub trait Table {
     /// Whether nothing is under way in any session that this process relays for a user. `ends`: they are about to
     /// end. A command that begins from now on may finish first.
     fn is_quiet(&mut self, _user: UserHash, _ends: bool) -> bool {
+        true
+    }
+
+    /// Whether this process serves tasks: deliveries, commands or quota checks.
+    fn serves_tasks(&self) -> bool {
+        false
+    }
+
+    /// A user is to move: no new task of it begins here for 5 s, or until the move. Returns one that is under way.
+    fn stop_new_tasks(&mut self, _user: UserHash) -> Option<LocalTask> {
+        None
+    }
+
+    /// False: the process before or after this one may have tasks that are not known here.
+    fn knows_all_tasks(&self) -> bool {
         true
     }
 

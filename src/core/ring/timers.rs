@@ -60,6 +60,7 @@ impl Ring {
             self.timers.reset,
             self.timers.drain,
             self.gentle.next_deadline(),
+            self.planned.next_deadline(),
             self.timers.renewal,
             self.round.resend_at,
             self.round.further_until(),
@@ -76,7 +77,8 @@ impl Ring {
         let joining = !self.standing.handshaked || self.feeding;
         let weak = self.confirming.newest();
         let weak = weak.is_some_and(|at| self.now.mono.since(at) < SOON);
-        joining || !self.standing.synced || weak || self.moves.moving() > 0
+        let is_moving = self.moves.moving() > 0 || self.planned.is_asking();
+        joining || !self.standing.synced || weak || is_moving
     }
 
     fn due(&self, id: ConnId) -> Option<(Mono, Due)> {

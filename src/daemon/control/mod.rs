@@ -399,10 +399,11 @@ async fn look_after(
     let shared = Rc::new(shared);
     if let Some(leaving) = leaving {
         // Two of one name would be no ring. Logins are served meanwhile.
-        if let Some(channel) = blocking(move || leaving.wait()).await.flatten() {
-            shared
-                .mail
-                .take_inherited_sessions(channel, shared.lookups.user_table());
+        shared.own.set_misses_tasks(true);
+        let (mail, user_table) = (&shared.mail, shared.lookups.user_table());
+        match blocking(move || leaving.wait()).await.flatten() {
+            Some(channel) => mail.take_inherited_sessions(channel, user_table),
+            None => shared.own.set_misses_tasks(false),
         }
     }
     shared.ring.feed(Input::Start);

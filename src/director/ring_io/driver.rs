@@ -151,6 +151,18 @@ impl Table for SharedTable {
         self.mail.is_quiet(user, ends)
     }
 
+    fn serves_tasks(&self) -> bool {
+        self.mail.serves_tasks()
+    }
+
+    fn stop_new_tasks(&mut self, user: UserHash) -> Option<homing_core::ring::LocalTask> {
+        self.mail.close_gate(user)
+    }
+
+    fn knows_all_tasks(&self) -> bool {
+        self.mail.knows_all_tasks()
+    }
+
     fn ending(&mut self) -> Vec<UserHash> {
         self.mail.ending()
     }

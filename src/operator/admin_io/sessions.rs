@@ -89,8 +89,11 @@ fn count_own(
         Whose::Name(name) => proxy.sessions.of_name(name),
         Whose::Backend(backend) => proxy.sessions.at_backend(*backend),
     };
-    // A move ends only sessions whose users have a place by them; a kick by name ends all.
-    own.retain(|live| live.about.tag.is_some() || matches!(whose, Whose::Name(_)));
+    // A move ends only sessions whose users have a place by them; a kick by name ends all logins.
+    own.retain(|live| match whose {
+        Whose::Name(_) => !live.about.protocol.is_task(),
+        _ => live.about.tag.is_some(),
+    });
     for live in own {
         let about = &live.about;
         let (backend, is_kicked) = (about.backend, matches!(whose, Whose::Name(_)));

@@ -57,6 +57,8 @@ pub struct Registry {
     /// Users whose sessions were quiet and are about to end, and until when that counts.
     marked_quiet: Mutex<BTreeMap<UserHash, Mono>>,
     gates: Mutex<Gates>,
+    has_had_task: AtomicBool,
+    config: homing_settings::SharedConfig,
     /// Sessions that were kicked. Some have ended.
     ending: Mutex<Vec<Weak<LiveSession>>>,
     /// What operators have asked for, for the log of the sessions that end.
@@ -75,7 +77,8 @@ impl Registry {
     /// An empty one, whose bans spare the networks that `config` trusts.
     pub fn new(config: homing_settings::SharedConfig) -> Registry {
         Registry {
-            banned: Banned::new(config),
+            banned: Banned::new(config.clone()),
+            config,
             ..Registry::default()
         }
     }
@@ -123,6 +126,9 @@ impl Registry {
         since: Mono,
     ) -> SessionGuard {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        if about.protocol.is_task() {
+            self.has_had_task.store(true, Ordering::Relaxed);
+        }
         let live = LiveSession::new(owner, about, (id, number), since);
         let live = Arc::new(live.with_command(command));
         self.sessions.insert(&live);

@@ -5,13 +5,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use homing_core::ring::LocalTask;
 use homing_core::{Mono, UserHash};
+use homing_mail::routed::RoutedProtocol;
 use homing_net::clock;
 
-use super::{LiveSession, Registry, SessionGuard, SessionInfo};
+use super::{Registry, SessionGuard, SessionInfo};
 
-/// How long a question closes a gate. The ring repeats its question sooner, and moves the user within 2 s or asks again.
+/// How long a question closes a gate. The ring moves the user within 3 s, or asks again.
 const CLOSED_FOR: u64 = 5 * Mono::SECOND;
 
 /// The users for whom no task may begin.
@@ -22,6 +25,8 @@ pub(super) struct Gates {
     next_purge: Mono,
     /// Another process has taken over, and would not know of a new task.
     are_all_closed: bool,
+    /// The process before or after this one may have tasks that are not known here.
+    misses_tasks: bool,
 }
 
 impl Gates {
@@ -71,13 +76,37 @@ impl Registry {
     }
 
     /// A user is to move: no new task begins for a while. Returns the oldest task that is under way.
-    pub fn close_gate(&self, user: UserHash) -> Option<Arc<LiveSession>> {
-        self.gates.lock().close(user, clock::mono());
+    pub fn close_gate(&self, user: UserHash) -> Option<LocalTask> {
+        let now = clock::mono();
+        self.gates.lock().close(user, now);
         let mut sessions = self.sessions.of_hash(user).into_iter();
-        sessions.find(|it| it.about.protocol.is_task() && it.about.tag.is_some())
+        let task = sessions.find(|it| it.about.protocol.is_task() && it.about.tag.is_some())?;
+        Some(LocalTask {
+            user: task.about.user.to_vec(),
+            activity: task.activity(),
+            seconds: u32::try_from(now.since(task.since) / Mono::SECOND).unwrap_or(u32::MAX),
+        })
     }
 
-    /// Another process has taken over, and is about to be told of all sessions.
+    /// Whether a listener serves tasks, or the process before has left one.
+    pub fn serves_tasks(&self) -> bool {
+        let config = self.config.load();
+        let mut kinds = config.listeners.iter().map(|it| it.kind.name());
+        kinds.any(|name| RoutedProtocol::of(name).is_some())
+            || self.has_had_task.load(Ordering::Relaxed)
+    }
+
+    /// Says whether an upgrade is at a point where the other process may have tasks that are not known here.
+    pub fn set_misses_tasks(&self, misses_tasks: bool) {
+        self.gates.lock().misses_tasks = misses_tasks;
+    }
+
+    /// Whether [`Registry::close_gate`] sees every task of this proxy.
+    pub fn knows_all_tasks(&self) -> bool {
+        !self.gates.lock().misses_tasks && !self.are_logins_held()
+    }
+
+    /// Another process has taken over, and gets the list of all sessions next.
     pub(crate) fn close_all_gates(&self) {
         self.gates.lock().are_all_closed = true;
     }

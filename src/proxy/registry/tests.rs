@@ -254,10 +254,7 @@ fn no_task_begins_between_the_question_of_a_move_and_the_move() {
     let ann = UserHash(hash("ann"));
     let _login = registry.enter((0, 1), about("ann", ann.0, 1), "SID", Mono(5));
     let task = purge(&registry, "ann").unwrap();
-    assert_eq!(
-        registry.close_gate(ann).unwrap().activity(),
-        "doveadm purge?"
-    );
+    assert_eq!(registry.close_gate(ann).unwrap().activity, "doveadm purge?");
     assert!(purge(&registry, "ann").is_none() && purge(&registry, "ben").is_some());
     drop(task);
     assert!(registry.close_gate(ann).is_none(), "a login is no task");

@@ -15,6 +15,7 @@ use super::ip_text::ip_order;
 mod dense;
 mod error;
 mod fields;
+mod may_move;
 mod parse;
 mod query;
 mod roll_call;
@@ -25,6 +26,7 @@ mod write;
 
 pub use dense::{HandUsers, MAX_AGE};
 pub use error::{RingError, Verdict};
+pub use may_move::{MAX_MAY_MOVE, MayMove, Task};
 pub use parse::{Line, Received, parse};
 pub use query::{AnswerPart, Query, QueryId};
 pub use roll_call::{
@@ -59,6 +61,8 @@ pub const HOMING_QUIET: u32 = 4;
 pub const HOMING_ROLL: u32 = 5;
 /// Level from which on [`Command::Query`] and [`Command::Answer`] are understood.
 pub const HOMING_QUERY: u32 = 6;
+/// Level from which on [`Command::AskFirst`] and [`Command::MayMove`] are understood.
+pub const HOMING_TASKS: u32 = 6;
 /// Most users of a [`Command::Quiet`]: with the longest address and hashes the line still fits.
 pub const MAX_QUIET: usize = 80;
 /// What a dialler writes in place of VERSION when the other side has offered TLS. It is answered with
@@ -229,6 +233,10 @@ pub enum Command<'a> {
     Query(Query),
     /// `ANSWER`: a part of one director's answer.
     Answer(AnswerPart),
+    /// `ASK-FIRST`: a proxy of the ring serves deliveries or commands, so `MAY-MOVE` comes before a planned move.
+    AskFirst,
+    /// `MAY-MOVE`: is none under way for these users?
+    MayMove(MayMove),
     /// This director must be forgotten.
     DirectorRemove(DirectorId),
     /// A round of synchronisation.

@@ -103,12 +103,12 @@ fn read_payload(fields: &mut Fields<'_>) -> Result<Vec<u8>, RingError> {
     }
 }
 
-fn push_field(number: u64, out: &mut Vec<u8>) {
+pub(super) fn push_field(number: u64, out: &mut Vec<u8>) {
     out.push(b'\t');
     push_number(number, out);
 }
 
-fn push_director(director: DirectorId, out: &mut Vec<u8>) {
+pub(super) fn push_director(director: DirectorId, out: &mut Vec<u8>) {
     out.push(b'\t');
     out.extend_from_slice(ip_text(director.ip).as_bytes());
     push_field(director.port.into(), out);

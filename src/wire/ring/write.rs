@@ -6,9 +6,9 @@ use thiserror::Error;
 
 use super::{
     CONSISTENT_HASHING, Command, DirectorId, Drain, HOMING_FIELD, HOMING_QUERY, HOMING_QUIET,
-    HOMING_ROLL, HOMING_STAMPS, HOMING_USERS, HandUser, HandUsers, Host, JOINING_FIELD, Load,
-    MAJOR, MAX_LINE, MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS, MINOR_USER_TIME, Moved, Order, Origin,
-    PROTOCOL, RECALLS_FIELD, Settings, Sync, TLS_FIELD,
+    HOMING_ROLL, HOMING_STAMPS, HOMING_TASKS, HOMING_USERS, HandUser, HandUsers, Host,
+    JOINING_FIELD, Load, MAJOR, MAX_LINE, MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS, MINOR_USER_TIME,
+    Moved, Order, Origin, PROTOCOL, RECALLS_FIELD, Settings, Sync, TLS_FIELD,
 };
 use crate::ip_text::{Quad, ip_text};
 use crate::line::{escape_into, push_number};
@@ -57,6 +57,7 @@ impl Command<'_> {
             Command::Quiet { .. } | Command::NotAsked { .. } => HOMING_QUIET,
             Command::Moved(_) | Command::Roll(_) | Command::Via(_) => HOMING_ROLL,
             Command::Query(_) | Command::Answer(_) => HOMING_QUERY,
+            Command::AskFirst | Command::MayMove(_) => HOMING_TASKS,
             _ => 0,
         }
     }
@@ -86,10 +87,7 @@ impl Command<'_> {
                 joining,
                 recalls,
             } => push_version((*minor, *homing), [*tls, *joining, *recalls], out),
-            Command::Me { id, time } => {
-                named(b"ME", *id, out);
-                time.iter().for_each(|time| number(*time, out));
-            }
+            Command::Me { id, time } => push_me(*id, *time, out),
             Command::Options => push_options(out),
             Command::HostHandStart(flag) => flagged(b"HOST-HAND-START", *flag, out),
             Command::HostHandEnd(flag) => flagged(b"HOST-HAND-END", *flag, out),
@@ -132,6 +130,8 @@ impl Command<'_> {
             Command::Via(segment) => segment.push(out),
             Command::Query(query) => query.push(out),
             Command::Answer(part) => part.push(out),
+            Command::AskFirst => word(b"ASK-FIRST", out),
+            Command::MayMove(question) => question.push(out),
             Command::DirectorRemove(id) => named(b"DIRECTOR-REMOVE", *id, out),
             Command::Sync(sync) => push_sync(sync, versions.peer, out),
             Command::User { hash, host, time } => {
@@ -254,6 +254,11 @@ fn push_version((minor, homing): (u32, u32), flags: [bool; 3], out: &mut Vec<u8>
     for (field, _) in fields.iter().zip(flags).filter(|(_, is_set)| *is_set) {
         raw(field, out);
     }
+}
+
+fn push_me(id: DirectorId, time: Option<u64>, out: &mut Vec<u8>) {
+    named(b"ME", id, out);
+    time.iter().for_each(|time| number(*time, out));
 }
 
 fn push_joined(director: super::DirectorId, count: u32, out: &mut Vec<u8>) {

@@ -18,6 +18,7 @@ mod gentle;
 mod history;
 mod leases;
 mod news;
+mod planned;
 mod queries;
 mod reports;
 mod requests;
@@ -37,10 +38,29 @@ pub(super) struct Users {
     pub(super) behind: bool,
     /// Something is under way in sessions of these.
     pub(super) busy: BTreeSet<UserHash>,
+    /// The users with a task. `None`: no listener serves any.
+    pub(super) tasks: Option<BTreeSet<UserHash>>,
+    /// The arguments of [`Table::stop_new_tasks`].
+    pub(super) stopped: Vec<UserHash>,
     /// How often all sessions were ended.
     pub(super) fenced: u32,
     /// The arguments of [`Table::displaced`].
     pub(super) displaced: Vec<Option<UserHash>>,
+}
+
+impl Users {
+    fn new() -> Users {
+        Users {
+            shards: (0..SHARDS).map(|_| Shard::new(1)).collect(),
+            published: 1,
+            behind: false,
+            busy: BTreeSet::new(),
+            tasks: None,
+            stopped: Vec::new(),
+            fenced: 0,
+            displaced: Vec::new(),
+        }
+    }
 }
 
 impl Table for Users {
@@ -59,6 +79,19 @@ impl Table for Users {
 
     fn is_quiet(&mut self, user: UserHash, _ends: bool) -> bool {
         !self.busy.contains(&user)
+    }
+
+    fn serves_tasks(&self) -> bool {
+        self.tasks.is_some()
+    }
+
+    fn stop_new_tasks(&mut self, user: UserHash) -> Option<LocalTask> {
+        self.stopped.push(user);
+        self.tasks.as_ref()?.get(&user).map(|user| LocalTask {
+            user: format!("u{}\t", user.0).into(),
+            activity: "doveadm purge".to_owned(),
+            seconds: 7,
+        })
     }
 
     fn displaced(&mut self, user: Option<UserHash>) {
@@ -158,14 +191,7 @@ impl World {
         for node in 0..nodes {
             world.nodes.push(Node {
                 ring: machine(node, nodes, backends, world.now()),
-                users: Users {
-                    shards: (0..SHARDS).map(|_| Shard::new(1)).collect(),
-                    published: 1,
-                    behind: false,
-                    busy: BTreeSet::new(),
-                    fenced: 0,
-                    displaced: Vec::new(),
-                },
+                users: Users::new(),
                 ends: BTreeMap::new(),
                 up: false,
                 events: Vec::new(),
@@ -199,14 +225,7 @@ impl World {
     pub(super) fn forget(&mut self, node: usize, backends: u8) {
         let (count, now) = (self.nodes.len(), self.now());
         self.nodes[node].ring = machine(node, count, backends, now);
-        self.nodes[node].users = Users {
-            shards: (0..SHARDS).map(|_| Shard::new(1)).collect(),
-            published: 1,
-            behind: false,
-            busy: BTreeSet::new(),
-            fenced: 0,
-            displaced: Vec::new(),
-        };
+        self.nodes[node].users = Users::new();
     }
 
     /// The process dies; the others notice.

@@ -107,14 +107,7 @@ impl Scripted {
         let others = setup.directors.iter().map(|&n| d(n));
         Scripted {
             ring: Ring::new(director, d(setup.us), others, setup.limits, now).unwrap(),
-            users: Users {
-                fenced: 0,
-                displaced: Vec::new(),
-                shards: (0..SHARDS).map(|_| Shard::new(1)).collect(),
-                published: 1,
-                behind: false,
-                busy: std::collections::BTreeSet::new(),
-            },
+            users: Users::new(),
             us: setup.us,
             mono: 1,
             begins: setup.begins,

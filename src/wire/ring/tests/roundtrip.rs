@@ -221,6 +221,31 @@ fn a_query_line() -> BoxedStrategy<Command<'static>> {
     line.boxed()
 }
 
+fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
+    use crate::ring::{MAX_MAY_MOVE, MayMove, Task};
+    let task = (an_id(), any::<(Hash, u32)>(), bytes(300), bytes(300));
+    let task = task.prop_map(|(proxy, (hash, seconds), activity, user)| Task {
+        proxy,
+        hash,
+        seconds,
+        activity: Task::text(&activity),
+        user: Task::text(&user),
+    });
+    let users = prop::collection::vec(any::<Hash>(), 0..=MAX_MAY_MOVE);
+    let fields = (an_id(), any::<[u32; 3]>(), users, prop::option::of(task));
+    let question = fields.prop_map(|(asker, [number, turns, hops], users, task)| {
+        Command::MayMove(MayMove {
+            asker,
+            number,
+            turns,
+            hops,
+            users,
+            task,
+        })
+    });
+    prop_oneof![Just(Command::AskFirst), question].boxed()
+}
+
 fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
     let time = prop::option::of(0..=u64::from(u32::MAX));
     let user = (any::<Hash>(), any::<IpAddr>(), time);
@@ -237,7 +262,7 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
             })
         }),
         a_line_of_level_5(),
-        a_query_line(),
+        prop_oneof![a_query_line(), a_line_about_tasks()],
         an_id().prop_map(Command::Connect),
         text.prop_map(Command::Quit),
         an_id().prop_map(Command::Director),
