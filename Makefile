@@ -168,7 +168,7 @@ demo:
 
 # The pictures of docs/http.md, taken of a running ring by the test of the page.
 screenshots:
-	HOMING_SCREENSHOTS=$(CURDIR)/docs/images $(CARGO) test --test http page::
+	HOMING_SCREENSHOTS=$(CURDIR)/docs/images $(CARGO) test --test http -- page:: proxies::
 
 # Packages, in target/packages. `deb` needs debhelper, `rpm` needs rpm, `oci` one of podman, buildah and docker.
 deb rpm:

@@ -9,21 +9,21 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Director {{ $labels.instance }} does not answer"
-          description: "Its metrics could not be read for a minute. Login processes beside it cannot place anybody."
+          description: "Its metrics could not be read for a minute. Its proxy serves no clients, and login processes beside it get no answers."
       - alert: HomingNobodyCanLogIn
         expr: homing_everybody_can_log_in{answer="no"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Nobody, or no new user, can log in at {{ $labels.instance }}"
-          description: "The first line of its page and of homing status at a terminal says why."
+          description: "The first line of its dashboard and of homing status at a terminal says why."
       - alert: HomingNotEverybodyCanLogIn
         expr: homing_everybody_can_log_in{answer="partly"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Not everybody can log in at {{ $labels.instance }}"
-          description: "The first line of its page and of homing status at a terminal says why."
+          description: "The first line of its dashboard and of homing status at a terminal says why."
       - alert: HomingRestarted
         expr: changes(process_start_time_seconds{job="homing"}[15m]) > 2
         labels: {severity: warning}
@@ -111,15 +111,15 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The ring certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "The ring certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Then the other directors refuse it. homing ring certificates makes a new one, and a reload reads it."
       - alert: HomingMailCertificateEnds
         expr: homing_mail_certificate_expiry_seconds - time() < 14 * 86400
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "A certificate for mail readers at {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          description: "Then they refuse it. Does certbot renew it? Homing reads changed files by itself."
+          summary: "A certificate for mail clients at {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Then clients refuse it. Does certbot renew it? Homing reads changed files by itself."
       - alert: HomingBackendDown
         expr: max by (backend, tag) (homing_backend_up == bool 0) == 1
         for: 15m
@@ -193,26 +193,60 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Mail readers cannot log in at {{ $labels.instance }} ({{ $labels.protocol }})"
+          summary: "Mail clients cannot log in at {{ $labels.instance }} ({{ $labels.protocol }})"
           description: "{{ $value }} logins a second fail though nobody has refused the password. The log names the backend."
+      - alert: HomingMailLoginsSlow
+        expr: histogram_quantile(0.9, sum by (instance, protocol, le) (rate(homing_mail_login_duration_seconds_bucket[5m]))) > 2.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "One of 10 logins at {{ $labels.instance }} ({{ $labels.protocol }}) takes {{ $value }} s"
+          description: "From the password to the backend's OK. homing health shows the login times of each backend."
+      - alert: HomingMailClientsTurnedAway
+        expr: sum by (instance, reason) (rate(homing_mail_turned_away_total{reason!="evicted"}[5m])) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no room for new clients: {{ $labels.reason }}"
+          description: "limit: too many connections; memory: the buffer budget is used up; wait: the CPU is overloaded."
+      - alert: HomingMailSessionsMisplaced
+        expr: increase(homing_mail_sweep_found_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} found sessions at a wrong backend late"
+          description: "Only the periodic sweep found and closed them. Until then their users may have been on two backends."
+      - alert: HomingProxyLeft
+        expr: homing_mail_accepts == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Proxy {{ $labels.instance }} has refused all clients for 30 minutes"
+          description: "It has left the tier by homing leave. Run homing join there when the maintenance is over."
+      - alert: HomingNoFailoverQuorum
+        expr: homing_health_votes_missing > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no quorum for failover"
+          description: "A failed backend would stay in service. Check the other directors, their health listeners and health_quorum."
       - alert: HomingBackendDistrusts
         expr: homing_mail_backend_trust{trust="no"} > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Backend {{ $labels.backend }} does not trust {{ $labels.instance }}"
-          description: "Mail readers share one address there: who guesses passwords delays everybody. The log has the line to add."
+          description: "All clients share one address there, so brute force by one delays everybody. The log has the line to add."
       - alert: HomingDescriptorsNearlyGone
         expr: process_open_fds{job="homing"} / process_max_fds{job="homing"} > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its descriptors open"
-          description: "Each login connection needs two: client_limit and LimitNOFILE."
+          description: "Each mail session and each connection of a login process needs two: client_limit and LimitNOFILE."
       - alert: HomingHttpGuessed
         expr: rate(homing_http_unauthorized_total[5m]) > 0.2
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Somebody asks {{ $labels.instance }} with wrong tokens"
-          description: "The log says from where."
+          summary: "{{ $labels.instance }} gets HTTP requests with wrong tokens"
+          description: "It may be brute force. The log has the source address."

@@ -16,7 +16,7 @@ const LATENCY_BOUNDS: [f64; 13] = [
 const DELAY_BOUNDS: [f64; 10] = [0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
 /// Longest latency recorded, in nanoseconds; longer ones count as this. A minute is more than any
 /// lookup's deadline.
-const LONGEST_NANOS: u64 = 60_000_000_000;
+pub const LONGEST_NANOS: u64 = 60_000_000_000;
 
 /// Counters and histograms of one core, or the sum of several.
 #[derive(Clone, Debug)]
@@ -94,6 +94,10 @@ impl Counted {
         self.sum.write_metrics(out);
     }
 }
+
+/// How long successful logins at Homing's own proxy took, by the name of their protocol: nanoseconds from the password
+/// to the backend's OK. Empty where no mail is served.
+pub type LoginTimes = Vec<(&'static str, Histogram<u64>)>;
 
 /// An empty histogram of nanoseconds, with the bounds and the precision of those in [`Stats`].
 pub fn histogram() -> Histogram<u64> {

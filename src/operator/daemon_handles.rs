@@ -65,6 +65,9 @@ impl DaemonHandles {
             }
         }
         let facts = Facts {
+            has_left: self.mail.presence.is_open() == Some(false),
+            serves_lookups: self.cores.connections() > 0,
+            no_quorum: self.health.no_quorum(),
             unreachable: timed_out.into_iter().map(unreachable).collect(),
             certificates: Vec::from_iter(self.mail.certificates.load().warnings.clone()),
             tags: Tag::all(&snapshot, &users, &failing.map(|row| row.ip).collect()),

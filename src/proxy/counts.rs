@@ -10,6 +10,7 @@ use homing_mail::capability_probe::Trust;
 use homing_mail::log::{BackendFailureKind, Cause, Event};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::login_times::LoginTimer;
 use super::registry::Registry;
 use homing_core::ip_text::ip_text;
 use homing_core::times::{Times, Took};
@@ -25,6 +26,11 @@ pub const FAILURES: [&str; 4] = ["certificate", "no_tls", "connection", "other"]
 
 /// Why a login was refused: `reason` in metrics.
 pub const REFUSALS: [&str; 3] = ["credentials", "limit", "other"];
+
+/// Bounds of the buckets of login times, in seconds: from a backend's cache to the delays against brute force.
+const LOGIN_BOUNDS: [f64; 13] = [
+    0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0,
+];
 
 /// Protocol and result.
 pub type Logins = BTreeMap<(&'static str, &'static str), u64>;
@@ -79,6 +85,8 @@ struct Counters {
 /// The counters of all mail threads, and what the probes have found.
 #[derive(Debug, Default)]
 pub struct Counts {
+    /// How long successful logins took.
+    pub timer: LoginTimer,
     stripes: [CachePadded<Mutex<Counters>>; STRIPES],
     loads: Mutex<BTreeMap<usize, ThreadLoad>>,
     trust: Mutex<BTreeMap<IpAddr, Trust>>,
@@ -88,8 +96,11 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Something happened to a login.
-    pub fn login(&self, protocol: Protocol, event: &Event) {
+    /// Something happened to a login of this thread.
+    pub fn login(&self, thread: usize, protocol: Protocol, event: &Event) {
+        if let Event::Started { after, .. } = event {
+            self.timer.record(thread, protocol, *after);
+        }
         if let Event::Failed { trouble, .. } | Event::Again { trouble, .. } = event {
             let key = (protocol.name(), failure(*trouble));
             *self.counters().failures.entry(key).or_default() += 1;
@@ -128,6 +139,18 @@ impl Counts {
             .logins
             .entry((protocol.name(), result))
             .or_default() += 1;
+    }
+
+    /// Logins in all protocols that have failed because of a backend or the placement.
+    pub fn failed_logins(&self) -> u64 {
+        let all = self.sum(|it| &it.logins).into_iter();
+        let failed = all.filter(|((_, result), _)| *result == RESULTS[2]);
+        failed.map(|(_, count)| count).sum()
+    }
+
+    /// Client connections of all threads, with or without a login, some seconds ago at most.
+    pub fn connections(&self) -> usize {
+        self.loads.lock().values().map(|it| it.connections).sum()
     }
 
     /// TLS with a client has failed, for one of [`REASONS`].
@@ -211,6 +234,23 @@ impl Counts {
 }
 
 impl Registry {
+    /// The sessions and logins of each protocol, for the log. None where no mail is served.
+    pub(crate) fn protocol_lines(&self) -> Vec<String> {
+        let logins = self.counts.sum(|it| &it.logins);
+        let mut lines = Vec::new();
+        for (protocol, (name, times)) in Protocol::ALL.into_iter().zip(self.counts.timer.read(None))
+        {
+            let sessions = self.sessions.count_of(protocol);
+            let [ok, refused, failed] = RESULTS.map(|it| logins.get(&(name, it)).unwrap_or(&0));
+            let [p50, p99] = [0.5, 0.99].map(|at| times.value_at_quantile(at) / 1000);
+            lines.push(format!(
+                "mail {name}: sessions={sessions} logins_ok={ok} logins_refused={refused} logins_failed={failed} \
+                 login_p50_us={p50} login_p99_us={p99}"
+            ));
+        }
+        lines
+    }
+
     /// Writes the metrics of the mail proxy. The cost does not depend on the number of sessions.
     pub fn write_metrics(&self, out: &mut Exposition) {
         if let Some(accepts) = self.presence.is_open() {
@@ -265,6 +305,11 @@ impl Counts {
             ("reason", &FAILURES),
             failures,
         );
+        let help = "Successful logins of mail clients: from the password to the backend's OK.";
+        out.family("homing_mail_login_duration_seconds", Kind::Histogram, help);
+        for (protocol, nanos) in self.timer.read(None) {
+            out.durations(&[("protocol", protocol)], &nanos, &LOGIN_BOUNDS);
+        }
         let help = "Failed TLS handshakes with mail clients, by the highest version that the client offered.";
         out.family("homing_mail_tls_failures", Kind::Counter, help);
         for ((protocol, version, reason), count) in self.sum(|it| &it.handshakes) {

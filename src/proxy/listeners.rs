@@ -273,6 +273,11 @@ impl Listeners {
         Ok(())
     }
 
+    /// Whether some clients still wait for [`Listeners::release`].
+    pub fn are_held(&self) -> bool {
+        !self.state.lock().held.is_empty()
+    }
+
     /// Whether clients are accepted.
     pub fn are_open(&self) -> bool {
         self.state.lock().closed.is_none()

@@ -44,6 +44,11 @@ impl Maintenance {
     pub fn is_open(&self) -> Option<bool> {
         self.listeners.get().map(|it| it.are_open())
     }
+
+    /// Whether clients still wait for their greeting after the start, until backends have said what they offer.
+    pub fn holds_greetings(&self) -> bool {
+        self.listeners.get().is_some_and(|it| it.are_held())
+    }
 }
 
 /// Readers can log in again at once, through another proxy.

@@ -12,6 +12,7 @@
 //! | [`counts`], `report` | what has become of logins; how the log and operators learn it |
 //! | `handover` | sessions that stay with the old process after an upgrade |
 //! | `kept_file` | files for the next process |
+//! | [`login_times`] | how long logins take |
 //! | `login_turns` | how many logins of one user wait for a backend |
 //! | `link` | the seam: what goes into a mail thread, and what comes out |
 //! | `listeners` | which listeners the threads accept from, and what is served there |
@@ -59,6 +60,7 @@ mod handover;
 mod kept_file;
 mod link;
 mod listeners;
+pub mod login_times;
 mod login_turns;
 pub mod maintenance;
 mod offers;
@@ -280,7 +282,7 @@ impl MailThreads {
         }
     }
 
-    /// One line for each thread, for the log.
+    /// One line for each thread and for each protocol, for the log.
     pub fn state_lines(&self) -> Vec<String> {
         let line = |(core, it): (usize, ThreadLoad)| {
             let ThreadLoad {
@@ -293,7 +295,8 @@ impl MailThreads {
                 "mail-{core}: clients={connections} waiting={waiting} buffers={buffers} buffer_limit={buffer_limit}"
             )
         };
-        self.registry.counts.loads().into_iter().map(line).collect()
+        let threads = self.registry.counts.loads().into_iter().map(line);
+        threads.chain(self.registry.protocol_lines()).collect()
     }
 
     /// For the watchdog.
@@ -472,6 +475,7 @@ fn start_workers(
     };
     limit.iter().for_each(SessionLimit::announce);
     let balance = Arc::new(Balance::new(last.thread, limit.unwrap_or_default())?);
+    last.registry.counts.timer.prepare(last.thread);
     let (mut queues, mut threads) = (Vec::new(), Vec::new());
     for thread in 0..last.thread {
         let mut link = last.clone();

@@ -14,7 +14,8 @@ pub(super) fn report(session: &mut Session, service: &Service, context: &Session
     let protocol = service.policy.protocol;
     let name = protocol.process_name();
     for event in session.take_events() {
-        context.link.counts().login(protocol, &event);
+        let link = context.link;
+        link.counts().login(link.thread, protocol, &event);
         if let Some(pool) = &service.pool {
             pool.note(&event, context.now);
         }

@@ -1142,3 +1142,66 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HomingNotEverybodyCanLogIn"}', value: 1}
+  - name: HomingMailLoginsSlow
+    interval: 1m
+    input_series:
+      - {series: 'homing_mail_login_duration_seconds_bucket{job="homing",instance="d1:8080",protocol="imap",le="2.5"}', values: '0+60x20 1200x40'}
+      - {series: 'homing_mail_login_duration_seconds_bucket{job="homing",instance="d1:8080",protocol="imap",le="5.0"}', values: '0+60x60'}
+      - {series: 'homing_mail_login_duration_seconds_bucket{job="homing",instance="d1:8080",protocol="imap",le="+Inf"}', values: '0+60x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HomingMailLoginsSlow"}', value: 1}
+  - name: HomingMailClientsTurnedAway
+    interval: 1m
+    input_series:
+      - {series: 'homing_mail_turned_away_total{job="homing",instance="d1:8080",reason="evicted"}', values: '0+9x60'}
+      - {series: 'homing_mail_turned_away_total{job="homing",instance="d1:8080",reason="limit"}', values: '0x20 1+5x40'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HomingMailClientsTurnedAway"}', value: 1}
+  - name: HomingMailSessionsMisplaced
+    interval: 1m
+    input_series:
+      - {series: 'homing_mail_sweep_found_total{job="homing",instance="d1:8080"}', values: '3x20 4x40'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="HomingMailSessionsMisplaced"}', value: 1}
+  - name: HomingProxyLeft
+    interval: 1m
+    input_series:
+      - {series: 'homing_mail_accepts{job="homing",instance="d1:8080"}', values: '0x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HomingProxyLeft"}', value: 1}
+  - name: HomingNoFailoverQuorum
+    interval: 1m
+    input_series:
+      - {series: 'homing_health_votes_missing{job="homing",instance="d1:8080"}', values: '0x20 1x40'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HomingNoFailoverQuorum"}', value: 1}

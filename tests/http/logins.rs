@@ -44,7 +44,7 @@ fn logins(stage: &Stage) -> Value {
 /// Waits until JSON, the page and a terminal say this in their first line. Returns how long JSON and the page took,
 /// without the time that this test needs to ask the browser.
 #[track_caller]
-fn says(stage: &Stage, browser: &Browser, text: &str) -> Duration {
+pub fn says(stage: &Stage, browser: &Browser, text: &str) -> Duration {
     let began = now();
     let mut said = String::new();
     let end = now() + PATIENCE;

@@ -8,7 +8,8 @@
 //! | `slow` | clients that send a byte now and then, on every route, or read nothing |
 //! | `live` | moves those metrics in a ring that stay at zero while all is well |
 //! | `metrics` | gives metrics, the dashboard's queries and alert rules to promtool. `alerts.yml` has a tier that is well, and for each alert the trouble that sets it off |
-//! | `page` | clicks through the page in chromium, and fails when its console complains |
+//! | `page` | clicks through the dashboard in chromium, and fails when its console complains |
+//! | `proxies` | all views of proxies without Dovecot: figures under IMAP load, the first line after each fault, `/readyz` |
 //! | `access` | uses the keyboard alone, measures the contrast of each text, and asks for the names that a screen reader says |
 
 mod access;
@@ -21,6 +22,7 @@ mod logins;
 mod metrics;
 mod orders;
 mod page;
+mod proxies;
 mod requests;
 mod routes;
 mod schema;

@@ -172,7 +172,7 @@ fn the_queries_of_the_dashboard_are_promql() {
 
 #[test]
 fn alerts_and_dashboard_ask_for_what_there_is() {
-    let stage = Stage::start();
+    let stage = Stage::with_mail(1143);
     let families = families(&scrape(&stage, "text/plain").body);
     let dashboard =
         fs::read_to_string(repository("dist/grafana/homing.json")).expect("a dashboard");

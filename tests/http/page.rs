@@ -1,21 +1,17 @@
-//! The page, in a real browser.
+//! The dashboard, in a real browser.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 
-use crate::backend::{Backend, OFFER};
 use crate::browser::Browser;
-use crate::e2e::{PATIENCE, StubAuth, wait_until};
-use crate::stage::{ADMIN, READ, Stage, WRONG};
+use crate::e2e::{PATIENCE, wait_until};
+use crate::stage::{ADMIN, READ, Stage, WRONG, imap_backends};
 
 pub const DESK: (u32, u32) = (1280, 900);
 pub const PHONE: (u32, u32) = (390, 844);
 
 /// Whether the last figure, the curve and the heat map show logins. The map is copied, since the browser
 /// complains of a canvas that is read again and again.
-const DRAWN: &str = "
+pub const DRAWN: &str = "
     const heat = document.querySelector('#heat');
     const copy = new OffscreenCanvas(heat.width, heat.height).getContext('2d', { willReadFrequently: true });
     copy.drawImage(heat, 0, 0);
@@ -48,7 +44,7 @@ pub fn open(stage: &Stage, token: &str) -> Browser {
 
 /// Nothing that the policy forbids was tried, and no script failed.
 #[track_caller]
-fn no_complaints(browser: &Browser) {
+pub fn no_complaints(browser: &Browser) {
     for line in browser.console() {
         let refused = line.contains("401");
         assert!(refused, "the console says: {line}");
@@ -125,44 +121,6 @@ fn a_late_answer_does_not_hide_that_a_token_is_needed() {
     assert_eq!(browser.text("#state"), "token needed");
 }
 
-/// An order that has an answer of one line.
-fn order(stage: &Stage, command: &str) {
-    let mut socket = UnixStream::connect(stage.director.admin_socket()).expect("its socket");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a limit");
-    write!(socket, "VERSION\tdirector-doveadm\t1\t0\n{command}\n").expect("room");
-    let answer = BufReader::new(socket).lines().nth(1);
-    assert_eq!(answer.expect("an answer").expect("an answer"), "OK");
-}
-
-#[test]
-fn who_has_left_its_tier_shows_how_many_sessions_are_left() {
-    let backend = |last: u8, port| SocketAddr::from(([127, 61, 0, last], port));
-    let free = TcpListener::bind(backend(11, 0)).and_then(|it| it.local_addr());
-    let port = free.expect("a port").port();
-    let _backends = [11, 12, 13].map(|last| Backend::start(backend(last, port), OFFER, 0));
-    let stage = Stage::with_mail(port);
-    let browser = open(&stage, READ);
-    browser.wait_text("#mail-state", "mail sessions");
-    let mut reader = TcpStream::connect((stage.site.address(1), 1143)).expect("the proxy");
-    let answers = BufReader::new(reader.try_clone().expect("a descriptor"));
-    write!(reader, "a LOGIN ann secret\r\n").expect("room");
-    let mut answers = answers.lines().map(|line| line.expect("an answer"));
-    assert!(answers.any(|line| line.starts_with("a OK")), "logged in");
-    browser.type_into("#user", "Ann");
-    browser.click("#why-form button");
-    browser.wait_text("#sessions tbody", "127.61.0.1");
-    let columns = browser.text("#sessions thead");
-    assert!(columns.contains("bytes out"), "{columns}");
-    drop(reader);
-    order(&stage, "HOMING-LEAVE");
-    browser.wait_text("#mail-state", "mail sessions left, none accepted");
-    order(&stage, "HOMING-JOIN");
-    wait_until("it has joined", PATIENCE, || {
-        browser.text("#mail-state") == "mail sessions"
-    });
-    assert_eq!(stage.get("/api/v1/status")["mail_accepts"], true);
-}
-
 #[test]
 fn a_user_is_searched_and_names_are_never_markup() {
     let stage = Stage::start();
@@ -192,11 +150,15 @@ fn a_user_is_searched_and_names_are_never_markup() {
 
 #[test]
 fn it_is_usable_on_a_phone_by_day_and_by_night() {
-    let port = answering([11, 13, 14, 15, 16, 17, 18]);
+    let (_backends, port) = imap_backends(&[11, 13, 14, 15, 16, 17, 18]);
     let checked: Vec<_> = (11..=18).map(|last| format!("127.61.0.{last}")).collect();
-    let (stage, others) = Stage::in_ring(&format!(
-        "[[health_check]]\nprotocol = \"tcp\"\nport = {port}\ninterval = \"1 s\"\nbackends = {checked:?}\n"
-    ));
+    let (stage, others) = Stage::proxies(
+        3,
+        port,
+        &format!(
+            "[[health_check]]\nprotocol = \"tcp\"\nport = {port}\ninterval = \"1 s\"\nbackends = {checked:?}\n"
+        ),
+    );
     for path in ["127.61.0.17", "127.61.0.18"].map(|it| format!("/api/v1/backends/{it}")) {
         stage.admin("PUT", &path, "").expect(200);
     }
@@ -209,31 +171,31 @@ fn it_is_usable_on_a_phone_by_day_and_by_night() {
     wait_until("all parts of a list are asked for", PATIENCE, || {
         browser.script("return askAll('/api/v1/ring', 1).then((items) => items.length)") == 3
     });
-    let names: Vec<_> = (0..900).map(|at| format!("user{at}")).collect();
-    let tag = |at: usize| if at.is_multiple_of(9) { "archive" } else { "" };
-    let users: Vec<_> = names
-        .iter()
-        .enumerate()
-        .map(|(at, name)| (name.as_bytes(), tag(at)))
-        .collect();
     stage
         .admin("POST", "/api/v1/backends/127.61.0.13/down", "")
         .expect(200);
     stage
         .admin("PATCH", "/api/v1/backends/127.61.0.14", r#"{"vhosts": 50}"#)
         .expect(200);
+    wait_until("the dead backend is down", PATIENCE, || {
+        stage.get("/api/v1/backends/127.61.0.12")["state"] == "down"
+    });
     // Logins come and go like waves, while somebody looks.
-    let mut part = 0;
+    let (mut logins, mut sessions) = (0, std::collections::VecDeque::new());
     // For a picture that people look at, two minutes.
-    let samples = match std::env::var_os("HOMING_SCREENSHOTS") {
-        Some(_) => 60,
-        None => 5,
+    let (samples, pace) = match std::env::var_os("HOMING_SCREENSHOTS") {
+        Some(_) => (60, 1),
+        None => (5, 10),
     };
     wait_until("there is something to be seen", 4 * PATIENCE, || {
-        part += 1;
-        let count = 200 + (part * part * 97) % 700;
-        StubAuth::ask(&stage.director.sockets().login, &users[..count]);
-        browser.script("return samples.length").as_u64() > Some(samples)
+        let drawn = browser.script("return samples.length").as_u64();
+        let drawn = drawn.expect("a number");
+        for _ in 0..pace * (8 + (drawn / 3).pow(2) % 13) {
+            logins += 1;
+            sessions.push_front(stage.session(&format!("user{}", logins % 900)));
+            sessions.truncate(150);
+        }
+        drawn > samples && logins > 900
     });
     stage
         .admin(
@@ -242,6 +204,7 @@ fn it_is_usable_on_a_phone_by_day_and_by_night() {
             r#"{"rate": 3}"#,
         )
         .expect(200);
+    let _searched = stage.session("user7");
     browser.type_into("#user", "user7");
     browser.click("#why-form button");
     browser.wait_text("#why", "hash ring says");
@@ -328,20 +291,8 @@ fn grow(stage: &Stage) {
         .expect(200);
 }
 
-/// Takes the connections of a check at these backends, at one port.
-fn answering(backends: [u8; 7]) -> u16 {
-    let mut port = 0;
-    for last in backends {
-        let address = (Ipv4Addr::from([127, 61, 0, last]), port);
-        let listener = TcpListener::bind(address).expect("the same port at all");
-        port = listener.local_addr().expect("its address").port();
-        std::thread::spawn(move || listener.incoming().for_each(drop));
-    }
-    port
-}
-
 /// Keeps a picture for the documentation, where `make screenshots` wants it.
-fn keep(name: &str, browser: &Browser) {
+pub fn keep(name: &str, browser: &Browser) {
     let picture = browser.picture();
     assert!(picture.starts_with(b"\x89PNG"), "a picture");
     if let Some(dir) = std::env::var_os("HOMING_SCREENSHOTS") {

@@ -21,6 +21,7 @@ pub fn described(stage: &Stage) -> Described {
 #[test]
 fn without_the_right_token_nothing_is_told_or_done() {
     let stage = Stage::start();
+    stage.wait_until_ready();
     let described = described(&stage);
     let before = stage.get("/api/v1/dump");
     let (mut open, mut closed) = (Vec::new(), 0);
@@ -59,8 +60,10 @@ fn without_the_right_token_nothing_is_told_or_done() {
         "/",
         "/api/openapi.json",
         "/favicon.svg",
+        "/healthz",
         "/page.css",
         "/page.js",
+        "/readyz",
     ];
     assert_eq!(open, files);
     assert!(closed > 25, "{closed}");
@@ -124,6 +127,7 @@ fn every_route_refuses_a_huge_body_and_an_unknown_parameter() {
 #[test]
 fn every_answer_is_as_it_is_described() {
     let stage = Stage::with_mail(1143);
+    stage.wait_until_ready();
     stage.log_in(50);
     let described = described(&stage);
     stage
@@ -136,7 +140,7 @@ fn every_answer_is_as_it_is_described() {
     let mut checked = 0;
     let mut operations = described.operations();
     // What takes something away comes last.
-    operations.sort_by_key(|(method, ..)| method == "DELETE");
+    operations.sort_by_key(|(method, path, _)| (method == "DELETE", path == "/api/v1/leave"));
     for (method, path, operation) in operations {
         // A director that is not there would have the ring wait for it.
         if path == "/api/v1/ring/{address}" {

@@ -1,13 +1,15 @@
 //! A director alone, with HTTP on an address and on a path.
 
 use std::fs;
-use std::net::{SocketAddr, TcpStream};
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::PathBuf;
 
 use nix::unistd::User;
 use socket2::{Domain, Socket, Type};
 
+use crate::backend::{Backend, OFFER};
 use crate::client::{Answer, At, Request};
 use crate::e2e::seat::Seat;
 use crate::e2e::{
@@ -38,23 +40,9 @@ impl Stage {
         Stage::at(|_| settings.to_owned())
     }
 
-    /// The same with a listener for mail readers, which are never served as root. `port`: of IMAP at the backends.
+    /// The same with a listener for mail clients. `port`: of IMAP at the backends.
     pub fn with_mail(port: u16) -> Stage {
-        Stage::at(|site| {
-            let nobody = User::from_name("nobody").expect("users").expect("him");
-            let open = fs::Permissions::from_mode(0o777);
-            // The daemon reaches the auth stub as `nobody`.
-            for path in [site.path(), &site.path().join("auth")] {
-                fs::set_permissions(path, open.clone()).expect("its mode");
-            }
-            let tokens = site.path().join("tokens");
-            chown(tokens, Some(nobody.uid.as_raw()), None).expect("the tests run as root");
-            let own = site.address(1);
-            format!(
-                "user = \"nobody\"\nimap_backend_port = {port}\n\
-                 [[listener]]\ntype = \"imap\"\naddress = \"{own}:1143\"\n"
-            )
-        })
+        Stage::at(|site| as_proxy(site, 1, port, ""))
     }
 
     /// `settings`: more of them.
@@ -74,6 +62,27 @@ impl Stage {
 
     /// The same with this many directors.
     pub fn in_ring_of(count: u8, settings: &str) -> (Stage, Vec<Director>) {
+        Stage::ring(count, |_, _| settings.to_owned())
+    }
+
+    /// The same with a listener for mail clients at each. The first has no sockets for Dovecot. `port`: of IMAP at
+    /// the backends.
+    pub fn proxies(count: u8, port: u16, settings: &str) -> (Stage, Vec<Director>) {
+        let (mut stage, others) =
+            Stage::ring(count, |site, number| as_proxy(site, number, port, settings));
+        let director = &mut stage.director;
+        director.stop();
+        let text = fs::read_to_string(director.settings()).expect("its settings");
+        let for_dovecot = ["login", "userdb", "notify"].map(|it| format!("\ntype = \"{it}\""));
+        let parts = text.split("[[listener]]");
+        let parts = parts.filter(|part| !for_dovecot.iter().any(|it| part.starts_with(it)));
+        let text = parts.collect::<Vec<_>>().join("[[listener]]");
+        fs::write(director.settings(), text).expect("its settings");
+        director.run_until_ready();
+        (stage, others)
+    }
+
+    fn ring(count: u8, settings: impl Fn(&Site, u8) -> String) -> (Stage, Vec<Director>) {
         let site = Site::new();
         prepare(&site);
         let seat = Seat {
@@ -83,6 +92,7 @@ impl Stage {
             ipv6: false,
         };
         let start = |number| {
+            let settings = settings(&site, number);
             let health = format!(
                 "{settings}[[listener]]\ntype = \"health\"\naddress = \"{}:9092\"\n",
                 site.address(number)
@@ -135,6 +145,26 @@ impl Stage {
         assert!(hosts.iter().all(Option::is_some), "{hosts:?}");
     }
 
+    #[track_caller]
+    pub fn wait_until_ready(&self) {
+        wait_until("/readyz succeeds", PATIENCE, || {
+            Request::new("GET", "/readyz").send(&self.tcp()).status == 200
+        });
+    }
+
+    /// An IMAP session through the first proxy.
+    #[track_caller]
+    pub fn session(&self, user: &str) -> TcpStream {
+        let mut client = TcpStream::connect((self.site.address(1), 1143)).expect("the proxy");
+        client.set_read_timeout(Some(PATIENCE)).expect("a limit");
+        let login = format!("a LOGIN {user} secret\r\n");
+        client.write_all(login.as_bytes()).expect("room");
+        let mut lines = BufReader::new(&client).lines().map_while(Result::ok);
+        let answer = lines.find(|it| it.starts_with("a ")).expect("an answer");
+        assert!(answer.starts_with("a OK"), "{answer}");
+        client
+    }
+
     /// Asks over TCP with the token of an administrator.
     #[track_caller]
     pub fn admin(&self, method: &str, path: &str, body: &str) -> Answer {
@@ -157,6 +187,32 @@ impl Stage {
     pub fn file(&self, name: &str) -> PathBuf {
         self.site.path().join(name)
     }
+}
+
+/// IMAP servers at these addresses of 127.61.0.0/24, and the port that they all have.
+pub fn imap_backends(lasts: &[u8]) -> (Vec<Backend>, u16) {
+    let address = |last: u8, port| SocketAddr::from(([127, 61, 0, last], port));
+    let free = TcpListener::bind(address(11, 0)).and_then(|it| it.local_addr());
+    let port = free.expect("a port").port();
+    let start = |&last: &u8| Backend::start(address(last, port), OFFER, 0);
+    (lasts.iter().map(start).collect(), port)
+}
+
+/// The settings of a proxy, with `more` among them. Mail clients are never served as root.
+fn as_proxy(site: &Site, number: u8, port: u16, more: &str) -> String {
+    let nobody = User::from_name("nobody").expect("users").expect("him");
+    let open = fs::Permissions::from_mode(0o777);
+    // The daemon reaches the auth stub as `nobody`.
+    for path in [site.path(), &site.path().join("auth")] {
+        fs::set_permissions(path, open.clone()).expect("its mode");
+    }
+    let tokens = site.path().join("tokens");
+    chown(tokens, Some(nobody.uid.as_raw()), None).expect("the tests run as root");
+    let own = site.address(number);
+    format!(
+        "user = \"nobody\"\nimap_backend_port = {port}\n{more}\
+         [[listener]]\ntype = \"imap\"\naddress = \"{own}:1143\"\n"
+    )
 }
 
 fn prepare(site: &Site) {

@@ -147,6 +147,7 @@ fn a_proxy_serves_with_a_witness_and_is_fenced_without_a_majority() {
         said.contains("this director is fenced, with 1 of 3"),
         "{said}"
     );
+    assert!(said.contains(r#""not_ready":"fenced""#), "{said}");
 
     witness.start_again();
     other.start_again();

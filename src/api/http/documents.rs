@@ -10,7 +10,7 @@ use super::logins::Logins;
 use crate::documents::{Backend, Drain, MailSession, Mapped, UserLocation, Why};
 use homing_core::DelayReason;
 use homing_core::lookup::Socket;
-use homing_core::stats::Stats;
+use homing_core::stats::{LoginTimes, Stats};
 use homing_wire::admin::{FailureRow, HealthRow, Peer};
 
 /// How this director and its ring are.
@@ -42,6 +42,10 @@ pub struct Status {
     pub connections: usize,
     /// Sessions of mail clients at Homing itself; null: it has no listener for them.
     pub mail_sessions: Option<usize>,
+    /// Connections of mail clients, with or without a login, some seconds ago at most; null as above.
+    pub mail_connections: Option<usize>,
+    /// Why `/readyz` fails: `starting`, `left`, `stopping` or `fenced`; null: this process is ready.
+    pub not_ready: Option<&'static str>,
     /// Whether mail clients are accepted; false after `homing leave`; null: there is no listener for them.
     pub mail_accepts: Option<bool>,
     /// The number of the last event; 0: there was none.
@@ -135,21 +139,27 @@ pub struct Hash {
     pub next: Option<String>,
 }
 
-/// How long lookups took.
+/// How long lookups and logins took.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Histograms {
     /// Lookups that did not wait, by socket.
     pub latency: Vec<Quantiles>,
     /// Lookups that waited, by the reason.
     pub delay: Vec<Quantiles>,
+    /// Successful logins at Homing's own proxy, by protocol: from the password to the backend's OK.
+    pub logins: Vec<Quantiles>,
 }
 
 impl Histograms {
     /// Of one serving core or of all. `counts`: whether every step is told.
-    pub fn of(stats: &Stats, counts: bool) -> Histograms {
+    pub fn of(stats: &Stats, logins: &LoginTimes, counts: bool) -> Histograms {
         let latency = Socket::ALL.iter().zip(&stats.latency);
         let delay = DelayReason::ALL.iter().zip(&stats.delay);
         Histograms {
+            logins: logins
+                .iter()
+                .map(|(of, it)| Quantiles::of((*of).to_owned(), it, counts))
+                .collect(),
             latency: latency
                 .map(|(of, it)| Quantiles::of(of.name().to_owned(), it, counts))
                 .collect(),
@@ -163,7 +173,7 @@ impl Histograms {
 /// A distribution of times since the start.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Quantiles {
-    /// Which lookups.
+    /// Which lookups or logins.
     pub of: String,
     /// How many there were.
     pub count: u64,

@@ -1,4 +1,5 @@
-//! Logins and latencies of the last minutes: what the page draws.
+//! Logins and latencies of the last minutes: what the dashboard draws. Lookups for Dovecot's login processes and logins
+//! at Homing's own proxy count alike.
 
 use std::collections::VecDeque;
 
@@ -7,7 +8,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use homing_core::Wall;
-use homing_core::stats::Stats;
+use homing_core::stats::{LoginTimes, Stats};
 
 /// Seconds from one sample to the next.
 pub const STEP: u64 = 2;
@@ -22,24 +23,26 @@ pub const BANDS: [u64; 12] = [
 /// Counters at one time, since the start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Lookups that got a backend.
+    /// Lookups that got a backend, and successful logins at the proxy.
     pub answered: u64,
-    /// Lookups that got none.
+    /// Lookups that got none, and logins that a backend or the placement has failed.
     pub failed: u64,
-    /// Answered lookups by the band of their latency.
+    /// Successful lookups and logins by the band of their latency.
     pub bands: [u64; BANDS.len() + 1],
 }
 
 impl Totals {
-    /// From what all serving cores have counted.
-    pub fn of(sum: &Stats) -> Totals {
+    /// From what all serving cores have counted, and the successful and failed logins at the proxy.
+    pub fn of(sum: &Stats, logins: &LoginTimes, failed_logins: u64) -> Totals {
         let failed = sum.timed_out.iter().chain(&sum.refused).sum::<u64>() + sum.misconfigured;
+        let logins = logins.iter().map(|(_, times)| times);
+        let succeeded: u64 = logins.clone().map(Histogram::len).sum();
         let mut totals = Totals {
-            answered: sum.answered.iter().sum(),
-            failed,
+            answered: sum.answered.iter().sum::<u64>() + succeeded,
+            failed: failed + failed_logins,
             ..Totals::default()
         };
-        let latencies = sum.latency.iter();
+        let latencies = sum.latency.iter().chain(logins);
         latencies.for_each(|it| banded(it, &mut totals.bands));
         totals
     }
@@ -58,11 +61,11 @@ fn banded(histogram: &Histogram<u64>, bands: &mut [u64]) {
 pub struct Sample {
     /// When it ended, seconds since 1970.
     pub at: u64,
-    /// Lookups that got a backend, per second.
+    /// Lookups that got a backend and successful logins at Homing's own proxy, per second.
     pub logins: f64,
-    /// Lookups that got none, per second.
+    /// Lookups and logins that have failed, per second. Wrong passwords do not count.
     pub failures: f64,
-    /// Answered lookups by the band of their latency.
+    /// Successful lookups and logins by the band of their latency.
     pub bands: Vec<u64>,
 }
 
@@ -122,10 +125,13 @@ mod tests {
             stats.answered_at_once(Socket::Login, nanos, 1);
         }
         stats.misconfigured = 2;
-        let totals = Totals::of(&stats);
+        let mut imap = homing_core::stats::histogram();
+        imap.saturating_record_n(3_000_000, 7);
+        let totals = Totals::of(&stats, &vec![("imap", imap)], 3);
+        assert_eq!((totals.answered, totals.bands[7]), (7, 7));
         assert_eq!((totals.bands[0], totals.bands[1]), (2, 1));
         assert_eq!((totals.bands[11], totals.bands[12]), (1, 1));
-        assert_eq!(totals.failed, 2);
+        assert_eq!(totals.failed, 5);
     }
 
     #[test]

@@ -29,6 +29,10 @@ pub struct Logins {
     pub directors_heard: u32,
     /// Those that are not.
     pub directors_missing: Vec<String>,
+    /// Other directors whose proxies refuse clients after `homing leave`.
+    pub proxies_left: Vec<String>,
+    /// Votes that the quorum for a failover lacks; 0 also without health checks that act.
+    pub votes_missing: u32,
     /// The state of `director_fencing`; null: it is off.
     pub fencing: Option<Fencing>,
     /// Logins that have failed lately, the most frequent reason first.
@@ -69,7 +73,7 @@ impl Fencing {
 /// What speaks against it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Reason {
-    /// How bad it is: `partly` or `no`.
+    /// How bad it is: `partly`, `no`, or `yes` for a warning.
     pub everybody: &'static str,
     /// In words.
     pub text: String,
@@ -139,6 +143,8 @@ impl Logins {
             directors: facts.ring.directors,
             directors_heard: facts.ring.directors.saturating_sub(missing),
             directors_missing: facts.ring.missing.clone(),
+            proxies_left: facts.ring.absent.clone(),
+            votes_missing: facts.no_quorum.map_or(0, |it| it.needed - it.votes),
             fencing: facts.ring.fencing.as_ref().map(Fencing::of),
             failures: facts.failures.iter().map(failures).collect(),
             failures_seconds: SPAN,

@@ -16,7 +16,7 @@
 //! | [`backend_events`] | changes of backends as events |
 //! | [`ring_record`] | what the ring did, in numbers and events |
 //! | [`history`] | logins and latencies of the last minutes |
-//! | [`page`] | the page for people |
+//! | [`page`] | the dashboard |
 //!
 //! Pure, as `core` is. The listener, TLS and the conversation with the director are
 //! in `homing_operator::http_io`.

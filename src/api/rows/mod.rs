@@ -12,16 +12,16 @@ use homing_core::availability::{Availability, CanLogIn};
 use homing_core::failures::Kept;
 use homing_core::ip_text::{ip_order, ip_text};
 use homing_core::lookup::Socket;
-use homing_core::ring::{DrainState, Draining, Whereabouts};
+use homing_core::ring::{DrainState, Draining, Report, RingView, Whereabouts};
 use homing_core::snapshot::{BackendView, Snapshot};
-use homing_core::stats::Counted;
+use homing_core::stats::{Counted, LoginTimes};
 use homing_core::times::Took;
 use homing_core::users::Entry;
 use homing_core::{BackendSlot, DelayReason, UserHash, UserKey};
 use homing_wire::admin::histograms::{Counts, HistogramRow};
 use homing_wire::admin::{
-    CONFIRMS, DrainRow, FAILED, Fact, FailureRow, HealthRow, Host, LoginsRow, LookupRow, REQUESTS,
-    RemovedHost, UserRow,
+    CONFIRMS, DirectorRow, DrainRow, FAILED, Fact, FailureRow, HealthRow, Host, LoginsRow,
+    LookupRow, Peer, REQUESTS, RemovedHost, UserRow,
 };
 
 /// HOST-LIST. `users`: how many are on each slot.
@@ -76,7 +76,7 @@ pub fn logins(availability: &Availability) -> Vec<LoginsRow> {
 }
 
 /// HOMING-HISTOGRAMS. `total`: how many serving cores there are.
-pub fn histograms(total: u64, counted: &Counted) -> Vec<HistogramRow> {
+pub fn histograms(total: u64, counted: &Counted, logins: &LoginTimes) -> Vec<HistogramRow> {
     let cores = HistogramRow::Cores {
         total,
         counted: counted.by_core.len() as u64,
@@ -90,10 +90,25 @@ pub fn histograms(total: u64, counted: &Counted) -> Vec<HistogramRow> {
         let histogram = &sum.delay[reason.index()];
         counts("delay", reason.to_string(), histogram)
     });
+    let protocols = logins.iter();
+    let protocols = protocols.map(|(name, it)| counts("protocol", (*name).to_owned(), it));
     std::iter::once(cores)
         .chain(sockets)
         .chain(delays)
+        .chain(protocols)
         .collect()
+}
+
+/// The rows of DIRECTOR-LIST with `tls`.
+pub fn directors(report: &Report, view: &RingView) -> Vec<Peer> {
+    let expires = view.certificate_expires.map(|it| it.0);
+    let peer = |row: &DirectorRow| {
+        let peer = row.peer_with_tls(expires);
+        let id = peer.address.zip(peer.port);
+        let has_left = view.absent.iter().any(|it| Some((it.ip, it.port)) == id);
+        Peer { has_left, ..peer }
+    };
+    report.iter().map(peer).collect()
 }
 
 fn counts(kind: &str, name: String, histogram: &Histogram<u64>) -> HistogramRow {

@@ -59,7 +59,7 @@ pub(crate) enum OperatorCommand {
     Plan(PlanCommand),
     /// Explain a user's backend, and show the user's failed logins.
     Why(WhyArgs),
-    /// Show how long lookups took, and how long they waited for what.
+    /// Show how long logins and lookups took, and how long lookups waited for what.
     Histogram(HistogramArgs),
 }
 
@@ -386,20 +386,20 @@ pub(crate) struct WhyArgs {
 pub(crate) struct HistogramArgs {
     #[command(flatten)]
     pub(super) common: Common,
-    /// Only these: login, userdb, authreply, "weak user" and so on; sockets or delays are all of a kind.
+    /// Only these: imap, pop3, login, userdb, "weak user" and so on; protocols, sockets or delays are all of a kind.
     #[arg(value_name = "NAME")]
     pub(super) names: Vec<String>,
-    /// Only lookups of this serving core, from 0 on.
+    /// Only those of this serving core, from 0 on.
     #[arg(long, value_name = "CORE")]
     pub(super) core: Option<u32>,
     /// Each serving core by itself.
     #[arg(long, conflicts_with_all = ["core", "hgrm"])]
     pub(super) by_core: bool,
-    /// Only lookups that come within this many seconds [default: all since the director started].
+    /// Only those that come within this many seconds [default: all since the director started].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     pub(super) seconds: Option<u32>,
     /// Print one percentile distribution for HdrHistogram's plotter, in microseconds: of what NAME says
-    /// together [default: sockets].
+    /// together [default: sockets]. Without any lookups the default is protocols.
     #[arg(long, conflicts_with = "json")]
     pub(super) hgrm: bool,
 }

@@ -20,7 +20,9 @@ use homing_api::released;
 use homing_api::requests::{ApiError, TypedRequest};
 use homing_api::response::{ReadError, Response, Row};
 use homing_net::clock;
-use homing_wire::admin::{Command, FAILED, GREETING, Host, MAX_LINE, REQUESTS, User, handshake};
+use homing_wire::admin::{
+    Command, FAILED, GREETING, Host, MAX_LINE, Peer, REQUESTS, User, handshake,
+};
 
 /// A director greets at once; one that is just being started by Dovecot's master, soon.
 const GREETING_LIMIT: Duration = Duration::from_secs(5);
@@ -113,6 +115,20 @@ impl Client {
     /// One command that has a list of rows.
     pub(super) fn rows<T: Row>(&mut self, command: &Command) -> Result<Vec<T>, Failure> {
         now(Conversation::rows(self, command))
+    }
+
+    /// The directors. Only the JSON form of the command says who has left, so that is tried first.
+    pub(super) fn directors(&mut self) -> Result<Vec<Peer>, Failure> {
+        let command = Command::DirectorList { tls: true };
+        if self.knows(REQUESTS)? {
+            let json = serde_json::json!({ "Command": command }).to_string();
+            let reply = now(self.ask(&Command::Request((&json).into())))?;
+            let reply = released::result(reply).map(serde_json::from_value);
+            if let Ok(Ok(Response::Directors(peers))) = reply {
+                return Ok(peers);
+            }
+        }
+        self.rows(&command)
     }
 
     /// The backends.

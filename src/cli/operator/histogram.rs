@@ -1,4 +1,4 @@
-//! How long lookups took, and how long they waited for what: the director counts it on every core.
+//! How long logins and lookups took, and how long lookups waited for what: the director counts it on every core.
 
 use std::thread;
 use std::time::Duration;
@@ -17,8 +17,11 @@ use homing_wire::admin::Command;
 use homing_wire::admin::histograms::HistogramRow;
 use homing_wire::hgrm;
 
-/// Lookups of one kind that did not have to wait: the kind that `--hgrm` shows if none is named.
+/// Lookups that did not have to wait: the kind that `--hgrm` shows if none is named.
 const SOCKET: &str = "socket";
+/// Logins at Homing's own proxy, which it shows where there were no such lookups. They include the backend's time, so
+/// one distribution of both kinds would say little.
+const PROTOCOL: &str = "protocol";
 
 /// One histogram of the director.
 #[derive(Clone, Debug)]
@@ -150,10 +153,12 @@ fn choose(all: Vec<Counted>, names: &[String]) -> Result<Vec<Counted>, Failure> 
         .iter()
         .find(|name| !all.iter().any(|it| has(it, name)))
     {
-        let mut known: Vec<&str> = all.iter().map(|it| it.name.as_str()).collect();
-        known.dedup();
+        let kinds = all.iter().map(|it| format!("{}s", it.kind));
+        let mut known: Vec<String> = kinds.chain(all.iter().map(|it| it.name.clone())).collect();
+        let mut seen = std::collections::BTreeSet::new();
+        known.retain(|it| seen.insert(it.clone()));
         return Err(Failure::usage(format!(
-            "there is no histogram \"{}\"; there are: sockets, delays, {}",
+            "there is no histogram \"{}\"; there are: {}",
             output::safe(unknown),
             output::safe(&known.join(", "))
         )));
@@ -162,10 +167,14 @@ fn choose(all: Vec<Counted>, names: &[String]) -> Result<Vec<Counted>, Failure> 
     Ok(all.into_iter().filter(chosen).collect())
 }
 
-/// One histogram of all; of lookups that did not wait if none was named.
+/// One histogram of all; of one kind if none was named.
 fn together(all: &[Counted], unnamed: bool) -> Histogram<u64> {
+    let has_lookups = all
+        .iter()
+        .any(|it| it.kind == SOCKET && !it.histogram.is_empty());
+    let usual = if has_lookups { SOCKET } else { PROTOCOL };
     let mut sum = stats::histogram();
-    for counted in all.iter().filter(|it| !unnamed || it.kind == SOCKET) {
+    for counted in all.iter().filter(|it| !unnamed || it.kind == usual) {
         sum += &counted.histogram;
     }
     sum
@@ -242,6 +251,7 @@ mod tests {
                 counted("socket", "login", &[1000; 3]),
                 counted("socket", "userdb", &[2000]),
                 counted("delay", "weak user", &[3000; 5]),
+                counted("protocol", "imap", &[4000; 20]),
             ]
         };
         let names =
@@ -254,11 +264,13 @@ mod tests {
         assert_eq!(sum(&["login", "login"]), 3);
         assert_eq!(sum(&["sockets", "weak user"]), 9);
         assert_eq!(sum(&["delays"]), 5);
+        assert_eq!(sum(&["protocols"]), 20);
+        assert_eq!(together(&all()[2..], true).len(), 20, "a pure proxy");
         let error = choose(all(), &names(&["login", "pop3"])).unwrap_err();
         assert!(
             error
                 .text
-                .contains("there are: sockets, delays, login, userdb, weak user")
+                .contains("there are: sockets, delays, protocols, login, userdb, weak user, imap")
         );
     }
 

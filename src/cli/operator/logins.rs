@@ -19,8 +19,8 @@ pub(super) fn tell(client: &mut Client) -> Result<(), Failure> {
     output::print(&text(&ask(client)?, room))
 }
 
-/// Without a terminal: names unreachable backends and bad certificates, which the table does not show. A failure of
-/// this question must not fail a script.
+/// Without a terminal: names unreachable backends, bad certificates and `homing leave`, which the table does not
+/// show. A failure of this question must not fail a script.
 pub(super) fn warn_of_hidden_faults(client: &mut Client) {
     if output::terminal().is_some() {
         return;

@@ -10,7 +10,10 @@ use super::{Done, connect};
 use homing_api::Response;
 use homing_api::operator::ring;
 use homing_core::ip_text::{ip_text, parse_lenient};
-use homing_wire::admin::{Command, Peer, Reply};
+use homing_wire::admin::{Peer, Reply};
+
+/// Behind the status of a director after `homing leave`. "left" alone is the type of a neighbour.
+const HAS_LEFT: &str = "has left the tier";
 
 /// One of the three.
 pub(super) fn run(command: &RingCommand) -> Done {
@@ -23,7 +26,7 @@ pub(super) fn run(command: &RingCommand) -> Done {
 }
 
 fn status(common: &Common) -> Done {
-    let peers = connect(common)?.rows::<Peer>(&Command::DirectorList { tls: true })?;
+    let peers = connect(common)?.directors()?;
     output::list(common.json, &peers, || table(&peers).wide(common.wide))?;
     Ok(Outcome::default())
 }
@@ -59,7 +62,11 @@ fn table(peers: &[Peer]) -> Table {
             peer.address.map_or_else(|| "unknown".to_owned(), ip_text),
             cell(peer.port),
             peer.kind.clone(),
-            peer.status.clone(),
+            match (peer.has_left, peer.status.as_str()) {
+                (false, status) => status.to_owned(),
+                (true, "") => HAS_LEFT.to_owned(),
+                (true, status) => format!("{status}, {HAS_LEFT}"),
+            },
             cell(peer.ping_ms),
             cell(peer.bytes_in),
             cell(peer.bytes_out),
@@ -75,7 +82,9 @@ fn table(peers: &[Peer]) -> Table {
             },
         ]);
         table.problem(
-            !matches!(peer.kind.as_str(), "" | "removed") && !peer.status.ends_with("synced"),
+            peer.has_left
+                || !matches!(peer.kind.as_str(), "" | "removed")
+                    && !peer.status.ends_with("synced"),
         );
     }
     table

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{CanLogIn, NAMED, Objection};
+use super::{CanLogIn, NAMED, Objection, RING};
 
 /// Begins the text of each such objection, and of no other.
 const SUBJECT: &str = "certificate ";
@@ -85,6 +85,17 @@ impl CertificateWarning {
     /// Whether the text of an objection is about a certificate.
     pub fn is_subject_of(text: &str) -> bool {
         text.starts_with(SUBJECT)
+    }
+}
+
+/// This director's certificate for the ring has expired. Connections that are open go on.
+pub(super) fn of_ring() -> Objection {
+    Objection {
+        everybody: CanLogIn::Partly,
+        text: format!(
+            "{SUBJECT}of the ring: it has expired, and other directors refuse new connections: renew it"
+        ),
+        look: RING,
     }
 }
 

@@ -68,11 +68,15 @@ impl Ring {
             .filter(|id| !is_heard(id))
             .collect();
         missing.extend(&view.skipped);
+        let absent = view.absent.intersection(&view.directors);
+        let absent = absent.filter(|id| **id != view.me);
         let name = |id: &DirectorId| SocketAddr::new(id.ip, id.port).to_string();
         Ring {
             answers: true,
             directors: u32::try_from(view.directors.len()).unwrap_or(u32::MAX),
             missing: missing.iter().map(name).collect(),
+            absent: absent.map(name).collect(),
+            has_expired_certificate: view.certificate_expires.is_some_and(|it| it < now.wall),
             tunnel: view.tunnel.as_ref().map(name),
             fencing: view.fencing.clone(),
             ..own
@@ -162,6 +166,8 @@ mod tests {
             neighbours: Vec::new(),
             heard: vec![(id(2), NOW.mono), (id(3), Mono(NOW.mono.0 - SILENT))],
             skipped: [id(4)].into(),
+            absent: [id(1), id(2), id(9)].into(),
+            certificate_expires: Some(Wall(NOW.wall.0 - 1)),
             handshaked: true,
             joined: true,
             names: BTreeMap::new(),
@@ -169,6 +175,8 @@ mod tests {
         // The second votes late, and is heard all the same. The ninth was removed.
         let ring = Ring::of(Some(&view), &[id(2), id(5), id(9)], &snapshot, NOW);
         assert_eq!((ring.answers, ring.directors), (true, 5));
+        assert_eq!(ring.absent, ["10.0.9.2:9090"]);
+        assert!(ring.has_expired_certificate);
         assert_eq!(
             ring.missing,
             ["10.0.9.3:9090", "10.0.9.4:9090", "10.0.9.5:9090"]

@@ -2,6 +2,7 @@
 
 mod certificate;
 mod facts;
+mod tier;
 mod unreachable;
 
 use std::fmt;
@@ -12,10 +13,11 @@ use crate::ring::FencingStatus;
 use crate::Mono;
 use crate::failures::Recent;
 pub use certificate::{CertificateDefect, CertificateWarning};
+pub use tier::NoQuorum;
 pub use unreachable::UnreachableBackend;
 
 /// Directors say something every two seconds. One that has said nothing for this long is silent, nanoseconds.
-/// With the second between two looks of the page an operator sees it within five.
+/// With the second between two requests of the dashboard an operator sees it within five.
 pub const SILENT: u64 = 3 * Mono::SECOND;
 /// A change of backends is agreed on sooner, in seconds. Nobody notices a wait that is as short.
 const AGREED: u64 = 3;
@@ -81,6 +83,10 @@ pub struct Ring {
     pub directors: u32,
     /// Those of which nothing is heard.
     pub missing: Vec<String>,
+    /// Other directors whose proxies refuse clients after `homing leave`.
+    pub absent: Vec<String>,
+    /// The others refuse this director's certificate.
+    pub has_expired_certificate: bool,
     /// The neighbour that is reached only through other directors.
     pub tunnel: Option<String>,
     /// `None`: fencing is off, or the ring thread does not answer.
@@ -94,6 +100,12 @@ pub struct Facts {
     pub tags: Vec<Tag>,
     /// The ring.
     pub ring: Ring,
+    /// This director's proxy refuses clients after `homing leave`.
+    pub has_left: bool,
+    /// Login processes of Dovecot are connected. `homing leave` does not concern their clients.
+    pub serves_lookups: bool,
+    /// Failed backends cannot be taken down.
+    pub no_quorum: Option<NoQuorum>,
     /// Backends at which logins through this director's own proxy fail at once.
     pub unreachable: Vec<UnreachableBackend>,
     /// What is wrong with the certificates for mail clients.
@@ -141,12 +153,21 @@ impl fmt::Display for Availability {
 pub fn judge(facts: &Facts) -> Availability {
     let fencing = facts.ring.fencing.as_ref().and_then(of_fencing);
     let ring = fencing.into_iter().chain(of_ring(&facts.ring));
+    let ring = tier::own_absence(facts).into_iter().chain(ring);
     let unreachable = facts.unreachable.iter();
     let mut objections: Vec<Objection> = ring
         .chain(unreachable.map(|it| it.objection(facts.ring.directors)))
         .chain(of_tags(&facts.tags))
         .chain(certificate::objections(&facts.certificates))
+        .chain(
+            facts
+                .ring
+                .has_expired_certificate
+                .then(certificate::of_ring),
+        )
+        .chain(tier::absence_of_others(&facts.ring.absent))
         .chain(missing(&facts.ring))
+        .chain(facts.no_quorum.map(NoQuorum::objection))
         .chain(facts.ring.tunnel.as_deref().map(of_tunnel))
         .chain(facts.failures.iter().filter_map(of_failures))
         .collect();
@@ -235,18 +256,27 @@ fn missing(ring: &Ring) -> Option<Objection> {
     if missing == 0 {
         return None;
     }
-    let named = ring.missing.iter().take(NAMED).cloned();
-    let mut names = named.collect::<Vec<_>>().join(", ");
-    if missing > NAMED {
-        names += &format!(" and {} more", missing - NAMED);
-    }
+    let names = names(&ring.missing);
     let are = if missing == 1 { "is" } else { "are" };
     let heard = all.saturating_sub(missing);
+    let alone = match heard {
+        1 => "this director is alone, ",
+        _ => "",
+    };
     Some(Objection {
         everybody: CanLogIn::Partly,
-        text: format!("{heard} of {all} directors heard: {names} {are} silent"),
+        text: format!("{alone}{heard} of {all} directors heard: {names} {are} silent"),
         look: RING,
     })
+}
+
+/// The first few, and how many more there are.
+fn names(all: &[String]) -> String {
+    let named = all[..all.len().min(NAMED)].join(", ");
+    match all.len().saturating_sub(NAMED) {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
 }
 
 fn of_tags(tags: &[Tag]) -> Vec<Objection> {
@@ -457,6 +487,42 @@ mod tests {
             ..tag("old", [2, 0, 0], [0, 0])
         };
         says(|it| it.tags.push(given_up), "Yes");
+    }
+
+    #[test]
+    fn only_the_last_proxy_that_leaves_ends_all_logins() {
+        let other = |last: u8| format!("10.0.0.{last}:9090");
+        let own = "this proxy has left the tier: it refuses clients until `homing join`";
+        let partly = format!("Partly: {own}");
+        says(|it| it.has_left = true, &partly);
+        says(
+            |it| it.ring.absent = vec![other(2)],
+            "Partly: proxy 10.0.0.2:9090 has left the tier: it refuses clients until `homing join`",
+        );
+        let leave = |missing, serves_lookups| {
+            move |it: &mut Facts| {
+                (it.has_left, it.serves_lookups) = (true, serves_lookups);
+                (it.ring.absent, it.ring.missing) = (vec![other(2)], vec![other(missing)]);
+            }
+        };
+        says(leave(2, false), &partly);
+        says(leave(3, true), &partly);
+        says(
+            leave(3, false),
+            &format!("No: {own}, and no other proxy is left"),
+        );
+    }
+
+    #[test]
+    fn faults_of_the_ring_have_their_lines() {
+        says(
+            |it| (it.ring.directors, it.ring.missing) = (2, vec!["10.0.0.2:9090".to_owned()]),
+            "Partly: this director is alone, 1 of 2 directors heard: 10.0.0.2:9090 is silent",
+        );
+        says(
+            |it| it.ring.has_expired_certificate = true,
+            "Partly: certificate of the ring: it has expired, and other directors refuse new connections: renew it",
+        );
     }
 
     #[test]

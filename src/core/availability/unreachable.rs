@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::{CanLogIn, HEALTH, Objection};
 
-/// Begins the text of each such objection, and of no other.
+/// Begins the text of each objection about this proxy alone.
 const SUBJECT: &str = "this proxy";
 
 /// A backend that this proxy cannot connect to.
@@ -19,7 +19,7 @@ pub struct UnreachableBackend {
 }
 
 impl UnreachableBackend {
-    /// Whether the text of an objection is about such a backend.
+    /// Whether the text of an objection is about such a backend, or says that this proxy has left.
     pub fn is_subject_of(text: &str) -> bool {
         text.starts_with(SUBJECT)
     }

@@ -13,6 +13,7 @@ use super::votes::{Tally, Voter};
 use super::weights::{is_step, share, update};
 use super::{Backend, Health, Kind, Mark, Step, Verdict, View};
 use crate::Mono;
+use crate::availability::NoQuorum;
 use crate::ip_text::ip_text;
 use crate::ring::{Level, Order, Request};
 use crate::words::counted;
@@ -175,6 +176,16 @@ impl Health {
             0 => all / 2 + 1,
             quorum => quorum.min(all),
         }
+    }
+
+    /// The votes that are heard, if they are too few for a failover. `None` also where no failover is meant to be:
+    /// without checks, without `health_act`, and beside Dovecot's directors.
+    pub fn lacking_quorum(&self, now: Mono) -> Option<NoQuorum> {
+        let view = self.view.as_ref().filter(|it| it.handshaked)?;
+        let is_meant = self.acts() && view.neighbours.iter().all(|(_, is_homing)| *is_homing);
+        let votes = u32::try_from(self.votes.voters(now).count() + 1).unwrap_or(u32::MAX);
+        let needed = self.quorum(view);
+        (is_meant && votes < needed).then_some(NoQuorum { votes, needed })
     }
 
     /// What all directors say of a backend whose votes count here, this one included.

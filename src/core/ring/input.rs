@@ -53,6 +53,8 @@ pub enum Input<'a> {
     Ordered(&'a str),
     /// An operator asks all directors, or this one answers.
     Query(QueryInput<'a>),
+    /// This director's proxy refuses mail clients after `homing leave`, or accepts them again.
+    HasLeft(bool),
     /// The driver has not had a turn for this many nanoseconds ([`super::Permission::Watched`]). It comes before all that
     /// has happened meanwhile.
     Stalled(u64),

@@ -398,6 +398,7 @@ impl Ring {
             }
             Input::Ordered(text) => self.tell_ordered(text),
             Input::Query(input) => self.query_input(input),
+            Input::HasLeft(has_left) => self.set_has_left(has_left),
             Input::Stalled(time) => self.stalled(time, table),
             Input::Suspended(_) => {}
             Input::Hurry => self.hurry(),

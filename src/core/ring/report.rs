@@ -38,6 +38,10 @@ pub struct RingView {
     pub heard: Vec<(DirectorId, Mono)>,
     /// Directors that should be our neighbours, and are not: others have their places.
     pub skipped: BTreeSet<DirectorId>,
+    /// Directors whose proxies refuse mail clients after `homing leave`, this one included.
+    pub absent: BTreeSet<DirectorId>,
+    /// When the others will refuse our certificate. Only the driver knows it.
+    pub certificate_expires: Option<Wall>,
     /// The ring has been complete.
     pub handshaked: bool,
     /// Both neighbours are there, or there are no other directors.
@@ -91,6 +95,8 @@ impl Ring {
             neighbours: neighbours.iter().map(|it| (it.0, it.1)).collect(),
             heard: neighbours.iter().map(|it| (it.0, it.2)).collect(),
             skipped: self.skipped(),
+            absent: self.absent_proxies(),
+            certificate_expires: None,
             handshaked: self.standing.handshaked,
             tunnel: self.right().filter(|&right| self.is_tunnelled(right)),
             fencing: self.fencing(),

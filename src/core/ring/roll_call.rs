@@ -2,7 +2,7 @@
 //!
 //! A roll call goes from right to right, behind every line that was sent before it. When it is home, each director that it
 //! lists has followed all that the caller knew, and the caller all that those knew. Leases, held moves and receipts rest
-//! on that.
+//! on that. A proxy that has left its tier says so by a flag in its own roll calls.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -28,6 +28,8 @@ const PAUSE: u64 = Mono::SECOND;
 const SHORT_PAUSE: u64 = Mono::SECOND / 8;
 /// Most own roll calls that are waited for. Changes of backends cause more than one a second.
 const MAX_UNDER_WAY: usize = 64;
+/// A proxy counts as having left for this long after its last roll call. A new process has not left, and sends none.
+const LEFT_FOR: u64 = 4 * PAUSE;
 
 pub(super) fn fingerprint(director: DirectorId) -> Fingerprint {
     Fingerprint(crc32fast::hash(&director.octets()))
@@ -74,6 +76,10 @@ pub(super) struct RollCalls {
     granted: BTreeMap<Fingerprint, Mono>,
     /// Those of others that wait for what they must not overtake, the newest of each.
     parked: BTreeMap<DirectorId, RollCall>,
+    /// Our proxy has left its tier.
+    has_left: bool,
+    /// Other proxies that have left, and when each said so last.
+    absent: BTreeMap<DirectorId, Mono>,
 }
 
 impl RollCalls {
@@ -86,6 +92,8 @@ impl RollCalls {
             is_urgent: false,
             granted: BTreeMap::new(),
             parked: BTreeMap::new(),
+            has_left: false,
+            absent: BTreeMap::new(),
         }
     }
 
@@ -105,6 +113,28 @@ impl Ring {
         self.rolls.granted.extend(all);
     }
 
+    /// Our proxy has left its tier, or has joined it again.
+    pub(super) fn set_has_left(&mut self, has_left: bool) {
+        self.rolls.has_left = has_left;
+    }
+
+    /// The directors whose proxies have left the tier, this one included.
+    pub(super) fn absent_proxies(&self) -> BTreeSet<DirectorId> {
+        let others = self.rolls.absent.iter();
+        let others = others.filter(|(_, at)| self.now.mono.since(**at) < LEFT_FOR);
+        let own = self.rolls.has_left.then(|| self.members.me());
+        others.map(|(id, _)| *id).chain(own).collect()
+    }
+
+    fn note_absence(&mut self, call: &RollCall) {
+        let now = self.now.mono;
+        let absent = &mut self.rolls.absent;
+        absent.retain(|id, at| *id != call.caller && now.since(*at) < LEFT_FOR);
+        if call.flags.caller_has_left {
+            absent.insert(call.caller, now);
+        }
+    }
+
     /// Whether our right can be sent a roll call.
     pub(super) fn can_call_roll(&self) -> bool {
         let right = self.right.and_then(|id| self.conns.get(id));
@@ -118,7 +148,8 @@ impl Ring {
             true => SHORT_PAUSE,
             false => PAUSE,
         };
-        let is_needed = is_awaited || !self.held.is_empty() || self.lease.is_some();
+        let is_needed =
+            is_awaited || !self.held.is_empty() || self.lease.is_some() || self.rolls.has_left;
         (is_needed && self.can_call_roll()).then(|| self.rolls.last_sent.after(pause))
     }
 
@@ -143,7 +174,10 @@ impl Ring {
             caller: self.members.me(),
             number: serial as u32,
             hosts_hash: self.director.backends().hosts_hash(),
-            flags: RollFlags::default(),
+            flags: RollFlags {
+                caller_has_left: self.rolls.has_left,
+                ..RollFlags::default()
+            },
             directors: Vec::new(),
             ending: Vec::new(),
         };
@@ -166,6 +200,9 @@ impl Ring {
         }
         if call.caller == self.members.me() {
             return self.roll_call_is_home(call.clone(), table);
+        }
+        if !call.flags.cut_short {
+            self.note_absence(call);
         }
         let me = fingerprint(self.members.me());
         let is_me = |it: &(Fingerprint, Attendance)| it.0 == me && it.1 != Attendance::Leased;

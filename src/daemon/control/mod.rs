@@ -16,7 +16,7 @@
 //! | `periodic` | expiry, the state for Dovecot's master, the watchdog |
 //! | `predecessor` | logins wait for a process that is still stopping |
 //! | `mail_clients` | mail clients are let go at an orderly end |
-//! | `ready` | systemd hears that logins are answered |
+//! | `ready` | systemd and `/readyz` hear that logins are answered |
 //! | `upgrade` | another process takes over |
 
 mod certificates;
@@ -71,7 +71,7 @@ use homing_operator::admin_io;
 use homing_operator::admin_io::Configured;
 use homing_operator::admin_io::admin_thread::AdminThread;
 use homing_operator::http_io;
-use homing_operator::http_io::HttpThread;
+use homing_operator::http_io::{HttpThread, Phase};
 use homing_proxy::MailThreads;
 use homing_proxy::config::ServiceBuilder;
 use homing_proxy::registry::Registry;
@@ -274,6 +274,9 @@ fn serve(shared: Shared, tasks: Tasks, origin: Origin, reload: Reload) -> Result
         Some(before) => shared.take_over(before)?,
         None => (origin.left, None),
     };
+    if leaving.is_some() {
+        shared.http.advance(Phase::Serving);
+    }
     shared.look_for_predecessor();
     let made = shared.first_certificates(origin.made);
     shared.begin_listening(made, origin.handed, &relays);
@@ -409,6 +412,7 @@ async fn look_after(
     shared.ring.feed(Input::Start);
     begin(predecessor::admit_logins(Rc::clone(&shared)));
     begin(default_admin::make_later(Rc::clone(&shared), takes_over));
+    begin(ready::end_start(Rc::clone(&shared)));
     begin(sweep(Rc::clone(&shared)));
     let keeper = Rc::clone(&shared);
     begin(async move { keeper.watch_keeper().await });
@@ -431,6 +435,7 @@ async fn look_after(
     let successor = take_notices(&mut inputs, under_master, &shared).await;
     let _marks = successor.is_none().then(|| shared.mark_as_stopping());
     if successor.is_none() {
+        shared.http.advance(Phase::Stopping);
         shared.ring.feed(Input::Hurry);
         shared.dismiss_clients(&mut inputs.source).await;
     }

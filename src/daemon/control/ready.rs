@@ -1,4 +1,4 @@
-//! What systemd hears when logins are answered.
+//! What systemd and `/readyz` hear when logins are answered.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use super::Shared;
 use crate::systemd;
 use crate::tasks::sleep;
 use homing_net::clock;
+use homing_operator::http_io::Phase;
 
 /// A ring that has not come together by then is no reason to fail a start, which systemd would after 90 s.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -30,6 +31,15 @@ pub(super) async fn tell(shared: Rc<Shared>) {
     if let Err(error) = systemd::notify("READY=1") {
         tracing::warn!("cannot tell systemd that we are ready: {error}");
     }
+}
+
+/// Has `/readyz` succeed as soon as a login waits neither for the ring, nor for its greeting, nor for an old process.
+pub(super) async fn end_start(shared: Rc<Shared>) {
+    let is_held = || shared.own.are_logins_held() || shared.own.presence.holds_greetings();
+    while !shared.stop.get() && (!shared.answers() || is_held()) {
+        sleep(PAUSE).await;
+    }
+    shared.http.advance(Phase::Serving);
 }
 
 impl Shared {

@@ -252,7 +252,7 @@ impl Shared {
         self.held.borrow_mut().clear();
         let clients = self.mail.retire(true, Duration::MAX);
         self.ring.stop_listening();
-        self.http.leave();
+        self.http.retire();
         self.health.leave();
         // Operators' connections end with this process: nothing is taken from them any more.
         self.ring.leave();
@@ -264,6 +264,7 @@ impl Shared {
                 .hand_over(successor.next.channel(), self.lookups.user_table());
         }
         self.mail.leave();
+        self.http.leave();
         tracing::info!("upgrade: done, this process ends");
     }
 }

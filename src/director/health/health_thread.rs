@@ -152,6 +152,7 @@ impl Worker {
             asked: None,
             next_tick: now,
             next_beat: now,
+            no_quorum_since: None,
             last_news: 0,
             ticket: FIRST_TICKET,
             flushes: BTreeMap::new(),
@@ -279,6 +280,7 @@ impl Worker {
         self.load_targets();
         if self.is_idle() {
             self.setup.handle.rows.store(Arc::default());
+            self.show_quorum();
         }
     }
 
@@ -339,6 +341,16 @@ impl Worker {
             .store(Arc::new(self.health.all_marks()));
         let silent = self.health.votes().silent(SILENT, now);
         self.setup.handle.silent.store(Arc::new(silent.collect()));
+        self.show_quorum();
+    }
+
+    /// After a start the others need a moment to dial this director, and that is no fault.
+    fn show_quorum(&mut self) {
+        let lack = self.health.lacking_quorum(self.now);
+        let since = self.no_quorum_since.unwrap_or(self.now);
+        self.no_quorum_since = lack.map(|_| since);
+        let lasting = lack.filter(|_| self.now.since(since) >= SILENT);
+        self.setup.handle.no_quorum.store(lasting.map(Arc::new));
     }
 
     /// Takes the answer to the last question to the ring thread, and asks again.

@@ -58,6 +58,8 @@ struct Worker {
     asked: Option<Receiver<RingView>>,
     next_tick: Mono,
     next_beat: Mono,
+    /// Since when the votes are too few for a failover.
+    no_quorum_since: Option<Mono>,
     /// What of [`Health::news`] all were told.
     last_news: u64,
     ticket: u64,

@@ -4,9 +4,10 @@ use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 
 use crate::director_tls::Certificates;
+use homing_core::availability::NoQuorum;
 use homing_core::health::Row;
 use homing_core::ring::Ticket;
 use homing_net::mailbox::Mailbox;
@@ -46,6 +47,7 @@ pub struct HealthHandle {
     pub(crate) rows: ArcSwap<Vec<Row>>,
     pub(crate) marks: ArcSwap<Vec<MarkLine>>,
     pub(crate) silent: ArcSwap<Vec<DirectorId>>,
+    pub(crate) no_quorum: ArcSwapOption<NoQuorum>,
 }
 
 impl HealthHandle {
@@ -59,6 +61,7 @@ impl HealthHandle {
             rows: ArcSwap::default(),
             marks: ArcSwap::default(),
             silent: ArcSwap::default(),
+            no_quorum: ArcSwapOption::default(),
         })
     }
 
@@ -75,6 +78,11 @@ impl HealthHandle {
     /// Other directors that have voted and say nothing any more, as of a moment ago.
     pub fn silent(&self) -> Arc<Vec<DirectorId>> {
         self.silent.load_full()
+    }
+
+    /// The votes, if they have been too few for a failover for some seconds.
+    pub fn no_quorum(&self) -> Option<NoQuorum> {
+        self.no_quorum.load().as_deref().copied()
     }
 
     /// Who has set which backend's state, as of a moment ago, by address. For the state on disk.

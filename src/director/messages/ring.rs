@@ -7,10 +7,10 @@ use crossbeam::channel::Sender;
 
 use crate::director_tls::Certificates;
 use crate::sessions;
+use homing_core::UserHash;
 use homing_core::ring::{
     Answer, Draining, Input, QueryEvent, Report, Request, RingView, Ticket, Whereabouts,
 };
-use homing_core::{UserHash, Wall};
 use homing_net::mailbox::Mailbox;
 use homing_settings::Config;
 use homing_wire::ring::QueryId;
@@ -25,8 +25,8 @@ pub enum Reply {
     Answer(Answer),
     /// To [`Message::Report`]: at once.
     Report(Report),
-    /// To [`Message::ReportTls`]: at once, with the end of our certificate.
-    ReportTls(Report, Option<Wall>),
+    /// To [`Message::ReportTls`]: at once, with our certificate's expiry and the proxies that have left.
+    ReportTls(Report, Box<RingView>),
     /// To [`Message::Drains`]: at once.
     Drains(Vec<Draining>),
     /// To [`Message::Why`]: at once. `None`: no backend ever had the tag.

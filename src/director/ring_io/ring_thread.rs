@@ -26,7 +26,7 @@ use crate::ring_history::RingHistory;
 use crate::sessions::{self, DovecotSession, Sessions};
 use crate::state::SavedUsers;
 use homing_core::Mono;
-use homing_core::ring::{Input, Order, QueryInput, Request, Ticket};
+use homing_core::ring::{Input, Order, QueryInput, Request, RingView, Ticket};
 use homing_core::users::SHARDS;
 use homing_net::clock;
 use homing_net::driver::{self, Event, take_turns};
@@ -205,9 +205,8 @@ impl<M: Machine> RingIo<M> {
                 }
                 Message::ReportTls(ticket) => {
                     let report = self.machine.report(self.now);
-                    let certificates = self.machine.certificates();
-                    let ends = certificates.and_then(|it| it.ends());
-                    self.replies.send((ticket, Reply::ReportTls(report, ends)));
+                    let reply = Reply::ReportTls(report, Box::new(self.view()));
+                    self.replies.send((ticket, reply));
                 }
                 Message::Drains(ticket) => {
                     let drains = self.machine.drains();
@@ -235,12 +234,19 @@ impl<M: Machine> RingIo<M> {
                 }
                 Message::RingView(sender) => {
                     // As above.
-                    let _ = sender.try_send(self.machine.ring_view());
+                    let _ = sender.try_send(self.view());
                 }
                 Message::Leave => self.left = true,
             }
         }
         self.request(&mut requests);
+    }
+
+    fn view(&self) -> RingView {
+        RingView {
+            certificate_expires: self.machine.certificates().and_then(|it| it.ends()),
+            ..self.machine.ring_view()
+        }
     }
 
     /// An operator's order is an event here, and a line in the logs of other directors.

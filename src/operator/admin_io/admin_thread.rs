@@ -14,13 +14,13 @@ use homing_api::requests::ApiRequest;
 use homing_api::{Response, SessionCount, Uncounted, UserList, Whose, rows};
 use homing_core::availability::Availability;
 use homing_core::ring::Ticket;
-use homing_core::stats::Counted;
 use homing_director::listener::{BoundListener, Gate, Service};
 use homing_director::pause::{PauseRequest, Paused, pause};
 use homing_net::driver::{Event, quiesce, take_turns};
 use homing_net::mailbox::Mailbox;
 use homing_net::threads::{self, Cpus};
 use homing_wire::admin::Command;
+use homing_wire::admin::histograms::HistogramRow;
 
 /// A message to the thread.
 pub enum Message {
@@ -34,8 +34,8 @@ pub enum Message {
     Users(Ticket, UserList, usize),
     /// Whose sessions were asked for, and those that are there; or why that is not known.
     Sessions(Ticket, Whose, Result<SessionCount, Uncounted>),
-    /// What serving cores have counted.
-    Counted(Ticket, Box<Counted>),
+    /// How long lookups and logins took.
+    Counted(Ticket, Vec<HistogramRow>),
     /// Whether everybody can log in.
     Availability(Ticket, Availability),
     /// What was asked for cannot be had.
@@ -180,9 +180,8 @@ impl AdminIo {
                     self.jobs.sessions_are_counted();
                     self.sessions(ticket, whose, counted);
                 }
-                Message::Counted(ticket, counted) => {
+                Message::Counted(ticket, rows) => {
                     self.jobs.cores_have_answered();
-                    let rows = rows::histograms(self.setup.daemon.cores.count() as u64, &counted);
                     self.complete(ticket, Response::Histograms(rows));
                 }
                 Message::Availability(ticket, availability) => {

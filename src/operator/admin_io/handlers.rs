@@ -8,6 +8,8 @@ use homing_api::requests::{
 };
 use homing_api::ring_report::{MAX_SESSIONS, RingReport};
 use homing_api::rows;
+use homing_core::ring::Input;
+use homing_director::messages::ring;
 use homing_proxy::registry::ListPosition;
 use homing_wire::admin::{MailSessionRow, Presence, Reply, User};
 use homing_wire::ring::DirectorId;
@@ -112,7 +114,13 @@ impl Handlers<'_> {
             "this Homing has no mail listener",
             "not all listeners could be changed; see the log",
         );
-        match self.setup.daemon.mail.presence.change(presence) {
+        let daemon = &self.setup.daemon;
+        let reply = daemon.mail.presence.change(presence);
+        if let Some(is_open) = daemon.mail.presence.is_open() {
+            let input = Input::HasLeft(!is_open);
+            daemon.ring.send(ring::Message::Input(input));
+        }
+        match reply {
             Reply::Ok => Ok(Completed::Done),
             Reply::NotFound => Err(ApiError::NotFound(none.to_owned())),
             _ => Err(ApiError::TryAgain(failed.to_owned())),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::Setup;
 use super::admin_thread::Message;
 use crate::DaemonHandles;
-use homing_api::{SessionCount, Uncounted, UserList, Whose};
+use homing_api::{SessionCount, Uncounted, UserList, Whose, rows};
 use homing_core::ring::Ticket;
 use homing_net::clock;
 use homing_net::mailbox::Mailbox;
@@ -140,13 +140,16 @@ impl Jobs {
         while self.asks < ASKS_MAX
             && let Some((ticket, core)) = self.asks_waiting.pop_front()
         {
-            let cores = Arc::clone(&self.daemon.cores);
+            let daemon = Arc::clone(&self.daemon);
             let begun = self.begin("admin-counted", Message::Failed(ticket), move || {
+                let cores = &daemon.cores;
                 let counted = match core {
                     Some(core) => cores.counted_by(core),
                     None => cores.counted(),
                 };
-                Message::Counted(ticket, Box::new(counted))
+                let logins = daemon.mail.counts.timer.read(core);
+                let rows = rows::histograms(cores.count() as u64, &counted, &logins);
+                Message::Counted(ticket, rows)
             });
             self.asks += usize::from(begun);
         }

@@ -301,9 +301,8 @@ impl AdminIo {
                 ring::Reply::Report(report) => {
                     Response::Directors(report.iter().map(|row| row.peer()).collect())
                 }
-                ring::Reply::ReportTls(report, ends) => {
-                    let ends = ends.map(|ends| ends.0);
-                    Response::Directors(report.iter().map(|row| row.peer_with_tls(ends)).collect())
+                ring::Reply::ReportTls(report, view) => {
+                    Response::Directors(rows::directors(&report, &view))
                 }
                 ring::Reply::Drains(drains) => Response::Drains(rows::drains(&drains)),
                 ring::Reply::Why(hash, tag, known) => self.explain(hash, &tag, known.as_ref()),

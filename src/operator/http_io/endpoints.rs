@@ -3,7 +3,7 @@
 use std::pin::Pin;
 
 use super::call::{Answer, Call, json};
-use super::{backends, mail, overview, ring, users};
+use super::{backends, mail, overview, readiness, ring, users};
 use homing_api::documents::{Backend, Drain};
 use homing_api::dump::Dump;
 use homing_api::http::routes::Answers::{self, Json, Other};
@@ -72,6 +72,12 @@ endpoints! {
         .open();
     OpenApi: Get "/api/openapi.json" -> Other("application/json"), overview::openapi,
         "This description.",
+        .open();
+    Healthz: Get "/healthz" -> Other("text/plain"), readiness::alive,
+        "Liveness: 200 as long as the process answers.",
+        .open();
+    Readyz: Get "/readyz" -> Other("text/plain"), readiness::ready,
+        "Readiness: 503 while this proxy is starting, has left, is stopping or is fenced. Otherwise 200.",
         .open();
     Metrics: Get "/metrics" -> Other("text/plain"), overview::metrics,
         "Metrics, as OpenMetrics or in Prometheus' older text format by Accept.";
@@ -181,9 +187,9 @@ endpoints! {
             ("remove_others", "true: remove backends that are not in the dump."),
         ]).body(schema::<Dump>).body_max(DUMP_MAX);
     Histograms: Get "/api/v1/histograms" -> Json(schema::<doc::Histograms>), overview::histograms,
-        "How long lookups took, since the start.",
+        "How long logins and lookups took, since the start.",
         .query(&[
-            ("core", "Only lookups of this serving core, from 0 on."),
+            ("core", "Only those of this serving core, from 0 on."),
             ("counts", "true: with the counts of each step, of which differences can be taken."),
         ]);
     Settings: Get "/api/v1/settings" -> Json(schema::<doc::SettingsList>), overview::settings,

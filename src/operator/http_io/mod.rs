@@ -10,9 +10,10 @@
 //! | `call` | what an endpoint is given, and what it gives back |
 //! | `director` | commands for the admin thread, and their responses |
 //! | `backends`, `users`, `mail`, `ring`, `overview` | the endpoints |
+//! | `readiness` | `/healthz` and `/readyz` |
 //! | `user_names` | names of users, which auth lists |
 //! | `scrape`, `process` | a scrape of all metrics; those that the kernel gives |
-//! | `sampler` | what the page draws |
+//! | `sampler` | what the dashboard draws |
 //!
 //! Commands and most questions go to the admin thread as values. It carries them out as it does those of the admin
 //! socket: they wait for the ring in the same way, and the log names the operator.
@@ -26,6 +27,7 @@ mod endpoints;
 mod mail;
 mod overview;
 mod process;
+mod readiness;
 mod ring;
 mod router;
 mod sampler;
@@ -39,6 +41,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -46,6 +49,7 @@ use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 pub use credentials::HttpCredentials;
+pub use readiness::Phase;
 
 use super::admin_io::admin_thread::AdminHandle;
 use super::lazy_thread::LazyThread;
@@ -62,6 +66,9 @@ use homing_net::threads::{self, Cpus};
 
 /// Threads for what waits or takes long: counts of cores, walks through the user table.
 const BLOCKING_THREADS: usize = 4;
+/// How long open connections are served after an upgrade. A load balancer's check takes a few round trips.
+const LINGER: Duration = Duration::from_millis(500);
+const LINGER_PAUSE: Duration = Duration::from_millis(10);
 
 /// What all requests share.
 struct App {
@@ -69,6 +76,7 @@ struct App {
     credentials: Arc<ArcSwap<HttpCredentials>>,
     admin: AdminLink,
     started: Wall,
+    phase: Arc<Mutex<Phase>>,
     history: Mutex<History>,
     rates: Mutex<Rates>,
     conns: accept::Conns,
@@ -92,6 +100,7 @@ impl App {
 enum Message {
     Listen(usize, OwnedFd, Gate),
     Unlisten(usize),
+    Retire,
     Leave,
 }
 
@@ -99,6 +108,7 @@ enum Message {
 pub struct HttpThread {
     messages: UnboundedSender<Message>,
     thread: LazyThread,
+    phase: Arc<Mutex<Phase>>,
 }
 
 impl HttpThread {
@@ -109,7 +119,9 @@ impl HttpThread {
         credentials: Arc<ArcSwap<HttpCredentials>>,
     ) -> HttpThread {
         let (messages, receiver) = unbounded_channel();
+        let phase = Arc::default();
         let app = Arc::new(App {
+            phase: Arc::clone(&phase),
             daemon,
             credentials,
             admin: AdminLink::new(admin),
@@ -137,7 +149,22 @@ impl HttpThread {
             })
         };
         let thread = LazyThread::new("HTTP", Box::new(spawn));
-        HttpThread { messages, thread }
+        HttpThread {
+            messages,
+            thread,
+            phase,
+        }
+    }
+
+    /// The process has come this far, unless it is further already.
+    pub fn advance(&self, to: Phase) {
+        let mut phase = self.phase.lock();
+        *phase = to.max(*phase);
+    }
+
+    /// Another process has taken over, and accepts from now on. Open connections get a moment for their answers.
+    pub fn retire(&self) {
+        self.send(Message::Retire);
     }
 
     /// The process ends: everything is closed, and the thread ends. Waits for that.
@@ -182,6 +209,13 @@ async fn serve(app: Arc<App>, mut messages: UnboundedReceiver<Message>) {
             Message::Unlisten(number) => {
                 if let Some(accepting) = listeners.remove(&number) {
                     accepting.abort();
+                }
+            }
+            Message::Retire => {
+                listeners.drain().for_each(|(_, it)| it.abort());
+                let end = tokio::time::Instant::now() + LINGER;
+                while app.conns.count() > 0 && tokio::time::Instant::now() < end {
+                    tokio::time::sleep(LINGER_PAUSE).await;
                 }
             }
             Message::Leave => return,

@@ -55,6 +55,8 @@ pub(super) async fn status(call: Call) -> Answer {
         backends_down: backends().filter(|it| it.shown.down).count(),
         connections: call.app.daemon.cores.connections(),
         mail_sessions: serves_mail.then(|| call.app.daemon.mail.sessions.len()),
+        mail_connections: serves_mail.then(|| call.app.daemon.mail.counts.connections()),
+        not_ready: call.app.why_not_ready(),
         mail_accepts: serves_mail
             .then(|| call.app.daemon.mail.presence.is_open())
             .flatten(),
@@ -65,7 +67,8 @@ pub(super) async fn status(call: Call) -> Answer {
 pub(super) async fn histograms(call: Call) -> Answer {
     let counted = scrape::counted(&call.app).await?;
     let counts = call.flag("counts")?;
-    let sum = match call.number::<usize>("core")? {
+    let core = call.number::<usize>("core")?;
+    let sum = match core {
         None => counted.sum,
         Some(core) => {
             let mut cores = counted.by_core.into_iter();
@@ -74,7 +77,8 @@ pub(super) async fn histograms(call: Call) -> Answer {
             found.ok_or_else(what)?.1
         }
     };
-    json(&doc::Histograms::of(&sum, counts))
+    let logins = call.app.daemon.mail.counts.timer.read(core);
+    json(&doc::Histograms::of(&sum, &logins, counts))
 }
 
 pub(super) async fn settings(call: Call) -> Answer {

@@ -1,4 +1,4 @@
-//! What the page draws: logins and latencies, looked at every two seconds, and changes of backends,
+//! What the dashboard draws: logins and latencies, looked at every two seconds, and changes of backends,
 //! no matter who made them.
 
 use std::sync::Arc;
@@ -31,7 +31,8 @@ pub(super) async fn run(app: Arc<App>) {
     loop {
         tick.tick().await;
         if let Ok(counted) = scrape::counted(&app).await {
-            let totals = Totals::of(&counted.sum);
+            let mail = &app.daemon.mail.counts;
+            let totals = Totals::of(&counted.sum, &mail.timer.read(None), mail.failed_logins());
             app.history.lock().add(clock::wall(), totals);
         }
         let now = app.daemon.user_table.snapshot();

@@ -50,6 +50,10 @@ pub struct Peer {
     pub tls: Option<bool>,
     /// Of this director: when the others will refuse its certificate.
     pub certificate_ends: Option<u64>,
+    /// Its proxy refuses mail clients after `homing leave`.
+    // The released row has no room for it.
+    #[serde(default)]
+    pub has_left: bool,
 }
 
 /// A row has 0 for never, and JSON has null.

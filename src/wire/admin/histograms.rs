@@ -27,9 +27,9 @@ pub enum HistogramRow {
 /// How often values were counted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// `socket` or `delay`; there may be more one day.
+    /// `socket`, `delay` or `protocol`; there may be more one day.
     pub kind: String,
-    /// Which socket type, or why lookups waited.
+    /// Which socket type, why lookups waited, or the protocol of logins at the proxy.
     pub name: String,
     /// Nanoseconds, and how many lookups took so long: the histogram's own steps, each told by its
     /// longest time.

@@ -56,6 +56,8 @@ pub struct RollFlags {
     pub unfenced: bool,
     /// The lease of a director has just expired, and its kernel may still retransmit to backends.
     pub just_fenced: bool,
+    /// The caller's proxy refuses mail clients after `homing leave`. Only the caller sets this.
+    pub caller_has_left: bool,
 }
 
 /// A `ROLL` line.
@@ -85,6 +87,7 @@ impl RollFlags {
             self.places_users,
             self.unfenced,
             self.just_fenced,
+            self.caller_has_left,
         ];
         flags
             .iter()
@@ -102,6 +105,7 @@ impl RollFlags {
             places_users: bit(4),
             unfenced: bit(5),
             just_fenced: bit(6),
+            caller_has_left: bit(7),
         }
     }
 }

@@ -22,6 +22,9 @@ pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
     let help = "Directors in the list that are unreachable.";
     let missing = logins.directors_missing.len();
     out.gauge("homing_ring_directors_missing", help, missing);
+    let help =
+        "Votes that the quorum for a failover lacks. Above 0 a failed backend stays in service.";
+    out.gauge("homing_health_votes_missing", help, logins.votes_missing);
     let fencing = logins.fencing.as_ref();
     let help = "With director_fencing: how long the lease still lasts; 0: this director is fenced.";
     let lease = fencing.map(|it| it.lease_seconds);

@@ -37,7 +37,7 @@ function showBackends(list, drains) {
   const problems = backends.filter(isProblem).length;
   const shown = isWhole ? backends : backends.slice(0, BACKENDS_AT_FIRST);
   settle(byId("backends"), ...shown.map(backendRow));
-  say("backends-problems", problems ? `· ${number(problems)} of ${number(backends.length)} need a look` : "");
+  say("backends-problems", problems ? `· ${number(problems)} of ${number(backends.length)} need attention` : "");
   byId("backends-all").hidden = backends.length <= BACKENDS_AT_FIRST;
   say("backends-all", isWhole ? `Show ${BACKENDS_AT_FIRST}` : `Show all ${number(backends.length)}`);
   byId("health-column").hidden = !backends.some((item) => item.health || item.login_us);
@@ -92,8 +92,8 @@ function balanceOf(item) {
 
 // How long logins take there, through Homing's own proxy.
 function loginTook(item) {
-  const text = item.login_us === undefined ? "" : ` logins in ${micros(item.login_us)}, p99 ${micros(item.login_p99_us)}`;
-  return element("span", { className: "quiet", textContent: text });
+  const text = item.login_us === undefined ? "" : `logins in ${micros(item.login_us)}, p99 ${micros(item.login_p99_us)}`;
+  return element("span", { className: "quiet login-time", textContent: text });
 }
 
 // What the checks of this director say, and what the directors have decided about the backend.
@@ -125,7 +125,7 @@ function commandsFor(item, drain) {
     return [
       [back, "gives it new users again"],
       [`homing flush ${ip}`, "moves its users to other backends now"],
-      ...(item.health ? [["homing health", "says what its checks say, and who has taken it down"]] : []),
+      ...(item.health ? [["homing health", "shows its checks, and who has taken it down"]] : []),
       show,
     ];
   }

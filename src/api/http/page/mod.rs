@@ -1,4 +1,4 @@
-//! The page for people: five files that are part of the program, with no build step and no request to
+//! The dashboard: five files that are part of the program, with no build step and no request to
 //! anybody else.
 
 /// The document.

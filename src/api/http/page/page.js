@@ -1,5 +1,5 @@
 "use strict";
-// What the page does: asks this director while somebody looks, and draws the answers.
+// The dashboard: asks this director while somebody looks, and draws the answers.
 // Everything that comes from the director goes into the page as text, never as markup.
 
 // Whether everybody can log in is asked each second, and all else every other time.
@@ -272,7 +272,8 @@ function failureRow(it) {
 function showStatus(status) {
   say("version", `version ${status.version}, since ${when(status.started)}`);
   say("users", number(status.users));
-  say("connections", number(status.connections));
+  say("connections", number(status.connections + (status.mail_connections ?? 0)));
+  say("latency-of", latencyOf(status));
   byId("mail").hidden = status.mail_sessions === null;
   say("mail-sessions", number(status.mail_sessions));
   const left = status.mail_accepts === false;
@@ -281,9 +282,18 @@ function showStatus(status) {
   const up = status.backends - status.backends_down;
   say("up", `${number(up)} of ${number(status.backends)}`);
   byId("up").parentElement.className = status.backends_down ? "bad" : "";
-  if (!status.handshaked) pill("bad", "joining the ring");
+  if (status.not_ready === "left") pill("warn", "has left the tier");
+  else if (["stopping", "fenced"].includes(status.not_ready)) pill("bad", status.not_ready);
+  else if (!status.handshaked) pill("bad", "joining the ring");
   else if (!status.synced) pill("warn", "ring not synced");
   else pill("good", status.alone ? "serving alone" : "ring synced");
+}
+
+// The two kinds of login are timed differently.
+function latencyOf(status) {
+  const [proxy, lookups] = ["from the password to the backend's OK", "Homing's own part of a lookup"];
+  if (status.mail_sessions === null) return `· ${lookups}`;
+  return status.connections ? `· ${proxy}, or ${lookups}` : `· ${proxy}`;
 }
 
 function nodesOf(items) {
@@ -300,7 +310,7 @@ function nodesOf(items) {
 }
 
 function kindOf(node, synced) {
-  if (missing.includes(node.name)) return "warn";
+  if (missing.includes(node.name) || node.items.some((item) => item.has_left)) return "warn";
   if (node.sides.includes("self")) return synced ? "good" : "warn";
   const status = node.items.map((item) => item.status);
   if (!node.sides.length) return "far";
@@ -366,7 +376,8 @@ function directorRow(item) {
     element("span", { className: "grow" }, name),
     element("span", { className: "quiet", textContent: place }),
     element("span", { textContent: item.status }),
-    element("span", { className: "number", textContent: ping }));
+    element("span", { className: "number", textContent: ping }),
+    ...(item.has_left ? [element("span", { className: "pill warn", textContent: "has left the tier" })] : []));
 }
 
 // ---- logins and latencies

@@ -139,3 +139,26 @@ fn who_has_ordered_what_is_in_the_logs_of_all() {
     }
     assert!(told(1).is_empty(), "its own log has it already");
 }
+
+#[test]
+fn all_know_who_has_left_until_it_joins_or_restarts() {
+    let mut world = World::new(4, 3);
+    (0..4).for_each(|node| world.start(node));
+    world.pass(5);
+    let all_know = |world: &World, absent: &[usize]| {
+        for node in &world.nodes {
+            let absent = absent.iter().map(|&it| id(it));
+            assert_eq!(node.ring.view().absent, absent.collect());
+        }
+    };
+    world.input(1, Input::HasLeft(true));
+    world.input(3, Input::HasLeft(true));
+    world.pass(60);
+    all_know(&world, &[1, 3]);
+    world.input(1, Input::HasLeft(false));
+    world.pass(7);
+    all_know(&world, &[3]);
+    world.restart_empty(3, 3);
+    world.pass(15);
+    all_know(&world, &[]);
+}

@@ -153,7 +153,7 @@ fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
         MAX_ROLL_DIRECTORS,
     );
     let ending = prop::collection::vec(any::<Hash>(), MAX_ROLL_USERS);
-    let roll = (an_id(), any::<(u32, u32, [bool; 7])>(), directors, ending).prop_map(
+    let roll = (an_id(), any::<(u32, u32, [bool; 8])>(), directors, ending).prop_map(
         |(caller, (number, hosts_hash, flags), directors, ending)| RollCall {
             caller,
             number,
@@ -166,6 +166,7 @@ fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
                 places_users: flags[4],
                 unfenced: flags[5],
                 just_fenced: flags[6],
+                caller_has_left: flags[7],
             },
             directors,
             ending,

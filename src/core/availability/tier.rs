@@ -1,0 +1,64 @@
+//! Proxies that have left the tier, and a ring that cannot fail over.
+
+use super::{CanLogIn, Facts, HEALTH, Objection, RING, names};
+
+/// Too few directors exchange votes to take a failed backend down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NoQuorum {
+    /// The directors whose votes count, this one included.
+    pub votes: u32,
+    /// How many must agree.
+    pub needed: u32,
+}
+
+impl NoQuorum {
+    pub(super) fn objection(self) -> Objection {
+        let NoQuorum { votes, needed } = self;
+        Objection {
+            everybody: CanLogIn::Partly,
+            text: format!(
+                "no quorum for failover: {votes} of {needed} votes; a failed backend stays in service. Check the \
+                 health listeners and health_quorum"
+            ),
+            look: HEALTH,
+        }
+    }
+}
+
+/// Maintenance of one proxy is no outage, as long as clients have another way in.
+pub(super) fn own_absence(facts: &Facts) -> Option<Objection> {
+    if !facts.has_left {
+        return None;
+    }
+    let ring = &facts.ring;
+    let silent = ring.missing.iter().filter(|it| !ring.absent.contains(it));
+    let gone = 1 + ring.absent.len() + silent.count();
+    let is_last = ring.answers && gone >= ring.directors as usize && !facts.serves_lookups;
+    let (everybody, others) = match is_last {
+        true => (CanLogIn::No, ", and no other proxy is left"),
+        false => (CanLogIn::Partly, ""),
+    };
+    Some(Objection {
+        everybody,
+        text: format!(
+            "this proxy has left the tier: it refuses clients until `homing join`{others}"
+        ),
+        look: RING,
+    })
+}
+
+pub(super) fn absence_of_others(absent: &[String]) -> Option<Objection> {
+    let text = match absent {
+        [] => return None,
+        [one] => format!("proxy {one} has left the tier: it refuses clients until `homing join`"),
+        _ => format!(
+            "proxies {} have left the tier: they refuse clients until `homing join`",
+            names(absent)
+        ),
+    };
+    Some(Objection {
+        everybody: CanLogIn::Partly,
+        text,
+        look: RING,
+    })
+}

@@ -1,0 +1,46 @@
+//! `/healthz` and `/readyz`, for load balancers and orchestrators. They need no token, so they give no reason.
+//!
+//! Readiness is about this process alone. A fault of the whole tier, such as dead backends, would take all proxies out
+//! of their load balancer at once.
+
+use super::call::{Answer, Call};
+use super::{App, overview};
+use homing_api::http::problem::{Fault, Problem};
+use homing_user_table::permit::Lapse;
+
+/// How far the process is. It never goes back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Phase {
+    /// A login would still wait.
+    #[default]
+    Starting,
+    /// It serves. In an upgrade both processes do: clients always find one of them.
+    Serving,
+    /// It ends, and nobody takes over.
+    Stopping,
+}
+
+impl App {
+    /// The reason in one word; `None`: the process is ready. It asks no other thread.
+    pub(super) fn why_not_ready(&self) -> Option<&'static str> {
+        let phase = *self.phase.lock();
+        let is_fenced = self.daemon.user_table.permit.lapse() == Some(Lapse::Fence);
+        match phase {
+            Phase::Starting => Some("starting"),
+            Phase::Stopping => Some("stopping"),
+            Phase::Serving if self.daemon.mail.presence.is_open() == Some(false) => Some("left"),
+            Phase::Serving => is_fenced.then_some("fenced"),
+        }
+    }
+}
+
+pub(super) async fn alive(_: Call) -> Answer {
+    overview::file("text/plain; charset=utf-8", "ok\n").await
+}
+
+pub(super) async fn ready(call: Call) -> Answer {
+    match call.app.why_not_ready() {
+        None => alive(call).await,
+        Some(_) => Err(Problem::new(503, Fault::State, "not ready")),
+    }
+}
