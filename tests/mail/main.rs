@@ -26,6 +26,7 @@ mod mechanisms;
 mod memory;
 mod names;
 mod noon;
+mod planned_moves;
 mod protocols;
 mod proxies;
 mod ring_wide;
