@@ -112,6 +112,7 @@ impl RingReport {
             // No document has this field.
             row: MailSessionRow {
                 is_fixed: false,
+                command: None,
                 ..row
             },
         });

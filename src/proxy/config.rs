@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use homing_mail::Protocol;
 use homing_mail::dialogue::client::{Offer, UnlistedMechanism};
+use homing_mail::doveadm::DoveadmPasswords;
 use homing_mail::features::Features;
 use homing_mail::name::{Aliases, Rules};
 use homing_mail::sasl::Mechanism;
@@ -20,6 +21,7 @@ use super::certificates::Certificates;
 use super::origin::is_in;
 use super::own_certificate::own_certificate;
 use super::password_check::PasswordCheck;
+use super::password_file::doveadm_passwords;
 use super::penalties::SharedPenalties;
 use super::pool::{Group, ListenerSpec, Pool, group_of};
 use super::routed::RoutedService;
@@ -76,6 +78,7 @@ pub struct ServiceBuilder {
     /// To backends.
     pub(super) link: Arc<BackendLink>,
     pub(super) password_check: PasswordCheck,
+    pub(super) doveadm: Arc<DoveadmPasswords>,
     /// Ways to log in in addition to `PLAIN` and `LOGIN`, as the service that checks passwords offers them.
     pub(super) passed: Vec<Mechanism>,
     pub(super) names: Rules,
@@ -188,10 +191,11 @@ impl Service {
     }
 }
 
-/// What the proxy has read from the files that a configuration names: authorities, aliases and auth headers.
+/// What the proxy has read from the files that a configuration names: authorities, aliases, auth headers and passwords.
 pub struct ProxyFiles {
     link: Arc<BackendLink>,
     password_check: PasswordCheck,
+    doveadm: Arc<DoveadmPasswords>,
     pub(super) names: Rules,
 }
 
@@ -205,6 +209,7 @@ impl ProxyFiles {
         Ok(ProxyFiles {
             names: names_with_warnings(config)?,
             password_check: PasswordCheck::of(config)?,
+            doveadm: Arc::new(doveadm_passwords(config)?),
             link: Arc::new(link),
         })
     }
@@ -231,7 +236,9 @@ pub fn own_certificate_file(settings: &Config) -> Option<PathBuf> {
 /// One cannot be used: which, and why.
 pub fn check_auth(settings: &Config) -> Result<(), SetupError> {
     match serves_mail(settings) {
-        true => BackendLink::of(settings).and(PasswordCheck::of(settings).map(drop)),
+        true => BackendLink::of(settings)
+            .and(PasswordCheck::of(settings))
+            .and(doveadm_passwords(settings).map(drop)),
         false => Ok(()),
     }
 }
@@ -343,6 +350,7 @@ impl ServiceBuilder {
             server: tls::server(Arc::clone(&certificates)).map_err(|_| SetupError::ServerTls)?,
             certificates,
             password_check: PasswordCheck::of(settings)?,
+            doveadm: Arc::new(doveadm_passwords(settings)?),
             passed: Vec::new(),
             link: Arc::new(link),
             names: names_with_warnings(settings)?,
@@ -366,6 +374,7 @@ impl ServiceBuilder {
         self.config = config;
         self.link = files.link;
         self.password_check = files.password_check;
+        self.doveadm = files.doveadm;
         self.names = files.names;
         self.faulty_balancers = Arc::default();
     }

@@ -11,6 +11,7 @@
 //! | `connection`, `context` | one client, its backend, and the relay between them; what they need of their thread |
 //! | [`counts`], `report` | what has become of logins; how the log and operators learn it |
 //! | `handover` | sessions that stay with the old process after an upgrade |
+//! | [`password_file`] | the passwords of doveadm and of health checks |
 //! | `kept_file` | files for the next process |
 //! | [`login_times`] | how long logins take |
 //! | `login_turns` | how many logins of one user wait for a backend |
@@ -67,6 +68,7 @@ mod offers;
 mod origin;
 mod own_certificate;
 mod password_check;
+pub mod password_file;
 mod penalties;
 mod placement;
 mod pool;

@@ -177,6 +177,14 @@ declare_settings! {
     /// Where backends listen for the commands of listeners of type doveadm. 0: at the listener's port.
     doveadm_backend_port: u16 = "0", Restart;
 
+    /// File whose first line is the password of doveadm clients. A listener of type doveadm requires it. It is read
+    /// again at every reload.
+    doveadm_password_file: Option<PathBuf> = "", Live;
+
+    /// File whose first line is the doveadm_password of the backends. Empty: they have the password of
+    /// doveadm_password_file.
+    doveadm_backend_password_file: Option<PathBuf> = "", Live;
+
     /// Where backends listen for the requests of listeners of type quota-status. 0: at the listener's port.
     quota_status_backend_port: u16 = "0", Restart;
 

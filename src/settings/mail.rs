@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use homing_mail::Protocol;
+use homing_mail::routed::RoutedProtocol;
 use rustls::pki_types::DnsName;
 
 use super::document::{Document, Item};
@@ -17,6 +18,12 @@ use super::{BackendTls, Clients, Config, ListenerKind, health, key};
 pub fn serves_mail(settings: &Config) -> bool {
     let mut listeners = settings.listeners.iter();
     listeners.any(|listener| listener.kind.is_proxied())
+}
+
+/// Whether there is a listener of type doveadm.
+pub fn serves_doveadm(settings: &Config) -> bool {
+    let mut listeners = settings.listeners.iter();
+    listeners.any(|listener| listener.kind.routed() == Some(RoutedProtocol::Doveadm))
 }
 
 /// Whether there are listeners for mail clients, and none for Dovecot's processes.
@@ -175,6 +182,15 @@ pub(super) fn check_backends(
     at: Option<usize>,
     problems: &mut Problems<'_>,
 ) {
+    if serves_doveadm(s) && s.doveadm_password_file.is_none() {
+        let what = "It is missing, and a listener of type doveadm requires it";
+        problems.error(
+            None,
+            key::doveadm_password_file.name,
+            what,
+            "a file whose first line is the password",
+        );
+    }
     let listeners = s.listeners.iter();
     for listener in listeners.filter(|it| it.backends.is_empty()) {
         let (address, name) = (listener.place.tcp(), listener.kind.name());

@@ -27,10 +27,15 @@ impl PlainClient {
         client
     }
 
+    /// Sends `text`, and waits for nothing.
+    pub fn send(&mut self, text: &str) {
+        // If the server has closed the connection, the next read shows it.
+        let _ = self.stream.get_mut().write_all(text.as_bytes());
+    }
+
     /// Sends `text`, and reads up to a line that begins with `last`, or to the end of the connection.
     pub fn ask(&mut self, text: &str, last: &str) -> String {
-        // If the server has closed the connection, the read shows it.
-        let _ = self.stream.get_mut().write_all(text.as_bytes());
+        self.send(text);
         let mut said = String::new();
         loop {
             let start = said.len();

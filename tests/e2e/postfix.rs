@@ -1,34 +1,15 @@
 //! Debian's Postfix, whose users Dovecot's auth knows.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-use nix::unistd::User;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 
-use crate::rig::process::Proc;
-use crate::rig::{Dovecot, PATIENCE, Site, Version, wait_until};
+use crate::rig::{Dovecot, PostfixInstance, Site, Version};
 
 /// Connections that one client may have at a time where Postfix knows it.
 pub const CONNECTIONS: usize = 2;
-/// Those for mail programs stand at the top.
-const SERVICES: &str = "
-cleanup unix n - n - 0 cleanup
-qmgr unix n - n 300 1 qmgr
-tlsmgr unix - - n 1000? 1 tlsmgr
-rewrite unix - - n - - trivial-rewrite
-bounce unix - - n - 0 bounce
-defer unix - - n - 0 bounce
-trace unix - - n - 0 bounce
-proxymap unix - - n - - proxymap
-smtp unix - - n - - smtp
-relay unix - - n - - smtp
-error unix - - n - - error
-retry unix - - n - - error
-anvil unix - - n - 1 anvil
-postlog unix-dgram n - n - 1 postlogd
-";
 
 /// It is killed when this is dropped.
 pub struct Postfix {
@@ -36,8 +17,8 @@ pub struct Postfix {
     pub trusting: SocketAddr,
     /// Trusts no proxy.
     pub other: SocketAddr,
-    log: PathBuf,
-    _running: (Proc, Dovecot),
+    instance: PostfixInstance,
+    _auth: Dovecot,
 }
 
 impl Postfix {
@@ -45,35 +26,12 @@ impl Postfix {
     pub fn start(site: &Site, proxy: Ipv4Addr, relay: SocketAddr) -> Postfix {
         let [trusting, other] = [41, 42].map(|host| SocketAddr::from((site.address(host), 2587)));
         let (auth, socket) = start_auth(site);
-        let base = site.path().join("postfix");
-        let directory = |name: &str| {
-            let path = base.join(name);
-            fs::create_dir_all(&path).expect("a directory");
-            path
-        };
-        let (settings, spool, data) = (directory("conf"), directory("spool"), directory("data"));
-        let owner = User::from_name("postfix").expect("users are known");
-        let owner = owner.expect("tests/setup.sh installs Postfix").uid;
-        nix::unistd::chown(&data, Some(owner), None).expect("root may");
         let CertifiedKey { cert, signing_key } =
             generate_simple_self_signed(["postfix.example.org".to_owned()]).expect("a certificate");
-        let certificate = base.join("certificate.pem");
+        let certificate = site.path().join("postfix.pem");
         fs::write(&certificate, signing_key.serialize_pem() + &cert.pem()).expect("a file");
-        let log = site.path().join("postfix.log");
-        let main = format!(
-            "compatibility_level = 3.6
-queue_directory = {}
-data_directory = {}
-maillog_file = {}
-maillog_file_prefixes = /tmp
-myhostname = postfix.example.org
-mydestination =
-alias_maps =
-alias_database =
-inet_interfaces = loopback-only
-inet_protocols = ipv4
-relayhost = [{}]:{}
-disable_dns_lookups = yes
+        let settings = format!(
+            "relayhost = [{}]:{}
 smtpd_tls_security_level = may
 smtpd_tls_auth_only = yes
 smtpd_tls_chain_files = {}
@@ -82,42 +40,27 @@ smtpd_sasl_type = dovecot
 smtpd_sasl_path = {}
 smtpd_relay_restrictions = permit_sasl_authenticated, reject
 ",
-            spool.display(),
-            data.display(),
-            log.display(),
             relay.ip(),
             relay.port(),
             certificate.display(),
             socket.display()
         );
-        fs::write(settings.join("main.cf"), main).expect("its settings");
-        let services = format!(
-            "{trusting} inet n - n - - smtpd -o smtpd_authorized_xclient_hosts={proxy} \
-             -o smtpd_client_connection_count_limit={CONNECTIONS} -o smtpd_client_event_limit_exceptions=\n\
-             {other} inet n - n - - smtpd{SERVICES}"
+        let trust = format!(
+            "-o smtpd_authorized_xclient_hosts={proxy} -o smtpd_client_connection_count_limit={CONNECTIONS} \
+             -o smtpd_client_event_limit_exceptions="
         );
-        fs::write(settings.join("master.cf"), services).expect("its services");
-        let mut words = "--mount --pid --mount-proc --fork --kill-child postfix -c"
-            .split(' ')
-            .collect::<Vec<_>>();
-        let settings = settings.display().to_string();
-        words.extend([settings.as_str(), "start-fg"]);
-        let mut master = Proc::start("unshare", &words, &site.path().join("postfix.out.log"));
-        wait_until("Postfix listens", PATIENCE, || {
-            assert!(master.is_running(), "Postfix has ended at once");
-            TcpStream::connect(other).is_ok()
-        });
+        let servers = [(trusting, trust.as_str()), (other, "")];
         Postfix {
             trusting,
             other,
-            log,
-            _running: (master, auth),
+            instance: PostfixInstance::start(site, "postfix", &settings, &servers),
+            _auth: auth,
         }
     }
 
     /// Its log so far.
     pub fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap_or_default()
+        self.instance.log()
     }
 }
 

@@ -97,7 +97,11 @@ fn table(all: &[MailSession], has_several: bool) -> Table {
         let proxy = proxy.as_deref().filter(|_| has_several);
         table.row([
             it.user.clone(),
-            it.protocol.clone(),
+            it.command
+                .iter()
+                .fold(it.protocol.clone(), |protocol, command| {
+                    format!("{protocol} {command}")
+                }),
             ip_text(it.client),
             ip_text(it.backend),
             output::time(it.since),

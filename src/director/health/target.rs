@@ -2,10 +2,8 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::path::Path;
 use std::sync::Arc;
 
-use homing_mail::Secret;
 use homing_mail::health_check::HealthDialogue;
 use homing_mail::sasl::{Credentials, Proof};
 use rustls::ClientConfig;
@@ -14,13 +12,11 @@ use rustls::client::Resumption;
 use homing_core::Mono;
 use homing_net::clock;
 use homing_net::driver::Driver;
-use homing_net::trust::{certificates, read_secret, trusting, verifying};
+use homing_net::trust::{certificates, trusting, verifying};
 use homing_proxy::config::SetupError;
+use homing_proxy::password_file::read_password;
 use homing_proxy::upstream::{InquiryRoute, ProxyHeader, RunningInquiry, UpstreamTls};
 use homing_settings::{CheckTls, HealthCheck};
-
-/// Longest password file that is read.
-const MAX_PASSWORD: usize = 4096;
 
 /// A check that can be made.
 #[derive(Debug)]
@@ -45,7 +41,7 @@ impl Target {
             (Some(user), Some(file)) => Some(Credentials {
                 user: user.clone().into_bytes(),
                 mailbox: Vec::new(),
-                proof: Proof::Password(password(file)?),
+                proof: Proof::Password(read_password("password_file", file)?),
                 mechanism: check.mechanism,
             }),
             _ => None,
@@ -99,54 +95,4 @@ fn client(check: &HealthCheck) -> Result<Arc<ClientConfig>, SetupError> {
     // A probe is to find out whether a new client is served.
     client.resumption = Resumption::disabled();
     Ok(Arc::new(client))
-}
-
-/// The first line of a file.
-fn password(file: &Path) -> Result<Secret, SetupError> {
-    let fault = |what: &str| SetupError::file("password_file", file, what);
-    let bytes = read_secret(file, MAX_PASSWORD).map_err(|error| fault(&error.to_string()))?;
-    let end = memchr::memchr2(b'\n', b'\r', &bytes).unwrap_or(bytes.len());
-    let line = Secret::new(bytes[..end].to_vec());
-    if line.is_empty() {
-        return Err(fault("its first line is empty"));
-    }
-    if line.contains(&0) {
-        return Err(fault("there is a NUL in its first line"));
-    }
-    Ok(line)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::Write as _;
-
-    use super::*;
-
-    fn of(text: &[u8]) -> Result<Vec<u8>, SetupError> {
-        let mut file = tempfile::NamedTempFile::new().unwrap();
-        file.write_all(text).unwrap();
-        password(file.path()).map(|line| line.to_vec())
-    }
-
-    #[test]
-    fn a_password_is_the_first_line_of_its_file() {
-        assert_eq!(of(b"secret").unwrap(), b"secret");
-        assert_eq!(of(b"se cret\r\nmore\n").unwrap(), b"se cret");
-        for (text, why) in [
-            (&b"\nsecret"[..], "empty"),
-            (b"", "empty"),
-            (b"pass\0word", "NUL"),
-            (&[b'x'; 5000], "longer"),
-        ] {
-            let error = of(text).unwrap_err().to_string();
-            assert!(error.contains(why) && error.contains("/tmp"), "{error}");
-        }
-        let error = password(Path::new("/nowhere/password"))
-            .unwrap_err()
-            .to_string();
-        assert!(
-            error.contains("/nowhere/password: cannot be read"),
-            "{error}"
-        );
-    }
 }

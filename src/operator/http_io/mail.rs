@@ -64,6 +64,7 @@ mod tests {
             tls: true,
             session: session.to_owned(),
             is_fixed: false,
+            command: None,
         }
     }
 

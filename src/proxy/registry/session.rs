@@ -253,6 +253,7 @@ impl LiveSession {
             tls: about.tls,
             session: self.position.id.to_string(),
             is_fixed: about.tag.is_none() && !about.is_relayed,
+            command: self.command().map(str::to_owned),
         }
     }
 

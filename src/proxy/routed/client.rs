@@ -66,7 +66,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// `None`: out of memory, or its protocol has no dialogue.
+    /// `None`: out of memory.
     pub fn new(
         fd: OwnedFd,
         key: usize,
@@ -74,7 +74,7 @@ impl Client {
         peer: origin::Peer,
         io: &mut dyn Driver,
     ) -> Option<Client> {
-        let dialogue = service.dialogue(peer.client.ip())?;
+        let dialogue = service.dialogue(peer.client.ip());
         let sock = io.adopt(fd, Token::RoutedClient(key).into()).ok()?;
         Some(Client {
             key,

@@ -310,6 +310,7 @@ impl Client {
             Some(key) => env.placement.claim(key, backend, 0, env.now),
             None => Claimed::Now(Claim::Granted),
         };
+        let is_running = self.service.spec.protocol == RoutedProtocol::Doveadm;
         let why = match (claimed, held.entry) {
             // A move that has begun since finds the session, and ends it if it does not wait.
             (Claimed::Now(Claim::Granted | Claim::Moving), _) => {
@@ -317,6 +318,9 @@ impl Client {
                 return self.tell(Event::Kept(id), env);
             }
             (Claimed::Now(Claim::Elsewhere(_)), _) => MOVED,
+            // The backend runs the command already, and cannot cancel it. Its place is still checked without an entry.
+            (Claimed::Now(_), _) if is_running => return held.entry = Entry::Nothing,
+            (Claimed::Later, Entry::Wanted(_)) if is_running => return,
             (Claimed::Now(_), _) => {
                 "the user table takes no new user; see user_table_limit and new_user_rate"
             }

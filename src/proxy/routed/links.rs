@@ -252,7 +252,9 @@ impl Client {
                     &self.service.config,
                     link.address().port(),
                 );
-                link.is_announced = tls != BackendTls::Implicit;
+                // Dovecot's quota-status has no TLS.
+                link.is_announced = tls != BackendTls::Implicit
+                    || self.service.spec.protocol == RoutedProtocol::QuotaStatus;
                 match link.is_announced {
                     true => self.tell(Event::Connected(id), env),
                     false => self.start_link_tls(id, &[], env),

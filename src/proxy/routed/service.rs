@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use homing_mail::doveadm::{DoveadmDialogue, DoveadmPasswords};
 use homing_mail::lmtp::{self, Lmtp};
 use homing_mail::name::Rules;
 use homing_mail::quota_status::QuotaStatusDialogue;
@@ -41,6 +42,7 @@ pub(crate) struct RoutedService {
     /// Dovecot's `auth-userdb`. `None`: users are not looked up.
     pub passdb: Option<UnixAddress>,
     lmtp: Arc<lmtp::Policy>,
+    doveadm: Arc<DoveadmPasswords>,
 }
 
 impl RoutedService {
@@ -60,6 +62,7 @@ impl RoutedService {
             link: Arc::clone(&builder.link),
             names: builder.names.clone(),
             passdb: UnixAddress::new(&config.auth_userdb_path).filter(|_| asks_dovecot),
+            doveadm: Arc::clone(&builder.doveadm),
             lmtp: Arc::new(lmtp::Policy {
                 host: builder.host.clone(),
                 max_size: config.lmtp_max_message_size,
@@ -80,15 +83,15 @@ impl RoutedService {
         }
     }
 
-    /// The dialogue with a client at this address. `None`: the protocol has none.
-    pub(super) fn dialogue(&self, client: IpAddr) -> Option<Box<dyn Dialogue>> {
+    /// The dialogue with a client at this address.
+    pub(super) fn dialogue(&self, client: IpAddr) -> Box<dyn Dialogue> {
         match self.spec.protocol {
             RoutedProtocol::Lmtp => {
                 let is_trusted = may_name(&self.config, client);
-                Some(Box::new(Lmtp::new(Arc::clone(&self.lmtp), is_trusted)))
+                Box::new(Lmtp::new(Arc::clone(&self.lmtp), is_trusted))
             }
-            RoutedProtocol::QuotaStatus => Some(Box::new(QuotaStatusDialogue::default())),
-            RoutedProtocol::Doveadm => None,
+            RoutedProtocol::QuotaStatus => Box::new(QuotaStatusDialogue::default()),
+            RoutedProtocol::Doveadm => Box::new(DoveadmDialogue::new(Arc::clone(&self.doveadm))),
         }
     }
 }

@@ -159,11 +159,14 @@ pub struct MailSessionRow {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schemars(skip)]
     pub is_fixed: bool,
+    /// The name of the command; missing unless the protocol is doveadm.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
 }
 
 row_codec!(MailSessionRow, "HOMING-MAIL-SESSIONS":
     user, protocol, client, backend, since, idle, to_backend, to_client, tls = Flag("", "tls"), session;
-    is_fixed = Flag("", "fixed"));
+    is_fixed = Flag("", "fixed"), command);
 
 /// A row of HOMING-MAIL-TRUST: whether a backend takes clients' addresses from Homing's own proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

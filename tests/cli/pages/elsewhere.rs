@@ -8,6 +8,7 @@ use super::meant;
 use super::shown::{commands, variants};
 
 const PACKAGES: &str = "tests/packages/run.sh";
+const DOVEADM_PROXY: &str = "tests/e2e/doveadm_proxy.rs";
 const CERTIFICATE_FILES: &str = "tests/mail/certificate_files.rs";
 
 /// Never run here, with whatever arguments.
@@ -58,7 +59,22 @@ const ELSEWHERE: [(&str, &str); 21] = [
 ];
 
 /// The same for commands whose words stand one by one in a test: what is there.
-const WORD_BY_WORD: [(&str, &str, &str); 7] = [
+const WORD_BY_WORD: [(&str, &str, &str); 10] = [
+    (
+        "doveadm mailbox status -S 10.1.0.2:24245 -u ann messages INBOX",
+        DOVEADM_PROXY,
+        r#"ok("mailbox status", &["-u", user, "messages", "INBOX"])"#,
+    ),
+    (
+        "doveadm purge -S 10.1.0.2:24245 -A",
+        DOVEADM_PROXY,
+        r#"ok("purge", &["-A"])"#,
+    ),
+    (
+        "doveadm sync -u ann tcp:10.1.0.2:24245",
+        DOVEADM_PROXY,
+        r#"doveadm(&["sync", "-u", user, &destination])"#,
+    ),
     (
         "openssl pkey -in FILE -out new.key",
         CERTIFICATE_FILES,

@@ -137,13 +137,19 @@ impl Dovecot {
 
     /// Runs `doveadm` in this instance, with its configuration; what it printed, and its exit status.
     pub fn doveadm(&self, words: &[&str]) -> (String, Option<i32>) {
+        self.doveadm_reading(words, Stdio::null())
+    }
+
+    /// The same with this standard input.
+    pub fn doveadm_reading(&self, words: &[&str], input: Stdio) -> (String, Option<i32>) {
         let (master, config) = (self.master().to_string(), self.config());
         let output = Command::new("nsenter")
             .args(["--target", &master, "--mount", "--pid", "--root", "--wd=/"])
-            .args(["timeout", "60", "doveadm", "-c"])
+            // That directory lies outside the root of 2.4, where a command that opens mail cannot name it.
+            .args(["env", "--chdir=/", "timeout", "60", "doveadm", "-c"])
             .arg(config)
             .args(words)
-            .stdin(Stdio::null())
+            .stdin(input)
             .output()
             .expect("nsenter of util-linux");
         let texts = [output.stdout, output.stderr].concat();

@@ -505,8 +505,8 @@ function sessionsOf(list) {
   const names = ["from", "to", "since", "idle", "bytes in", "bytes out", "TLS"];
   const head = element("tr", {}, ...names.map((textContent) => element("th", { textContent, scope: "col" })));
   const rows = list.items.map((it) => {
-    const values = [`${it.client} ${it.protocol}`, it.backend, when(it.since), `${number(it.idle_seconds)} s`,
-      number(it.bytes_to_backend), number(it.bytes_to_client), it.tls ? "yes" : "no"];
+    const values = [`${it.client} ${it.protocol} ${it.command ?? ""}`.trim(), it.backend, when(it.since),
+      `${number(it.idle_seconds)} s`, number(it.bytes_to_backend), number(it.bytes_to_client), it.tls ? "yes" : "no"];
     return element("tr", {}, ...values.map((textContent) => element("td", { textContent })));
   });
   const table = element("table", { id: "sessions" }, element("thead", {}, head), element("tbody", {}, ...rows));

@@ -1,0 +1,351 @@
+//! Real doveadm of 2.3 and 2.4 at Homing's doveadm listener, before real backends of both versions.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+
+use homing_kit::base64::base64;
+use nix::sys::signal::Signal;
+
+use crate::mixed_backends::{
+    DOVEADM_PORT, MixedBackends, OTHERS, RESIDENTS, VERSIONS, mail_dir, start_dovecot,
+};
+use crate::plain_client::PlainClient;
+use crate::rig::{Dovecot, HOMING, PATIENCE, Version, wait_until};
+
+/// The address of the Dovecot whose doveadm is the client.
+const CLIENT: u8 = 21;
+
+/// A Dovecot's doveadm, with `-S` for Homing.
+struct Doveadm {
+    dovecot: Dovecot,
+    server: String,
+}
+
+impl Doveadm {
+    fn run(&self, command: &str, arguments: &[&str]) -> (String, Option<i32>) {
+        let words = ["-f", "tab"].into_iter().chain(command.split(' '));
+        let words: Vec<_> = words.chain(["-S", &self.server]).collect();
+        self.dovecot.doveadm(&[&words, arguments].concat())
+    }
+
+    /// What a command prints that succeeds.
+    #[track_caller]
+    fn ok(&self, command: &str, arguments: &[&str]) -> String {
+        let (said, status) = self.run(command, arguments);
+        assert_eq!(status, Some(0), "{command} {arguments:?}: {said}");
+        said
+    }
+
+    #[track_caller]
+    fn assert_messages(&self, user: &str, count: usize) {
+        let said = self.ok("mailbox status", &["-u", user, "messages", "INBOX"]);
+        assert_eq!(said, format!("mailbox\tmessages\nINBOX\t{count}\n"));
+    }
+}
+
+/// A script's connection, without frames. `None`: the password is refused.
+fn log_in(server: SocketAddr, password: &str) -> Option<PlainClient> {
+    let mut client = PlainClient::connect_with(server, "VERSION\tdoveadm-server\t1\t0\n");
+    let plain = base64(format!("\0doveadm\0{password}").as_bytes());
+    (client.ask(&format!("PLAIN\t{plain}\n"), "") == "+\n").then_some(client)
+}
+
+/// Sends `text` with `|` for TAB; the values of the answer, a blank, and its status.
+fn ask(client: &mut PlainClient, text: &str) -> String {
+    let values = client.ask(&text.replace('|', "\t"), "");
+    format!("{} {}", values.trim_end(), client.ask("", "").trim_end())
+}
+
+fn script(tier: &MixedBackends) -> PlainClient {
+    log_in(tier.doveadm(), &tier.site.password).expect("the password is right")
+}
+
+/// The same at a backend itself.
+fn direct(tier: &MixedBackends, backend: u8) -> PlainClient {
+    let address = SocketAddr::from((tier.site.address(11 + backend), DOVEADM_PORT));
+    log_in(address, &tier.site.password).expect("it has the same password")
+}
+
+#[test]
+fn commands_of_doveadm_23_run_on_their_users_backends() {
+    commands(Version::V23, "auto");
+}
+
+#[test]
+fn commands_of_doveadm_24_run_on_their_users_backends() {
+    commands(Version::V24, "starttls");
+}
+
+fn commands(version: Version, backend_tls: &str) {
+    let tier = MixedBackends::start(|it| it.set("mail_backend_tls", &format!("{backend_tls:?}")));
+    let doveadm = Doveadm {
+        dovecot: start_dovecot(&tier.site, version, CLIENT),
+        server: tier.doveadm().to_string(),
+    };
+    let (said, status) = doveadm.run("mailbox list", &["-u", "zed@example.org"]);
+    assert!(
+        status == Some(67) && said.contains("User doesn't exist"),
+        "{status:?} {said}"
+    );
+    assert_eq!(tier.users(), RESIDENTS.len());
+
+    let message = tier.site.path().join("message");
+    // doveadm 2.3.19 cannot send a large message, to any server.
+    let lines = if version == Version::V23 { 10 } else { 9000 };
+    let body = format!(
+        ".\n..\n\t{}\tpurge\t-A\n{}",
+        OTHERS[0],
+        "a line\n".repeat(lines)
+    );
+    fs::write(&message, format!("Subject: dots\n\n{body}")).expect("a file");
+    for user in RESIDENTS {
+        let input = fs::File::open(&message).expect("the message");
+        let words = ["save", "-S", &doveadm.server, "-u", user];
+        assert_eq!(
+            doveadm.dovecot.doveadm_reading(&words, input.into()),
+            (String::new(), Some(0))
+        );
+        doveadm.assert_messages(user, 1);
+        let fetched = doveadm.ok("fetch", &["-u", user, "body", "all"]);
+        assert!(fetched.contains(&body), "{fetched:.200}");
+    }
+
+    purge_of_all(&tier, &doveadm);
+    rows_of_many_users(&doveadm, version);
+
+    for user in RESIDENTS {
+        let destination = format!("tcp:{}", tier.doveadm());
+        let (said, status) = doveadm.dovecot.doveadm(&["sync", "-u", user, &destination]);
+        assert_eq!(status, Some(0), "{said}");
+        let stored =
+            fs::read_to_string(mail_dir(&tier.site, CLIENT).join(user).join("storage/m.1"));
+        assert!(stored.expect("the message has come").contains(&body));
+        tier.wait_log(&["doveadm", user, "dsync-server: done"]);
+    }
+    assert_eq!(RESIDENTS.map(|user| tier.holders(user)), [[0], [1]]);
+    tier.wait_counted(&["doveadm", "result=\"ok\""]);
+    starttls(&tier, doveadm.dovecot);
+}
+
+/// doveadm accepts any certificate only where its passdb says so.
+fn starttls(tier: &MixedBackends, mut dovecot: Dovecot) {
+    let users = fs::read_to_string(tier.site.path().join("users")).expect("the users");
+    let proxied = format!(
+        "::proxy=y host={} port={DOVEADM_PORT} starttls=any-cert\n",
+        tier.doveadm().ip()
+    );
+    let port = format!("doveadm_port={DOVEADM_PORT}");
+    let own_users = tier.site.path().join("proxied-users");
+    fs::write(&own_users, users.replace("::\n", &proxied)).expect("a file");
+    let config = fs::read_to_string(dovecot.config()).expect("its configuration");
+    fs::write(dovecot.config(), config.replace("/users", "/proxied-users")).expect("a file");
+    dovecot.kill();
+    dovecot.run();
+    let (said, status) = dovecot.doveadm(&["-o", &port, "quota", "recalc", "-u", RESIDENTS[1]]);
+    assert_eq!(status, Some(0), "{said}");
+    tier.wait_log(&["quota recalc: done", "TLS"]);
+}
+
+/// Each backend has an expunged message of the other users. A purge must remove its file on one backend only.
+fn purge_of_all(tier: &MixedBackends, doveadm: &Doveadm) {
+    for backend in [0, 1] {
+        let mut direct = direct(tier, backend);
+        for user in OTHERS {
+            assert_eq!(
+                ask(&mut direct, &format!("|{user}|save\nSubject: x\n.\n")),
+                " +"
+            );
+            assert_eq!(
+                ask(&mut direct, &format!("|{user}|expunge|mailbox|INBOX|all\n")),
+                " +"
+            );
+        }
+    }
+    let unpurged = || OTHERS.map(|user| tier.holders(&format!("{user}/storage/m.1")).len());
+    assert_eq!(unpurged(), [2; 3]);
+    doveadm.ok("purge", &["-A"]);
+    assert_eq!(unpurged(), [1; 3]);
+    assert_eq!(RESIDENTS.map(|user| tier.holders(user)), [[0], [1]]);
+}
+
+/// The column with the user's name is right, or the command is refused.
+fn rows_of_many_users(doveadm: &Doveadm, version: Version) {
+    for (user, backend) in RESIDENTS.into_iter().zip(VERSIONS) {
+        let mask = format!("{}*", &user[..2]);
+        let (said, status) = doveadm.run("mailbox status", &["-u", &mask, "messages", "INBOX"]);
+        if (version, backend) == (Version::V23, Version::V24) {
+            assert!(
+                status != Some(0) && said.contains("use doveadm 2.4"),
+                "{status:?} {said}"
+            );
+        } else {
+            assert!(
+                status == Some(0) && said.ends_with(&format!("\n{user}\tINBOX\t1\n")),
+                "{said}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_script_opens_only_its_users_mailbox() {
+    let mut tier = MixedBackends::start(|it| it);
+    let list = tier.site.path().join("list");
+    fs::write(&list, format!("{}\n", OTHERS[0])).expect("a file");
+    let forms = [
+        ("mailbox create|-A|BOX", "+"),
+        ("mailbox|create|BOX|-sA", "+"),
+        ("mailbox create|-sFLIST|BOX", "+"),
+        ("mailbox create|\x01-A|BOX", "+"),
+        ("mailbox create|-u|--|-A|BOX", "+"),
+        ("mailbox create|--al|BOX", "-USAGE"),
+        ("mailbox create|--user-f=LIST|BOX", "-USAGE"),
+        ("mailbox create|--subscriptions|-A|BOX", "-USAGE"),
+    ];
+    let mut client = script(&tier);
+    let mut direct = direct(&tier, 1);
+    for (number, (form, status)) in forms.into_iter().enumerate() {
+        let form = form.replace("LIST", &list.display().to_string());
+        let line = |user: &str, name: &str| format!("|{user}|{}\n", form.replace("BOX", name));
+        let holders = |user: &str, name: &str| tier.holders(&format!("{user}/mailboxes/{name}"));
+        let name = format!("box{number}");
+        for (at, user) in RESIDENTS.into_iter().enumerate() {
+            assert_eq!(
+                ask(&mut client, &line(user, &name)).trim(),
+                status,
+                "{form}"
+            );
+            assert_eq!(
+                holders(user, &name),
+                [at][..usize::from(status == "+")],
+                "{form}"
+            );
+        }
+        assert_eq!(holders(OTHERS[0], &name), [0; 0], "{form}");
+        // The control: without Homing this form opens the mail of others.
+        let name = format!("control{number}");
+        assert_eq!(ask(&mut direct, &line(RESIDENTS[1], &name)), " +");
+        assert_eq!(holders(OTHERS[0], &name), [1], "{form}");
+    }
+    for user in RESIDENTS {
+        assert_eq!(
+            ask(&mut client, &format!("|{user}|mailbox create|--|-A\n")),
+            " +"
+        );
+        assert_eq!(
+            ask(&mut client, &format!("|{user}|save|-m|-A\nSubject: x\n.\n")),
+            " +"
+        );
+        assert_eq!(
+            ask(
+                &mut client,
+                &format!("|{user}|mailbox status|-t|--|messages|-A\n")
+            ),
+            "1 +"
+        );
+        assert_eq!(
+            ask(&mut client, &format!("|{user}|sieve put|x\nkeep;\n.\n")),
+            " +"
+        );
+        assert_eq!(ask(&mut client, &format!("|{user}|stop\n")), " -NOPERM");
+    }
+    // Dovecot 2.3 finds nobody, and 2.4 counts nobody.
+    assert_eq!(ask(&mut client, "||kick|ann\n"), "0 +");
+    assert_eq!(
+        ask(&mut client, "||user|an*\n"),
+        r#"{"userList":["ann@example.org"]} +"#
+    );
+
+    tier.backends[0].kill();
+    assert_eq!(
+        ask(&mut client, &format!("|{}|purge\n", RESIDENTS[0])),
+        " -TEMPFAIL"
+    );
+    assert_eq!(ask(&mut client, "||who\n"), " -TEMPFAIL");
+    assert!(ask(&mut client, "||user|an*\n").ends_with('+'));
+    passwords(&tier);
+}
+
+/// A reload reads the file again, and `homing check` finds what is wrong with it.
+fn passwords(tier: &MixedBackends) {
+    assert!(log_in(tier.doveadm(), "wrong").is_none());
+    tier.wait_log(&["doveadm", "wrong password"]);
+    let file = tier.site.path().join("password");
+    fs::write(&file, "\n").expect("a file");
+    let mut check = Command::new(HOMING);
+    let checked = check
+        .arg("check")
+        .arg(tier.homing.site.config())
+        .output()
+        .expect("it starts");
+    let said = String::from_utf8_lossy(&checked.stderr);
+    assert!(
+        !checked.status.success() && said.contains("doveadm_password_file"),
+        "{said}"
+    );
+
+    fs::write(&file, "changed\n").expect("a file");
+    tier.homing.signal(Signal::SIGHUP);
+    wait_until("the new password counts", PATIENCE, || {
+        log_in(tier.doveadm(), "changed").is_some()
+    });
+    assert!(log_in(tier.doveadm(), &tier.site.password).is_none());
+    let mut client = log_in(tier.doveadm(), "changed").expect("it counts");
+    assert_eq!(
+        ask(&mut client, &format!("|{}|purge\n", RESIDENTS[1])),
+        " -TEMPFAIL"
+    );
+    tier.wait_log(&["doveadm", "it refuses the password"]);
+}
+
+/// A `save` that lacks its final dot, and so lasts.
+fn begin_save(tier: &MixedBackends, user: &str) -> PlainClient {
+    let mut client = script(tier);
+    client.send(&format!("\t{user}\tsave\nSubject: slow\n"));
+    wait_until("the command is a session", PATIENCE, || {
+        let sessions = tier.list("sessions");
+        sessions
+            .iter()
+            .any(|it| it["protocol"] == "doveadm" && it["command"] == "save")
+    });
+    client
+}
+
+#[test]
+fn a_move_an_upgrade_and_leave_wait_for_a_command() {
+    let mut tier = MixedBackends::start(|it| it);
+    let ann = RESIDENTS[0];
+    let mut saving = begin_save(&tier, ann);
+    assert!(tier.give(&["sessions", "--wide"]).contains("doveadm save"));
+    let mut moving = tier.command(&["move", ann, &tier.backend(1)]);
+    let mut moving = moving.stdout(Stdio::null()).spawn().expect("it starts");
+    let mut quota = PlainClient::connect_with(tier.quota_status(), "\n");
+    wait_until("a quota check finds that the user moves", PATIENCE, || {
+        let request = format!("recipient={ann}\nsize=500000\n\n");
+        quota.ask(&request, "action=").ends_with("action=DUNNO\n")
+    });
+    let mut waiting = script(&tier);
+    waiting.send(&format!("\t{ann}\tmailbox create\tlater\n"));
+    assert!(moving.try_wait().expect("a child").is_none());
+    assert_eq!(ask(&mut saving, ".\n"), " +");
+    assert!(moving.wait().expect("a child").success());
+    assert_eq!(ask(&mut waiting, ""), " +");
+    assert_eq!(tier.holders(&format!("{ann}/storage/m.1")), [0]);
+    assert_eq!(tier.holders(&format!("{ann}/mailboxes/later")), [1]);
+
+    let mut saving = begin_save(&tier, ann);
+    let old = tier.homing.succeed();
+    assert_eq!(waiting.ask("", ""), "", "an idle client is closed");
+    assert_eq!(ask(&mut saving, ".\n"), " +");
+    drop((saving, waiting));
+    tier.homing.wait_end(old);
+
+    let mut saving = begin_save(&tier, ann);
+    let mut idle = script(&tier);
+    let mut leaving = tier.command(&["leave", "--gentle", "60 s"]);
+    let mut leaving = leaving.stdout(Stdio::null()).spawn().expect("it starts");
+    assert_eq!(idle.ask("", ""), "", "an idle client is closed");
+    assert_eq!(ask(&mut saving, ".\n"), " +");
+    assert!(leaving.wait().expect("a child").success());
+}
