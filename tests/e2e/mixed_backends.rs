@@ -99,6 +99,10 @@ impl MixedBackends {
         for (at, user) in RESIDENTS.iter().enumerate() {
             tier.give(&["move", user, &tier.backend(at)]);
         }
+        wait_until("the moves are over", PATIENCE, || {
+            let is_moving = |user: &&str| tier.give(&["why", user]).contains(" moving\n");
+            !RESIDENTS.iter().any(is_moving)
+        });
         tier
     }
 
