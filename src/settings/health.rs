@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use homing_mail::Protocol as MailProtocol;
 use homing_mail::health_check::Protocol;
+use homing_mail::routed::RoutedProtocol;
 use homing_mail::sasl::Mechanism;
 use toml::de::{DeTable, DeValue};
 
@@ -52,16 +53,41 @@ pub(crate) fn read(
     checks
 }
 
-/// The checks of a file that has none: one for each service at which clients log in.
-pub(super) fn usual(config: &Config) -> Vec<HealthCheck> {
-    let check = |it: MailProtocol| {
-        let mut check = new(protocol(it.name()).ok()?, config.backend_port(it));
-        if config.backend_tls_at(check.port) == BackendTls::Implicit {
+/// Adds the default checks. A file without checks gets one for each service at which clients log in.
+///
+/// LMTP gets one unless the file checks its port. That one only raises an alert: a flood of mail can exhaust the port
+/// of a backend that serves IMAP well, and moving its users would carry the flood to the next.
+pub(super) fn add_usual(config: &mut Config) {
+    let usual = |name: &str, port: u16| {
+        let mut check = new(protocol(name).ok()?, port);
+        if config.backend_tls_at(port) == BackendTls::Implicit {
             (check.tls, check.tls_verify) = (CheckTls::Yes, false);
         }
         Some(check)
     };
-    served(config).filter_map(check).collect()
+    let mut checks = match config.has_usual_checks {
+        true => served(config)
+            .filter_map(|it| usual(it.name(), config.backend_port(it)))
+            .collect(),
+        false => config.health_checks.clone(),
+    };
+    if let Some(mut lmtp) = lmtp_port(config).and_then(|port| usual("lmtp", port))
+        && !checks
+            .iter()
+            .any(|it| it.port == lmtp.port || it.name == lmtp.name)
+    {
+        lmtp.failover = false;
+        checks.push(lmtp);
+    }
+    config.health_checks = checks;
+    follow_logins(config);
+}
+
+/// Where backends take deliveries, if a listener has any.
+fn lmtp_port(config: &Config) -> Option<u16> {
+    let mut kinds = config.listeners.iter().map(|it| it.kind);
+    let delivers = kinds.any(|it| it == ListenerKind::Routed(RoutedProtocol::Lmtp));
+    delivers.then_some(config.lmtp_backend_port)
 }
 
 /// A check with all defaults.
@@ -82,6 +108,7 @@ fn new(protocol: Protocol, port: u16) -> HealthCheck {
         rise: 2,
         fall: 3,
         fall_share: 60,
+        failover: true,
         tag: None,
         backends: BTreeSet::new(),
         haproxy: None,
@@ -99,9 +126,10 @@ pub(super) fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
     })
 }
 
-/// A port at which logins begin with a PROXY header expects the same of checks.
-pub(super) fn follow_logins(s: &mut Config) {
-    let ports: Vec<u16> = served(s).map(|it| s.backend_port(it)).collect();
+/// A port at which logins or deliveries begin with a PROXY header expects the same of checks.
+fn follow_logins(s: &mut Config) {
+    let ports = served(s).map(|it| s.backend_port(it));
+    let ports: Vec<u16> = ports.chain(lmtp_port(s)).collect();
     for check in &mut s.health_checks {
         let is_login = s.mail_backend_haproxy && ports.contains(&check.port);
         check.haproxy.get_or_insert(is_login);
@@ -150,6 +178,7 @@ fn read_key(name: &str, value: &DeValue<'_>, check: &mut HealthCheck) -> Result<
         "rise" => check.rise = count(value)?,
         "fall" => check.fall = count(value)?,
         "fall_share" => check.fall_share = count(value)?,
+        "failover" => check.failover = yes(value)?,
         "tag" => check.tag = Some(text_or_empty(value)?),
         "backends" => check.backends = keys::some(value, one_address)?.into_iter().collect(),
         "haproxy" => check.haproxy = Some(yes(value)?),

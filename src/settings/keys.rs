@@ -199,6 +199,11 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
          only fall counts. Default 60.",
         ),
         key(
+            "failover",
+            "true or false",
+            "A backend that fails the check is taken down. false: the failure only raises an alert. Default true.",
+        ),
+        key(
             "tag",
             "a director tag, or \"\" for none",
             "Only backends of this tag. Default: all.",

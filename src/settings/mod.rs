@@ -164,6 +164,8 @@ pub struct HealthCheck {
     pub fall: u32,
     /// This many of a hundred probes of a minute that fail make it bad too (1..=100).
     pub fall_share: u32,
+    /// A backend that fails it is taken down. Otherwise the failure is only logged and shown.
+    pub failover: bool,
     /// Only backends of this tag.
     pub tag: Option<String>,
     /// Only these backends; empty: all.
@@ -414,8 +416,7 @@ impl Config {
         self.keep_fixed(old);
         // Logins go on to the ports that they have.
         if self.has_usual_checks {
-            self.health_checks = health::usual(&self);
-            health::follow_logins(&mut self);
+            health::add_usual(&mut self);
         }
         self
     }

@@ -81,10 +81,7 @@ pub(crate) fn resolve(
     let own = document.listeners.iter().filter_map(Listed::own_backends);
     own_backends::resolve(own, &mut s, network, problems);
     s.has_usual_checks = s.health_checks.is_empty();
-    if s.has_usual_checks {
-        s.health_checks = health::usual(&s);
-    }
-    health::follow_logins(&mut s);
+    health::add_usual(&mut s);
     mail::check_backend_tls(document, &s, problems);
     let (directors, backends) = (key::director_servers, key::director_mail_servers);
     let (directors, at) = (document.list(directors), document.place(backends));

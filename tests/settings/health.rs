@@ -30,6 +30,30 @@ fn error(lines: &str) -> String {
 }
 
 #[test]
+fn lmtp_only_alerts_unless_a_table_checks_its_port() {
+    let checks = |tables: &str| {
+        let text = format!(
+            "lmtp_backend_port = 2424\nmail_backend_haproxy = true\n[[listener]]\ntype = 'imap'\n\
+             [[listener]]\ntype = 'lmtp'\npath = '/run/homing/lmtp'\n{tables}"
+        );
+        let settings = read(&text).unwrap().settings;
+        let reloaded = settings.clone().in_place_of(&settings);
+        assert_eq!(reloaded.health_checks, settings.health_checks);
+        let shown =
+            |it: &HealthCheck| format!("{} {} {}", it.name, it.failover, it.haproxy == Some(true));
+        settings.health_checks.iter().map(shown).collect::<Vec<_>>()
+    };
+    assert_eq!(checks(""), ["imap-143 true true", "lmtp-2424 false true"]);
+    let pop3 = "[[health_check]]\nprotocol = 'pop3'\nfailover = false";
+    assert_eq!(
+        checks(pop3),
+        ["pop3-110 false false", "lmtp-2424 false true"]
+    );
+    let lmtp = "[[health_check]]\nprotocol = 'lmtp'\nport = 2424";
+    assert_eq!(checks(lmtp), ["lmtp-2424 true true"]);
+}
+
+#[test]
 fn a_check_has_defaults() {
     let imap = check("protocol = 'imap'");
     assert_eq!((imap.name.as_str(), imap.port), ("imap-143", 143));
@@ -169,10 +193,10 @@ fn everything_can_be_set() {
         "name = 'x'\nprotocol = 'pop3'\nport = 1\ntls = 'starttls'\ntls_verify = true\ntls_ca = '/ca'\n\
          tls_name = 'mail'\nuser = 'u'\npassword_file = '/p'\nmechanism = 'login'\ninterval = '1 min'\n\
          timeout = '7 s'\nrise = 4\nfall = '5'\nfall_share = 70\ntag = ''\nbackends = ['10.0.0.1', '::1']\n\
-         source = '10.1.0.2'\nhaproxy = true",
+         source = '10.1.0.2'\nhaproxy = true\nfailover = false",
     );
     assert_eq!((all.name.as_str(), all.rise, all.fall), ("x", 4, 5));
-    assert_eq!(all.fall_share, 70);
+    assert_eq!((all.fall_share, all.failover), (70, false));
     assert_eq!(
         (all.tag.as_deref(), all.tls_name.as_deref()),
         (Some(""), Some("mail"))
@@ -180,7 +204,7 @@ fn everything_can_be_set() {
     assert_eq!((all.backends.len(), all.haproxy), (2, Some(true)));
     assert_eq!(all.source, Some("10.1.0.2".parse().unwrap()));
     let keys = HEALTH_KEYS.len();
-    assert_eq!(keys, 19, "the table above has them all");
+    assert_eq!(keys, 20, "the table above has them all");
     for key in HEALTH_KEYS.iter() {
         assert!(reference().contains(&format!("| `{}` | {} |", key.name, key.accepts)));
     }

@@ -59,7 +59,30 @@ pub(super) fn status(args: &StatusArgs, only: Option<IpAddr>) -> Done {
         table(args, &hosts, &shares, &takers)
     })?;
     logins::warn_of_hidden_faults(&mut client);
+    if !args.common.json {
+        warn_of_failing_checks(&mut client, &hosts);
+    }
     Ok(Outcome::default())
+}
+
+/// Names checks that fail at backends which stay in service, such as that of LMTP. The table shows them as up. A failure
+/// of this question must not fail a script.
+fn warn_of_failing_checks(client: &mut Client, hosts: &[Host]) {
+    if !client.is_homing().unwrap_or_default() {
+        return;
+    }
+    let shown: BTreeSet<IpAddr> = hosts.iter().map(|host| host.ip).collect();
+    let rows = client.rows::<HealthRow>(&Command::HealthList);
+    for row in rows.unwrap_or_default() {
+        if row.state == "down" && row.decision == "in-service" && shown.contains(&row.ip) {
+            let (ip, why) = (ip_text(row.ip), row.error.unwrap_or_default());
+            let text = format!(
+                "backend {ip} is in service, but fails check {}: {why}",
+                row.check
+            );
+            eprintln!("homing: {}", output::safe(&text));
+        }
+    }
 }
 
 /// A difference in per cent.

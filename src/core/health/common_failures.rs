@@ -163,7 +163,8 @@ impl Health {
             let Some(backend) = view.backends.get(&probe.ip) else {
                 continue;
             };
-            if !takes_users(backend) || self.marks.get(probe.ip).kind == Kind::Held {
+            let is_held = self.marks.get(probe.ip).kind == Kind::Held;
+            if !takes_users(backend) || is_held || !self.policy.checks[probe.check].failover {
                 continue;
             }
             let group = (probe.check, backend.tag.clone());

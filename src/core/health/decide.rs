@@ -207,7 +207,7 @@ impl Health {
 
     /// Whether this director checks, and orders what follows.
     pub(super) fn acts(&self) -> bool {
-        self.policy.act && !self.policy.checks.is_empty()
+        self.policy.act && self.policy.checks.iter().any(|check| check.failover)
     }
 
     /// Why this director orders nothing; and whether it would if it acted, as nobody does.

@@ -59,6 +59,8 @@ pub struct Plan {
     pub tag: Option<Vec<u8>>,
     /// These backends; empty: all.
     pub backends: BTreeSet<IpAddr>,
+    /// Whether it has a part in votes. Otherwise it is only logged and shown.
+    pub failover: bool,
 }
 
 /// What the settings say.
@@ -263,7 +265,10 @@ impl Health {
         let step = match watch.state {
             State::Down => {
                 let why = watch.error.as_deref().unwrap_or_default();
-                let text = format!("health: backend {ip} fails check {name}: {why}");
+                let mut text = format!("health: backend {ip} fails check {name}: {why}");
+                if !plan.failover {
+                    text.push_str(" (failover = false: the backend stays in service)");
+                }
                 Step::Say(Level::Warning, text)
             }
             _ => Step::Say(
@@ -281,13 +286,15 @@ impl Health {
         }
     }
 
+    /// The checks of a backend that have a part in votes.
     fn watches_of(&self, ip: IpAddr) -> impl Iterator<Item = (&Probe, &Watch)> {
         let from = Probe { ip, check: 0 };
         let to = Probe {
             ip,
             check: usize::MAX,
         };
-        self.watches.range(from..=to)
+        let all = self.watches.range(from..=to);
+        all.filter(|(probe, _)| self.policy.checks[probe.check].failover)
     }
 
     /// Our own verdict about a backend, since when, and why. Checks that fail at too many backends have no part in it.

@@ -122,6 +122,7 @@ fn policy(config: &Config) -> Policy {
         },
         tag: check.tag.clone().map(String::into_bytes),
         backends: check.backends.clone(),
+        failover: check.failover,
     };
     Policy {
         checks: config.health_checks.iter().map(plan).collect(),

@@ -401,6 +401,7 @@ fn checks_are_for_their_tag_and_their_backends() {
         rhythm: RHYTHM,
         tag: None,
         backends: [ip(4)].into(),
+        failover: true,
     });
     let mut world = World::new(1, 6, &policy);
     for n in 1..=2 {

@@ -40,6 +40,7 @@ fn policy() -> Policy {
             rhythm: RHYTHM,
             tag: None,
             backends: BTreeSet::new(),
+            failover: true,
         }],
         quorum: 0,
         floor: 50,

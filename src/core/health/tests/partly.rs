@@ -102,6 +102,38 @@ fn a_login_that_fails_everywhere_hides_no_dead_backend() {
 }
 
 #[test]
+fn a_check_without_failover_is_shown_and_decides_nothing() {
+    // At one backend, and at all, which would count as a shared failure.
+    for backends in [[ip(2)].into(), BTreeSet::new()] {
+        let mut policy = policy();
+        policy.checks.push(Plan {
+            name: "lmtp".to_owned(),
+            backends,
+            failover: false,
+            ..policy.checks[0].clone()
+        });
+        let mut world = World::new(1, 6, &policy);
+        world.run(4);
+        world.nodes[0].no_login = true;
+        world.run(30);
+        assert_eq!(world.orders(), 0);
+        assert_eq!(world.decision(0, 2), "in service");
+        let rows = world.nodes[0].health.rows(world.now);
+        let row = rows.iter().find(|it| it.ip == ip(2) && it.check == "lmtp");
+        assert_eq!(row.map(|it| it.state), Some(State::Down));
+        let said = &world.nodes[0].said;
+        assert!(said.iter().all(|it| it.0 != Level::Error), "{said:?}");
+        // Nor does it keep a backend from coming back.
+        world.fail(2);
+        world.run(SOON);
+        assert_eq!(world.down(0), [2]);
+        world.mend(2);
+        world.run(SOON);
+        assert_eq!(world.down(0), [0u8; 0]);
+    }
+}
+
+#[test]
 fn many_go_down_first_and_then_their_users_leave() {
     for directors in [1, 3] {
         for random in 0..4 {
