@@ -1,5 +1,6 @@
 //! `homing import-dovecot` beside the program that knows best: Dovecot's own doveconf.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
@@ -304,4 +305,111 @@ fn one_protocol_goes_over_to_homing_23() {
 #[test]
 fn one_protocol_goes_over_to_homing_24() {
     one_protocol_goes_over(Version::V24);
+}
+
+/// LMTP, doveadm and quota-status go over with the printed settings and changes.
+fn services_go_over(version: Version) {
+    let site = Site::new();
+    let (address, backend) = (site.address(21), site.address(1));
+    let (socket, secret) = (site.path().join("to-postfix"), site.path().join("secret"));
+    fs::write(&secret, "sesame").expect("a file");
+    let mut dovecot = Dovecot::start(&site, "services", version, |dovecot| {
+        let (head, password) = match version {
+            Version::V23 => ("", format!("<{}", secret.display())),
+            Version::V24 => (
+                "dovecot_config_version = 2.4.0\ndovecot_storage_version = 2.4.0\n",
+                "sesame".to_owned(),
+            ),
+        };
+        format!(
+            "{head}base_dir = {base}\nstate_dir = {base}/state\nlog_path = {log}\nlisten = {address}\n\
+             protocols = lmtp\nssl = no\nlmtp_proxy = yes\nlogin_trusted_networks = 10.3.0.0/24\n\
+             doveadm_password = {password}\ndoveadm_port = 24246\n\
+             service lmtp {{\n  inet_listener lmtp {{\n    port = 2424\n  }}\n  \
+             unix_listener {socket} {{\n    mode = 0660\n    group = mail\n  }}\n}}\n\
+             service doveadm {{\n  inet_listener server {{\n    port = 24245\n  }}\n}}\n\
+             service policy {{\n  executable = quota-status -p postfix\n  inet_listener quota {{\n    port = 12340\n  }}\n}}\n",
+            base = dovecot.base().display(),
+            log = dovecot.log().display(),
+            socket = socket.display(),
+        )
+    });
+    let sockets = [socket.clone(), dovecot.base().join("lmtp")];
+    let listening = || {
+        let ports = [2424, 24245, 12340].map(|port| TcpStream::connect((address, port)).is_ok());
+        [
+            &ports[..],
+            &sockets.each_ref().map(|it| UnixStream::connect(it).is_ok()),
+        ]
+        .concat()
+    };
+    assert_eq!(listening(), [true; 5]);
+    let (toml, notes) = import(&dovecot.config(), &["--proxy"]);
+    assert!(!toml.contains("sesame"), "{toml}");
+    let mut imported = settings(&toml);
+    let own = imported.insert(
+        "doveadm_password_file".into(),
+        secret.display().to_string().into(),
+    );
+    assert_eq!(
+        own == imported.get("doveadm_password_file").cloned(),
+        version == Version::V23
+    );
+    for (name, port) in [("lmtp", 2424), ("doveadm", 24246), ("quota_status", 12340)] {
+        assert_eq!(
+            imported[&format!("{name}_backend_port")],
+            port.into(),
+            "{toml}"
+        );
+    }
+    let allow = "allow = [\"127.0.0.0/8\", \"::1\", \"10.3.0.0/24\"]";
+    assert_eq!(toml.matches(allow).count(), 3, "{toml}");
+
+    // What this Dovecot's own doveconf prints has the same listeners.
+    let (printed, status) = dovecot.doveadm(&["config", "-n"]);
+    assert_eq!(status, Some(0), "{printed}");
+    let output = site.path().join("doveconf.txt");
+    fs::write(&output, printed).expect("a file");
+    let listeners = |toml: &str| {
+        let all = settings(toml)["listener"]
+            .as_array()
+            .expect("listeners")
+            .clone();
+        all.iter()
+            .map(toml::Value::to_string)
+            .collect::<BTreeSet<_>>()
+    };
+    assert_eq!(
+        listeners(&import(&output, &["--proxy"]).0),
+        listeners(&toml)
+    );
+
+    let text = fs::read_to_string(dovecot.config()).expect("a configuration");
+    fs::write(dovecot.config(), text + &changes(&notes)).expect("a configuration");
+    dovecot.restart();
+    assert_eq!(listening(), [false; 5], "{notes}");
+    imported.insert("director_mail_servers".into(), backend.to_string().into());
+    let file = write_settings(&site, &imported.to_string());
+    let words = ["run", "--config", &file.display().to_string()];
+    let mut homing = Proc::start(HOMING, &words, &site.path().join("homing.log"));
+    wait_until("Homing listens", PATIENCE, || {
+        assert!(homing.is_running(), "{toml}");
+        listening() == [true; 5]
+    });
+    let (stream, mut greeting) = (UnixStream::connect(socket).expect("Homing"), String::new());
+    stream.set_read_timeout(Some(PATIENCE)).expect("a limit");
+    BufReader::new(stream)
+        .read_line(&mut greeting)
+        .expect("a greeting");
+    assert!(greeting.ends_with("Homing ready.\r\n"), "{greeting}");
+}
+
+#[test]
+fn lmtp_doveadm_and_quota_status_go_over_to_homing_23() {
+    services_go_over(Version::V23);
+}
+
+#[test]
+fn lmtp_doveadm_and_quota_status_go_over_to_homing_24() {
+    services_go_over(Version::V24);
 }

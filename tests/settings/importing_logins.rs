@@ -136,6 +136,67 @@ fn every_protocol_of_login_processes_is_served() {
     }
 }
 
+/// Type and place of each listener for LMTP, doveadm and quota-status.
+fn routed(imported: &Imported) -> Vec<String> {
+    let all = load(&imported.toml).settings.listeners.into_iter();
+    let shown = all.filter_map(|it| match (it.kind.routed()?.name(), it.place) {
+        (name, ListenAddress::Tcp(at)) => Some(format!("{name} {at}")),
+        (name, ListenAddress::Unix(at) | ListenAddress::Fifo(at)) => {
+            Some(format!("{name} {}", at.display()))
+        }
+    });
+    shown.collect()
+}
+
+#[test]
+fn lmtp_is_imported_where_dovecot_listens_for_it() {
+    let of = |text: &str| routed(&import_text(text).unwrap());
+    let debian = "service lmtp {\n  unix_listener lmtp {\n  }\n}\n";
+    assert_eq!(of(&format!("protocols = imap lmtp\n{debian}")), [""; 0]);
+    assert_eq!(of("protocols = imap\nlmtp_proxy = yes\n"), [""; 0]);
+    let built_in = ["lmtp /run/dovecot/lmtp"];
+    assert_eq!(
+        of("protocols = lmtp\nprotocol lmtp {\n  lmtp_proxy = yes\n}\n"),
+        built_in
+    );
+    let port = |more: &str| {
+        let text = format!(
+            "protocols = lmtp\nlisten = 10.1.0.2\nservice lmtp {{\n  inet_listener a {{\n    port = 24\n{more}  }}\n}}\n"
+        );
+        import_text(&text).unwrap()
+    };
+    assert_eq!(routed(&port("")), ["lmtp 10.1.0.2:24"]);
+    has(&port(""), NoteKind::Notice, "lmtp_proxy is not yes");
+    let behind = port("haproxy = yes\n");
+    assert_eq!(routed(&behind), [""; 0]);
+    assert!(!behind.toml.contains("service lmtp {"), "{}", behind.toml);
+}
+
+#[test]
+fn the_password_of_doveadm_is_never_copied() {
+    let with = |password: &str| {
+        let text = format!(
+            "protocols = imap\nlisten = 10.1.0.2\ndoveadm_password = {password}\nservice doveadm {{\n  \
+             inet_listener {{\n    port = 24245\n  }}\n  inet_listener http {{\n    port = 8080\n  }}\n}}\n"
+        );
+        import_text(&text).unwrap()
+    };
+    let imported = with("sesame");
+    assert_eq!(routed(&imported), ["doveadm 10.1.0.2:24245"]);
+    assert!(!imported.toml.contains("sesame"), "{}", imported.toml);
+    has(
+        &imported,
+        NoteKind::Notice,
+        "write it into /etc/homing/doveadm-password",
+    );
+    has(&imported, NoteKind::Dropped, "HTTP API");
+    let toml = with("</etc/dovecot/secret").toml;
+    assert!(
+        toml.contains("\ndoveadm_password_file = \"/etc/dovecot/secret\"\n"),
+        "{toml}"
+    );
+}
+
 #[test]
 fn certificates_come_with_their_keys() {
     let list = |imported: &Imported| -> Vec<_> {

@@ -145,16 +145,22 @@ fn on_path(
         _ if section.name.starts_with('/') => section.name.clone(),
         _ => format!("{base_dir}/{}", section.name),
     };
-    let mut keys = write::path_keys(&path, mode);
+    let mut keys = socket_keys(section, &path, mode);
+    if kind == ListenerKind::Notify && transport == Transport::Unix {
+        keys += "fifo = false\n";
+    }
+    found.push(Found { kind, was, keys });
+}
+
+/// The keys of a listener at a path, with the owner and group that it has in Dovecot.
+pub(super) fn socket_keys(section: &Section, path: &str, mode: u32) -> String {
+    let mut keys = write::path_keys(path, mode);
     for (ours, theirs) in [("owner", "user"), ("group", "group")] {
         if let Some(name) = section.get(theirs).filter(|name| !name.is_empty()) {
             keys += &write::key(ours, name);
         }
     }
-    if kind == ListenerKind::Notify && transport == Transport::Unix {
-        keys += "fifo = false\n";
-    }
-    found.push(Found { kind, was, keys });
+    keys
 }
 
 /// A path as it is from `base_dir`, if it is there. `/var/run` is `/run`.
@@ -225,7 +231,7 @@ fn moved(
 }
 
 /// Octal with a leading 0, else decimal, as Dovecot reads it.
-fn parse_mode(text: &str) -> Option<u32> {
+pub(super) fn parse_mode(text: &str) -> Option<u32> {
     match text.strip_prefix('0') {
         Some("") => Some(0),
         Some(octal) => u32::from_str_radix(octal, 8).ok(),

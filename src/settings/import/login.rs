@@ -216,7 +216,7 @@ const TRUSTED: &str = "login_trusted_networks gives two rights in Dovecot. login
                        without TLS. Take it out if all who come from there use TLS";
 
 /// A list with blanks between its items. Networks lose the bits behind their prefix, which Dovecot ignores.
-fn networks(text: &str) -> String {
+pub(super) fn networks(text: &str) -> String {
     let items = text.split([' ', ',', '\t']).filter(|it| !it.is_empty());
     let items = items.map(|item| match item.parse::<IpNet>() {
         Ok(net) => net.trunc().to_string(),

@@ -6,6 +6,7 @@
 //! | `conf`, `line`, `files` | reads Dovecot's configuration: the whole, one line, files that it includes |
 //! | `director`, `listeners` | Dovecot's director, and the listeners of its service |
 //! | `login`, `ports` | Dovecot's login processes, and their ports |
+//! | `routed` | its services lmtp, doveadm and quota-status |
 //! | `certificates` | which certificates they show |
 //! | `write` | writes the settings file |
 
@@ -17,6 +18,7 @@ mod line;
 mod listeners;
 mod login;
 mod ports;
+mod routed;
 mod write;
 
 use std::fmt;
@@ -346,6 +348,7 @@ fn import(
     if way == Way::Proxy {
         login::import(&mut import);
         listeners.extend(ports::import(&mut import));
+        listeners.extend(routed::import(&mut import));
     }
     // Dovecot's director has no such file. The package's settings do.
     let state = write::string("/var/lib/homing/state");

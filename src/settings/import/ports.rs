@@ -29,8 +29,8 @@ pub(super) fn import(import: &mut Import<'_>) -> Vec<Found> {
     found
 }
 
-/// Whether a service runs such login processes.
-fn runs(service: &Section, process: &str) -> bool {
+/// Whether a service runs such processes.
+pub(super) fn runs(service: &Section, process: &str) -> bool {
     let program = service.get("executable").unwrap_or_default().split(' ');
     let program = program.map(|path| path.rsplit('/').next()).next();
     service.name == process || program.flatten() == Some(process)
