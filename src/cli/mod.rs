@@ -63,7 +63,7 @@ enum Command {
     Settings,
     /// Show the state file that a director has saved for its next start.
     State(state::StateArgs),
-    /// Run a demo: IMAP sessions and lookups against built-in backends.
+    /// Run a demo: IMAP sessions, a delivery and lookups against built-in backends.
     Demo(demo::DemoArgs),
     #[command(flatten)]
     Operator(operator::OperatorCommand),

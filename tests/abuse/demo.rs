@@ -41,6 +41,7 @@ fn the_demo_holds_for_an_unprivileged_user_and_leaves_nothing() {
         "same backend",
         "50 IMAP sessions through Homing itself",
         "both ways lead a user to one backend: yes",
+        "the message is read back by IMAP: yes",
         "Every check held.",
     ] {
         assert!(out.contains(text), "{text}: {out}");
@@ -91,7 +92,8 @@ fn operators_commands_can_be_tried_on_it() {
     let names = dir.path().join("names");
     std::fs::write(&names, "").unwrap();
     let map = homing(&["map", "-a", &admin, "-f", names.to_str().unwrap()]);
-    assert_eq!(map.matches(" 127.0.0.").count(), 10, "{map}");
+    // With the recipient of the delivery.
+    assert_eq!(map.matches(" 127.0.0.").count(), 11, "{map}");
     let moved = homing(&["move", "-a", &admin, "somebody", "127.0.0.17"]);
     assert!(moved.contains("was nowhere, now on 127.0.0.17"), "{moved}");
     let found = homing(&["status", "-a", &admin, "somebody"]);

@@ -1,6 +1,7 @@
 //! `homing demo`: the main job on an embedded default, with nothing installed and not as root.
 
 mod backends;
+mod delivery;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -14,6 +15,7 @@ use arc_swap::ArcSwap;
 use clap::Args;
 use homing_core::words::counted;
 use homing_mail::Protocol;
+use homing_mail::routed::RoutedProtocol;
 use loadgen::{
     Amount, Bar, Connections, MailProtocol, MailTarget, Plan, Report, Security, Session, StubAuth,
     StubConfig, Target, Users,
@@ -112,7 +114,7 @@ fn begin() -> Result<Scratch, Refused> {
 fn run(args: &DemoArgs, place: &Scratch) -> Result<bool, Refused> {
     // Before there is any thread, which would take them.
     signals::block().map_err(environment("signals cannot be blocked"))?;
-    let (settings, imap) = settings(&place.dir)?;
+    let (settings, mail) = settings(&place.dir)?;
     preflight::check(&settings)?;
     let (lookups, driver, _) = start_tier(
         &homing_settings::SharedConfig::new(settings.clone()),
@@ -131,8 +133,11 @@ fn run(args: &DemoArgs, place: &Scratch) -> Result<bool, Refused> {
         settings.auth_login_path.with_file_name("login").display(),
     );
     let by_socket = drive(args, &settings, &lookups)?;
-    let by_imap = drive_imap(args, &lookups, &imap)?;
-    let held = by_socket && by_imap;
+    let threads = start_proxy(&lookups, &mail)?;
+    let by_imap = drive_imap(args, &lookups, &mail.imap);
+    let by_lmtp = drive_lmtp(&mail);
+    threads.leave();
+    let held = by_socket & by_imap? & by_lmtp?;
     println!(
         "{}",
         if held {
@@ -142,7 +147,7 @@ fn run(args: &DemoArgs, place: &Scratch) -> Result<bool, Refused> {
         }
     );
     if args.serve {
-        serve((lookups, driver), &settings, imap)?;
+        serve((lookups, driver), &settings, mail)?;
     } else {
         lookups.stop();
     }
@@ -171,11 +176,17 @@ fn make_place() -> Result<Scratch, Refused> {
     )))
 }
 
-/// The demo's settings, and the socket at which mail clients connect.
-fn settings(dir: &Path) -> Result<(Config, Bound), Refused> {
+/// The listening sockets of the mail proxy.
+struct MailSockets {
+    imap: Bound,
+    lmtp: Bound,
+}
+
+/// The demo's settings, and the sockets that they name for mail.
+fn settings(dir: &Path) -> Result<(Config, MailSockets), Refused> {
     let address = |last: u8| IpAddr::from([127, 0, 0, last]);
     let addresses: Vec<IpAddr> = BACKENDS.map(address).collect();
-    let port = backends::serve(&addresses).map_err(environment("there are no mail servers"))?;
+    let ports = backends::serve(&addresses).map_err(environment("there are no mail servers"))?;
     let backend = |ip: IpAddr| MailServer {
         ip,
         name: None,
@@ -191,17 +202,27 @@ fn settings(dir: &Path) -> Result<(Config, Bound), Refused> {
         ..Config::default()
     };
     settings.director_mail_servers = addresses.into_iter().map(backend).collect();
-    settings.backend_port[Protocol::Imap as usize] = port;
+    settings.backend_port[Protocol::Imap as usize] = ports.imap;
+    settings.lmtp_backend_port = ports.lmtp;
     settings.client_limit = 200;
-    let anywhere = ListenAddress::Tcp((Ipv4Addr::LOCALHOST, 0).into());
-    let mut imap = make(&listener(ListenerKind::Mail(Protocol::Imap), anywhere))?;
-    imap.place = ListenAddress::Tcp(address_of(&imap)?);
+    let on_loopback = |kind| -> Result<Bound, Refused> {
+        let anywhere = ListenAddress::Tcp((Ipv4Addr::LOCALHOST, 0).into());
+        let mut bound = make(&listener(kind, anywhere))?;
+        bound.place = ListenAddress::Tcp(address_of(&bound)?);
+        Ok(bound)
+    };
+    let imap = on_loopback(ListenerKind::Mail(Protocol::Imap))?;
+    let lmtp = on_loopback(ListenerKind::Routed(RoutedProtocol::Lmtp))?;
     settings.listeners = vec![
         listener(ListenerKind::Login, ListenAddress::Unix(dir.join("login"))),
         listener(ListenerKind::Admin, ListenAddress::Unix(dir.join(ADMIN))),
-        listener(ListenerKind::Mail(Protocol::Imap), imap.place.clone()),
+        listener(imap.kind, imap.place.clone()),
+        Listener {
+            allow: vec![IpAddr::from(Ipv4Addr::LOCALHOST).into()],
+            ..listener(lmtp.kind, lmtp.place.clone())
+        },
     ];
-    Ok((settings, imap))
+    Ok((settings, MailSockets { imap, lmtp }))
 }
 
 fn address_of(bound: &Bound) -> Result<SocketAddr, Refused> {
@@ -269,11 +290,8 @@ fn drive(args: &DemoArgs, settings: &Config, lookups: &LookupService) -> Result<
     Ok(report.passed() && same)
 }
 
-/// The same users as mail clients: Homing itself logs them in at their backends.
-fn drive_imap(args: &DemoArgs, lookups: &LookupService, imap: &Bound) -> Result<bool, Refused> {
-    let sessions = (args.logins / IMAP_SHARE).clamp(1, MAX_IMAP);
-    let address = address_of(imap)?;
-    println!("\n{sessions} IMAP sessions through Homing itself, at {address}");
+/// Starts the threads that serve IMAP and LMTP.
+fn start_proxy(lookups: &LookupService, mail: &MailSockets) -> Result<MailThreads, Refused> {
     let config = proxy::config::ServiceBuilder::of(lookups.user_table().config())
         .map_err(Refused::environment)?;
     let cores = lookups.cores().count();
@@ -285,9 +303,34 @@ fn drive_imap(args: &DemoArgs, lookups: &LookupService, imap: &Bound) -> Result<
         spawn_mail,
     );
     let threads = threads.map_err(environment("mail clients cannot be served"))?;
-    let fd = imap.fd.try_clone();
+    let fd = mail.imap.fd.try_clone();
     fd.and_then(|fd| threads.listen(0, fd, Protocol::Imap))
         .map_err(environment("mail clients cannot be accepted"))?;
+    let (fd, allow) = (mail.lmtp.fd.try_clone(), IpAddr::from(Ipv4Addr::LOCALHOST));
+    fd.and_then(|fd| threads.listen_routed(1, fd, RoutedProtocol::Lmtp, vec![allow.into()]))
+        .map_err(environment("cannot accept deliveries"))?;
+    Ok(threads)
+}
+
+/// Delivers a message, and says whether its recipient finds it.
+fn drive_lmtp(mail: &MailSockets) -> Result<bool, Refused> {
+    let (lmtp, imap) = (address_of(&mail.lmtp)?, address_of(&mail.imap)?);
+    println!("\nA message for {} by LMTP, at {lmtp}", delivery::USER);
+    let answer = delivery::deliver(lmtp).map_err(environment("the delivery failed"))?;
+    println!("{answer}");
+    let is_there = delivery::is_in_inbox(imap).map_err(environment("cannot read the message"))?;
+    println!(
+        "the message is read back by IMAP: {}",
+        if is_there { "yes" } else { "NO" }
+    );
+    Ok(is_there)
+}
+
+/// The same users as mail clients: Homing itself logs them in at their backends.
+fn drive_imap(args: &DemoArgs, lookups: &LookupService, imap: &Bound) -> Result<bool, Refused> {
+    let sessions = (args.logins / IMAP_SHARE).clamp(1, MAX_IMAP);
+    let address = address_of(imap)?;
+    println!("\n{sessions} IMAP sessions through Homing itself, at {address}");
     let target = Target::Mail(MailTarget {
         protocol: MailProtocol::Imap,
         security: Security::Plain,
@@ -315,14 +358,13 @@ fn drive_imap(args: &DemoArgs, lookups: &LookupService, imap: &Bound) -> Result<
         directory.users_per_backend(clock::wall(), &directory.snapshot())
     };
     let before = places();
-    let report = measure(&plan);
-    threads.leave();
+    let report = measure(&plan)?;
     let same = places() == before;
     println!(
         "both ways lead a user to one backend: {}",
         if same { "yes" } else { "NO" }
     );
-    Ok(report?.passed() && same)
+    Ok(report.passed() && same)
 }
 
 fn measure(plan: &Plan) -> Result<Report, Refused> {
@@ -338,7 +380,7 @@ fn measure(plan: &Plan) -> Result<Report, Refused> {
 fn serve(
     (lookups, driver): (LookupService, Driver),
     settings: &Config,
-    imap: Bound,
+    MailSockets { imap, lmtp }: MailSockets,
 ) -> Result<(), Refused> {
     let _auth = StubAuth::spawn(&stub(settings)).map_err(environment("no stub auth server"))?;
     let source = ControlSource::new(None).map_err(environment("signals cannot be watched"))?;
@@ -371,6 +413,7 @@ fn serve(
         handed: vec![
             handed(admin_fd, admin.kind, admin.place.clone()),
             handed(imap.fd, imap.kind, imap.place),
+            handed(lmtp.fd, lmtp.kind, lmtp.place),
         ],
         left: Vec::new(),
         before: None,
