@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
 """`make bench-proxy`: Homing, nginx, HAProxy and Dovecot as mail proxies, side by side.
 
-    benches/proxies.py [--rounds 30] [--targets homing,nginx] [--only idle,login,cores] [--beside OTHER]
+    benches/proxies.py [--rounds 30] [--targets homing,nginx] [--only idle,login,cores,deliver] [--beside OTHER]
 
 All stand before the same mock backends and get the same load in turns. What counts is its CPU time for each
 login, exchange and gigabyte, and its memory for each idle session. The case `cores` compares Homing on
-one CPU and on two. A whole run writes its sections of benches/results.md; `--only cores` writes that section alone.
-Needs root (ports 143 and 993), two CPUs, and what `make bench-proxy` builds and installs before.
+one CPU and on two, and `deliver` compares its LMTP proxy with Dovecot's. A whole run writes its sections of
+benches/results.md; `--only cores` and `--only deliver` write their section alone.
+Needs root (ports 24, 143 and 993), two CPUs, and what `make bench-proxy` builds and installs before.
 """
 
 import argparse
@@ -21,6 +22,7 @@ from typing import Self
 
 import figures
 import proxy_cores
+import proxy_deliveries
 import proxy_rig
 from proxy_rig import DEBIAN, RELEASE, Clients, Running, Target, cpu, memory, turns
 
@@ -282,11 +284,17 @@ def main() -> None:
             parser.error(f"no such target: {', '.join(sorted(unknown))}")
         targets = [target for target in targets if target.name in [*names, "other build"]]
     wanted = re.split(",(?! )", options.only) if options.only else [""]
-    cases = [*(case.name for case in CASES), "idle", "cores"]
+    cases = [*(case.name for case in CASES), "idle", "cores", "deliver"]
     if not all(any(case.startswith(word) for case in cases) for word in wanted):
         parser.error(f"no such case: {options.only}; there are: {'; '.join(cases)}")
-    builds = [build for build in builds if build in targets and any("cores".startswith(word) for word in wanted)]
+    builds = [build for build in builds if build in targets]
     proxy_rig.descriptors()
+    if any(build.name == "homing" for build in builds) and any("deliver".startswith(word) for word in wanted):
+        print(text := proxy_deliveries.table(builds, options.rounds))
+        if proxy_rig.has_defaults(parser, options):
+            proxy_deliveries.write(text, options.rounds)
+    if not (wanted := [word for word in wanted if word != "deliver"]):
+        return
     if wanted != ["cores"] and any(target.inside for target in targets):
         install()
     with proxy_rig.backends(options.program) as backends:
@@ -294,7 +302,7 @@ def main() -> None:
             print(text := tables(found, targets))
             if proxy_rig.has_defaults(parser, options, "targets", "only"):
                 write(text, options.rounds)
-        if builds:
+        if builds and any("cores".startswith(word) for word in wanted):
             print(text := proxy_cores.table(builds, options.rounds, options.program, backends))
             if proxy_rig.has_defaults(parser, options):
                 proxy_cores.write(text, options.rounds)

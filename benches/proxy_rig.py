@@ -62,6 +62,8 @@ class Target:
     cpus: str = "1"
     # The key of its certificate, for `openssl req -newkey`.
     key: tuple[str, ...] = ("ec", "-pkeyopt", "ec_paramgen_curve:prime256v1")
+    # Where it listens when it has started.
+    ports: tuple[int, ...] = (143, 993)
 
 
 def homing(program: pathlib.Path, name: str = "homing") -> Target:
@@ -132,6 +134,7 @@ class Running:
 
     def __init__(self, target: Target, number: int, net: str = f"{NET}.1") -> None:
         self.address = f"{net}.{number + 1}"
+        self.ports = target.ports
         place = DEBIAN / "tmp" if target.inside else None
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="bench-", dir=place))
         self.folder.chmod(0o755)
@@ -164,7 +167,7 @@ class Running:
         end = time.monotonic() + START_LIMIT
         while time.monotonic() < end and self.process.poll() is None:
             try:
-                for port in (143, 993):
+                for port in self.ports:
                     socket.create_connection((self.address, port), 1).close()
                 return
             except OSError:
@@ -179,13 +182,13 @@ class Running:
         end = time.monotonic() + START_LIMIT
         while time.monotonic() < end:
             try:
-                socket.create_connection((self.address, 993), 1).close()
+                socket.create_connection((self.address, self.ports[-1]), 1).close()
             except ConnectionRefusedError:
                 return
             except OSError:
                 pass
             time.sleep(0.05)
-        sys.exit(f"{self.address}:993 is still open")
+        sys.exit(f"{self.address}:{self.ports[-1]} is still open")
 
     def stop(self) -> None:
         started = below(self.process.pid)
