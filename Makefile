@@ -21,13 +21,15 @@ SEEDS ?= 10000
 # Of the chaos: seconds, and the seed of what goes wrong.
 CHAOS ?= 600
 SEED ?= 1
+# Mails that Postfix delivers, at least.
+MAILS ?= 10000
 # Of the soak.
 MINUTES ?= 60
 # Of the benches: rounds in which all targets take turns, and the niceness of what is measured.
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-imaptest test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-imaptest test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -45,7 +47,7 @@ test-real-time:
 # What CI has no time for: the controls with Dovecot's own director, fuzzing, and what the README promises.
 test-all: lint deny
 	$(MAKE) test TESTS=all
-	$(MAKE) test-epoll package-test image-test fuzz
+	$(MAKE) test-epoll test-deliveries package-test image-test fuzz
 	$(CARGO) run --release -- demo --logins 200000
 
 # Today's program and package beside those of the newest release, which is built from git. Needs root.
@@ -56,7 +58,14 @@ test-released:
 test-newest:
 	sh tests/newest.sh
 
-# The mail proxy before Cyrus IMAP and Courier. Needs root. With another program: make test-other-servers HOMING=PROGRAM
+# LMTP at full size: messages of 250 MB, 500 connections, and Postfix's mails under moves, upgrades and kills. Needs root.
+test-deliveries:
+	sh tests/setup.sh
+	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- --nocapture --test-threads 1 lmtp_volume::
+	HOMING_MAILS=$(MAILS) $(CARGO) test --workspace --test chaos -- --nocapture deliveries::
+
+# The mail proxy before Cyrus IMAP and Courier, and behind Exim. Needs root.
+# With another program: make test-other-servers HOMING=PROGRAM
 test-other-servers:
 	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
 	HOMING=$(or $(HOMING),target/debug/homing) tests/other_servers.py
@@ -128,6 +137,7 @@ bench:
 
 # Mail proxies side by side, into benches/results.md: ten minutes, root, two CPUs with nothing else to do.
 # Homing on one CPU and on two alone, in two minutes: make bench-proxy ONLY=cores ROUNDS=20
+# LMTP beside Dovecot alone, in a minute: make bench-proxy ONLY=deliver
 bench-proxy:
 	sh tests/setup.sh
 	$(CARGO) build --release --workspace

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Homing's mail proxy before Cyrus IMAP and before Courier: other_servers.py [cyrus|courier]...
 
+Exim also delivers through Homing to Cyrus, with the lines of docs/delivery.md.
+
 Needs root. Each server is Debian 12's, in a root directory of its own that is made once; what is written there later is
 kept in memory. Servers, Homing and clients run in namespaces of their own, for processes, mounts and the network. All
 of it ends with this program.
@@ -17,6 +19,7 @@ import json
 import os
 import poplib
 import re
+import smtplib
 import socket
 import ssl
 import subprocess
@@ -34,6 +37,8 @@ CACHE = Path("/var/cache/homing/others")
 ROOT = CACHE / "run/root"
 WORK = CACHE / "run"
 PROXY = "127.0.0.2"
+# A second proxy, which is down.
+DEAD_PROXY = "127.0.0.3"
 # Seconds; everything that is waited for.
 PATIENCE = 60.0
 ENVIRONMENT = {
@@ -144,6 +149,8 @@ class Server:
     """A kind of mail server."""
 
     address: str
+    # Below CACHE. Other packages need another name.
+    root: str
     packages: str
     start: Callable[[str], None]
 
@@ -178,6 +185,8 @@ def start_cyrus(address: str) -> None:
         "tls_server_key": "/etc/mail.key",
         # Else a user may log in by POP3 once a minute.
         "popminpoll": "0",
+        # Else it would hide a mail that comes twice.
+        "duplicatesuppression": "no",
     }
     file = ROOT / "etc/imapd.conf"
     # It refuses a file that has a setting twice.
@@ -186,10 +195,12 @@ def start_cyrus(address: str) -> None:
     file.write_text("\n".join(lines) + "\n")
     (ROOT / "etc/no-plain.conf").write_text(file.read_text().replace("PLAIN LOGIN", "LOGIN"))
     places = [*((backend, "") for backend in backends(address)), (no_plain(address), " -C /etc/no-plain.conf")]
+    # With -a Cyrus takes deliveries without AUTH.
+    programs = [("imap", "imapd", 143), ("pop", "pop3d", 110), ("sieve", "timsieved", 4190), ("lmtp", "lmtpd -a", 24)]
     services = "\n".join(
         f'    {name}{number} cmd="{program}{options}" listen="{backend}:{port}"'
         for number, (backend, options) in enumerate(places)
-        for name, program, port in (("imap", "imapd", 143), ("pop", "pop3d", 110), ("sieve", "timsieved", 4190))
+        for name, program, port in programs
     )
     (ROOT / "etc/cyrus.conf").write_text(
         f"""START {{
@@ -239,8 +250,10 @@ def start_courier(address: str) -> None:
 
 
 SERVERS = {
-    "cyrus": Server("127.0.0.11", "msmtp-mta cyrus-imapd cyrus-pop3d sasl2-bin", start_cyrus),
-    "courier": Server("127.0.0.12", "msmtp-mta courier-imap courier-pop courier-authlib-userdb", start_courier),
+    "cyrus": Server("127.0.0.11", "cyrus-exim", "exim4-daemon-light cyrus-imapd cyrus-pop3d sasl2-bin", start_cyrus),
+    "courier": Server(
+        "127.0.0.12", "courier", "msmtp-mta courier-imap courier-pop courier-authlib-userdb", start_courier
+    ),
 }
 
 
@@ -637,6 +650,67 @@ def ignored_name(stage: Stage) -> None:
         must_be("the code", "[AUTHORIZATIONFAILED]" in str(error), True)
 
 
+def page_block(kind: str) -> str:
+    """A block of docs/delivery.md, with the addresses of this test."""
+    page = (Path(__file__).parent.parent / "docs/delivery.md").read_text(encoding="utf-8")
+    block = page.split(f"```{kind}\n")[1].split("```")[0]
+    return block.replace("10.1.0.2", PROXY).replace("10.1.0.3", DEAD_PROXY)
+
+
+def copies(stage: Stage, user: User, text: bytes) -> int:
+    """How many messages of a user end with a text."""
+    client = imap_in(stage.server, user)
+    found = sum(part.endswith(text) for part in imap_mail(client))
+    client.logout()
+    return found
+
+
+def exim_delivers(stage: Stage) -> None:
+    """Exim delivers each mail once and whole, though one proxy is down, and bounces only the unknown recipient"""
+    settings = ROOT / "etc/exim4/exim4.conf"
+    # The proxies have addresses of this machine.
+    router = page_block("exim-router") + "  self = send\n"
+    main = "primary_hostname = mx.example.org\nkeep_environment =\n"
+    retry = "begin retry\n* * F,1h,1m\n"
+    settings.write_text(f"{main}begin routers\n{router}begin transports\n{page_block('exim-transport')}{retry}")
+    bodies = [f"Mail {number}\n.\n..\nGrüße\n" + ("x" * 70 + "\n") * 3000 * number for number in range(12)]
+    for body in bodies:
+        # Else Exim remembers which proxy is down.
+        in_root(ROOT, "rm", "-rf", "/var/spool/exim4/db")
+        recipients = ["nobody@example.org", ANN.name]
+        in_root(ROOT, "exim4", "-odf", "-oi", "-f", "<>", *recipients, text=f"Subject: By Exim\n\n{body}")
+    for body in bodies:
+        must_be(f"copies of {body[:7]}", copies(stage, ANN, body.replace("\n", "\r\n").encode()), 1)
+    log = (ROOT / "var/log/exim4/mainlog").read_text(encoding="utf-8")
+    must_be("deliveries", len(re.findall(rf" => {ANN.name} .* H={PROXY} ", log)), len(bodies))
+    must_be("refusals", len(re.findall(r" \*\* nobody@example.org .* 550[ -]", log)), len(bodies))
+
+
+def cyrus_receives(stage: Stage) -> None:
+    """a message for users of several backends is stored once for each, also with a detail"""
+    # Cyrus adds headers.
+    body = b"\r\n\r\n.\r\n..\r\nFor all.\r\n"
+    text = b"Subject: For all" + body
+    with smtplib.LMTP(PROXY, 24, "mx.example.org", timeout=PATIENCE) as client:
+        client.ehlo()
+        must_be("MAIL", client.mail("shop@example.org", [f"SIZE={len(text)}", "BODY=8BITMIME"])[0], 250)
+        names = [ANN.name, "nobody", "ben+shop", CLEO.name]
+        must_be("RCPT", [client.rcpt(name)[0] for name in names], [250, 550, 250, 250])
+        must_be("DATA", [client.data(text)[0], client.getreply()[0], client.getreply()[0]], [250] * 3)
+    must_be("copies", [copies(stage, user, body) for user in USERS], [1] * 3)
+
+
+def lmtp_is_healthy(stage: Stage) -> None:
+    """the default check of LMTP finds the server well"""
+
+    def states() -> set[object]:
+        return {check["state"] for check in order(stage.program, "health") if check["check"] == "lmtp-24"}
+
+    wait_until("checks that say 'up'", lambda: states() == {"up"})
+
+
+LMTP_LISTENER = f'[[listener]]\ntype = "lmtp"\naddress = "{PROXY}:24"\nallow = ["127.0.0.0/8"]'
+LMTP_CHECKS = (exim_delivers, cyrus_receives, lmtp_is_healthy, quiet)
 SIEVE_LISTENER = f'[[listener]]\ntype = "managesieve"\naddress = "{PROXY}:4190"'
 # At the address without PLAIN: for each server its settings and its checks.
 LOGIN_CHECKS = {"cyrus": (SIEVE_LISTENER, (without_plain, sieve_without_plain)), "courier": ("", (without_plain,))}
@@ -670,7 +744,7 @@ FAULTS = (Failure, OSError, EOFError, subprocess.SubprocessError, imaplib.IMAP4.
 def check_all(name: str, program: str) -> bool:
     """Starts a server and runs all checks. Raises a fault if the server does not work by itself."""
     server = SERVERS[name]
-    layer_over(name)
+    layer_over(server.root)
     keep_log(ROOT / "dev/log", WORK / "server.log")
     server.start(server.address)
     wait_greetings(server.address)
@@ -685,6 +759,8 @@ def check_all(name: str, program: str) -> bool:
         (backends(server.address), *NAME_CHECKS[name]),
         ([no_plain(server.address)], *LOGIN_CHECKS[name]),
     ]
+    if name == "cyrus":
+        rounds.append((backends(server.address), LMTP_LISTENER, LMTP_CHECKS))
     for servers, settings, checks in rounds:
         with homing(program, servers, settings):
             for check in checks:
@@ -699,7 +775,7 @@ def check_all(name: str, program: str) -> bool:
 
 def show_logs() -> None:
     """The ends of all logs."""
-    for log in (WORK / "server.log", WORK / "homing.log"):
+    for log in (WORK / "server.log", WORK / "homing.log", ROOT / "var/log/exim4/mainlog"):
         if log.exists():
             lines = log.read_text(encoding="utf-8", errors="replace").splitlines()[-40:]
             print(f"---- {log.name}", *lines, sep="\n", file=sys.stderr)
@@ -729,9 +805,9 @@ def main() -> None:
                 show_logs()
         sys.exit(not all(results))
     try:
-        for name in names:
-            if not (CACHE / name).exists():
-                make_root(name, SERVERS[name].packages)
+        for server in map(SERVERS.__getitem__, names):
+            if not (CACHE / server.root).exists():
+                make_root(server.root, server.packages)
     except FAULTS as error:
         sys.exit(f"other_servers.py: {error}")
     WORK.mkdir(exist_ok=True)

@@ -22,6 +22,8 @@ mod key_exchange;
 mod limits;
 mod lmtp;
 mod lmtp_backend;
+mod lmtp_health;
+mod lmtp_volume;
 mod mechanisms;
 mod memory;
 mod names;

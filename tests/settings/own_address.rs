@@ -82,7 +82,10 @@ fn a_machine_that_cannot_find_itself_says_why() {
     }
     let taken = "[[listener]]\ntype = 'imap'\naddress = '10.1.0.2:7000'\n";
     let said = errors(&(file("10.1.0.2:7000", "") + taken));
-    assert!(said[0].contains("Two listeners at one place"), "{said:?}");
+    assert!(
+        said[0].contains("Two listeners on the same address"),
+        "{said:?}"
+    );
 }
 
 #[test]

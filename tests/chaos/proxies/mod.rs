@@ -8,12 +8,14 @@
 //! | `client`, `crowd` | one session that a test drives; many that work and reconnect by themselves |
 //! | `random_faults` | tests: seeded faults, with commands during each |
 //! | `pauses`, `partitions`, `moves`, `starts`, `dead_connections`, `fencing`, `status` | tests: one fault each |
+//! | `deliveries` | test: real Postfixes and Dovecots under moves, drains, upgrades and kills |
 //! | `seven_minutes` | tests: the kernel's limits in real time, for `make chaos` |
 
 mod backends;
 mod client;
 mod crowd;
 mod dead_connections;
+mod deliveries;
 mod fencing;
 mod judge;
 mod moves;

@@ -38,5 +38,5 @@ pub use smtp_sink::Relay;
 pub use stub_auth::StubAuth;
 pub use supervised::Supervised;
 pub use tier::{BACKENDS, Case, Tier, TierSpec, start_lone_proxy, start_script_service};
-pub use tier::{backend_address, backend_ports, start_backends};
+pub use tier::{backend_address, backend_ports, start_backend, start_backends};
 pub use users::{Home, User, make_mail_dir};

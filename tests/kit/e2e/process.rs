@@ -207,7 +207,7 @@ pub fn descendants(root: u32) -> Vec<(u32, String)> {
 /// Waits until a process is gone.
 pub fn wait_gone(pid: u32) {
     wait_until("a killed process disappears", STOP_LIMIT, || {
-        processes().iter().all(|process| process.pid != pid)
+        process(pid).is_none()
     });
 }
 

@@ -354,7 +354,8 @@ pub fn start_backends(site: &Site, spec: &TierSpec, relay: SocketAddr) -> Vec<Do
     numbers.map(start).collect()
 }
 
-fn start_backend(
+/// Starts one of [`BACKENDS`].
+pub fn start_backend(
     site: &Site,
     spec: &TierSpec,
     number: usize,
