@@ -96,6 +96,8 @@ pub struct Route {
     pub tls: RouteTls,
     /// Any certificate is right.
     pub any_cert: bool,
+    /// Deliveries go there by SMTP, not by LMTP.
+    pub is_smtp: bool,
     /// Our address for the connection; `None`: as for all backends.
     pub source: Option<IpAddr>,
 }

@@ -24,7 +24,7 @@ use super::password_check::PasswordCheck;
 use super::password_file::doveadm_passwords;
 use super::penalties::SharedPenalties;
 use super::pool::{Group, ListenerSpec, Pool, group_of};
-use super::routed::RoutedService;
+use super::routed::{RoutedService, check_spool_dir};
 use super::secured::{self, Secured};
 use super::tls;
 use crate::session_limit::{SessionLimit, mail_sessions};
@@ -206,6 +206,7 @@ impl ProxyFiles {
     /// A file cannot be used: which one, and why.
     pub fn read(config: &Config) -> Result<ProxyFiles, SetupError> {
         let link = BackendLink::of(config)?;
+        check_spool_dir(config);
         Ok(ProxyFiles {
             names: names_with_warnings(config)?,
             password_check: PasswordCheck::of(config)?,
@@ -344,6 +345,7 @@ impl ServiceBuilder {
         if !settings.verifies_backends() {
             warn_unverified(is_kept);
         }
+        check_spool_dir(settings);
         let limit = mail_sessions(settings);
         Ok(Some(ServiceBuilder {
             config: Arc::clone(settings),

@@ -25,6 +25,7 @@ mod importing;
 mod kick_storm;
 mod kicks;
 mod late_logins;
+mod lmtp;
 mod load;
 mod login_methods;
 mod lone;

@@ -6,7 +6,7 @@ mod properties;
 use homing_mail::proxy_protocol;
 use homing_mail::sasl::encode;
 use properties::{CountingAllocator, SEPARATOR, after_login, proxy_header, whole_login};
-use properties::{doveadm, quota_status};
+use properties::{doveadm, lmtp, quota_status};
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
@@ -182,4 +182,25 @@ fn any_policy_request_is_one_request_at_its_backend() {
     run(5000, quota_status, |random| {
         requests(random, request, events)
     });
+}
+
+#[test]
+fn no_text_of_a_message_is_a_command_at_a_backend() {
+    let transaction = |random: &mut Random| {
+        let names = "ann|ben|ben|cem|xena|\"a b\"|a>b|@x:ann|a\rEVIL";
+        let mut text = format!("MAIL FROM:<{}>\r\n", random.pick(names));
+        for _ in 0..random.below(4) {
+            text += &format!("RCPT TO:<{}>\r\n", random.pick(names));
+        }
+        let body = (0..random.below(12)).map(|_| random.pick(".|.|\r|\n|\r\n|EVIL\r\n"));
+        let body = String::from_iter(body);
+        text + &match random.below(4) {
+            0 => format!("BDAT {} LAST\r\n{body}", body.len()),
+            1 => format!("BDAT {}\r\n{body}", body.len()),
+            2 => format!("DATA\r\n{body}"),
+            _ => format!("DATA\r\n{body}\r\n.\r\n"),
+        }
+    };
+    let events = "||||s|s|f|v|t|r|l|b250 x\r\n|bx\n";
+    run(10_000, lmtp, |random| requests(random, transaction, events));
 }

@@ -30,6 +30,7 @@ struct Said {
     port: Option<u16>,
     tls: RouteTls,
     any_cert: bool,
+    is_smtp: bool,
     source: Vec<u8>,
     pass: Secret,
     token: Secret,
@@ -121,6 +122,7 @@ impl Said {
                     self.tls = RouteTls::Implicit;
                 }
             }
+            b"protocol" => self.is_smtp = raw == b"smtp",
             b"source_ip" => self.source = value(),
             b"pass" => self.pass = Secret::new(value()),
             b"token" => self.token = Secret::new(value()),
@@ -248,6 +250,7 @@ impl Said {
             port: self.port,
             tls: self.tls,
             any_cert: self.any_cert,
+            is_smtp: self.is_smtp,
             source: address("source_ip", &String::from_utf8_lossy(&self.source))?,
         })
     }

@@ -167,9 +167,13 @@ impl Backend {
         context: &Context,
     ) -> Backend {
         let purpose = Purpose::Login(Arc::new(context.origin.clone()));
+        let syntax = match target.route.is_smtp {
+            true => &crate::submission::SYNTAX,
+            false => &SYNTAX,
+        };
         Backend {
             id,
-            dialogue: BackendDialogue::new(&SYNTAX, purpose, target.starttls),
+            dialogue: BackendDialogue::new(syntax, purpose, target.starttls),
             target,
             deadline: Some(context.now + timeout),
             timeout,
@@ -362,8 +366,13 @@ impl Backend {
 
     /// The next answer to the message.
     fn delivered(&mut self, answer: Answer, verdicts: &mut Verdicts, context: &mut Context) {
-        let hold = self.accepted.pop_front();
-        verdicts.extend(hold.map(|hold| (hold, Verdict::Answered(answer))));
+        // SMTP has one answer for all recipients.
+        let count = match self.target.route.is_smtp {
+            true => self.accepted.len(),
+            false => self.accepted.len().min(1),
+        };
+        let holds = self.accepted.drain(..count);
+        verdicts.extend(holds.map(|hold| (hold, Verdict::Answered(answer.clone()))));
         match self.stage {
             _ if !self.accepted.is_empty() => {}
             Stage::Sent if self.pipelines() => self.part(context),

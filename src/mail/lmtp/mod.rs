@@ -18,6 +18,8 @@ mod probe;
 mod received;
 mod replies;
 mod server;
+#[cfg(test)]
+mod tests;
 mod transaction;
 
 use std::time::Duration;

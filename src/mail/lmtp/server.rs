@@ -22,6 +22,8 @@ use crate::text::{begins, split_word};
 const MAX_LINE: usize = 4096;
 /// Answers that may be owed before the next RCPT waits.
 const MAX_PIPELINED: usize = 256;
+/// How many proxies may follow, as in Dovecot.
+const TTL: u8 = 5;
 /// Bad commands in a row, as in Dovecot.
 const MAX_FAULTS: u8 = 10;
 /// How long a client may be silent when it is its turn (RFC 5321, section 4.5.3.2.7).
@@ -550,6 +552,7 @@ impl Dialogue for Lmtp {
         match event {
             Event::Begin => {
                 context.origin.hello.own.clone_from(&self.policy.host);
+                context.origin.ttl = TTL;
                 self.has_tls = context.origin.tls;
                 self.greet(context);
             }

@@ -21,6 +21,7 @@ mod service;
 mod spool;
 mod spool_files;
 
+use std::collections::VecDeque;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
@@ -43,7 +44,7 @@ pub(crate) use offers::Utf8Offers;
 use passdb::Passdb;
 pub(crate) use service::{RoutedService, RoutedSpec};
 use spool_files::SpoolFiles;
-pub(crate) use spool_files::Spooled;
+pub(crate) use spool_files::{Spooled, check_spool_dir};
 
 /// Marks the key of a routed client in the registry, which also has the keys of logins.
 const KEY_MARK: u64 = 1 << 31;
@@ -80,7 +81,7 @@ pub(crate) struct RoutedClients {
     common: Common,
     timers: TimerQueue,
     /// Results of the spool's thread. They wait for the loop, since they may lead to a write to a backend.
-    spooled: Vec<Spooled>,
+    spooled: VecDeque<Spooled>,
     /// When requests that are still under way are ended.
     last_moment: Option<Mono>,
 }
@@ -97,7 +98,7 @@ impl RoutedClients {
                 knows_homes: true,
             },
             timers: TimerQueue::new(now),
-            spooled: Vec::new(),
+            spooled: VecDeque::new(),
             last_moment: None,
         }
     }
@@ -156,12 +157,12 @@ impl RoutedClients {
     }
 
     pub fn spooled(&mut self, result: Spooled) {
-        self.spooled.push(result);
+        self.spooled.push_back(result);
     }
 
     /// Takes the next result of the spool or the passdb, or the next timer. False: there is none.
     pub fn next_chore(&mut self, thread: &mut ThreadResources, now: Mono) -> bool {
-        if let Some(result) = self.spooled.pop() {
+        if let Some(result) = self.spooled.pop_front() {
             self.with_client(result.client, thread, now, |client, env| {
                 client.spooled(result, env)
             });

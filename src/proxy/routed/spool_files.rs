@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crossbeam::channel::{Receiver, Sender, unbounded};
-use homing_mail::routed::{SpoolError, UpstreamId};
+use homing_mail::routed::{RoutedProtocol, SpoolError, UpstreamId};
 use homing_net::threads::{self, Cpus};
 use homing_settings::Config;
 
@@ -80,6 +80,19 @@ impl SpoolFiles {
             // A thread that has ended has no files.
             let _ = jobs.send(((0, message), Job::Close));
         }
+    }
+}
+
+/// Warns before the first large message finds that it cannot be held.
+pub(crate) fn check_spool_dir(config: &Config) {
+    let mut kinds = config.listeners.iter().map(|it| it.kind.routed());
+    if kinds.any(|it| it == Some(RoutedProtocol::Lmtp))
+        && let Err(error) = unnamed_file(&config.lmtp_spool_dir)
+    {
+        tracing::warn!(
+            "lmtp_spool_dir {}: {error}: large messages get 452. Name a directory in which this process may write",
+            config.lmtp_spool_dir.display()
+        );
     }
 }
 

@@ -1,12 +1,14 @@
 //! What the mail proxy promises for any bytes of a client. Fuzz targets and `seeded.rs` run the same checks.
 
 mod allocations;
+mod delivery;
 mod header;
 mod login;
 mod relay;
 mod requests;
 
 pub use allocations::CountingAllocator;
+pub use delivery::lmtp;
 pub use header::proxy_header;
 pub use login::whole_login;
 pub use relay::after_login;

@@ -40,32 +40,36 @@ fn target() -> Target {
     }
 }
 
+/// That of a client that has just connected.
+pub(super) fn context() -> Context {
+    let [client, local] = [([192, 0, 2, 7], 51322).into(), ([192, 0, 2, 1], 24).into()];
+    let origin = Origin {
+        client,
+        local,
+        socket: [client, local],
+        proxy_header: None,
+        session: "SID".into(),
+        ttl: 5,
+        tls: false,
+        is_private: true,
+        suite: None,
+        name: None,
+        hello: Hello::default(),
+        forward: Vec::new(),
+    };
+    Context {
+        now: Duration::ZERO,
+        wall: 0,
+        origin,
+        actions: VecDeque::new(),
+    }
+}
+
 impl<D: Dialogue> Shell<D> {
     fn new(dialogue: D, handshake: &'static [&'static [u8]]) -> Self {
-        let [client, local] = [([192, 0, 2, 7], 51322).into(), ([192, 0, 2, 1], 24).into()];
-        let origin = Origin {
-            client,
-            local,
-            socket: [client, local],
-            proxy_header: None,
-            session: "SID".into(),
-            ttl: 5,
-            tls: false,
-            is_private: true,
-            suite: None,
-            name: None,
-            hello: Hello::default(),
-            forward: Vec::new(),
-        };
-        let context = Context {
-            now: Duration::ZERO,
-            wall: 0,
-            origin,
-            actions: VecDeque::new(),
-        };
         let mut shell = Shell {
             dialogue,
-            context,
+            context: context(),
             handshake,
             hold: None,
             upstream: None,

@@ -475,6 +475,7 @@ ssl=any-cert\tdirector_tag=gold\tsource_ip=10.0.0.2\tproxy_nopipelining=y\tpass=
         port: Some(1143),
         tls: RouteTls::StartTls,
         any_cert: true,
+        is_smtp: false,
         source: Some([10, 0, 0, 2].into()),
     };
     assert_eq!(scene.session.route(), Some(&expected));

@@ -1,0 +1,347 @@
+//! The recordings of Dovecot's proxy (`tests/golden/mail/README.md`), faults of backends, and smuggling.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use proptest::prelude::*;
+
+use super::body::{Decoder, Encoder};
+use super::{Lmtp, Policy};
+use crate::dialogue::backend::StartTls;
+use crate::dovecot::passdb;
+use crate::name::split_detail;
+use crate::origin::Origin;
+use crate::routed::{
+    Action, Context, Dialogue, Event, HoldId, Peer, Place, Target, UpstreamFailure, UpstreamId,
+};
+
+/// A dialogue, and all its peers, who say and expect what a script has.
+struct Replay {
+    dialogue: Lmtp,
+    context: Context,
+    /// What each peer was sent, and has not read. `None`: the client.
+    unread: BTreeMap<Option<UpstreamId>, Vec<u8>>,
+    lookups: VecDeque<(HoldId, Vec<u8>)>,
+    dialled: VecDeque<UpstreamId>,
+    names: BTreeMap<String, UpstreamId>,
+    spool: Vec<u8>,
+}
+
+impl Replay {
+    /// Panics at the first line that does not hold, or if the client was sent more.
+    fn run(script: &str) {
+        let policy = Policy {
+            host: "proxy.example.org".to_owned(),
+            max_size: 1000,
+            max_recipients: 10,
+            backend_timeout: Duration::from_secs(125),
+            adds_received: !script.contains("no header"),
+            detail_delimiters: "+".to_owned(),
+            offers_utf8: false,
+        };
+        let mut origin = Origin::sample();
+        origin.local.set_port(24);
+        origin.socket[1] = origin.local;
+        let mut replay = Replay {
+            dialogue: Lmtp::new(Arc::new(policy), script.contains("\ntrusted\n")),
+            context: Context {
+                now: Duration::ZERO,
+                wall: 1_797_752_350,
+                origin,
+                actions: VecDeque::new(),
+            },
+            unread: BTreeMap::new(),
+            lookups: VecDeque::new(),
+            dialled: VecDeque::new(),
+            names: BTreeMap::new(),
+            spool: Vec::new(),
+        };
+        replay.tell(Event::Begin);
+        for line in script
+            .lines()
+            .skip(1)
+            .filter(|it| !it.starts_with(['-', '#']))
+        {
+            replay.line(&line.trim_start_matches('+').replace("\\t", "\t"));
+        }
+        assert_eq!(
+            String::from_utf8_lossy(&replay.unread[&None]),
+            "",
+            "{script}"
+        );
+    }
+
+    fn tell(&mut self, event: Event<'_>) {
+        self.dialogue.handle(event, &mut self.context);
+        while let Some(action) = self.context.actions.pop_front() {
+            let mut events = Vec::new();
+            match action {
+                Action::Send(Peer::Client, bytes) => {
+                    self.unread.entry(None).or_default().extend(bytes)
+                }
+                Action::Send(Peer::Upstream(id), bytes) => {
+                    self.unread.entry(Some(id)).or_default().extend(bytes)
+                }
+                Action::Hold(id, wanted) => self
+                    .lookups
+                    .push_back((id, split_detail(&wanted.user, "+").0)),
+                Action::Dial(id, _) => self.dialled.push_back(id),
+                Action::Keep(id) => events.push(Event::Kept(id)),
+                Action::Store(bytes) => self.spool.extend(bytes),
+                Action::Seal => events.push(Event::Sealed(Ok(()))),
+                Action::Replay(id) => {
+                    events = vec![
+                        Event::Piece(id, self.spool.clone()),
+                        Event::Replayed(id, Ok(())),
+                    ]
+                }
+                Action::Discard => self.spool.clear(),
+                _ => {}
+            }
+            events
+                .into_iter()
+                .for_each(|it| self.dialogue.handle(it, &mut self.context));
+        }
+    }
+
+    fn line(&mut self, line: &str) {
+        let (peer, rest) = match line.strip_prefix("  ").and_then(|it| it.split_once(' ')) {
+            Some((name, "dial")) => {
+                return drop(
+                    self.names
+                        .insert(name.to_owned(), self.dialled.pop_front().expect(line)),
+                );
+            }
+            Some((name, rest)) => (Some(self.names[name]), rest),
+            None => (None, line),
+        };
+        let (word, text) = rest.split_once(' ').unwrap_or((rest, ""));
+        match (peer, word) {
+            (None, ">") => self.tell(Event::Received(
+                Peer::Client,
+                format!("{text}\r\n").as_bytes(),
+            )),
+            (Some(id), "<") => {
+                self.tell(Event::Received(Peer::Upstream(id), reply(text).as_bytes()))
+            }
+            (None, "<") => self.expect(peer, &reply(text)),
+            (Some(_), ">") => self.expect(peer, &format!("{text}\r\n")),
+            (Some(id), "tls") => self.tell(Event::Secured(Peer::Upstream(id))),
+            (Some(id), "close") => self.tell(Event::Finished(Peer::Upstream(id))),
+            (Some(id), "refused") => {
+                self.tell(Event::Failed(id, UpstreamFailure::Connect(String::new())))
+            }
+            (None, "auth") => self.auth(text),
+            (None, "timeout") => {
+                self.context.now = self.dialogue.deadline().expect("a deadline");
+                self.tell(Event::Tick);
+            }
+            _ => assert!(["", "trusted", "no header"].contains(&line), "{line}"),
+        }
+    }
+
+    fn expect(&mut self, peer: Option<UpstreamId>, expected: &str) {
+        let unread = self.unread.entry(peer).or_default();
+        let text = String::from_utf8_lossy(unread).into_owned();
+        let mut expected = expected.to_owned();
+        if expected.starts_with("BDAT SIZE") {
+            let chunk = text.split_once("\r\n").map_or("", |it| it.1);
+            expected = expected.replace(
+                "SIZE",
+                &chunk.trim_end_matches("QUIT\r\n").len().to_string(),
+            );
+        }
+        assert!(
+            text.starts_with(&expected),
+            "{text:?} instead of {expected:?}"
+        );
+        unread.drain(..expected.len());
+    }
+
+    fn auth(&mut self, text: &str) {
+        let numbered = |line: &str| {
+            (line.to_owned() + " ")
+                .replacen(' ', " 1 ", 1)
+                .trim_end()
+                .replace(' ', "\t")
+        };
+        if let Some(request) = text.strip_prefix("< ") {
+            let line =
+                passdb::request(1, &self.lookups[0].1, "lmtp", &self.context.origin).unwrap();
+            return assert_eq!(String::from_utf8_lossy(&line), numbered(request) + "\n");
+        }
+        let (hold, user) = self.lookups.pop_front().expect("a lookup");
+        let place = passdb::answer(numbered(text).as_bytes())
+            .expect("an answer")
+            .1
+            .map(|found| Place {
+                target: Target {
+                    address: ([10, 0, 0, 9], found.route.port.unwrap_or(24)).into(),
+                    starttls: found.route.tls.starttls(StartTls::Never),
+                    route: found.route,
+                },
+                user: Some(found.user).filter(|it| !it.is_empty() && *it != user),
+                forward: found.forward,
+                timeout: found.timeout,
+            });
+        self.tell(Event::Placed(hold, place));
+    }
+}
+
+/// The lines of a reply, between which `text` has `|`.
+fn reply(text: &str) -> String {
+    let mut lines: Vec<&str> = text.get(4..).unwrap_or_default().split('|').collect();
+    let (code, last) = (&text[..3], lines.pop().unwrap_or_default());
+    String::from_iter(lines.iter().map(|it| format!("{code}-{it}\r\n")))
+        + &format!("{code} {last}\r\n")
+}
+
+#[test]
+fn homing_says_what_dovecots_proxy_has_said() {
+    let recordings = include_str!("../../../tests/golden/mail/lmtp.txt");
+    let all: Vec<&str> = recordings.split("== ").skip(1).collect();
+    assert_eq!(all.len(), 12);
+    all.into_iter().for_each(Replay::run);
+}
+
+/// A transaction whose backend `b` has been sent MAIL and the RCPT of ann. `rest`: what follows.
+fn asked(rcpt: &str, rest: &str) {
+    Replay::run(&format!(
+        "\nno header\n< 220 proxy.example.org Homing ready.\n> MAIL FROM:<>\n< 250 2.1.0 OK\n> RCPT TO:{rcpt}\n\
+         auth PASS proxy\n  b dial\n  b < 220 b\n  b > LHLO proxy.example.org\n  b < 250 b|PIPELINING\n\
+         \x20 b > MAIL FROM:<>\n  b > RCPT TO:{rcpt}\n{rest}"
+    ));
+}
+
+#[test]
+fn a_mistake_in_a_configuration_is_temporary() {
+    for (answers, expected) in [
+        (
+            "530 5.7.0 Authenticate\n  b < 503 No MAIL",
+            "451 4.3.5 <ann> Authenticate",
+        ),
+        ("250 OK\n  b < 554 5.4.6 Looping", "451 4.3.5 <ann> Looping"),
+        (
+            "250 OK\n  b < 421 Bye",
+            "451 4.4.0 <ann> Proxy failed (bad reply, session=SID)",
+        ),
+        (
+            "452 4.3.1 No space\n  b < 503 No MAIL",
+            "452 4.3.1 <ann> No space",
+        ),
+        (
+            "250 OK\n  b < 550 <ann> No|such user",
+            "550 5.0.0 <ann> No such user",
+        ),
+    ] {
+        asked("<ann>", &format!("  b < {answers}\n< {expected}"));
+    }
+    for answer in [
+        "PASS user=ben",
+        "PASS proxy port=x",
+        "PASS proxy host=a.b",
+        "FAIL reason=x",
+    ] {
+        let failure = "451 4.3.0 <ben> Temporary user lookup failure";
+        asked(
+            "<ann>",
+            &format!(
+                "  b < 250 OK\n  b < 250 OK\n< 250 2.1.5 OK\n> RCPT TO:<ben>\nauth {answer}\n< {failure}"
+            ),
+        );
+    }
+    Replay::run(
+        "\n< 220 proxy.example.org Homing ready.\n> EHLO mta\n< 421 4.3.5 proxy.example.org This is an LMTP server: use LHLO",
+    );
+}
+
+#[test]
+fn a_backend_that_refuses_orcpt_is_asked_without_it() {
+    let rest = "  b < 250 OK\n  b < 501 5.5.4 Unrecognized parameters\n  b > RCPT TO:<ann>\n  b < 250 OK\n< 250 2.1.5 OK";
+    asked("<ann> ORCPT=rfc822;a", rest);
+}
+
+#[test]
+fn a_silent_backend_costs_a_transaction_one_timeout() {
+    let failed =
+        |name, id| format!("< 451 4.4.0 <{name}> Proxy failed (timed out, session={id})\n");
+    let second = "> RCPT TO:<ben>\nauth PASS proxy\n";
+    asked(
+        "<ann>",
+        &format!(
+            "timeout\n{}{second}{}",
+            failed("ann", "SID"),
+            failed("ben", "SID:R2")
+        ),
+    );
+}
+
+#[test]
+fn answers_that_have_come_outlast_their_connection() {
+    asked(
+        "<ann>",
+        "> RCPT TO:<ben>\nauth PASS proxy\n  b < 250 OK\n  b < 250 OK\n  b < 250 OK\n< 250 2.1.5 OK\n< 250 2.1.5 OK\n\
+         > DATA\n< 354 OK\n> .\n  b < 354 OK\n  b < 250 OK\n  b close\n< 250 2.0.0 <ann> SID Saved\n\
+         < 451 4.4.0 <ben> Proxy failed (connection lost, session=SID:R2)",
+    );
+}
+
+#[test]
+fn a_250_before_the_message_is_no_delivery() {
+    asked(
+        "<ann>",
+        "  b < 250 OK\n  b < 250 OK\n< 250 2.1.5 OK\n> DATA\n< 354 OK\n  b < 250 Saved\n> .\n\
+         < 451 4.4.0 <ann> Proxy failed (bad reply, session=SID)",
+    );
+}
+
+/// Bytes of which smuggling is made, in pieces.
+fn pieces() -> impl Strategy<Value = Vec<Vec<u8>>> {
+    let byte = prop::sample::select(b"..\r\r\n\nx".to_vec());
+    prop::collection::vec(prop::collection::vec(byte, 0..6), 0..12)
+}
+
+/// CR before each LF that has none.
+fn with_cr(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\n', "\r\n")
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(5000))]
+
+    #[test]
+    fn only_crlf_dot_crlf_ends_a_message_at_any_split(mut pieces in pieces()) {
+        pieces.push(b"\r\n.\r\n".to_vec());
+        let sent = format!("\r\n{}", String::from_utf8(pieces.concat()).unwrap());
+        let end = sent.find("\r\n.\r\n").unwrap() + 2;
+        let (mut decoder, mut message, mut used) = (Decoder::default(), Vec::new(), 2);
+        for piece in &pieces {
+            let end = decoder.data(piece, &mut message);
+            used += end.unwrap_or(piece.len());
+            if end.is_some() {
+                break;
+            }
+        }
+        prop_assert_eq!(used, end + 3);
+        prop_assert_eq!(String::from_utf8(message).unwrap(), &with_cr(&sent[..end].replace("\r\n.", "\r\n"))[2..]);
+    }
+
+    #[test]
+    fn no_reading_of_line_ends_finds_an_early_dot_at_any_split(pieces in pieces()) {
+        let (mut decoder, mut encoder, mut sent) = (Decoder::default(), Encoder::default(), Vec::new());
+        for piece in &pieces {
+            let mut stored = Vec::new();
+            decoder.chunk(piece, &mut stored);
+            sent.extend(encoder.piece(stored));
+        }
+        sent.extend(encoder.end());
+        let sent = String::from_utf8(sent).unwrap();
+        let lines: Vec<&str> = sent.split_terminator("\r\n").collect();
+        prop_assert!(!lines.concat().contains(['\r', '\n']));
+        prop_assert_eq!(lines.iter().position(|it| *it == "."), Some(lines.len() - 1));
+        let got = lines[..lines.len() - 1].iter().map(|it| it.strip_prefix('.').unwrap_or(it));
+        let meant = String::from_utf8(pieces.concat()).unwrap().replace("\r\n", "\n").replace('\r', "\n");
+        prop_assert_eq!(Vec::from_iter(got), Vec::from_iter(meant.lines()));
+    }
+}
