@@ -229,6 +229,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no quorum for failover"
           description: "A failed backend would stay in service. Check the other directors, their health listeners and health_quorum."
+      - alert: HomingDeliveriesFail
+        expr: sum by (instance) (rate(homing_mail_requests_total{protocol="lmtp",result=~"failed|in_doubt"}[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Deliveries are deferred at {{ $labels.instance }}"
+          description: "{{ $value }} recipients a second get a temporary failure. The log names the backend and the cause."
+      - alert: HomingSpoolFails
+        expr: increase(homing_lmtp_spool_failures_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The LMTP spool of {{ $labels.instance }} cannot hold messages"
+          description: "They get 452. Check the free space in lmtp_spool_dir, and lmtp_spool_limit."
       - alert: HomingBackendDistrusts
         expr: homing_mail_backend_trust{trust="no"} > 0
         for: 15m

@@ -8,6 +8,7 @@ use crossbeam::utils::CachePadded;
 use homing_mail::Protocol;
 use homing_mail::capability_probe::Trust;
 use homing_mail::log::{BackendFailureKind, Cause, Event};
+use homing_mail::routed::RoutedProtocol;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::login_times::LoginTimer;
@@ -261,9 +262,10 @@ impl Registry {
         let help = "When the first certificate for mail clients expires, seconds since 1970.";
         out.gauge("homing_mail_certificate_expiry_seconds", help, end);
         let sessions = Protocol::ALL.map(|it| (it.name(), self.sessions.count_of(it)));
-        let help = "Mail clients that are logged in through this proxy.";
+        let help = "Mail clients that are logged in through this proxy, and deliveries and commands in progress.";
         out.family("homing_mail_sessions", Kind::Gauge, help);
-        out.samples("protocol", sessions);
+        let tasks = RoutedProtocol::ALL.map(|it| (it.name(), self.sessions.count_of(it)));
+        out.samples("protocol", sessions.into_iter().chain(tasks));
         self.routed.write_metrics(out);
         self.counts.write_logins(out);
         self.counts.write_load(out);

@@ -1047,6 +1047,26 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HomingMailLoginsFail"}', value: 1}
+  - name: HomingDeliveriesFail
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'homing_mail_requests_total{job="homing",instance="d1:8080",protocol="lmtp",result="failed"}', values: '0+60x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HomingDeliveriesFail"}', value: 1}
+  - name: HomingSpoolFails
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'homing_lmtp_spool_failures_total{job="homing",instance="d1:8080"}', values: '0+60x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HomingSpoolFails"}', value: 1}
   - name: HomingBackendDistrusts
     interval: 1m
     input_series:

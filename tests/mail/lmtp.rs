@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::line::Line;
 use crate::lmtp_backend::{Fault, Tier, codes, deliver, envelope, hello, send, wait_metric};
 use crate::rig::{SOON, wait_until};
-use crate::stage::{give, list};
+use crate::stage::{give, list, order};
 
 const DUPLICATES: &str = "homing_lmtp_possible_duplicates_total";
 
@@ -278,28 +278,28 @@ fn only_allowed_networks_and_the_unix_socket_are_served_and_leave_lets_a_deliver
     assert!(tier.backends[0].has_read("XCLIENT HELO=mta.example TTL=2 PORT=4711 ADDR=192.0.2.9"));
     assert_eq!(client.say("RSET"), "250 2.0.0 OK");
 
-    let over_path = || {
+    let delivery = "LHLO mta\r\nMAIL FROM:<>\r\nRCPT TO:<eve>\r\nBDAT 1 LAST\r\nxQUIT\r\n";
+    let over_path = |commands: &str| {
         let (mut socket, mut answers) = (UnixStream::connect(&path).unwrap(), String::new());
         socket.set_read_timeout(Some(SOON)).unwrap();
         // A proxy that has left may have closed by now.
-        let _ = socket
-            .write_all(b"LHLO mta\r\nMAIL FROM:<>\r\nRCPT TO:<eve>\r\nBDAT 1 LAST\r\nxQUIT\r\n");
+        let _ = socket.write_all(commands.as_bytes());
         let _ = socket.read_to_string(&mut answers);
         answers
     };
-    assert!(over_path().contains("\r\n250 2.0.0 <eve> "));
+    assert!(over_path(delivery).contains("\r\n250 2.0.0 <eve> "));
     let mut hanging = tier.hang("ann");
     std::thread::scope(|scope| {
         scope.spawn(|| give(&proxy, &["leave"]));
         assert!(client.line().starts_with("421 4.3.2 ") && client.is_cut_off());
         wait_until("the socket turns clients away", || {
-            over_path().starts_with("421 ")
+            over_path("QUIT\r\n").starts_with("421 ")
         });
         tier.home("ann").set(Fault::None);
         assert_eq!(codes(&mut hanging, 2), ["250", "421"]);
     });
     give(&proxy, &["join"]);
-    assert!(over_path().contains("\r\n250 2.0.0 <eve> "));
+    assert!(over_path(delivery).contains("\r\n250 2.0.0 <eve> "));
 }
 
 #[test]
@@ -317,4 +317,52 @@ fn an_upgrade_and_a_stop_let_a_delivery_finish() {
         assert_eq!(codes(&mut hanging, 2), ["250", "421"]);
     }
     assert_eq!(tier.backends[0].saved("ann").len(), 2);
+}
+
+#[test]
+fn a_proxy_that_stood_still_delivers_nothing_for_a_user_who_was_moved() {
+    let (tier, _) = Tier::new(3);
+    let proxies = tier.ring(|site| site);
+    let mut client = tier.connect();
+    assert_eq!(envelope(&mut client, &["ann"]), ["250"]);
+    assert_eq!(client.say("DATA"), "354 OK");
+    wait_until("the ring knows the user", || proxies[1].users() == 1);
+    let old = tier.home("ann");
+    let new = tier
+        .backends
+        .iter()
+        .find(|it| it.address != old.address)
+        .unwrap();
+
+    proxies[0].signal(Signal::SIGSTOP);
+    wait_until("the ring has given it up", || {
+        order(&proxies[1].site, &["kick", "cleo"])
+            .1
+            .contains("not confirmed by")
+    });
+    give(&proxies[1], &["move", "ann", &new.address.ip().to_string()]);
+    client.send_raw(b"stale\r\n.\r\n");
+    proxies[0].signal(Signal::SIGCONT);
+
+    assert!(client.line().starts_with("451 "));
+    assert!(deliver(&mut client, "ann", b"again\r\n").starts_with("250 "));
+    assert_eq!((old.saved("ann").len(), new.saved("ann").len()), (0, 1));
+}
+
+#[test]
+fn a_fenced_proxy_resets_its_deliveries_and_defers_new_ones() {
+    let (tier, _) = Tier::new(3);
+    let mut proxies = tier.ring(|site| site.set("director_fencing", "true"));
+    wait_until("it has a lease", || {
+        envelope(&mut tier.connect(), &["ann"]) == ["250"]
+    });
+    let mut client = tier.hang("ann");
+    proxies[1..].iter_mut().for_each(|it| it.kill());
+    assert!(
+        client
+            .line()
+            .starts_with("451 4.4.0 <ann> Proxy failed (aborted")
+    );
+    wait_until("the backend sees a reset", || tier.home("ann").was_reset());
+    assert_eq!(envelope(&mut client, &["ann"]), ["451"]);
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use crate::client::Client;
 use crate::networks::Network;
-use crate::rig::{SOON, Site, wait_until};
-use crate::stage::{http, lone, open_to_all, without_root};
+use crate::rig::{Homing, SOON, Site, wait_until};
+use crate::stage::{http, lone, open_to_all, ring_member, start_ring, without_root};
 
 const BACKEND_PORT: u16 = 10_024;
 
@@ -207,6 +207,17 @@ impl Tier {
             },
             without_root(site),
         )
+    }
+
+    /// Three proxies in a ring before three backends. The first one is this tier's.
+    pub fn ring(&self, settings: impl Fn(Site) -> Site) -> Vec<Homing> {
+        let member = |at| settings(ring_member(&self.network, at, 3).set("health_act", "false"));
+        let listener = format!(
+            "[[listener]]\ntype = \"lmtp\"\naddress = \"{}\"\nallow = \"127.0.0.1\"\n",
+            self.lmtp
+        );
+        let first = member(0).set("lmtp_backend_port", &BACKEND_PORT.to_string());
+        start_ring(vec![first.append(&listener), member(1), member(2)])
     }
 
     /// A client behind its LHLO.

@@ -42,7 +42,7 @@ pub(super) enum Failure {
 }
 
 impl Failure {
-    /// For the client, who is not told of addresses and settings.
+    /// For the client, which must not see addresses and settings.
     pub fn word(&self) -> &'static str {
         match self {
             Failure::Upstream(UpstreamFailure::Busy) => "backend busy",

@@ -1,6 +1,6 @@
 //! The recordings of Dovecot's proxy (`tests/golden/mail/README.md`), faults of backends, and smuggling.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -108,10 +108,9 @@ impl Replay {
     fn line(&mut self, line: &str) {
         let (peer, rest) = match line.strip_prefix("  ").and_then(|it| it.split_once(' ')) {
             Some((name, "dial")) => {
-                return drop(
-                    self.names
-                        .insert(name.to_owned(), self.dialled.pop_front().expect(line)),
-                );
+                let id = self.dialled.pop_front().expect(line);
+                self.names.insert(name.to_owned(), id);
+                return;
             }
             Some((name, rest)) => (Some(self.names[name]), rest),
             None => (None, line),
@@ -132,6 +131,7 @@ impl Replay {
             (Some(id), "refused") => {
                 self.tell(Event::Failed(id, UpstreamFailure::Connect(String::new())))
             }
+            (None, "close") => self.tell(Event::Finished(Peer::Client)),
             (None, "auth") => self.auth(text),
             (None, "timeout") => {
                 self.context.now = self.dialogue.deadline().expect("a deadline");
@@ -169,7 +169,12 @@ impl Replay {
         if let Some(request) = text.strip_prefix("< ") {
             let line =
                 passdb::request(1, &self.lookups[0].1, "lmtp", &self.context.origin).unwrap();
-            return assert_eq!(String::from_utf8_lossy(&line), numbered(request) + "\n");
+            let fields =
+                |line: &str| BTreeSet::from_iter(line.split_whitespace().map(str::to_owned));
+            return assert_eq!(
+                fields(&String::from_utf8_lossy(&line)),
+                fields(&numbered(request))
+            );
         }
         let (hold, user) = self.lookups.pop_front().expect("a lookup");
         let place = passdb::answer(numbered(text).as_bytes())

@@ -220,7 +220,7 @@ pub enum Action {
     /// The dialogue is over when the client and all upstreams are closed. Holds that are left count as cancelled.
     Close(Peer),
     /// The upstream has had its goodbye, and counts as closed. The shell lets the backend close first, for a few
-    /// seconds: whoever does so cannot use the pair of ports for a minute.
+    /// seconds: the side that does so cannot use the pair of ports for a minute.
     Part(UpstreamId),
     /// Reset an upstream.
     Abort(UpstreamId),

@@ -1,4 +1,4 @@
-//! The places of a client's users. Each is a task in the registry, from before a backend hears of the user.
+//! The places of a client's users. Each is a task in the registry, from before a backend gets the name.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

@@ -154,13 +154,13 @@ impl Client {
         }
     }
 
-    fn connect(
+    /// Whether one more connection to this backend may begin. One for LMTP takes a slot.
+    fn admit(
         &self,
-        id: UpstreamId,
-        target: Target,
-        env: &mut Env<'_>,
-    ) -> Result<Link, UpstreamFailure> {
-        let (address, registry) = (target.address, &env.link.registry);
+        address: SocketAddr,
+        env: &Env<'_>,
+    ) -> Result<Option<BackendSlot>, UpstreamFailure> {
+        let registry = &env.link.registry;
         if env.placement.permit().lapse() == Some(Lapse::Fence) {
             return Err(UpstreamFailure::Aborted(FENCED));
         }
@@ -184,7 +184,7 @@ impl Client {
             self.service.spec.protocol,
             self.service.config.lmtp_backend_max_connections,
         );
-        let slot = match protocol {
+        Ok(match protocol {
             RoutedProtocol::Lmtp => Some(
                 registry
                     .routed
@@ -192,7 +192,17 @@ impl Client {
                     .ok_or(UpstreamFailure::Busy)?,
             ),
             _ => None,
-        };
+        })
+    }
+
+    fn connect(
+        &self,
+        id: UpstreamId,
+        target: Target,
+        env: &mut Env<'_>,
+    ) -> Result<Link, UpstreamFailure> {
+        let (address, protocol) = (target.address, self.service.spec.protocol);
+        let slot = self.admit(address, env)?;
         let place = env.common.links.vacant_entry();
         let token = place.key();
         let dialled = self
@@ -240,26 +250,7 @@ impl Client {
         match event {
             driver::Event::Ended(..) if link.is_parting() => self.close_link(id, false, env),
             _ if link.is_parting() => {}
-            driver::Event::Connected(_) => {
-                let origin = &self.context.origin;
-                let header = self
-                    .service
-                    .link
-                    .header(ProxyHeader::Client(origin.client, origin.local));
-                link.upstream.connected(header, env.io);
-                let tls = backend_tls(
-                    Some(&link.target.route),
-                    &self.service.config,
-                    link.address().port(),
-                );
-                // Dovecot's quota-status has no TLS.
-                link.is_announced = tls != BackendTls::Implicit
-                    || self.service.spec.protocol == RoutedProtocol::QuotaStatus;
-                match link.is_announced {
-                    true => self.tell(Event::Connected(id), env),
-                    false => self.start_link_tls(id, &[], env),
-                }
-            }
+            driver::Event::Connected(_) => self.link_connected(id, env),
             driver::Event::Received(_) => self.link_received(id, None, env),
             // Its last answers may still be unread.
             driver::Event::WriteClosed(_) if !link.has_finished => env.io.read(link.sock()),
@@ -279,6 +270,30 @@ impl Client {
                 self.link_failed(id, "closed by the backend".to_owned(), env)
             }
             _ => {}
+        }
+    }
+
+    fn link_connected(&mut self, id: UpstreamId, env: &mut Env<'_>) {
+        let Some(link) = self.links.get_mut(&id) else {
+            return;
+        };
+        let origin = &self.context.origin;
+        let header = self
+            .service
+            .link
+            .header(ProxyHeader::Client(origin.client, origin.local));
+        link.upstream.connected(header, env.io);
+        let tls = backend_tls(
+            Some(&link.target.route),
+            &self.service.config,
+            link.address().port(),
+        );
+        // Dovecot's quota-status has no TLS.
+        link.is_announced = tls != BackendTls::Implicit
+            || self.service.spec.protocol == RoutedProtocol::QuotaStatus;
+        match link.is_announced {
+            true => self.tell(Event::Connected(id), env),
+            false => self.start_link_tls(id, &[], env),
         }
     }
 

@@ -18,7 +18,7 @@ use homing_settings::Config;
 
 use crate::link::{CommandQueue, ThreadCommand, ThreadLink};
 
-/// What is to be done with the file of a message.
+/// Work on the file of a message.
 pub(super) enum Job {
     /// Append these pieces. The first job makes the file, in the directory of this configuration.
     Write(Arc<Config>, Vec<Vec<u8>>),
