@@ -13,7 +13,7 @@ use super::site::Site;
 /// All services of `master.cf` that do not listen.
 const SERVICES: &str = "
 cleanup unix n - n - 0 cleanup
-qmgr unix n - n 300 1 qmgr
+qmgr unix n - n 1 1 qmgr
 tlsmgr unix - - n 1000? 1 tlsmgr
 rewrite unix - - n - - trivial-rewrite
 bounce unix - - n - 0 bounce

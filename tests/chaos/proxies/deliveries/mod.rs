@@ -79,7 +79,7 @@ fn postfix_loses_no_mail_and_only_a_kill_doubles_one() {
     let expected: Vec<_> = (0..sent).flat_map(recipients).collect();
     // Twice, since a mail may change its directory during one look.
     wait_until("both queues are empty", PATIENCE, || {
-        tier.queued() + tier.queued() == 0
+        tier.flush_queues() + tier.flush_queues() == 0
     });
     let logs = tier.mtas.iter().map(|mta| mta.log()).collect::<String>();
     assert_eq!(logs.lines().find(|it| it.contains("status=bounced")), None);

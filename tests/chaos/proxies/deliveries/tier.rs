@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use homing_kit::e2e::config::Ports;
 use homing_kit::standalone::{self, line::Line};
@@ -134,12 +135,13 @@ impl Tier {
         });
     }
 
-    /// Mails that the MTAs still have.
-    pub fn queued(&self) -> usize {
+    /// Makes all mails that the MTAs still have due, and counts them. Postfix postpones a mail by a minute if its retry
+    /// comes while it is "still being delivered", which the short backoff provokes.
+    pub fn flush_queues(&self) -> usize {
         let queues = ["deferred", "incoming", "active"];
         let of_mta =
             |mta| queues.map(|queue| self.site.path().join(format!("mta{mta}/spool/{queue}")));
-        (0..2).flat_map(of_mta).map(|it| count_files(&it)).sum()
+        (0..2).flat_map(of_mta).map(|it| make_due(&it)).sum()
     }
 
     /// Begins an operator's command.
@@ -197,10 +199,13 @@ fn start_backend(site: &Site, taps: &Arc<Taps>, number: usize) -> Dovecot {
     e2e::start_backend(site, &spec, number, DOVECOTS, no_relay)
 }
 
-fn count_files(directory: &Path) -> usize {
-    let entries = fs::read_dir(directory).expect("a queue").flatten();
-    let count = |path: &Path| if path.is_dir() { count_files(path) } else { 1 };
-    entries.map(|it| count(&it.path())).sum()
+/// Dates all files at or below a path back, and counts them. One may just have moved on.
+fn make_due(path: &Path) -> usize {
+    if let Ok(entries) = fs::read_dir(path) {
+        return entries.flatten().map(|it| make_due(&it.path())).sum();
+    }
+    let _ = fs::File::open(path).and_then(|file| file.set_modified(UNIX_EPOCH));
+    1
 }
 
 fn remove_locks(storage: &Path) {
