@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use homing_mail::Protocol;
+use homing_mail::routed::RoutedProtocol;
 use parking_lot::Mutex;
 
 use super::link::{ThreadCommand, ThreadLink};
@@ -341,8 +342,17 @@ impl InheritedSessions {
                 continue;
             }
             let backend = session.entered.backend();
-            let standing = self.placement.look_after(key, backend, refresh, now);
-            if standing == PlaceCheck::Elsewhere {
+            // Anyone can choose the name in a quota check or a RCPT. Logins and commands always had an entry.
+            let may_be_unknown = matches!(
+                about.protocol,
+                SessionProtocol::Task(RoutedProtocol::Lmtp | RoutedProtocol::QuotaStatus)
+            );
+            let has_left = if may_be_unknown && !self.placement.has_entry(key) {
+                self.placement.has_left(key, backend)
+            } else {
+                self.placement.look_after(key, backend, refresh, now) == PlaceCheck::Elsewhere
+            };
+            if has_left {
                 moved.push(*number);
             }
         }

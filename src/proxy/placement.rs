@@ -126,6 +126,12 @@ impl Placement {
         known.is_some_and(|entry| entry.is_killing()) || home.is_some_and(|it| it.ip != backend)
     }
 
+    /// Whether the user table has this user.
+    pub fn has_entry(&mut self, key: UserKey) -> bool {
+        let snapshot = self.snapshot.load();
+        self.user_table.peek(key, clock::wall(), snapshot).is_some()
+    }
+
     /// Whether a move of this user is under way, which ends with a kick.
     pub fn is_moving(&mut self, key: UserKey) -> bool {
         let known = self

@@ -1,7 +1,7 @@
 //! Real doveadm of 2.3 and 2.4 at Homing's doveadm listener, before real backends of both versions.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Stdio};
 
 use homing_kit::base64::base64;
@@ -88,7 +88,6 @@ fn commands(version: Version, backend_tls: &str) {
         status == Some(67) && said.contains("User doesn't exist"),
         "{status:?} {said}"
     );
-    assert_eq!(tier.users(), RESIDENTS.len());
 
     let message = tier.site.path().join("message");
     // doveadm 2.3.19 cannot send a large message, to any server.
@@ -250,6 +249,7 @@ fn a_script_opens_only_its_users_mailbox() {
         );
         assert_eq!(ask(&mut client, &format!("|{user}|stop\n")), " -NOPERM");
     }
+    unread_data(&tier, &mut client);
     // Dovecot 2.3 finds nobody, and 2.4 counts nobody.
     assert_eq!(ask(&mut client, "||kick|ann\n"), "0 +");
     assert_eq!(
@@ -265,6 +265,26 @@ fn a_script_opens_only_its_users_mailbox() {
     assert_eq!(ask(&mut client, "||who\n"), " -TEMPFAIL");
     assert!(ask(&mut client, "||user|an*\n").ends_with('+'));
     passwords(&tier);
+}
+
+/// After a wrong option a backend takes the data for commands, up to the first line that is none.
+fn unread_data(tier: &MixedBackends, client: &mut PlainClient) {
+    let victim = OTHERS[1];
+    let create = |name: &str| format!("|{victim}|mailbox create|{name}\n");
+    let holders = |name: &str| tier.holders(&format!("{victim}/mailboxes/{name}"));
+    for (backend, user) in (0..).zip(RESIDENTS) {
+        for first in ["", "v", "\x010z", "\n", "\r\n", "|x\n", "Subject:|a|b\n"] {
+            let text = format!("|{user}|save|-Z\n{first}{}.\n", create("smuggled"));
+            assert_eq!(ask(client, &text), " -USAGE", "{first:?}");
+            // The control: the same bytes at the backend, which closes behind the last command that it runs.
+            let name = format!("direct{}", first.bytes().map(usize::from).sum::<usize>());
+            let text = text.replace("smuggled", &name).replace('|', "\t");
+            direct(tier, backend).ask(&text, "no line");
+            let has_run = holders(&name).contains(&usize::from(backend));
+            assert_eq!(has_run, !first.ends_with('\n'), "{first:?} at {backend}");
+        }
+    }
+    assert_eq!(holders("smuggled"), [0; 0]);
 }
 
 /// A reload reads the file again, and `homing check` finds what is wrong with it.
@@ -285,8 +305,10 @@ fn passwords(tier: &MixedBackends) {
         "{said}"
     );
 
+    let mut earlier = script(tier);
     fs::write(&file, "changed\n").expect("a file");
     tier.homing.signal(Signal::SIGHUP);
+    assert_eq!(earlier.ask("", ""), "", "the old password counts no more");
     wait_until("the new password counts", PATIENCE, || {
         log_in(tier.doveadm(), "changed").is_some()
     });
@@ -334,6 +356,8 @@ fn a_move_an_upgrade_and_leave_wait_for_a_command() {
     assert_eq!(tier.holders(&format!("{ann}/storage/m.1")), [0]);
     assert_eq!(tier.holders(&format!("{ann}/mailboxes/later")), [1]);
 
+    a_flush_waits_for_a_new_user(&tier);
+
     let mut saving = begin_save(&tier, ann);
     let old = tier.homing.succeed();
     assert_eq!(waiting.ask("", ""), "", "an idle client is closed");
@@ -348,4 +372,86 @@ fn a_move_an_upgrade_and_leave_wait_for_a_command() {
     assert_eq!(idle.ask("", ""), "", "an idle client is closed");
     assert_eq!(ask(&mut saving, ".\n"), " +");
     assert!(leaving.wait().expect("a child").success());
+}
+
+/// The backend has said nothing yet of this user, and its weight goes.
+fn a_flush_waits_for_a_new_user(tier: &MixedBackends) {
+    let user = OTHERS[0];
+    let mut saving = begin_save(tier, user);
+    assert_eq!(tier.users(), RESIDENTS.len() + 1);
+    let sessions = tier.list("sessions");
+    let backend = sessions[0]["backend"].as_str().expect("an address");
+    let at = (0..2).find(|&at| backend.starts_with(&tier.backend(at)));
+    let (at, backend) = at.map(|at| (at, tier.backend(at))).expect("a backend");
+    tier.give(&["update", &backend, "0"]);
+    let mut flushing = tier.command(&["flush", &backend]);
+    let mut flushing = flushing.stdout(Stdio::null()).spawn().expect("it starts");
+    let mut quota = PlainClient::connect_with(tier.quota_status(), "\n");
+    wait_until("a quota check finds that the user moves", PATIENCE, || {
+        quota.ask(&format!("recipient={user}\n\n"), "action=");
+        let log = tier.homing.log();
+        log.lines()
+            .any(|it| it.contains(user) && it.contains("being moved"))
+    });
+    assert_eq!(ask(&mut saving, ".\n"), " +");
+    assert!(flushing.wait().expect("a child").success());
+    assert_eq!(tier.holders(&format!("{user}/storage/m.1")), [at]);
+}
+
+#[test]
+fn dovecots_auth_names_the_users_of_commands_and_quota_checks() {
+    let mut tier = MixedBackends::start(|it| it.set("mail_auth", "\"dovecot\""));
+    let [ann, bob] = RESIDENTS;
+    let users = tier.site.path().join("proxied-users");
+    let rows = [(ann, ann), ("alias", bob), (OTHERS[0], OTHERS[0])];
+    let rows = rows.map(|(name, user)| format!("{name}:::::::proxy=y user={user}\n"));
+    fs::write(users, rows.concat()).expect("a file");
+    let mut auth = start_dovecot(&tier.site, Version::V23, CLIENT);
+    let config = fs::read_to_string(auth.config()).expect("its configuration");
+    let socket = "service auth {\n unix_listener auth-userdb {\n mode = 0777\n }\n}\n";
+    let config = config.replace("/users", "/proxied-users") + socket;
+    fs::write(auth.config(), config).expect("a file");
+    auth.kill();
+    auth.run();
+    let link = tier.homing.site.path("auth-userdb");
+    std::os::unix::fs::symlink(auth.base().join("auth-userdb"), link).expect("a link");
+
+    let mut client = script(&tier);
+    let mut quota = PlainClient::connect_with(tier.quota_status(), "\n");
+    let mut check = |user: &str| quota.ask(&format!("recipient={user}\nsize=90000\n\n"), "action=");
+    for (at, (name, user)) in [(ann, ann), ("alias", bob)].into_iter().enumerate() {
+        let text = format!("|{name}|save\nSubject: x\n\n{}.\n", "a line\n".repeat(5000));
+        assert_eq!(ask(&mut client, &text), " +");
+        assert_eq!(tier.holders(&format!("{user}/storage/m.1")), [at]);
+        let said = check(name);
+        assert!(said.contains("action=552 "), "{name}: {said}");
+    }
+    // The backends know this one, but the passdb does not.
+    assert_eq!(
+        ask(&mut client, &format!("|{}|purge\n", OTHERS[1])),
+        " -NOUSER"
+    );
+    assert!(check(OTHERS[1]).ends_with("action=DUNNO\n"));
+    assert_eq!(tier.holders(OTHERS[1]), [0; 0]);
+    assert_eq!(tier.users(), RESIDENTS.len());
+
+    // A quota check that lasts through an upgrade enters nobody either.
+    tier.backends.iter_mut().for_each(Dovecot::kill);
+    let port = tier.quota_status().port();
+    let silent =
+        [11, 12].map(|host| TcpListener::bind((tier.site.address(host), port)).expect("a port"));
+    quota.send(&format!("recipient={}\n\n", OTHERS[0]));
+    wait_until("the check is a session", PATIENCE, || {
+        tier.list("sessions").len() == 1
+    });
+    let old = tier.homing.succeed();
+    wait_until("the new process has looked after it", PATIENCE, || {
+        let sessions = tier.list("sessions");
+        sessions
+            .iter()
+            .any(|it| it["idle_seconds"].as_u64() >= Some(2))
+    });
+    assert_eq!(tier.users(), RESIDENTS.len());
+    drop((silent, quota, client));
+    tier.homing.wait_end(old);
 }

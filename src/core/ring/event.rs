@@ -124,6 +124,8 @@ pub enum Event {
     DrainEnded(IpAddr, u64),
     /// A flush or drain has left a user where it is. True: it tries again later.
     Stays(Box<Staying>, bool),
+    /// A flush or drain has left this many users on a backend, because not all proxies have answered for them.
+    TasksUnknown(IpAddr, usize),
     /// PONG took long, in nanoseconds.
     SlowPong(DirectorId, u64),
     /// A peer's clock is elsewhere, by this many seconds.
@@ -309,6 +311,7 @@ impl Event {
             | Event::MoveTimedOut(..)
             | Event::DrainEnded(..)
             | Event::Stays(..)
+            | Event::TasksUnknown(..)
             | Event::SlowPong(..)
             | Event::Clock(..)
             | Event::Corrected(..) => Level::Warning,
@@ -337,7 +340,7 @@ impl Event {
             Event::OrderedAt(..) => "order",
             Event::Ignored(_) => "ignored",
             Event::MoveTimedOut(..) => "move",
-            Event::Stays(..) => "stays",
+            Event::Stays(..) | Event::TasksUnknown(..) => "stays",
             Event::ResetOver(..) => "reset",
             Event::DrainOver(..) | Event::DrainEnded(..) => "drain",
             Event::SlowPong(..) => "pong",
@@ -488,6 +491,7 @@ impl fmt::Display for Event {
             Event::ResetOver(users, hosts, took) => f.write_str(&moved(*users, *hosts, *took)),
             Event::DrainOver(ip, users, took) => f.write_str(&drained(*ip, *users, Some(*took))),
             Event::DrainEnded(ip, users) => f.write_str(&drained(*ip, *users, None)),
+            Event::TasksUnknown(ip, users) => f.write_str(&tasks_unknown(*ip, *users)),
             Event::Stays(who, false) => who.fmt(f),
             Event::Stays(who, true) => write!(f, "{who}; the drain tries again later"),
             Event::SlowPong(id, nanos) => write!(
@@ -501,4 +505,11 @@ impl fmt::Display for Event {
             Event::Corrected(id, ahead) => f.write_str(&corrected(*id, *ahead)),
         }
     }
+}
+
+fn tasks_unknown(ip: IpAddr, users: usize) -> String {
+    format!(
+        "backend {ip} keeps {users} of its users: not all proxies have said whether a delivery or command is under way; \
+         check `homing ring status`"
+    )
 }

@@ -157,7 +157,7 @@ pub enum OrderError {
     Stays(Box<Staying>),
     /// No question has come round the ring in time.
     #[error(
-        "the user was not moved, because not all proxies have said whether a delivery or command is under way. Check \
+        "a user was not moved, because not all proxies have said whether a delivery or command is under way. Check \
          `homing ring status`, and repeat the command"
     )]
     TasksUnknown,

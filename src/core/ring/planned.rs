@@ -316,6 +316,30 @@ impl Ring {
             };
             self.pass_may_move(question, table);
         }
+        let lists = self.planned.lists.iter_mut();
+        let counts = lists.map(|(plan, it)| (*plan, std::mem::take(&mut it.unexplained)));
+        for (plan, count) in counts.filter(|it| it.1 > 0).collect::<Vec<_>>() {
+            // A single move says it in its reply.
+            if let Plan::Reset(_, host) | Plan::Drain(host) = plan {
+                self.say(Event::TasksUnknown(host, count));
+                self.wake(plan);
+            }
+        }
+    }
+
+    /// Gives a flush or drain a turn.
+    fn wake(&mut self, plan: Plan) {
+        let now = self.now.mono;
+        match plan {
+            Plan::Reset(..) => self.timers.reset = Some(now),
+            Plan::Drain(ip) => {
+                for drain in self.drains.iter_mut().filter(|it| it.shown.ip == ip) {
+                    drain.look = drain.look.map(|_| now);
+                }
+                self.arm_drains();
+            }
+            Plan::Move(..) => {}
+        }
     }
 
     /// MAY-MOVE.
@@ -379,15 +403,8 @@ impl Ring {
         let Some((plan, stays, has_free)) = found else {
             return;
         };
-        match plan {
-            Plan::Reset(..) => self.timers.reset = Some(now),
-            Plan::Drain(ip) if has_free => {
-                for drain in self.drains.iter_mut().filter(|it| it.shown.ip == ip) {
-                    drain.look = drain.look.map(|_| now);
-                }
-                self.arm_drains();
-            }
-            Plan::Drain(_) | Plan::Move(..) => {}
+        if has_free || matches!(plan, Plan::Reset(..)) {
+            self.wake(plan);
         }
         if let Some(task) = answer.task.clone().filter(|_| stays) {
             let staying = Box::new(Staying { count: 1, task });

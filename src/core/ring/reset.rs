@@ -12,7 +12,7 @@ use crate::backends::BackendError;
 use crate::moves::{Begin, Old};
 use crate::users::{Entry, SHARDS, shard_of};
 use crate::{Mono, UserHash, UserKey};
-use homing_wire::ring::{Command, Hash, Order};
+use homing_wire::ring::{Command, Hash, Order, Task};
 
 /// Shards that are looked through in one turn: at ten million users some 160,000 entries, a few
 /// milliseconds in which the ring has to wait.
@@ -68,8 +68,10 @@ pub(super) struct Reset {
     until: Option<Mono>,
     /// Some did not move in this pass.
     busy: bool,
-    /// Users whose tasks have outlasted the wait, on the backends that it is done with.
-    staying: Option<Box<Staying>>,
+    /// How many users have stayed when their wait was over, on the backends that it is done with.
+    staying: usize,
+    /// The task of one of them, if a proxy has named one.
+    task: Option<Task>,
 }
 
 impl Reset {
@@ -118,7 +120,8 @@ impl Ring {
             count,
             until,
             busy: false,
-            staying: None,
+            staying: 0,
+            task: None,
         });
         // A gentle one may begin between two inputs.
         self.timers.reset = Some(self.now.mono);
@@ -142,7 +145,13 @@ impl Ring {
             if self.reset_some(&mut reset, &mut shards, table) {
                 let took = self.now.mono.since(reset.begun);
                 self.say(Event::ResetOver(reset.moved, reset.count, took));
-                let failure = reset.staying.map(OrderError::Stays);
+                let failure = match (reset.staying, reset.task) {
+                    (0, _) => None,
+                    (count, Some(task)) => {
+                        Some(OrderError::Stays(Box::new(Staying { count, task })))
+                    }
+                    (_, None) => Some(OrderError::TasksUnknown),
+                };
                 self.answer(reset.ticket, failure.map_or(Ok(()), |it| Err(it.into())));
             } else {
                 self.resets.push(reset);
@@ -161,6 +170,7 @@ impl Ring {
         shards: &mut usize,
         table: &mut T,
     ) -> bool {
+        self.put_down_backends_first(reset);
         self.reset_free_users(reset, table);
         if self.is_resting(reset) {
             return false;
@@ -191,6 +201,28 @@ impl Ring {
         }
         self.timers.reset = Some(self.now.mono);
         false
+    }
+
+    /// Users of a backend that is down must not wait for a task on another. That other one is begun again afterwards.
+    /// A ring without tasks keeps the order of its backends.
+    fn put_down_backends_first(&mut self, reset: &mut Reset) {
+        let backends = self.director.backends();
+        let is_up = |ip: &IpAddr| backends.find(*ip).is_none_or(|it| !it.down);
+        let Some(&host) = reset.hosts.front() else {
+            return;
+        };
+        // Stranded users are half done: their kicks are still to be sent.
+        if !self.waits_for_tasks(host)
+            || !reset.stranded.is_empty()
+            || reset.hosts.iter().all(is_up)
+        {
+            return;
+        }
+        reset.hosts.make_contiguous().sort_by_key(is_up);
+        self.planned.remove(Plan::Reset(reset.ticket, host));
+        reset.found.clear();
+        (reset.shard, reset.rests, reset.busy) = (0, None, false);
+        (reset.occupied, reset.confirming, reset.checked) = (false, false, false);
     }
 
     /// False: it goes on when a move ends, or an answer comes.
@@ -382,11 +414,9 @@ impl Ring {
         if !self.must_look_again(reset, host) {
             reset.checked = false;
             reset.hosts.pop_front();
-            let task = self.planned.remove(plan).and_then(|it| it.last_task);
-            if let Some(task) = task.filter(|_| staying > 0) {
-                let count = staying + reset.staying.as_ref().map_or(0, |it| it.count);
-                reset.staying = Some(Box::new(Staying { count, task }));
-            }
+            let task = self.planned.remove(plan).and_then(|it| it.staying_task);
+            reset.staying += staying;
+            reset.task = task.or(reset.task.take());
         }
     }
 

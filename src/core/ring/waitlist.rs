@@ -36,6 +36,10 @@ pub(super) struct Waitlist {
     staying: VecDeque<(Mono, UserKey)>,
     /// What the latest answer has named.
     pub last_task: Option<Task>,
+    /// The task of a user who stays. `None`: no answer has named one.
+    pub staying_task: Option<Task>,
+    /// How many have come to stay without a named task, and are not yet logged.
+    pub unexplained: usize,
 }
 
 impl Waitlist {
@@ -107,6 +111,12 @@ impl Waitlist {
         }
     }
 
+    /// The user's last question was lost, or a director could not know. More questions would only hold up its mail.
+    fn stay_unexplained(&mut self, key: UserKey, now: Mono) {
+        self.staying.push_back((now, key));
+        self.unexplained += 1;
+    }
+
     fn until(&self, key: UserKey) -> Option<Mono> {
         self.users.get(&key).copied().flatten()
     }
@@ -126,12 +136,17 @@ impl Waitlist {
     pub fn questions(&mut self, last: &mut u32, now: Mono) -> Vec<(u32, Vec<UserKey>)> {
         let is_lost = |it: &mut Question| now.since(it.sent) >= ROUND_LIMIT;
         while let Some(lost) = self.asked.pop_front_if(is_lost) {
-            lost.about.into_iter().for_each(|key| self.ask_again(key));
+            for key in lost.about {
+                match self.is_overdue(key, lost.sent) {
+                    true => self.stay_unexplained(key, now),
+                    false => self.ask_again(key),
+                }
+            }
         }
         while let Some((_, key)) = self.busy.pop_front_if(|it| it.0 <= now) {
             self.unasked.push(key);
         }
-        // An answer names one task, and a user stays only for one that can be named.
+        // An answer names one task, so the last question for a user is about that user alone.
         let unasked = std::mem::take(&mut self.unasked).into_iter();
         let (overdue, others): (Vec<_>, Vec<_>) =
             unasked.partition(|&key| self.is_overdue(key, now));
@@ -155,7 +170,7 @@ impl Waitlist {
             .iter()
             .position(|it| it.number == answer.number)?;
         let Question { sent, about, .. } = self.asked.remove(at)?;
-        let before = self.staying.len();
+        let mut stays = false;
         for key in about {
             let hash = key.hash.0;
             let is_named = answer.task.as_ref().is_some_and(|it| it.hash.get() == hash);
@@ -166,15 +181,15 @@ impl Waitlist {
                 self.users.remove(&key);
             } else if is_named && self.is_overdue(key, now) {
                 self.staying.push_back((now, key));
+                self.staying_task.clone_from(&answer.task);
+                stays = true;
+            } else if self.is_overdue(key, sent) {
+                self.stay_unexplained(key, now);
             } else {
                 self.busy.push_back((now.after(BUSY_PAUSE), key));
             }
         }
-        let stays = self.staying.len() > before;
-        // A flush reports one of those who stay.
-        if stays || self.staying.is_empty() {
-            self.last_task.clone_from(&answer.task);
-        }
+        self.last_task.clone_from(&answer.task);
         Some(stays)
     }
 }

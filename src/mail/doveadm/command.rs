@@ -50,6 +50,8 @@ pub(super) enum CommandRefusal {
         "a Dovecot 2.4 backend cannot print user names for doveadm 2.3: use doveadm 2.4, or -u with one user"
     )]
     NoUserColumn,
+    #[error("Dovecot could take the first line of the data for a command: remove its TABs")]
+    DataLikeCommand,
 }
 
 impl CommandRefusal {

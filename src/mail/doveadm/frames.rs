@@ -128,6 +128,30 @@ impl AnswerReader {
     }
 }
 
+/// A first line of data that may still be a command after so many bytes counts as one. Real ones differ within a few.
+const MAX_UNDECIDED: usize = 1024;
+
+/// Whether Dovecot could take the first line of these data for a command. `None`: more bytes must come.
+///
+/// A backend that has not read the data reads them as commands, as after a wrong option. It closes the connection at the
+/// first line with an unknown flag or with fewer than three fields. So the first line protects all others.
+pub(super) fn begins_like_command(data: &[u8]) -> Option<bool> {
+    let (mut tabs, mut has_escape) = (0, false);
+    for byte in data.iter().take(MAX_UNDECIDED) {
+        match byte {
+            b'\n' => return Some(false),
+            b'\t' if tabs == 1 => return Some(true),
+            b'\t' => tabs += 1,
+            // An escaped NUL hides the rest of the flags.
+            1 => has_escape = true,
+            b'v' | b'D' | b'x' => {}
+            _ if tabs == 0 && !has_escape => return Some(false),
+            _ => {}
+        }
+    }
+    (data.len() >= MAX_UNDECIDED).then_some(true)
+}
+
 /// Finds the end of the data of `save` and `sieve put`: a line with one dot. As in Dovecot, a bare LF ends a line too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum DotScanner {

@@ -36,6 +36,11 @@ impl fmt::Debug for DoveadmPasswords {
 }
 
 impl DoveadmPasswords {
+    /// Whether a reload has changed one of them. Not for a client's input: the time is not constant.
+    pub fn differ_from(&self, other: &DoveadmPasswords) -> bool {
+        self.client[..] != other.client[..] || self.backend[..] != other.backend[..]
+    }
+
     /// Whether this line is PLAIN with the clients' password. The time depends only on the length of the line.
     pub(super) fn admit(&self, line: &[u8]) -> bool {
         let plain = line.strip_prefix(b"PLAIN\t").and_then(sasl::decode);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::call::{Call, CallStage};
 use super::catalog::Scope;
 use super::command::{Command, CommandRefusal};
-use super::frames::{AnswerReader, DotScanner};
+use super::frames::{AnswerReader, DotScanner, begins_like_command};
 use super::handshake::DoveadmPasswords;
 use super::output::ClientOutput;
 use crate::input::Input;
@@ -20,8 +20,6 @@ use crate::text::shown;
 
 /// How long a command waits while its user moves: as long as a login.
 const MOVE_PATIENCE: Duration = Duration::from_secs(30);
-/// A backend that works on a command for so long knows its user, who then enters the user table.
-const KEEP_AFTER: Duration = Duration::from_secs(2);
 
 const TEMPFAIL: &[u8] = b"-TEMPFAIL";
 const NOTFOUND: &[u8] = b"-NOTFOUND";
@@ -42,19 +40,16 @@ impl Shared {
     }
 }
 
-/// A user's place, while the command runs.
-#[derive(Debug)]
-struct Hold {
-    id: HoldId,
-    is_kept: bool,
-    keep_at: Option<Duration>,
-}
-
 /// A command that is under way.
 #[derive(Debug)]
 pub(super) struct Job {
     command: Command,
-    hold: Option<Hold>,
+    /// It waits for the first line of its data, and has not begun.
+    awaits_data: bool,
+    /// The user's place, while the command runs.
+    hold: Option<HoldId>,
+    /// The user's backend, until the user table has the user.
+    target: Option<Target>,
     call: Option<Call>,
     /// For a command without a user: the backends still to be asked, the next one last.
     backends: Vec<Target>,
@@ -74,7 +69,9 @@ impl Job {
         let mut job = Job {
             data: command.has_data().then(DotScanner::default),
             command,
+            awaits_data: false,
             hold: None,
+            target: None,
             call: None,
             backends: Vec::new(),
             status: None,
@@ -83,23 +80,26 @@ impl Job {
         };
         match (admitted, job.command.scope()) {
             (Err(refusal), _) => job.refuse(refusal, shared, context),
-            (Ok(()), Scope::User) => {
-                let id = HoldId(shared.next_id());
-                job.hold = Some(Hold {
-                    id,
-                    is_kept: false,
-                    keep_at: None,
-                });
-                let wanted = Wanted {
-                    user: job.command.user.clone(),
-                    command: Some(job.command.name()),
-                    patience: MOVE_PATIENCE,
-                };
-                context.act(Action::Hold(id, wanted));
-            }
+            (Ok(()), Scope::User) if job.data.is_some() => job.awaits_data = true,
+            (Ok(()), Scope::User) => job.hold_user(shared, context),
             (Ok(()), _) => context.act(Action::ListBackends),
         }
         job
+    }
+
+    fn hold_user(&mut self, shared: &mut Shared, context: &mut Context) {
+        let id = *self.hold.insert(HoldId(shared.next_id()));
+        let wanted = Wanted {
+            user: self.command.user.clone(),
+            command: Some(self.command.name()),
+            patience: MOVE_PATIENCE,
+        };
+        context.act(Action::Hold(id, wanted));
+    }
+
+    /// Whether no backend has to do with it, so that only the client's data can bring it further.
+    pub fn waits_for_client(&self) -> bool {
+        self.awaits_data || self.is_decided
     }
 
     /// The status for the client, once the command is over and its data have been taken.
@@ -115,7 +115,7 @@ impl Job {
             (Peer::Upstream(_), _) => Reading::For(Peer::Client),
             (_, Some((CallStage::Dsync, peer))) => Reading::For(peer),
             (_, Some((CallStage::Answering(_), peer))) if self.data.is_some() => Reading::For(peer),
-            _ if self.is_decided => Reading::Yes,
+            _ if self.waits_for_client() => Reading::Yes,
             _ => Reading::No,
         }
     }
@@ -123,12 +123,21 @@ impl Job {
     pub fn deadline(&self) -> Option<Duration> {
         match self.call.as_ref()?.stage {
             CallStage::LoggingIn(_, until) => Some(until),
-            _ => self.hold.as_ref()?.keep_at,
+            _ => None,
         }
     }
 
     /// Takes those of the client's bytes that belong to this command, as far as the backend is ready for them.
-    pub fn feed(&mut self, input: &mut Input, context: &mut Context) {
+    pub fn feed(&mut self, input: &mut Input, shared: &mut Shared, context: &mut Context) {
+        if self.awaits_data
+            && let Some(is_like_command) = begins_like_command(input.bytes())
+        {
+            self.awaits_data = false;
+            match is_like_command {
+                true => self.refuse(CommandRefusal::DataLikeCommand, shared, context),
+                false => self.hold_user(shared, context),
+            }
+        }
         let call = self.call.as_ref().filter(|call| call.has_command());
         let is_dsync = call.is_some_and(|call| matches!(call.stage, CallStage::Dsync));
         let count = match &mut self.data {
@@ -144,18 +153,12 @@ impl Job {
             context.send(call.peer(), &input.bytes()[..count]);
         }
         input.discard(count);
-        // A backend looks the user up only when it has all data.
-        if let (Some(hold), Some(_), None) = (&mut self.hold, call, self.data)
-            && !hold.is_kept
-        {
-            hold.keep_at.get_or_insert(context.now + KEEP_AFTER);
-        }
     }
 
     /// The client sends no more, and [`Job::feed`] has had all. A command that a backend has whole runs to its end.
     pub fn client_ended(&mut self, shared: &mut Shared, context: &mut Context) {
         let call = self.call.as_ref().filter(|call| call.has_command());
-        let is_cut = self.data.is_some() && (call.is_some() || self.is_decided);
+        let is_cut = self.data.is_some() && (call.is_some() || self.waits_for_client());
         if is_cut || (shared.client.is_closed && call.is_none()) {
             self.data = None;
             shared.client.close(context);
@@ -171,11 +174,18 @@ impl Job {
 
     /// Takes an event that is not about the client.
     pub fn handle(&mut self, event: Event<'_>, shared: &mut Shared, context: &mut Context) {
-        let hold = self.hold.as_ref().map(|hold| hold.id);
+        let hold = self.hold;
         let peer = self.call.as_ref().map(Call::peer);
         let is_ours = |id: UpstreamId| peer == Some(Peer::Upstream(id));
         match event {
             Event::Placed(id, place) if hold == Some(id) => self.placed(id, place, shared, context),
+            Event::Kept(id) if hold == Some(id) => {
+                if let Some(target) = self.target.take() {
+                    let upstream = UpstreamId(shared.next_id());
+                    self.call = Some(Call::new(upstream, &target, context.now));
+                    context.act(Action::Dial(upstream, id));
+                }
+            }
             Event::Revoked(id, why) if hold == Some(id) => self.fail(&why, shared, context),
             Event::Backends(backends)
                 if self.command.scope() != Scope::User && !self.is_decided =>
@@ -209,12 +219,7 @@ impl Job {
             },
             Event::Failed(id, why) if is_ours(id) => self.fail(&why, shared, context),
             Event::Tick if self.deadline().is_some_and(|at| at <= context.now) => {
-                match self.stage() {
-                    Some(CallStage::LoggingIn(..)) => {
-                        self.fail(&"the login has timed out", shared, context)
-                    }
-                    _ => self.keep(context),
-                }
+                self.fail(&"the login has timed out", shared, context);
             }
             Event::Stop if !self.is_decided => {
                 self.backends.clear();
@@ -240,9 +245,9 @@ impl Job {
                 if let Some(user) = place.user {
                     self.command.user = user;
                 }
-                let id = UpstreamId(shared.next_id());
-                self.call = Some(Call::new(id, &place.target, context.now));
-                return context.act(Action::Dial(id, hold));
+                // A command cannot be cancelled, and only an entry makes a flush or drain wait for it.
+                self.target = Some(place.target);
+                return context.act(Action::Keep(hold));
             }
             Err(why) => why,
         };
@@ -273,10 +278,6 @@ impl Job {
             return self.receive(&behind, shared, context);
         }
         let status = call.relay(bytes, self.command.is_dsync(), &mut shared.client, context);
-        // These prove that the backend knows the user.
-        if call.has_values || matches!(&status, Ok(Some(it)) if it == b"+" || it == NOTFOUND) {
-            self.keep(context);
-        }
         match status {
             Ok(None) => {}
             // The client would run the command there, beside the user's sessions.
@@ -298,13 +299,6 @@ impl Job {
                 self.answered(&status, outcome, &words, shared, context);
             }
             Err(error) => self.fail(&error, shared, context),
-        }
-    }
-
-    fn keep(&mut self, context: &mut Context) {
-        if let Some(hold) = self.hold.as_mut().filter(|hold| !hold.is_kept) {
-            (hold.is_kept, hold.keep_at) = (true, None);
-            context.act(Action::Keep(hold.id));
         }
     }
 
@@ -391,8 +385,9 @@ impl Job {
         self.hang_up(context);
         if let Some(hold) = self.hold.take() {
             let words = format!("{}: {words}", self.command.name());
-            context.act(Action::Release(hold.id, outcome, words));
+            context.act(Action::Release(hold, outcome, words));
         }
+        self.awaits_data = false;
         (self.status, self.is_decided) = (Some(status.to_vec()), true);
     }
 

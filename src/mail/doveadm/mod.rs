@@ -39,6 +39,10 @@ use output::ClientOutput;
 
 /// From the connect to the right password. Programs log in at once.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a client may be silent while no backend works for it. doveadm sends its next command at once.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+/// A wrong password is answered this late, which slows a program that tries one after the other.
+const FAILURE_DELAY: Duration = Duration::from_secs(1);
 /// Longest command, as in Dovecot.
 const MAX_COMMAND_LINE: usize = 1 << 20;
 
@@ -47,6 +51,8 @@ enum ClientStage {
     Version,
     Password,
     Tls,
+    /// The password was wrong, and the answer is delayed.
+    Refused,
     Commands,
 }
 
@@ -57,7 +63,8 @@ pub struct DoveadmDialogue {
     stage: ClientStage,
     input: Input,
     job: Option<Job>,
-    login_deadline: Duration,
+    /// When the connection ends, unless a command is at work.
+    client_deadline: Duration,
     /// The client sends no more. Commands that it has sent ahead still run.
     has_finished: bool,
     is_retiring: bool,
@@ -75,7 +82,7 @@ impl DoveadmDialogue {
             stage: ClientStage::Version,
             input: Input::default(),
             job: None,
-            login_deadline: Duration::MAX,
+            client_deadline: Duration::MAX,
             has_finished: false,
             is_retiring: false,
         }
@@ -85,7 +92,7 @@ impl DoveadmDialogue {
     fn advance(&mut self, context: &mut Context) {
         loop {
             if let Some(job) = &mut self.job {
-                job.feed(&mut self.input, context);
+                job.feed(&mut self.input, &mut self.shared, context);
                 if self.has_finished || self.shared.client.is_closed {
                     job.client_ended(&mut self.shared, context);
                 }
@@ -99,7 +106,7 @@ impl DoveadmDialogue {
                 return self.shared.client.close(context);
             }
             let limit = match self.stage {
-                ClientStage::Tls => return,
+                ClientStage::Tls | ClientStage::Refused => return,
                 ClientStage::Commands => MAX_COMMAND_LINE,
                 _ => MAX_HANDSHAKE_LINE,
             };
@@ -138,9 +145,11 @@ impl DoveadmDialogue {
                 context.send(Peer::Client, b"+\n");
                 self.stage = ClientStage::Commands;
             }
-            ClientStage::Password | ClientStage::Tls => {
-                context.send(Peer::Client, b"-\n");
-                self.reject("wrong password; see doveadm_password_file", context);
+            ClientStage::Password | ClientStage::Tls | ClientStage::Refused => {
+                let why = "wrong password; see doveadm_password_file";
+                context.act(Action::Log(Level::Warning, why.to_owned()));
+                self.stage = ClientStage::Refused;
+                self.client_deadline = context.now + FAILURE_DELAY;
             }
             ClientStage::Commands => match Command::parse(line) {
                 Ok(command) if command.is_option() => {}
@@ -148,6 +157,23 @@ impl DoveadmDialogue {
                 Err(error) => self.reject(&error.to_string(), context),
             },
         }
+    }
+
+    /// Whether a command waits for its place or its backend.
+    fn is_at_work(&self) -> bool {
+        self.job.as_ref().is_some_and(|it| !it.waits_for_client())
+    }
+
+    fn time_out(&mut self, context: &mut Context) {
+        match self.stage {
+            ClientStage::Refused => context.send(Peer::Client, b"-\n"),
+            ClientStage::Commands => {
+                let why = format!("the client was idle for {} s", IDLE_TIMEOUT.as_secs());
+                context.act(Action::Log(Level::Info, why));
+            }
+            _ => self.reject("the client has not logged in in time", context),
+        }
+        self.shared.client.close(context);
     }
 
     /// Ends the connection of a client that has no command under way.
@@ -163,8 +189,10 @@ impl DoveadmDialogue {
 
 impl Dialogue for DoveadmDialogue {
     fn handle(&mut self, event: Event<'_>, context: &mut Context) {
+        let was_at_work = self.is_at_work();
+        let is_active = was_at_work || matches!(event, Event::Received(Peer::Client, _));
         match (event, &mut self.job) {
-            (Event::Begin, _) => self.login_deadline = context.now + LOGIN_TIMEOUT,
+            (Event::Begin, _) => self.client_deadline = context.now + LOGIN_TIMEOUT,
             (Event::Received(Peer::Client, bytes), _) => self.input.push(bytes),
             (Event::Finished(Peer::Client), _) => self.has_finished = true,
             (Event::ClientLost, _) => self.shared.client.is_closed = true,
@@ -172,32 +200,36 @@ impl Dialogue for DoveadmDialogue {
                 self.stage = ClientStage::Password;
             }
             (Event::Retire, _) | (Event::Stop, None) => self.is_retiring = true,
-            (Event::Tick, None) => {
+            (Event::Tick, _) if !was_at_work => {
                 if self.deadline().is_some_and(|at| at <= context.now) {
-                    self.reject("the client has not logged in in time", context);
+                    self.time_out(context);
                 }
             }
             (event, Some(job)) => {
                 self.is_retiring |= event == Event::Stop;
+                self.has_finished |= event == Event::Stop;
                 job.handle(event, &mut self.shared, context);
             }
             (_, None) => {}
         }
         self.advance(context);
+        if is_active && self.stage == ClientStage::Commands {
+            self.client_deadline = context.now + IDLE_TIMEOUT;
+        }
     }
 
     fn reads(&self, from: Peer) -> Reading {
         match &self.job {
             Some(job) => job.reads(from, self.shared.client.is_closed),
+            None if self.stage == ClientStage::Refused => Reading::No,
             None => Reading::For(Peer::Client),
         }
     }
 
     fn deadline(&self) -> Option<Duration> {
-        match (&self.job, self.stage) {
-            (Some(job), _) => job.deadline(),
-            (None, ClientStage::Commands) => None,
-            (None, _) => Some(self.login_deadline).filter(|_| !self.shared.client.is_closed),
+        match &self.job {
+            Some(job) if self.is_at_work() => job.deadline(),
+            _ => Some(self.client_deadline).filter(|_| !self.shared.client.is_closed),
         }
     }
 }

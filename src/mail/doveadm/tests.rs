@@ -4,7 +4,7 @@ use super::options::OptionError::*;
 use super::*;
 use crate::dialogue::backend::StartTls;
 use crate::routed::transcript::{Transcript, placed, target};
-use crate::routed::{HoldId, Unplaced, UpstreamFailure, UpstreamId};
+use crate::routed::{HoldId, Target, Unplaced, UpstreamFailure, UpstreamId};
 
 type Talk = Transcript<DoveadmDialogue>;
 
@@ -41,11 +41,17 @@ fn log_in(it: &mut Talk, id: u64) -> String {
     it.backend(id, "+\n")
 }
 
+/// Hold 1 gets its place, and then its entry.
+fn place(it: &mut Talk, target: Target) {
+    assert_eq!(it.tell(placed(1, target)), "keep");
+    assert_eq!(it.tell(Event::Kept(HoldId(1))), "dial B2");
+}
+
 /// Upstream 2 has the command; what it was sent.
 fn running(command: &str) -> (Talk, String) {
     let mut it = script();
     assert_eq!(it.client(command), "hold ann");
-    assert_eq!(it.tell(placed(1, target(1))), "dial B2");
+    place(&mut it, target(1));
     let sent = log_in(&mut it, 2);
     (it, sent)
 }
@@ -133,8 +139,12 @@ fn only_the_right_password_admits() {
         "\0doveadm\0back",
     ] {
         let plain = crate::sasl::encode(wrong.as_bytes());
-        let said = begin().client(&format!("{version}PLAIN|{}\n{PURGE}", plain.escape_ascii()));
-        assert_eq!(said, "C VERSION|doveadm-client|1|2\n-\n-\n & log & close C");
+        let mut it = begin();
+        let said = it.client(&format!("{version}PLAIN|{}\n{PURGE}", plain.escape_ascii()));
+        assert_eq!(said, "C VERSION|doveadm-client|1|2\n-\n & log");
+        assert_eq!(it.client(PLAIN), "");
+        assert_eq!(it.expire(), "C -\n & close C");
+        assert_eq!(it.context.now, FAILURE_DELAY);
     }
     assert!(!DoveadmPasswords::default().admit(b"PLAIN\tAGRvdmVhZG0A"));
     assert_eq!(
@@ -155,7 +165,7 @@ fn bytes_behind_starttls_belong_to_tls() {
     assert_eq!(it.client(&format!("{PLAIN}{PURGE}")), "C +\n & hold ann");
     let mut secure = target(1);
     secure.starttls = StartTls::Required;
-    it.tell(placed(1, secure));
+    place(&mut it, secure);
     let said = it.backend(2, "VERSION|doveadm-client|1|2\n-\n");
     assert_eq!(
         said,
@@ -171,26 +181,73 @@ fn a_command_is_a_session_until_its_status() {
     assert_eq!(sent, "B2 |ann|purge|--\n");
     assert_eq!(it.backend(2, &frame('L', "\x04\n+\n")), "");
     let said = it.backend(2, &frame('\0', "\n+\n0|"));
-    assert_eq!(said, "keep & close B2 & release Ok & C \n+\n & hold bob");
+    assert_eq!(said, "close B2 & release Ok & C \n+\n & hold bob");
     let moving = it.tell(Event::Placed(HoldId(3), Err(Unplaced::Moving)));
     assert_eq!(moving, "release Failed & C \n-TEMPFAIL\n");
 }
 
 #[test]
-fn only_a_user_whom_the_backend_knows_is_kept() {
+fn no_backend_hears_of_a_user_without_an_entry() {
+    let mut it = script();
+    it.client(PURGE);
+    assert_eq!(it.tell(placed(1, target(1))), "keep");
+    let refused = it.tell(Event::Revoked(HoldId(1), "the table is full"));
+    assert_eq!(refused, "release Failed & C \n-TEMPFAIL\n");
+    assert_eq!(it.tell(Event::Kept(HoldId(1))), "");
+}
+
+#[test]
+fn only_a_client_for_which_no_backend_works_is_idle() {
+    let (mut it, _) = running(PURGE);
+    assert_eq!(it.dialogue.deadline(), None);
+    it.context.now = 2 * IDLE_TIMEOUT;
+    it.backend(2, &frame('\0', "\n+\n"));
+    assert_eq!(it.expire(), "log & close C");
+    assert_eq!(it.context.now, 3 * IDLE_TIMEOUT);
+    for unfinished in ["|ann|pur", "|ann|save\n", "||save\nrefused"] {
+        let mut it = script();
+        it.client(unfinished);
+        assert!(it.expire().starts_with("log & close C"), "{unfinished}");
+        assert_eq!(it.dialogue.deadline(), None);
+    }
+}
+
+#[test]
+fn data_that_begin_like_a_command_reach_no_backend() {
+    let long = "v".repeat(2000);
+    for first in [
+        "|ann|purge|-A",
+        "||stop",
+        "Dvx|a|b",
+        "\x010z|ann|purge",
+        &long,
+    ] {
+        let mut it = script();
+        assert_eq!(it.client(&format!("|ann|save|-Z\n{}", &first[..1])), "");
+        let said = it.client(&format!("{}\n.\n", &first[1..]));
+        assert_eq!(said, "log & C \n-USAGE\n", "{first}");
+    }
+    for first in ["\n", "\r\n", ".\n", "|keep;\n", "Date:|a|b", "S"] {
+        let said = script().client(&format!("|ann|sieve put|x\n{first}"));
+        assert_eq!(said, "hold ann", "{first}");
+    }
+    let mut it = script();
+    it.client("|ann|save\n|");
+    assert_eq!(it.tell(Event::Finished(Peer::Client)), "close C & log");
+}
+
+#[test]
+fn a_status_is_passed_on_and_a_referral_is_not() {
     let answer = |text: &str| running(PURGE).0.backend(2, &frame('\0', text));
     assert_eq!(
         answer("\n-NOUSER\n"),
         "close B2 & release Refused & C \n-NOUSER\n"
     );
-    assert_eq!(answer("x|"), "C x| & keep");
+    assert_eq!(answer("x|"), "C x|");
     assert_eq!(
         answer("\n-REFERRAL ann@192.0.2.9\n"),
         "close B2 & release Failed & C \n-TEMPFAIL\n"
     );
-    let (mut it, _) = running(PURGE);
-    assert_eq!(it.expire(), "keep");
-    assert_eq!(it.dialogue.deadline(), None);
 }
 
 #[test]
@@ -198,12 +255,12 @@ fn a_command_outlives_its_client_and_an_upgrade() {
     let done = frame('\0', "\n+\n");
     let (mut it, _) = running(PURGE);
     assert_eq!(it.tell(Event::ClientLost), "");
-    assert_eq!(it.backend(2, &done), "keep & close B2 & release Ok");
+    assert_eq!(it.backend(2, &done), "close B2 & release Ok");
     let (mut it, _) = running(&PURGE.repeat(2));
     assert_eq!(it.tell(Event::Retire), "");
     assert_eq!(
         it.backend(2, &done),
-        "keep & close B2 & release Ok & C \n+\n & close C"
+        "close B2 & release Ok & C \n+\n & close C"
     );
 }
 
@@ -221,7 +278,7 @@ fn a_failure_is_never_repeated_nor_passed_off_as_whole() {
     for words in ["* OK IMAP\r\n", "VERSION|doveadm-client|1|2\n-\n-\n"] {
         let mut it = script();
         it.client(PURGE);
-        it.tell(placed(1, target(1)));
+        place(&mut it, target(1));
         assert!(
             it.backend(2, words)
                 .ends_with("close B2 & release Failed & C \n-TEMPFAIL\n")
@@ -231,8 +288,8 @@ fn a_failure_is_never_repeated_nor_passed_off_as_whole() {
 
 #[test]
 fn the_data_of_save_are_never_read_as_commands() {
-    let (mut it, sent) = running("|ann|save\n|bob|purge\r\n");
-    assert_eq!(sent, "B2 |ann|save\n|bob|purge\r\n");
+    let (mut it, sent) = running("|ann|save\nx:\n|bob|purge\r\n");
+    assert_eq!(sent, "B2 |ann|save\nx:\n|bob|purge\r\n");
     assert_eq!(
         it.backend(2, &frame('\0', "\n-USAGE\n")),
         "close B2 & release Refused"
@@ -249,10 +306,7 @@ fn the_data_of_save_are_never_read_as_commands() {
 fn dsync_is_relayed_until_the_backend_closes() {
     let (mut it, sent) = running("|ann|dsync-server|-uann\n");
     assert_eq!(sent, "B2 |ann|dsync-server\n");
-    assert_eq!(
-        it.backend(2, &frame('\0', "\n+\nV\n\n")),
-        "C \n+\nV\n\n & keep"
-    );
+    assert_eq!(it.backend(2, &frame('\0', "\n+\nV\n\n")), "C \n+\nV\n\n");
     assert_eq!(it.client("|bob|purge\n"), "B2 |bob|purge\n");
     assert_eq!(
         it.tell(Event::Finished(Peer::Client)),

@@ -9,6 +9,7 @@
 //! 2. [`Action::Dial`], answered by [`Event::Connected`] or [`Event::Failed`]. Holds with equal [`Target`]s may share
 //!    one upstream.
 //! 3. [`Action::Keep`], once the user is known to exist. Until then the user table has no entry for a new name.
+//!    A request that cannot be cancelled does this before step 2, and waits for [`Event::Kept`].
 //! 4. [`Action::Release`], when the backend has done all for this user.
 //!
 //! The dialogue chooses the numbers of holds and upstreams. It never uses one twice.
@@ -161,7 +162,7 @@ pub enum Event<'a> {
     Received(Peer, &'a [u8]),
     /// The peer sends no more. It may still read, and stays open until [`Action::Close`].
     Finished(Peer),
-    /// The client is gone, and closed. Upstreams go on until the dialogue closes them.
+    /// The client is gone or has long stopped reading, and is closed. Upstreams go on until the dialogue closes them.
     ClientLost,
     /// The handshake of [`Action::StartTls`] is done.
     Secured(Peer),
@@ -186,7 +187,7 @@ pub enum Event<'a> {
     Replayed(UpstreamId, Result<(), SpoolError>),
     /// [`Dialogue::deadline`] may have passed.
     Tick,
-    /// An upgrade, a stop or `homing leave`: finish the request that is under way, begin no other, and close.
+    /// An upgrade, a stop, `homing leave` or a new password: finish the current request, begin no other, and close.
     Retire,
     /// The last event: the time for that is over. The shell sends what follows from it, and closes everything.
     Stop,
@@ -226,8 +227,8 @@ pub enum Action {
     Abort(UpstreamId),
     /// Find a user's place, and enter a session there. It writes nothing to the user table.
     Hold(HoldId, Wanted),
-    /// Enter the user into the user table, as a login does. A request that lasts must do so within a second or two:
-    /// without an entry a change of the backends revokes the hold.
+    /// Enter the user into the user table, as a login does. Without an entry a change of the backends revokes the
+    /// hold, and does not wait. An entry cannot be taken back: other directors may rely on it at once.
     Keep(HoldId),
     /// End the session, count the outcome, and log these words with the user and the backend.
     Release(HoldId, Outcome, String),

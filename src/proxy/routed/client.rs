@@ -18,9 +18,10 @@ use rustls::ServerConnection;
 use super::holds::Hold;
 use super::links::Link;
 use super::spool::Message;
+use super::stall::{STALL_SECONDS, Stall};
 use super::{Env, RoutedService};
 use crate::budget::{Charge, NARROW_COST};
-use crate::connection::{Closing, since};
+use crate::connection::{Closing, since, untaken};
 use crate::origin::{self, origin};
 use crate::timers::Timer;
 use crate::token::Token;
@@ -58,6 +59,8 @@ pub(super) struct Client {
     has_finished: bool,
     /// Its sending side is closed once all is sent.
     is_finishing: bool,
+    /// `Some` while [`MAX_WAITING`] bytes wait for it.
+    stall: Option<Stall>,
     pub holds: BTreeMap<HoldId, Hold>,
     pub links: BTreeMap<UpstreamId, Link>,
     pub message: Option<Message>,
@@ -91,6 +94,7 @@ impl Client {
             out: Vec::new(),
             has_finished: false,
             is_finishing: false,
+            stall: None,
             holds: BTreeMap::new(),
             links: BTreeMap::new(),
             message: None,
@@ -340,6 +344,13 @@ impl Client {
             },
         );
         self.listen(env.io);
+        let open = self
+            .stream
+            .as_ref()
+            .filter(|_| matches!(self.state, State::Open));
+        let is_stalled = open.is_some_and(|it| !env.io.has_room(it.sock, MAX_WAITING));
+        let stall = self.stall.take();
+        self.stall = is_stalled.then(|| stall.unwrap_or_else(|| Stall::new(env.now)));
         is_over
     }
 
@@ -375,7 +386,7 @@ impl Client {
     /// When [`Client::tick`] has something to do.
     pub fn next_due(&self, now: Mono) -> Option<Mono> {
         let own = self.stream.as_ref().and_then(|_| match &self.state {
-            State::Open => None,
+            State::Open => self.stall.as_ref().map(|it| it.due),
             State::Handshake { until, .. } => Some(*until),
             State::Closing(closing) => Some(closing.due),
         });
@@ -403,6 +414,14 @@ impl Client {
             (State::Closing(closing), Some(stream)) => {
                 if closing.tick(stream, env.io, env.now) {
                     self.close_socket(env.io);
+                }
+            }
+            (State::Open, Some(stream)) => {
+                let stall = self.stall.as_mut().filter(|it| env.now >= it.due);
+                if stall.is_some_and(|it| it.is_over(untaken(stream, env.io), env.now)) {
+                    let why = format!("the client has read nothing for {STALL_SECONDS} s");
+                    self.log(Level::Warning, &why);
+                    self.lost(env);
                 }
             }
             _ => {}

@@ -310,17 +310,17 @@ impl Client {
             Some(key) => env.placement.claim(key, backend, 0, env.now),
             None => Claimed::Now(Claim::Granted),
         };
-        let is_running = self.service.spec.protocol == RoutedProtocol::Doveadm;
+        // A command cannot be cancelled, so it begins only with an entry that no move has touched.
+        let is_command = self.service.spec.protocol == RoutedProtocol::Doveadm;
         let why = match (claimed, held.entry) {
+            _ if is_command && !env.common.knows_homes => "another process has taken over",
+            (Claimed::Now(Claim::Moving), _) if is_command => MOVED,
             // A move that has begun since finds the session, and ends it if it does not wait.
             (Claimed::Now(Claim::Granted | Claim::Moving), _) => {
                 held.entry = Entry::Made(env.now);
                 return self.tell(Event::Kept(id), env);
             }
             (Claimed::Now(Claim::Elsewhere(_)), _) => MOVED,
-            // The backend runs the command already, and cannot cancel it. Its place is still checked without an entry.
-            (Claimed::Now(_), _) if is_running => return held.entry = Entry::Nothing,
-            (Claimed::Later, Entry::Wanted(_)) if is_running => return,
             (Claimed::Now(_), _) => {
                 "the user table takes no new user; see user_table_limit and new_user_rate"
             }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `service` | what a listener serves, and which dialogue a client gets |
 //! | `client` | one client: its socket, and the actions of its dialogue |
+//! | `stall` | finds a client that has stopped reading |
 //! | `holds` | the places of its users, and their sessions |
 //! | `links` | its connections to backends |
 //! | `spool`, `spool_files` | its message; the thread that writes and reads large ones |
@@ -20,13 +21,14 @@ mod passdb;
 mod service;
 mod spool;
 mod spool_files;
+mod stall;
 
 use std::collections::VecDeque;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use homing_core::Mono;
-use homing_mail::routed::{Event, UpstreamId};
+use homing_mail::routed::{Event, RoutedProtocol, UpstreamId};
 use homing_net::driver::{self, Driver};
 use slab::Slab;
 
@@ -218,6 +220,17 @@ impl RoutedClients {
         self.last_moment = Some(until);
         self.common.knows_homes &= !is_succeeded;
         self.with_each(thread, now, |client, env| client.tell(Event::Retire, env));
+    }
+
+    /// A listener serves this from now on. Clients with an old password finish their command, and begin no other.
+    pub fn reloaded(&mut self, newer: &RoutedService, thread: &mut ThreadResources, now: Mono) {
+        if newer.spec.protocol == RoutedProtocol::Doveadm {
+            self.with_each(thread, now, |client, env| {
+                if client.service.is_outdated_by(newer) {
+                    client.tell(Event::Retire, env);
+                }
+            });
+        }
     }
 
     /// The proxy is back in its tier: requests have their time again.

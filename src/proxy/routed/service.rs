@@ -83,6 +83,11 @@ impl RoutedService {
         }
     }
 
+    /// Whether the clients of this service have logged in with passwords that `newer` no longer has.
+    pub(super) fn is_outdated_by(&self, newer: &RoutedService) -> bool {
+        self.spec.protocol == RoutedProtocol::Doveadm && self.doveadm.differ_from(&newer.doveadm)
+    }
+
     /// The dialogue with a client at this address.
     pub(super) fn dialogue(&self, client: IpAddr) -> Box<dyn Dialogue> {
         match self.spec.protocol {

@@ -446,6 +446,9 @@ impl Worker {
                     self.thread.io.listen(number, fd);
                 }
                 ThreadCommand::Serve(number, service) => {
+                    if let Served::Routed(newer) = &service {
+                        self.routed.reloaded(newer, &mut self.thread, clock::mono());
+                    }
                     if let Some(served) = self.listeners.get_mut(&number) {
                         *served = service;
                     }

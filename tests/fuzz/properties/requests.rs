@@ -113,7 +113,10 @@ impl<D: Dialogue> Shell<D> {
                 assert_eq!(self.hold.take(), Some(id));
                 assert_eq!(self.upstream, None, "the backend outlives the session");
             }
-            Action::Keep(_) => self.has_kept = true,
+            Action::Keep(id) => {
+                self.has_kept = true;
+                return Some(Event::Kept(id));
+            }
             Action::ListBackends => return Some(Event::Backends(vec![target(); 2])),
             Action::Dial(id, _) | Action::DialBackend(id, _) => {
                 assert!(self.used.insert(id.0) && self.upstream.replace((id, 0)).is_none());

@@ -40,6 +40,8 @@ pub(super) struct Users {
     pub(super) busy: BTreeSet<UserHash>,
     /// The users with a task. `None`: no listener serves any.
     pub(super) tasks: Option<BTreeSet<UserHash>>,
+    /// The opposite of [`Table::knows_all_tasks`].
+    pub(super) misses_tasks: bool,
     /// The arguments of [`Table::stop_new_tasks`].
     pub(super) stopped: Vec<UserHash>,
     /// How often all sessions were ended.
@@ -56,6 +58,7 @@ impl Users {
             behind: false,
             busy: BTreeSet::new(),
             tasks: None,
+            misses_tasks: false,
             stopped: Vec::new(),
             fenced: 0,
             displaced: Vec::new(),
@@ -79,6 +82,10 @@ impl Table for Users {
 
     fn is_quiet(&mut self, user: UserHash, _ends: bool) -> bool {
         !self.busy.contains(&user)
+    }
+
+    fn knows_all_tasks(&self) -> bool {
+        !self.misses_tasks
     }
 
     fn serves_tasks(&self) -> bool {

@@ -316,6 +316,65 @@ fn a_move_whose_questions_are_lost_fails() {
 }
 
 #[test]
+fn a_flush_or_drain_without_answers_lets_its_users_stay() {
+    for (is_drain, is_lost) in [(false, true), (true, true), (false, false), (true, false)] {
+        let mut world = ring(3);
+        let old = emptied(&mut world, 0);
+        end_tasks(&mut world);
+        match is_lost {
+            true => world.held_back = Some((1, &["MAY-MOVE"])),
+            false => world.nodes[2].users.misses_tasks = true,
+        }
+        world.request(0, 1, &if is_drain { drain(old) } else { flush(old) });
+        world.pass(40);
+        let answers = answers(&mut world, 0);
+        assert!(is_drain || answers == [OrderError::TasksUnknown.to_string()]);
+        let events = &world.nodes[0].events;
+        assert!(
+            events
+                .iter()
+                .any(|it| matches!(it, Event::TasksUnknown(_, 1)))
+        );
+        let asked = questions(&world);
+        world.pass(30);
+        assert_eq!((home(&world), questions(&world)), (old, asked));
+    }
+}
+
+#[test]
+fn a_flush_of_all_empties_a_dead_backend_before_it_waits_for_a_task() {
+    for is_down_before in [true, false] {
+        let mut world = ring(3);
+        let request = Request::Order(Order::Move(UserHash(ANN), backend(1)));
+        end_tasks(&mut world);
+        world.request(0, 1, &request);
+        world.pass(10);
+        world.nodes[2].users.tasks = Some([UserHash(ANN)].into());
+        assert_eq!(emptied(&mut world, 60), backend(1));
+        assert!(users_on(&world, backend(3)) > 0);
+        let (host, max) = (None, None);
+        let flush_all = Request::ResetUsers { host, max };
+        if !is_down_before {
+            world.request(0, 2, &flush_all);
+            world.pass(3);
+        }
+        world.order(1, Order::Down(backend(3))).unwrap();
+        if is_down_before {
+            world.request(0, 2, &flush_all);
+        }
+        world.pass(10);
+        assert_eq!(
+            (users_on(&world, backend(3)), home(&world)),
+            (0, backend(1))
+        );
+        end_tasks(&mut world);
+        world.pass(15);
+        assert_eq!(users_on(&world, backend(1)), 0);
+        assert_eq!(answers(&mut world, 0), ["Done", "Done"]);
+    }
+}
+
+#[test]
 fn a_later_move_and_the_end_of_the_process_answer_one_that_waits() {
     let mut world = ring(2);
     world.request(0, 1, &move_away(&world, ANN));
