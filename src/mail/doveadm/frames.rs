@@ -128,7 +128,7 @@ impl AnswerReader {
     }
 }
 
-/// A first line of data that may still be a command after so many bytes counts as one. Real ones differ within a few.
+/// A first line of data that may still be a command at this length counts as one. Real ones differ within a few.
 const MAX_UNDECIDED: usize = 1024;
 
 /// Whether Dovecot could take the first line of these data for a command. `None`: more bytes must come.

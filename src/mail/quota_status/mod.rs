@@ -97,7 +97,14 @@ impl QuotaStatusDialogue {
         let (hold, upstream) = (HoldId(query.number), UpstreamId(query.number));
         let peer = Peer::Upstream(upstream);
         match event {
-            Event::Placed(id, Ok(_)) if id == hold => {
+            Event::Placed(id, Ok(place)) if id == hold => {
+                if let Some(user) = place.user {
+                    let Some(request) = request::renamed(&query.request, &user) else {
+                        let why = "the passdb's name for the user is no plain address";
+                        return self.dunno(Outcome::Failed, &why, context);
+                    };
+                    query.request = request;
+                }
                 query.is_dialled = true;
                 context.act(Action::Dial(upstream, hold));
             }

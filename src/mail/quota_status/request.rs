@@ -61,6 +61,18 @@ pub(super) fn recipient(request: &[u8]) -> Option<Vec<u8>> {
     user_of(address).filter(|user| crate::sasl::is_name(user))
 }
 
+/// The request for the name that Dovecot's auth has given its recipient. `None`: a backend might read another name.
+pub(super) fn renamed(request: &[u8], user: &[u8]) -> Option<Vec<u8>> {
+    let own = [b"recipient=", user, b"\n"].concat();
+    let lines = request.split_inclusive(|&byte| byte == b'\n');
+    let lines = lines.map(|line| match line.starts_with(b"recipient=") {
+        true => own.as_slice(),
+        false => line,
+    });
+    let request = Vec::from_iter(lines).concat();
+    (recipient(&request)? == user).then_some(request)
+}
+
 /// An address without the quotes around its local part. `None`: it has other syntax, which backends read in their own way.
 fn user_of(address: &[u8]) -> Option<Vec<u8>> {
     let is_plain = |text: &[u8]| !text.iter().any(|byte| b"<>\"\\ ".contains(byte));

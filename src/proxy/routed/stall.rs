@@ -2,7 +2,7 @@
 
 use homing_core::Mono;
 
-/// A client that takes nothing for so many seconds counts as lost, as in Dovecot's doveadm server.
+/// After this time without progress a client counts as lost, as in Dovecot's doveadm server.
 pub(super) const STALL_SECONDS: u64 = 60;
 /// How often its progress is checked.
 const CHECK_INTERVAL: u64 = 5 * Mono::SECOND;
