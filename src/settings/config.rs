@@ -192,8 +192,8 @@ declare_settings! {
     /// below the MTA's concurrency, so that a backend that hangs cannot occupy all its slots.
     lmtp_backend_max_connections: usize = "50", Live, range(1, 100_000);
 
-    /// How long a backend may take for each step of a delivery: an answer, or taking the message. Then its recipients
-    /// get 451. The passdb's proxy_timeout comes first.
+    /// How long a backend may take for each step of a delivery: the envelope, taking the message, and all answers to it.
+    /// Then its recipients get 451. The passdb's proxy_timeout comes first.
     lmtp_backend_timeout: Duration = "125 s", Live, range(1, 3600);
 
     /// Largest message that LMTP takes, announced as SIZE. A larger one is refused with 552.

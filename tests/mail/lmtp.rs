@@ -66,6 +66,13 @@ fn each_of_100_recipients_on_20_backends_gets_its_own_answer() {
     }
     wait_metric(&proxy.site, DUPLICATES, in_doubt);
     assert_eq!(client.say("QUIT"), "221 2.0.0 Bye");
+    assert!(client.is_cut_off());
+    assert!(
+        !list(&proxy, &["sessions"]).is_empty(),
+        "one backend may still write"
+    );
+    tier.backends.iter().for_each(|it| it.set(Fault::None));
+    wait_until("it has answered", || list(&proxy, &["sessions"]).is_empty());
 }
 
 #[test]
@@ -73,6 +80,7 @@ fn names_are_placed_as_logins_are_and_unknown_ones_do_not_stay() {
     let (tier, site) = Tier::new(8);
     std::fs::write(site.path("aliases"), "postmaster ann\n").unwrap();
     let aliases = format!("{:?}", site.path("aliases"));
+    let site = site.set("auth_master_user_separator", "\"*\"");
     let proxy = site.set("username_alias_file", &aliases).start();
     let mut client = tier.connect();
     let names = [
@@ -111,6 +119,13 @@ fn names_are_placed_as_logins_are_and_unknown_ones_do_not_stay() {
         "{}",
         proxy.log()
     );
+    for user in ["ben", "cem", "dan"] {
+        let names = ["", "+x*y"].map(|detail| format!("{user}{detail}@example.org"));
+        for name in &names {
+            assert!(deliver(&mut client, name, b"x\r\n").starts_with("250 "));
+        }
+        assert_eq!(tier.home(&names[0]).saved(&names[1]).len(), 1);
+    }
 }
 
 #[test]
@@ -233,6 +248,9 @@ fn a_hanging_backend_occupies_no_more_than_its_cap_and_a_failover_resets_it() {
 fn a_client_that_leaves_before_its_answer_keeps_the_session_and_is_counted() {
     let (tier, site) = Tier::new(1);
     let proxy = site.start();
+    wait_until("no backend has SMTPUTF8", || {
+        !hello(&mut tier.connect()).contains(&"SMTPUTF8".to_owned())
+    });
     let mut client = tier.hang("ann");
     client.finish_with(b"");
     assert_eq!(list(&proxy, &["sessions"]).len(), 1);
@@ -260,8 +278,8 @@ fn only_allowed_networks_and_the_unix_socket_are_served_and_leave_lets_a_deliver
 
     let mut client = tier.connect();
     assert!(
-        !hello(&mut client).contains(&"SMTPUTF8".to_owned()),
-        "one backend lacks it"
+        hello(&mut client).contains(&"SMTPUTF8".to_owned()),
+        "one backend has it"
     );
     assert!(client.say("STARTTLS").starts_with("220 "));
     let (mut client, _) = client.begin_tls("proxy.example.org");

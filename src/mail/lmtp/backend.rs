@@ -9,6 +9,7 @@ use super::SYNTAX;
 use super::body::Encoder;
 use super::command::Sender;
 use crate::backend_dialogue::{BackendDialogue, DialogueError, Purpose, Step};
+use crate::log::Level;
 use crate::origin::Origin;
 use crate::routed::{Action, Context, HoldId, Peer, Target, UpstreamFailure, UpstreamId};
 use crate::submission::Reply;
@@ -17,6 +18,8 @@ use crate::text::{clean, shown};
 
 /// Bytes of a reply's text that a client gets. With the address they fit into the line that Postfix reads.
 const MAX_TEXT: usize = 400;
+/// How long a backend that has the message is heard out behind its timeout. It outlasts the failover of an NFS server.
+const MAX_OVERDUE: Duration = Duration::from_mins(10);
 
 /// Why a backend gives no more answers.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -50,7 +53,8 @@ impl Failure {
             Failure::Upstream(UpstreamFailure::Lost(_)) | Failure::Closed => "connection lost",
             Failure::Upstream(UpstreamFailure::Aborted(_)) | Failure::ClientLost => "aborted",
             Failure::Timeout(_) => "timed out",
-            Failure::Protocol(_) | Failure::NoUtf8 => "bad reply",
+            Failure::Protocol(_) => "bad reply",
+            Failure::NoUtf8 => "no SMTPUTF8",
             Failure::Spool(_) => "spool",
             Failure::Stopped => "shutting down",
         }
@@ -97,6 +101,8 @@ pub(super) enum Verdict {
     Answered(Answer),
     /// There will be no answer. True: the backend has had the whole message.
     Failed(Failure, bool),
+    /// The backend has the whole message, and its time is over. Another verdict follows when it is done.
+    Overdue(Failure),
 }
 
 /// What backends have said since their owner last looked.
@@ -138,8 +144,10 @@ enum Stage {
 pub(super) struct Backend {
     pub id: UpstreamId,
     pub target: Target,
-    /// When the step that is under way has taken too long.
+    /// When the step that is under way has taken too long. All answers that are due together are one step.
     pub deadline: Option<Duration>,
+    /// It has given [`Verdict::Overdue`].
+    pub is_overdue: bool,
     timeout: Duration,
     dialogue: BackendDialogue,
     stage: Stage,
@@ -176,6 +184,7 @@ impl Backend {
             dialogue: BackendDialogue::new(syntax, purpose, target.starttls),
             target,
             deadline: Some(context.now + timeout),
+            is_overdue: false,
             timeout,
             stage: Stage::Greeting,
             sender,
@@ -245,7 +254,6 @@ impl Backend {
                         text: take(&mut self.text),
                     };
                     self.dialogue.renew_allowance();
-                    self.deadline = None;
                     return self.answered(answer, verdicts, context);
                 }
             }
@@ -315,14 +323,16 @@ impl Backend {
         context: &mut Context,
     ) -> Result<(), Failure> {
         let is_refusal = matches!(answer.code[0], b'4' | b'5') && &answer.code != b"421";
-        let is_answer = is_refusal || answer.is_positive();
+        // A greeting or a goodbye accepts nothing.
+        let is_accepted = answer.code.starts_with(b"25");
+        let is_answer = is_refusal || is_accepted;
         match &self.stage {
             Stage::Xclient(1) if answer.is_positive() => {
                 self.stage = Stage::Greeting;
                 self.dialogue.ask_for_capabilities();
             }
             Stage::Xclient(count) if answer.is_positive() => self.stage = Stage::Xclient(count - 1),
-            Stage::Mail if answer.is_positive() => self.stage = Stage::Recipients,
+            Stage::Mail if is_accepted => self.stage = Stage::Recipients,
             Stage::Mail if is_refusal => self.stage = Stage::Refused(answer),
             Stage::Refused(refusal) if is_answer && !self.asked.is_empty() => {
                 let refused = |it: Rcpt| (it.hold, Verdict::Answered(refusal.clone()));
@@ -342,7 +352,9 @@ impl Backend {
             }
             // It cannot have saved what it has not got.
             Stage::Sending(_) if is_refusal => self.delivered(answer, verdicts, context),
-            Stage::Sent if is_answer => self.delivered(answer, verdicts, context),
+            Stage::Sent if is_refusal || &answer.code == b"250" => {
+                self.delivered(answer, verdicts, context)
+            }
             _ => return Err(Failure::Protocol(answer.shown())),
         }
         Ok(())
@@ -375,7 +387,7 @@ impl Backend {
         verdicts.extend(holds.map(|hold| (hold, Verdict::Answered(answer.clone()))));
         match self.stage {
             _ if !self.accepted.is_empty() => {}
-            Stage::Sent if self.pipelines() => self.part(context),
+            Stage::Sent if self.is_overdue && self.pipelines() => self.part(context),
             _ => self.quit(context),
         }
     }
@@ -472,7 +484,7 @@ impl Backend {
         context.act(Action::Send(Peer::Upstream(self.id), piece));
     }
 
-    /// All pieces are sent.
+    /// All pieces are sent. QUIT waits for the answers, or its own could pass for one that the backend has left out.
     pub fn end_message(&mut self, context: &mut Context) {
         let Stage::Sending(encoder) = &self.stage else {
             return;
@@ -481,15 +493,28 @@ impl Backend {
             context.send(Peer::Upstream(self.id), encoder.end());
         }
         (self.stage, self.deadline) = (Stage::Sent, Some(context.now + self.timeout));
+    }
+
+    /// Acts on the deadline, if it has passed.
+    pub fn tick(&mut self, verdicts: &mut Verdicts, context: &mut Context) {
+        if self.deadline.is_none_or(|at| at > context.now) {
+            return;
+        }
+        let failure = Failure::Timeout(self.timeout);
+        if self.is_overdue || !self.has_message() {
+            return self.fail(failure, verdicts, context);
+        }
+        (self.is_overdue, self.deadline) = (true, Some(context.now + MAX_OVERDUE));
+        let address = self.target.address;
+        let words = format!("backend {address} has the message, and may still save it: {failure}");
+        context.act(Action::Log(Level::Warning, words));
+        let overdue = |hold: &HoldId| (*hold, Verdict::Overdue(failure.clone()));
+        verdicts.extend(self.accepted.iter().map(overdue));
+        // No answer reaches the client any more. A backend that has left some out ends here.
         if self.pipelines() {
             self.dialogue.log_out();
             self.flush(context);
         }
-    }
-
-    /// The deadline has passed.
-    pub fn time_out(&mut self, verdicts: &mut Verdicts, context: &mut Context) {
-        self.fail(Failure::Timeout(self.timeout), verdicts, context);
     }
 
     /// Resets the connection. Answers that have come stay as they are; all other recipients fail.

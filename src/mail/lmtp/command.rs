@@ -19,6 +19,15 @@ pub(super) enum SyntaxError {
     Unsupported,
 }
 
+/// The reply to a bad command.
+pub(super) struct Fault(pub String);
+
+impl<T: std::fmt::Display> From<T> for Fault {
+    fn from(reply: T) -> Fault {
+        Fault(reply.to_string())
+    }
+}
+
 /// What MAIL says.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Sender {
@@ -42,7 +51,8 @@ pub(super) struct Recipient {
 
 impl Sender {
     pub fn parse(argument: &[u8]) -> Result<Sender, SyntaxError> {
-        let (address, rest) = path(argument, "FROM:")?;
+        let inner = behind_bracket(argument, "FROM:")?;
+        let (address, rest) = path(inner).or_else(|_| malformed_path(inner))?;
         let mut sender = Sender {
             address,
             ..Sender::default()
@@ -66,7 +76,7 @@ impl Sender {
 impl Recipient {
     /// `is_trusted`: the client may pass on fields of its passdb.
     pub fn parse(argument: &[u8], is_trusted: bool) -> Result<Recipient, SyntaxError> {
-        let (address, rest) = path(argument, "TO:")?;
+        let (address, rest) = path(behind_bracket(argument, "TO:")?)?;
         if address.is_empty() {
             return Err(SyntaxError::Address);
         }
@@ -140,12 +150,23 @@ fn size(digits: &[u8]) -> Result<u64, SyntaxError> {
     Ok(digits.iter().fold(0, add))
 }
 
-/// The address behind `prefix`, without a source route, and what follows it.
-fn path<'a>(argument: &'a [u8], prefix: &str) -> Result<(Vec<u8>, &'a [u8]), SyntaxError> {
+/// What follows `prefix` and the opening bracket.
+fn behind_bracket<'a>(argument: &'a [u8], prefix: &str) -> Result<&'a [u8], SyntaxError> {
     let rest = strip_prefix_ignore_case(argument, prefix.as_bytes());
     let rest = rest.filter(|it| !it.iter().any(u8::is_ascii_control));
     let rest = rest.ok_or(SyntaxError::Invalid)?.trim_ascii_start();
-    let mut inner = rest.strip_prefix(b"<").ok_or(SyntaxError::Address)?;
+    rest.strip_prefix(b"<").ok_or(SyntaxError::Address)
+}
+
+/// Any one word as an address, and what follows it. The MTA has accepted this sender, and a refusal bounces the mail.
+fn malformed_path(inner: &[u8]) -> Result<(Vec<u8>, &[u8]), SyntaxError> {
+    let (word, rest) = inner.split_at(memchr::memchr(b' ', inner).unwrap_or(inner.len()));
+    let address = word.strip_suffix(b">").filter(|it| it.len() <= MAX_ADDRESS);
+    Ok((address.ok_or(SyntaxError::Address)?.to_vec(), rest))
+}
+
+/// The address up to the closing bracket, without a source route, and what follows it.
+fn path(mut inner: &[u8]) -> Result<(Vec<u8>, &[u8]), SyntaxError> {
     if inner.starts_with(b"@") {
         inner = &inner[memchr::memchr(b':', inner).ok_or(SyntaxError::Address)? + 1..];
     }

@@ -8,12 +8,14 @@
 //! | `body` | dots and line ends of a message |
 //! | `transaction` | one message and its recipients |
 //! | `backend` | one connection to a backend |
+//! | `overdue` | backends that may still write after their timeout |
 //! | `received` | the header that the proxy adds |
 //! | `probe` | whether a backend has SMTPUTF8 |
 
 mod backend;
 mod body;
 mod command;
+mod overdue;
 mod probe;
 mod received;
 mod replies;
@@ -31,6 +33,9 @@ pub use server::Lmtp;
 
 /// For a client that finds no room. It tries again later, or at another proxy.
 pub const FULL: &str = "421 4.3.2 Service not available. Try again later.\r\n";
+
+const XCLIENT: &str =
+    "XCLIENT ADDR PORT PROTO HELO SESSION CLIENT-TRANSPORT TTL TIMEOUT DESTADDR DESTPORT DESTNAME";
 
 pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
     name: "lmtp",
@@ -55,6 +60,26 @@ pub struct Policy {
     pub adds_received: bool,
     /// `recipient_delimiter`.
     pub detail_delimiters: String,
-    /// No backend is known to lack SMTPUTF8.
+    /// A backend has SMTPUTF8, or none has answered yet.
     pub offers_utf8: bool,
+}
+
+impl Policy {
+    /// The answer to LHLO, without its last line end.
+    fn offer(&self, has_tls: bool, is_trusted: bool) -> String {
+        let size = format!("SIZE {}", self.max_size);
+        let mut lines: Vec<&str> = vec![
+            &self.host,
+            "8BITMIME",
+            "CHUNKING",
+            "ENHANCEDSTATUSCODES",
+            "PIPELINING",
+            &size,
+        ];
+        lines.extend(self.offers_utf8.then_some("SMTPUTF8"));
+        lines.extend((!has_tls).then_some("STARTTLS"));
+        lines.extend([XCLIENT, "XRCPTFORWARD"].into_iter().filter(|_| is_trusted));
+        let last = lines.pop().unwrap_or_default();
+        format!("250-{}\r\n250 {last}", lines.join("\r\n250-"))
+    }
 }

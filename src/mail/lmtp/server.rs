@@ -7,7 +7,8 @@ use std::time::Duration;
 use super::Policy;
 use super::backend::{Backend, Failure};
 use super::body::Decoder;
-use super::command::{self, Recipient, Sender};
+use super::command::{self, Fault, Recipient, Sender};
+use super::overdue::Overdue;
 use super::replies::Replies;
 use super::transaction::{Ending, Shared, Transaction};
 use crate::forwarded::{Forwarded, Heard, hear_xclient};
@@ -29,8 +30,6 @@ const MAX_FAULTS: u8 = 10;
 /// How long a client may be silent when it is its turn (RFC 5321, section 4.5.3.2.7).
 const IDLE: Duration = Duration::from_mins(5);
 
-const XCLIENT: &str =
-    "XCLIENT ADDR PORT PROTO HELO SESSION CLIENT-TRANSPORT TTL TIMEOUT DESTADDR DESTPORT DESTNAME";
 const TOO_LARGE: &str = "Message size exceeds fixed maximum message size";
 const NO_MAIL: &str = "503 5.5.0 MAIL needed first";
 
@@ -72,6 +71,7 @@ pub struct Lmtp {
     replies: Replies,
     forwarded: Option<Forwarded>,
     transaction: Option<Transaction>,
+    overdue: Overdue,
     incoming: Option<Incoming>,
     /// Transactions so far.
     count: u64,
@@ -96,6 +96,7 @@ impl Lmtp {
             replies: Replies::default(),
             forwarded: None,
             transaction: None,
+            overdue: Overdue::default(),
             incoming: None,
             count: 0,
             numbers: 0,
@@ -119,6 +120,7 @@ impl Lmtp {
                     replies,
                     context,
                     numbers,
+                    overdue: &mut self.overdue,
                 },
             );
         }
@@ -175,6 +177,12 @@ impl Lmtp {
                 Mode::Delivering if self.recipients() == 0 => {
                     self.reset("", context);
                     self.mode = Mode::Commands;
+                }
+                // A client that still listens has sent QUIT.
+                Mode::Delivering
+                    if self.has_finished && self.input.len() == 0 && !self.replies.is_unheard =>
+                {
+                    self.client_lost(context);
                 }
                 Mode::Commands
                     if self.is_retiring && self.recipients() == 0 && !self.is_quitting() =>
@@ -373,28 +381,8 @@ impl Lmtp {
         self.reset("the client has sent LHLO", context);
         let forwarded = self.forwarded.as_ref().and_then(|it| it.hello.clone());
         context.origin.hello.client = forwarded.or_else(|| Word::host(name)).unwrap_or_default();
-        let size = format!("SIZE {}", self.policy.max_size);
-        let always = [
-            &self.policy.host,
-            "8BITMIME",
-            "CHUNKING",
-            "ENHANCEDSTATUSCODES",
-            "PIPELINING",
-            &size,
-        ];
-        let mut lines = Vec::from(always);
-        lines.extend(self.policy.offers_utf8.then_some("SMTPUTF8"));
-        lines.extend((!self.has_tls).then_some("STARTTLS"));
-        lines.extend(
-            [XCLIENT, "XRCPTFORWARD"]
-                .into_iter()
-                .filter(|_| self.is_trusted),
-        );
-        let last = lines.pop().unwrap_or_default();
-        self.replies.say(
-            format!("250-{}\r\n250 {last}", lines.join("\r\n250-")),
-            context,
-        );
+        let offer = self.policy.offer(self.has_tls, self.is_trusted);
+        self.replies.say(offer, context);
         Ok(())
     }
 
@@ -522,15 +510,6 @@ impl Lmtp {
     }
 }
 
-/// The reply to a bad command.
-struct Fault(String);
-
-impl<T: std::fmt::Display> From<T> for Fault {
-    fn from(reply: T) -> Fault {
-        Fault(reply.to_string())
-    }
-}
-
 fn too_large() -> Ending {
     Ending::own(
         "552 5.3.4",
@@ -541,6 +520,7 @@ fn too_large() -> Ending {
 
 impl Dialogue for Lmtp {
     fn handle(&mut self, event: Event<'_>, context: &mut Context) {
+        self.overdue.handle(&event, context);
         if self.mode == Mode::Closed {
             return;
         }
@@ -557,11 +537,7 @@ impl Dialogue for Lmtp {
                 self.greet(context);
             }
             Event::Received(Peer::Client, bytes) => self.receive(bytes, context),
-            Event::Finished(Peer::Client) => {
-                self.has_finished = true;
-                // A client that still listens has sent QUIT.
-                self.replies.is_unheard = self.mode == Mode::Delivering && self.input.len() == 0;
-            }
+            Event::Finished(Peer::Client) => self.has_finished = true,
             Event::ClientLost => self.client_lost(context),
             Event::Secured(Peer::Client) => self.mode = Mode::Commands,
             Event::Retire => self.is_retiring = true,
@@ -588,10 +564,11 @@ impl Dialogue for Lmtp {
     }
 
     fn deadline(&self) -> Option<Duration> {
-        match self.replies.is_empty() {
+        let own = match self.replies.is_empty() {
             _ if self.mode == Mode::Closed => None,
             true => Some(self.active + IDLE),
-            false => self.transaction.as_ref()?.deadline(),
-        }
+            false => self.transaction.as_ref().and_then(Transaction::deadline),
+        };
+        own.into_iter().chain(self.overdue.deadline()).min()
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::body::{Decoder, Encoder};
+use super::command::Sender;
 use super::{Lmtp, Policy};
 use crate::dialogue::backend::StartTls;
 use crate::dovecot::passdb;
@@ -26,6 +27,10 @@ struct Replay {
     dialled: VecDeque<UpstreamId>,
     names: BTreeMap<String, UpstreamId>,
     spool: Vec<u8>,
+    /// The spool's disk does not respond.
+    hangs: bool,
+    /// Holds that are not released.
+    held: usize,
 }
 
 impl Replay {
@@ -56,6 +61,8 @@ impl Replay {
             dialled: VecDeque::new(),
             names: BTreeMap::new(),
             spool: Vec::new(),
+            hangs: false,
+            held: 0,
         };
         replay.tell(Event::Begin);
         for line in script
@@ -83,13 +90,16 @@ impl Replay {
                 Action::Send(Peer::Upstream(id), bytes) => {
                     self.unread.entry(Some(id)).or_default().extend(bytes)
                 }
-                Action::Hold(id, wanted) => self
-                    .lookups
-                    .push_back((id, split_detail(&wanted.user, "+").0)),
+                Action::Hold(id, wanted) => {
+                    self.held += 1;
+                    self.lookups
+                        .push_back((id, split_detail(&wanted.user, "+").0));
+                }
+                Action::Release(..) => self.held -= 1,
                 Action::Dial(id, _) => self.dialled.push_back(id),
                 Action::Keep(id) => events.push(Event::Kept(id)),
                 Action::Store(bytes) => self.spool.extend(bytes),
-                Action::Seal => events.push(Event::Sealed(Ok(()))),
+                Action::Seal if !self.hangs => events.push(Event::Sealed(Ok(()))),
                 Action::Replay(id) => {
                     events = vec![
                         Event::Piece(id, self.spool.clone()),
@@ -132,6 +142,13 @@ impl Replay {
                 self.tell(Event::Failed(id, UpstreamFailure::Connect(String::new())))
             }
             (None, "close") => self.tell(Event::Finished(Peer::Client)),
+            (Some(_), "silence") => assert_eq!(self.unread[&peer], b""),
+            (None, "hang") => self.hangs = true,
+            (None, "held") => assert_eq!(self.held.to_string(), text),
+            (None, "wait") => {
+                self.context.now += Duration::from_secs(text.parse().expect(line));
+                self.tell(Event::Tick);
+            }
             (None, "auth") => self.auth(text),
             (None, "timeout") => {
                 self.context.now = self.dialogue.deadline().expect("a deadline");
@@ -227,6 +244,11 @@ fn a_mistake_in_a_configuration_is_temporary() {
             "451 4.3.5 <ann> Authenticate",
         ),
         ("250 OK\n  b < 554 5.4.6 Looping", "451 4.3.5 <ann> Looping"),
+        ("250 OK\n  b < 550 5.3.5 Wrong", "451 4.3.5 <ann> Wrong"),
+        (
+            "250 OK\n  b < 221 Bye",
+            "451 4.4.0 <ann> Proxy failed (bad reply, session=SID)",
+        ),
         (
             "250 OK\n  b < 421 Bye",
             "451 4.4.0 <ann> Proxy failed (bad reply, session=SID)",
@@ -299,6 +321,95 @@ fn a_250_before_the_message_is_no_delivery() {
         "  b < 250 OK\n  b < 250 OK\n< 250 2.1.5 OK\n> DATA\n< 354 OK\n  b < 250 Saved\n> .\n\
          < 451 4.4.0 <ann> Proxy failed (bad reply, session=SID)",
     );
+}
+
+/// A transaction whose backend `b` has accepted ann and ben, and whose client is to send the message.
+fn accepted(rest: &str) {
+    asked(
+        "<ann>",
+        &format!(
+            "> RCPT TO:<ben>\nauth PASS proxy\n  b > RCPT TO:<ben>\n  b < 250 OK\n  b < 250 OK\n  b < 250 OK\n\
+             < 250 2.1.5 OK\n< 250 2.1.5 OK\n> DATA\n< 354 OK\n{rest}"
+        ),
+    );
+}
+
+/// From there until the backend has the message.
+const SENT: &str = "> .\n  b > DATA\n  b < 354 OK\n  b > .";
+
+fn both_fail(why: &str) -> String {
+    format!(
+        "< 451 4.4.0 <ann> Proxy failed ({why}, session=SID)\n< 451 4.4.0 <ben> Proxy failed ({why}, session=SID:R2)"
+    )
+}
+
+#[test]
+fn only_250_is_a_delivery_and_quit_waits_for_all_answers() {
+    for code in ["220", "221", "251"] {
+        accepted(&format!(
+            "{SENT}\n  b < 554 5.6.0 No\n< 554 5.6.0 <ann> No\n  b silence\n  b < {code} Bye\n\
+             < 451 4.4.0 <ben> Proxy failed (bad reply, session=SID:R2)"
+        ));
+    }
+}
+
+#[test]
+fn a_backend_that_may_still_write_keeps_its_places_beyond_timeout_and_client() {
+    let failed = both_fail("timed out");
+    for end in ["  b < 250 OK\nheld 1\n  b < 250 OK", "  b close", "timeout"] {
+        accepted(&format!(
+            "{SENT}\ntimeout\n{failed}\n> QUIT\n< 221 2.0.0 Bye\nwait 500\nheld 2\n{end}\nheld 0"
+        ));
+    }
+}
+
+#[test]
+fn all_answers_of_a_backend_share_one_timeout() {
+    accepted(&format!(
+        "{SENT}\nwait 100\n  b < 250 OK\n< 250 2.0.0 <ann> SID Saved\nwait 25\n\
+         < 451 4.4.0 <ben> Proxy failed (timed out, session=SID:R2)"
+    ));
+}
+
+#[test]
+fn a_client_that_closes_ends_deliveries_that_lack_the_message() {
+    let failed = both_fail("aborted");
+    accepted(&format!(
+        "> .\n  b > DATA\nclose\n{failed}\n  b < 354 OK\n  b silence\nheld 0"
+    ));
+    accepted(&format!("hang\n> .\nclose\n{failed}\n  b silence\nheld 0"));
+}
+
+#[test]
+fn a_disk_that_hangs_defers_the_message() {
+    accepted(
+        "hang\n> .\ntimeout\n< 452 4.3.1 <ann> Insufficient system storage\n\
+         < 452 4.3.1 <ben> Insufficient system storage\n  b > QUIT\nheld 0",
+    );
+}
+
+#[test]
+fn a_backend_without_smtputf8_defers_only_those_who_need_it() {
+    Replay::run(
+        "\n< 220 proxy.example.org Homing ready.\n> MAIL FROM:<> SMTPUTF8\n< 250 2.1.0 OK\n> RCPT TO:<jürgen>\n\
+         auth PASS proxy\n  b dial\n  b < 220 b\n  b < 250 b\n  b < 250 OK\n\
+         < 451 4.4.0 <jürgen> Proxy failed (no SMTPUTF8, session=SID)\n\
+         > RCPT TO:<ann>\nauth PASS proxy\n  b < 250 OK\n< 250 2.1.5 OK",
+    );
+}
+
+#[test]
+fn a_malformed_sender_passes_if_it_is_one_word() {
+    for address in ["a\\b@c", "a\"b@c", "@c", "a<b>@c", "\"a b\"@c"] {
+        let sender = Sender::parse(format!("FROM:<{address}> SIZE=1").as_bytes()).expect(address);
+        assert_eq!(
+            (&sender.address[..], sender.size),
+            (address.as_bytes(), Some(1))
+        );
+    }
+    for address in ["a b@c", "a\"b c", "a\\\rb", "a\0b"] {
+        assert!(Sender::parse(format!("FROM:<{address}>").as_bytes()).is_err());
+    }
 }
 
 /// Bytes of which smuggling is made, in pieces.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::backend::{Answer, Backend, Failure, Rcpt, Verdict, Verdicts};
 use super::command::{Recipient, Sender, address_of};
+use super::overdue::Overdue;
 use super::replies::{Replies, Slot};
 use super::{Policy, received};
 use crate::forwarded::joined;
@@ -23,8 +24,10 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const NOT_ABOUT_THE_MAIL: [&[u8]; 8] = [
     b"500", b"502", b"503", b"504", b"523", b"530", b"538", b"555",
 ];
-/// The same for a routing loop.
-const LOOP: &[u8] = b"5.4.6";
+/// The same by enhanced code: a system that is incorrectly configured, and a routing loop (RFC 3463).
+const MISCONFIGURED: [&[u8]; 2] = [b"5.3.5", b"5.4.6"];
+/// How long the spool's disk may take for the end of a message, which is a few blocks.
+const SEAL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The end of a recipient.
 #[derive(Clone, Debug)]
@@ -73,7 +76,9 @@ impl Ending {
                 format!("250 {enhanced}"),
                 format!("{id} Saved").into_bytes(),
             ),
-            _ if NOT_ABOUT_THE_MAIL.contains(&&answer.code[..]) || answer.enhanced == LOOP => {
+            _ if NOT_ABOUT_THE_MAIL.contains(&&answer.code[..])
+                || MISCONFIGURED.contains(&&answer.enhanced[..]) =>
+            {
                 (Outcome::Failed, "451 4.3.5".to_owned(), text)
             }
             _ => (
@@ -97,6 +102,10 @@ impl Ending {
             ending.outcome = Outcome::InDoubt;
         }
         ending
+    }
+
+    fn of_spool(why: impl ToString) -> Ending {
+        Ending::own("452 4.3.1", "Insufficient system storage", why)
     }
 
     fn of_unplaced(why: &Unplaced) -> Ending {
@@ -127,6 +136,7 @@ pub(super) struct Shared<'a> {
     pub context: &'a mut Context,
     /// The last number of a hold or an upstream.
     pub numbers: &'a mut u64,
+    pub overdue: &'a mut Overdue,
 }
 
 /// From MAIL to the last answer.
@@ -143,6 +153,8 @@ pub(super) struct Transaction {
     backends: Vec<Backend>,
     /// Bytes in the spool.
     size: u64,
+    /// When [`Event::Sealed`] has taken too long.
+    sealed_by: Option<Duration>,
 }
 
 impl Transaction {
@@ -155,6 +167,7 @@ impl Transaction {
             count: 0,
             backends: Vec::new(),
             size: 0,
+            sealed_by: None,
         }
     }
 
@@ -164,7 +177,8 @@ impl Transaction {
     }
 
     pub fn deadline(&self) -> Option<Duration> {
-        self.backends.iter().filter_map(|it| it.deadline).min()
+        let backends = self.backends.iter().filter_map(|it| it.deadline);
+        backends.chain(self.sealed_by).min()
     }
 
     /// Begins to look for a recipient's backend.
@@ -221,7 +235,10 @@ impl Transaction {
         }
         match refusal {
             Some(refusal) => self.end_all(refusal, shared),
-            None => shared.context.act(Action::Seal),
+            None => {
+                self.sealed_by = Some(shared.context.now + SEAL_TIMEOUT);
+                shared.context.act(Action::Seal);
+            }
         }
     }
 
@@ -272,26 +289,23 @@ impl Transaction {
                 ));
             }
             Event::Sealed(Ok(())) => {
+                self.sealed_by = None;
                 let size = self.size;
                 self.backends
                     .iter_mut()
                     .for_each(|it| it.announce(size, shared.context));
             }
-            Event::Sealed(Err(error)) => {
-                self.end_all(
-                    &Ending::own("452 4.3.1", "Insufficient system storage", error),
-                    shared,
-                );
+            Event::Sealed(Err(error)) => self.end_all(&Ending::of_spool(error), shared),
+            Event::Tick if self.sealed_by.is_some_and(|at| at <= shared.context.now) => {
+                let why = "the disk of lmtp_spool_dir does not respond";
+                self.end_all(&Ending::of_spool(why), shared);
             }
             Event::Tick => {
-                let now = shared.context.now;
-                for backend in self
-                    .backends
-                    .iter_mut()
-                    .filter(|it| it.deadline.is_some_and(|at| at <= now))
-                {
-                    backend.time_out(&mut verdicts, shared.context);
+                for backend in &mut self.backends {
+                    backend.tick(&mut verdicts, shared.context);
                 }
+                let overdue = self.backends.extract_if(.., |it| it.is_overdue);
+                shared.overdue.backends.extend(overdue);
             }
             event => self.tell_backend(event, &mut verdicts, shared.context),
         }
@@ -390,6 +404,15 @@ impl Transaction {
                 Verdict::Answered(answer) => self.end(hold, Ending::of_answer(&answer, id), shared),
                 Verdict::Failed(failure, has_message) => {
                     self.end(hold, Ending::of_failure(&failure, has_message, id), shared);
+                }
+                Verdict::Overdue(failure) => {
+                    let ending = Ending::of_failure(&failure, true, id);
+                    shared.overdue.ids.insert(hold, id.clone());
+                    shared.context.act(Action::CountDuplicate);
+                    self.recipients
+                        .entry(hold)
+                        .and_modify(|it| it.ending = Some(ending));
+                    self.answer(hold, shared);
                 }
             }
         }

@@ -56,8 +56,6 @@ struct Held {
     target: Target,
     entry: Entry,
     checked: Mono,
-    /// As in `Placement::is_renamed`.
-    names_seen: u32,
 }
 
 /// What the user table has of a hold.
@@ -99,10 +97,7 @@ impl Held {
         let (Some(key), true) = (self.key, env.common.knows_homes) else {
             return true;
         };
-        let (backend, about) = (self.session.backend(), &self.session.live().about);
-        if env.placement.is_renamed(about, &mut self.names_seen) {
-            return false;
-        }
+        let backend = self.session.backend();
         let Entry::Made(refreshed) = &mut self.entry else {
             return !env.placement.has_left(key, backend);
         };
@@ -245,7 +240,8 @@ impl Client {
             tag: key.map(|_| found.tag.as_slice().into()),
             is_relayed: false,
             user: user.as_slice().into(),
-            follows_rules: found.user.is_empty(),
+            // New rules for names end no task: it ends by itself, and a delivery that is cut off comes twice.
+            follows_rules: false,
             client: origin.client.ip().to_canonical(),
             backend,
             port,
@@ -275,7 +271,6 @@ impl Client {
             target: self.target((backend, port).into(), &found.route, env),
             entry: Entry::Nothing,
             checked: env.now,
-            names_seen: 0,
         })
     }
 

@@ -1,5 +1,5 @@
-//! Asks the backends whether their LMTP has SMTPUTF8. Clients are offered it unless one is known to lack it: an MTA
-//! bounces mail that needs it where it is not offered.
+//! Asks the backends whether their LMTP has SMTPUTF8. Clients are offered it if one has it, or none has answered:
+//! an MTA bounces mail that needs it where it is not offered.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -50,7 +50,8 @@ impl Utf8Offers {
                 *known = (answer.ok().map(|(has, _)| has).or(known.0), next);
             }
         }
-        let offers = self.0.values().all(|(has, _)| *has != Some(false));
+        let best = self.0.values().filter_map(|(has, _)| *has).max();
+        let offers = best != Some(false);
         listeners.change(|services| std::mem::replace(&mut services.offers_utf8, offers) != offers);
     }
 }

@@ -60,7 +60,14 @@ impl RoutedService {
                 .unwrap_or_default(),
             server: builder.server.with_alpn(&[]),
             link: Arc::clone(&builder.link),
-            names: builder.names.clone(),
+            names: Rules {
+                // A recipient has no master user, and any sender can put the separator into an address.
+                master_separator: builder
+                    .names
+                    .master_separator
+                    .filter(|_| spec.protocol == RoutedProtocol::Doveadm),
+                ..builder.names.clone()
+            },
             passdb: UnixAddress::new(&config.auth_userdb_path).filter(|_| asks_dovecot),
             doveadm: Arc::clone(&builder.doveadm),
             lmtp: Arc::new(lmtp::Policy {

@@ -64,10 +64,10 @@ impl Message {
     fn fail(&mut self, error: SpoolError, env: &mut Env<'_>) {
         self.error.get_or_insert(error);
         self.share.clear();
-        (self.pieces, self.held, self.unwritten) = (Vec::new(), 0, 0);
         if take(&mut self.has_file) {
-            env.common.files.close(self.number);
+            env.common.files.close(self.number, self.unwritten);
         }
+        (self.pieces, self.held, self.unwritten) = (Vec::new(), 0, 0);
     }
 }
 
@@ -243,7 +243,7 @@ impl Client {
 
     pub fn discard(&mut self, env: &mut Env<'_>) {
         if let Some(message) = self.message.take().filter(|it| it.has_file) {
-            env.common.files.close(message.number);
+            env.common.files.close(message.number, message.unwritten);
         }
     }
 }

@@ -10,6 +10,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use crossbeam::channel::{Receiver, Sender, unbounded};
 use homing_mail::routed::{RoutedProtocol, SpoolError, UpstreamId};
@@ -18,13 +20,17 @@ use homing_settings::Config;
 
 use crate::link::{CommandQueue, ThreadCommand, ThreadLink};
 
+/// Bytes of discarded messages that may wait for one thread. Only a disk that hangs reaches this limit.
+const MAX_ABANDONED: usize = 16 << 20;
+
 /// Work on the file of a message.
 pub(super) enum Job {
     /// Append these pieces. The first job makes the file, in the directory of this configuration.
     Write(Arc<Config>, Vec<Vec<u8>>),
     /// For this upstream: read from this offset this many bytes.
     Read(UpstreamId, u64, usize),
-    Close,
+    /// The message has left this many bytes in the queue.
+    Close(usize),
 }
 
 pub(super) enum Done {
@@ -48,6 +54,8 @@ type Owner = (usize, u64);
 pub(super) struct SpoolFiles {
     /// Each message bounds its own jobs.
     jobs: Option<Sender<(Owner, Job)>>,
+    /// Bytes in the queue whose message is gone, and bounds them no longer.
+    abandoned: Arc<AtomicUsize>,
     last_number: u64,
 }
 
@@ -62,12 +70,18 @@ impl SpoolFiles {
         let failed = |why: &dyn std::fmt::Display| {
             SpoolError::File(format!("the spool has no thread: {why}"))
         };
+        if matches!(job, Job::Write(..)) && self.abandoned.load(Relaxed) > MAX_ABANDONED {
+            let why = "the disk of lmtp_spool_dir does not respond";
+            return Err(SpoolError::File(why.to_owned()));
+        }
         let jobs = match &mut self.jobs {
             Some(jobs) => jobs,
             none => {
                 let ((jobs, queue), results) = (unbounded(), Arc::clone(&link.commands));
-                let spawned =
-                    threads::spawn("mail-spool", Cpus::All, move || work(&queue, &results));
+                let abandoned = Arc::clone(&self.abandoned);
+                let spawned = threads::spawn("mail-spool", Cpus::All, move || {
+                    work(&queue, &results, &abandoned)
+                });
                 spawned.map_err(|error| failed(&error))?;
                 none.insert(jobs)
             }
@@ -75,10 +89,12 @@ impl SpoolFiles {
         jobs.send((owner, job)).map_err(|error| failed(&error))
     }
 
-    pub fn close(&self, message: u64) {
+    /// `unwritten`: the message's bytes that are still in the queue.
+    pub fn close(&self, message: u64, unwritten: usize) {
         if let Some(jobs) = &self.jobs {
+            self.abandoned.fetch_add(unwritten, Relaxed);
             // A thread that has ended has no files.
-            let _ = jobs.send(((0, message), Job::Close));
+            let _ = jobs.send(((0, message), Job::Close(unwritten)));
         }
     }
 }
@@ -96,7 +112,7 @@ pub(crate) fn check_spool_dir(config: &Config) {
     }
 }
 
-fn work(queue: &Receiver<(Owner, Job)>, results: &CommandQueue) {
+fn work(queue: &Receiver<(Owner, Job)>, results: &CommandQueue, abandoned: &AtomicUsize) {
     let mut files: HashMap<u64, File> = HashMap::new();
     for ((client, message), job) in queue {
         let done = match job {
@@ -118,7 +134,8 @@ fn work(queue: &Receiver<(Owner, Job)>, results: &CommandQueue) {
                     |error| SpoolError::File(format!("cannot read from lmtp_spool_dir: {error}"));
                 Done::Read(id, read.map(|()| piece).map_err(failed))
             }
-            Job::Close => {
+            Job::Close(unwritten) => {
+                abandoned.fetch_sub(unwritten, Relaxed);
                 files.remove(&message);
                 continue;
             }

@@ -235,8 +235,8 @@ pub fn lmtp(script: &[u8]) -> bool {
             .split(|&byte| byte == SEPARATOR)
             .for_each(|step| shell.step(step));
         shell.step(b"l");
-        // A backend that has lied may owe an answer for ever.
-        (0..4).for_each(|_| shell.step(b"t"));
+        // A backend that has lied may owe an answer for ever. Each of its deliveries has a deadline of its own.
+        (0..4 + 2 * shell.backends.len()).for_each(|_| shell.step(b"t"));
         assert!(shell.holds.is_empty() && shell.backends.is_empty() && shell.spool.is_empty());
         shell.saved[1] > 0
     })
