@@ -13,8 +13,8 @@ Suggests:       dovecot
 Requires(pre):  systemd
 
 %description
-Homing is a proxy for IMAP, POP3, ManageSieve and submission. It keeps all
-simultaneous connections of one user on one backend, as shared mail storage
+Homing is a proxy for IMAP, POP3, ManageSieve, submission and LMTP. It keeps
+all simultaneous connections of one user on one backend, as shared mail storage
 needs. Several proxies form a ring, with health checks, failover and drains.
 
 It also works as the director behind the login processes of Dovecot 2.4 and

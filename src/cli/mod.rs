@@ -37,8 +37,8 @@ use homing_settings::{self as settings, ListenAddress};
 #[derive(Parser)]
 #[command(name = "homing", version)]
 #[command(
-    about = "A mail proxy for IMAP, POP3, ManageSieve and submission that keeps each user on one backend",
-    long_about = "A mail proxy for IMAP, POP3, ManageSieve and submission that keeps each user on one backend.\n\n\
+    about = "A mail proxy for IMAP, POP3, ManageSieve, submission and LMTP that keeps each user on one backend",
+    long_about = "A mail proxy for IMAP, POP3, ManageSieve, submission and LMTP that keeps each user on one backend.\n\n\
                   Several proxies form a ring, with failover and drains of backends. Homing also works as the director \
                   behind the login processes of Dovecot 2.3 and 2.4.\n\n\
                   To start, edit /etc/homing/homing.toml, then use homing check and homing run. homing example prints \

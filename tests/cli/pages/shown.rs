@@ -234,16 +234,14 @@ pub fn variants(form: &str) -> Vec<String> {
     }
 }
 
-/// Who has the program alone gets these files by the commands of the README, which
+/// Who has the program alone gets these files by the commands of the page, which
 /// `commands_of_the_pages_work` runs.
 #[test]
-fn the_readme_installs_what_pages_include() {
-    let readme = include_str!("../../../README.md");
+fn the_page_on_migration_installs_what_it_includes() {
     let migration = include_str!("../../../docs/migration.md");
-    let commands = of_page("README.md", readme);
-    let mut included: Vec<_> = [readme, migration]
-        .iter()
-        .flat_map(|page| page.lines())
+    let commands = of_page("docs/migration.md", migration);
+    let mut included: Vec<_> = migration
+        .lines()
         .filter_map(|line| line.trim().strip_prefix("!include /usr/share/homing/"))
         .collect();
     included.sort_unstable();
@@ -254,7 +252,7 @@ fn the_readme_installs_what_pages_include() {
         let is_shown = commands
             .iter()
             .any(|it| it.form == Form::Line && it.text == command);
-        assert!(is_shown, "README.md has no line `{command}`");
+        assert!(is_shown, "migration.md has no line `{command}`");
     }
 }
 
