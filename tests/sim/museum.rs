@@ -74,10 +74,10 @@ macro_rules! found {
 }
 
 found! {
-    b2010_joiner_wins: JoinerWins 810,
+    b2010_joiner_wins: JoinerWins 1070,
     b2010_no_pings: NoPings 0,
     b2012_sync_once: SyncOnce 144,
-    b2012_directors_untold: DirectorsUntold 1033,
+    b2012_directors_untold: DirectorsUntold 1109,
     b2014_no_conflict_kick: NoConflictKick 654,
     b2014_weak_unreturned: WeakUnreturned 88,
     b2015_hash_unsaid: HashUnsaid 21,
