@@ -18,7 +18,7 @@ groups:
           summary: "Nobody, or no new user, can log in at {{ $labels.instance }}"
           description: "The first line of its dashboard and of homing status at a terminal says why."
       - alert: HomingNotEverybodyCanLogIn
-        expr: homing_everybody_can_log_in{answer="partly"} == 1
+        expr: homing_everybody_can_log_in{answer="partly"} == 1 unless ignoring (answer) homing_only_maintenance == 1
         for: 5m
         labels: {severity: warning}
         annotations:

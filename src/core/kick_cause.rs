@@ -121,7 +121,10 @@ impl RecentCommands {
                     remember(Subject::Flush(backend.ip), long, backend.shown.ordered);
                 }
             }
-            ("HOST-REMOVE", Some(ip)) => remember(Subject::Remove(ip), long, Wall(0)),
+            ("HOST-REMOVE", Some(ip)) => {
+                remember(Subject::Remove(ip), long, Wall(0));
+                self.0.remove(&Subject::Down(ip));
+            }
             ("HOMING-DRAIN", Some(ip)) => remember(Subject::Drain(ip), None, Wall(0)),
             ("HOST-DOWN", Some(ip)) => remember(Subject::Down(ip), None, Wall(0)),
             ("HOST-UP" | "HOMING-HEALTH-RELEASE", Some(ip)) => {

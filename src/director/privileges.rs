@@ -24,11 +24,11 @@ pub enum PrivilegeError {
     NoGroup(String),
     /// Not root, and somebody else is asked for.
     #[error(
-        "cannot become {0}: start as root, or as that user, or remove `user` from the settings"
+        "cannot become {0}: start as root, or as that user, or remove `user` from the configuration"
     )]
     NotRoot(String),
     /// `user = root`.
-    #[error("running as root is not supported: name an unprivileged `user` in the settings")]
+    #[error("running as root is not supported: name an unprivileged `user` in the configuration")]
     Root,
     /// The kernel refused.
     #[error("cannot {0}: {1}: under systemd or in a container allow CAP_SETUID and CAP_SETGID")]

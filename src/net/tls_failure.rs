@@ -170,7 +170,7 @@ impl TlsPeer {
             ),
             Alert::UnrecognisedName => (
                 "has no certificate for the name that Homing asks for",
-                "check its host name in the settings",
+                "check its host name in the configuration",
             ),
             Alert::BadRecordMac => ("has got a record that it cannot decrypt", NETWORK),
             _ => ("has ended TLS", "its own log has the reason"),

@@ -273,7 +273,7 @@ impl MailThreads {
             tcp::bound_unsent(fd.as_fd());
             SockRef::from(fd).set_tcp_nodelay(true)?;
         }
-        let none = || io::Error::other("the settings had no listener for them at the start");
+        let none = || io::Error::other("the configuration had no listener for them at the start");
         self.listeners.as_deref().ok_or_else(none)
     }
 

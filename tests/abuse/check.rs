@@ -275,7 +275,7 @@ fn a_file_of_nothing_but_mistakes_is_refused_at_once() {
     let (status, _, err) = check(&site, &[]);
     assert_eq!(status, 78);
     assert!(
-        err.contains("40001 errors in the settings"),
+        err.contains("40001 errors in the configuration"),
         "{}",
         err.len()
     );

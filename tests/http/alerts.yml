@@ -1157,6 +1157,9 @@ tests:
     interval: 1m
     input_series:
       - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="partly"}', values: '1x60'}
+      - {series: 'homing_only_maintenance{job="homing",instance="d1:8080"}', values: '0x60'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d2:8080",answer="partly"}', values: '1x60'}
+      - {series: 'homing_only_maintenance{job="homing",instance="d2:8080"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate='firing'})
         eval_time: 20m

@@ -83,7 +83,7 @@ fn a_wrong_token_is_refused_and_the_right_one_shows_the_tier() {
     browser.wait_text("#events", "backend 127.61.0.12 is down");
     wait_until("logins are drawn", PATIENCE, || {
         stage.log_in(60);
-        browser.text("#latency").contains("99 of 100")
+        browser.text("#latency").contains("99th percentile")
     });
     wait_until("the rate and the heat map have logins", PATIENCE, || {
         stage.log_in(60);

@@ -1,7 +1,7 @@
 //! Proxies without Dovecot's login processes: what each view shows of them.
 
 use std::fs;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::Command;
@@ -57,7 +57,7 @@ fn figures_move(stage: &Stage, browser: &Browser) -> u64 {
         stage.session(&format!("user{logins}"));
         browser.script(DRAWN) == true
     });
-    browser.wait_text("#latency", &format!("{logins} logins: half of them"));
+    browser.wait_text("#latency", &format!("{logins} logins: median"));
     logins
 }
 
@@ -103,6 +103,8 @@ fn both_leave(stage: &Stage, other: &Director, browser: &Browser) {
         assert_eq!(line.contains("has left the tier"), is_other, "{ring}");
     }
     assert_eq!(probe(stage, "/readyz"), 200);
+    let metrics = stage.admin("GET", "/metrics", "").expect(200).body;
+    assert!(metrics.contains("\nhoming_only_maintenance 1.0\n"));
 
     homing(&stage.director, &["leave"]);
     says(stage, browser, "No: this proxy has left the tier");
@@ -155,6 +157,7 @@ fn every_view_shows_the_logins_and_faults_of_two_proxies() {
     assert_eq!(probe(&stage, "/readyz"), 200);
     let metrics = stage.admin("GET", "/metrics", "").expect(200).body;
     assert!(metrics.contains("\nhoming_health_votes_missing 1.0\n"));
+    assert!(metrics.contains("\nhoming_only_maintenance 0.0\n"));
     no_complaints(&browser);
 }
 
@@ -177,10 +180,23 @@ fn readyz_follows_the_life_of_this_proxy_alone() {
     stage.admin("POST", "/api/v1/join", "").expect(200);
     assert_eq!(probe(&stage, "/readyz"), 200);
 
+    // More than the rate limit of other routes.
+    assert!((0..1000).all(|_| probe(&stage, "/readyz") == 200));
+
+    // A session in the middle of a command keeps the old process alive. Its HTTP connections end all the same.
+    let mut stays = stage.session("ben");
+    stays.write_all(b"b NOO").expect("half of a command");
+    let mut kept_alive = std::net::TcpStream::connect(stage.address()).expect("a connection");
+    kept_alive
+        .write_all(b"GET /healthz HTTP/1.1\r\nHost: homing\r\n\r\n")
+        .expect("a request");
     let (at, started) = (stage.tcp(), stage.director.pid());
     thread::scope(|scope| {
         let upgrade = scope.spawn(|| {
             stage.director.take_over();
+            std::io::copy(&mut kept_alive, &mut std::io::sink()).expect("its end");
+            stays.write_all(b"P\r\n").expect("the rest");
+            assert!(stays.read(&mut [0; 64]).expect("an answer") > 0);
             stage.director.wait_log("upgrade: done");
         });
         wait_until("the upgrade is over", PATIENCE, || {

@@ -88,7 +88,7 @@ fn wrong_settings_and_other_listeners_change_nothing() {
         &format!("{right}\n[[listener]]\ntype = \"login\"\npath = {more:?}\n"),
     );
     let why = stand.line.upgrade_in_vain();
-    assert!(why.contains("listeners of the settings"), "{why}");
+    assert!(why.contains("configured listeners"), "{why}");
     stand.goes_on();
     write(&stand, &right);
     stand.end();

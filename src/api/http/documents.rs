@@ -70,7 +70,7 @@ paged_lists! {
     /// A part of the list of backends.
     Backends(Backend): "In the order of addresses.";
     /// What checks say of backends.
-    HealthRows(HealthRow): "By backend, and in the order of the settings' checks.";
+    HealthRows(HealthRow): "By backend, and in the order of the configured checks.";
     /// A part of the user table.
     Users(Mapped): "In the order of tags and hashes.";
     /// Sessions of mail clients at this Homing.

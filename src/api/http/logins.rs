@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use homing_core::Wall;
-use homing_core::availability::{Availability, Facts, Objection};
+use homing_core::availability::{Availability, CanLogIn, Facts, Objection};
 use homing_core::failures::{Recent, SPAN};
 use homing_core::ring::FencingStatus;
 
@@ -31,6 +31,8 @@ pub struct Logins {
     pub directors_missing: Vec<String>,
     /// Other directors whose proxies refuse clients after `homing leave`.
     pub proxies_left: Vec<String>,
+    /// The answer is `partly` only because proxies have left.
+    pub only_maintenance: bool,
     /// Votes that the quorum for a failover lacks; 0 also without health checks that act.
     pub votes_missing: u32,
     /// The state of `director_fencing`; null: it is off.
@@ -134,7 +136,11 @@ impl Logins {
             last_seconds: it.ago,
         };
         let missing = u32::try_from(facts.ring.missing.len()).unwrap_or(u32::MAX);
+        let planned = usize::from(facts.has_left) + usize::from(!facts.ring.absent.is_empty());
+        let is_fault = |it: &&Objection| it.everybody != CanLogIn::Yes;
+        let faults = availability.objections.iter().filter(is_fault).count();
         Logins {
+            only_maintenance: availability.everybody == CanLogIn::Partly && faults == planned,
             everybody: availability.everybody.word(),
             summary: availability.to_string(),
             reasons: availability.objections.iter().map(reason).collect(),

@@ -42,9 +42,7 @@ fn connect_to_homing(common: &Common) -> Result<Client, Failure> {
 
 fn show(common: &Common, rows: &[HealthRow]) -> Result<(), Failure> {
     if rows.is_empty() && !common.json {
-        eprintln!(
-            "homing: no backend is checked: there is no [[health_check]] in the settings that concerns one"
-        );
+        eprintln!("homing: no backend is checked: no [[health_check]] applies to any");
     }
     output::list(common.json, rows, || table(rows).wide(common.wide))?;
     if !common.json {

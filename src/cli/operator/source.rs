@@ -121,8 +121,11 @@ impl<'a> Source<'a> {
         let is_admin = |listener: &settings::Listener| listener.kind == ListenerKind::Admin;
         let has_listener = settings.is_some_and(|it| it.listeners.iter().any(is_admin));
         if let Some(socket) = default_admin::path() {
-            let named = self.common.config.as_deref();
-            let file = named.unwrap_or(Path::new(DEFAULT_SETTINGS));
+            let file = self
+                .common
+                .config
+                .as_deref()
+                .unwrap_or(Path::new(DEFAULT_SETTINGS));
             let is_meant = default_admin::belongs_to(&socket, file);
             let is_there = socket.exists();
             let connect = || Client::connect(Place::Unix(socket.clone()));
@@ -131,14 +134,15 @@ impl<'a> Source<'a> {
                 let client = is_meant.then(connect).and_then(Result::ok);
                 return client.ok_or(failure);
             }
-            if is_there && (is_meant || named.is_none()) {
+            if is_there && (is_meant || settings.is_none()) {
                 return connect();
             }
             let shown = socket.display();
             match (settings.is_some_and(default_admin::is_wanted), is_there) {
                 (true, true) => {
-                    failure.text =
-                        format!("{shown} belongs to a Homing with another configuration file");
+                    failure.text = format!(
+                        "{shown} belongs to a Homing with another configuration file: name that file with -c"
+                    );
                 }
                 (true, false) => {
                     return Err(Failure::temporary(format!(

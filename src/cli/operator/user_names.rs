@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
+use std::net::IpAddr;
 use std::path::Path;
 
 use super::client::Client;
@@ -50,19 +51,23 @@ pub(super) fn read(file: Option<&Path>, source: &Source<'_>) -> Result<Vec<Vec<u
     }
 }
 
-/// The login name of each session at a director. `ring`: also of those that the other proxies name.
+/// The login name of each session at a director, of backend `host` or of all. `ring`: also of those that the other proxies name.
 pub(super) fn of_sessions(
     client: &mut Client,
     ring: bool,
+    host: Option<IpAddr>,
     outcome: &mut Outcome,
 ) -> Result<Vec<Vec<u8>>, Failure> {
     let mut rows: Vec<MailSessionRow> = Vec::new();
     if client.knows_logins()? {
-        let (user, host) = (None, None);
-        rows = client.rows(&Command::MailSessions { user, host })?;
+        rows = client.rows(&Command::MailSessions { user: None, host })?;
     }
     if ring {
-        let report = ring_report::ask(client, RingSessions::default(), outcome)?;
+        let question = RingSessions {
+            backend: host,
+            ..RingSessions::default()
+        };
+        let report = ring_report::ask(client, question, outcome)?;
         rows.extend(report.sessions.into_iter().map(|it| it.row));
     }
     Ok(rows.into_iter().map(|it| it.user.into_bytes()).collect())

@@ -101,7 +101,7 @@ pub(super) fn map(args: &MapArgs) -> Done {
         let hash = match asked {
             Some(Ok(hash)) => hash,
             Some(Err(failure)) => {
-                eprintln!("{failure}; this is the hash by the settings here");
+                eprintln!("{failure}; this is the hash by the local configuration file");
                 hash_of(user.as_bytes())
             }
             None => hash_of(user.as_bytes()),
@@ -139,8 +139,10 @@ pub(super) fn map(args: &MapArgs) -> Done {
             outcome.failed(failure.code);
         }
     }
+    let wanted = args.host.as_deref().map(addresses).transpose()?;
     if let Some(client) = &mut client {
-        let names = user_names::of_sessions(client, args.ring, &mut outcome)?;
+        let names =
+            user_names::of_sessions(client, args.ring, only(wanted.as_deref()), &mut outcome)?;
         add_unlisted(names, rules.as_ref(), hash_of, &mut by_hash);
     }
     if let Some(hash) = args.hash_map {
@@ -154,8 +156,21 @@ pub(super) fn map(args: &MapArgs) -> Done {
         }
         return Ok(outcome);
     }
-    list(args, client.map_or_else(|| source.connect(), Ok)?, &by_hash)?;
+    list(
+        args,
+        client.map_or_else(|| source.connect(), Ok)?,
+        wanted.as_deref(),
+        &by_hash,
+    )?;
     Ok(outcome)
+}
+
+/// The filter for a director, which takes one backend or none.
+fn only(wanted: Option<&[IpAddr]>) -> Option<IpAddr> {
+    match wanted {
+        Some([ip]) => Some(*ip),
+        _ => None,
+    }
 }
 
 /// Adds names for the hashes that have none: one for each mailbox, however it was typed.
@@ -176,15 +191,11 @@ fn add_unlisted(
 fn list(
     args: &MapArgs,
     mut client: Client,
+    wanted: Option<&[IpAddr]>,
     by_hash: &HashMap<u32, Vec<Vec<u8>>>,
 ) -> Result<(), Failure> {
-    let wanted = args.host.as_deref().map(addresses).transpose()?;
-    let filter = match wanted.as_deref() {
-        Some([ip]) => Some(*ip),
-        _ => None,
-    };
-    let mut users = client.rows::<UserRow>(&Command::UserList(filter))?;
-    if let Some(wanted) = &wanted {
+    let mut users = client.rows::<UserRow>(&Command::UserList(only(wanted)))?;
+    if let Some(wanted) = wanted {
         users.retain(|user| wanted.contains(&user.ip));
     }
     let rows: Vec<_> = users

@@ -280,14 +280,12 @@ impl Decoder {
         };
         let listed = head.listed.get_or_insert_default();
         while !payload.0.is_empty() {
-            let record = payload
-                .text()
-                .ok_or("a backend of the settings is truncated")?;
+            let record = payload.text().ok_or("a configured backend is truncated")?;
             let one = Payload(record).listed();
             if listed.len() == MAX_BACKENDS {
-                return Err("there are more backends of the settings than a director can have");
+                return Err("there are more configured backends than a director can have");
             }
-            listed.push(one.ok_or("a backend of the settings is invalid")?);
+            listed.push(one.ok_or("a configured backend is invalid")?);
         }
         Ok(())
     }

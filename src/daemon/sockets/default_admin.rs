@@ -75,17 +75,18 @@ impl DefaultAdmin {
     }
 
     /// Makes it at a start, or logs why not. `who`: whom this process is about to become. That user gets the directory
-    /// too, to remove the socket at the end, unless root has made the directory for something else.
+    /// too, to remove the socket at the end, unless it may have been made for something else.
     pub(crate) fn make(&self, who: Option<&Account>) -> Option<OwnedFd> {
         let directory = directory_of(&self.path);
-        let is_roots = fs::symlink_metadata(&directory).is_ok_and(|it| it.uid() == 0);
+        let is_foreign = |it: fs::Metadata| it.uid() == 0 || self.path != Path::new(PATH);
+        let is_foreign = fs::symlink_metadata(&directory).is_ok_and(is_foreign);
         let listener = Listener {
             owner: who.map(|who| who.uid.to_string()),
             ..self.listener()
         };
         let bound = bind(&listener).map_err(|error| self.explain(error));
         let bound = bound.inspect_err(|error| self.warn(error)).ok()?;
-        if let Some(who) = who.filter(|_| !is_roots) {
+        if let Some(who) = who.filter(|_| !is_foreign) {
             // Without it a stale socket stays at the end, which the next start replaces.
             let _ = lchown(&directory, Some(who.uid.as_raw()), None);
         }
@@ -122,7 +123,7 @@ impl DefaultAdmin {
     /// One more try. The place of another configuration is left alone also while it is free: that Homing
     /// may be restarting.
     pub(crate) fn try_again(&self) -> Result<OwnedFd, BindError> {
-        let is_unclaimed = fs::symlink_metadata(link(&self.path)).is_err();
+        let is_unclaimed = matches!(link(&self.path).try_exists(), Ok(false));
         if !is_unclaimed && !belongs_to(&self.path, &self.file) {
             return Err(BindError::in_use(&self.path));
         }

@@ -43,7 +43,7 @@ pub(super) fn match_listeners(
         else {
             return Err(Refused::config(format!(
                 "systemd hands over a socket ({name}) that no [[listener]] has the path or address \
-                 of: make the settings and the socket unit agree"
+                 of: make the configuration and the socket unit agree"
             )));
         };
         let settings::Listener { kind, place, .. } = kept.remove(at);

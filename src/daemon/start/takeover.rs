@@ -86,7 +86,7 @@ pub(super) fn succession(settings: &Config, file: &std::path::Path) -> Result<Su
 fn same_listeners(settings: &Config, offer: &Offer) -> Result<Ready, Refused> {
     let mut kept = settings.listeners.clone();
     let mut handed = Vec::new();
-    let why = "the listeners of the settings are not those of the running director: restart it";
+    let why = "the configured listeners are not those of the running director: restart it";
     for place in &offer.handed {
         let at = kept.iter().position(|it| place_text(&it.place) == *place);
         handed.push(kept.remove(at.ok_or_else(|| Refused::config(why))?));

@@ -162,14 +162,16 @@ impl HttpThread {
         *phase = to.max(*phase);
     }
 
-    /// Another process has taken over, and accepts from now on. Open connections get a moment for their answers.
+    /// Another process has taken over, and accepts from now on. Open connections get a moment for their answers,
+    /// then the thread ends.
     pub fn retire(&self) {
         self.send(Message::Retire);
     }
 
     /// The process ends: everything is closed, and the thread ends. Waits for that.
     pub fn leave(&self) {
-        self.send(Message::Leave);
+        // After `retire` it may have ended already.
+        let _ = self.messages.send(Message::Leave);
         self.thread.join();
     }
 
@@ -217,6 +219,8 @@ async fn serve(app: Arc<App>, mut messages: UnboundedReceiver<Message>) {
                 while app.conns.count() > 0 && tokio::time::Instant::now() < end {
                     tokio::time::sleep(LINGER_PAUSE).await;
                 }
+                // A connection that is kept alive would go on asking a process that has left its ring.
+                return;
             }
             Message::Leave => return,
         }

@@ -86,7 +86,7 @@ async fn read_call(
 ) -> Result<Call, Problem> {
     let peer = request.extensions().get::<Peer>().cloned();
     let peer = peer.ok_or_else(|| Problem::director("a connection without its other end"))?;
-    let caller = app.authorize(&peer, route.needs, request.headers())?;
+    let caller = app.authorize(&peer, route, request.headers())?;
     if route.method != Method::Get {
         same_origin(request.headers())?;
     }
@@ -176,15 +176,18 @@ impl App {
     fn authorize(
         &self,
         peer: &Peer,
-        needs: Option<Role>,
+        route: &Route,
         headers: &HeaderMap,
     ) -> Result<Caller, Problem> {
+        let needs = route.needs;
         let header = headers.get(AUTHORIZATION);
         let credentials = self.credentials.load();
         let token = header.and_then(|header| bearer(header.as_bytes()));
         let found = token.and_then(|token| credentials.tokens.find(token));
         let (name, now) = (found.map(|it| it.0), clock::mono());
-        if !self.rates.lock().allow(peer.ip, name, now) {
+        // A load balancer takes a refusal for a dead proxy.
+        let is_probe = matches!(route.path, "/healthz" | "/readyz");
+        if !is_probe && !self.rates.lock().allow(peer.ip, name, now) {
             return Err(self.over_rate("too many requests: reduce the rate"));
         }
         let caller = match header {

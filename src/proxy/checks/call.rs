@@ -84,7 +84,7 @@ impl Call {
                 }
             }
             AuthServerAddress::Tcp { addresses, .. } => {
-                let mut why = "its name was not found when the settings were read".to_owned();
+                let mut why = "its name was not found when the configuration was read".to_owned();
                 while let Some(&to) = addresses.get(self.address) {
                     self.address += 1;
                     let dialled = homing_net::socket(None, to)

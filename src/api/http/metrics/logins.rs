@@ -13,6 +13,8 @@ pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
         let is_it = answer.word() == logins.everybody;
         out.sample(&[("answer", answer.word())], is_it);
     }
+    let help = "1 if the answer is partly only because proxies have left the tier.";
+    out.gauge("homing_only_maintenance", help, logins.only_maintenance);
     let help = "Backends of a tag that take new users and fail no health check.";
     out.family("homing_tag_backends_passing", Gauge, help);
     // There are no more tags than backends.

@@ -457,7 +457,7 @@ function tellLatency() {
     return band < bands.length ? `within ${micros(bands[band])}` : `in more than ${micros(bands[bands.length - 1])}`;
   };
   byId("latency").textContent =
-    `${number(all)} logins: half of them answered ${below(0.5)}, 99 of 100 ${below(0.99)}.`;
+    `${number(all)} logins: median ${below(0.5)}, 99th percentile ${below(0.99)}.`;
 }
 
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => samples.length && drawHeat());
