@@ -74,11 +74,12 @@ disable_dns_lookups = yes
             |(at, options): &(SocketAddr, &str)| format!("{at} inet n - n - - smtpd {options}\n");
         let services = servers.iter().map(smtpd).collect::<Vec<_>>().concat() + SERVICES;
         fs::write(conf.join("master.cf"), services).expect("its services");
-        let mut words = "--mount --pid --mount-proc --fork --kill-child postfix -c"
+        let mut words = "--mount --pid --mount-proc --fork --kill-child sh -c"
             .split(' ')
             .collect::<Vec<_>>();
         let conf = conf.display().to_string();
-        words.extend([conf.as_str(), "start-fg"]);
+        // The shell stays process 1. Postfix changes its user, which would cancel the signal of --kill-child.
+        words.extend(["postfix -c \"$0\" start-fg; exit", conf.as_str()]);
         let output = site.path().join(format!("{name}.out.log"));
         let mut master = Proc::start("unshare", &words, &output);
         let (last, _) = servers.last().expect("a server");
