@@ -192,11 +192,13 @@ fn readyz_follows_the_life_of_this_proxy_alone() {
         .expect("a request");
     let (at, started) = (stage.tcp(), stage.director.pid());
     thread::scope(|scope| {
-        let upgrade = scope.spawn(|| {
-            stage.director.take_over();
+        scope.spawn(|| {
             std::io::copy(&mut kept_alive, &mut std::io::sink()).expect("its end");
             stays.write_all(b"P\r\n").expect("the rest");
             assert!(stays.read(&mut [0; 64]).expect("an answer") > 0);
+        });
+        let upgrade = scope.spawn(|| {
+            stage.director.take_over();
             stage.director.wait_log("upgrade: done");
         });
         wait_until("the upgrade is over", PATIENCE, || {

@@ -15,6 +15,7 @@ use homing_api::Response;
 use homing_api::documents::{Mapped, UserLocation};
 use homing_api::operator::users::{self, KickRequest, MoveRequest, Moved};
 use homing_core::ip_text::ip_text;
+use homing_core::user_hash::Template;
 use homing_mail::name::{Rules, hashed};
 use homing_wire::admin::{Command, MAIL_ONLY, Reply, User, UserRow};
 
@@ -94,18 +95,8 @@ pub(super) fn map(args: &MapArgs) -> Done {
     let mut scratch = Vec::new();
     let mut hash_of = |name: &[u8]| template.hash(&hashed(rules.as_ref(), name), &mut scratch).0;
     if let Some(user) = &args.user_map {
-        let asked = source.named_director().map(|client| {
-            let hash = |mut client| source.hash(&mut client, (&args.hash, &template), user);
-            client.and_then(hash)
-        });
-        let hash = match asked {
-            Some(Ok(hash)) => hash,
-            Some(Err(failure)) => {
-                eprintln!("{failure}; this is the hash by the local configuration file");
-                hash_of(user.as_bytes())
-            }
-            None => hash_of(user.as_bytes()),
-        };
+        let asked = hash_at_named_director(&source, (&args.hash, &template), user);
+        let hash = asked.unwrap_or_else(|| hash_of(user.as_bytes()));
         match args.common.json {
             true => output::json(&hash)?,
             false => output::print(&format!("{hash}\n"))?,
@@ -163,6 +154,21 @@ pub(super) fn map(args: &MapArgs) -> Done {
         &by_hash,
     )?;
     Ok(outcome)
+}
+
+/// The hash of a user as the director of `-a` has it. `None`: there is no `-a`, or a failure has been printed.
+fn hash_at_named_director(
+    source: &Source<'_>,
+    how: (&HashArgs, &Template),
+    user: &str,
+) -> Option<u32> {
+    let hash = source
+        .named_director()?
+        .and_then(|mut client| source.hash(&mut client, how, user));
+    hash.inspect_err(|failure| {
+        eprintln!("{failure}; this is the hash by the local configuration file")
+    })
+    .ok()
 }
 
 /// The filter for a director, which takes one backend or none.

@@ -353,6 +353,7 @@ fn commands_of_the_load_generator_work() {
 #[test]
 fn prometheus_takes_the_block_of_the_page() {
     let page = include_str!("../../../docs/http.md");
+    let (_, page) = page.split_once("`prometheus.yml`").expect("its name");
     let (_, block) = page.split_once("```yaml\n").expect("a block");
     let (block, _) = block.split_once("```").expect("its end");
     let site = Site::new();
