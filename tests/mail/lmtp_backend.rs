@@ -2,9 +2,11 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::client::Client;
 use crate::networks::Network;
@@ -57,12 +59,12 @@ impl LmtpBackend {
     }
 
     pub fn set(&self, fault: Fault) {
-        *self.shared.fault.lock().unwrap() = fault;
+        *self.shared.fault.lock() = fault;
     }
 
     /// The messages that it has taken for a recipient.
     pub fn saved(&self, recipient: &str) -> Vec<Vec<u8>> {
-        let saved = self.shared.saved.lock().unwrap();
+        let saved = self.shared.saved.lock();
         let own = saved.iter().filter(|(to, _)| to == recipient);
         own.map(|(_, message)| message.clone()).collect()
     }
@@ -71,7 +73,6 @@ impl LmtpBackend {
         self.shared
             .commands
             .lock()
-            .unwrap()
             .iter()
             .any(|it| it.contains(text))
     }
@@ -88,7 +89,7 @@ fn serve(mut socket: &TcpStream, offer: &str, shared: &Shared) -> io::Result<()>
     loop {
         let mut line = String::new();
         reader.read_line(&mut line)?;
-        shared.commands.lock().unwrap().push(line.clone());
+        shared.commands.lock().push(line.clone());
         let words: Vec<&str> = line.split([' ', '<', '>', '\r']).collect();
         let answer = match words[0] {
             "LHLO" => format!("250-backend\r\n{offer}250 PIPELINING\r\n"),
@@ -138,12 +139,12 @@ fn save(
     message: &[u8],
     shared: &Shared,
 ) -> io::Result<String> {
-    let fault = || *shared.fault.lock().unwrap();
+    let fault = || *shared.fault.lock();
     if fault() == Fault::Refuses {
         return Ok("552 5.2.2 Over quota\r\n".repeat(recipients.len()));
     }
     let copies = recipients.iter().map(|to| (to.clone(), message.to_vec()));
-    shared.saved.lock().unwrap().extend(copies);
+    shared.saved.lock().extend(copies);
     for _ in 0..SOON.as_millis() / 10 {
         match (fault(), socket.take_error()?) {
             (_, Some(error)) => {

@@ -99,7 +99,7 @@ impl Waitlist {
 
     /// Users who have stayed for `rest` may be added again.
     pub fn release_staying(&mut self, rest: u64, now: Mono) {
-        while let Some((_, key)) = self.staying.pop_front_if(|it| now.since(it.0) >= rest) {
+        while let Some((_, key)) = pop_due(&mut self.staying, |it| now.since(it.0) >= rest) {
             self.users.remove(&key);
         }
     }
@@ -134,8 +134,8 @@ impl Waitlist {
 
     /// The questions that are due: their numbers and users. `last`: the number of the question before.
     pub fn questions(&mut self, last: &mut u32, now: Mono) -> Vec<(u32, Vec<UserKey>)> {
-        let is_lost = |it: &mut Question| now.since(it.sent) >= ROUND_LIMIT;
-        while let Some(lost) = self.asked.pop_front_if(is_lost) {
+        let is_lost = |it: &Question| now.since(it.sent) >= ROUND_LIMIT;
+        while let Some(lost) = pop_due(&mut self.asked, is_lost) {
             for key in lost.about {
                 match self.is_overdue(key, lost.sent) {
                     true => self.stay_unexplained(key, now),
@@ -143,7 +143,7 @@ impl Waitlist {
                 }
             }
         }
-        while let Some((_, key)) = self.busy.pop_front_if(|it| it.0 <= now) {
+        while let Some((_, key)) = pop_due(&mut self.busy, |it| it.0 <= now) {
             self.unasked.push(key);
         }
         // An answer names one task, so the last question for a user is about that user alone.
@@ -192,4 +192,12 @@ impl Waitlist {
         self.last_task.clone_from(&answer.task);
         Some(stays)
     }
+}
+
+/// Takes the first entry if it is due. `VecDeque::pop_front_if` needs Rust 1.93.
+fn pop_due<T>(queue: &mut VecDeque<T>, is_due: impl FnOnce(&T) -> bool) -> Option<T> {
+    queue
+        .front()
+        .is_some_and(is_due)
+        .then(|| queue.pop_front())?
 }

@@ -29,7 +29,7 @@ const LONG_TASK: u64 = 10 * Mono::SECOND;
 pub enum SessionProtocol {
     /// A client has logged in.
     Login(Protocol),
-    /// One delivery, command or quota check: see [`Registry::enter_task`].
+    /// One delivery, command or quota check: see `Registry::enter_task`.
     Task(RoutedProtocol),
 }
 

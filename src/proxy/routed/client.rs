@@ -412,7 +412,8 @@ impl Client {
                 self.lost(env);
             }
             (State::Closing(closing), Some(stream)) => {
-                if closing.tick(stream, env.io, env.now) {
+                let is_over = closing.tick(stream, env.io, env.now);
+                if is_over {
                     self.close_socket(env.io);
                 }
             }

@@ -143,7 +143,7 @@ impl Shell {
             Action::Dial(id, hold) => {
                 let host = self.holds[&hold];
                 let backend = Backend {
-                    has_chunking: host % 2 == 0,
+                    has_chunking: host.is_multiple_of(2),
                     ..Backend::default()
                 };
                 self.backends.insert(id, (host, backend));
