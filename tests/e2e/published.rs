@@ -85,7 +85,9 @@ fn commands_name_the_backend(tier: &Tier) {
     let number = BACKENDS.iter().position(|name| *name == home);
     let address = tier.backend_address(number.expect("a backend"));
     let settings = tier.director.settings();
-    let told = commands(MIGRATION, "\n## In front of Dovecot 2.4\n", "homing");
+    let mut told = commands(MIGRATION, "\n## In front of Dovecot 2.4\n", "homing");
+    // The rig has its own configuration file. tests/cli/pages runs the command that writes one.
+    told.retain(|command| !command.starts_with("example "));
     for command in &told {
         let words: Vec<_> = command.split(' ').collect();
         let (said, status) = homing(&words, "-c", &settings);

@@ -17,7 +17,8 @@ fn warns(health: Health, warning: &str) {
     rig.cut(2, &[login.backend]);
     let mut client = Client::connect(imap(2)).unwrap();
     client.log_in(&login.user).unwrap_err();
-    let is_warning = || stderr(2) == format!("homing: {warning}\n");
+    // A line about the failing health check may follow.
+    let is_warning = || stderr(2).starts_with(&format!("homing: {warning}\n"));
     wait_until(warning, PATIENCE, || {
         is_warning() && rig.summary(2) == format!("Partly: {warning}")
     });
