@@ -11,7 +11,7 @@ use homing_mail::routed::RoutedProtocol;
 use parking_lot::Mutex;
 
 use super::link::{ThreadCommand, ThreadLink};
-use super::placement::{PlaceCheck, Placement};
+use super::placement::{PlaceCheck, Placement, UserBackend};
 use super::registry::{LiveSession, Registry, SessionGuard, SessionInfo, SessionProtocol};
 use homing_core::{Mono, UserHash, UserKey};
 use homing_net::clock;
@@ -348,7 +348,8 @@ impl InheritedSessions {
                 SessionProtocol::Task(RoutedProtocol::Lmtp | RoutedProtocol::QuotaStatus)
             );
             let has_left = if may_be_unknown && !self.placement.has_entry(key) {
-                self.placement.has_left(key, backend)
+                // `peek` waits while this process joins its ring: the entry may still come.
+                matches!(self.placement.peek(key, 0), UserBackend::At(it) if it.address.ip() != backend)
             } else {
                 self.placement.look_after(key, backend, refresh, now) == PlaceCheck::Elsewhere
             };
