@@ -166,8 +166,7 @@ impl World {
     fn look_while_settled(&mut self, since: u64, ordered: u64) {
         if !self.to_order.is_empty() || !self.asked.is_empty() {
             self.give_next_order();
-            // Each order waits for a round, which takes half a minute behind the news of a clogged ring.
-            if self.now > since + ORDERED * (1 + u64::from(self.is_clogged())) {
+            if self.now > since + ORDERED {
                 let text = self.disagreement().unwrap_or_default();
                 self.fail(
                     "S3 orders",
