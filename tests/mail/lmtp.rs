@@ -276,11 +276,10 @@ fn only_allowed_networks_and_the_unix_socket_are_served_and_leave_lets_a_deliver
     assert!(greeting.starts_with("421 ") && stranger.is_cut_off());
     proxy.wait_log("it is not in allow of the listener");
 
+    wait_until("the backend with SMTPUTF8 has answered", || {
+        hello(&mut tier.connect()).contains(&"SMTPUTF8".to_owned())
+    });
     let mut client = tier.connect();
-    assert!(
-        hello(&mut client).contains(&"SMTPUTF8".to_owned()),
-        "one backend has it"
-    );
     assert!(client.say("STARTTLS").starts_with("220 "));
     let (mut client, _) = client.begin_tls("proxy.example.org");
     assert!(
@@ -293,7 +292,9 @@ fn only_allowed_networks_and_the_unix_socket_are_served_and_leave_lets_a_deliver
         envelope(&mut client, &["ann", "ben", "cem", "dan"]),
         ["250"; 4]
     );
-    assert!(tier.backends[0].has_read("XCLIENT HELO=mta.example TTL=2 PORT=4711 ADDR=192.0.2.9"));
+    // The hash decides which backends these users have.
+    let xclient = "XCLIENT HELO=mta.example TTL=2 PORT=4711 ADDR=192.0.2.9";
+    assert!(tier.backends.iter().any(|it| it.has_read(xclient)));
     assert_eq!(client.say("RSET"), "250 2.0.0 OK");
 
     let delivery = "LHLO mta\r\nMAIL FROM:<>\r\nRCPT TO:<eve>\r\nBDAT 1 LAST\r\nxQUIT\r\n";
