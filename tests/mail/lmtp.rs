@@ -288,13 +288,12 @@ fn only_allowed_networks_and_the_unix_socket_are_served_and_leave_lets_a_deliver
             .starts_with("220 ")
     );
     assert!(!hello(&mut client).contains(&"STARTTLS".to_owned()));
-    assert_eq!(
-        envelope(&mut client, &["ann", "ben", "cem", "dan"]),
-        ["250"; 4]
-    );
-    // The hash decides which backends these users have.
+    // The hash gives some of them to backend 0, which alone has XCLIENT.
+    let users: Vec<String> = (0..40).map(|it| format!("user{it}")).collect();
+    let users: Vec<&str> = users.iter().map(String::as_str).collect();
+    assert_eq!(envelope(&mut client, &users), ["250"; 40]);
     let xclient = "XCLIENT HELO=mta.example TTL=2 PORT=4711 ADDR=192.0.2.9";
-    assert!(tier.backends.iter().any(|it| it.has_read(xclient)));
+    assert!(tier.backends[0].has_read(xclient));
     assert_eq!(client.say("RSET"), "250 2.0.0 OK");
 
     let delivery = "LHLO mta\r\nMAIL FROM:<>\r\nRCPT TO:<eve>\r\nBDAT 1 LAST\r\nxQUIT\r\n";
