@@ -104,15 +104,17 @@ impl Conn {
             }
             _ => None,
         };
-        self.reset_backend(context);
-        self.log_end(KICKED, cause, context);
-        self.finish(context);
+        self.kick_for(cause, context);
     }
 
     /// `homing leave` ends it.
     pub fn kick_for_leave(&mut self, context: &mut SessionContext<'_>) {
+        self.kick_for(Some("this proxy leaves its tier"), context);
+    }
+
+    fn kick_for(&mut self, cause: Option<impl Display>, context: &mut SessionContext<'_>) {
         self.reset_backend(context);
-        self.log_end(KICKED, Some("this proxy leaves its tier"), context);
+        self.log_end(KICKED, cause, context);
         self.finish(context);
     }
 

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 /// `result` in metrics, in the order of [`Outcome`].
 const RESULTS: [&str; 5] = ["ok", "refused", "failed", "in_doubt", "cancelled"];
 
-/// See the module.
+/// The limits and counters of LMTP, doveadm and quota-status that all mail threads share.
 #[derive(Debug, Default)]
 pub(crate) struct RoutedCounts {
     requests: [[AtomicU64; RESULTS.len()]; RoutedProtocol::ALL.len()],

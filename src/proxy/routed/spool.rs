@@ -29,7 +29,7 @@ struct Replay {
     is_reading: bool,
 }
 
-/// See the module.
+/// One client's message. It counts against `lmtp_spool_limit` until it fails or is dropped.
 pub(super) struct Message {
     /// Names it to the spool's thread.
     number: u64,
