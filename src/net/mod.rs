@@ -13,7 +13,7 @@
 //! | `stream` | one connection of a driver |
 //! | `tls`, `tls_failure` | what TLS makes of bytes, and the words for its failures |
 //! | [`key_exchange`], `p521` | which group and which library a TLS handshake uses |
-//! | [`trust`], `verifier` | whose certificates are right |
+//! | [`trust`], `verifier`, `odd_keys` | whose certificates are right |
 //! | [`pem`], [`chain`] | certificates and keys in files; a server's chain |
 
 pub mod acceptor;
@@ -25,6 +25,7 @@ pub mod io;
 pub mod key_exchange;
 pub mod mailbox;
 pub mod metrics;
+mod odd_keys;
 #[cfg(not(fuzzing))]
 mod p521;
 pub mod pem;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
+use rustls::{
+    AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible, PeerMisbehaved,
+};
 use x509_cert::der::DateTime;
 
 /// Most names of a certificate in one message, and most characters of each. The peer chooses them.
@@ -54,6 +56,10 @@ impl TlsPeer {
             Error::InvalidMessage(_) | Error::PeerSentOversizedRecord => {
                 ("sends a malformed TLS message", NETWORK)
             }
+            Error::PeerMisbehaved(PeerMisbehaved::SignedKxWithWrongAlgorithm) => (
+                "signs with a key that Homing cannot use in TLS 1.2, such as RSA-PSS",
+                "enable TLS 1.3 there, or give it a plain RSA or ECDSA key",
+            ),
             Error::InappropriateMessage { .. }
             | Error::InappropriateHandshakeMessage { .. }
             | Error::PeerMisbehaved(_) => ("violates the TLS protocol", "update its TLS library"),

@@ -88,9 +88,9 @@ pub fn client(
     provider: Arc<CryptoProvider>,
     authorities: Option<Vec<CertificateDer<'static>>>,
 ) -> Option<ClientConfig> {
-    let authorities = match authorities {
-        Some(certificates) => Some(Authorities::new(certificates)?),
-        None => None,
+    let (authorities, provider) = match authorities {
+        Some(certificates) => (Some(Authorities::new(certificates)?), provider),
+        None => (None, Arc::new(crate::odd_keys::allow(&provider))),
     };
     let verifier = ServerVerifier::new(authorities, provider.signature_verification_algorithms);
     let config = ClientConfig::builder_with_provider(provider)

@@ -302,8 +302,11 @@ fn any_certificate_will_do_unverified_and_a_named_one_needs_its_name_and_dates()
         "star",
         &format!("{P256} -addext subjectAltName=DNS:*.example.net,IP:10.0.0.1"),
     );
+    self_signed(&site, "bp", "ec -pkeyopt ec_paramgen_curve:brainpoolP384r1");
     let both = ["-tls1_2", "-tls1_3"];
-    let cases: [(_, &[&str], _, _, _); 14] = [
+    let cases: [HandshakeCase<'_>; 16] = [
+        ("bp", &["-tls1_2"], None, NAME, ""),
+        ("pss", &["-tls1_2"], None, NAME, "enable TLS 1.3 there"),
         ("v1", &both, None, NAME, ""),
         ("p521", &both, None, NAME, ""),
         (
@@ -349,11 +352,24 @@ fn any_certificate_will_do_unverified_and_a_named_one_needs_its_name_and_dates()
             "enable ECDHE with AES-GCM",
         ),
     ];
+    handshakes_end_as(&site, &cases);
+}
+
+/// A certificate's file, options for `s_server`, the file that is trusted, the expected name, and words of the failure.
+type HandshakeCase<'a> = (
+    &'a str,
+    &'a [&'a str],
+    Option<&'a str>,
+    &'static str,
+    &'a str,
+);
+
+fn handshakes_end_as(site: &Site, cases: &[HandshakeCase<'_>]) {
     let mut ports = 10_000..;
-    for (file, options, trusted, name, words) in cases {
+    for &(file, options, trusted, name, words) in cases {
         for (option, port) in options.iter().zip(&mut ports) {
             let more = format!("-cipher DEFAULT:@SECLEVEL=0 {option}");
-            let (mut server, _output) = s_server(Command::new("openssl"), &site, port, file, &more);
+            let (mut server, _output) = s_server(Command::new("openssl"), site, port, file, &more);
             let read = |file| certificates(&site.path().join(format!("{file}.crt"))).unwrap();
             let config = trusted.map_or_else(trusting, |it| verifying(read(it)).unwrap());
             let socket = TcpStream::connect((site.address(11), port)).unwrap();
@@ -363,6 +379,31 @@ fn any_certificate_will_do_unverified_and_a_named_one_needs_its_name_and_dates()
             assert!(is_right, "{file} {option} {trusted:?} {name}: {said}");
         }
     }
+}
+
+/// Debian's OpenSSL does not sign handshakes with such a key.
+#[test]
+fn gnutls_may_sign_with_ed448_in_tls_12() {
+    let site = Site::new();
+    self_signed(&site, "ed448", "ed448");
+    // The server listens at all addresses, so this thread gets a network of its own.
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root");
+    let script = "ip link set lo up && exec timeout 60 gnutls-serv -q -p 993 \
+                  --x509certfile ed448.crt --x509keyfile ed448.key --priority NORMAL:-VERS-TLS1.3";
+    let mut sh = Command::new("sh");
+    sh.args(["-c", script]).current_dir(site.path());
+    let mut server = sh
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let connect = || TcpStream::connect((Ipv4Addr::LOCALHOST, 993));
+    wait_until("GnuTLS listens", PATIENCE, || connect().is_ok());
+    let result = shake(trusting(), NAME, connect().unwrap());
+    let pid = nix::unistd::Pid::from_raw(server.id().cast_signed());
+    nix::sys::signal::kill(pid, nix::sys::signal::SIGTERM).unwrap();
+    server.wait().unwrap();
+    assert_eq!(result, Ok(()));
 }
 
 #[test]
