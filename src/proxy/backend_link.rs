@@ -16,6 +16,7 @@ use socket2::{SockRef, TcpKeepalive};
 use crate::certificate_files::{Mark, mark};
 use crate::config::SetupError;
 use crate::upstream::{InquiryRoute, ProxyHeader, UpstreamTls};
+use homing_mail::check::Route;
 use homing_net::trust::{certificates, trusting, verifying};
 use homing_settings::mail::serves_mail;
 use homing_settings::{BackendTls, Config};
@@ -142,14 +143,20 @@ impl BackendLink {
         }
     }
 
-    /// The same by any certificate.
-    pub(super) fn tls_by_any(ip: IpAddr, name: Option<Box<str>>) -> UpstreamTls {
+    /// As [`BackendLink::tls`]. What the auth service has said in `route` comes first.
+    pub(super) fn tls_by_route(
+        &self,
+        ip: IpAddr,
+        route: Option<&Route>,
+        name: impl FnOnce() -> Option<Box<str>>,
+    ) -> UpstreamTls {
         static ANY: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| trusting().into());
-        UpstreamTls {
-            config: Arc::clone(&ANY),
-            ip,
-            name,
+        let own = route.and_then(|it| it.name.as_deref()).map(Box::from);
+        let mut tls = self.tls(ip, own.or_else(name));
+        if route.is_some_and(|it| it.any_cert) {
+            tls.config = Arc::clone(&ANY);
         }
+        tls
     }
 }
 

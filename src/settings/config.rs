@@ -189,8 +189,9 @@ declare_settings! {
     quota_status_backend_port: u16 = "0", Restart;
 
     /// Maximum number of deliveries in progress from this proxy to one backend. Further recipients there get 451 at once. Keep it
-    /// below the MTA's concurrency, so that a backend that hangs cannot occupy all its slots.
-    lmtp_backend_max_connections: usize = "50", Live, range(1, 100_000);
+    /// below the MTA's concurrency, so that a backend that hangs cannot occupy all its slots. 0: 50, but 10 at a backend that has
+    /// completed no delivery for a second.
+    lmtp_backend_max_connections: usize = "0", Live, range(0, 100_000);
 
     /// How long a backend may take for each step of a delivery: the envelope, taking the message, and all answers to it.
     /// Then its recipients get 451. The passdb's proxy_timeout comes first.

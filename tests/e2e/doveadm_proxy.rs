@@ -83,11 +83,7 @@ fn commands(version: Version, backend_tls: &str) {
         dovecot: start_dovecot(&tier.site, version, CLIENT),
         server: tier.doveadm().to_string(),
     };
-    let (said, status) = doveadm.run("mailbox list", &["-u", "zed@example.org"]);
-    assert!(
-        status == Some(67) && said.contains("User doesn't exist"),
-        "{status:?} {said}"
-    );
+    unknown_names(&tier, &doveadm);
 
     let message = tier.site.path().join("message");
     // doveadm 2.3.19 cannot send a large message, to any server.
@@ -125,6 +121,19 @@ fn commands(version: Version, backend_tls: &str) {
     assert_eq!(RESIDENTS.map(|user| tier.holders(user)), [[0], [1]]);
     tier.wait_counted(&["doveadm", "result=\"ok\""]);
     starttls(&tier, doveadm.dovecot);
+}
+
+/// Names that both backends refuse get no entry.
+fn unknown_names(tier: &MixedBackends, doveadm: &Doveadm) {
+    let entries = tier.users();
+    for number in 0..12 {
+        let name = format!("zed{number}@example.org");
+        let (said, status) = doveadm.run("mailbox list", &["-u", &name]);
+        let is_refused = status == Some(67) && said.contains("User doesn't exist");
+        assert!(is_refused, "{status:?} {said}");
+    }
+    assert_eq!(tier.users(), entries);
+    (0..2).for_each(|at| tier.wait_log(&["zed", &tier.backend(at), "User doesn't exist"]));
 }
 
 /// doveadm accepts any certificate only where its passdb says so.
@@ -378,7 +387,9 @@ fn a_move_an_upgrade_and_leave_wait_for_a_command() {
 fn a_flush_waits_for_a_new_user(tier: &MixedBackends) {
     let user = OTHERS[0];
     let mut saving = begin_save(tier, user);
-    assert_eq!(tier.users(), RESIDENTS.len() + 1);
+    wait_until("the user is entered", PATIENCE, || {
+        tier.users() == RESIDENTS.len() + 1
+    });
     let sessions = tier.list("sessions");
     let backend = sessions[0]["backend"].as_str().expect("an address");
     let at = (0..2).find(|&at| backend.starts_with(&tier.backend(at)));

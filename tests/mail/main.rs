@@ -14,6 +14,7 @@ mod certificates;
 mod client;
 mod crowded;
 mod default_admin;
+mod doveadm;
 mod escapes;
 mod gentle;
 mod guessers;

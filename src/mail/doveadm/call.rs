@@ -24,6 +24,8 @@ pub(super) enum OutputError {
 pub(super) enum CallStage {
     /// Until this time at most.
     LoggingIn(BackendLogin, Duration),
+    /// The backend is asked only whether it knows the user, until this time at most.
+    LookingUp(AnswerReader, Duration),
     /// The backend has the command's line.
     Answering(AnswerReader),
     /// Behind the status of `dsync-server`, until the backend closes.
@@ -58,7 +60,7 @@ impl Call {
 
     /// Whether the backend may have read the command.
     pub fn has_command(&self) -> bool {
-        !matches!(self.stage, CallStage::LoggingIn(..))
+        matches!(self.stage, CallStage::Answering(_) | CallStage::Dsync)
     }
 
     /// Passes values and log lines on. Returns the status that ends the command; what follows it is dropped.
@@ -70,6 +72,14 @@ impl Call {
         context: &mut Context,
     ) -> Result<Option<Vec<u8>>, OutputError> {
         while let Some((channel, data)) = self.frames.next(&mut bytes)? {
+            if let CallStage::LookingUp(answer, _) = &mut self.stage {
+                if channel == Channel::Answers
+                    && let Some((status, _)) = answer.read(data)?.end
+                {
+                    return Ok(Some(status));
+                }
+                continue;
+            }
             let (Channel::Answers, CallStage::Answering(answer)) = (channel, &mut self.stage)
             else {
                 client.send(channel, data, context);

@@ -9,6 +9,8 @@ pub(super) enum Scope {
     AllBackends,
     /// On the first backend that can be reached.
     AnyBackend,
+    /// The proxy answers it from its own sessions.
+    Proxy,
     /// It means one machine, so a proxy cannot route it.
     OneMachine,
 }
@@ -110,6 +112,8 @@ const COMMANDS: &[Entry] = &[
     without_user("kick", Scope::AllBackends),
     without_user("who", Scope::AllBackends),
     without_user("user", Scope::AnyBackend),
+    without_user("proxy kick", Scope::Proxy),
+    without_user("proxy list", Scope::Proxy),
     machine("auth"),
     machine("compress-connect"),
     machine("config"),

@@ -4,6 +4,7 @@ use homing_wire::line::{escape_into, fields, unescape};
 
 use super::catalog::{self, Entry, Scope};
 use super::options::{self, OptionError, has_wildcard};
+use crate::routed::OwnCommand;
 use crate::text::shown;
 
 /// The first minor version of Dovecot 2.4. From it on the client adds the column with the user's name, and a server
@@ -38,6 +39,8 @@ pub(super) enum CommandRefusal {
         "Homing has its own commands for this: use homing sessions, homing kick or homing status"
     )]
     OwnCommand,
+    #[error("proxy kick takes names of users, and neither it nor proxy list takes options here")]
+    ProxyArguments,
     #[error("this command needs a user in the second field of its line")]
     NoUser,
     #[error("the user must be one name, without wildcards or control characters")]
@@ -135,7 +138,7 @@ impl Command {
         match (self.entry.scope, self.entry.name) {
             (Scope::OneMachine, "proxy" | "director") => return Err(CommandRefusal::OwnCommand),
             (Scope::OneMachine, _) => return Err(CommandRefusal::OneMachine),
-            (Scope::AllBackends | Scope::AnyBackend, _) => return Ok(()),
+            (Scope::AllBackends | Scope::AnyBackend | Scope::Proxy, _) => return Ok(()),
             (Scope::User, _) => {}
         }
         let user = &self.user;
@@ -161,6 +164,32 @@ impl Command {
             true => Ok(()),
             false => Err(CommandRefusal::SplitName),
         }
+    }
+
+    /// What a command of [`Scope::Proxy`] asks for.
+    pub fn own(&self) -> Result<OwnCommand, CommandRefusal> {
+        let name_fields = if self.words[0] == b"proxy" { 2 } else { 1 };
+        let users = match &self.words[name_fields..] {
+            [first, rest @ ..] if first == b"--" => rest,
+            all if all.iter().any(|it| it.starts_with(b"-")) => {
+                return Err(CommandRefusal::ProxyArguments);
+            }
+            all => all,
+        };
+        match (self.entry.name, users) {
+            ("proxy list", []) => Ok(OwnCommand::List),
+            ("proxy kick", [_, ..]) => Ok(OwnCommand::Kick(users.to_vec())),
+            _ => Err(CommandRefusal::ProxyArguments),
+        }
+    }
+
+    /// A line that fails for an unknown user as the command would, and opens no mailbox. `user` would not do: it makes
+    /// the doveadm server of Dovecot 2.4.1 crash.
+    pub fn lookup_line(&self) -> Vec<u8> {
+        let mut line = b"\t".to_vec();
+        escape_into(&self.user, &mut line);
+        line.extend_from_slice(b"\tmailbox path\tINBOX\n");
+        line
     }
 
     /// The line of an admitted command, with its LF.

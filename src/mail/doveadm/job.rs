@@ -22,6 +22,7 @@ use crate::text::shown;
 const MOVE_PATIENCE: Duration = Duration::from_secs(30);
 
 const TEMPFAIL: &[u8] = b"-TEMPFAIL";
+const NOUSER: &[u8] = b"-NOUSER";
 const NOTFOUND: &[u8] = b"-NOTFOUND";
 
 /// What all commands of one connection share.
@@ -48,7 +49,7 @@ pub(super) struct Job {
     awaits_data: bool,
     /// The user's place, while the command runs.
     hold: Option<HoldId>,
-    /// The user's backend, until the user table has the user.
+    /// The user's backend, until the user table has the user. A call in that time only looks the user up.
     target: Option<Target>,
     call: Option<Call>,
     /// For a command without a user: the backends still to be asked, the next one last.
@@ -82,6 +83,10 @@ impl Job {
             (Err(refusal), _) => job.refuse(refusal, shared, context),
             (Ok(()), Scope::User) if job.data.is_some() => job.awaits_data = true,
             (Ok(()), Scope::User) => job.hold_user(shared, context),
+            (Ok(()), Scope::Proxy) => match job.command.own() {
+                Ok(own) => context.act(Action::RunOwn(own)),
+                Err(refusal) => job.refuse(refusal, shared, context),
+            },
             (Ok(()), _) => context.act(Action::ListBackends),
         }
         job
@@ -122,7 +127,7 @@ impl Job {
 
     pub fn deadline(&self) -> Option<Duration> {
         match self.call.as_ref()?.stage {
-            CallStage::LoggingIn(_, until) => Some(until),
+            CallStage::LoggingIn(_, until) | CallStage::LookingUp(_, until) => Some(until),
             _ => None,
         }
     }
@@ -180,10 +185,13 @@ impl Job {
         match event {
             Event::Placed(id, place) if hold == Some(id) => self.placed(id, place, shared, context),
             Event::Kept(id) if hold == Some(id) => {
-                if let Some(target) = self.target.take() {
-                    let upstream = UpstreamId(shared.next_id());
-                    self.call = Some(Call::new(upstream, &target, context.now));
-                    context.act(Action::Dial(upstream, id));
+                self.dial(id, shared, context);
+                self.target = None;
+            }
+            Event::Values(values, is_last) if !self.is_decided => {
+                shared.client.values(&values, context);
+                if is_last {
+                    self.decide(b"+", Outcome::Ok, "done", context);
                 }
             }
             Event::Revoked(id, why) if hold == Some(id) => self.fail(&why, shared, context),
@@ -215,6 +223,8 @@ impl Job {
                     shared.client.close(context);
                     self.decide(b"+", Outcome::Ok, "done", context);
                 }
+                // As with doveadm_allowed_commands.
+                Some(CallStage::LookingUp(..)) => self.looked_up(b"-", shared, context),
                 _ => self.fail(&"the backend has closed the connection", shared, context),
             },
             Event::Failed(id, why) if is_ours(id) => self.fail(&why, shared, context),
@@ -233,6 +243,25 @@ impl Job {
         self.call.as_mut().map(|call| &mut call.stage)
     }
 
+    fn dial(&mut self, hold: HoldId, shared: &mut Shared, context: &mut Context) {
+        if let Some(target) = &self.target {
+            let upstream = UpstreamId(shared.next_id());
+            self.call = Some(Call::new(upstream, target, context.now));
+            context.act(Action::Dial(upstream, hold));
+        }
+    }
+
+    /// The backend has answered the lookup. Only a name that it does not know stays out of the user table.
+    fn looked_up(&mut self, status: &[u8], shared: &mut Shared, context: &mut Context) {
+        if status == NOUSER {
+            let why = "User doesn't exist";
+            shared.client.explain(why, context);
+            return self.decide(NOUSER, Outcome::Refused, why, context);
+        }
+        self.hang_up(context);
+        context.actions.extend(self.hold.map(Action::Keep));
+    }
+
     fn placed(
         &mut self,
         hold: HoldId,
@@ -245,14 +274,18 @@ impl Job {
                 if let Some(user) = place.user {
                     self.command.user = user;
                 }
-                // A command cannot be cancelled, and only an entry makes a flush or drain wait for it.
+                // A command cannot be cancelled, and only an entry makes a flush or drain wait for it. An entry cannot
+                // be taken back, so the backend is asked for a new name first.
                 self.target = Some(place.target);
-                return context.act(Action::Keep(hold));
+                return match place.is_unproven {
+                    true => self.dial(hold, shared, context),
+                    false => context.act(Action::Keep(hold)),
+                };
             }
             Err(why) => why,
         };
         let (status, outcome): (&[u8], _) = match why {
-            Unplaced::Unknown => (b"-NOUSER", Outcome::Refused),
+            Unplaced::Unknown => (NOUSER, Outcome::Refused),
             Unplaced::Disabled => (b"-NOPERM", Outcome::Refused),
             Unplaced::Moving | Unplaced::Failed(_) => (TEMPFAIL, Outcome::Failed),
         };
@@ -264,22 +297,29 @@ impl Job {
         let Some(call) = &mut self.call else {
             return;
         };
-        if let CallStage::LoggingIn(login, _) = &mut call.stage {
+        if let CallStage::LoggingIn(login, until) = &mut call.stage {
             let behind = match login.receive(bytes, &shared.passwords, context) {
                 Ok(Some(behind)) => behind,
                 Ok(None) => return,
                 Err(error) => return self.fail(&error, shared, context),
             };
-            match self.command.line(login.minor) {
-                Ok(line) => context.act(Action::Send(call.peer(), line)),
-                Err(refusal) => return self.refuse(refusal, shared, context),
-            }
-            call.stage = CallStage::Answering(AnswerReader::default());
+            let (line, answer) = (self.command.line(login.minor), AnswerReader::default());
+            let (line, stage) = match (line, &self.target) {
+                (Err(refusal), _) => return self.refuse(refusal, shared, context),
+                (Ok(_), Some(_)) => (
+                    self.command.lookup_line(),
+                    CallStage::LookingUp(answer, *until),
+                ),
+                (Ok(line), None) => (line, CallStage::Answering(answer)),
+            };
+            call.stage = stage;
+            context.act(Action::Send(call.peer(), line));
             return self.receive(&behind, shared, context);
         }
         let status = call.relay(bytes, self.command.is_dsync(), &mut shared.client, context);
         match status {
             Ok(None) => {}
+            Ok(Some(status)) if self.target.is_some() => self.looked_up(&status, shared, context),
             // The client would run the command there, beside the user's sessions.
             Ok(Some(status)) if status.starts_with(b"-REFERRAL") => {
                 let why =

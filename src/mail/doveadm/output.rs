@@ -41,6 +41,16 @@ impl ClientOutput {
         self.send(Channel::Log, &line, context);
     }
 
+    /// Sends values of the proxy's own.
+    pub fn values(&mut self, values: &[String], context: &mut Context) {
+        let mut data = Vec::new();
+        for value in values {
+            homing_wire::line::escape_into(value.as_bytes(), &mut data);
+            data.push(b'\t');
+        }
+        self.send(Channel::Answers, &data, context);
+    }
+
     /// Ends the values of an answer, and the answer.
     pub fn status(&mut self, status: &[u8], context: &mut Context) {
         self.send(Channel::Answers, &[b"\n", status, b"\n"].concat(), context);

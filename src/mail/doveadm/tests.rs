@@ -109,7 +109,7 @@ fn what_is_ambiguous_or_for_one_machine_is_refused() {
         ("|ann|stop", OneMachine),
         ("|ann|fs|get|posix|x", OneMachine),
         ("||service stop|imap", OneMachine),
-        ("||proxy kick|ann", OwnCommand),
+        ("||director status", OwnCommand),
     ] {
         assert_eq!(rewritten(line, [3, 3]), Err(refusal), "{line}");
     }
@@ -194,6 +194,44 @@ fn no_backend_hears_of_a_user_without_an_entry() {
     let refused = it.tell(Event::Revoked(HoldId(1), "the table is full"));
     assert_eq!(refused, "release Failed & C \n-TEMPFAIL\n");
     assert_eq!(it.tell(Event::Kept(HoldId(1))), "");
+}
+
+#[test]
+fn a_new_name_is_looked_up_before_it_is_entered() {
+    let asked = || {
+        let mut it = script();
+        it.client(PURGE);
+        let mut event = placed(1, target(1));
+        if let Event::Placed(_, Ok(place)) = &mut event {
+            place.is_unproven = true;
+        }
+        assert_eq!(it.tell(event), "dial B2");
+        assert_eq!(log_in(&mut it, 2), "B2 |ann|mailbox path|INBOX\n");
+        it
+    };
+    let unknown = asked().backend(2, &frame('\0', "{}\n-NOUSER\n"));
+    assert_eq!(unknown, "close B2 & release Refused & C \n-NOUSER\n");
+    let forbidden = asked().tell(Event::Finished(Peer::Upstream(UpstreamId(2))));
+    assert_eq!(forbidden, "close B2 & keep");
+    let mut it = asked();
+    assert_eq!(it.backend(2, &frame('\0', "{}\n+\n")), "close B2 & keep");
+    assert_eq!(it.tell(Event::Kept(HoldId(1))), "dial B3");
+    assert_eq!(log_in(&mut it, 3), "B3 |ann|purge|--\n");
+}
+
+#[test]
+fn the_proxy_answers_for_its_own_sessions() {
+    let mut it = script();
+    assert_eq!(it.client("||proxy|list\n"), "RunOwn(List)");
+    assert_eq!(
+        it.tell(Event::Values(vec!["a\nb".into()], false)),
+        "C a\x01nb|"
+    );
+    assert_eq!(it.tell(Event::Values(vec![], true)), "log & C \n+\n");
+    assert_eq!(it.client("||proxy kick|--|-\n"), "RunOwn(Kick([[45]]))");
+    for wrong in ["||proxy kick\n", "||proxy kick|-h|x\n", "||proxy list|x\n"] {
+        assert_eq!(script().client(wrong), "log & C \n-USAGE\n", "{wrong}");
+    }
 }
 
 #[test]

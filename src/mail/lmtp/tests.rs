@@ -206,6 +206,7 @@ impl Replay {
                 user: Some(found.user).filter(|it| !it.is_empty() && *it != user),
                 forward: found.forward,
                 timeout: found.timeout,
+                is_unproven: false,
             });
         self.tell(Event::Placed(hold, place));
     }

@@ -106,6 +106,17 @@ pub struct Place {
     pub forward: Vec<(Vec<u8>, Vec<u8>)>,
     /// The passdb's `proxy_timeout`.
     pub timeout: Option<Duration>,
+    /// Only for doveadm: [`Action::Keep`] would enter a name that neither the user table nor a passdb knows.
+    pub is_unproven: bool,
+}
+
+/// A doveadm command about the sessions of this proxy.
+#[derive(Debug, PartialEq, Eq)]
+pub enum OwnCommand {
+    /// `proxy list`: five values for each session.
+    List,
+    /// `proxy kick` for these users: the number of sessions that end.
+    Kick(Vec<Vec<u8>>),
 }
 
 /// Why a user has no place. Only the first two are permanent.
@@ -179,6 +190,8 @@ pub enum Event<'a> {
     Kept(HoldId),
     /// The answer to [`Action::ListBackends`].
     Backends(Vec<Target>),
+    /// The next values of [`Action::RunOwn`], and whether they are the last.
+    Values(Vec<String>, bool),
     /// The answer to [`Action::Seal`].
     Sealed(Result<(), SpoolError>),
     /// The next piece of the message for this upstream, which has room for it.
@@ -238,6 +251,8 @@ pub enum Action {
     ListBackends,
     /// Connect to one of them, for a command that opens no mailbox.
     DialBackend(UpstreamId, Target),
+    /// Answer a command from the proxy's own sessions, as fast as the client takes the values.
+    RunOwn(OwnCommand),
     /// Append to the client's message in the spool. The shell reads no more from the client while the disk is behind.
     Store(Vec<u8>),
     /// The message is whole.

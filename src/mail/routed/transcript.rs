@@ -30,6 +30,7 @@ pub fn placed(hold: u64, target: Target) -> Event<'static> {
         user: None,
         forward: Vec::new(),
         timeout: None,
+        is_unproven: false,
     };
     Event::Placed(HoldId(hold), Ok(place))
 }

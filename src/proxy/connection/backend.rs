@@ -11,7 +11,6 @@ use super::handshake::Handshake;
 use super::{
     CONNECT_TIMEOUT, Conn, FENCED, GONE, SessionContext, Side, Stage, checked, relay, since,
 };
-use crate::backend_link::BackendLink;
 use crate::login_turns::Progress;
 use crate::placement::{Claimed, UserBackend};
 use crate::token::Token;
@@ -217,17 +216,11 @@ impl Conn {
         let Some(address) = login.session.backend() else {
             return;
         };
-        let route = login.session.route();
         let (link, ip) = (&self.service.link, address.ip());
-        let own = route.and_then(|route| route.name.as_deref()).map(Box::from);
-        let pool = self.service.pool.as_ref();
-        let host = own
-            .or_else(|| pool?.host_name(ip))
-            .or_else(|| link.name(context.placement.host_name(ip)));
-        let tls = match route.is_some_and(|route| route.any_cert) {
-            true => BackendLink::tls_by_any(ip, host),
-            false => link.tls(ip, host),
-        };
+        let tls = link.tls_by_route(ip, login.session.route(), || {
+            let pooled = self.service.pool.as_ref().and_then(|it| it.host_name(ip));
+            pooled.or_else(|| link.name(context.placement.host_name(ip)))
+        });
         match backend.start_tls(tls, context.io) {
             Ok(()) => login.handshakes[Side::Backend as usize] = Some(Handshake::default()),
             Err(why) => self.backend_lost(why.into(), BackendFailureKind::Other, context),

@@ -17,12 +17,14 @@ use rustls::ServerConnection;
 
 use super::holds::Hold;
 use super::links::Link;
+use super::own_sessions::PAGES_A_TURN;
 use super::spool::Message;
 use super::stall::{STALL_SECONDS, Stall};
 use super::{Env, RoutedService};
 use crate::budget::{Charge, NARROW_COST};
 use crate::connection::{Closing, since, untaken};
 use crate::origin::{self, origin};
+use crate::registry::ListPosition;
 use crate::timers::Timer;
 use crate::token::Token;
 
@@ -64,6 +66,8 @@ pub(super) struct Client {
     pub holds: BTreeMap<HoldId, Hold>,
     pub links: BTreeMap<UpstreamId, Link>,
     pub message: Option<Message>,
+    /// `proxy list` has come this far.
+    pub listing: Option<ListPosition>,
     pub timer: Timer,
     charge: Charge,
 }
@@ -98,6 +102,7 @@ impl Client {
             holds: BTreeMap::new(),
             links: BTreeMap::new(),
             message: None,
+            listing: None,
             timer: Timer::OFF,
             charge: Charge::default(),
         })
@@ -269,6 +274,7 @@ impl Client {
             Action::Dial(id, hold) => self.dial(id, hold, env),
             Action::DialBackend(id, target) => self.dial_backend(id, Ok(target), env),
             Action::ListBackends => self.list_backends(env),
+            Action::RunOwn(command) => self.run_own(command, env),
             Action::Hold(id, wanted) => self.hold(id, wanted, env),
             Action::Keep(id) => self.keep(id, env),
             Action::Release(id, outcome, words) => self.release(id, outcome, &words, env),
@@ -314,6 +320,7 @@ impl Client {
     /// Carries out the dialogue's actions, and asks for what is to come next. True: it is over, and all is given back.
     pub fn settle(&mut self, env: &mut Env<'_>) -> bool {
         self.carry_out(env);
+        self.go_on_listing(env);
         // After a stall the places are checked first, and that settles each client again.
         if !self.links.is_empty() && env.placement.permit().lapse().is_none() {
             while self.replay_next(env) {
@@ -352,6 +359,18 @@ impl Client {
         let stall = self.stall.take();
         self.stall = is_stalled.then(|| stall.unwrap_or_else(|| Stall::new(env.now)));
         is_over
+    }
+
+    fn go_on_listing(&mut self, env: &mut Env<'_>) {
+        for _ in 0..PAGES_A_TURN {
+            let has_room = |it: &Stream| env.io.has_room(it.sock, MAX_WAITING);
+            if self.listing.is_none() || !self.stream.as_ref().is_some_and(has_room) {
+                return;
+            }
+            self.list_next(env);
+            self.carry_out(env);
+            self.flush(env.io);
+        }
     }
 
     /// Whether the dialogue wants the bytes of a peer now.
@@ -393,7 +412,9 @@ impl Client {
         let dialogue = self.dialogue_due().map(|at| at.max(now.after(1)));
         let holds = self.holds.values().filter_map(|it| it.next_due(now));
         let links = self.links.values().filter_map(Link::next_due);
-        holds.chain(links).chain(own).chain(dialogue).min()
+        let listing = self.listing.as_ref().map(|_| now.after(1));
+        let others = [own, dialogue, listing].into_iter().flatten();
+        holds.chain(links).chain(others).min()
     }
 
     fn dialogue_due(&self) -> Option<Mono> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use homing_core::Mono;
 use homing_core::ip_text::ip_text;
 use homing_mail::routed::{Outcome, RoutedProtocol};
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
@@ -13,6 +14,21 @@ use parking_lot::Mutex;
 
 /// `result` in metrics, in the order of [`Outcome`].
 const RESULTS: [&str; 5] = ["ok", "refused", "failed", "in_doubt", "cancelled"];
+
+/// Deliveries to one backend without `lmtp_backend_max_connections`, and to one that may hang. The second is half of
+/// Postfix's default concurrency.
+const DEFAULT_CAP: usize = 50;
+const SILENT_CAP: usize = 10;
+/// A backend may hang if it has completed none of its deliveries for this long.
+const SILENCE: u64 = Mono::SECOND;
+
+/// The deliveries in progress at one backend.
+#[derive(Debug, Default)]
+struct BackendLoad {
+    count: usize,
+    /// Since then it has had deliveries, and has completed none. `None`: the last one was completed.
+    owes_since: Option<Mono>,
+}
 
 /// The limits and counters of LMTP, doveadm and quota-status that all mail threads share.
 #[derive(Debug, Default)]
@@ -26,7 +42,7 @@ pub(crate) struct RoutedCounts {
     spooled: AtomicU64,
     in_memory: AtomicU64,
     /// LMTP connections by backend.
-    connections: Mutex<BTreeMap<IpAddr, usize>>,
+    connections: Mutex<BTreeMap<IpAddr, BackendLoad>>,
 }
 
 impl RoutedCounts {
@@ -42,15 +58,25 @@ impl RoutedCounts {
         self.spool_failures.fetch_add(1, Relaxed);
     }
 
-    /// `None`: the backend has `most` connections already.
-    pub(super) fn take_slot(self: &Arc<Self>, backend: IpAddr, most: usize) -> Option<BackendSlot> {
+    /// `None`: the backend has `most` connections already. With 0 that depends on whether it answers.
+    pub(super) fn take_slot(
+        self: &Arc<Self>,
+        backend: IpAddr,
+        most: usize,
+        now: Mono,
+    ) -> Option<BackendSlot> {
         let mut connections = self.connections.lock();
-        let count = connections.entry(backend).or_default();
-        if *count >= most {
+        let load = connections.entry(backend).or_default();
+        let most = match (most, now.since(*load.owes_since.get_or_insert(now))) {
+            (0, SILENCE..) => SILENT_CAP,
+            (0, _) => DEFAULT_CAP,
+            _ => most,
+        };
+        if load.count >= most {
             self.capped.fetch_add(1, Relaxed);
             return None;
         }
-        *count += 1;
+        load.count += 1;
         Some(BackendSlot(Arc::clone(self), backend))
     }
 
@@ -94,8 +120,10 @@ impl RoutedCounts {
             Kind::Gauge,
             "Deliveries in progress at a backend.",
         );
-        for (ip, count) in self.connections.lock().iter().take(BACKENDS_MAX) {
-            out.sample(&[("backend", &ip_text(*ip))], *count);
+        let connections = self.connections.lock();
+        let busy = connections.iter().filter(|(_, load)| load.count > 0);
+        for (ip, load) in busy.take(BACKENDS_MAX) {
+            out.sample(&[("backend", &ip_text(*ip))], load.count);
         }
     }
 }
@@ -103,12 +131,19 @@ impl RoutedCounts {
 /// One connection's share of `lmtp_backend_max_connections`.
 pub(super) struct BackendSlot(Arc<RoutedCounts>, IpAddr);
 
+impl BackendSlot {
+    /// The backend has answered all.
+    pub fn complete(self, now: Mono) {
+        if let Some(load) = self.0.connections.lock().get_mut(&self.1) {
+            load.owes_since = (load.count > 1).then_some(now);
+        }
+    }
+}
+
 impl Drop for BackendSlot {
     fn drop(&mut self) {
-        let mut connections = self.0.connections.lock();
-        match connections.get_mut(&self.1) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => drop(connections.remove(&self.1)),
+        if let Some(load) = self.0.connections.lock().get_mut(&self.1) {
+            load.count -= 1;
         }
     }
 }
@@ -159,4 +194,21 @@ impl Drop for SpoolShare {
     fn drop(&mut self) {
         self.clear();
     }
+}
+
+#[test]
+fn by_default_a_silent_backend_gets_fewer_deliveries_than_postfix_has_slots() {
+    let (counts, backend) = (Arc::new(RoutedCounts::default()), [10, 0, 0, 1].into());
+    let take_all = |most, seconds: u64| {
+        let take = || counts.take_slot(backend, most, Mono(seconds * Mono::SECOND));
+        Vec::from_iter(std::iter::from_fn(take).take(1000))
+    };
+    assert_eq!(take_all(0, 0).len(), DEFAULT_CAP);
+    // They have timed out, and so do the next ones.
+    assert_eq!(take_all(0, 125).len(), SILENT_CAP);
+    assert_eq!(take_all(30, 250).len(), 30, "the setting is exact");
+    for slot in take_all(0, 300) {
+        slot.complete(Mono(300 * Mono::SECOND));
+    }
+    assert_eq!(take_all(0, 900).len(), DEFAULT_CAP);
 }

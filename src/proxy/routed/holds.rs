@@ -205,6 +205,9 @@ impl Client {
                     user: Some(hold.found.user.clone()).filter(is_other),
                     forward: hold.found.forward.clone(),
                     timeout: hold.found.timeout,
+                    is_unproven: self.service.spec.protocol == RoutedProtocol::Doveadm
+                        && self.service.passdb.is_none()
+                        && held.key.is_some_and(|key| !env.placement.has_entry(key)),
                 };
                 (State::Held(Box::new(held)), Ok(place))
             }

@@ -18,7 +18,7 @@ use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse};
 use super::Env;
 use super::client::Client;
 use super::counts::BackendSlot;
-use crate::backend_link::{BackendLink, keep_alive};
+use crate::backend_link::keep_alive;
 use crate::connection::{CONNECT_TIMEOUT, FENCED, backend_tls, untaken};
 use crate::token::Token;
 use crate::unreachable::is_silence;
@@ -104,7 +104,10 @@ impl Link {
 
     pub fn part(&mut self, env: &Env<'_>) {
         let patience = if self.has_finished { 0 } else { PARTING };
-        (self.slot, self.parts_by) = (None, Some(env.now.after(patience)));
+        self.parts_by = Some(env.now.after(patience));
+        if let Some(slot) = self.slot.take() {
+            slot.complete(env.now);
+        }
     }
 
     /// `is_wanted`: the dialogue reads from it.
@@ -188,7 +191,7 @@ impl Client {
             RoutedProtocol::Lmtp => Some(
                 registry
                     .routed
-                    .take_slot(address.ip(), most)
+                    .take_slot(address.ip(), most, env.now)
                     .ok_or(UpstreamFailure::Busy)?,
             ),
             _ => None,
@@ -342,13 +345,9 @@ impl Client {
             return;
         };
         link.flush(env.io);
-        let (route, ip) = (&link.target.route, link.address().ip());
-        let own = route.name.as_deref().map(Box::from);
-        let name = own.or_else(|| self.service.link.name(env.placement.host_name(ip)));
-        let tls = match route.any_cert {
-            true => BackendLink::tls_by_any(ip, name),
-            false => self.service.link.tls(ip, name),
-        };
+        let (common, ip) = (&self.service.link, link.address().ip());
+        let name = || common.name(env.placement.host_name(ip));
+        let tls = common.tls_by_route(ip, Some(&link.target.route), name);
         match link.upstream.start_tls(tls, env.io) {
             Ok(()) if behind.is_empty() => {}
             Ok(()) => self.link_received(id, Some(behind), env),

@@ -9,6 +9,7 @@
 //! | `links` | its connections to backends |
 //! | `spool`, `spool_files` | its message; the thread that writes and reads large ones |
 //! | `passdb` | lookups at Dovecot's auth |
+//! | `own_sessions` | doveadm's `proxy list` and `proxy kick` |
 //! | `counts` | what all threads share: limits and metrics |
 //! | `offers` | whether the backends have SMTPUTF8 |
 
@@ -17,6 +18,7 @@ mod counts;
 mod holds;
 mod links;
 mod offers;
+mod own_sessions;
 mod passdb;
 mod service;
 mod spool;

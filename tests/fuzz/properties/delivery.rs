@@ -137,6 +137,7 @@ impl Shell {
                     user: None,
                     forward: Vec::new(),
                     timeout: None,
+                    is_unproven: false,
                 };
                 self.tell(Event::Placed(id, Ok(place)));
             }

@@ -106,6 +106,7 @@ impl<D: Dialogue> Shell<D> {
                     user: None,
                     forward: Vec::new(),
                     timeout: None,
+                    is_unproven: false,
                 };
                 return Some(Event::Placed(id, Ok(place)));
             }
@@ -117,6 +118,7 @@ impl<D: Dialogue> Shell<D> {
                 self.has_kept = true;
                 return Some(Event::Kept(id));
             }
+            Action::RunOwn(_) => return Some(Event::Values(vec!["1".into()], true)),
             Action::ListBackends => return Some(Event::Backends(vec![target(); 2])),
             Action::Dial(id, _) | Action::DialBackend(id, _) => {
                 assert!(self.used.insert(id.0) && self.upstream.replace((id, 0)).is_none());
