@@ -123,11 +123,13 @@ fn ip_of(address: &SockaddrStorage) -> Option<IpAddr> {
     v4.or_else(|| address.as_sockaddr_in6().map(|it| IpAddr::V6(it.ip())))
 }
 
-/// `ip_nonlocal_bind`: processes may listen on addresses that the machine has not got, or not yet.
+/// Whether an address that no machine has can be bound: with `ip_nonlocal_bind`, or while no interface is up.
 fn binds_anywhere(ip: IpAddr) -> bool {
-    let family = if ip.is_ipv4() { "ipv4" } else { "ipv6" };
-    let setting = std::fs::read_to_string(format!("/proc/sys/net/{family}/ip_nonlocal_bind"));
-    setting.is_ok_and(|value| value.trim() != "0")
+    let reserved: IpAddr = match ip {
+        IpAddr::V4(_) => [240, 0, 0, 1].into(),
+        IpAddr::V6(_) => [0x100, 0, 0, 0, 0, 0, 0, 1].into(),
+    };
+    UdpSocket::bind((reserved, 0)).is_ok()
 }
 
 #[cfg(test)]
