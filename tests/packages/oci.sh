@@ -93,7 +93,8 @@ try() {
 
 answers() {
     first=$(tr -d ' ' < "/proc/$container/task/$container/children") && [ -n "$first" ] &&
-        nsenter -t "$first" --mount --pid --net --root --wd /usr/bin/homing status >> "$work/log" 2>&1
+        env -u HOMING_ADMIN_SOCKET \
+            nsenter -t "$first" --mount --pid --net --root --wd /usr/bin/homing status >> "$work/log" 2>&1
 }
 
 has_ended() {
