@@ -63,9 +63,14 @@ impl ServerConfigs {
     pub fn new(
         configure: impl Fn(Arc<CryptoProvider>) -> Result<ServerConfig, Error>,
     ) -> Result<ServerConfigs, Error> {
+        let for_provider = |provider| {
+            let mut config = configure(provider)?;
+            (config.enable_secret_extraction, config.key_log) = (true, crate::records::key_log());
+            Ok::<_, Error>(Arc::new(config))
+        };
         Ok(ServerConfigs {
-            fast: Arc::new(configure(provider(&[POST_QUANTUM, FAST]))?),
-            all: Arc::new(configure(all_groups())?),
+            fast: for_provider(provider(&[POST_QUANTUM, FAST]))?,
+            all: for_provider(all_groups())?,
         })
     }
 

@@ -12,6 +12,7 @@
 //! | [`acceptor`] | how many connections there may be |
 //! | `stream` | one connection of a driver |
 //! | `tls`, `tls_failure` | what TLS makes of bytes, and the words for its failures |
+//! | `tls_session`, `records` | the TLS of a stream; the record layer that takes over from rustls after the handshake |
 //! | [`key_exchange`], `p521` | which group and which library a TLS handshake uses |
 //! | [`trust`], `verifier`, `odd_keys` | whose certificates are right |
 //! | [`pem`], [`chain`] | certificates and keys in files; a server's chain |
@@ -31,20 +32,24 @@ mod p521;
 pub mod pem;
 pub mod process_channel;
 pub mod random;
+mod records;
 pub mod spread;
 mod stream;
 pub mod tcp;
 pub mod threads;
 mod tls;
 mod tls_failure;
+mod tls_session;
 pub mod trust;
 mod verifier;
 pub mod wake;
 pub mod wiping_allocator;
 
+pub use records::{ImportError, Plain};
 pub use stream::Stream;
 pub use tls::{Tls, TlsError, TlsErrorKind};
 pub use tls_failure::{TlsPeer, certificate_date, presented_names};
+pub use tls_session::TlsSession;
 
 use std::io::Error;
 use std::net::{IpAddr, SocketAddr};

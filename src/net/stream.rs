@@ -2,18 +2,23 @@
 
 use std::net::Shutdown;
 
+use homing_wire::time::Mono;
 use homing_wire::tls::Suite;
 use homing_wire::wiping::Secret;
 use socket2::SockRef;
 
 use super::driver::{Driver, Sock};
-use super::{Tls, TlsError};
+use super::records::{ImportError, Plain, field};
+use super::{Tls, TlsError, TlsSession};
+
+/// Of the bytes of [`Stream::export`]. A release must read those of all earlier ones.
+const EXPORT_VERSION: u8 = 1;
 
 /// A socket, with the TLS state if it has any. Its owner reads and writes plain text.
 pub struct Stream {
     /// Its socket.
     pub sock: Sock,
-    tls: Option<Tls>,
+    tls: Option<TlsSession>,
     /// Bytes that were sent to it.
     pub sent: u64,
 }
@@ -29,9 +34,66 @@ impl Stream {
     }
 
     /// Everything from here on is inside TLS.
-    pub fn begin_tls(&mut self, tls: Tls, io: &mut dyn Driver) {
-        self.tls = Some(tls);
-        self.flush(io);
+    pub fn begin_tls(&mut self, mut tls: Tls, io: &mut dyn Driver) {
+        let mut hello = Secret::default();
+        tls.take(&mut hello);
+        io.send(self.sock, hello);
+        self.tls = Some(TlsSession::new(tls));
+    }
+
+    /// Right after [`Stream::begin_tls`]: see [`TlsSession::use_own_records`].
+    pub fn use_own_records(&mut self) {
+        self.tls.iter_mut().for_each(TlsSession::use_own_records);
+    }
+
+    /// Whether another process can go on with it: it has no TLS, or TLS in the record layer that has not failed.
+    pub fn is_movable(&self) -> bool {
+        self.tls.as_ref().is_none_or(TlsSession::is_movable)
+    }
+
+    /// Gives up all but the socket, as bytes for [`Stream::import`]. `None`: it is not [movable](Stream::is_movable).
+    ///
+    /// The bytes hold keys, so they must reach no file or log. What is sealed and not yet sent is in the driver.
+    pub fn export(self) -> Option<Secret> {
+        let mut bytes = Secret::new(vec![EXPORT_VERSION, self.has_tls().into()]);
+        bytes.extend(self.sent.to_be_bytes());
+        if let Some(tls) = self.tls {
+            tls.export(&mut bytes)?;
+        }
+        Some(bytes)
+    }
+
+    /// Goes on with an exported stream. At most one import of the same bytes may ever send, in all processes together:
+    /// a second would use the same nonces, which gives away plain text and allows forgery.
+    ///
+    /// # Errors
+    /// The bytes are not those of an export.
+    pub fn import(sock: Sock, mut bytes: &[u8]) -> Result<Stream, ImportError> {
+        let &[version] = field(&mut bytes)?;
+        if version != EXPORT_VERSION {
+            return Err(ImportError::Version(version));
+        }
+        let &[has_tls] = field(&mut bytes)?;
+        let sent = u64::from_be_bytes(*field(&mut bytes)?);
+        let tls = match (has_tls, bytes) {
+            (0, []) => None,
+            (1, _) => Some(TlsSession::import(bytes)?),
+            _ => return Err(ImportError::Damaged),
+        };
+        Ok(Stream { sock, tls, sent })
+    }
+
+    /// Bytes of memory that a partial TLS record holds. Those inside rustls are not known.
+    pub fn buffered(&self) -> usize {
+        self.tls.as_ref().map_or(0, TlsSession::buffered)
+    }
+
+    /// For how many nanoseconds the rest of a partial TLS record has been awaited, counted from the first call that saw
+    /// it. `is_read`: false while the owner holds the peer back, which restarts the count.
+    pub fn partial_age(&mut self, now: Mono, is_read: bool) -> u64 {
+        self.tls
+            .as_mut()
+            .map_or(0, |it| it.partial_age(now, is_read))
     }
 
     /// Whether TLS has begun. Without it the driver's bytes are the plain text.
@@ -41,34 +103,36 @@ impl Stream {
 
     /// Bytes can be sent: there is no TLS, or its handshake is done.
     pub fn is_ready(&self) -> bool {
-        self.tls.as_ref().is_none_or(Tls::is_ready)
+        self.tls.as_ref().is_none_or(TlsSession::is_ready)
     }
 
     /// The other side has ended TLS. It may keep TCP open until it has an answer to that.
     pub fn has_finished(&self) -> bool {
-        self.tls.as_ref().is_some_and(Tls::has_finished)
+        self.tls.as_ref().is_some_and(TlsSession::has_finished)
     }
 
-    /// The server that a client has asked for in TLS.
+    /// The server that a client has asked for in TLS. The record layer does not keep it.
     pub fn server_name(&self) -> Option<String> {
-        self.tls.as_ref()?.server_name()
+        self.tls.as_ref()?.library()?.server_name()
     }
 
-    /// What both sides of TLS have agreed on.
+    /// What both sides of TLS have agreed on. The record layer does not keep it.
     pub fn suite(&self) -> Option<Suite> {
-        self.tls.as_ref()?.suite()
+        self.tls.as_ref()?.library()?.suite()
     }
 
     /// Sends these bytes, behind all that waits.
     pub fn send(&mut self, bytes: Secret, io: &mut dyn Driver) {
-        self.sent += bytes.len() as u64;
-        match &mut self.tls {
-            None => io.send(self.sock, bytes),
-            Some(tls) => {
-                tls.seal(&bytes);
-                self.flush(io);
-            }
-        }
+        let out = self.seal(&bytes).unwrap_or(bytes);
+        io.send(self.sock, out);
+    }
+
+    /// Counts these bytes as sent, and returns their records. `None`: there is no TLS.
+    fn seal(&mut self, plain: &[u8]) -> Option<Secret> {
+        self.sent += plain.len() as u64;
+        let mut out = Secret::default();
+        self.tls.as_mut()?.seal(plain, &mut out);
+        Some(out)
     }
 
     /// What the received bytes mean.
@@ -76,16 +140,13 @@ impl Stream {
     /// # Errors
     /// Why TLS has failed.
     pub fn open(&mut self, io: &mut dyn Driver) -> Result<Secret, TlsError> {
-        let mut plain = Secret::default();
-        let opened = match &mut self.tls {
-            None => {
-                plain = Secret::new(io.received().to_vec());
-                Ok(())
-            }
-            Some(tls) => tls.open(io.received(), &mut plain),
+        let Some(tls) = &mut self.tls else {
+            return Ok(Secret::new(io.received().to_vec()));
         };
-        self.flush(io);
-        opened.map(|()| plain)
+        let mut answer = Secret::default();
+        let opened = tls.open(io.received(), &mut answer).map(Plain::into_owned);
+        self.answer(answer, io);
+        opened
     }
 
     /// As [`Stream::open`], for bytes of TLS that came earlier.
@@ -93,10 +154,13 @@ impl Stream {
     /// # Errors
     /// Why TLS has failed.
     pub fn open_kept(&mut self, bytes: &[u8], io: &mut dyn Driver) -> Result<Secret, TlsError> {
-        let mut plain = Secret::default();
-        let opened = self.tls.as_mut().map(|tls| tls.open(bytes, &mut plain));
-        self.flush(io);
-        opened.unwrap_or(Ok(())).map(|()| plain)
+        let Some(tls) = &mut self.tls else {
+            return Ok(Secret::default());
+        };
+        let (mut bytes, mut answer) = (Secret::new(bytes.to_vec()), Secret::default());
+        let opened = tls.open(&mut bytes, &mut answer).map(Plain::into_owned);
+        self.answer(answer, io);
+        opened
     }
 
     /// Gives the bytes that came from here to the other side. If there are any, `inspect` sees them first, and may change
@@ -110,10 +174,15 @@ impl Stream {
         io: &mut dyn Driver,
         inspect: impl FnOnce(&mut [u8]) -> bool,
     ) -> Result<(), TlsError> {
-        if self.tls.is_some() {
-            let mut plain = self.open(io)?;
-            if plain.is_empty() || inspect(&mut plain) {
-                other.send(plain, io);
+        if let Some(tls) = &mut self.tls {
+            let mut answer = Secret::default();
+            let passed = tls.open(io.received(), &mut answer).map(|mut plain| {
+                let passes = !plain.is_empty() && inspect(&mut plain);
+                passes.then(|| other.seal(&plain).unwrap_or_else(|| plain.into_owned()))
+            });
+            self.answer(answer, io);
+            if let Some(out) = passed? {
+                io.send(other.sock, out);
             }
             return Ok(());
         }
@@ -121,13 +190,9 @@ impl Stream {
         if !received.is_empty() && !inspect(received) {
             return Ok(());
         }
-        other.sent += io.received().len() as u64;
-        match &mut other.tls {
+        match other.seal(received) {
             None => io.pass(other.sock),
-            Some(tls) => {
-                tls.seal(io.received());
-                other.flush(io);
-            }
+            Some(out) => io.send(other.sock, out),
         }
         Ok(())
     }
@@ -135,8 +200,9 @@ impl Stream {
     /// Says that nothing more comes.
     pub fn finish(&mut self, io: &mut dyn Driver) {
         if let Some(tls) = &mut self.tls {
-            tls.close();
-            self.flush(io);
+            let mut out = Secret::default();
+            tls.close(&mut out);
+            self.answer(out, io);
         }
     }
 
@@ -150,12 +216,15 @@ impl Stream {
         is_sent
     }
 
-    /// Sends what TLS has to say.
-    fn flush(&mut self, io: &mut dyn Driver) {
-        if let Some(tls) = &mut self.tls {
-            let mut out = Secret::default();
-            tls.take(&mut out);
-            io.send(self.sock, out);
+    /// Sends what TLS itself has to say, which is mostly nothing.
+    fn answer(&self, bytes: Secret, io: &mut dyn Driver) {
+        if !bytes.is_empty() {
+            io.send(self.sock, bytes);
         }
     }
+}
+
+#[test]
+fn a_stream_is_three_words() {
+    assert!(size_of::<Stream>() <= 24);
 }

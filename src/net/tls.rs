@@ -92,7 +92,7 @@ impl From<TlsError> for String {
 
 /// The TLS state of one connection, as its client or its server.
 #[derive(Debug)]
-pub struct Tls(Box<Connection>);
+pub struct Tls(pub(crate) Box<Connection>);
 
 impl Tls {
     /// Begins with the next bytes.

@@ -93,11 +93,12 @@ pub fn client(
         None => (None, Arc::new(crate::odd_keys::allow(&provider))),
     };
     let verifier = ServerVerifier::new(authorities, provider.signature_verification_algorithms);
-    let config = ClientConfig::builder_with_provider(provider)
+    let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the provider has the default versions of TLS")
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
+    (config.enable_secret_extraction, config.key_log) = (true, crate::records::key_log());
     Some(config)
 }

@@ -18,11 +18,11 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::BackendTls;
 use super::kinds::Kind;
 use super::mail_auth::MailAuth;
 use super::table::{Reload, Spec, declare_settings};
 use super::value::{ProtocolPorts, SettingType};
+use super::{BackendTls, TlsRecords};
 use super::{FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat, MailServer};
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
@@ -154,6 +154,11 @@ declare_settings! {
     /// The host name that the certificates of all backends must have. Empty: each its own host name as in
     /// director_mail_servers, or its address if it has none there.
     mail_backend_tls_name: Option<String> = "", Live;
+
+    /// What encrypts a session after its TLS handshake, towards clients and backends. homing: Homing's record layer,
+    /// with the ciphers of the library ring. rustls: the TLS library. A session then needs several times the memory,
+    /// may keep its password in a buffer, and cannot move to the new process in an upgrade.
+    tls_records: TlsRecords = "rustls", Live;
 
     /// What checks the passwords at the proxy: backend, the user's backend; dovecot, Dovecot's auth
     /// at auth_login_path; or an HTTP auth server for nginx's mail module, such as https://auth.example.org/mail or

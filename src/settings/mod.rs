@@ -107,6 +107,16 @@ pub struct MailServer {
 }
 
 value::choice! {
+    /// What protects the records of a mail session after its TLS handshake.
+    TlsRecords, "homing or rustls" {
+        /// Homing's record layer.
+        Homing = "homing",
+        /// The library that has made the handshake.
+        Rustls = "rustls",
+    }
+}
+
+value::choice! {
     /// When TLS with a backend begins.
     BackendTls, "auto, starttls, implicit or none" {
         /// By the port, then by the backend's offer.

@@ -7,6 +7,7 @@
 //! | [`imap_backend`] | a scripted IMAP server |
 //! | [`http_client`] | single HTTP requests, byte by byte |
 //! | [`authority`] | a certificate authority |
+//! | [`nonce_ledger`] | finds a TLS nonce that has sealed twice |
 //! | [`networks`] | loopback addresses that no other test has |
 //! | [`clock`], [`heartbeat`] | bounded waits, and whether the machine stood still |
 //! | [`child`] | a test that runs itself again, as a child process |
@@ -29,6 +30,7 @@ pub mod heartbeat;
 pub mod http_client;
 pub mod imap_backend;
 pub mod networks;
+pub mod nonce_ledger;
 pub mod released;
 pub mod standalone;
 pub mod user_table;

@@ -7,7 +7,7 @@ use std::os::fd::AsFd;
 use homing_mail::log::{BackendFailureKind, elements};
 use homing_mail::session::{Claim, Destination};
 
-use super::handshake::Handshake;
+use super::handshake::{Handshake, choose_records};
 use super::{
     CONNECT_TIMEOUT, Conn, FENCED, GONE, SessionContext, Side, Stage, checked, relay, since,
 };
@@ -222,7 +222,10 @@ impl Conn {
             pooled.or_else(|| link.name(context.placement.host_name(ip)))
         });
         match backend.start_tls(tls, context.io) {
-            Ok(()) => login.handshakes[Side::Backend as usize] = Some(Handshake::default()),
+            Ok(()) => {
+                choose_records(backend, &self.service.config);
+                login.handshakes[Side::Backend as usize] = Some(Handshake::default());
+            }
             Err(why) => self.backend_lost(why.into(), BackendFailureKind::Other, context),
         }
     }

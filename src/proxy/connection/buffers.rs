@@ -1,9 +1,12 @@
 //! What a connection holds in memory, here and in the kernel, and how much more it may read.
 
-use homing_net::driver::Driver;
-use homing_net::{Stream, tcp};
+use std::time::Duration;
 
-use super::{Conn, Stage};
+use homing_net::driver::{Driver, Sock};
+use homing_net::{Stream, clock, tcp};
+
+use super::{Conn, SessionContext, Stage};
+use crate::backend_link::SEND_LIMIT;
 use crate::budget::{Budget, Charge, DEEP_COST, NARROW_COST, WIDE_COST};
 
 /// While this many bytes wait for one side of a session, nothing more is read from the other.
@@ -18,6 +21,8 @@ const FAST: u32 = 1024 * 1024;
 const LOGIN_COST: usize = 8 * 1024;
 /// No usual login counts as this much, not even one with a long token.
 const HEAVY_LOGIN: u32 = 32 * 1024;
+/// How long the rest of a TLS record may take. A phone in a tunnel has the same time to acknowledge what it is sent.
+const PARTIAL_RECORD_LIMIT: Duration = SEND_LIMIT;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Width {
@@ -49,6 +54,8 @@ pub(super) struct Buffers {
     width: Width,
     /// A side has closed while it was held back. The rest that it has sent is read, so that its end is seen.
     has_closed: [bool; 2],
+    /// The charge is for partial TLS records alone, and says nothing of the traffic.
+    is_for_records: bool,
 }
 
 impl Conn {
@@ -121,7 +128,10 @@ impl Conn {
                     }
                 }
                 let passed = self.passed().wrapping_sub(self.buffers.mark);
-                let is_charged = self.buffers.charge.bytes > 0;
+                let is_charged = self.is_charged() && !self.buffers.is_for_records;
+                if !is_charged {
+                    self.charge_for_records(budget);
+                }
                 let width = match self.buffers.width {
                     _ if passed < BULK => return,
                     _ if !is_charged && budget.may_widen() => Width::Wide,
@@ -146,7 +156,9 @@ impl Conn {
         let is_moving = moved >= BULK;
         let held = |end: &Stream| io.buffered(end.sock) + tcp::queued_memory(io.fd(end.sock));
         let held: usize = self.ends().map(held).sum();
-        self.charge(held, false, budget);
+        let of_records = self.partial_records();
+        self.charge(held + of_records, false, budget);
+        self.buffers.is_for_records = held == 0;
         let width = match self.buffers.width {
             _ if !is_moving && budget.starts_narrow() => Width::Narrow,
             Width::Deep | Width::Wide if budget.must_narrow() => Width::Narrow,
@@ -156,7 +168,7 @@ impl Conn {
         };
         self.set_width(width, io);
         if is_moving {
-            self.charge(held.max(width.cost()), false, budget);
+            self.charge((held + of_records).max(width.cost()), false, budget);
         } else if let Some(backend) = self.backend.as_ref().filter(|_| held > 0) {
             self.buffers.has_closed =
                 [&self.client, backend].map(|it| tcp::has_closed(io.fd(it.sock)));
@@ -175,6 +187,37 @@ impl Conn {
     pub(super) fn charge(&mut self, bytes: usize, is_login: bool, budget: &mut Budget) {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         budget.charge(&mut self.buffers.charge, Charge { bytes, is_login });
+        self.buffers.is_for_records = false;
+    }
+
+    /// Bytes of memory that wait for the rest of a TLS record.
+    fn partial_records(&self) -> usize {
+        self.ends().map(Stream::buffered).sum()
+    }
+
+    fn charge_for_records(&mut self, budget: &mut Budget) {
+        self.charge(self.partial_records(), false, budget);
+        self.buffers.is_for_records = true;
+    }
+
+    /// Once a second, while it is charged. Ends a session in which the rest of a TLS record does not come.
+    pub(super) fn watch_records(&mut self, context: &mut SessionContext<'_>) {
+        let (Stage::Relay(_), Some(backend)) = (&self.stage, &mut self.backend) else {
+            return;
+        };
+        // A side may be held back while anything waits for the other.
+        let (io, now) = (&*context.io, context.now);
+        let age = |end: &mut Stream, other: Sock| match end.buffered() {
+            0 => 0,
+            _ => end.partial_age(now, io.waiting(other) == 0),
+        };
+        let age = age(&mut self.client, backend.sock).max(age(backend, self.client.sock));
+        if age >= clock::nanos(PARTIAL_RECORD_LIMIT) {
+            self.abort(
+                "Disconnected by proxy: Timeout within a TLS record",
+                context,
+            );
+        }
     }
 
     fn set_width(&mut self, width: Width, io: &dyn Driver) {

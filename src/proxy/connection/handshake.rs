@@ -6,7 +6,8 @@ use homing_mail::Secret;
 use homing_mail::hello::{HelloProgress, HelloScanner, MAX_HELLO_BYTES, groups, newest_version};
 use homing_mail::log::elements;
 use homing_net::tcp::has_closed;
-use homing_net::{Tls, TlsError, TlsErrorKind, TlsPeer};
+use homing_net::{Stream, Tls, TlsError, TlsErrorKind, TlsPeer};
+use homing_settings::{Config, TlsRecords};
 use homing_wire::wiping::append;
 use rustls::ServerConnection;
 
@@ -68,6 +69,13 @@ impl Handshake {
     /// Nothing can be sent yet.
     pub fn awaits_hello(&self) -> bool {
         self.hello.is_some()
+    }
+}
+
+/// Applies `tls_records` to a side of a session whose TLS has just begun.
+pub(super) fn choose_records(end: &mut Stream, config: &Config) {
+    if config.tls_records == TlsRecords::Homing {
+        end.use_own_records();
     }
 }
 
@@ -135,6 +143,7 @@ impl Conn {
         match ServerConnection::new(config) {
             Ok(tls) => {
                 self.client.begin_tls(Tls::new(tls), context.io);
+                choose_records(&mut self.client, &self.service.config);
                 self.continue_handshake(hello, context);
             }
             Err(error) => self.refuse_handshake(&TlsError::Setup(error.into()).into(), context),
@@ -142,6 +151,8 @@ impl Conn {
     }
 
     fn continue_handshake(&mut self, bytes: &[u8], context: &mut SessionContext<'_>) {
+        // Both are known since the ClientHello, and are gone once the record layer has taken over.
+        let (name, suite) = (self.client.server_name(), self.client.suite());
         let opened = self.client.open_kept(bytes, context.io);
         let Stage::Login(login) = &mut self.stage else {
             return;
@@ -149,7 +160,6 @@ impl Conn {
         let handshake = &mut login.handshakes[Side::Client as usize];
         if self.client.is_ready() {
             *handshake = None;
-            let (name, suite) = (self.client.server_name(), self.client.suite());
             login
                 .session
                 .client_secured(name, suite, since(context.now));

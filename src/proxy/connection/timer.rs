@@ -62,6 +62,7 @@ impl Conn {
     pub fn tick(&mut self, knows_homes: bool, context: &mut SessionContext<'_>) {
         let now = context.now;
         self.measure(context.io, context.budget);
+        self.watch_records(context);
         self.watch_delivery(context);
         self.pass_half_close(context);
         match &mut self.stage {
