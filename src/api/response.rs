@@ -194,6 +194,16 @@ fn read_line(command: &Command, line: &[u8]) -> Response {
         .unwrap_or_else(|| Response::Text(String::from_utf8_lossy(line).into_owned()))
 }
 
+impl Response {
+    /// Whether the command goes on, though the caller no longer waits for it.
+    pub fn is_under_way(&self) -> bool {
+        match self {
+            Response::Text(text) => *text == OrderError::GoesOn.to_string(),
+            other => *other == Response::UnderWay,
+        }
+    }
+}
+
 impl From<&Answer> for Response {
     fn from(answer: &Answer) -> Response {
         Response::Status(match answer {

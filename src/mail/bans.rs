@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use homing_wire::carry_over::StoredBan;
 use ipnet::IpNet;
 
 /// Most bans at a time; of more the one that ends first goes.
@@ -20,6 +21,34 @@ pub struct Ban {
     pub why: String,
     /// Who ordered it.
     pub by: String,
+}
+
+impl Ban {
+    /// The form that is valid in another process. `now` and `wall` are the same moment: on the clock of the caller, and in
+    /// seconds since 1970.
+    pub fn to_stored(&self, network: IpNet, now: Duration, wall: u64) -> StoredBan {
+        let left = self.until.saturating_sub(now) + Duration::from_millis(500);
+        StoredBan {
+            address: network.network(),
+            prefix: network.prefix_len(),
+            since: self.since,
+            expires: wall + left.as_secs(),
+            why: self.why.clone(),
+            by: self.by.clone(),
+        }
+    }
+
+    /// The reverse of [`Ban::to_stored`]. `None`: it has expired, or names no network.
+    pub fn from_stored(stored: StoredBan, now: Duration, wall: u64) -> Option<(IpNet, Ban)> {
+        let left = stored.expires.checked_sub(wall).filter(|it| *it > 0)?;
+        let ban = Ban {
+            since: stored.since,
+            until: now.checked_add(Duration::from_secs(left))?,
+            why: stored.why,
+            by: stored.by,
+        };
+        Some((IpNet::new(stored.address, stored.prefix).ok()?, ban))
+    }
 }
 
 /// The banned networks. A search takes one step for each length of prefix among them.

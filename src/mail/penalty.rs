@@ -13,6 +13,8 @@ use std::mem::take;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
+use homing_wire::carry_over::{Bytes, Failure, Generations};
+
 /// Seconds after the first failure, the second and so on; the last one stays. The first is that of Dovecot's auth.
 const DELAYS: [u64; 4] = [2, 4, 8, 15];
 /// A failure counts for this long after its delay.
@@ -61,37 +63,29 @@ pub struct CheckLimit {
     pub is_penalty: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Failure {
-    user: Option<u64>,
-    password: Option<u32>,
-    /// The end of its delay. `None`: the user has logged in since.
-    until: Option<Duration>,
+/// Makes the young generation the old one when it is full, or its time is over.
+fn age<T: Default>(table: &mut Generations<T>, lifetime: Duration, capacity: usize, now: Duration) {
+    if now < table.next && table.added < capacity {
+        return;
+    }
+    table.old = take(&mut table.young);
+    if now >= table.next + lifetime {
+        table.old = T::default();
+    }
+    (table.added, table.next) = (0, now + lifetime);
 }
 
-/// Two generations of a table. The older one is forgotten as a whole, which bounds age and size.
-#[derive(Debug, Default)]
-struct Generations<T> {
-    young: T,
-    old: T,
-    /// Additions to the young one.
-    added: usize,
-    /// When the young one grows old.
-    next: Duration,
-}
-
-impl<T: Default> Generations<T> {
-    fn age(&mut self, lifetime: Duration, capacity: usize, now: Duration) {
-        if now < self.next && self.added < capacity {
-            return;
-        }
-        self.old = take(&mut self.young);
-        if now >= self.next + lifetime {
-            self.old = T::default();
-        }
-        (self.added, self.next) = (0, now + lifetime);
+fn convert<T, U>(table: &Generations<T>, convert: impl Fn(&T) -> U) -> Generations<U> {
+    Generations {
+        young: convert(&table.young),
+        old: convert(&table.old),
+        added: table.added,
+        next: table.next,
     }
 }
+
+/// Failures by address, as an upgrade carries them over.
+pub type FailureLists = Generations<Vec<(IpAddr, Vec<Failure>)>>;
 
 /// Recent failures and recent logins, by address.
 #[derive(Debug)]
@@ -111,6 +105,34 @@ impl Penalties {
             max_failures,
             max_known,
         }
+    }
+
+    /// A copy of the failures and the known users, for the next process.
+    pub fn tables(&self) -> (FailureLists, Generations<Vec<u8>>) {
+        let known = |users: &BTreeSet<u64>| {
+            let hashes: Vec<[u8; 8]> = users.iter().map(|it| it.to_le_bytes()).collect();
+            hashes.into_flattened()
+        };
+        let failures = convert(&self.failures, |it| it.clone().into_iter().collect());
+        (failures, convert(&self.known, known))
+    }
+
+    /// From the [`Penalties::tables`] of the process before, for [`Penalties::take_tables`].
+    pub fn from_tables(failures: &FailureLists, known: &Generations<Bytes<'_>>) -> Penalties {
+        let users = |bytes: &Bytes<'_>| {
+            let hashes = bytes.0.as_chunks().0.iter();
+            hashes.map(|it| u64::from_le_bytes(*it)).collect()
+        };
+        Penalties {
+            failures: convert(failures, |it| it.iter().cloned().collect()),
+            known: convert(known, users),
+            ..Penalties::new(0, 0)
+        }
+    }
+
+    /// Goes on with the tables of `other`, and keeps its own limits.
+    pub fn take_tables(&mut self, other: Penalties) {
+        (self.failures, self.known) = (other.failures, other.known);
     }
 
     /// The delay of a first failure.
@@ -149,7 +171,7 @@ impl Penalties {
 
     /// Notes a wrong password whose check began at `asked`. Returns how long after that its answer is due.
     pub fn refused(&mut self, attempt: &Attempt, asked: Duration) -> Duration {
-        self.failures.age(FORGET, self.max_failures, asked);
+        age(&mut self.failures, FORGET, self.max_failures, asked);
         let lane = self.lane(attempt);
         let before = self.delays(attempt.network, lane, asked).count();
         let Generations {
@@ -184,7 +206,7 @@ impl Penalties {
         let Some(user) = attempt.user else {
             return;
         };
-        self.known.age(REMEMBER, self.max_known, now);
+        age(&mut self.known, REMEMBER, self.max_known, now);
         self.known.added += usize::from(self.known.young.insert(user));
         let Generations { young, old, .. } = &mut self.failures;
         let failures = young.get_mut(&attempt.network);
@@ -198,8 +220,8 @@ impl Penalties {
 
     /// Forgets what is too old. Without this call the hashes would stay until the next login.
     pub fn expire(&mut self, now: Duration) {
-        self.failures.age(FORGET, self.max_failures, now);
-        self.known.age(REMEMBER, self.max_known, now);
+        age(&mut self.failures, FORGET, self.max_failures, now);
+        age(&mut self.known, REMEMBER, self.max_known, now);
     }
 
     fn of(&self, network: IpAddr) -> &[Failure] {

@@ -13,7 +13,7 @@ use super::descriptors;
 use crate::clock;
 use crate::io::wait;
 use homing_wire::takeover::{
-    Fault, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello, knows_permits,
+    Fault, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello, knows_carry_over, knows_permits,
 };
 use homing_wire::time::Mono;
 
@@ -75,6 +75,8 @@ pub struct Channel {
     deadline: Mono,
     /// The other process has said in its hello that it knows [`Kind::Permit`].
     pub knows_permits: bool,
+    /// The same for [`Kind::CarryOver`].
+    pub knows_carry_over: bool,
 }
 
 impl Channel {
@@ -84,6 +86,7 @@ impl Channel {
             socket,
             deadline: Mono(0),
             knows_permits: false,
+            knows_carry_over: false,
         };
         channel.allow(limit);
         channel
@@ -110,6 +113,7 @@ impl Channel {
     pub fn expect_hello(&mut self) -> Result<(), ChannelError> {
         let hello = self.expect(Kind::Hello)?;
         self.knows_permits = knows_permits(&hello.payload);
+        self.knows_carry_over = knows_carry_over(&hello.payload);
         Ok(check_hello(&hello.payload)?)
     }
 

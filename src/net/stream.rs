@@ -121,6 +121,12 @@ impl Stream {
         self.tls.as_ref()?.library()?.suite()
     }
 
+    /// The TLS handshake has resumed an earlier session. The record layer does not keep it.
+    pub fn is_resumed(&self) -> bool {
+        let library = self.tls.as_ref().and_then(TlsSession::library);
+        library.is_some_and(Tls::is_resumed)
+    }
+
     /// Sends these bytes, behind all that waits.
     pub fn send(&mut self, bytes: Secret, io: &mut dyn Driver) {
         let out = self.seal(&bytes).unwrap_or(bytes);

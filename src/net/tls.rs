@@ -143,6 +143,11 @@ impl Tls {
         Some(Suite { protocol, cipher })
     }
 
+    /// The handshake has resumed an earlier session.
+    pub fn is_resumed(&self) -> bool {
+        self.0.handshake_kind() == Some(rustls::HandshakeKind::Resumed)
+    }
+
     /// Both sides have agreed on keys.
     pub fn is_ready(&self) -> bool {
         !self.0.is_handshaking()

@@ -12,6 +12,7 @@ use homing_core::Mono;
 use homing_net::clock;
 use homing_settings::SharedConfig;
 use homing_wire::admin::{BanRow, Network, Reply};
+use homing_wire::carry_over::StoredBan;
 
 /// The bans that all mail threads read without a lock.
 #[derive(Debug, Default)]
@@ -74,6 +75,28 @@ impl Banned {
             true => Reply::Ok,
             false => Reply::NotFound,
         }
+    }
+
+    /// The bans that have not ended, for another process.
+    pub fn stored(&self) -> Vec<StoredBan> {
+        let (now, wall) = (now(), clock::wall().0);
+        let stored = |(network, ban): (IpNet, &Ban)| ban.to_stored(network, now, wall);
+        self.bans.load().iter(now).map(stored).collect()
+    }
+
+    /// Adds the bans of another process, unless they have expired.
+    pub fn restore(&self, stored: Vec<StoredBan>) {
+        let (now, wall) = (now(), clock::wall().0);
+        let restore = |it| Ban::from_stored(it, now, wall);
+        let restored: Vec<_> = stored.into_iter().filter_map(restore).collect();
+        self.bans.rcu(|bans| {
+            let mut bans = Bans::clone(bans);
+            for (network, ban) in &restored {
+                bans.add(*network, ban.clone(), now);
+            }
+            bans
+        });
+        self.added.fetch_add(1, Ordering::Release);
     }
 
     /// The number of the last ban: with a new one, clients may be turned away who are connected.

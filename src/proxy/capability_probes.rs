@@ -1,5 +1,6 @@
 //! A thread that asks backends what they offer: clients are offered a capability, or a mechanism that Homing cannot
-//! translate, only if all backends in service have it. The first clients of a process wait for the first answers.
+//! translate, only if all backends in service have it. The first clients of a process wait for the first answers,
+//! unless an upgrade has carried the last ones over.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -121,6 +122,7 @@ impl Worker {
         self.look_first();
         loop {
             self.renew_authorities();
+            self.listeners.with_services(|it| it.tickets.expire());
             self.offers.look(&self.listeners, PROBE_TIMEOUT);
             self.unreachable.probe(&self.listeners.link());
             self.look(stopped);

@@ -6,26 +6,28 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_mail::Protocol;
 use homing_mail::dialogue::client::{Offer, UnlistedMechanism};
 use homing_mail::doveadm::DoveadmPasswords;
 use homing_mail::features::Features;
 use homing_mail::name::{Aliases, Rules};
 use homing_mail::sasl::Mechanism;
 use homing_mail::session::Policy;
+use homing_mail::{Protocol, Secret};
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 
 use super::backend_link::BackendLink;
+use super::carry_over::InheritedServices;
 use super::certificates::Certificates;
 use super::origin::is_in;
-use super::own_certificate::own_certificate;
+use super::own_certificate::{Pem, own_certificate};
 use super::password_check::PasswordCheck;
 use super::password_file::doveadm_passwords;
 use super::penalties::SharedPenalties;
 use super::pool::{Group, ListenerSpec, Pool, group_of};
 use super::routed::{RoutedService, check_spool_dir};
 use super::secured::{self, Secured};
+use super::tickets::{self, TicketKeys};
 use super::tls;
 use crate::session_limit::{SessionLimit, mail_sessions};
 use homing_net::io::UnixAddress;
@@ -75,6 +77,9 @@ pub struct ServiceBuilder {
     pub(super) config: Arc<Config>,
     pub(super) server: ServerConfigs,
     pub(super) certificates: Arc<Certificates>,
+    /// The self-signed one, for the next process.
+    pub(super) own_certificate: Pem,
+    pub(super) tickets: Arc<TicketKeys>,
     /// To backends.
     pub(super) link: Arc<BackendLink>,
     pub(super) password_check: PasswordCheck,
@@ -91,10 +96,12 @@ pub struct ServiceBuilder {
     pub(super) host: String,
     /// No backend is known to lack SMTPUTF8 in LMTP.
     pub(super) offers_utf8: bool,
+    /// That is known from the process before, so LMTP clients need not wait for the first probes.
+    pub(super) has_inherited_utf8: bool,
     /// Those of listeners that have their own, by the listener's address.
     pools: BTreeMap<SocketAddr, Arc<Pool>>,
     /// What all backends in service offer.
-    offers: BTreeMap<Group, Common>,
+    pub(super) offers: BTreeMap<Group, Common>,
     faulty_balancers: Arc<FaultyBalancers>,
 }
 
@@ -196,6 +203,7 @@ pub struct ProxyFiles {
     link: Arc<BackendLink>,
     password_check: PasswordCheck,
     doveadm: Arc<DoveadmPasswords>,
+    ticket_secrets: Vec<Secret>,
     pub(super) names: Rules,
 }
 
@@ -211,6 +219,7 @@ impl ProxyFiles {
             names: names_with_warnings(config)?,
             password_check: PasswordCheck::of(config)?,
             doveadm: Arc::new(doveadm_passwords(config)?),
+            ticket_secrets: tickets::read_secrets(config)?,
             link: Arc::new(link),
         })
     }
@@ -242,6 +251,14 @@ pub fn check_auth(settings: &Config) -> Result<(), SetupError> {
             .and(doveadm_passwords(settings).map(drop)),
         false => Ok(()),
     }
+}
+
+/// Whether `ssl_ticket_secret_file` can be used.
+///
+/// # Errors
+/// Why not, and how to make one.
+pub fn check_ticket_secrets(settings: &Config) -> Result<(), SetupError> {
+    tickets::read_secrets(settings).map(drop)
 }
 
 /// Which names are one mailbox.
@@ -318,6 +335,17 @@ impl ServiceBuilder {
     /// # Errors
     /// A file cannot be used: which one, and why.
     pub fn of(shared: &SharedConfig) -> Result<Option<ServiceBuilder>, SetupError> {
+        ServiceBuilder::inheriting(shared, InheritedServices::default())
+    }
+
+    /// As [`ServiceBuilder::of`], with what an upgrade has carried over.
+    ///
+    /// # Errors
+    /// A file cannot be used: which one, and why.
+    pub fn inheriting(
+        shared: &SharedConfig,
+        inherited: InheritedServices,
+    ) -> Result<Option<ServiceBuilder>, SetupError> {
         let settings = &shared.current();
         if !serves_mail(settings) {
             return Ok(None);
@@ -333,8 +361,8 @@ impl ServiceBuilder {
         let name = name.to_string_lossy();
         let kept = own_certificate_file(settings);
         let kept = kept.filter(|it| it.parent().is_some_and(Path::is_dir));
-        let certificates =
-            own_certificate(&name, kept.as_deref()).map_err(|_| SetupError::ServerTls)?;
+        let own = own_certificate(&name, kept.as_deref(), inherited.own_certificate);
+        let (certificates, own_certificate) = own.map_err(|_| SetupError::ServerTls)?;
         let list = tls_list(settings).filter(|it| it.parent().is_some_and(Path::is_dir));
         let default_file = list.as_ref().map(|it| it.with_extension("default-cert"));
         let pairs = settings.server_certificates();
@@ -347,28 +375,37 @@ impl ServiceBuilder {
         }
         check_spool_dir(settings);
         let limit = mail_sessions(settings);
-        Ok(Some(ServiceBuilder {
+        let secrets = tickets::read_secrets(settings)?;
+        let tickets = Arc::new(TicketKeys::new(secrets, inherited.ticket_secrets));
+        let server = tls::server(Arc::clone(&certificates), &(Arc::clone(&tickets) as _));
+        let penalties = SharedPenalties::new(shared.clone(), limit.most);
+        let mut services = ServiceBuilder {
             config: Arc::clone(settings),
-            server: tls::server(Arc::clone(&certificates)).map_err(|_| SetupError::ServerTls)?,
+            server: server.map_err(|_| SetupError::ServerTls)?,
             certificates,
+            own_certificate,
+            tickets,
             password_check: PasswordCheck::of(settings)?,
             doveadm: Arc::new(doveadm_passwords(settings)?),
             passed: Vec::new(),
             link: Arc::new(link),
             names: names_with_warnings(settings)?,
             secured: Arc::new(secured),
-            penalties: Arc::new(SharedPenalties::new(shared.clone(), limit.most)),
+            penalties: Arc::new(penalties.inheriting(inherited.penalties)),
             limit,
             host: match settings.hostname.as_str() {
                 "" => name.into_owned(),
                 host => host.to_owned(),
             },
             offers_utf8: true,
+            has_inherited_utf8: false,
             time_zone: TimeZone::system(),
             pools: pools(settings),
             offers: BTreeMap::new(),
             faulty_balancers: Arc::default(),
-        }))
+        };
+        services.inherit_capabilities(inherited.capabilities);
+        Ok(Some(services))
     }
 
     /// Follows a reload.
@@ -378,6 +415,7 @@ impl ServiceBuilder {
         self.password_check = files.password_check;
         self.doveadm = files.doveadm;
         self.names = files.names;
+        self.tickets.set_shared(files.ticket_secrets);
         self.faulty_balancers = Arc::default();
     }
 
@@ -422,6 +460,16 @@ impl ServiceBuilder {
             Some((group_of(listener.kind.mail()?, pool.as_deref()), pool))
         };
         self.config.listeners.iter().filter_map(group).collect()
+    }
+
+    /// The groups whose clients must wait for the first probes.
+    pub(super) fn groups_without_offer(&self) -> BTreeSet<Group> {
+        let asks_auth = matches!(self.password_check, PasswordCheck::Dovecot(_));
+        let lacks_auth = asks_auth && self.passed.is_empty();
+        let groups = self.groups().into_keys();
+        groups
+            .filter(|it| lacks_auth || !self.offers.contains_key(it))
+            .collect()
     }
 
     fn offered(&self, group: &Group) -> Common {

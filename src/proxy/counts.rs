@@ -22,6 +22,8 @@ use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 pub const RESULTS: [&str; 3] = ["ok", "refused", "failed"];
 /// Why a handshake failed: `reason` in metrics.
 pub const REASONS: [&str; 5] = ["version", "certificate", "no_tls", "other", "closed"];
+/// How a handshake has succeeded: `kind` in metrics.
+const HANDSHAKE_KINDS: [&str; 2] = ["full", "resumed"];
 /// Why a login failed at a backend: `reason` in metrics.
 pub const FAILURES: [&str; 4] = ["certificate", "no_tls", "connection", "other"];
 
@@ -80,6 +82,8 @@ struct Counters {
     failures: Failures,
     refusals: Refusals,
     handshakes: Handshakes,
+    /// By protocol and kind.
+    secured: BTreeMap<(&'static str, &'static str), u64>,
     turned_away: [u64; TURNED_AWAY.len()],
 }
 
@@ -152,6 +156,12 @@ impl Counts {
     /// Client connections of all threads, with or without a login, some seconds ago at most.
     pub fn connections(&self) -> usize {
         self.loads.lock().values().map(|it| it.connections).sum()
+    }
+
+    /// A TLS handshake with a client has succeeded.
+    pub fn secured(&self, protocol: Protocol, is_resumed: bool) {
+        let key = (protocol.name(), HANDSHAKE_KINDS[usize::from(is_resumed)]);
+        *self.counters().secured.entry(key).or_default() += 1;
     }
 
     /// TLS with a client has failed, for one of [`REASONS`].
@@ -307,6 +317,10 @@ impl Counts {
             ("reason", &FAILURES),
             failures,
         );
+        let help =
+            "Successful TLS handshakes with mail clients: full, or resumed by a session ticket.";
+        let (kinds, secured) = (("kind", &HANDSHAKE_KINDS[..]), self.sum(|it| &it.secured));
+        by_protocol("homing_mail_tls_handshakes", help, kinds, secured);
         let help = "Successful logins of mail clients: from the password to the backend's OK.";
         out.family("homing_mail_login_duration_seconds", Kind::Histogram, help);
         for (protocol, nanos) in self.timer.read(None) {

@@ -77,8 +77,8 @@ struct Listener {
 impl Listeners {
     pub fn new(services: ServiceBuilder, mailboxes: Vec<CommandQueue>) -> Listeners {
         let state = State {
-            held: services.groups().into_keys().collect(),
-            is_lmtp_held: true,
+            held: services.groups_without_offer(),
+            is_lmtp_held: !services.has_inherited_utf8,
             services,
             listeners: BTreeMap::new(),
             next: 1,
@@ -303,6 +303,11 @@ impl Listeners {
         });
         groups.extend(specs.map(|spec| (spec.group(), spec.pool.clone())));
         groups
+    }
+
+    /// Reads what is served.
+    pub fn with_services<T>(&self, read: impl FnOnce(&ServiceBuilder) -> T) -> T {
+        read(&self.state.lock().services)
     }
 
     /// Where backends listen.

@@ -3,16 +3,21 @@
 
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
+
 use super::listeners::Listeners;
 use super::shutdown::Retirement;
 use homing_core::Mono;
 use homing_net::clock;
 use homing_wire::admin::{Presence, Reply};
+use homing_wire::carry_over::Leave;
 
 /// How operators reach the listeners.
 #[derive(Default)]
 pub struct Maintenance {
     listeners: OnceLock<Arc<Listeners>>,
+    /// When the last `leave` ends the last sessions.
+    until: Mutex<Option<Mono>>,
 }
 
 impl Maintenance {
@@ -28,7 +33,10 @@ impl Maintenance {
             return Reply::NotFound;
         };
         let done = match order {
-            Presence::Leave(within) => listeners.close(within.map(ending)),
+            Presence::Leave(within) => {
+                let end = |seconds| clock::mono().after(u64::from(seconds) * Mono::SECOND);
+                self.close(listeners, within.map(end))
+            }
             Presence::Join => listeners.reopen(),
         };
         match done {
@@ -38,6 +46,28 @@ impl Maintenance {
                 Reply::TryAgain
             }
         }
+    }
+
+    /// What the next process must know. `None`: the proxy is in its tier.
+    pub(super) fn leave(&self) -> Option<Leave> {
+        let until = self.until.lock().map(|it| it.0);
+        (self.is_open() == Some(false)).then_some(Leave { until })
+    }
+
+    /// Goes on with the `leave` of the process before. To be called before the first listener is added.
+    pub fn stay_out(&self, leave: Leave) {
+        let Some(listeners) = self.listeners.get() else {
+            return;
+        };
+        match self.close(listeners, leave.until.map(Mono)) {
+            Ok(()) => tracing::info!("upgrade: mail clients are refused until `homing join`"),
+            Err(error) => tracing::error!("the mail proxy's listeners: {error}"),
+        }
+    }
+
+    fn close(&self, listeners: &Listeners, until: Option<Mono>) -> std::io::Result<()> {
+        *self.until.lock() = until;
+        listeners.close(until.map(ending))
     }
 
     /// Whether mail readers are accepted; `None`: there is no mail proxy.
@@ -52,11 +82,10 @@ impl Maintenance {
 }
 
 /// Readers can log in again at once, through another proxy.
-fn ending(seconds: u32) -> Retirement {
-    let since = clock::mono();
+fn ending(until: Mono) -> Retirement {
     Retirement {
-        since,
-        until: since.after(u64::from(seconds) * Mono::SECOND),
+        since: clock::mono(),
+        until,
         can_reconnect: true,
     }
 }

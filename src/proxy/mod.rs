@@ -12,6 +12,7 @@
 //! | [`counts`], `report` | what has become of logins; how the log and operators learn it |
 //! | `handover` | sessions that stay with the old process after an upgrade |
 //! | [`password_file`] | the passwords of doveadm and of health checks |
+//! | [`carry_over`] | bans, penalties, keys and capabilities in an upgrade |
 //! | `kept_file` | files for the next process |
 //! | [`login_times`] | how long logins take |
 //! | `login_turns` | how many logins of one user wait for a backend |
@@ -33,7 +34,7 @@
 //! | `capability_probes` | what backends offer |
 //! | `secured` | which backends have had TLS |
 //! | `accept_pause` | listening sockets that accept nobody for a while |
-//! | [`tls`] | TLS towards clients |
+//! | [`tls`], `tickets` | TLS towards clients; the keys of their session tickets |
 //! | [`certificates`], [`certificate_set`], [`certificate_files`] | renewals; the choice for a client; the files |
 //! | [`upstream`] | one connection to a backend, for logins, health checks and probes |
 //! | `backend_link` | how backends are reached, and which certificates they must have |
@@ -49,6 +50,7 @@ mod balance;
 pub mod banned;
 mod budget;
 mod capability_probes;
+pub mod carry_over;
 pub mod certificate_files;
 pub mod certificate_set;
 pub mod certificates;
@@ -79,6 +81,7 @@ mod routed;
 mod secured;
 pub mod session_limit;
 mod shutdown;
+mod tickets;
 mod timers;
 pub mod tls;
 mod token;

@@ -14,19 +14,23 @@ use super::certificate_files::Content;
 use super::certificate_set::CertificateSet;
 use super::kept_file;
 
-/// One for `name`: that of `file`, or a new one, which is left there. `None`: it is new at each start.
+/// A certificate and its key.
+pub(super) type Pem = Zeroizing<String>;
+
+/// One for `name`, and its PEM: that of `file`, else the `inherited` one, else a new one. It is left in `file`.
 ///
 /// # Errors
 /// Out of random numbers.
 pub(super) fn own_certificate(
     name: &str,
     file: Option<&Path>,
-) -> Result<CertificateSet, rcgen::Error> {
+    inherited: Option<Pem>,
+) -> Result<(CertificateSet, Pem), rcgen::Error> {
     // No certificate is for a host name such as `12345`.
     let is_name = matches!(ServerName::try_from(name), Ok(ServerName::DnsName(_)));
     let name = if is_name { name } else { "localhost" };
     let file = match file.map(|file| read(name, file)) {
-        Some(Ok(Some(set))) => return Ok(set),
+        Some(Ok(Some(kept))) => return Ok(kept),
         Some(Err(error)) => {
             let file = file.unwrap_or(Path::new("")).display();
             tracing::warn!("{file}: {error}: until a restart clients see another certificate");
@@ -34,20 +38,25 @@ pub(super) fn own_certificate(
         }
         _ => file,
     };
-    let made = rcgen::generate_simple_self_signed([name.to_owned()])?;
-    let key = Zeroizing::new(made.signing_key.serialize_pem());
-    let pem = Zeroizing::new(made.cert.pem() + &key);
+    let pem = match inherited.filter(|pem| set_of(Path::new(""), pem).is_for(name)) {
+        Some(pem) => pem,
+        None => {
+            let made = rcgen::generate_simple_self_signed([name.to_owned()])?;
+            let key = Zeroizing::new(made.signing_key.serialize_pem());
+            Zeroizing::new(made.cert.pem() + &key)
+        }
+    };
     if let Some(file) = file
         && let Err(error) = kept_file::write(file, pem.as_bytes(), 0o600)
     {
         let file = file.display();
         tracing::warn!("{file}: {error}: after a restart clients see another certificate");
     }
-    Ok(set_of(file.unwrap_or(Path::new("")), &pem))
+    Ok((set_of(file.unwrap_or(Path::new("")), &pem), pem))
 }
 
 /// `None`: there is none, or it is for another name.
-fn read(name: &str, file: &Path) -> io::Result<Option<CertificateSet>> {
+fn read(name: &str, file: &Path) -> io::Result<Option<(CertificateSet, Pem)>> {
     let pem = match fs::read(file) {
         Ok(pem) => Zeroizing::new(pem),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -55,7 +64,7 @@ fn read(name: &str, file: &Path) -> io::Result<Option<CertificateSet>> {
     };
     let pem = std::str::from_utf8(&pem).unwrap_or_default();
     let set = set_of(file, pem);
-    Ok(set.is_for(name).then_some(set))
+    Ok(set.is_for(name).then(|| (set, Pem::new(pem.to_owned()))))
 }
 
 fn set_of(file: &Path, pem: &str) -> CertificateSet {
@@ -76,6 +85,18 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    fn own_certificate(name: &str, file: Option<&Path>) -> Result<CertificateSet, rcgen::Error> {
+        super::own_certificate(name, file, None).map(|(set, _)| set)
+    }
+
+    #[test]
+    fn an_inherited_one_serves_only_for_its_name() {
+        let pem = |name, inherited| super::own_certificate(name, None, inherited).unwrap().1;
+        let first = pem("mail.example.org", None);
+        assert!(pem("mail.example.org", Some(first.clone())) == first);
+        assert!(pem("imap.example.org", Some(first.clone())) != first);
+    }
 
     #[test]
     fn the_certificate_of_a_release_stays_in_use() {

@@ -50,6 +50,12 @@ impl Retiring {
         self.is_under_way = true;
     }
 
+    /// The thread has this many sessions now. Those that came later, as from the process before, get their share of the
+    /// time too.
+    pub fn count_arrivals(&mut self, sessions: usize) {
+        self.had = self.had.max(self.ended + sessions);
+    }
+
     pub fn is_under_way(&self) -> bool {
         self.is_under_way
     }

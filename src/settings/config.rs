@@ -138,6 +138,10 @@ declare_settings! {
     /// certificate's file holds its key. Only root need be able to read them if Homing is started as root.
     ssl_server_key_file: Vec<PathBuf> = "", Restart, accepting(PEM_FILES);
 
+    /// File with the secrets for TLS session tickets, one a line. The first encrypts new tickets, and all decrypt.
+    /// Proxies with the same file resume each other's sessions. None: Homing uses random secrets of its own.
+    ssl_ticket_secret_file: Option<PathBuf> = "", Live;
+
     /// File with the CAs that the proxy trusts for the certificates of backends. With it a backend gets no
     /// password without TLS and a valid certificate, unless mail_backend_tls is none. Changed files are used within
     /// seconds. Without it, and without ssl_client_ca_dir, certificates of backends are not verified.

@@ -11,7 +11,7 @@
 //! | [`script`] | flush scripts |
 //! | [`dovecot_service`] | Dovecot's master and its service processes |
 //! | [`log`], [`escape`] | lines of the log; control characters as visible text |
-//! | [`takeover`] | an old process and the one that takes its place |
+//! | [`takeover`], [`carry_over`] | an old process and the one that takes its place; bans, keys and the like between them |
 //! | [`mod@line`], [`words`] | lines of escaped fields; numbers and times in sentences |
 //! | [`ip_text`] | addresses as text |
 //! | [`time`], [`tls`] | values that the pure crates share with those that have clocks and sockets |
@@ -25,6 +25,7 @@
 pub mod admin;
 pub mod anvil;
 pub mod auth;
+pub mod carry_over;
 pub mod dovecot_service;
 pub mod escape;
 pub mod health;

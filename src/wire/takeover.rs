@@ -25,6 +25,8 @@ const MAGIC: &[u8; 16] = b"HOMING TAKEOVER\n";
 
 /// A bit of the byte behind the version in a hello. Processes that do not know the byte ignore it.
 const PERMITS: u8 = 1;
+/// Another bit of that byte.
+const CARRY_OVER: u8 = 2;
 
 /// What a frame is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,9 +67,12 @@ pub enum Kind {
     /// A [`Permit`], to a process whose hello [`knows_permits`]. Old: before [`Kind::End`]. New: for the sessions that are
     /// left with the old one, again and again.
     Permit,
+    /// Old, any number before [`Kind::End`], to a process whose hello [`knows_carry_over`]: sections of
+    /// [`carry_over`](crate::carry_over).
+    CarryOver,
 }
 
-const KINDS: [Kind; 17] = [
+const KINDS: [Kind; 18] = [
     Kind::Hello,
     Kind::Offer,
     Kind::Willing,
@@ -85,6 +90,7 @@ const KINDS: [Kind; 17] = [
     Kind::EndSessions,
     Kind::Homes,
     Kind::Permit,
+    Kind::CarryOver,
 ];
 
 /// The first bytes of a frame.
@@ -146,13 +152,19 @@ impl Head {
 
 /// The payload of a hello.
 pub fn hello() -> Vec<u8> {
-    [&MAGIC[..], &VERSION.to_le_bytes(), &[PERMITS]].concat()
+    [&MAGIC[..], &VERSION.to_le_bytes(), &[PERMITS | CARRY_OVER]].concat()
 }
 
 /// Whether the sender of a hello knows [`Kind::Permit`].
 pub fn knows_permits(hello: &[u8]) -> bool {
     let features = hello.get(MAGIC.len() + size_of_val(&VERSION));
     features.is_some_and(|features| features & PERMITS != 0)
+}
+
+/// Whether the sender of a hello knows [`Kind::CarryOver`].
+pub fn knows_carry_over(hello: &[u8]) -> bool {
+    let features = hello.get(MAGIC.len() + size_of_val(&VERSION));
+    features.is_some_and(|features| features & CARRY_OVER != 0)
 }
 
 /// Until when a proxy may relay.

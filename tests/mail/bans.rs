@@ -9,7 +9,7 @@ use crate::rig::SOON;
 use crate::stage::{Stage, lone, order};
 
 /// Whether Homing closes the connection without a word.
-fn is_turned_away(from: Ipv4Addr, to: SocketAddr) -> bool {
+pub fn is_turned_away(from: Ipv4Addr, to: SocketAddr) -> bool {
     let mut socket = connect_from(from, to);
     socket.set_read_timeout(Some(SOON)).unwrap();
     match socket.read(&mut [0; 64]) {

@@ -9,6 +9,7 @@ mod authorities;
 mod balancers;
 mod bans;
 mod brute_force;
+mod carry_over;
 mod certificate_files;
 mod certificates;
 mod client;
@@ -40,6 +41,7 @@ mod stage;
 mod standstill;
 mod storms;
 mod threads;
+mod tickets;
 mod trust;
 mod upgrade;
 

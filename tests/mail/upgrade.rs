@@ -3,7 +3,6 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -15,7 +14,6 @@ use crate::backend::{Backend, OFFER};
 use crate::certificates::make;
 use crate::client::Client;
 use crate::line::Line;
-use crate::rig::homing::PROGRAM;
 use crate::rig::{Site, wait_until};
 use crate::stage::{Ground, Stage, lone, order};
 
@@ -155,25 +153,6 @@ fn sessions_go_on_through_several_upgrades_and_a_stop() {
     for pid in [oldest, old] {
         line.wait_end(pid);
     }
-}
-
-/// Only the process that has the order knows of it.
-#[test]
-fn a_gentle_order_is_carried_out_before_an_upgrade() {
-    let (mut line, ground) = start(0o755);
-    let mut ann = busy(ground.imap, "ann");
-    let mut command = Command::new(PROGRAM);
-    command.args(["kick", "--gentle", "1 hour", "ann", "-a"]);
-    let kick = command.arg(line.site.path("admin")).spawn();
-    let mut kick = kick.expect("an order");
-    wait_until("the order is given", || line.log().contains("admin client"));
-    let old = line.succeed();
-    assert_eq!(ann.line(), "");
-    wait_until("the log has the kick", || {
-        line.log().contains("Kicked by admin")
-    });
-    kick.wait().expect("its end");
-    line.wait_end(old);
 }
 
 /// New logins may have another backend.

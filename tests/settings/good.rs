@@ -118,6 +118,7 @@ fn the_shipped_file_loads_and_shows_the_defaults() {
         "auth_username_translation",
         "login_source_ips",
         "mail_auth_header_file",
+        "ssl_ticket_secret_file",
         "doveadm_password_file",
         "doveadm_backend_password_file",
         "mail_backend_tls_name",

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use super::conversation::Conversation;
 use super::sessions::{Ended, end_sessions};
-use crate::Response;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, Host, Whose};
 
@@ -73,10 +72,10 @@ pub async fn flush<C: Conversation>(
     let before = director.hosts().await?;
     let whose = (counts && !force).then_some(Whose::Backend(host));
     let ended = end_sessions(director, command, gentle, whose).await?;
-    let after = match ended.reply {
-        // This conversation waits for the flush.
-        Response::UnderWay => Vec::new(),
-        _ => director.hosts().await?,
+    let after = match ended.reply.is_under_way() {
+        // This conversation waits for the flush, or its process is being upgraded.
+        true => Vec::new(),
+        false => director.hosts().await?,
     };
     Ok(Flush {
         before,

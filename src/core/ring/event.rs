@@ -118,6 +118,8 @@ pub enum Event {
     MoveTimedOut(UserHash, String),
     /// A bulk reset has ended: users moved, backends, nanoseconds.
     ResetOver(u64, usize, u64),
+    /// A graceful command has ended that an upgrade had parted from its operator: which one, and why it has failed.
+    Unattended(String, Option<String>),
     /// A drain is over, no user is left: users moved, seconds.
     DrainOver(IpAddr, u64, u64),
     /// A drain has ended early, since its backend has gone or has a weight again: users moved.
@@ -289,6 +291,8 @@ impl Event {
             | Event::DrainOver(..)
             | Event::Member(..) => Level::Info,
             Event::Quit(..) | Event::OrderedAt(..) => Level::Info,
+            Event::Unattended(_, None) => Level::Info,
+            Event::Unattended(..) => Level::Error,
             Event::Ordered(change) => change.level(),
             Event::Notice(Notice::CaughtUp | Notice::LeaseGranted) => Level::Info,
             Event::Notice(Notice::LeaseExpired | Notice::CannotFence) => Level::Error,
@@ -342,6 +346,7 @@ impl Event {
             Event::MoveTimedOut(..) => "move",
             Event::Stays(..) | Event::TasksUnknown(..) => "stays",
             Event::ResetOver(..) => "reset",
+            Event::Unattended(..) => "graceful",
             Event::DrainOver(..) | Event::DrainEnded(..) => "drain",
             Event::SlowPong(..) => "pong",
             Event::Clock(..) | Event::Corrected(..) => "clock",
@@ -489,6 +494,7 @@ impl fmt::Display for Event {
                 hash.0
             ),
             Event::ResetOver(users, hosts, took) => f.write_str(&moved(*users, *hosts, *took)),
+            Event::Unattended(what, why) => f.write_str(&unattended(what, why.as_deref())),
             Event::DrainOver(ip, users, took) => f.write_str(&drained(*ip, *users, Some(*took))),
             Event::DrainEnded(ip, users) => f.write_str(&drained(*ip, *users, None)),
             Event::TasksUnknown(ip, users) => f.write_str(&tasks_unknown(*ip, *users)),
@@ -512,4 +518,8 @@ fn tasks_unknown(ip: IpAddr, users: usize) -> String {
         "backend {ip} keeps {users} of its users: not all proxies have said whether a delivery or command is under way; \
          check `homing ring status`"
     )
+}
+
+fn unattended(what: &str, failure: Option<&str>) -> String {
+    format!("graceful {what}: {}", failure.unwrap_or("done"))
 }

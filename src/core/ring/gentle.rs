@@ -6,6 +6,7 @@
 
 use std::net::IpAddr;
 
+use super::carried::Carried;
 use super::moving::MoveStart;
 use super::planned::Plan;
 use super::{ConnId, Gently, Order, OrderError, Request, RequestError, Ring, Table, Ticket};
@@ -38,11 +39,11 @@ pub(super) enum Purpose {
 
 /// An order about one user.
 #[derive(Debug)]
-struct Waiting {
-    ticket: Ticket,
-    request: Request,
-    user: UserHash,
-    until: Mono,
+pub(super) struct Waiting {
+    pub ticket: Ticket,
+    pub request: Request,
+    pub user: UserHash,
+    pub until: Mono,
 }
 
 /// One that is not accepted yet.
@@ -65,13 +66,14 @@ struct Question {
 #[derive(Debug, Default)]
 pub(super) struct Gentle {
     unproven: Vec<Unproven>,
-    waiting: Vec<Waiting>,
+    pub waiting: Vec<Waiting>,
+    pub carried: Carried,
     /// Users who are quiet here, and must be asked for.
     proposed: Vec<(UserKey, Purpose)>,
     question: Option<Question>,
     asked: u32,
     /// When `waiting` is looked through.
-    look: Option<Mono>,
+    pub look: Option<Mono>,
 }
 
 impl Gentle {
@@ -89,7 +91,7 @@ impl Gentle {
         let unproven = self.unproven.iter().map(|it| it.until).min();
         let waiting = self.waiting.iter().map(|it| it.until).min();
         let look = self.look.filter(|_| !self.waiting.is_empty());
-        [question, unproven, waiting, look]
+        [question, unproven, waiting, look, self.carried.look]
             .into_iter()
             .flatten()
             .min()
@@ -106,7 +108,7 @@ impl Gentle {
     }
 
     fn len(&self) -> usize {
-        self.unproven.len() + self.waiting.len()
+        self.unproven.len() + self.waiting.len() + self.carried.len()
     }
 
     fn is_proposed(&self, key: UserKey) -> bool {
@@ -118,7 +120,7 @@ impl Gentle {
 impl Ring {
     /// An operator has given a gentle order. It is refused if a director of the ring does not know the question.
     pub(super) fn begin_gently<T: Table>(&mut self, ticket: Ticket, order: &Gently, table: &mut T) {
-        if self.gentle.len() == MAX_GENTLE {
+        if self.gentle.len() >= MAX_GENTLE {
             return self.answer(ticket, Err(RequestError::Busy));
         }
         if let Request::Order(Order::Move(_, host)) = &*order.request
@@ -169,6 +171,7 @@ impl Ring {
 
     /// Another order about this user counts now.
     pub(super) fn overtake(&mut self, user: UserHash) {
+        self.overtake_carried(user);
         let waiting = &mut self.gentle.waiting;
         let before = waiting.extract_if(.., |it| it.user == user);
         let before: Vec<Ticket> = before.map(|it| it.ticket).collect();
@@ -205,6 +208,7 @@ impl Ring {
 
     /// The end of every input.
     pub(super) fn go_on_gently<T: Table>(&mut self, table: &mut T) {
+        self.carry_commands(table);
         let now = self.now.mono;
         if self
             .gentle
@@ -225,6 +229,7 @@ impl Ring {
     /// Nobody else knows of the orders about single users that wait here. Their time is over. Those that are not accepted
     /// yet never will be.
     pub(super) fn hurry(&mut self) {
+        self.hurry_carried();
         let now = self.now.mono;
         self.gentle.waiting.iter_mut().for_each(|it| it.until = now);
         self.refuse_unproven(|_| true, &OrderError::Unanswered);

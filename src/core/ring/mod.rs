@@ -38,7 +38,7 @@
 //! | `after_outage` | whose memory counts when all were off |
 //! | `reset` | backends are emptied |
 //! | `drain`, `drain_lines` | backends are emptied gradually, and all directors know |
-//! | `gentle`, `planned`, `waitlist` | orders that wait for quiet sessions; moves that wait for deliveries and commands; their users |
+//! | `gentle`, `carried`, `planned`, `waitlist` | orders that wait for quiet sessions; those in an upgrade; moves that wait for deliveries and commands; their users |
 //! | `requests` | what operators ask for, and what they must wait for |
 //! | `orders`, `ordered` | what they order; how the logs of all directors name them |
 //! | `query` | their questions to all directors |
@@ -64,6 +64,7 @@ use homing_wire::ring::{Command, DirectorId, Hash, Origin, Segment};
 mod after_outage;
 mod announcements;
 mod asking;
+mod carried;
 mod clocks;
 mod confirming;
 mod connection;
@@ -401,6 +402,7 @@ impl Ring {
             Input::HasLeft(has_left) => self.set_has_left(has_left),
             Input::Stalled(time) => self.stalled(time, table),
             Input::Suspended(_) => {}
+            Input::Upgrading(is_upgrading) => self.set_upgrading(is_upgrading),
             Input::Hurry => self.hurry(),
             Input::Leave => self.leave(),
         }

@@ -150,6 +150,11 @@ pub enum OrderError {
          it is still wanted"
     )]
     Overtaken,
+    /// A graceful command has not failed, but its answer would come from another process.
+    #[error(
+        "not done yet: an upgrade has begun. The command goes on with its deadline, and the log will have its result"
+    )]
+    GoesOn,
     /// A delivery or command has outlasted the wait. Other users of a flush have moved.
     #[error(
         "{0}. Wait until it has ended, or end its process on the backend, and then repeat the command"

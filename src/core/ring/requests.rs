@@ -290,6 +290,9 @@ impl Ring {
     }
 
     pub(super) fn answer(&mut self, ticket: Ticket, done: Result<(), RequestError>) {
+        if self.log_unattended(ticket, done.as_ref().err()) {
+            return;
+        }
         let answer = match done {
             Ok(()) => Answer::Done,
             Err(error) => Answer::Failed(error),

@@ -12,6 +12,7 @@ use crate::backends::BackendError;
 use crate::moves::{Begin, Old};
 use crate::users::{Entry, SHARDS, shard_of};
 use crate::{Mono, UserHash, UserKey};
+use homing_wire::carry_over::GracefulAction;
 use homing_wire::ring::{Command, Hash, Order, Task};
 
 /// Shards that are looked through in one turn: at ten million users some 160,000 entries, a few
@@ -99,6 +100,29 @@ impl Ring {
             Some(ip) => [ip].into(),
             None => backends.iter().map(|backend| backend.ip).collect(),
         };
+        self.reset_backends(ticket, hosts, max, until)
+    }
+
+    /// Ends the graceful flushes without an answer. Returns what is left of each, and its deadline.
+    pub(super) fn take_graceful_flushes(&mut self) -> Vec<(Ticket, GracefulAction, Mono)> {
+        // Stranded users are half done: their kicks are still to be sent.
+        let graceful = |it: &mut Reset| it.until.is_some() && it.stranded.is_empty();
+        let left = |it: Reset| {
+            let action = GracefulAction::Flush(it.hosts.into(), it.max);
+            Some((it.ticket, action, it.until?))
+        };
+        let taken = self.resets.extract_if(.., graceful);
+        taken.filter_map(left).collect()
+    }
+
+    /// As [`Ring::begin_reset`]. A backend that is not there has no users.
+    pub(super) fn reset_backends(
+        &mut self,
+        ticket: Ticket,
+        hosts: VecDeque<IpAddr>,
+        max: usize,
+        until: Option<Mono>,
+    ) -> Result<(), RequestError> {
         if self.resets.len() == MAX_RESETS {
             return Err(RequestError::Busy);
         }

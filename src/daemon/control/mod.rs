@@ -17,8 +17,9 @@
 //! | `predecessor` | logins wait for a process that is still stopping |
 //! | `mail_clients` | mail clients are let go at an orderly end |
 //! | `ready` | systemd and `/readyz` hear that logins are answered |
-//! | `upgrade` | another process takes over |
+//! | `upgrade`, `carry_over` | another process takes over; bans, keys and commands that go with it |
 
+mod carry_over;
 mod certificates;
 mod default_admin;
 mod elsewhere;
@@ -78,6 +79,7 @@ use homing_proxy::registry::Registry;
 use homing_relay::takeover::Carried;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{Config, Listener, Loaded, Problem};
+use homing_wire::carry_over::GracefulCommand;
 use homing_wire::health::MarkLine;
 use homing_wire::words::counted;
 use listening::{Accepted, Which};
@@ -197,6 +199,8 @@ struct Shared {
     held: RefCell<BTreeMap<Which, OwnedFd>>,
     /// Where those of others are.
     places: RefCell<Vec<String>>,
+    /// Those that the ring has set aside for the next process.
+    graceful_commands: RefCell<Vec<GracefulCommand>>,
 }
 
 /// Runs until told to stop; then everything is closed, and what was made is removed.
@@ -204,6 +208,7 @@ struct Shared {
 /// # Errors
 /// The executor cannot be made.
 pub fn run(mut control: Control) -> Result<(), StartError> {
+    carry_over::inherit(&mut control);
     let mut origin = control.origin;
     if let Some(before) = &origin.before {
         control.driver.inherit_lease(before.lease());
@@ -264,6 +269,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         listening: RefCell::default(),
         held: RefCell::default(),
         places: RefCell::default(),
+        graceful_commands: RefCell::default(),
     };
     serve(shared, tasks, origin, control.reload)
 }
@@ -410,6 +416,7 @@ async fn look_after(
         }
     }
     shared.ring.feed(Input::Start);
+    shared.ring.feed(Input::Upgrading(false));
     begin(predecessor::admit_logins(Rc::clone(&shared)));
     begin(default_admin::make_later(Rc::clone(&shared), takes_over));
     begin(ready::end_start(Rc::clone(&shared)));
@@ -509,6 +516,9 @@ impl Shared {
         before
             .wait_for_commit()
             .map_err(|error| StartError::NotWanted(error.to_string()))?;
+        if let Some(leave) = before.carried.proxy.leave {
+            self.own.presence.stay_out(leave);
+        }
         let keeper = before.listeners.keeper.take();
         *self.keeper.borrow_mut() = keeper.map(Keeper::taken_over);
         let relays = std::mem::take(&mut before.relays);

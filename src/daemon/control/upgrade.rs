@@ -88,6 +88,7 @@ impl Shared {
             None => Err(UpgradeError::DovecotService),
         };
         done.inspect_err(|why| {
+            self.ring.feed(Input::Upgrading(false));
             tracing::error!("upgrade: given up, this process goes on: {why}");
             // Nothing can be done when systemd does not listen.
             let _ = systemd::notify(&format!("STATUS=upgrade given up: {why}"));
@@ -110,11 +111,13 @@ impl Shared {
         // Nothing can be done when systemd does not listen.
         let _ = systemd::notify("STATUS=upgrade: starting the new process");
         let mut next = self.start(how, source).await?;
+        self.set_commands_aside(&next);
         self.wait_for_moves(source).await?;
         // More may follow.
         self.ring.feed(Input::Hurry);
         sleep(MOVES_PAUSE).await;
         self.wait_for_moves(source).await?;
+        self.send_penalties(&mut next)?;
         // From here on this executor does nothing else: what the keeper says meanwhile is for the next.
         let paused = self.rest()?;
         let began = clock::mono();
@@ -169,7 +172,7 @@ impl Shared {
         let operators = self.admin.rest(REST_LIMIT);
         let operators = operators.ok_or(UpgradeError::AdminBusy)?;
         // When the ring has answered this, all earlier commands are carried out.
-        self.ring.summary().ok_or(UpgradeError::RingBusy)?;
+        self.fetch_commands().ok_or(UpgradeError::RingBusy)?;
         let state = match &self.keep {
             Some(keep) => Some(keep.rest().ok_or(UpgradeError::StateBusy)?),
             None => None,
@@ -222,6 +225,7 @@ impl Shared {
             user_table: self.lookups.user_table(),
             head,
             marks: &marks,
+            carry_over: self.carry_over(),
             listeners: Listeners {
                 keeper: keeper.is_some(),
                 ..Listeners::default()

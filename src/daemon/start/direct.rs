@@ -72,7 +72,7 @@ pub(super) fn prepare_process(
 /// Directs until told to stop. The process is by now whom it will be.
 pub(super) fn direct(
     settings: Config,
-    origin: Origin,
+    mut origin: Origin,
     kept: SavedState,
     (read, level): (ReadAgain, Level),
     adjust: impl Fn(&mut Config) + 'static,
@@ -108,6 +108,9 @@ pub(super) fn direct(
             .iter()
             .find_map(|it| port((it.kind, &it.place))),
     };
+    let before = origin.before.as_mut();
+    let inherited = before.map(|it| std::mem::take(&mut it.carried.proxy.services));
+    let mail = ServiceBuilder::inheriting(&shared, inherited.unwrap_or_default());
     let control = Control {
         origin,
         lookups,
@@ -120,7 +123,7 @@ pub(super) fn direct(
         http: Arc::clone(&http),
         health_port: health.map(|address| address.port()),
         certificates,
-        mail: ServiceBuilder::of(&shared).map_err(Refused::config)?,
+        mail: mail.map_err(Refused::config)?,
         names: ring::names(&settings),
         reload: Reload {
             read,

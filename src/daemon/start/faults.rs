@@ -179,6 +179,9 @@ fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
             .map(|names| warnings.extend(proxy::config::alias_warnings(settings, &names)))
             .err()
             .map(|it| it.to_string()),
+        proxy::config::check_ticket_secrets(settings)
+            .err()
+            .map(|it| it.to_string()),
         proxy::config::check_auth(settings)
             .err()
             .map(|it| it.to_string()),

@@ -20,7 +20,10 @@ use homing_net::clock;
 use homing_net::process_channel::{Channel, ChannelError};
 use homing_user_table::UserTable;
 use homing_wire::health::MarkLine;
-use homing_wire::takeover::{End, Kind, Listeners, Offer, Permit, SESSIONS_FOLLOW, encode};
+use homing_wire::takeover::{
+    End, Kind, Listeners, MAX_PAYLOAD, Offer, Permit, SESSIONS_FOLLOW, encode,
+};
+use homing_wire::wiping::Secret;
 
 /// How long the new process may take until it is ready to take everything: it looks up names of servers.
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -155,6 +158,27 @@ impl NewProcess {
         HandoverError::HungUp
     }
 
+    /// Whether it knows [`Kind::CarryOver`].
+    pub fn takes_carry_over(&self) -> bool {
+        self.channel.lock().knows_carry_over
+    }
+
+    /// Sends payloads of [`Kind::CarryOver`] before [`NewProcess::show_all`], while logins go on.
+    ///
+    /// # Errors
+    /// It has ended, or does not read. Nothing has changed.
+    pub fn send_ahead(
+        &mut self,
+        mut payloads: impl Iterator<Item = Secret>,
+    ) -> Result<(), HandoverError> {
+        if !self.takes_carry_over() {
+            return Ok(());
+        }
+        self.channel.lock().allow(STILL_LIMIT);
+        let sent = payloads.try_for_each(|it| send_carry_over(&mut self.channel.lock(), &it));
+        sent.map_err(|error| self.explain(error))
+    }
+
     /// Shows it everything, while no core does anything. It has everything when this returns, and has to be
     /// told to go ([`NewProcess::go`]).
     ///
@@ -194,6 +218,7 @@ impl NewProcess {
             all.parked += of_core.parked;
         }
         let mut channel = self.channel.lock();
+        send_carry_over(&mut channel, &shown.carry_over)?;
         if channel.knows_permits {
             let own = &shown.user_table.permit;
             let (until, is_lease) = (own.until(), own.is_lease());
@@ -235,6 +260,16 @@ impl NewProcess {
     }
 }
 
+/// A payload that the receiver does not know, or that exceeds a frame, is no reason to fail an upgrade.
+fn send_carry_over(channel: &mut Channel, payload: &[u8]) -> Result<(), ChannelError> {
+    if !channel.knows_carry_over {
+        return Ok(());
+    }
+    // The sections before the cut are still read.
+    let payload = &payload[..payload.len().min(MAX_PAYLOAD)];
+    channel.send(Kind::CarryOver, payload, &[])
+}
+
 impl Drop for NewProcess {
     fn drop(&mut self) {
         if let Some(child) = &mut self.child {
@@ -255,6 +290,8 @@ pub struct HandoverState<'a> {
     pub head: &'a Head,
     /// Who has set which backend's state.
     pub marks: &'a [MarkLine],
+    /// A payload of [`Kind::CarryOver`].
+    pub carry_over: Secret,
     /// Listeners.
     pub listeners: Listeners,
     /// Theirs, in the same order.

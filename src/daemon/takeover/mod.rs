@@ -5,6 +5,7 @@
 //! | [`process_channel`](homing_net::process_channel) | the socket between the two |
 //! | [`give`] | the old process: starts the new one, and shows it everything |
 //! | [`take`] | the new process: takes it in, and waits for the word |
+//! | [`carry_over`] | the new process: bans, penalties, keys and graceful commands |
 //! | [`restart`] | no process at the other end yet: systemd keeps connections until the next start |
 //!
 //! The old process shows what it has and changes nothing by it, while its cores stand still. The word to go
@@ -15,6 +16,7 @@
 //! [`Relay::show`](homing_relay::Relay::show) writes their connections, and
 //! [`Relay::take_up`](homing_relay::Relay::take_up) goes on with them in the new process.
 
+pub mod carry_over;
 pub mod give;
 pub mod restart;
 pub mod take;

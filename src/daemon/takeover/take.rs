@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use nix::unistd::dup2_stdin;
 
+use super::carry_over::CarriedOver;
 use homing_core::state::{Decoder, Saved};
 use homing_net::clock;
 use homing_net::process_channel::{Channel, ChannelError};
@@ -26,6 +27,7 @@ const FIRST_LEASE: Duration = Duration::from_secs(10);
 pub struct OldProcess {
     channel: Channel,
     permit: Option<Permit>,
+    carried: CarriedOver,
 }
 
 /// Everything that it had.
@@ -36,6 +38,8 @@ pub struct InheritedState {
     pub listeners: Descriptors,
     /// Connections.
     pub relays: Vec<Carried>,
+    /// Bans, penalties, keys and graceful commands.
+    pub carried: CarriedOver,
 }
 
 impl OldProcess {
@@ -56,6 +60,7 @@ impl OldProcess {
         Ok(OldProcess {
             channel,
             permit: None,
+            carried: CarriedOver::default(),
         })
     }
 
@@ -81,12 +86,14 @@ impl OldProcess {
     pub fn take_all(mut self, max_users: u64) -> Result<(InheritedState, Saved), ChannelError> {
         let taken = self.take_in(max_users);
         let (listeners, saved, relays) = taken.inspect_err(|why| self.refuse(&why.to_string()))?;
+        let carried = std::mem::take(&mut self.carried);
         let old = self;
         Ok((
             InheritedState {
                 old,
                 listeners,
                 relays,
+                carried,
             },
             saved,
         ))
@@ -121,6 +128,7 @@ impl OldProcess {
                 Kind::Permit => {
                     self.permit = Some(decode(frame.kind, &frame.payload)?);
                 }
+                Kind::CarryOver => self.carried.read(&frame.payload),
                 Kind::End => {
                     let end: End = decode(frame.kind, &frame.payload)?;
                     let listeners = listeners.filter(|_| end == seen);

@@ -19,6 +19,7 @@ use homing_net::{clock, random};
 use homing_proxy::registry::Registry;
 use homing_settings::Config;
 use homing_user_table::UserTable;
+use homing_wire::carry_over::GracefulCommand;
 use homing_wire::ring::DirectorId;
 use homing_wire::words::counted;
 
@@ -108,6 +109,11 @@ pub trait Machine {
 
     /// The rows of HOMING-DRAIN-LIST.
     fn drains(&self) -> Vec<Draining>;
+
+    /// The graceful commands that are set aside for the next process.
+    fn graceful_commands(&self) -> &[GracefulCommand] {
+        &[]
+    }
 
     /// What is known of a user under a tag.
     fn whereabouts(&mut self, hash: UserHash, tag: &[u8], now: Now) -> Option<Whereabouts>;
@@ -211,6 +217,11 @@ impl Driver {
     /// The snapshot and the user table.
     pub fn user_table(&self) -> &Arc<UserTable> {
         &self.table.user_table
+    }
+
+    /// See [`Ring::inherit_commands`].
+    pub fn inherit_commands(&mut self, commands: Vec<GracefulCommand>, has_left: bool) {
+        self.ring.inherit_commands(commands, has_left);
     }
 
     /// This process takes over from one whose lease ends at this moment of the boot clock.
@@ -395,6 +406,10 @@ impl Machine for Driver {
 
     fn drains(&self) -> Vec<Draining> {
         self.ring.drains()
+    }
+
+    fn graceful_commands(&self) -> &[GracefulCommand] {
+        self.ring.graceful_commands()
     }
 
     fn whereabouts(&mut self, hash: UserHash, tag: &[u8], now: Now) -> Option<Whereabouts> {

@@ -34,6 +34,7 @@ use homing_net::mailbox::Mailbox;
 use homing_net::threads::cpu_of_ring;
 use homing_proxy::registry::Registry;
 use homing_user_table::notes::Notes;
+use homing_wire::carry_over::GracefulCommand;
 
 /// Longest wait without events.
 const IDLE: Duration = Duration::from_secs(1);
@@ -140,6 +141,14 @@ impl RingThread {
         receiver.recv_timeout(SUMMARY_LIMIT).ok()
     }
 
+    /// The graceful commands that are set aside, when all earlier messages are carried out. `None`: the thread does not
+    /// answer.
+    pub fn graceful_commands(&self) -> Option<Vec<GracefulCommand>> {
+        let (sender, receiver) = bounded(1);
+        self.mailbox.send(Message::GracefulCommands(sender));
+        receiver.recv_timeout(SUMMARY_LIMIT).ok()
+    }
+
     /// The process ends and no serving core works any more: the others are told what is left to be
     /// said, everything is closed, and the thread ends. Waits for that.
     pub fn leave(&self) {
@@ -227,6 +236,9 @@ impl<M: Machine> RingIo<M> {
                 Message::Summary(sender) => {
                     // A full or closed channel means that nobody waits for the answer any more.
                     let _ = sender.try_send(self.machine.summary());
+                }
+                Message::GracefulCommands(sender) => {
+                    let _ = sender.try_send(self.machine.graceful_commands().to_vec());
                 }
                 Message::Rank(sender) => {
                     // As above.

@@ -98,6 +98,7 @@ impl Conversation for AdminCalls {
         }
         self.say(&command).await?;
         let response = self.response_within(LONG_LIMIT).await?;
+        let response = response.filter(|it| !it.is_under_way());
         Ok(response.unwrap_or(Response::UnderWay))
     }
 

@@ -151,8 +151,9 @@ impl Conn {
     }
 
     fn continue_handshake(&mut self, bytes: &[u8], context: &mut SessionContext<'_>) {
-        // Both are known since the ClientHello, and are gone once the record layer has taken over.
+        // These are known since the ClientHello, and are gone once the record layer has taken over.
         let (name, suite) = (self.client.server_name(), self.client.suite());
+        let is_resumed = self.client.is_resumed();
         let opened = self.client.open_kept(bytes, context.io);
         let Stage::Login(login) = &mut self.stage else {
             return;
@@ -160,6 +161,8 @@ impl Conn {
         let handshake = &mut login.handshakes[Side::Client as usize];
         if self.client.is_ready() {
             *handshake = None;
+            let counts = context.link.counts();
+            counts.secured(self.service.policy.protocol, is_resumed);
             login
                 .session
                 .client_secured(name, suite, since(context.now));

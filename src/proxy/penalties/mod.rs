@@ -1,9 +1,10 @@
 //! Gives logins their turn at the password check, over all threads. [`homing_mail::penalty`] has the rules.
 
+mod carry_over;
 mod queue;
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, Hasher, RandomState};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +18,9 @@ use homing_mail::sasl::{Credentials, Proof};
 use homing_mail::unnamed_proxy::ProxyDetector;
 use homing_settings::SharedConfig;
 use parking_lot::{Mutex, MutexGuard};
+use siphasher::sip::SipHasher13;
 
+pub(super) use carry_over::InheritedPenalties;
 pub(super) use queue::Waker;
 use queue::{Position, Queue};
 
@@ -67,8 +70,8 @@ impl Shard {
 #[derive(Debug)]
 pub(super) struct SharedPenalties {
     shards: Box<[CachePadded<Mutex<Shard>>]>,
-    /// SipHash with a random key of this process.
-    key: RandomState,
+    /// Random. An upgrade carries it over with the hashes.
+    key: [u64; 2],
     config: SharedConfig,
     hidden: Mutex<ProxyDetector>,
 }
@@ -91,7 +94,7 @@ impl SharedPenalties {
         };
         SharedPenalties {
             shards: (0..SHARDS).map(shard).collect(),
-            key: RandomState::new(),
+            key: [0, 1].map(|half| RandomState::new().hash_one(half)),
             config,
             hidden: Mutex::default(),
         }
@@ -117,11 +120,12 @@ impl SharedPenalties {
             Proof::First(..) | Proof::Message(_) => None,
         };
         PasswordTurn {
-            shard: self.key.hash_one(network) as usize % SHARDS,
+            shard: (self.hash(&[&octets(network)]) % SHARDS as u64) as usize,
             attempt: Attempt {
                 network,
                 user,
-                password: password.map(|it| self.key.hash_one((user, it)) as u32),
+                password: password
+                    .map(|it| self.hash(&[&user.unwrap_or(0).to_le_bytes(), it]) as u32),
             },
             shared: Arc::clone(self),
             client,
@@ -134,11 +138,18 @@ impl SharedPenalties {
     /// The name counts as it was typed, with the mailbox of a master login. Otherwise a login to one's own mailbox would
     /// forgive the guesses at a master's password for it.
     fn user(&self, network: IpAddr, name: &[u8], mailbox: &[u8]) -> Option<u64> {
-        let hash = || {
-            self.key
-                .hash_one((network, name.to_ascii_lowercase(), mailbox))
-        };
+        let hash = || self.hash(&[&octets(network), &name.to_ascii_lowercase(), mailbox]);
         (!name.is_empty()).then(hash)
+    }
+
+    /// The next process must get the same hashes. So this takes bytes: `Hash` may differ between compilers.
+    fn hash(&self, parts: &[&[u8]]) -> u64 {
+        let mut hasher = SipHasher13::new_with_keys(self.key[0], self.key[1]);
+        for part in parts {
+            hasher.write(&(part.len() as u64).to_le_bytes());
+            hasher.write(part);
+        }
+        hasher.finish()
     }
 
     /// Somebody has logged in from there: warns if one address hides all clients.
@@ -151,6 +162,13 @@ impl SharedPenalties {
                  must a mail proxy (login_trusted_networks). Add webmail to mail_unlimited_networks"
             );
         }
+    }
+}
+
+fn octets(network: IpAddr) -> [u8; 16] {
+    match network {
+        IpAddr::V4(ip) => ip.to_ipv6_mapped().octets(),
+        IpAddr::V6(ip) => ip.octets(),
     }
 }
 

@@ -172,3 +172,16 @@ fn an_unanswered_challenge_gives_way_only_if_its_address_has_no_room() {
     open.pop();
     assert!(!open[0].is_in_the_way(CHALLENGE_TIMEOUT));
 }
+
+/// Other values need another name for the section of an upgrade.
+#[test]
+fn the_next_version_gets_the_same_hashes() {
+    let shared = Arc::new(SharedPenalties {
+        key: [1, 2],
+        ..SharedPenalties::default()
+    });
+    let turn = turn(&shared, OFFICE, "Ann", "guess");
+    assert_eq!(turn.shard, 10);
+    assert_eq!(turn.attempt.user, Some(12_238_682_608_792_402_777));
+    assert_eq!(turn.attempt.password, Some(3_604_783_026));
+}

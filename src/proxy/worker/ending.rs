@@ -56,6 +56,9 @@ impl Worker {
         } else {
             self.keys_used
         };
+        if let Some(emptying) = &mut self.emptying {
+            emptying.count_arrivals(self.conns.len());
+        }
         for ending in self.retiring.iter_mut().chain(&mut self.emptying) {
             ending.resume(keys);
         }

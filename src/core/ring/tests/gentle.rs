@@ -259,3 +259,41 @@ fn a_question_of_a_director_that_has_gone_ends() {
     let told = world.lines.iter().filter(|it| it.2.starts_with("QUIET"));
     assert_eq!(told.count(), 3);
 }
+
+#[test]
+fn a_command_rests_during_an_upgrade_and_goes_on_if_that_fails() {
+    let mut world = ring(2);
+    let (old, new) = (world.home(0, ANN), elsewhere(&world));
+    let order = gently(Request::Order(Order::Move(UserHash(ANN), new)), 600);
+    world.request(0, 1, &order);
+    world.input(0, Input::Upgrading(true));
+    world.input(0, Input::Hurry);
+    assert_eq!(
+        answers(&mut world, 0),
+        [Answer::Failed(OrderError::GoesOn.into())]
+    );
+    busy(&mut world, 1, false);
+    world.pass(30);
+    assert_eq!(world.home(0, ANN), old, "the new process would not know");
+    busy(&mut world, 1, true);
+    world.input(0, Input::Upgrading(false));
+    world.pass(560);
+    assert_eq!(world.home(0, ANN), old);
+    world.pass(30);
+    assert_eq!(world.home(1, ANN), Some(new), "its deadline holds");
+    assert_eq!(answers(&mut world, 0), []);
+}
+
+#[test]
+fn a_later_move_overtakes_one_that_is_set_aside() {
+    let mut world = ring(1);
+    let (old, new) = (world.home(0, ANN).unwrap(), elsewhere(&world));
+    let to = |backend| gently(Request::Order(Order::Move(UserHash(ANN), backend)), 5);
+    world.input(0, Input::Upgrading(true));
+    world.request(0, 1, &to(new));
+    world.request(0, 2, &to(old));
+    assert_eq!(world.nodes[0].ring.graceful_commands().len(), 1);
+    world.input(0, Input::Upgrading(false));
+    world.pass(30);
+    assert_eq!(world.home(0, ANN), Some(old));
+}

@@ -126,6 +126,7 @@ impl Machine for Script {
             | Input::Stalled(_)
             | Input::Suspended(_)
             | Input::Hurry
+            | Input::Upgrading(_)
             | Input::HasLeft(_)
             | Input::Start
             | Input::Swept

@@ -1,0 +1,53 @@
+//! What an upgrade carries over in addition to listeners, users and sessions (docs/protocol/takeover.md).
+
+use std::mem::take;
+
+use super::{Control, Shared};
+use crate::takeover::give::{HandoverError, NewProcess};
+use homing_core::ring::Input;
+use homing_mail::Secret;
+use homing_wire::carry_over::write;
+
+/// The new process, before its threads start: gives the bans to the proxy, and the graceful commands to the ring.
+pub(super) fn inherit(control: &mut Control) {
+    let Some(before) = &mut control.origin.before else {
+        return;
+    };
+    let carried = &mut before.carried;
+    control.own.banned.restore(take(&mut carried.proxy.bans));
+    let has_left = carried.proxy.leave.is_some() && control.mail.is_some();
+    let commands = take(&mut carried.commands);
+    control.driver.inherit_commands(commands, has_left);
+}
+
+impl Shared {
+    /// Graceful commands begin no further move or kick, if the new process can take them. `Input::Upgrading(false)`
+    /// resumes them here.
+    pub(super) fn set_commands_aside(&self, next: &NewProcess) {
+        match next.takes_carry_over() {
+            true => self.ring.feed(Input::Upgrading(true)),
+            false => tracing::info!(
+                "upgrade: the new program is older, and forgets bans, penalties and `homing leave`"
+            ),
+        }
+    }
+
+    /// Sends what may be large. Call it right before logins stand still: later wrong passwords are not carried over.
+    pub(super) fn send_penalties(&self, next: &mut NewProcess) -> Result<(), HandoverError> {
+        next.send_ahead(self.mail.penalty_payloads())
+    }
+
+    /// Fetches the commands that are set aside, after operators were paused. `None`: the ring's thread is busy.
+    pub(super) fn fetch_commands(&self) -> Option<()> {
+        *self.graceful_commands.borrow_mut() = self.ring.graceful_commands()?;
+        Some(())
+    }
+
+    /// The payload that is sent while logins stand still. It changes nothing, and needs no other thread.
+    pub(super) fn carry_over(&self) -> Secret {
+        let mut payload = Secret::default();
+        write(&*self.graceful_commands.borrow(), &mut payload);
+        self.mail.write_carry_over(&mut payload);
+        payload
+    }
+}

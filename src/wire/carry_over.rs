@@ -1,0 +1,309 @@
+//! What an upgrade carries over in addition to listeners, users and sessions (docs/protocol/takeover.md).
+//!
+//! The payload of [`Kind::CarryOver`](crate::takeover::Kind::CarryOver) is a series of named sections. A reader skips a
+//! section that it does not know or cannot read, and ignores bytes behind a section's value. So a later version may
+//! append fields to a value. Any other change needs a new name.
+//!
+//! Monotonic times are valid in both processes, since they run on one machine.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::takeover::encode;
+use crate::wiping::{Secret, append};
+
+/// The value of a section.
+pub trait Section {
+    /// Its name in the frame.
+    const NAME: &'static str;
+}
+
+/// Appends a section to a payload.
+pub fn write<T: Section + Serialize>(value: &T, payload: &mut Secret) {
+    append(payload, &encode(&(T::NAME, Bytes(&encode(value)))));
+}
+
+/// Serde would write a slice byte by byte.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+pub struct Bytes<'a>(pub &'a [u8]);
+
+impl Serialize for Bytes<'_> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0)
+    }
+}
+
+/// A section that has not been decoded.
+#[derive(Clone, Copy, Deserialize)]
+pub struct RawSection<'a> {
+    /// [`Section::NAME`].
+    pub name: &'a str,
+    value: &'a [u8],
+}
+
+impl<'a> RawSection<'a> {
+    /// `None`: the section has another name, or its value is damaged.
+    pub fn read<T: Section + Deserialize<'a>>(&self) -> Option<T> {
+        (self.name == T::NAME).then(|| postcard::from_bytes(self.value).ok())?
+    }
+}
+
+/// The sections of a payload, as far as it is intact.
+pub fn sections(mut payload: &[u8]) -> impl Iterator<Item = RawSection<'_>> {
+    std::iter::from_fn(move || {
+        let (section, rest) = postcard::take_from_bytes(payload).ok()?;
+        payload = rest;
+        Some(section)
+    })
+}
+
+macro_rules! names {
+    ($($value:ty: $name:literal,)*) => {
+        $(impl Section for $value {
+            const NAME: &'static str = $name;
+        })*
+    };
+}
+
+names! {
+    Vec<StoredBan>: "bans",
+    PenaltyShard<'_>: "penalties",
+    Leave: "leave",
+    Vec<GracefulCommand>: "graceful commands",
+    Vec<TicketSecret<'_>>: "ticket secrets",
+    OwnCertificate<'_>: "self-signed certificate",
+    Capabilities: "capabilities",
+}
+
+/// A ban. Its times are seconds since 1970, so it is also valid after a reboot and on another machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredBan {
+    /// The first address of the network.
+    pub address: IpAddr,
+    /// The length of its prefix.
+    pub prefix: u8,
+    /// When the ban began.
+    pub since: u64,
+    /// When it expires.
+    pub expires: u64,
+    /// The operator's reason.
+    pub why: String,
+    /// The operator.
+    pub by: String,
+}
+
+/// The wrong passwords and the known users of a part of all addresses. Each shard is a section.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PenaltyShard<'a> {
+    /// The key of all hashes, and of the choice of a shard.
+    pub key: [u64; 2],
+    /// Its number.
+    pub shard: u32,
+    /// How many shards there are.
+    pub shards: u32,
+    /// Wrong passwords by address.
+    pub failures: Generations<Vec<(IpAddr, Vec<Failure>)>>,
+    /// Hashes of users with their address: eight bytes each, little-endian.
+    #[serde(borrow)]
+    pub known: Generations<Bytes<'a>>,
+}
+
+/// Two generations of a table. The older one is forgotten as a whole, which bounds age and size.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Generations<T> {
+    /// The one that gets new entries.
+    pub young: T,
+    /// The one before it.
+    pub old: T,
+    /// Additions to the young one.
+    pub added: usize,
+    /// When the young one grows old, on the monotonic clock.
+    pub next: Duration,
+}
+
+/// A wrong password.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// A hash of the name and the network.
+    pub user: Option<u64>,
+    /// A hash of the name and the password.
+    pub password: Option<u32>,
+    /// The end of its delay, on the monotonic clock. `None`: the user has logged in since.
+    pub until: Option<Duration>,
+}
+
+/// The proxy is out of its tier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leave {
+    /// When the last sessions end, in monotonic nanoseconds. `None`: sessions go on.
+    pub until: Option<u64>,
+}
+
+/// A command that waits for quiet sessions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GracefulCommand {
+    /// What it does.
+    pub action: GracefulAction,
+    /// When it is carried out in any case, in monotonic nanoseconds.
+    pub until: u64,
+}
+
+/// See [`GracefulCommand`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GracefulAction {
+    /// The user of this hash moves to this backend.
+    Move(u32, IpAddr),
+    /// The user of this hash and login name is kicked.
+    Kick(u32, Vec<u8>),
+    /// These backends are still to be flushed, with at most this many moves at a time.
+    Flush(Vec<IpAddr>, usize),
+}
+
+/// A random secret for TLS session tickets.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TicketSecret<'a> {
+    /// The hour since 1970 whose tickets it protects.
+    pub period: u64,
+    /// The secret.
+    pub secret: &'a [u8],
+}
+
+/// The self-signed certificate and its key, in PEM.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnCertificate<'a>(pub &'a str);
+
+/// What clients are offered before their login.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Capabilities {
+    /// For each group of backends that has answered.
+    pub groups: Vec<GroupCapabilities>,
+    /// The mechanisms of Dovecot's auth.
+    pub auth: Vec<StoredMechanism>,
+    /// Whether LMTP offers SMTPUTF8. `None`: there is no LMTP listener.
+    pub smtputf8: Option<bool>,
+}
+
+/// What all backends of a group have.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupCapabilities {
+    /// As in the settings.
+    pub protocol: String,
+    /// The backends of one listener. Empty: those of the director.
+    pub backends: Vec<SocketAddr>,
+    /// Those in addition to PLAIN and LOGIN.
+    pub mechanisms: Vec<StoredMechanism>,
+    /// Each is a name, and its value behind a space.
+    pub features: Vec<String>,
+}
+
+/// A SASL mechanism.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredMechanism {
+    /// As in the protocols.
+    pub name: String,
+    /// Its messages go to Dovecot's auth unread.
+    pub is_passed: bool,
+    /// It reveals a password or a token.
+    pub is_plain: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::takeover::{Head, Kind};
+
+    const GOLDEN: &[u8] = include_bytes!("../../tests/golden/takeover/carry-over.frame");
+
+    /// The golden frame has this value, and it is still written as it stands there.
+    fn assert_golden<T: Section + Serialize + Deserialize<'static> + PartialEq>(value: &T) {
+        let (head, payload) = GOLDEN.split_first_chunk().unwrap();
+        let head = Head::decode(*head).unwrap();
+        assert_eq!((head.kind, head.length), (Kind::CarryOver, payload.len()));
+        let read: Option<T> = sections(payload).find_map(|it| it.read());
+        assert!(read.as_ref() == Some(value), "{}", T::NAME);
+        let mut written = Secret::default();
+        write(value, &mut written);
+        let mut windows = payload.windows(written.len());
+        assert!(windows.any(|it| *it == **written), "{}", T::NAME);
+    }
+
+    #[test]
+    fn the_form_of_bans_and_penalties_stays() {
+        assert_golden(&vec![StoredBan {
+            address: [192, 0, 2, 0].into(),
+            prefix: 24,
+            since: 1_800_000_000,
+            expires: 1_800_003_600,
+            why: "guesses".into(),
+            by: "uid 0".into(),
+        }]);
+        let failure = Failure {
+            user: Some(4),
+            password: Some(5),
+            until: Some(Duration::from_secs(6)),
+        };
+        assert_golden(&PenaltyShard {
+            key: [1, 2],
+            shard: 3,
+            shards: 32,
+            failures: Generations {
+                young: vec![([192, 0, 2, 7].into(), vec![failure])],
+                old: Vec::new(),
+                added: 1,
+                next: Duration::from_secs(600),
+            },
+            known: Generations {
+                young: Bytes(&[4, 0, 0, 0, 0, 0, 0, 0]),
+                old: Bytes(&[]),
+                added: 1,
+                next: Duration::from_hours(24),
+            },
+        });
+    }
+
+    #[test]
+    fn the_form_of_the_other_sections_stays() {
+        assert_golden(&Leave { until: Some(7000) });
+        let actions = [
+            GracefulAction::Move(8, [10, 0, 0, 2].into()),
+            GracefulAction::Kick(8, "ann".into()),
+            GracefulAction::Flush(vec![[10, 0, 0, 1].into()], 100),
+        ];
+        let until = 9000;
+        assert_golden(
+            &actions
+                .map(|action| GracefulCommand { action, until })
+                .to_vec(),
+        );
+        assert_golden(&vec![TicketSecret {
+            period: 500_000,
+            secret: b"secret",
+        }]);
+        assert_golden(&OwnCertificate("PEM"));
+        let mechanisms = vec![StoredMechanism {
+            name: "XOAUTH2".into(),
+            is_passed: false,
+            is_plain: true,
+        }];
+        assert_golden(&Capabilities {
+            auth: mechanisms.clone(),
+            groups: vec![GroupCapabilities {
+                protocol: "imap".into(),
+                backends: vec![([10, 0, 0, 3], 143).into()],
+                mechanisms,
+                features: vec!["IDLE".into()],
+            }],
+            smtputf8: Some(true),
+        });
+    }
+
+    #[test]
+    fn unknown_and_damaged_sections_and_new_fields_are_skipped() {
+        let payload =
+            b"\x04news\x02\x01\x09\x05leave\x01\x07\x05leave\x04\x01\x09\xff\xff\x05leave\x09\x01";
+        let read: Vec<Option<Leave>> = sections(payload).map(|it| it.read()).collect();
+        assert_eq!(read, [None, None, Some(Leave { until: Some(9) })]);
+    }
+}

@@ -1,0 +1,251 @@
+//! What an upgrade carries over in addition to sessions.
+
+use std::fs::{self, Permissions};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::backend::{Backend, OFFER};
+use crate::bans::is_turned_away;
+use crate::client::Client;
+use crate::crowded::connect_from;
+use crate::line::Line;
+use crate::rig::homing::PROGRAM;
+use crate::rig::{Site, clock, wait_until};
+use crate::stage::{Ground, http, lone, open_to_all, order};
+use crate::tickets::Tickets;
+
+const BANNED: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 5);
+const OFFICE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 6);
+
+fn prepare(backends: usize) -> (Site, Ground) {
+    let offer = format!("{OFFER} AUTH=XOAUTH2 QRESYNC");
+    let mut ground = Ground::new(backends, |at, address| Backend::start(address, &offer, at));
+    let site = lone(std::mem::replace(&mut ground.site, Site::new()));
+    open_to_all(&site);
+    (site.set("log_level", "\"info\""), ground)
+}
+
+fn give(site: &Site, words: &[&str]) -> String {
+    let (status, said) = order(site, words);
+    assert_eq!(status, 0, "{words:?}: {said}");
+    said
+}
+
+fn first_row(site: &Site, words: &[&str]) -> Value {
+    let said = give(site, &[words, &["--json"]].concat());
+    serde_json::from_str::<Value>(&said).expect(&said)[0].take()
+}
+
+/// A session in the middle of a command.
+fn busy(ground: &Ground, name: &str) -> Client {
+    let mut client = Client::log_in(ground.imap, name);
+    client.send_raw(b"b NO");
+    client
+}
+
+/// Gives graceful commands, and upgrades while they wait. Returns the exit status and the output of each.
+fn upgrade_under(line: &mut Line, commands: &[&[&str]]) -> Vec<(Option<i32>, String)> {
+    let begin = |words: &&[&str]| {
+        let mut command = Command::new(PROGRAM);
+        command.args(*words).arg("-a").arg(line.site.path("admin"));
+        thread::spawn(move || command.output().expect("the program"))
+    };
+    let waiting: Vec<_> = commands.iter().map(begin).collect();
+    wait_until("the commands are given", || {
+        line.log().matches("HOMING-GENTLY").count() >= commands.len()
+    });
+    line.succeed();
+    let outputs = waiting.into_iter().map(|it| it.join().unwrap());
+    outputs
+        .map(|it| (it.status.code(), String::from_utf8(it.stderr).unwrap()))
+        .collect()
+}
+
+#[test]
+fn bans_penalties_keys_and_capabilities_outlast_upgrades() {
+    let (site, ground) = prepare(1);
+    let (mut line, imap) = (Line::start(site), ground.imap);
+    let certificate = || Client::connect(imap).0.start_tls("imap.example").1;
+    let capabilities = || Client::connect(imap).0.say("a CAPABILITY");
+    let send = |login: &str| {
+        let (mut client, _) = Client::over(connect_from(OFFICE, imap));
+        client.send_raw(format!("n NOOP\r\na LOGIN {login}\r\n").as_bytes());
+        assert!(client.line().starts_with("n OK"));
+        client
+    };
+    let (before, tickets) = ((certificate(), capabilities()), Tickets::get(imap));
+    assert!(before.1.contains("AUTH=XOAUTH2"), "{}", before.1);
+    give(
+        &line.site,
+        &["ban", "127.0.0.4/31", "--for", "1 hour", "--why", "guesses"],
+    );
+    let mut ban = first_row(&line.site, &["ban"]);
+    assert!(send("ben secret").line().starts_with("a OK"));
+    drop(send("ann guess1"));
+    wait_until("the first guess is refused", || {
+        line.log().contains("Login failed")
+    });
+    // Twice: what was taken over can be taken over.
+    line.upgrade();
+    line.upgrade();
+
+    assert!(is_turned_away(BANNED, imap));
+    let mut carried = first_row(&line.site, &["ban"]);
+    let [was, is] = [&mut ban, &mut carried].map(|it| it["seconds_left"].take().as_u64().unwrap());
+    assert!(
+        ban == carried && is > 3000 && is <= was + 2,
+        "{is} s: {carried}"
+    );
+    assert_eq!(tickets.resumed_at(imap), 2);
+
+    let begin = clock::now();
+    let (mut second, third) = (send("ann guess2"), send("ann guess3"));
+    assert!(send("ben secret").line().starts_with("a OK"));
+    assert!(
+        !ground.backends[0].has_read("guess3"),
+        "a known user waits behind no guess"
+    );
+    assert!(second.line().starts_with("a NO"));
+    assert!(
+        begin.elapsed() >= Duration::from_secs(4),
+        "the delay of a second guess"
+    );
+    drop((second, third));
+
+    // The next process gets no answer to its probes.
+    let _silent = TcpListener::bind((ground.network.address(11), 10144)).unwrap();
+    line.site.change("imap_backend_port", "10144");
+    line.site.write();
+    line.succeed();
+    assert!((certificate(), capabilities()) == before);
+    assert!(!line.log().contains("cannot take over"));
+}
+
+#[test]
+fn a_proxy_that_has_left_stays_out_until_it_joins() {
+    let (site, ground) = prepare(1);
+    let mut line = Line::start(site.set("shutdown_timeout", "\"1 hour\""));
+    let mut stuck = busy(&ground, "ann");
+    give(&line.site, &["leave", "--gentle", "3"]);
+    for _ in 0..2 {
+        line.succeed();
+        assert!(TcpStream::connect(ground.imap).is_err());
+        assert!(http(&line.site, "/metrics").contains("homing_mail_accepts 0"));
+    }
+    assert_eq!(stuck.line(), "", "the time of `leave` is over");
+    give(&line.site, &["join"]);
+    drop(Client::log_in(ground.imap, "ann"));
+    line.succeed();
+    drop(Client::log_in(ground.imap, "ann"));
+}
+
+#[test]
+fn graceful_commands_go_on_in_the_new_process() {
+    let (site, ground) = prepare(4);
+    let mut line = Line::start(site.set("shutdown_timeout", "\"1 hour\""));
+    let sessions = ["ann", "ben", "cleo"].map(|name| busy(&ground, name));
+    let mut stuck = busy(&ground, "dan");
+    let home = |line: &Line, name| {
+        let session = first_row(&line.site, &["sessions", name]);
+        session["backend"].as_str().expect("a session").to_owned()
+    };
+    let homes = ["ben", "cleo"].map(|name| home(&line, name));
+    let mut backends = (11..15).map(|host| ground.network.address(host).to_string());
+    let (target, flushed) = (backends.find(|it| !homes.contains(it)).unwrap(), &homes[1]);
+    give(&line.site, &["update", flushed, "0"]);
+    let commands: [&[&str]; 4] = [
+        &["kick", "--gentle", "1 hour", "ann"],
+        &["move", "--gentle", "1 hour", "ben", &target],
+        &["flush", "--gentle", "1 hour", flushed],
+        &["kick", "--gentle", "4", "dan"],
+    ];
+    for (status, said) in &upgrade_under(&mut line, &commands)[..3] {
+        assert!(
+            *status == Some(75) && said.contains("goes on with its deadline"),
+            "{said}"
+        );
+    }
+    let mut later = Client::log_in(ground.imap, "ann");
+    assert_eq!(later.ask("b NOOP"), "b OK done NOOP");
+    for mut session in sessions {
+        assert_eq!(session.say("OP"), "b OK done NOOP", "nothing is cut");
+    }
+    assert_eq!(later.line(), "", "kicked by the new process");
+    assert_eq!(stuck.line(), "", "its time is over");
+    for command in [
+        "kick of ann",
+        &format!("to {target}"),
+        &format!("flush of {flushed}"),
+    ] {
+        wait_until(command, || line.log().contains(&format!("{command}: done")));
+    }
+    let _again = ["ben", "cleo"].map(|name| Client::log_in(ground.imap, name));
+    assert_eq!(home(&line, "ben"), target);
+    assert_ne!(home(&line, "cleo"), *flushed);
+}
+
+/// Runs Homing behind a relay that clears the feature bit in both hellos, and hangs up at the frame that it stands for.
+const OLDER: &str = r#"#!/usr/bin/env python3
+import os, socket, struct, sys, threading
+old = socket.socket(fileno=os.dup(0))
+old.setblocking(True)
+new, theirs = socket.socketpair()
+if os.fork():
+    theirs.setblocking(False)
+    os.dup2(theirs.fileno(), 0)
+    os.execv("@PROGRAM@", sys.argv)
+theirs.close()
+def take(source, count, fds):
+    data = bytearray()
+    while len(data) < count:
+        piece, more, _, _ = socket.recv_fds(source, count - len(data), 250)
+        if not piece:
+            raise EOFError
+        data += piece
+        fds += more
+    return data
+def relay(source, sink):
+    try:
+        while True:
+            fds = []
+            head = take(source, 8, fds)
+            kind, _, _, length = struct.unpack("<BBHI", head)
+            payload = take(source, length, fds)
+            assert kind != 17
+            if kind == 0:
+                payload[20] &= ~2
+            socket.send_fds(sink, [head], fds)
+            sink.sendall(payload)
+            for fd in fds:
+                os.close(fd)
+    finally:
+        os._exit(0)
+threading.Thread(target=relay, args=(old, new)).start()
+relay(new, old)
+"#;
+
+#[test]
+fn an_older_program_takes_over_without_them_and_graceful_kicks_are_done_before() {
+    let (site, ground) = prepare(1);
+    let (program, older) = (site.path("homing"), site.path("older"));
+    fs::copy(PROGRAM, &program).unwrap();
+    fs::write(&older, OLDER.replace("@PROGRAM@", PROGRAM)).unwrap();
+    fs::set_permissions(&older, Permissions::from_mode(0o755)).unwrap();
+    let mut command = Command::new(&program);
+    command.arg("run").arg("--config").arg(site.config());
+    let mut line = Line::start_with(site, command);
+    let mut ann = busy(&ground, "ann");
+    give(&line.site, &["ban", "127.0.0.5", "--for", "1 hour"]);
+    fs::rename(older, program).unwrap();
+    upgrade_under(&mut line, &[&["kick", "--gentle", "1 hour", "ann"]]);
+    assert_eq!(ann.line(), "");
+    for text in ["Kicked by admin", "forgets bans"] {
+        wait_until(text, || line.log().contains(text));
+    }
+    assert!(!is_turned_away(BANNED, ground.imap));
+}
