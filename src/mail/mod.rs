@@ -14,7 +14,7 @@
 //! | `imap`, `pop3`, `managesieve`, `submission`, `lmtp` | all that is special to one protocol |
 //! | [`routed`] | services whose client names users without a login: what their dialogues and the proxy tell each other |
 //! | [`doveadm`], [`quota_status`] | commands of doveadm and Postfix's quota checks, each for its user's backend |
-//! | [`scanner`] | a client's commands after its login, and which of them end the session |
+//! | [`scanner`] | a session after its login: whether a command is under way, and which commands end it |
 //! | [`dialogue`] | what the dialogues of all protocols have in common |
 //! | `input`, `text` | what has come and is not understood yet; text that others send |
 //! | [`outbound`] | the checked type and the line writer for all that goes to a backend or an auth service |
@@ -23,7 +23,6 @@
 //! | [`check`] | who checks the password, if not the backend |
 //! | [`dovecot`] | a client of Dovecot's auth |
 //! | [`nginx`] | the protocol of nginx's auth servers |
-//! | `response_state` | whether a backend has answered, for sessions that are to end when they are quiet |
 //! | `denial` | what clients read whom Dovecot's auth refuses |
 //! | [`sasl`] | mechanisms, and the credentials that they carry |
 //! | [`capability_probe`], [`features`] | what a backend offers |
@@ -74,13 +73,11 @@ mod input;
 mod managesieve;
 mod pop3;
 mod protocol;
-mod response_state;
 mod submission;
 mod text;
 
 pub use homing_wire::wiping::Secret;
 pub use protocol::Protocol;
-pub use response_state::ResponseState;
 
 /// How a login was answered. The text has no line end.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use crate::Refusal;
 use crate::backend_dialogue::BackendSyntax;
 use crate::dialogue::{BackendExtensions, backend, client};
 use crate::scanner::Framing;
-use crate::{Refusal, ResponseState};
 
 /// Makes both enums from one list. A served protocol's folder has a `DESCRIPTOR`, and every folder has a `SYNTAX`.
 macro_rules! protocols {
     (served { $($served:ident: $folder:ident,)* } checked_only { $($checked:ident: $checked_folder:ident,)* }) => {
         /// A protocol in which the proxy serves clients.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
         pub enum Protocol {
             $(#[doc = concat!("`", stringify!($folder), "`")] $served,)*
         }
@@ -99,8 +99,6 @@ pub(crate) struct Descriptor {
     pub framing: fn(BackendExtensions) -> Framing,
     /// Commands that end a session, for [`Framing::Commands`]. A backend that starts TLS would hide all later commands.
     pub forbidden: &'static [&'static str],
-    /// What a whole line of a backend means for the command that is under way.
-    pub response_state: fn(&[u8]) -> ResponseState,
     /// See [`Protocol::pause`].
     pub pause: Duration,
 }
@@ -154,7 +152,7 @@ impl Protocol {
         self.syntax().tls_port
     }
 
-    /// After a silence of this length nothing is under way in a session: its backend has said the last word.
+    /// After a silence of this length nothing is under way in a session that seems to be answered.
     pub fn pause(self) -> Duration {
         self.descriptor().pause
     }

@@ -54,6 +54,8 @@ pub(crate) enum ThreadCommand {
     Pause(Sender<()>),
     /// End a session.
     Kick(KickCommand),
+    /// Hold the new commands of the session with this key and number for a while.
+    Hold(usize, u64),
     /// Check whether the session with this key is where its user lives. `None`: all sessions.
     CheckPlace(Option<usize>),
     /// End a connection before its login: another thread needs room for a client that has arrived at this time.

@@ -1,5 +1,6 @@
 //! How sessions end with their process: each when nothing is under way, and all within `shutdown_timeout`.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use homing_core::Mono;
@@ -29,6 +30,10 @@ pub(super) struct Retiring {
     /// The keys of the connections that the current pass has still to visit.
     pass: Range<usize>,
     is_under_way: bool,
+    /// Sessions whose commands are held. They count as ended, and each tick visits them, however slow the pass is.
+    held: BTreeSet<usize>,
+    /// Those that this tick has still to visit.
+    due: Vec<usize>,
 }
 
 impl Retiring {
@@ -39,6 +44,8 @@ impl Retiring {
             ended: 0,
             pass: 0..0,
             is_under_way: false,
+            held: BTreeSet::new(),
+            due: Vec::new(),
         }
     }
 
@@ -46,6 +53,9 @@ impl Retiring {
     pub fn resume(&mut self, keys: usize) {
         if self.pass.is_empty() {
             self.pass = 0..keys;
+        }
+        if self.due.is_empty() {
+            self.due.extend(&self.held);
         }
         self.is_under_way = true;
     }
@@ -62,6 +72,9 @@ impl Retiring {
 
     /// The next connection to visit. `None`: the pass is complete, or no more sessions may end in this tick.
     pub fn next_key(&mut self, now: Mono) -> Option<usize> {
+        if let Some(key) = self.due.pop() {
+            return Some(key);
+        }
         self.is_under_way &= !self.pass.is_empty() && (self.is_over(now) || self.may_end(now) > 0);
         self.is_under_way.then(|| self.pass.next())?
     }
@@ -93,8 +106,14 @@ impl Retiring {
             .saturating_sub(self.ended)
     }
 
-    pub fn have_ended(&mut self, count: usize) {
-        self.ended += count;
+    /// Call it for each key of [`Retiring::next_key`]. `ends`: its session ends now. `is_held`: it ends with its open
+    /// commands.
+    pub fn visited(&mut self, key: usize, ends: bool, is_held: bool) {
+        let was_held = self.held.remove(&key);
+        if is_held {
+            self.held.insert(key);
+        }
+        self.ended = self.ended + usize::from(ends || is_held) - usize::from(was_held);
     }
 }
 
@@ -111,7 +130,11 @@ mod tests {
         };
         let mut retiring = Retiring::new(how, 1500);
         assert_eq!(retiring.may_end(Mono(Mono::SECOND)), 100);
-        retiring.have_ended(100);
+        (0..100).for_each(|key| retiring.visited(key, key != 7, key == 7));
+        retiring.resume(1500);
+        let visits = [(); 2].map(|()| retiring.next_key(Mono(Mono::SECOND)));
+        assert_eq!(visits, [Some(7), None], "only the one that is held");
+        retiring.visited(7, true, false);
         assert_eq!(retiring.may_end(Mono(Mono::SECOND)), 0);
         assert_eq!(retiring.may_end(Mono(3 * Mono::SECOND)), 200);
         assert_eq!(retiring.may_end(Mono(20 * Mono::SECOND)), 1400);

@@ -1,16 +1,18 @@
 //! Orders that wait until nothing is under way in a user's sessions.
 
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Barrier;
 use std::thread;
 use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::backend::LAST;
+use crate::backend::{Backend, LAST, OFFER};
 use crate::client::Client;
+use crate::networks::Network;
 use crate::rig::wait_until;
-use crate::stage::{Stage, lone, order};
+use crate::stage::{Stage, give, lone, order, ring_member, start_ring};
 
 fn homes(stage: &Stage, name: &str) -> Vec<String> {
     let (status, said) = order(&stage.homing.site, &["sessions", name, "--json"]);
@@ -117,20 +119,77 @@ fn a_command_that_never_ends_is_cut_when_the_time_is_over() {
 }
 
 #[test]
-fn a_search_that_says_how_far_it_has_come_is_under_way() {
+fn held_commands_go_on_while_a_search_does_not_end() {
     let stage = Stage::start(lone);
-    let mut ann = Client::log_in(stage.imap, "ann");
-    assert!(ann.say("b SEARCH TEXT x").starts_with("* OK Searched 50%"));
+    let [mut searching, mut other] = [(); 2].map(|()| Client::log_in(stage.imap, "ann"));
+    assert!(
+        searching
+            .say("b SEARCH TEXT x")
+            .starts_with("* OK Searched 50%")
+    );
     let words = ["kick", "--gentle", "5 min", "ann"];
     thread::scope(|scope| {
         let waiting = scope.spawn(|| order(&stage.homing.site, &words));
-        // For longer than a session is silent that is quiet.
-        thread::sleep(Duration::from_secs(3));
+        wait_until("the director has read the order", || {
+            stage.homing.log().contains("HOMING-GENTLY")
+        });
+        // Into the hold.
+        thread::sleep(Duration::from_millis(500));
+        assert_eq!(other.ask("c NOOP"), "c OK done NOOP");
         assert!(!waiting.is_finished());
-        assert_eq!(ann.ask("c NOOP"), "c OK done NOOP");
+        drop(searching);
         assert_eq!(waiting.join().unwrap().0, 0);
     });
-    assert_eq!(ann.line(), "");
+    assert_eq!(other.line(), "");
+}
+
+/// Begins each command with the end of the one before, until the session ends. Returns how many were answered.
+fn chatter(to: SocketAddr, has_begun: &Barrier) -> usize {
+    let mut client = Client::log_in(to, "ann");
+    client.send_raw(b"b NOOP\r\nb CHA");
+    assert_eq!(client.line(), "b OK done NOOP");
+    has_begun.wait();
+    let is_answered = |_: &usize| {
+        thread::sleep(Duration::from_millis(20));
+        client.send_raw(b"TTER\r\nb CHA");
+        !client.is_cut_off()
+    };
+    let answered = (0..1000).take_while(is_answered).count();
+    assert!(answered < 1000, "no quiet moment was made");
+    answered
+}
+
+#[test]
+fn sessions_that_are_never_quiet_end_with_every_command_answered_or_unsent() {
+    let sites = |network| (0..2).map(|at| ring_member(network, at, 2)).collect();
+    let network = Network::claim();
+    let backends = [11, 12].map(|at| Backend::start((network.address(at), 10143).into(), OFFER, 0));
+    let proxies = start_ring(sites(&network));
+    let at = |proxy: u8| SocketAddr::from((network.address(proxy), 1143));
+    let (mut silent, mut answered) = (Client::log_in(at(1), "ann"), 0);
+    for (words, places) in [
+        (
+            &["kick", "--gentle", "5 min", "ann"][..],
+            &[at(1), at(2), at(2)][..],
+        ),
+        (&["leave", "--gentle", "5 min"], &[at(1)]),
+    ] {
+        let has_begun = &Barrier::new(places.len() + 1);
+        thread::scope(|scope| {
+            let begin = |&to| scope.spawn(move || chatter(to, has_begun));
+            let clients: Vec<_> = places.iter().map(begin).collect();
+            has_begun.wait();
+            give(&proxies[0], words);
+            answered += clients
+                .into_iter()
+                .map(|it| it.join().unwrap())
+                .sum::<usize>();
+        });
+        assert_eq!(silent.line(), "");
+        // A backend counts a cut command too.
+        let read = backends.iter().map(|it| it.count_read("b CHA"));
+        assert_eq!(read.sum::<usize>(), answered, "{words:?}");
+    }
 }
 
 /// It speaks while it reads: what nobody reads would have the kernel throw away the rest.

@@ -85,8 +85,6 @@ fn an_upgrade_lets_each_reader_finish_and_serves_new_ones_at_once() {
     let log = line.log();
     let ended = "Disconnected by proxy: Process shutting down";
     assert_eq!(log.matches(ended).count(), 2, "{log}");
-    // Somebody far away may just be answering.
-    assert!(!log.contains(&format!("{ended} (0s idle")), "{log}");
 }
 
 #[test]

@@ -20,7 +20,7 @@ use crate::scanner::{Framing, UNAUTHENTICATE};
 use crate::text::{
     begins, clean, code_and_text, is_one_of, names_dovecot, split_word, strip_prefix_ignore_case,
 };
-use crate::{Protocol, ResponseState, Secret};
+use crate::{Protocol, Secret};
 
 /// Longest command that Dovecot takes before the login, with its line end. SASL messages may be longer.
 const MAX_LOGIN_LINE: usize = 1024;
@@ -66,7 +66,6 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     },
     framing: |backend| Framing::commands(Protocol::Imap, !backend.lacks_unauthenticate),
     forbidden: &[UNAUTHENTICATE],
-    response_state,
     pause: Duration::from_millis(200),
 };
 
@@ -260,15 +259,6 @@ fn login_lines(command: &str, user: &[u8], password: &[u8]) -> Vec<Secret> {
     }
     lines.push(line);
     lines
-}
-
-fn response_state(line: &[u8]) -> ResponseState {
-    let is_status = |rest| is_one_of(split_word(rest).0, &["OK", "NO", "BAD"]);
-    match split_word(line) {
-        (b"*", _) => ResponseState::Untagged,
-        (b"+", _) => ResponseState::Complete,
-        (tag, rest) => ResponseState::complete_if(!tag.is_empty() && rest.is_some_and(is_status)),
-    }
 }
 
 /// What follows `word` and a blank, if `text` begins with it, in any letter case.

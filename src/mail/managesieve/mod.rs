@@ -5,6 +5,7 @@ pub mod front;
 
 use std::time::Duration;
 
+use crate::Protocol;
 use crate::backend_dialogue::{
     Awaited, BackendSyntax, Capabilities, CapabilitySource, CheckCommand, Response,
 };
@@ -13,8 +14,7 @@ use crate::features::{HOMING, IMPLEMENTATION};
 use crate::imap::command::{announced_literal, text};
 use crate::protocol::Descriptor;
 use crate::scanner::{Framing, UNAUTHENTICATE};
-use crate::text::{clean, is_one_of, split_word};
-use crate::{Protocol, ResponseState};
+use crate::text::{clean, is_one_of};
 
 /// What Pigeonhole has if nothing is set.
 const SIEVE: &str = "fileinto reject envelope encoded-character vacation subaddress comparator-i;ascii-numeric relational \
@@ -52,9 +52,6 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     // RFC 5804 has UNAUTHENTICATE, and servers need not list it before the login.
     framing: |_| Framing::commands(Protocol::ManageSieve, true),
     forbidden: &[UNAUTHENTICATE, "XCLIENT", "STARTTLS"],
-    response_state: |line| {
-        ResponseState::complete_if(is_one_of(split_word(line).0, &["OK", "NO", "BYE"]))
-    },
     pause: Duration::from_millis(200),
 };
 

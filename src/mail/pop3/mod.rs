@@ -5,6 +5,7 @@ pub mod front;
 
 use std::time::Duration;
 
+use crate::Protocol;
 use crate::backend_dialogue::{
     Awaited, BackendSyntax, Capabilities, CapabilitySource, CheckCommand, LoginCommand,
     LoginMethod, Response, sasl_lines, sasl_messages,
@@ -13,8 +14,7 @@ use crate::denial::other;
 use crate::protocol::Descriptor;
 use crate::sasl::{Credentials, Mechanism};
 use crate::scanner::Framing;
-use crate::text::{begins, code_and_text, is_one_of, split_word};
-use crate::{Protocol, ResponseState};
+use crate::text::{begins, code_and_text, is_one_of};
 
 /// Longest command with its line end (RFC 2449, section 4).
 const MAX_COMMAND: usize = 255;
@@ -46,11 +46,6 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     referral: |user, place, _| other(&[b"REFERRAL/", user, b"@", place].concat(), b"Referral"),
     framing: |_| Framing::commands(Protocol::Pop3, false),
     forbidden: &["XCLIENT", "XOIP", "STLS"],
-    response_state: |line| {
-        ResponseState::complete_if(
-            line == b"." || matches!(split_word(line).0, b"+OK" | b"-ERR" | b"+"),
-        )
-    },
     // Without QUIT a client's deletions do not count.
     pause: Duration::from_secs(5),
 };

@@ -4,7 +4,10 @@
 //! rejected line. So before a backend that may know UNAUTHENTICATE, a second pass ignores the framing. It checks the
 //! command name and the end of every line, in literals too.
 
+use serde::{Deserialize, Serialize};
+
 use super::Violation;
+use super::exchange::Exchange;
 use super::line::{LineScanner, Mark};
 use crate::Protocol;
 use crate::imap::command::announced_literal;
@@ -12,27 +15,28 @@ use crate::imap::command::announced_literal;
 pub(crate) const UNAUTHENTICATE: &str = "UNAUTHENTICATE";
 const COMPRESS: &str = "COMPRESS";
 
-/// How well the scanner knows where commands begin.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How well the checks know where commands begin. They rely on no answer of the backend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Certainty {
     /// A client that keeps to the protocol sends commands where the scanner expects them.
     Exact,
-    /// A literal had to wait for the backend's `+`. If the backend refused it, the scanner has skipped commands in its place.
+    /// A literal had to wait for the backend's `+`. If the backend refused it, commands may have been skipped in its place.
     Guessed,
-    /// The stream is compressed, or its framing is in doubt. The backend lacks UNAUTHENTICATE, so nothing is checked.
+    /// The stream may be compressed, or its framing is in doubt. The backend lacks UNAUTHENTICATE, so nothing is checked.
     Blind,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct CommandScanner {
     protocol: Protocol,
     certainty: Certainty,
-    /// Bytes of a literal that are still to come.
-    literal: usize,
+    /// Bytes of a literal that are still to come. No server takes one of 4 GB.
+    literal: u32,
     /// Sees all but literals.
     command: LineScanner,
     /// The second pass, which sees everything. `None`: the backend cannot change the session's user.
     unframed: Option<LineScanner>,
+    pub(super) exchange: Exchange,
 }
 
 impl CommandScanner {
@@ -43,22 +47,50 @@ impl CommandScanner {
             literal: 0,
             command: new_line(protocol),
             unframed: may_unauthenticate.then(|| new_line(protocol)),
+            exchange: Exchange::default(),
         }
     }
 
-    pub fn scan(&mut self, bytes: &mut [u8]) -> Result<(), Violation> {
-        self.follow_framing(bytes)?;
-        match &mut self.unframed {
-            Some(line) => check_every_line(self.protocol, line, bytes),
-            None => Ok(()),
+    /// Returns how many bytes pass. `holds`: those from the start of a new command on do not.
+    pub fn scan(&mut self, bytes: &mut [u8], holds: bool) -> Result<usize, Violation> {
+        let count = self.follow_framing(bytes, holds)?;
+        if let Some(line) = &mut self.unframed {
+            check_every_line(self.protocol, line, &bytes[..count])?;
+        }
+        Ok(count)
+    }
+
+    pub fn scan_backend(&mut self, bytes: &[u8]) {
+        if self.exchange.scan_backend(self.protocol, bytes) {
+            (self.literal, self.command) = (0, new_line(self.protocol));
         }
     }
 
-    fn follow_framing(&mut self, bytes: &mut [u8]) -> Result<(), Violation> {
+    /// Bytes of the client that no pass needs to see.
+    pub fn opaque(&self) -> u64 {
+        match self.unframed.is_none() && self.exchange.takes_literal() {
+            true => self.literal.into(),
+            false => 0,
+        }
+    }
+
+    pub fn skip(&mut self, count: u64) {
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        self.literal = self.literal.saturating_sub(count);
+    }
+
+    fn follow_framing(&mut self, bytes: &mut [u8], holds: bool) -> Result<usize, Violation> {
         let mut at = 0;
-        while at < bytes.len() && self.certainty != Certainty::Blind {
-            let skipped = self.literal.min(bytes.len() - at);
-            self.literal -= skipped;
+        while at < bytes.len() {
+            if holds && self.exchange.is_before_command() {
+                return Ok(at);
+            }
+            self.exchange.client_sends(self.protocol, &bytes[at..]);
+            if self.exchange.is_compressed() {
+                break;
+            }
+            let skipped = (self.literal as usize).min(bytes.len() - at);
+            self.literal -= skipped as u32;
             let (count, mark) = self.command.advance(&bytes[at + skipped..]);
             at += skipped + count;
             match mark {
@@ -67,41 +99,50 @@ impl CommandScanner {
                 Some(Mark::Nul) | None => {}
             }
         }
-        Ok(())
+        Ok(bytes.len())
     }
 
     /// The name of a command is complete. `next` is the byte behind it.
     fn named(&mut self, next: &mut u8) -> Result<(), Violation> {
         let name = self.command.recent();
-        check_name(self.protocol, name, *next)?;
-        if self.protocol != Protocol::Imap || name != COMPRESS.as_bytes() || *next != b' ' {
-            return Ok(());
+        if self.certainty != Certainty::Blind {
+            check_name(self.protocol, name, *next)?;
         }
-        match (&self.unframed, self.certainty) {
-            (None, _) => self.certainty = Certainty::Blind,
-            // No server knows COMPRESS-DEFLATE.
-            (Some(_), Certainty::Exact) => *next = b'-',
-            // It may be a word of a message, which must not change. If it is the command, the second pass finds it.
-            (Some(_), _) => {}
+        if self.protocol == Protocol::Imap && name == COMPRESS.as_bytes() {
+            match (&self.unframed, self.certainty) {
+                _ if *next != b' ' => return Ok(()),
+                (None, _) => self.certainty = Certainty::Blind,
+                // No server knows COMPRESS-DEFLATE.
+                (Some(_), Certainty::Exact) => *next = b'-',
+                // It may be a word of a message, which must not change. If it is the command, the second pass finds it.
+                (Some(_), _) => return Ok(()),
+            }
+        }
+        if *next <= b' ' {
+            self.exchange.named(self.protocol, name);
         }
         Ok(())
     }
 
     fn line_ended(&mut self) {
-        let has_literals = self.protocol != Protocol::Pop3;
-        match announced_literal(self.command.recent()).filter(|_| has_literals) {
-            Some((size, waits)) => {
-                self.literal = size;
-                self.command = LineScanner::at_arguments();
-                if waits {
-                    self.certainty = match self.unframed {
-                        Some(_) => Certainty::Guessed,
-                        // A wrong guess would take a message for commands, and end the session for no gain.
-                        None => Certainty::Blind,
-                    };
-                }
+        let (has_literals, recent) = (self.protocol != Protocol::Pop3, self.command.recent());
+        let Some((size, waits)) = announced_literal(recent).filter(|_| has_literals) else {
+            self.exchange.command_ended(self.protocol, recent);
+            self.command = new_line(self.protocol);
+            return;
+        };
+        self.literal = u32::try_from(size).unwrap_or(u32::MAX);
+        self.command = LineScanner::at_arguments();
+        if waits {
+            self.certainty = match self.unframed {
+                Some(_) => Certainty::Guessed,
+                // A wrong guess would take a message for commands, and end the session for no gain.
+                None => Certainty::Blind,
+            };
+            // ManageSieve has no `+`.
+            if self.protocol == Protocol::Imap {
+                self.exchange.await_literal();
             }
-            None => self.command = new_line(self.protocol),
         }
     }
 }

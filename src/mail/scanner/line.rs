@@ -1,12 +1,13 @@
 //! Finds the command name and the last bytes of each line of a stream, without keeping the line.
 
 use memchr::{memchr2, memchr3};
+use serde::{Deserialize, Serialize};
 
 /// Bytes that are remembered: enough for `COMPRESS DEFLATE` between two blanks, and for the size of any literal.
 const RECENT: usize = 18;
 
 /// Where in its line the stream stands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Part {
     BeforeTag,
     Tag,
@@ -27,7 +28,7 @@ pub(super) enum Mark {
 }
 
 /// Reads a line as leniently as any server does: in any letter case, with any blanks, and with or without CR.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct LineScanner {
     part: Part,
     /// Filled from its end; spaces stand before what it holds.

@@ -7,8 +7,9 @@
 //! read as the scanner reads it, or it ends the session.
 
 use memchr::{memchr, memchr2};
+use serde::{Deserialize, Serialize};
 
-use super::Violation;
+use super::{Activity, Violation};
 
 /// A backend that starts TLS would hide all later commands. Each name fits into the eight bytes that are kept of one.
 const FORBIDDEN: [&str; 3] = ["XCLIENT", "XFORWARD", "STARTTLS"];
@@ -20,7 +21,7 @@ const MAX_LINE: u16 = 12_288;
 const HEAD: usize = b"BDAT 999999999 LAST\r".len();
 
 /// What the client sends now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Phase {
     Commands,
     /// Nothing: its DATA has no reply yet.
@@ -32,8 +33,19 @@ enum Phase {
     Unknown,
 }
 
+/// Whether the client is between its MAIL and the end of the message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Transaction {
+    None,
+    /// This many replies come before that to MAIL.
+    Asked(u16),
+    Open,
+    /// A BURL may have ended it.
+    Unknown,
+}
+
 /// How much of the end of a message has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Position {
     Text,
     Cr,
@@ -44,9 +56,12 @@ enum Position {
     DotCr(bool),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct SmtpScanner {
     phase: Phase,
+    transaction: Transaction,
+    /// The client has sent nothing since the last reply.
+    is_answered: bool,
     /// The backend offers CHUNKING, and no HELO has switched its extensions off.
     has_chunking: bool,
     /// All commands without a reply are among [`BEFORE_BDAT`].
@@ -68,6 +83,8 @@ impl SmtpScanner {
     pub fn new(has_chunking: bool) -> SmtpScanner {
         SmtpScanner {
             phase: Phase::Commands,
+            transaction: Transaction::None,
+            is_answered: false,
             has_chunking,
             expects_command: true,
             head: [0; HEAD],
@@ -80,8 +97,47 @@ impl SmtpScanner {
         }
     }
 
-    pub fn scan_client(&mut self, mut bytes: &[u8]) -> Result<(), Violation> {
+    pub fn activity(&self) -> Activity {
+        let is_idle = self.is_between_commands() && self.unanswered == 0;
+        match (self.phase, self.transaction) {
+            _ if self.reply_length > 0 => Activity::Busy,
+            (Phase::Unknown, _) if self.is_answered => Activity::Answered,
+            (_, Transaction::None) if is_idle => Activity::Quiet,
+            (_, Transaction::Unknown) if is_idle => Activity::Answered,
+            _ => Activity::Busy,
+        }
+    }
+
+    fn is_between_commands(&self) -> bool {
+        self.phase == Phase::Commands && self.length == 0
+    }
+
+    /// Bytes of a chunk that are still to come.
+    pub fn opaque(&self) -> u32 {
+        match self.phase {
+            Phase::Chunk(left) => left,
+            _ => 0,
+        }
+    }
+
+    /// Passes over at most `count` bytes of a chunk. Returns how many that were.
+    pub fn skip(&mut self, count: u64) -> usize {
+        let Phase::Chunk(left) = self.phase else {
+            return 0;
+        };
+        let count = left.min(u32::try_from(count).unwrap_or(u32::MAX));
+        self.phase = chunk(left - count);
+        count as usize
+    }
+
+    /// Returns how many bytes pass. `holds`: those from the start of a command outside of a transaction on do not.
+    pub fn scan_client(&mut self, all: &[u8], holds: bool) -> Result<usize, Violation> {
+        let mut bytes = all;
         while !bytes.is_empty() {
+            if holds && self.is_between_commands() && self.transaction == Transaction::None {
+                break;
+            }
+            self.is_answered = false;
             let count = match self.phase {
                 Phase::Commands | Phase::Unknown => self.command(bytes)?,
                 Phase::AwaitingReply => {
@@ -89,15 +145,11 @@ impl SmtpScanner {
                     0
                 }
                 Phase::Message(position) => self.message(position, bytes),
-                Phase::Chunk(left) => {
-                    let count = left.min(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
-                    self.phase = chunk(left - count);
-                    count as usize
-                }
+                Phase::Chunk(_) => self.skip(bytes.len() as u64),
             };
             bytes = &bytes[count..];
         }
-        Ok(())
+        Ok(all.len() - bytes.len())
     }
 
     pub fn scan_backend(&mut self, mut bytes: &[u8]) -> Result<(), Violation> {
@@ -120,7 +172,13 @@ impl SmtpScanner {
         if separator == b'-' {
             return Ok(());
         }
-        self.unanswered = self.unanswered.saturating_sub(1);
+        (self.unanswered, self.is_answered) = (self.unanswered.saturating_sub(1), true);
+        self.transaction = match self.transaction {
+            Transaction::Asked(0) if code[0] == b'2' => Transaction::Open,
+            Transaction::Asked(0) => Transaction::None,
+            Transaction::Asked(before) => Transaction::Asked(before - 1),
+            other => other,
+        };
         let answers_data = self.phase == Phase::AwaitingReply && self.unanswered == 0;
         self.phase = match (&code, answers_data) {
             // AUTH is relayed, since some clients repeat it and rely on the 503. This backend takes a second login.
@@ -180,6 +238,7 @@ impl SmtpScanner {
 
     /// The first word of a line is complete, and has this many letters.
     fn named(&mut self, length: usize) -> Result<(), Violation> {
+        let length = length.min(self.name.len());
         let name = &self.name[..length];
         let is_name = |it: &&str| it.as_bytes() == name;
         if let Some(name) = FORBIDDEN.into_iter().find(is_name) {
@@ -199,6 +258,7 @@ impl SmtpScanner {
         let length = usize::from(std::mem::take(&mut self.length));
         let mut head = std::mem::take(&mut self.head);
         head.make_ascii_uppercase();
+        self.follow_transaction(&head[..length.min(HEAD)]);
         self.expect_reply();
         let is_command = self.phase == Phase::Commands;
         if head.starts_with(b"BDAT") {
@@ -210,6 +270,21 @@ impl SmtpScanner {
         }
         self.expects_command &= BEFORE_BDAT.iter().any(|it| head.starts_with(it.as_bytes()));
         Ok(())
+    }
+
+    /// `head`: the start of a command, in upper case. The reply that ends a transaction is awaited as any other.
+    fn follow_transaction(&mut self, head: &[u8]) {
+        self.transaction = match (head.first_chunk(), self.transaction) {
+            (Some(b"MAIL"), Transaction::None | Transaction::Unknown) => {
+                Transaction::Asked(self.unanswered)
+            }
+            // One of the two may be accepted.
+            (Some(b"MAIL"), _) => Transaction::Open,
+            (Some(b"RSET" | b"EHLO" | b"HELO"), _) => Transaction::None,
+            (Some(b"BDAT"), _) if head.ends_with(b" LAST\r") => Transaction::None,
+            (Some(b"BURL"), _) => Transaction::Unknown,
+            (_, same) => same,
+        };
     }
 
     fn expect_reply(&mut self) {
@@ -230,7 +305,7 @@ impl SmtpScanner {
         }
         let next = match (position, bytes[0]) {
             (Position::DotCr(true), b'\n') => {
-                self.phase = Phase::Commands;
+                (self.phase, self.transaction) = (Phase::Commands, Transaction::None);
                 self.expect_reply();
                 return 1;
             }

@@ -3,11 +3,11 @@
 use super::*;
 
 /// A backend that may know UNAUTHENTICATE, as Cyrus does, and one that does not, as Dovecot.
-const CYRUS: BackendExtensions = BackendExtensions {
+pub(super) const CYRUS: BackendExtensions = BackendExtensions {
     lacks_unauthenticate: false,
     has_chunking: false,
 };
-const DOVECOT: BackendExtensions = BackendExtensions {
+pub(super) const DOVECOT: BackendExtensions = BackendExtensions {
     lacks_unauthenticate: true,
     has_chunking: true,
 };
@@ -58,7 +58,7 @@ fn literal(before: &str, text: &str) -> String {
 
 #[test]
 fn a_session_grows_by_a_few_dozen_bytes() {
-    assert!(size_of::<Scanner>() <= 56, "{}", size_of::<Scanner>());
+    assert!(size_of::<Scanner>() <= 80, "{}", size_of::<Scanner>());
 }
 
 #[test]

@@ -5,7 +5,6 @@ pub mod front;
 
 use std::time::Duration;
 
-use crate::ResponseState;
 use crate::backend_dialogue::{
     Awaited, BackendSyntax, Capabilities, CapabilitySource, CheckCommand, Response,
 };
@@ -45,9 +44,6 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     referral: |user, place, _| other(b"550 5.2.900", &[user, b"@", place, b" Referral"].concat()),
     framing: |backend| Framing::smtp(backend.has_chunking),
     forbidden: &[],
-    response_state: |line| {
-        ResponseState::complete_if(Reply::of(line).is_some_and(|reply| reply.is_last))
-    },
     // The message comes after an answer.
     pause: Duration::from_secs(5),
 };

@@ -74,10 +74,11 @@ impl Conn {
             }
             Stage::Relay(_) => (
                 client_closed
-                    || self
-                        .backend
-                        .as_ref()
-                        .is_some_and(|it| io.has_room(it.sock, most)),
+                    || self.may_hold_more()
+                        && self
+                            .backend
+                            .as_ref()
+                            .is_some_and(|it| io.has_room(it.sock, most)),
                 backend_closed || io.has_room(self.client.sock, most),
             ),
             Stage::Closing(closing) => return closing.listen(&self.client, io),

@@ -2,8 +2,10 @@
 
 use std::fmt::Display;
 use std::io;
+use std::time::Duration;
 
 use homing_core::Mono;
+use homing_mail::Secret;
 use homing_mail::log::BackendFailureKind;
 use homing_net::tcp;
 
@@ -63,7 +65,7 @@ impl Conn {
             }
             (Stage::Relay(_), Side::Client) => self.pass_half_close(context),
             (Stage::Relay(_), _) if self.has_finished => self.end(BY_CLIENT, context),
-            (Stage::Relay(_), _) => self.end("Disconnected by server", context),
+            (Stage::Relay(_), _) => self.end_and_wake("Disconnected by server", context),
             (Stage::Closing(_), Side::Client) if !may_read => self.stage = Stage::Over,
             (Stage::Closing(_) | Stage::Over, _) => {}
         }
@@ -73,7 +75,10 @@ impl Conn {
     /// If the client of a session has finished, its backend still gets all commands, and may answer them. Once the
     /// backend has acknowledged all, the session ends if the client is gone, or if no byte moves for long. Until then it
     /// stays a session, so that a move can abort it. [`Conn::watch_delivery`] ends it if the backend is dead.
+    ///
+    /// Held commands whose time has come go first.
     pub(super) fn pass_half_close(&mut self, context: &mut SessionContext<'_>) {
+        self.release_if_due(context);
         let (true, Stage::Relay(relay), Some(backend)) =
             (self.has_finished, &mut self.stage, &mut self.backend)
         else {
@@ -115,6 +120,7 @@ impl Conn {
     fn kick_for(&mut self, cause: Option<impl Display>, context: &mut SessionContext<'_>) {
         self.reset_backend(context);
         self.log_end(KICKED, cause, context);
+        self.wake_client(context);
         self.finish(context);
     }
 
@@ -177,7 +183,7 @@ impl Conn {
     /// Ends a relay by resetting the backend's side. Nothing reaches the backend once the session has left the registry.
     pub(super) fn abort(&mut self, how: &str, context: &mut SessionContext<'_>) {
         self.reset_backend(context);
-        self.end(how, context);
+        self.end_and_wake(how, context);
     }
 
     fn reset_backend(&self, context: &mut SessionContext<'_>) {
@@ -189,7 +195,9 @@ impl Conn {
     /// The process ends.
     pub fn end_of_service(&mut self, context: &mut SessionContext<'_>) {
         match &mut self.stage {
-            Stage::Relay(_) => self.end("Disconnected by proxy: Process shutting down", context),
+            Stage::Relay(_) => {
+                self.end_and_wake("Disconnected by proxy: Process shutting down", context)
+            }
             Stage::Login(login) => {
                 login.session.dismiss(since(context.now));
                 self.drive(context);
@@ -202,6 +210,28 @@ impl Conn {
     pub(super) fn end(&mut self, how: &str, context: &mut SessionContext<'_>) {
         self.log_end(how, None::<&str>, context);
         self.finish(context);
+    }
+
+    /// The same for a client that should come back.
+    fn end_and_wake(&mut self, how: &str, context: &mut SessionContext<'_>) {
+        self.log_end(how, None::<&str>, context);
+        self.wake_client(context);
+        self.finish(context);
+    }
+
+    /// Sends the wake-up line where it has a place. The session must end next.
+    fn wake_client(&mut self, context: &mut SessionContext<'_>) {
+        let Stage::Relay(relay) = &self.stage else {
+            return;
+        };
+        let live = relay.entered.live();
+        let silence = Duration::from_nanos(context.now.since(live.active()));
+        if !live.is_unwanted()
+            && !self.has_finished
+            && let Some(line) = relay.scanner.wake_up_line(silence)
+        {
+            self.client.send(Secret::new(line.to_vec()), context.io);
+        }
     }
 
     /// The cause stands behind the numbers, since scripts match the line up to there.

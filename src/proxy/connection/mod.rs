@@ -9,6 +9,7 @@ mod closing;
 mod delivery;
 mod ending;
 mod handshake;
+mod hold;
 mod relay;
 mod timer;
 

@@ -38,8 +38,6 @@ pub(super) struct Relay {
     pub ends_gracefully: bool,
     /// The kernel notices a backend that is gone.
     pub is_kept_alive: bool,
-    /// What the backend says next begins a line.
-    pub begins_line: bool,
     pub client_flow: ClientFlow,
     /// Sees all bytes before they pass.
     pub scanner: Scanner,
@@ -84,29 +82,23 @@ impl Conn {
         let (Stage::Relay(relay), Some(backend)) = (&mut self.stage, &mut self.backend) else {
             return;
         };
-        let (mut verdict, mut response_state) = (Ok(()), None);
+        let mut verdict = Ok(());
         let passed = match side {
+            Side::Client if relay.scanner.held_until().is_some() => {
+                let opened = self.client.open(context.io);
+                opened.map(|plain| self.pass_plain(plain, context))
+            }
             Side::Client => self.client.pass_to(backend, context.io, |said| {
                 relay.client_flow = ClientFlow::Open;
-                response_state = Some(None);
-                verdict = relay.scanner.scan_client(said);
+                verdict = relay.scanner.scan_client(said).map(drop);
                 verdict.is_ok()
             }),
             Side::Backend => backend.pass_to(&mut self.client, context.io, |said| {
-                let is_begin = std::mem::replace(&mut relay.begins_line, said.ends_with(b"\n"));
-                let state = self.service.policy.protocol.response_state(said, is_begin);
-                response_state = Some(Some(state));
                 verdict = relay.scanner.scan_backend(said);
                 verdict.is_ok()
             }),
         };
-        relay
-            .entered
-            .touch(context.now, backend.sent, self.client.sent);
-        // After the time of activity, or another thread could take the session for quiet.
-        if let Some(state) = response_state {
-            relay.entered.set_response_state(state);
-        }
+        self.note_activity(context.now);
         match (passed, verdict) {
             (Err(fault), _) => self.ended(side, Some(io::Error::other(fault)), context),
             (Ok(()), Err(violation)) => self.end_for(violation, context),
@@ -115,13 +107,39 @@ impl Conn {
         self.pass_half_close(context);
     }
 
+    /// Gives the backend plain text of the client, as far as it is not held.
+    pub(super) fn pass_plain(&mut self, mut plain: Secret, context: &mut SessionContext<'_>) {
+        let (Stage::Relay(relay), Some(backend), false) =
+            (&mut self.stage, &mut self.backend, plain.is_empty())
+        else {
+            return;
+        };
+        relay.client_flow = ClientFlow::Open;
+        match relay.scanner.scan_client(&mut plain) {
+            Ok(count) => {
+                plain.truncate(count);
+                backend.send(plain, context.io);
+                self.note_activity(context.now);
+            }
+            Err(violation) => self.end_for(violation, context),
+        }
+    }
+
+    /// Bytes have passed. Tells the other threads how many, and whether something is under way.
+    pub(super) fn note_activity(&self, now: Mono) {
+        if let (Stage::Relay(relay), Some(backend)) = (&self.stage, &self.backend) {
+            relay.entered.touch(now, backend.sent, self.client.sent);
+            relay.entered.set_activity(relay.scanner.activity());
+        }
+    }
+
     /// Ends the session without a word to the client, which might land within a response.
     fn end_for(&mut self, violation: Violation, context: &mut SessionContext<'_>) {
         self.end(&format!("Disconnected by proxy: {violation}"), context);
     }
 
     /// The login has succeeded. `behind`: what the client has sent behind it.
-    pub(super) fn relay(&mut self, mut behind: Secret, context: &mut SessionContext<'_>) {
+    pub(super) fn relay(&mut self, behind: Secret, context: &mut SessionContext<'_>) {
         let Stage::Login(login) = &mut self.stage else {
             return;
         };
@@ -141,20 +159,11 @@ impl Conn {
         let (local, mechanism) = (session.origin().local.ip(), credentials.mechanism);
         let typed = credentials.user.as_slice();
         let typed = (typed != credentials.mailbox()).then(|| Box::new(typed.into()));
-        entered.set_answered(behind.is_empty());
-        let sent = self.backend.as_ref().map_or(0, |backend| backend.sent);
-        entered.touch(context.now, sent, self.client.sent);
-        let mut scanner = session.scanner();
-        let verdict = scanner.scan_client(&mut behind);
         let relay = Relay {
-            scanner,
+            scanner: session.scanner(),
             ends_gracefully: false,
             is_kept_alive: false,
-            begins_line: true,
-            client_flow: match behind.is_empty() {
-                true => ClientFlow::Unused,
-                false => ClientFlow::Open,
-            },
+            client_flow: ClientFlow::Unused,
             entered,
             key,
             typed,
@@ -165,11 +174,8 @@ impl Conn {
             names_seen: 0,
         };
         self.stage = Stage::Relay(relay);
-        match (verdict, &mut self.backend) {
-            (Err(violation), _) => self.end_for(violation, context),
-            (Ok(()), Some(backend)) => backend.send(behind, context.io),
-            (Ok(()), None) => {}
-        }
+        self.note_activity(context.now);
+        self.pass_plain(behind, context);
         self.pass_half_close(context);
     }
 }

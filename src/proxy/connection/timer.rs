@@ -45,7 +45,8 @@ impl Conn {
                 let is_busy = self.has_finished
                     || relay.place != PlaceState::Settled
                     || self.is_charged()
-                    || self.awaits_delivery();
+                    || self.awaits_delivery()
+                    || self.held_until().is_some();
                 match is_busy {
                     true => Some(round),
                     false => {

@@ -1,5 +1,6 @@
 //! What the mail threads share with operators and the ring: the live sessions, and the way to end them.
 
+mod holds;
 mod index;
 mod session;
 mod tasks;
@@ -26,6 +27,8 @@ use crate::link::{CommandQueue, KickCommand, ThreadCommand};
 use crate::maintenance::Maintenance;
 use crate::routed::RoutedCounts;
 use crate::unreachable::Unreachable;
+pub(crate) use holds::HOLD;
+use holds::RecentHolds;
 pub use index::SessionIndex;
 pub(crate) use session::SessionGuard;
 pub use session::{ListPosition, LiveSession, SessionInfo, SessionProtocol};
@@ -56,6 +59,8 @@ pub struct Registry {
     pub certificates: ArcSwap<CertificateStatus>,
     /// Users whose sessions were quiet and are about to end, and until when that counts.
     marked_quiet: Mutex<BTreeMap<UserHash, Mono>>,
+    /// Users whose commands were held lately.
+    held: Mutex<RecentHolds>,
     gates: Mutex<Gates>,
     has_had_task: AtomicBool,
     config: homing_settings::SharedConfig,
@@ -143,6 +148,8 @@ impl Registry {
     }
 
     /// Whether nothing is under way in any session of a user. `ends`: if so, they are about to end.
+    ///
+    /// If something is, the user's new commands are held for a while, so that a later question finds a quiet moment.
     pub fn is_quiet(&self, user: UserHash, ends: bool) -> bool {
         let now = clock::mono();
         let is_quiet = self.sessions.count(user, |live| !live.is_quiet(now, true)) == 0;
@@ -153,6 +160,9 @@ impl Registry {
             if is_quiet {
                 marked.insert(user, now.after(QUIET_MARK));
             }
+        }
+        if !is_quiet {
+            self.hold_commands(user, now);
         }
         is_quiet
     }
@@ -186,6 +196,7 @@ impl Registry {
                 self.commands.lock().kick_begins(hash, clock::mono());
                 let mut all = self.sessions.of_name(name);
                 all.retain(|it| !it.about.protocol.is_task());
+                Registry::mark_unwanted(&all);
                 all
             }
             // No passdb has told anything of them.
@@ -226,6 +237,13 @@ impl Registry {
         for live in self.sessions.of_hash(user) {
             let (thread, key) = live.owner;
             threads[thread].send(ThreadCommand::CheckPlace(Some(key as usize)));
+        }
+    }
+
+    /// An operator kicks these sessions: they get no wake-up line when they end.
+    pub(crate) fn mark_unwanted(sessions: &[Arc<LiveSession>]) {
+        for live in sessions {
+            live.is_unwanted.store(true, Ordering::Relaxed);
         }
     }
 

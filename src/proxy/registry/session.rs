@@ -2,11 +2,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use homing_core::{Mono, UserHash};
+use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
-use homing_mail::{Protocol, ResponseState};
+use homing_mail::scanner::Activity;
 use homing_net::clock::{self, nanos};
 use homing_wire::admin::MailSessionRow;
 use homing_wire::takeover::MailSession;
@@ -137,10 +138,10 @@ pub struct LiveSession {
     pub since: Mono,
     /// When bytes last went either way.
     active: AtomicU64,
-    /// The backend has sent the last bytes, and they were a whole response.
-    is_answered: AtomicBool,
-    /// The backend has sent the last bytes, whatever they were.
-    is_clients_turn: AtomicBool,
+    /// The number of its [`Activity`].
+    under_way: AtomicU8,
+    /// An operator has kicked it: nobody wants its client back soon.
+    pub(super) is_unwanted: AtomicBool,
     /// A kick is on its way to its thread, or has arrived.
     pub(super) is_kicked: AtomicBool,
     /// That kick is graceful.
@@ -170,8 +171,8 @@ impl LiveSession {
             position: ListPosition { began, id, number },
             since,
             active: AtomicU64::new(since.0),
-            is_answered: AtomicBool::new(false),
-            is_clients_turn: AtomicBool::new(false),
+            under_way: AtomicU8::new(Activity::Busy as u8),
+            is_unwanted: AtomicBool::new(false),
             is_kicked: AtomicBool::new(false),
             may_finish: AtomicBool::new(false),
             to_backend: AtomicU64::new(0),
@@ -221,9 +222,21 @@ impl LiveSession {
             false => protocol.pause(),
         };
         let silence = now.since(self.active());
-        let is_answered = self.is_answered.load(Ordering::Relaxed);
-        let is_clients_turn = self.is_clients_turn.load(Ordering::Relaxed);
-        is_answered && silence >= nanos(pause) || is_clients_turn && silence >= LONG_SILENCE
+        let under_way = self.under_way.load(Ordering::Relaxed);
+        under_way == Activity::Quiet as u8
+            || under_way == Activity::Answered as u8 && silence >= nanos(pause)
+            || under_way == Activity::Unknown as u8 && silence >= LONG_SILENCE
+    }
+
+    /// Whether a client's command is under way.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.about.protocol.is_task()
+            && self.under_way.load(Ordering::Relaxed) == Activity::Busy as u8
+    }
+
+    /// Whether an operator has kicked it. Its client then gets no wake-up line.
+    pub fn is_unwanted(&self) -> bool {
+        self.is_unwanted.load(Ordering::Relaxed)
     }
 
     /// Bytes sent to the backend, and to the client.
@@ -319,21 +332,9 @@ impl SessionGuard {
         &self.live
     }
 
-    /// Whether the backend has answered all that the client has said.
-    pub fn set_answered(&self, is_answered: bool) {
-        self.set_response_state(is_answered.then_some(ResponseState::Complete));
-    }
-
-    /// The backend has said something that ends so. `None`: the client has said something.
-    pub fn set_response_state(&self, state: Option<ResponseState>) {
-        if state == Some(ResponseState::Untagged) {
-            return;
-        }
-        let is_answered = state == Some(ResponseState::Complete);
-        self.live.is_answered.store(is_answered, Ordering::Relaxed);
-        self.live
-            .is_clients_turn
-            .store(state.is_some(), Ordering::Relaxed);
+    /// Says what its scanner has found. Call it after [`SessionGuard::touch`], or an old silence would count.
+    pub fn set_activity(&self, activity: Activity) {
+        self.live.under_way.store(activity as u8, Ordering::Relaxed);
     }
 }
 

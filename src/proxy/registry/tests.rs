@@ -1,8 +1,9 @@
 use std::net::IpAddr;
 
 use homing_core::user_hash::Template;
+use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
-use homing_mail::{Protocol, ResponseState};
+use homing_mail::scanner::Activity;
 use homing_net::mailbox::Mailbox;
 
 use super::index::SHARDS;
@@ -34,10 +35,11 @@ fn with_threads() -> (Arc<Registry>, impl Fn() -> Vec<(usize, KickCommand)>) {
         let mut kicks = Vec::new();
         for (thread, queue) in queues.iter().enumerate() {
             for command in queue.take() {
-                let ThreadCommand::Kick(kick) = command else {
-                    panic!("no kick");
-                };
-                kicks.push((thread, kick));
+                match command {
+                    ThreadCommand::Kick(kick) => kicks.push((thread, kick)),
+                    ThreadCommand::Hold(..) => {}
+                    _ => panic!("no kick"),
+                }
             }
         }
         kicks
@@ -89,11 +91,13 @@ fn a_compressed_session_is_quiet_after_a_long_silence_of_its_backend() {
     let registry = Arc::new(Registry::default());
     let session = registry.enter((0, 1), about("ann", 7, 1), "SID", Mono(0));
     let is_quiet = |seconds: u64| session.live().is_quiet(Mono(seconds * Mono::SECOND), true);
-    session.set_response_state(Some(ResponseState::Complete));
+    session.set_activity(Activity::Quiet);
+    assert!(is_quiet(0));
+    session.set_activity(Activity::Answered);
     assert!(!is_quiet(1) && is_quiet(2));
-    session.set_response_state(Some(ResponseState::Incomplete));
+    session.set_activity(Activity::Unknown);
     assert!(!is_quiet(29) && is_quiet(30));
-    session.set_response_state(None);
+    session.set_activity(Activity::Busy);
     assert!(!is_quiet(3600), "the backend has not answered");
 }
 
@@ -114,7 +118,7 @@ fn a_kick_goes_to_the_thread_that_has_the_session() {
         "the backend has said nothing"
     );
     registry.kick(&Kick::User(b"ann".to_vec()));
-    ann.set_answered(true);
+    ann.set_activity(Activity::Quiet);
     assert!(registry.is_quiet(UserHash(7), true));
     let left = registry.kick(&Kick::User(b"ann".to_vec()));
     assert_eq!(kicks(), [(1, kick(false)), (1, kick(true))]);

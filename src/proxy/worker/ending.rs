@@ -41,9 +41,17 @@ impl Worker {
         };
         if kick.is_graceful && now < until && !conn.is_quiet(&*self.thread.io, now, true) {
             conn.end_gracefully();
+            self.hold(key, kick.number, now);
             return self.ending.push((kick, until));
         }
         self.with_conn(key, now, end);
+    }
+
+    /// Holds the new commands of a session, if this key is still its own.
+    pub(super) fn hold(&mut self, key: usize, number: u64, now: Mono) {
+        if self.conns.get(key).is_some_and(|it| it.is_session(number)) {
+            self.with_conn(key, now, Conn::hold_commands);
+        }
     }
 
     /// Once a tick: graceful kicks try again, and the end of service looks for quiet sessions again.
@@ -112,9 +120,14 @@ impl Worker {
             return false;
         };
         let is_quiet = |conn: &Conn| conn.is_quiet(&*self.thread.io, now, retiring.is_graceful());
-        if self.conns.get(key).is_some_and(is_quiet) {
-            retiring.have_ended(1);
+        let conn = self.conns.get(key);
+        let ends = conn.is_some_and(is_quiet);
+        let is_held = !ends && conn.is_some_and(Conn::is_worth_holding);
+        retiring.visited(key, ends, is_held);
+        if ends {
             self.with_conn(key, now, Conn::end_of_service);
+        } else if is_held {
+            self.with_conn(key, now, Conn::hold_commands);
         }
         true
     }
@@ -169,9 +182,14 @@ impl Worker {
             true => conn.is_relay(),
             false => conn.is_quiet(&*self.thread.io, now, true),
         };
-        if self.conns.get(key).is_some_and(is_due) {
-            emptying.have_ended(1);
+        let conn = self.conns.get(key);
+        let ends = conn.is_some_and(is_due);
+        let is_held = !ends && conn.is_some_and(Conn::is_worth_holding);
+        emptying.visited(key, ends, is_held);
+        if ends {
             self.with_conn(key, now, Conn::kick_for_leave);
+        } else if is_held {
+            self.with_conn(key, now, Conn::hold_commands);
         }
         true
     }

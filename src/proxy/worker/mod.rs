@@ -458,6 +458,7 @@ impl Worker {
                 ThreadCommand::Reopen => self.reopen(),
                 ThreadCommand::Pause(pausing) => self.pause(pausing),
                 ThreadCommand::Kick(kick) => self.kicks.push_back(kick),
+                ThreadCommand::Hold(key, number) => self.hold(key, number, clock::mono()),
                 ThreadCommand::CheckPlace(key) => {
                     let routed = key.map(|key| client_key(key as u64));
                     if routed != Some(None) {
