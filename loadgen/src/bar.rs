@@ -85,6 +85,7 @@ impl Bar {
             Phase::Preload => "preloading",
             Phase::WarmUp => "warming up",
             Phase::Measure => "measuring",
+            Phase::Watch => "watching",
             Phase::Drain => "ending",
         });
         bar.set_position((progress.done * 1000.0) as u64);

@@ -40,7 +40,7 @@ impl Unit {
 
 /// What is compared: its name, where it stands in a result, its unit, and whether it makes a regression: single slow
 /// logins and memory differ too much from run to run.
-const MEASURES: [(&str, &str, Unit, bool); 9] = [
+const MEASURES: [(&str, &str, Unit, bool); 11] = [
     ("logins per second", "/per_second", Unit::PerSecond, true),
     ("latency mean", "/latency/mean", Unit::Micros, true),
     ("latency p50", "/latency/p50", Unit::Micros, true),
@@ -55,6 +55,13 @@ const MEASURES: [(&str, &str, Unit, bool); 9] = [
         true,
     ),
     ("target memory", "/target/rss_end", Unit::Bytes, false),
+    (
+        "pause p99",
+        "/sessions/pauses/latency/p99",
+        Unit::Micros,
+        false,
+    ),
+    ("pause max", "/sessions/longest_pause", Unit::Micros, false),
 ];
 
 /// Names of runs that are shown of each side.
@@ -62,7 +69,7 @@ const NAMES_SHOWN: usize = 3;
 
 /// What of a plan may differ: where the target is, not how it is driven. Of new users only the
 /// first number may: a director that is driven again needs another.
-const MAY_DIFFER: [&str; 10] = [
+const MAY_DIFFER: [&str; 11] = [
     "/plan/sources/*",
     "/plan/targets/*/address",
     "/plan/stub_auth/login",
@@ -72,6 +79,7 @@ const MAY_DIFFER: [&str; 10] = [
     "/plan/users/new/first",
     "/plan/session/tls_ca",
     "/plan/session/tls_name",
+    "/plan/session/exec",
     // Auth's fields belong to the target's version.
     "/plan/stub_auth/minor",
 ];

@@ -43,9 +43,10 @@ impl Ending {
 /// Logins of the measured part that have something in common.
 #[derive(Clone, Debug, Serialize)]
 pub struct Group {
-    /// What they have in common: `outcome`, `target` or `tag`.
+    /// What they have in common: `outcome`, `target`, `tag` or `handshake`. By `command` they are not logins, but
+    /// commands of mail sessions.
     pub by: &'static str,
-    /// Which outcome, target or tag.
+    /// Which of those.
     pub name: String,
     /// Microseconds from the (intended) start to the end.
     pub latency: Percentiles,

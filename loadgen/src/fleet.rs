@@ -5,6 +5,7 @@ use mio::event::Event;
 
 use crate::client::Words;
 use crate::error::Error;
+use crate::mail::SessionLog;
 use crate::plan::Plan;
 use crate::stub_auth::Stub;
 use crate::tally::Tally;
@@ -55,6 +56,14 @@ pub(crate) trait Fleet {
     /// Whether connections are still to be closed in order.
     fn busy(&self) -> bool {
         false
+    }
+    /// Whether sessions are still to be watched after the last login.
+    fn is_watching(&self) -> bool {
+        false
+    }
+    /// What was noted about mail sessions, at the end of the run.
+    fn into_session_log(self: Box<Self>, _now: u64) -> Option<SessionLog> {
+        None
     }
     /// Gives up the logins that were not answered yet, each with the number of its target.
     fn abandon(&mut self, each: &mut dyn FnMut(Login, usize));

@@ -99,7 +99,10 @@ pub use plan::{
 };
 pub use process::ProcessUse;
 pub use record::Interval;
-pub use report::{Bottleneck, GeneratorUse, Lap, Point, Progress, Report, Units};
+pub use report::{
+    Bottleneck, Exec, GeneratorUse, Handshakes, Held, Lap, Pauses, Point, Progress, Report,
+    SessionFigures, Units,
+};
 pub use saved::Saved;
 pub use search::{Step, search};
 pub use stub_auth::{StubAuth, StubConfig};

@@ -17,7 +17,7 @@ use std::time::Duration;
 use clap::{Parser, Subcommand};
 #[cfg(feature = "pictures")]
 use loadgen::picture;
-use loadgen::{Bar, Error, Report, Saved, StubAuth, compare};
+use loadgen::{Bar, Error, Phase, Report, Saved, StubAuth, compare};
 use options::{Run, Stub};
 use outputs::Output;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
@@ -127,6 +127,7 @@ struct Files {
     json: Option<Output>,
     hgrm: Option<Output>,
     hlog: Option<Output>,
+    pause_hgrm: Option<Output>,
     #[cfg(feature = "pictures")]
     picture: Option<(Output, picture::Format)>,
 }
@@ -147,6 +148,7 @@ impl Files {
             json: open("--json", &run.json)?,
             hgrm: open("--hgrm", &run.hgrm)?,
             hlog: open("--hlog", &run.hlog)?,
+            pause_hgrm: open("--pause-hgrm", &run.pause_hgrm)?,
             #[cfg(feature = "pictures")]
             picture: open("--picture", &run.picture)?.zip(format),
         })
@@ -161,6 +163,7 @@ impl Files {
             write(self.json, report.json().map(String::into_bytes)),
             write(self.hgrm, Ok(report.hgrm().into_bytes())),
             write(self.hlog, report.hlog()),
+            write(self.pause_hgrm, Ok(report.pause_hgrm().into_bytes())),
         ];
         #[cfg(feature = "pictures")]
         if let Some((output, format)) = self.picture
@@ -179,7 +182,14 @@ fn drive(arguments: &Run) -> Result<u8, Error> {
     let files = Files::open(arguments)?;
     let stop = stop_by_signal()?;
     let bar = Bar::with_lines();
-    let report = loadgen::run_until(&plan, &stop, |progress| bar.show(progress));
+    let mut watch = plan.session.watch;
+    let report = loadgen::run_until(&plan, &stop, |progress| {
+        // An operator waits for this line before an upgrade by hand.
+        if let Some(time) = watch.take_if(|_| progress.phase == Phase::Watch) {
+            bar.suspend(|| eprintln!("all logins have ended: watching the sessions for {time:?}"));
+        }
+        bar.show(progress);
+    });
     bar.clear();
     let report = report?;
     print(&report);

@@ -7,12 +7,13 @@ use serde_json::{Map, Value, json};
 
 use crate::error::Error;
 use crate::latency::{Percentiles, decoded, encoded, histogram};
+use crate::report::Pauses;
 use crate::report::export::points;
 use crate::report::table::{PERCENTILES, grouped, micros};
 use crate::saved::Saved;
 
 /// What is counted, and adds up.
-const COUNTS: [&str; 9] = [
+const COUNTS: [&str; 14] = [
     "/begun",
     "/lookups",
     "/per_second",
@@ -22,6 +23,11 @@ const COUNTS: [&str; 9] = [
     "/generator/held_back",
     "/errors",
     "/retries",
+    "/sessions/most",
+    "/sessions/lost",
+    "/sessions/handshakes",
+    "/sessions/refused_commands",
+    "/sessions/fetched_bytes",
 ];
 
 fn wrong(problem: String, right: &'static str) -> Error {
@@ -50,6 +56,14 @@ impl fmt::Display for Merged<'_> {
         for (name, field) in PERCENTILES {
             let value = micros(number(&format!("/latency/{field}")));
             writeln!(f, "latency {name:<7} {value}")?;
+        }
+        if self.0["sessions"].is_object() {
+            let (most, lost) = (count("/sessions/most"), count("/sessions/lost"));
+            writeln!(f, "sessions        {most} at a time, {lost} lost")?;
+        }
+        if number("/sessions/longest_pause") > 0.0 {
+            let pause = micros(number("/sessions/longest_pause"));
+            writeln!(f, "longest pause   {pause}")?;
         }
         for (kind, found) in self.0["errors"].as_object().into_iter().flatten() {
             if found.as_u64() > Some(0) {
@@ -99,6 +113,7 @@ pub fn merge(runs: &[Saved]) -> Result<(Value, Histogram<u64>), Error> {
             merged["generator"]["bottleneck"] = run.json["generator"]["bottleneck"].clone();
         }
     }
+    merge_pauses(&mut merged, runs)?;
     let time = |run: &Saved, name: &str| run.json[name].as_f64().unwrap_or(0.0);
     let began = runs.iter().map(|run| time(run, "began"));
     let first_ended = runs
@@ -121,12 +136,8 @@ pub fn merge(runs: &[Saved]) -> Result<(Value, Histogram<u64>), Error> {
     // Part of the plan: a comparison must see it.
     merged["plan"]["generators"] = json!(runs.len());
     merged["groups"] = Value::Array(finish(groups)?);
-    let mut notes = vec![format!(
-        "{} results, {} to {}",
-        runs.len(),
-        first.name,
-        last.name
-    )];
+    let (count, first, last) = (runs.len(), &first.name, &last.name);
+    let mut notes = vec![format!("{count} results, {first} to {last}")];
     if until - from < seconds * 0.9 {
         notes.push(
             "the runs were not at the same time: the sum of their rates was never reached"
@@ -135,6 +146,32 @@ pub fn merge(runs: &[Saved]) -> Result<(Value, Histogram<u64>), Error> {
     }
     merged["notes"] = json!(notes);
     Ok((merged, all))
+}
+
+/// The pauses of all generators' sessions. What has a time of one generator is left out.
+fn merge_pauses(merged: &mut Value, runs: &[Saved]) -> Result<(), Error> {
+    let Some(sessions) = merged.get_mut("sessions").filter(|it| it.is_object()) else {
+        return Ok(());
+    };
+    let (mut all, mut longest) = (histogram()?, 0.0_f64);
+    for own in runs.iter().map(|run| &run.json["sessions"]) {
+        longest = longest.max(own["longest_pause"].as_f64().unwrap_or(0.0));
+        if let Some(pauses) = own["pauses"]["histogram"].as_str().and_then(decoded) {
+            add(&mut all, &pauses)?;
+        }
+    }
+    sessions["longest_pause"] = json!(longest);
+    sessions["held"] = json!([]);
+    sessions["exec"] = Value::Null;
+    if !all.is_empty() {
+        sessions["pauses"] = json!(Pauses {
+            latency: Percentiles::of(&all),
+            distribution: points(&all),
+            intervals: Vec::new(),
+            histogram: encoded(&all)?,
+        });
+    }
+    Ok(())
 }
 
 fn add(sum: &mut Histogram<u64>, more: &Histogram<u64>) -> Result<(), Error> {

@@ -5,8 +5,8 @@ use std::str::FromStr;
 use crate::report::Report;
 use crate::report::table::{grouped, micros};
 
-const RIGHT: &str = "expected MEASURE>VALUE or MEASURE<VALUE: p50, p90, p99, p99.9, max, mean or cpu with a time \
-                     (us, ms, s), or rate with logins per second; such as 'p99>5ms' or 'rate<2000'";
+const RIGHT: &str = "expected MEASURE>VALUE or MEASURE<VALUE: p50, p90, p99, p99.9, max, mean, cpu or pause with a \
+                     time (us, ms, s), rate with logins per second, or lost with sessions; such as 'p99>5ms' or 'rate<2000'";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Measure {
@@ -19,9 +19,13 @@ enum Measure {
     /// Of the target, for a login.
     Cpu,
     Rate,
+    /// The longest of a mail session.
+    Pause,
+    /// Mail sessions.
+    Lost,
 }
 
-const MEASURES: [(&str, Measure); 8] = [
+const MEASURES: [(&str, Measure); 10] = [
     ("p50", Measure::P50),
     ("p90", Measure::P90),
     ("p99", Measure::P99),
@@ -30,6 +34,8 @@ const MEASURES: [(&str, Measure); 8] = [
     ("mean", Measure::Mean),
     ("cpu", Measure::Cpu),
     ("rate", Measure::Rate),
+    ("pause", Measure::Pause),
+    ("lost", Measure::Lost),
 ];
 
 /// A condition under which a run has failed.
@@ -37,7 +43,7 @@ const MEASURES: [(&str, Measure); 8] = [
 pub struct FailIf {
     measure: Measure,
     above: bool,
-    /// Microseconds, or logins per second.
+    /// Microseconds, logins per second, or sessions.
     limit: f64,
     text: String,
 }
@@ -58,6 +64,14 @@ impl FailIf {
                 None => return Some(format!("{}: no --pid was measured", self.text)),
             },
             Measure::Rate => report.per_second,
+            Measure::Pause => match report.sessions.as_ref().filter(|it| it.pauses.is_some()) {
+                Some(sessions) => sessions.longest_pause,
+                None => return Some(format!("{}: no session sent a command", self.text)),
+            },
+            Measure::Lost => match &report.sessions {
+                Some(sessions) => sessions.lost as f64,
+                None => return Some(format!("{}: there was no mail session", self.text)),
+            },
         };
         if latency.count == 0 {
             return Some(format!("{}: nothing was measured", self.text));
@@ -69,6 +83,7 @@ impl FailIf {
         };
         let shown = match self.measure {
             Measure::Rate => format!("{} logins/s", grouped(found.round() as u64)),
+            Measure::Lost => grouped(found as u64),
             _ => micros(found),
         };
         fails.then(|| format!("{}: it is {shown}", self.text))
@@ -85,11 +100,12 @@ impl FromStr for FailIf {
         let (_, measure) = known.ok_or_else(|| format!("there is no {name:?}; {RIGHT}"))?;
         let number_ends = limit.find(|letter: char| !letter.is_ascii_digit() && letter != '.');
         let (number, unit) = limit.split_at(number_ends.unwrap_or(limit.len()));
+        let is_time = !matches!(measure, Measure::Rate | Measure::Lost);
         let factor = match (unit.trim(), measure) {
-            ("" | "/s", Measure::Rate) => 1.0,
-            ("us" | "µs", _) if *measure != Measure::Rate => 1.0,
-            ("ms", _) if *measure != Measure::Rate => 1e3,
-            ("s", _) if *measure != Measure::Rate => 1e6,
+            ("" | "/s", Measure::Rate) | ("", Measure::Lost) => 1.0,
+            ("us" | "µs", _) if is_time => 1.0,
+            ("ms", _) if is_time => 1e3,
+            ("s", _) if is_time => 1e6,
             _ => {
                 return Err(format!(
                     "{limit:?} is not a valid value for {name}; {RIGHT}"

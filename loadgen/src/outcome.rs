@@ -1,6 +1,7 @@
 //! What a run leaves behind for its report.
 
 use crate::ended::Ended;
+use crate::mail::SessionLog;
 use crate::process::{self, Processes};
 use crate::tally::Tally;
 
@@ -30,6 +31,9 @@ pub(crate) struct Outcome {
     pub(crate) tally: Tally,
     pub(crate) process: Option<(Processes, process::Reading)>,
     pub(crate) measured: Option<Measured>,
+    /// The watch has begun at the end of the measured part.
+    pub(crate) watch_end: Option<Mark>,
+    pub(crate) sessions: Option<SessionLog>,
     pub(crate) new_users: u64,
     pub(crate) ended: Ended,
 }

@@ -164,15 +164,20 @@ impl Recorder {
             return;
         }
         self.measured += answered;
-        self.tick(now);
         let took = now.saturating_sub(login.start).max(1);
-        self.current.saturating_record(took);
+        self.took(took, now);
         let indices = [Some(kind.ending as usize), kind.target, kind.tag];
         for (group, index) in self.groups.iter_mut().zip(indices) {
             if let Some(index) = index {
                 group.record(index, took);
             }
         }
+    }
+
+    /// Notes a time that has ended now.
+    pub(crate) fn took(&mut self, nanos: u64, now: u64) {
+        self.tick(now);
+        self.current.saturating_record(nanos);
     }
 
     /// Something was asked since `since`, and nothing answered until now.

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::error::Error;
-use crate::report::Report;
+use crate::report::{Held, Report};
 use crate::text_file;
 
 /// A result larger than this is no result: a day of intervals has some 20 MB.
@@ -134,6 +134,17 @@ impl Saved {
     pub fn of(name: &str, report: &Report) -> Result<Self, Error> {
         let parsed = Self::parse(name.to_owned(), &report.json()?);
         parsed.map_err(|error| Error::kernel("cannot read JSON")(std::io::Error::other(error)))
+    }
+
+    /// The pauses of its sessions, in the place of the latencies of logins.
+    pub(crate) fn pauses(&self) -> Option<Self> {
+        let pauses = self.json.pointer("/sessions/pauses")?;
+        Self::parse(self.name.clone(), &pauses.to_string()).ok()
+    }
+
+    /// The number of its sessions over time.
+    pub(crate) fn held(&self) -> Vec<Held> {
+        Vec::deserialize(&self.json["sessions"]["held"]).unwrap_or_default()
     }
 
     pub(crate) fn parse(name: String, text: &str) -> Result<Self, String> {

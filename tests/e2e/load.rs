@@ -4,13 +4,17 @@
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
+use std::sync::mpsc;
+use std::thread;
 use std::time::Duration;
 
-use loadgen::{Amount, Connections, Load, Plan, Report, Session, Target, Users};
+use loadgen::{Amount, Connections, Load, Phase, Plan, Report, Session, Target, Users};
 use serde_json::Value;
 
+use crate::cases::ALL_23;
 use crate::rig::{
-    BACKENDS, Case, DirectorKind, PATIENCE, Tier, TierSpec, User, Version, wait_until,
+    BACKENDS, Case, DirectorKind, DirectorPlacement, PATIENCE, Tier, TierSpec, User, Version,
+    wait_until,
 };
 
 for_each_case!(
@@ -196,4 +200,82 @@ pub fn lookups(case: Case) {
     for backend in &report.backends {
         tier.backend_number(&backend.host);
     }
+}
+
+/// Homing's own proxy. A stop does not wait long for busy sessions.
+const OWN_PROXY: &str = r#"
+shutdown_timeout = "1 s"
+imap_backend_port = 10143
+
+[[listener]]
+type = "imap"
+address = "@ADDRESS@:1143"
+
+[[listener]]
+type = "imap"
+address = "@ADDRESS@:993"
+"#;
+
+/// Runs the plan, and does something while its sessions are watched. The watch lasts until that is done.
+fn meanwhile(plan: &Plan, act: impl FnOnce()) -> Report {
+    let directory = tempfile::tempdir().expect("a directory");
+    let busy = directory.path().join("busy");
+    fs::write(&busy, "").expect("a file");
+    let mut plan = plan.clone();
+    let wait = format!("while [ -e {} ]; do sleep 0.05; done", busy.display());
+    plan.session.exec = Some(wait);
+    let (sender, phases) = mpsc::channel();
+    let generator = thread::spawn(move || loadgen::run(&plan, |it| _ = sender.send(it.phase)));
+    if phases.iter().any(|phase| phase == Phase::Watch) {
+        act();
+    }
+    drop(directory);
+    generator.join().expect("no panic").expect("a run")
+}
+
+/// Idle, chatty and fetching sessions, half of them with resumed TLS.
+#[test]
+fn a_restart_of_homings_own_proxy_loses_the_watched_sessions() {
+    let names = (0..SESSIONS).map(|number| User::proxied(format!("user{number}")));
+    let case = ALL_23.homing(DirectorPlacement::SystemdLike);
+    let mut tier = Tier::start(&TierSpec {
+        director_settings: OWN_PROXY,
+        ..TierSpec::new(case, names.collect())
+    });
+    let host = tier.site.address(31);
+    let targets = [format!("imap:{host}:1143"), format!("imaps:{host}:993")];
+    let plan = Plan {
+        targets: targets.map(|it| it.parse().expect("a target")).into(),
+        users: Users::Known {
+            count: SESSIONS,
+            preload: true,
+        },
+        load: Load::Storm {
+            within: Duration::ZERO,
+        },
+        session: Session {
+            tls_any: true,
+            tls_resume: true,
+            chatty: 2,
+            fetching: 2,
+            command_every: Duration::from_millis(50),
+            watch: Some(Duration::from_secs(1)),
+            ..Session::default()
+        },
+        ..plan(&tier, "imap")
+    };
+    let report = passes(&plan);
+    let sessions = report.sessions.as_ref().expect("mail sessions");
+    assert_eq!((sessions.most, sessions.lost), (8, 0), "{report}");
+    assert!(sessions.handshakes.resumed > 0, "{report}");
+    assert!(sessions.fetched_bytes > 0, "{report}");
+
+    let report = meanwhile(&plan, || {
+        let homing = tier.director.supervised();
+        homing.signal(libc::SIGTERM);
+        assert_eq!(homing.wait_end(), Some(0));
+        tier.director.run();
+    });
+    let lost = report.sessions.as_ref().map(|it| it.lost);
+    assert!(lost == Some(8) && !report.passed(), "{report}");
 }

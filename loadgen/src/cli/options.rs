@@ -58,13 +58,13 @@ pub(super) struct Run {
     /// Let --rate rise or fall evenly to this within the measured time.
     #[arg(long, requires = "rate", value_name = "RATE")]
     ramp_to: Option<f64>,
-    /// A login storm: every known user comes back once within this many seconds.
+    /// A login storm: every known user comes back once within this many seconds. 0: all at once.
     #[arg(long, value_name = "SECONDS", conflicts_with_all = ["rate", "lookups", "new_users"])]
     storm: Option<f64>,
     /// Handshake, one request, close. Mail sessions are always so.
     #[arg(long)]
     connection_per_login: bool,
-    /// Known users, chosen at random [default: 100000, or all in --accounts].
+    /// Known users, chosen at random [default: 100000, or all in --accounts; with --watch one for each connection].
     #[arg(long)]
     users: Option<u32>,
     /// Choose known users by Zipf's law with this exponent, not uniformly.
@@ -77,7 +77,7 @@ pub(super) struct Run {
     #[arg(long, value_name = "FIRST", conflicts_with = "users")]
     new_users: Option<u32>,
     /// The known users are known to the director already: do not log all of them in first. With
-    /// mail sessions that is never done.
+    /// mail sessions that is done only before a storm with --tls-resume, for the tickets.
     #[arg(long)]
     no_preload: bool,
     /// User names begin with this.
@@ -145,7 +145,7 @@ pub(super) struct Run {
     /// Keep latencies for each interval of this many seconds.
     #[arg(long, default_value_t = 1.0)]
     interval: f64,
-    /// The run has failed if this holds, such as 'p99>5ms' or 'rate<2000'. Can be repeated.
+    /// The run has failed if this holds, such as 'p99>5ms', 'rate<2000', 'lost>0' or 'pause>100ms'. Can be repeated.
     #[arg(long, value_name = "CONDITION")]
     pub(super) fail_if: Vec<FailIf>,
     /// Log in from this address of this machine; with several, in turn. Dovecot delays and limits logins by address.
@@ -160,6 +160,9 @@ pub(super) struct Run {
     /// Write the latencies to this file as an interval log of HdrHistogram.
     #[arg(long, value_name = "FILE")]
     pub(super) hlog: Option<PathBuf>,
+    /// Write the pauses of chatty and fetching sessions to this file, in the format of --hgrm.
+    #[arg(long, value_name = "FILE")]
+    pub(super) pause_hgrm: Option<PathBuf>,
     /// Draw the latencies into this file, .svg or .png.
     #[cfg(feature = "pictures")]
     #[arg(long, value_name = "FILE")]
@@ -172,7 +175,23 @@ struct SessionArgs {
     /// Mail: hold each session for this many seconds, in IMAP in IDLE.
     #[arg(long, default_value_t = 0.0)]
     hold: f64,
-    /// Mail: a client waits this many seconds at most until it is logged in.
+    /// Mail: the sessions of --storm stay. Watch them for this many seconds after the last login, and count those that
+    /// are lost.
+    #[arg(long, value_name = "SECONDS", conflicts_with = "hold")]
+    watch: Option<f64>,
+    /// Mail: run this shell command after half of --watch, such as an upgrade of the proxy.
+    #[arg(long, value_name = "COMMAND")]
+    exec: Option<String>,
+    /// Mail: this many of the connections send NOOP while they are held.
+    #[arg(long, value_name = "COUNT", default_value_t = 0)]
+    chatty: u32,
+    /// Mail: this many of the connections fetch the first message of INBOX again and again while they are held.
+    #[arg(long, value_name = "COUNT", default_value_t = 0)]
+    fetching: u32,
+    /// Mail: seconds from one command of a chatty or fetching session to its next.
+    #[arg(long, value_name = "SECONDS", default_value_t = 1.0)]
+    command_every: f64,
+    /// Mail: a client waits this many seconds at most until it is logged in, or for an answer after that.
     #[arg(long, default_value_t = 60.0)]
     login_timeout: f64,
     /// Mail: backends give their address after this text, in the reply to the login or to ID or
@@ -188,6 +207,9 @@ struct SessionArgs {
     /// TLS: the server's name, if it is not the target's.
     #[arg(long, value_name = "NAME")]
     tls_name: Option<String>,
+    /// TLS: resume sessions with the tickets of earlier logins, from any target.
+    #[arg(long)]
+    tls_resume: bool,
 }
 
 impl SessionArgs {
@@ -199,6 +221,12 @@ impl SessionArgs {
             tls_ca: self.tls_ca.clone(),
             tls_any: self.tls_any,
             tls_name: self.tls_name.clone(),
+            tls_resume: self.tls_resume,
+            chatty: self.chatty,
+            fetching: self.fetching,
+            command_every: seconds("--command-every", self.command_every)?,
+            watch: self.watch.map(|it| seconds("--watch", it)).transpose()?,
+            exec: self.exec.clone(),
         })
     }
 }
@@ -259,11 +287,7 @@ impl Run {
             (Connections::Kept, _) => IN_FLIGHT_OPEN,
         };
         let accounts = self.accounts.as_deref().map(Accounts::read).transpose()?;
-        let all = accounts.as_ref().map_or(100_000, |list| list.len() as u32);
-        let known = Users::Known {
-            count: self.users.unwrap_or(all),
-            preload: !self.no_preload && !defaults.is_mail(),
-        };
+        let known = self.known(accounts.as_ref(), defaults.is_mail());
         let time = seconds("--seconds", self.seconds)?;
         Ok(Plan {
             targets: self.targets.clone(),
@@ -315,6 +339,18 @@ impl Run {
             }
         }
         Ok(plan)
+    }
+
+    fn known(&self, accounts: Option<&Accounts>, is_mail: bool) -> Users {
+        let all = match self.session.watch {
+            Some(_) => self.connections,
+            None => accounts.map_or(100_000, |list| list.len() as u32),
+        };
+        let needs_tickets = self.session.tls_resume && self.storm.is_some();
+        Users::Known {
+            count: self.users.unwrap_or(all),
+            preload: !self.no_preload && (!is_mail || needs_tickets),
+        }
     }
 
     fn load(&self) -> Result<Load, Error> {

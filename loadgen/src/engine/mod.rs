@@ -46,6 +46,7 @@ pub(crate) struct Engine<'a> {
     begin: Option<Mark>,
     until: Option<(Mark, u64)>,
     end: Option<Mark>,
+    watch_end: Option<Mark>,
     /// The last interval that ended, and how many had.
     interval: (usize, Option<Interval>),
     next_tick: u64,
@@ -91,6 +92,7 @@ impl<'a> Engine<'a> {
             begin: None,
             until: None,
             end: None,
+            watch_end: None,
             interval: (0, None),
             next_tick: 0,
             next_progress: 0,
@@ -133,6 +135,8 @@ impl<'a> Engine<'a> {
                 in_time,
                 end,
             }),
+            watch_end: self.watch_end,
+            sessions: self.fleet.into_session_log(now),
             tally: self.shared.tally,
             process: self.process,
             ended,
@@ -252,6 +256,10 @@ impl<'a> Engine<'a> {
                 }
             }
             Phase::Measure => self.measuring(now),
+            Phase::Watch if !self.fleet.is_watching() => {
+                self.watch_end = Some(self.mark(Processes::cpu_only));
+                self.shared.workload.enter(Phase::Drain, now, 0);
+            }
             Phase::Drain if over && !self.fleet.busy() => {
                 progress(&self.progress(now));
                 return Ok(Some(Ended::AsPlanned));
@@ -279,7 +287,11 @@ impl<'a> Engine<'a> {
         if self.phase_end == u64::MAX && self.phase_is_over() {
             self.end = Some(self.mark(Processes::at_end));
             self.shared.tally.recorder.end(now);
-            self.shared.workload.enter(Phase::Drain, now, 0);
+            let next = match self.fleet.is_watching() {
+                true => Phase::Watch,
+                false => Phase::Drain,
+            };
+            self.shared.workload.enter(next, now, 0);
         }
     }
 
@@ -409,6 +421,10 @@ impl<'a> Engine<'a> {
                 (_, Amount::Lookups(count)) => share(self.shared.tally.recorder.measured, count),
                 (_, Amount::Time(time)) => share(self.begin.as_ref().map_or(0, since), nanos(time)),
             },
+            (Phase::Watch, ..) => {
+                let length = self.shared.plan.session.watch.map_or(0, nanos);
+                share(self.end.as_ref().map_or(0, since), length)
+            }
             (Phase::Drain, ..) => 1.0,
             _ => 0.0,
         };

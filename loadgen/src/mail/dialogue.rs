@@ -1,7 +1,17 @@
 //! One mail session as a pure function from lines to lines: greeting, TLS, login, where it is,
-//! idling, end.
+//! idling or commands, end.
 
 use crate::plan::{MailProtocol, Security};
+
+/// What a session does while it is held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Activity {
+    Idle,
+    /// It sends NOOP.
+    Chatty,
+    /// It fetches the first message of INBOX.
+    Fetching,
+}
 
 /// What a line means to the session's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +26,8 @@ pub(crate) enum Step {
     Refused { temporary: bool },
     /// The session is at rest; which backend it is on is known, if it will ever be.
     Settled,
+    /// The answer to a command is whole.
+    Answered { is_good: bool },
     /// The session has ended.
     Over,
     /// The server does not speak the protocol here, or refused what it must be able to do.
@@ -33,9 +45,17 @@ enum State {
     Identify,
     /// `IDLE` was sent.
     Idle,
+    /// `EXAMINE` was sent.
+    Examine,
     Rest {
         idling: bool,
     },
+    /// A command was sent.
+    Asked,
+    /// POP3: `RETR` was sent.
+    Retrieve,
+    /// POP3: the lines of a message come.
+    Message,
     Leave,
 }
 
@@ -46,8 +66,8 @@ pub(crate) struct Script<'a> {
     pub(crate) security: Security,
     /// Text after which the backend's address stands.
     pub(crate) mark: Option<&'a [u8]>,
-    /// Whether to idle; otherwise the session ends as soon as it rests.
-    pub(crate) hold: bool,
+    /// `None`: the session ends as soon as it rests.
+    pub(crate) hold: Option<Activity>,
     pub(crate) user: &'a [u8],
     pub(crate) password: &'a [u8],
 }
@@ -55,6 +75,8 @@ pub(crate) struct Script<'a> {
 /// One session's side of the conversation.
 pub(crate) struct Dialogue {
     state: State,
+    /// Bytes of a literal that are still to come.
+    literal: usize,
     /// The backend, once it said who it is.
     pub(crate) backend: Option<Vec<u8>>,
 }
@@ -63,6 +85,7 @@ impl Dialogue {
     pub(crate) fn new() -> Self {
         Self {
             state: State::Greeting,
+            literal: 0,
             backend: None,
         }
     }
@@ -78,6 +101,30 @@ impl Dialogue {
     /// TLS stands after `STARTTLS`: there is no second greeting.
     pub(crate) fn secured(&mut self, script: &Script<'_>, out: &mut Vec<u8>) {
         self.log_in(script, out);
+    }
+
+    /// How many of the next `available` bytes belong to a literal, and so to no line.
+    pub(crate) fn skip_literal(&mut self, available: usize) -> usize {
+        let skipped = self.literal.min(available);
+        self.literal -= skipped;
+        skipped
+    }
+
+    /// Sends the command of a session that rests. It changes no mailbox, but for the flag that POP3 servers may set.
+    pub(crate) fn ask(&mut self, protocol: MailProtocol, activity: Activity, out: &mut Vec<u8>) {
+        let (state, command) = match (protocol, activity) {
+            (MailProtocol::Imap, Activity::Fetching) => (State::Asked, "c FETCH 1 BODY.PEEK[]\r\n"),
+            (MailProtocol::Imap, _) => (State::Asked, "c NOOP\r\n"),
+            (MailProtocol::Pop3, Activity::Fetching) => (State::Retrieve, "RETR 1\r\n"),
+            (MailProtocol::Pop3, _) => (State::Asked, "NOOP\r\n"),
+        };
+        self.state = state;
+        out.extend_from_slice(command.as_bytes());
+    }
+
+    fn answered(&mut self, is_good: bool) -> Step {
+        self.state = State::Rest { idling: false };
+        Step::Answered { is_good }
     }
 
     /// Ends a session that rests, or that was refused.
@@ -133,7 +180,21 @@ impl Dialogue {
                 self.state = State::Rest { idling: false };
                 Step::Settled
             }
-            State::Rest { .. } | State::Idle if line.starts_with(b"* BYE") => Step::Over,
+            // If it has failed, so will each FETCH.
+            State::Examine if line.starts_with(b"e ") => {
+                self.state = State::Rest { idling: false };
+                Step::Settled
+            }
+            State::Rest { .. } | State::Idle | State::Examine | State::Asked
+                if line.starts_with(b"* BYE") =>
+            {
+                Step::Over
+            }
+            State::Asked if line.starts_with(b"c ") => self.answered(line.starts_with(b"c OK")),
+            State::Asked => {
+                self.literal = literal(line).unwrap_or(0);
+                Step::Wait
+            }
             State::Leave if line.starts_with(b"z ") => Step::Over,
             State::Leave => Step::Wait,
             _ if untagged => Step::Wait,
@@ -181,6 +242,15 @@ impl Dialogue {
                 self.look(line, script);
                 Step::Wait
             }
+            State::Retrieve if good => {
+                self.state = State::Message;
+                Step::Wait
+            }
+            State::Asked | State::Retrieve if good || line.starts_with(b"-ERR") => {
+                self.answered(good)
+            }
+            State::Message if line == b"." => self.answered(true),
+            State::Message => Step::Wait,
             State::Leave => Step::Over,
             _ => Step::Nonsense,
         }
@@ -215,18 +285,25 @@ impl Dialogue {
     }
 
     fn rest(&mut self, script: &Script<'_>, out: &mut Vec<u8>) -> Step {
-        if script.hold && script.protocol == MailProtocol::Imap {
-            self.state = State::Idle;
-            out.extend_from_slice(b"d IDLE\r\n");
-            return Step::Wait;
-        }
-        self.state = State::Rest { idling: false };
-        Step::Settled
+        let (state, command) = match (script.protocol, script.hold) {
+            (MailProtocol::Imap, Some(Activity::Idle)) => (State::Idle, "d IDLE\r\n"),
+            (MailProtocol::Imap, Some(Activity::Fetching)) => {
+                (State::Examine, "e EXAMINE INBOX\r\n")
+            }
+            _ => {
+                self.state = State::Rest { idling: false };
+                return Step::Settled;
+            }
+        };
+        self.state = state;
+        out.extend_from_slice(command.as_bytes());
+        Step::Wait
     }
 
-    /// Whether the session rests, or ends.
+    /// Whether the session has come to rest: it idles, sends commands, or ends.
     pub(crate) fn is_settled(&self) -> bool {
-        matches!(self.state, State::Rest { .. } | State::Leave)
+        use State::{Asked, Leave, Message, Rest, Retrieve};
+        matches!(self.state, Rest { .. } | Asked | Retrieve | Message | Leave)
     }
 
     /// Looks for the backend's address.
@@ -242,6 +319,13 @@ impl Dialogue {
             self.backend = Some(address.to_vec());
         }
     }
+}
+
+/// The length of the literal that follows this line.
+fn literal(line: &[u8]) -> Option<usize> {
+    let line = line.strip_suffix(b"}")?;
+    let digits = &line[memchr::memrchr(b'{', line)? + 1..];
+    str::from_utf8(digits).ok()?.parse().ok()
 }
 
 fn find(line: &[u8], part: &[u8]) -> Option<usize> {
@@ -272,7 +356,7 @@ mod tests {
         protocol: MailProtocol::Imap,
         security: Security::StartTls,
         mark: Some(b"at="),
-        hold: true,
+        hold: Some(Activity::Idle),
         user: b"a\"b",
         password: b"p w\\",
     };

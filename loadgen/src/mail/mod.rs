@@ -1,40 +1,46 @@
 //! Mail sessions through a proxy: each connection carries one login, is held for a time and
 //! closed, and may then carry the next.
+//!
+//! | module | what it is |
+//! |---|---|
+//! | `place`, `transport`, `tickets` | targets, connections, TLS |
+//! | `dialogue` | what is said |
+//! | `held`, `watch` | sessions after their login |
+//! | `log` | what is noted about those |
 
 mod dialogue;
+mod held;
+mod log;
+mod place;
+mod tickets;
 mod transport;
+mod watch;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::Arc;
 
 use mio::Token;
 use mio::event::Event;
-use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
 
 use crate::clock;
 use crate::ending::Ending;
 use crate::error::Error;
 use crate::fleet::{Fleet, Shared};
-use crate::plan::{MailTarget, Plan, Security, Target};
+use crate::plan::{MailTarget, Plan, Security};
 use crate::tally::Failure;
 use crate::workload::{Login, Phase, nanos};
-use dialogue::{Dialogue, Script, Step};
-use transport::{Transport, tls_config};
+use dialogue::{Activity, Dialogue, Script, Step};
+use held::{Asked, activities};
+pub(crate) use log::SessionLog;
+use place::{Place, never, places};
+use tickets::Tickets;
+use transport::{INBOX_MAX, Received, Transport};
+use watch::Watch;
 
 /// A server gets this long to close a session that said goodbye.
 const GOODBYE: u64 = 5_000_000_000;
-
-/// One of the plan's targets, resolved.
-struct Place {
-    mail: MailTarget,
-    address: SocketAddr,
-    /// For targets with TLS.
-    tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
-}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -58,6 +64,12 @@ struct Client {
     inbox: Vec<u8>,
     outbox: Vec<u8>,
     login: Option<Login>,
+    activity: Activity,
+    /// When a settled session says goodbye.
+    until: u64,
+    asked: Option<Asked>,
+    /// A watched session has said goodbye. It is lost unless it gets an answer: an idle one has no other proof.
+    awaits_goodbye: bool,
 }
 
 /// All sessions.
@@ -70,64 +82,23 @@ pub(crate) struct Sessions {
     mark: Option<Vec<u8>>,
     hold: u64,
     login_timeout: u64,
+    command_every: u64,
+    /// Some sessions send commands, at times finer than the loop's tick.
+    has_commands: bool,
+    tickets: Arc<Tickets>,
+    watch: Option<Watch>,
+    log: SessionLog,
     drained: bool,
     password: Vec<u8>,
 }
 
-fn place(plan: &Plan, target: &Target) -> Result<Place, Error> {
-    let wrong = |problem| Error::Plan {
-        setting: "--target",
-        problem,
-        right: "a host that can be found, and a name that can be in a certificate",
-    };
-    let Target::Mail(mail) = target else {
-        return Err(wrong(format!("{} is not a mail target", target.kind())));
-    };
-    let found = (mail.host.as_str(), mail.port).to_socket_addrs();
-    let found = found.map_err(|error| wrong(format!("{}: {error}", target.address())))?;
-    let address = found.into_iter().next();
-    let address = address.ok_or_else(|| wrong(format!("{} has no address", mail.host)))?;
-    let tls = if mail.security == Security::Plain {
-        None
-    } else {
-        let name = plan.session.tls_name.as_ref().unwrap_or(&mail.host);
-        let name = ServerName::try_from(name.clone());
-        let name = name.map_err(|error| wrong(format!("{}: {error}", mail.host)))?;
-        Some((tls_config(&plan.session)?, name))
-    };
-    Ok(Place {
-        mail: mail.clone(),
-        address,
-        tls,
-    })
-}
-
-/// Whether sessions can come from these addresses.
-fn check_sources(sources: &[IpAddr], places: &[Place]) -> Result<(), Error> {
-    for source in sources {
-        let other = |place: &&Place| place.address.is_ipv4() != source.is_ipv4();
-        let problem = match places.iter().find(other) {
-            Some(place) => format!("{source} cannot reach {}", place.address),
-            None => match UdpSocket::bind((*source, 0)) {
-                Ok(_) => continue,
-                Err(error) => format!("{source}: {error}"),
-            },
-        };
-        return Err(Error::Plan {
-            setting: "--source",
-            problem,
-            right: "addresses that an interface of this machine has, of the targets' kind",
-        });
-    }
-    Ok(())
-}
-
 impl Sessions {
     pub(crate) fn new(plan: &Plan) -> Result<Self, Error> {
-        let places = plan.targets.iter().map(|target| place(plan, target));
-        let places = places.collect::<Result<Vec<_>, _>>()?;
-        check_sources(&plan.sources, &places)?;
-        let client = |index| Client {
+        let count = plan.connections as usize;
+        let tickets = Arc::new(Tickets::new(count));
+        let places = places(plan, &tickets)?;
+        let watch = Watch::new(&plan.session)?;
+        let client = |(index, activity)| Client {
             state: State::Idle,
             target: index % places.len(),
             due: 0,
@@ -136,17 +107,28 @@ impl Sessions {
             inbox: Vec::new(),
             outbox: Vec::new(),
             login: None,
+            activity,
+            until: 0,
+            asked: None,
+            awaits_goodbye: false,
         };
-        let count = plan.connections as usize;
         let mark = plan.session.backend_mark.as_ref();
         Ok(Self {
-            clients: (0..count).map(client).collect(),
+            clients: (0..count).zip(activities(plan)).map(client).collect(),
             free: (0..count).rev().collect(),
             places,
             timers: BinaryHeap::new(),
             mark: mark.map(|mark| mark.clone().into_bytes()),
-            hold: nanos(plan.session.hold),
+            hold: match watch {
+                Some(_) => u64::MAX,
+                None => nanos(plan.session.hold),
+            },
             login_timeout: nanos(plan.session.login_timeout),
+            command_every: nanos(plan.session.command_every),
+            has_commands: plan.session.is_busy(),
+            tickets,
+            watch,
+            log: SessionLog::new(plan)?,
             drained: false,
             password: Vec::new(),
         })
@@ -224,30 +206,53 @@ impl Sessions {
                 return self.failed(shared, index, Failure::NotConnected, Some(error));
             }
         }
-        let read = transport.read(&mut shared.scratch, &mut client.inbox);
-        let ended = match read {
-            Ok(ended) => ended,
-            Err(error) => return self.failed(shared, index, Failure::Disconnected, Some(error)),
-        };
-        let over = self.lines(shared, index)?;
+        while self.receive(shared, index)? {}
+        Ok(())
+    }
+
+    /// Takes a portion of what came, and answers. True: there may be more.
+    fn receive(&mut self, shared: &mut Shared<'_>, index: usize) -> Result<bool, Error> {
         let client = &mut self.clients[index];
         let Some(transport) = &mut client.transport else {
-            return Ok(());
+            return Ok(false);
         };
-        if let Err(error) = transport.write(&mut client.outbox) {
-            return self.failed(shared, index, Failure::Disconnected, Some(error));
+        let before = client.inbox.len();
+        let read = transport.read(&mut shared.scratch, &mut client.inbox);
+        let bytes = client.inbox.len() - before;
+        if let Some(asked) = client.asked.as_mut().filter(|_| bytes > 0) {
+            asked.hear(bytes, clock::now());
         }
-        match client.state {
-            State::Leaving if ended => self.close(shared, index),
-            _ if ended || over => self.failed(shared, index, Failure::Disconnected, None),
-            _ => Ok(()),
-        }
+        // The answer to a goodbye counts although a reset follows it.
+        let over = (read.is_ok() || client.awaits_goodbye) && self.lines(shared, index)?;
+        let client = &mut self.clients[index];
+        let Some(transport) = &mut client.transport else {
+            return Ok(false);
+        };
+        let written = read.and_then(|read| transport.write(&mut client.outbox).map(|()| read));
+        let error = match written {
+            Ok(Received::End) if client.state == State::Leaving => {
+                return self.close(shared, index).map(|()| false);
+            }
+            Ok(_) if client.inbox.len() > INBOX_MAX => {
+                Some(io::Error::other("the peer sent an overlong line"))
+            }
+            Ok(read) if read != Received::End && !over => return Ok(read == Received::Part),
+            Ok(_) => None,
+            Err(error) => Some(error),
+        };
+        self.failed(shared, index, Failure::Disconnected, error)?;
+        Ok(false)
     }
 
     /// Takes the lines that have come. True: the server ended the session.
     fn lines(&mut self, shared: &mut Shared<'_>, index: usize) -> Result<bool, Error> {
         let mut taken = 0;
-        while let Some(length) = memchr::memchr(b'\n', &self.clients[index].inbox[taken..]) {
+        loop {
+            let client = &mut self.clients[index];
+            taken += client.dialogue.skip_literal(client.inbox.len() - taken);
+            let Some(length) = memchr::memchr(b'\n', &client.inbox[taken..]) else {
+                break;
+            };
             let (begin, end) = (taken, taken + length);
             taken = end + 1;
             match self.line(shared, index, begin, end) {
@@ -263,11 +268,9 @@ impl Sessions {
                 Step::Entered => self.entered(shared, index),
                 Step::Settled => self.settled(shared, index),
                 Step::Refused { temporary } => self.refused(shared, index, temporary),
-                Step::Over => {
-                    if self.clients[index].state != State::Leaving {
-                        return Ok(true);
-                    }
-                }
+                Step::Answered { is_good } => self.answered(index, is_good),
+                Step::Over if self.clients[index].state != State::Leaving => return Ok(true),
+                Step::Over => self.clients[index].awaits_goodbye = false,
                 Step::Nonsense => {
                     let error = io::Error::other("the reply is not of this protocol");
                     self.failed(shared, index, Failure::Disconnected, Some(error))?;
@@ -287,7 +290,10 @@ impl Sessions {
         let script = script(
             mail,
             client.login,
-            (self.mark.as_deref(), holds(self.hold, shared)),
+            (
+                self.mark.as_deref(),
+                holds(self.hold, shared).then_some(client.activity),
+            ),
             &mut self.password,
             shared,
         );
@@ -301,7 +307,8 @@ impl Sessions {
             return Err(io::ErrorKind::NotConnected.into());
         };
         transport.secure(config, name)?;
-        let hold = (self.mark.as_deref(), holds(self.hold, shared));
+        let hold = holds(self.hold, shared).then_some(client.activity);
+        let hold = (self.mark.as_deref(), hold);
         let script = script(&place.mail, client.login, hold, &mut self.password, shared);
         client.dialogue.secured(&script, &mut client.outbox);
         Ok(())
@@ -311,7 +318,13 @@ impl Sessions {
         let now = clock::now();
         let client = &mut self.clients[index];
         client.state = State::Entered;
+        self.log.entered();
         if let Some(login) = client.login {
+            let is_resumed = client.transport.as_ref().and_then(Transport::is_resumed);
+            if let Some(is_resumed) = is_resumed.filter(|_| shared.tally.recorder.counts(&login)) {
+                self.log
+                    .handshake(is_resumed, now.saturating_sub(login.start));
+            }
             shared
                 .tally
                 .ended(login, client.target, Ending::Succeeded, now);
@@ -332,10 +345,15 @@ impl Sessions {
             shared.tally.checker.entered(login.user, backend, counts);
         }
         let now = clock::now();
+        client.until = now.saturating_add(self.hold);
+        let due = match client.activity {
+            Activity::Idle => client.until,
+            Activity::Chatty | Activity::Fetching => now,
+        };
         if !holds(self.hold, shared) || self.drained {
             self.leave(index, now);
         } else {
-            self.look_at(index, now + self.hold);
+            self.look_at(index, due);
         }
     }
 
@@ -361,8 +379,16 @@ impl Sessions {
         let client = &mut self.clients[index];
         let protocol = self.places[client.target].mail.protocol;
         client.dialogue.leave(protocol, &mut client.outbox);
+        if client.state == State::Entered {
+            self.log.left();
+            client.awaits_goodbye = self.drained && self.watch.is_some();
+        }
         client.state = State::Leaving;
-        self.look_at(index, now + GOODBYE);
+        let patience = match client.awaits_goodbye {
+            true => self.login_timeout,
+            false => GOODBYE,
+        };
+        self.look_at(index, now + patience);
     }
 
     fn look_at(&mut self, index: usize, due: u64) {
@@ -372,14 +398,11 @@ impl Sessions {
 
     /// A session is at its end, the connection free.
     fn close(&mut self, shared: &mut Shared<'_>, index: usize) -> Result<(), Error> {
-        let client = &mut self.clients[index];
-        client.transport = None; // closing takes it out of the poll as well
-        client.state = State::Idle;
-        client.login = None;
-        self.free.push(index);
+        self.failed(shared, index, Failure::Disconnected, None)?;
         self.hand_out(shared, clock::now())
     }
 
+    /// Ends a connection. That is no failure after its goodbye.
     fn failed(
         &mut self,
         shared: &mut Shared<'_>,
@@ -401,14 +424,47 @@ impl Sessions {
                     shared.put_back(now);
                 }
             }
-            State::Entered => shared.tally.idle_failed(failure),
+            State::Entered => {
+                self.unanswered(index, now);
+                self.log.left();
+                self.log.lost();
+                shared.tally.idle_failed(failure);
+            }
+            State::Leaving if client.awaits_goodbye => {
+                self.log.lost();
+                shared.tally.idle_failed(failure);
+            }
             State::Idle | State::Leaving => {}
         }
-        client.transport = None;
+        let client = &mut self.clients[index];
+        (client.asked, client.awaits_goodbye) = (None, false);
+        client.transport = None; // closing takes it out of the poll as well
         client.state = State::Idle;
         client.login = None;
         self.free.push(index);
         // Not `hand_out`: a target that refuses connections would be called without end from here.
+        Ok(())
+    }
+
+    /// Looks at the connections whose time has come.
+    fn expire(&mut self, shared: &mut Shared<'_>, now: u64) -> Result<(), Error> {
+        while let Some(Reverse((due, index))) = self.timers.peek().copied() {
+            if due > now {
+                break;
+            }
+            self.timers.pop();
+            let client = &self.clients[index];
+            match client.state {
+                _ if client.due != due => {}
+                State::Entered if client.dialogue.is_settled() => self.beat(shared, index, now)?,
+                State::Leaving if !client.awaits_goodbye => self.close(shared, index)?,
+                State::Idle => {}
+                _ => {
+                    let error = io::Error::from(io::ErrorKind::TimedOut);
+                    self.failed(shared, index, Failure::TimedOut, Some(error))?;
+                }
+            }
+        }
         Ok(())
     }
 }
@@ -422,7 +478,7 @@ fn holds(hold: u64, shared: &Shared<'_>) -> bool {
 fn script<'a>(
     mail: &MailTarget,
     login: Option<Login>,
-    (mark, hold): (Option<&'a [u8]>, bool),
+    (mark, hold): (Option<&'a [u8]>, Option<Activity>),
     password: &'a mut Vec<u8>,
     shared: &'a mut Shared<'_>,
 ) -> Script<'a> {
@@ -439,23 +495,6 @@ fn script<'a>(
     }
 }
 
-/// The first login failed: there is no use in going on.
-fn never(target: &Target, failure: Failure, error: Option<io::Error>) -> Error {
-    let address = target.address();
-    match (failure, error) {
-        (Failure::NotConnected, Some(source)) => Error::Connect { address, source },
-        (_, error) => {
-            let what = "ended the session before anybody was logged in".to_owned();
-            Error::Handshake {
-                address,
-                problem: error.map_or(what.clone(), |error| format!("{what}: {error}")),
-                hint: "is this the port of that protocol, with or without TLS, and its certificate \
-                       trusted? A self-signed one needs --tls-ca or --tls-any",
-            }
-        }
-    }
-}
-
 impl Fleet for Sessions {
     fn start(&mut self, shared: &mut Shared<'_>, _now: u64) -> Result<(), Error> {
         shared.tally.connected = self.clients.len(); // none is kept: none is missing
@@ -468,6 +507,9 @@ impl Fleet for Sessions {
     }
 
     fn arrivals(&mut self, shared: &mut Shared<'_>, now: u64) -> Result<(), Error> {
+        if self.has_commands {
+            self.expire(shared, now)?;
+        }
         if shared.workload.next_arrival().is_some_and(|due| due <= now) {
             return self.hand_out(shared, now);
         }
@@ -475,41 +517,24 @@ impl Fleet for Sessions {
     }
 
     fn proceed_all(&mut self, shared: &mut Shared<'_>, now: u64) -> Result<(), Error> {
+        self.tickets.save(shared.workload.phase == Phase::Preload);
+        if shared.workload.phase == Phase::Measure {
+            self.log.begin(now);
+            if self.watch.is_none() {
+                self.log.watch(now);
+            }
+        }
         self.hand_out(shared, now)
     }
 
     fn tick(&mut self, shared: &mut Shared<'_>, now: u64) -> Result<(), Error> {
-        if shared.workload.phase == Phase::Drain && !self.drained {
-            self.drained = true;
-            let held = |client: &Client| client.state == State::Entered;
-            for index in 0..self.clients.len() {
-                if held(&self.clients[index]) && self.clients[index].dialogue.is_settled() {
-                    self.leave(index, now);
-                    self.serve(shared, index)?;
-                }
-            }
+        match (shared.workload.phase, &mut self.watch) {
+            (Phase::Watch, Some(watch)) => watch.tick(&mut self.log, now)?,
+            (Phase::Drain, _) if !self.drained => self.drain(shared, now)?,
+            _ => {}
         }
-        while let Some(Reverse((due, index))) = self.timers.peek().copied() {
-            if due > now {
-                break;
-            }
-            self.timers.pop();
-            if self.clients[index].due != due {
-                continue;
-            }
-            match self.clients[index].state {
-                State::Entered if self.clients[index].dialogue.is_settled() => {
-                    self.leave(index, now);
-                    self.serve(shared, index)?;
-                }
-                State::Connecting | State::LoggingIn | State::Entered => {
-                    let error = io::Error::from(io::ErrorKind::TimedOut);
-                    self.failed(shared, index, Failure::TimedOut, Some(error))?;
-                }
-                State::Leaving => self.close(shared, index)?,
-                State::Idle => {}
-            }
-        }
+        self.log.tick(now);
+        self.expire(shared, now)?;
         if shared.workload.paced() {
             return Ok(());
         }
@@ -517,7 +542,16 @@ impl Fleet for Sessions {
     }
 
     fn due_soon(&self) -> bool {
-        false
+        self.has_commands
+    }
+
+    fn is_watching(&self) -> bool {
+        self.watch.as_ref().is_some_and(|watch| !watch.is_over())
+    }
+
+    fn into_session_log(mut self: Box<Self>, now: u64) -> Option<SessionLog> {
+        self.end_log(now);
+        Some(self.log)
     }
 
     fn busy(&self) -> bool {

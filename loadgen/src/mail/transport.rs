@@ -11,15 +11,27 @@ use mio::{Interest, Registry, Token};
 use rustls::client::Resumption;
 use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection};
+use rustls::{ClientConfig, ClientConnection, HandshakeKind};
 
 use socket2::{Domain, Socket, Type};
 
+use super::tickets::Tickets;
 use crate::error::Error;
 use crate::plan::Session;
 
-/// A session's replies before it rests are a few lines; more without an end is nonsense.
-const INBOX_MAX: usize = 64 * 1024;
+/// A longer line is nonsense. A long answer is read in portions of this size.
+pub(crate) const INBOX_MAX: usize = 64 * 1024;
+
+/// How far a read has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Received {
+    /// Nothing more is there now.
+    All,
+    /// The inbox is full.
+    Part,
+    /// The peer has closed.
+    End,
+}
 
 /// A client connection.
 pub(crate) struct Transport {
@@ -80,23 +92,30 @@ impl Transport {
         Ok(())
     }
 
-    /// Reads all that is there. True: the peer has closed.
-    pub(crate) fn read(&mut self, scratch: &mut [u8], inbox: &mut Vec<u8>) -> io::Result<bool> {
+    /// Whether the TLS session was resumed. `None` without TLS.
+    pub(crate) fn is_resumed(&self) -> Option<bool> {
+        Some(self.tls.as_ref()?.handshake_kind() == Some(HandshakeKind::Resumed))
+    }
+
+    /// Reads what is there, until the inbox is full.
+    pub(crate) fn read(&mut self, scratch: &mut [u8], inbox: &mut Vec<u8>) -> io::Result<Received> {
         loop {
             if inbox.len() > INBOX_MAX {
-                return Err(io::Error::other("the peer sent an overlong line"));
+                return Ok(Received::Part);
             }
             let read = match &mut self.tls {
                 None => self.stream.read(scratch),
                 Some(tls) => tls.read_tls(&mut self.stream),
             };
             match read {
-                Ok(0) => return Ok(true),
+                Ok(0) => return Ok(Received::End),
                 Ok(count) => match &mut self.tls {
                     None => inbox.extend_from_slice(&scratch[..count]),
                     Some(tls) => decrypted(tls, scratch, inbox)?,
                 },
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    return Ok(Received::All);
+                }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
@@ -149,9 +168,11 @@ fn decrypted(
     }
 }
 
-/// How TLS is done: version 1.3, every handshake a full one, as of a client that comes for the
-/// first time.
-pub(crate) fn tls_config(session: &Session) -> Result<Arc<ClientConfig>, Error> {
+/// How TLS is done. Unless the plan resumes, every handshake is a full one, as of a client that comes for the first time.
+pub(super) fn tls_config(
+    session: &Session,
+    tickets: &Arc<Tickets>,
+) -> Result<Arc<ClientConfig>, Error> {
     #[expect(deprecated, reason = "ring has no post-quantum group")]
     let provider = Arc::new(rustls::crypto::CryptoProvider {
         // As usual clients list them. The key share is for the first.
@@ -172,7 +193,10 @@ pub(crate) fn tls_config(session: &Session) -> Result<Arc<ClientConfig>, Error> 
     let authorities = authorities.map_err(|error| wrong(error.to_string()))?;
     let config = trust::client(provider, authorities);
     let mut config = config.ok_or_else(|| wrong("it has no usable certificate".to_owned()))?;
-    config.resumption = Resumption::disabled();
+    config.resumption = match session.tls_resume {
+        true => Resumption::store(Arc::clone(tickets) as _),
+        false => Resumption::disabled(),
+    };
     Ok(Arc::new(config))
 }
 

@@ -1,8 +1,9 @@
-//! Latencies of several runs on one sheet: by percentile, and over time. SVG or PNG, without any
-//! font of the system.
+//! Latencies of several runs on one sheet: by percentile, and over time. Mail sessions that were held add their number
+//! and their pauses. SVG or PNG, without any font of the system.
 
 mod axis;
 mod canvas;
+mod held;
 
 use std::path::Path;
 
@@ -15,8 +16,8 @@ use crate::saved::{Saved, Slice};
 use axis::Axis;
 use canvas::Canvas;
 
-/// Width and height in pixels.
-const SIZE: (u32, u32) = (1100, 1000);
+/// Width and height of one chart in pixels.
+const CHART: (u32, u32) = (1100, 500);
 /// Runs on one sheet: as many colours as are told apart.
 const MAX_RUNS: usize = 8;
 const COLOURS: [RGBColor; MAX_RUNS] = [
@@ -75,30 +76,85 @@ pub fn draw(runs: &[Saved], format: Format) -> Result<Vec<u8>, Error> {
         ));
     }
     let drawn = match format {
-        Format::Svg => svg(runs).map(String::into_bytes),
-        Format::Png => png(runs),
+        Format::Svg => svg(&charts(runs)).map(String::into_bytes),
+        Format::Png => png(&charts(runs)),
     };
     drawn.map_err(|problem| wrong(problem, "another file"))
 }
 
-fn svg(runs: &[Saved]) -> Result<String, String> {
+/// A run's latencies or pauses, and its colour in all charts.
+type Curve = (Saved, RGBColor);
+
+/// What the times of a chart are.
+#[derive(Clone, Copy)]
+struct Subject {
+    title: &'static str,
+    share: &'static str,
+}
+
+const LOGINS: Subject = Subject {
+    title: "Latency",
+    share: "share of logins that were faster",
+};
+const PAUSES: Subject = Subject {
+    title: "Pauses",
+    share: "share of commands with a shorter pause",
+};
+
+enum Chart {
+    ByPercentile(Subject, Vec<Curve>),
+    OverTime(Subject, Vec<Curve>),
+    Held(Vec<Curve>),
+}
+
+/// The charts of a sheet, from the top.
+fn charts(runs: &[Saved]) -> Vec<Chart> {
+    let logins: Vec<_> = runs.iter().cloned().zip(COLOURS).collect();
+    let pauses = |(run, colour): &Curve| Some((run.pauses()?, *colour));
+    let pauses: Vec<_> = logins.iter().filter_map(pauses).collect();
+    let mut held = logins.clone();
+    held.retain(|(run, _)| !run.held().is_empty());
+    let mut charts = vec![
+        Chart::ByPercentile(LOGINS, logins.clone()),
+        Chart::OverTime(LOGINS, logins),
+    ];
+    if !held.is_empty() {
+        charts.push(Chart::Held(held));
+    }
+    if !pauses.is_empty() {
+        charts.push(Chart::OverTime(PAUSES, pauses.clone()));
+        charts.push(Chart::ByPercentile(PAUSES, pauses));
+    }
+    charts
+}
+
+fn size(charts: &[Chart]) -> (u32, u32) {
+    (CHART.0, CHART.1 * charts.len() as u32)
+}
+
+fn svg(charts: &[Chart]) -> Result<String, String> {
     let mut text = String::new();
-    sheet(SVGBackend::with_string(&mut text, SIZE), runs)?;
+    sheet(SVGBackend::with_string(&mut text, size(charts)), charts)?;
     Ok(text)
 }
 
-fn png(runs: &[Saved]) -> Result<Vec<u8>, String> {
-    let mut canvas = Canvas::new(SIZE);
-    sheet(&mut canvas, runs)?;
+fn png(charts: &[Chart]) -> Result<Vec<u8>, String> {
+    let mut canvas = Canvas::new(size(charts));
+    sheet(&mut canvas, charts)?;
     canvas.png().map_err(|error| error.to_string())
 }
 
-fn sheet<B: DrawingBackend>(backend: B, runs: &[Saved]) -> Result<(), String> {
+fn sheet<B: DrawingBackend>(backend: B, charts: &[Chart]) -> Result<(), String> {
     let area = backend.into_drawing_area();
     area.fill(&WHITE).map_err(|error| error.to_string())?;
-    let (upper, lower) = area.split_vertically(SIZE.1 / 2);
-    by_percentile(&upper, runs).map_err(|error| error.to_string())?;
-    over_time(&lower, runs).map_err(|error| error.to_string())?;
+    for (part, chart) in area.split_evenly((charts.len(), 1)).iter().zip(charts) {
+        let drawn = match chart {
+            Chart::ByPercentile(subject, runs) => by_percentile(part, *subject, runs),
+            Chart::OverTime(subject, runs) => over_time(part, *subject, runs),
+            Chart::Held(runs) => held::draw(part, runs),
+        };
+        drawn.map_err(|error| error.to_string())?;
+    }
     area.present().map_err(|error| error.to_string())
 }
 
@@ -122,8 +178,12 @@ fn percent(nines: f64) -> String {
     }
 }
 
-fn by_percentile<B: DrawingBackend>(area: &DrawingArea<B, Shift>, runs: &[Saved]) -> Drawn<B> {
-    let curve = |run: &Saved| -> Vec<(f64, f64)> {
+fn by_percentile<B: DrawingBackend>(
+    area: &DrawingArea<B, Shift>,
+    subject: Subject,
+    runs: &[Curve],
+) -> Drawn<B> {
+    let curve = |(run, _): &Curve| -> Vec<(f64, f64)> {
         let points = run.distribution.iter();
         points
             .map(|point| (nines(point.quantile, run.count), point.micros))
@@ -138,7 +198,7 @@ fn by_percentile<B: DrawingBackend>(area: &DrawingArea<B, Shift>, runs: &[Saved]
     let latencies = Axis::around(curves.iter().flatten().map(|point| point.1));
     let shares = Axis::marked(most, (0..=most as u32).map(f64::from).collect());
     let mut chart = ChartBuilder::on(area)
-        .caption("Latency by percentile", (FONT, 22))
+        .caption(format!("{} by percentile", subject.title), (FONT, 22))
         .margin(12)
         .x_label_area_size(45)
         .y_label_area_size(95)
@@ -147,12 +207,12 @@ fn by_percentile<B: DrawingBackend>(area: &DrawingArea<B, Shift>, runs: &[Saved]
         .configure_mesh()
         .bold_line_style(GRID)
         .light_line_style(TRANSPARENT)
-        .x_desc("share of logins that were faster")
+        .x_desc(subject.share)
         .label_style((FONT, 15))
         .x_label_formatter(&|nines| percent(*nines))
         .y_label_formatter(&|value| micros(*value))
         .draw()?;
-    for ((curve, run), colour) in curves.into_iter().zip(runs).zip(COLOURS) {
+    for (curve, &(ref run, colour)) in curves.into_iter().zip(runs) {
         chart
             .draw_series(LineSeries::new(curve, colour.stroke_width(2)))?
             .label(framed(&run.name))
@@ -186,8 +246,12 @@ fn steady(intervals: &[Slice]) -> &[Slice] {
     }
 }
 
-fn over_time<B: DrawingBackend>(area: &DrawingArea<B, Shift>, runs: &[Saved]) -> Drawn<B> {
-    let intervals = || runs.iter().flat_map(|run| &run.intervals);
+fn over_time<B: DrawingBackend>(
+    area: &DrawingArea<B, Shift>,
+    subject: Subject,
+    runs: &[Curve],
+) -> Drawn<B> {
+    let intervals = || runs.iter().flat_map(|(run, _)| &run.intervals);
     let end = intervals()
         .map(|one| one.at + one.seconds)
         .fold(1.0, f64::max);
@@ -201,7 +265,10 @@ fn over_time<B: DrawingBackend>(area: &DrawingArea<B, Shift>, runs: &[Saved]) ->
     let latencies = Axis::around(latencies.into_iter());
     let mut chart = ChartBuilder::on(area)
         .caption(
-            "Latency over time: p50 thin, p99 thick, dots the slowest",
+            format!(
+                "{} over time: p50 thin, p99 thick, dots the slowest",
+                subject.title
+            ),
             (FONT, 22),
         )
         .margin(12)
@@ -217,7 +284,7 @@ fn over_time<B: DrawingBackend>(area: &DrawingArea<B, Shift>, runs: &[Saved]) ->
         .x_label_formatter(&|seconds| format!("{}", (seconds * 10.0).round() / 10.0))
         .y_label_formatter(&|value| micros(*value))
         .draw()?;
-    for (run, colour) in runs.iter().zip(COLOURS) {
+    for (run, colour) in runs {
         // An interval without a reply is a gap in the lines: the target stood still.
         for part in steady(&run.intervals).split(|one| one.latency.count == 0) {
             let line = |get: fn(&crate::saved::Latency) -> f64| -> Vec<(f64, f64)> {

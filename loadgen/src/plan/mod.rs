@@ -105,6 +105,47 @@ pub struct Session {
     pub tls_any: bool,
     /// With TLS: the server's name, if it is not the target's.
     pub tls_name: Option<String>,
+    // What follows is in a result only if it is used, so that results of older generators can be compared.
+    /// With TLS: offer the tickets of earlier sessions.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tls_resume: bool,
+    /// Connections whose held sessions send NOOP.
+    #[serde(skip_serializing_if = "is_default")]
+    pub chatty: u32,
+    /// Connections whose held sessions fetch the first message of INBOX.
+    #[serde(skip_serializing_if = "is_default")]
+    pub fetching: u32,
+    /// From one command of such a session to the next. It has one at a time.
+    #[serde(skip_serializing_if = "is_usual_pace")]
+    pub command_every: Duration,
+    /// The sessions of a storm stay, and are watched for this long after the last login.
+    #[serde(skip_serializing_if = "is_default")]
+    pub watch: Option<Duration>,
+    /// A command for `sh`, started after half of the watch. The watch lasts until it has ended.
+    #[serde(skip_serializing_if = "is_default")]
+    pub exec: Option<String>,
+}
+
+const COMMAND_EVERY: Duration = Duration::from_secs(1);
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+fn is_usual_pace(every: &Duration) -> bool {
+    *every == COMMAND_EVERY
+}
+
+impl Session {
+    /// Whether sessions stay after their login.
+    pub(crate) fn holds(&self) -> bool {
+        !self.hold.is_zero() || self.watch.is_some()
+    }
+
+    /// Whether some of them send commands.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.chatty > 0 || self.fetching > 0
+    }
 }
 
 impl Default for Session {
@@ -116,6 +157,12 @@ impl Default for Session {
             tls_ca: None,
             tls_any: false,
             tls_name: None,
+            tls_resume: false,
+            chatty: 0,
+            fetching: 0,
+            command_every: COMMAND_EVERY,
+            watch: None,
+            exec: None,
         }
     }
 }

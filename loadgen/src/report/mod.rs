@@ -2,6 +2,7 @@
 
 pub(crate) mod export;
 mod notes;
+mod sessions;
 pub(crate) mod table;
 
 use hdrhistogram::Histogram;
@@ -20,6 +21,7 @@ use crate::process::ProcessUse;
 use crate::record::{Interval, Recorder};
 use crate::tally::Retries;
 use crate::workload::Phase;
+pub use sessions::{Exec, Handshakes, Held, Pauses, SessionFigures};
 
 /// From this share of one CPU on, a thread has nothing left to give.
 const BUSY: f64 = 0.95;
@@ -169,6 +171,9 @@ pub struct Report {
     pub retries: Retries,
     /// Logins that auth refused because the plan wanted it so.
     pub refused_as_planned: u64,
+    /// Mail sessions after their login.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sessions: Option<SessionFigures>,
     /// What the target's process used.
     pub target: Option<ProcessUse>,
     /// What the generator used.
@@ -218,11 +223,13 @@ impl Report {
         }
         let (users, users_moved) = checker.users();
         let complete = outcome.ended == Ended::AsPlanned;
-        let good = checker.errors.total() == 0 && users_moved == 0;
         let mut groups = Vec::new();
         for found in &recorder.groups {
             groups.extend(found.found()?);
         }
+        let sessions = sessions(&outcome, &mut groups)?;
+        let good = checker.errors.total() == 0 && users_moved == 0;
+        let good = good && sessions.as_ref().is_none_or(SessionFigures::is_good);
         Ok(Self {
             format: FORMAT,
             units: UNITS,
@@ -246,7 +253,8 @@ impl Report {
             errors: checker.errors,
             retries: outcome.tally.retries,
             refused_as_planned: checker.refused_as_planned,
-            notes: notes::of(plan, &outcome, target.is_some()),
+            notes: notes::of(plan, &outcome, target.is_some(), sessions.as_ref()),
+            sessions,
             target,
             generator,
             histogram: recorder.latency.clone(),
@@ -258,6 +266,21 @@ impl Report {
     pub fn passed(&self) -> bool {
         self.passed
     }
+}
+
+/// The figures of mail sessions. Their latencies are added to `groups`.
+fn sessions(outcome: &Outcome, groups: &mut Vec<Group>) -> Result<Option<SessionFigures>, Error> {
+    let Some(log) = &outcome.sessions else {
+        return Ok(None);
+    };
+    let (mut figures, more) = log.found()?;
+    groups.extend(more);
+    let marks = outcome.measured.as_ref().zip(outcome.watch_end);
+    figures.target_cpu_share = marks.and_then(|(Measured { end: from, .. }, until)| {
+        let used = until.process?.cpu.saturating_sub(from.process?.cpu);
+        Some(used as f64 / until.time.saturating_sub(from.time).max(1) as f64)
+    });
+    Ok(Some(figures))
 }
 
 fn target_use(plan: &Plan, outcome: &Outcome, marks: &Measured) -> Option<ProcessUse> {

@@ -1,9 +1,15 @@
 //! What a reader of a result should know beside its figures.
 
+use super::SessionFigures;
 use crate::outcome::Outcome;
 use crate::plan::{Load, Plan};
 
-pub(super) fn of(plan: &Plan, outcome: &Outcome, target_read: bool) -> Vec<String> {
+pub(super) fn of(
+    plan: &Plan,
+    outcome: &Outcome,
+    target_read: bool,
+    sessions: Option<&SessionFigures>,
+) -> Vec<String> {
     let mut notes = Vec::new();
     let recorder = &outcome.tally.recorder;
     let unanswered = recorder.latency.len() - recorder.measured;
@@ -49,6 +55,22 @@ pub(super) fn of(plan: &Plan, outcome: &Outcome, target_read: bool) -> Vec<Strin
              its sessions of one user (mail_max_userip_connections); --source gives more"
                 .to_owned(),
         );
+    }
+    notes.extend(sessions.into_iter().flat_map(|it| of_sessions(plan, it)));
+    notes
+}
+
+fn of_sessions(plan: &Plan, sessions: &SessionFigures) -> Vec<String> {
+    let mut notes = Vec::new();
+    if plan.session.tls_resume && sessions.handshakes.resumed < sessions.handshakes.full {
+        notes.push(
+            "most handshakes were not resumed: the run was too short, the target issues no tickets, or its processes \
+             have different ticket keys"
+                .to_owned(),
+        );
+    }
+    if plan.session.watch.is_some() && !plan.session.is_busy() {
+        notes.push("idle sessions show no pause: --chatty measures it".to_owned());
     }
     notes
 }

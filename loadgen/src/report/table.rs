@@ -27,6 +27,7 @@ impl fmt::Display for Report {
         }
         self.write_load(f)?;
         self.write_latency(f)?;
+        self.write_sessions(f)?;
         self.write_groups(f)?;
         self.write_use(f)?;
         self.write_checks(f)
@@ -115,9 +116,9 @@ impl Report {
         Ok(())
     }
 
-    /// Latencies by outcome, target and tag, where there are several.
+    /// Latencies by outcome, target, tag and handshake, where there are several.
     fn write_groups(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for by in ["outcome", "target", "tag"] {
+        for by in ["outcome", "target", "tag", "handshake"] {
             let groups: Vec<_> = self.groups.iter().filter(|group| group.by == by).collect();
             if groups.len() < 2 {
                 continue;
@@ -286,6 +287,7 @@ impl Report {
         for (kind, count) in self.errors.by_kind().iter().filter(|(_, count)| *count > 0) {
             writeln!(f, "ERROR {kind}: {}", grouped(*count))?;
         }
+        self.write_session_errors(f)?;
         if self.ended.is_the_targets() {
             writeln!(f, "ERROR {}", self.ended.explained(&self.plan))?;
         }

@@ -19,6 +19,8 @@ pub enum Phase {
     WarmUp,
     /// What counts.
     Measure,
+    /// All logins have ended; their mail sessions are watched.
+    Watch,
     /// Nothing is asked any more; the last replies are awaited.
     Drain,
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use loadgen::{Amount, Connections, MailProtocol, MailTarget, Plan, Security, Target, Users};
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use rustls::{HandshakeKind, ServerConfig, ServerConnection, StreamOwned};
 
 /// What becomes of one login.
 pub enum Verdict {
@@ -19,11 +19,32 @@ pub enum Verdict {
     In(String),
     /// It succeeds, and the backend does not say who it is.
     Silent,
+    /// It succeeds, and the session has this fault afterwards.
+    Faulty(Fault),
     Refused,
     Temporary,
     Close,
     Nonsense,
 }
+
+/// What goes wrong in a session.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    /// Its connection is closed at the first command.
+    Closed,
+    /// It gets no answer to DONE, NOOP and FETCH.
+    Mute,
+    /// Each message stops for [`STALL`] in its middle.
+    Stalled,
+    /// Its mailbox is empty.
+    Empty,
+}
+
+pub const STALL: Duration = Duration::from_millis(200);
+/// Lines of a message that look like the end of an answer.
+const MESSAGE_LINE: &str = "c OK\r\n* BYE {9}\r\n..\r\n";
+/// More than the generator reads at a time.
+pub const MESSAGE_BYTES: usize = 10_000 * MESSAGE_LINE.len();
 
 /// Number of the login (from 1), name, password.
 pub type Script = fn(u64, &str, &str) -> Verdict;
@@ -36,6 +57,7 @@ pub struct Seen {
     pub most_held: AtomicU64,
     pub idled: AtomicU64,
     pub goodbyes: AtomicU64,
+    pub resumed: AtomicU64,
     /// From where sessions came.
     pub clients: Mutex<BTreeSet<IpAddr>>,
 }
@@ -116,6 +138,7 @@ struct Session<'a> {
     stream: BufReader<Box<dyn Both>>,
     script: Script,
     seen: &'a Seen,
+    fault: Option<Fault>,
 }
 
 fn serve(
@@ -129,7 +152,11 @@ fn serve(
     seen.clients.lock().insert(stream.peer_addr()?.ip());
     stream.set_read_timeout(Some(Duration::from_secs(30)))?;
     let over_tls = |stream: TcpStream| -> Box<dyn Both> {
-        let tls = ServerConnection::new(Arc::clone(&tls().1)).unwrap();
+        let mut tls = ServerConnection::new(Arc::clone(&tls().1)).unwrap();
+        // A failure shows again at the first read.
+        let _ = tls.complete_io(&mut &stream);
+        let is_resumed = tls.handshake_kind() == Some(HandshakeKind::Resumed);
+        seen.resumed.fetch_add(is_resumed.into(), SeqCst);
         Box::new(StreamOwned::new(tls, stream))
     };
     let imap = protocol == MailProtocol::Imap;
@@ -160,6 +187,7 @@ fn serve(
         stream,
         script,
         seen,
+        fault: None,
     };
     if security != Security::StartTls {
         session.say(greeting)?;
@@ -185,7 +213,13 @@ impl Session<'_> {
     fn verdict(&mut self, user: &str, password: &str) -> Verdict {
         let number = self.seen.logins.fetch_add(1, SeqCst) + 1;
         let verdict = (self.script)(number, user, password);
-        if matches!(verdict, Verdict::In(_) | Verdict::Silent) {
+        if let Verdict::Faulty(fault) = verdict {
+            self.fault = Some(fault);
+        }
+        if matches!(
+            verdict,
+            Verdict::In(_) | Verdict::Silent | Verdict::Faulty(_)
+        ) {
             let held = self.seen.held.fetch_add(1, SeqCst) + 1;
             self.seen.most_held.fetch_max(held, SeqCst);
         }
@@ -199,6 +233,30 @@ impl Session<'_> {
         }
     }
 
+    /// Answers a command of a session, unless its fault forbids that.
+    fn answer(&mut self, line: &str) -> io::Result<()> {
+        match self.fault {
+            Some(Fault::Closed) => Err(io::ErrorKind::ConnectionAborted.into()),
+            Some(Fault::Mute) => {
+                io::copy(&mut self.stream, &mut io::sink()).and(self.hear().map(drop))
+            }
+            _ => self.say(line),
+        }
+    }
+
+    fn message(&mut self, [head, tail, refusal]: [&str; 3]) -> io::Result<()> {
+        if self.fault == Some(Fault::Empty) {
+            return self.say(refusal);
+        }
+        self.answer(head)?;
+        let half = MESSAGE_LINE.repeat(MESSAGE_BYTES / MESSAGE_LINE.len() / 2);
+        self.stream.get_mut().write_all(half.as_bytes())?;
+        if self.fault == Some(Fault::Stalled) {
+            std::thread::sleep(STALL);
+        }
+        self.say(&(half + tail))
+    }
+
     fn imap(&mut self) -> io::Result<()> {
         let mut host = None;
         loop {
@@ -209,7 +267,7 @@ impl Session<'_> {
                 [tag, "LOGIN", user, password] => {
                     match self.verdict(&bare(user), &bare(password)) {
                         Verdict::In(backend) => host = Some(Some(backend)),
-                        Verdict::Silent => host = Some(None),
+                        Verdict::Silent | Verdict::Faulty(_) => host = Some(None),
                         Verdict::Refused => {
                             self.say(&format!("{tag} NO [AUTHENTICATIONFAILED] no"))?;
                             continue;
@@ -235,8 +293,15 @@ impl Session<'_> {
                     self.seen.idled.fetch_add(1, SeqCst);
                     self.say("+ idling")?;
                     assert_eq!(self.hear()?, "DONE");
-                    self.say(&format!("{tag} OK"))?;
+                    self.answer(&format!("{tag} OK"))?;
                 }
+                [tag, "NOOP"] => self.answer(&format!("{tag} OK"))?,
+                [tag, "EXAMINE", "INBOX"] => self.say(&format!("* 1 EXISTS\r\n{tag} OK"))?,
+                [tag, "FETCH", "1", "BODY.PEEK[]"] => self.message([
+                    &format!("* 1 FETCH (BODY[] {{{MESSAGE_BYTES}}}"),
+                    &format!(")\r\n{tag} OK"),
+                    &format!("{tag} BAD no such message"),
+                ])?,
                 [tag, "LOGOUT"] => {
                     self.goodbye(host.is_some());
                     self.say("* BYE")?;
@@ -262,7 +327,7 @@ impl Session<'_> {
                         host = Some(Some(backend));
                         self.say("+OK Logged in.")?;
                     }
-                    Verdict::Silent => {
+                    Verdict::Silent | Verdict::Faulty(_) => {
                         host = Some(None);
                         self.say("+OK Logged in.")?;
                     }
@@ -279,6 +344,8 @@ impl Session<'_> {
                     }
                     self.say(".")?;
                 }
+                ["NOOP"] => self.answer("+OK")?,
+                ["RETR", "1"] => self.message(["+OK", ".", "-ERR no such message"])?,
                 ["QUIT"] => {
                     self.goodbye(host.is_some());
                     return self.say("+OK bye");

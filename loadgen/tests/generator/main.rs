@@ -6,6 +6,7 @@ mod cut_short;
 /// Without the feature there is no --picture.
 #[cfg(feature = "pictures")]
 mod files;
+mod held;
 mod mail;
 mod mailserver;
 mod open_loop;

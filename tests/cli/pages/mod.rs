@@ -245,10 +245,14 @@ fn commands_of_the_pages_work_with_dovecot_2_4() {
     }
 }
 
+fn is_of_the_load_generator(shown: &Shown) -> bool {
+    shown.place.starts_with("loadgen/") || shown.text.starts_with("loadgen ")
+}
+
 /// The commands of all pages but those of the load generator.
 fn shown_to_operators() -> Vec<Shown> {
     let mut shown = commands();
-    shown.retain(|it| !it.place.starts_with("loadgen/"));
+    shown.retain(|it| !is_of_the_load_generator(it));
     shown
 }
 
@@ -277,11 +281,16 @@ fn all_work(shown: &[Shown]) {
 }
 
 /// What a tier's numbers and sockets are on this machine.
-const SMALLER: [(&str, &str); 16] = [
+const SMALLER: [(&str, &str); 20] = [
     ("for i in 1 2 3 4 5", "for i in 1 2"),
     ("loadgen search", "loadgen search --time-limit 2"),
     ("--rate 20000", "--rate 500 --users 100 --seconds 1"),
     ("--pid $", "--users 100 --seconds 0.5 --pid $"),
+    ("--rate 200 ", "--rate 20 "),
+    ("--storm 10 --watch 60", "--storm 0 --watch 0.3"),
+    ("--chatty 300", "--chatty 3"),
+    // The package's script needs systemd.
+    ("--exec homing-upgrade", "--exec true"),
     (
         "--seconds 0.5 --pid $(pidof homing) --seconds 30",
         "--seconds 0.5 --pid $(pidof homing)",
@@ -340,7 +349,7 @@ fn commands_of_the_load_generator_work() {
     });
     let shown: Vec<_> = commands()
         .into_iter()
-        .filter(|shown| shown.place.starts_with("loadgen/"))
+        .filter(is_of_the_load_generator)
         .collect();
     assert!(shown.len() > 10, "{}", shown.len());
     // Results for the commands that read them.

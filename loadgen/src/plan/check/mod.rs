@@ -1,6 +1,7 @@
 //! Contradictions in a plan, found before anything is done.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use crate::error::Error;
 use homing_wire::words::counted;
@@ -9,6 +10,9 @@ use super::{
     Amount, Connections, Load, MAX_CONNECTIONS, MAX_IN_FLIGHT, MAX_INTERVALS, MAX_STORM,
     MAX_TARGETS, MAX_USERS, Plan, Popularity, Security, Target, Users,
 };
+
+/// The event loop keeps no finer times.
+const FASTEST_PACE: Duration = Duration::from_millis(1);
 
 fn wrong(setting: &'static str, problem: String, right: &'static str) -> Result<(), Error> {
     Err(Error::Plan {
@@ -53,6 +57,8 @@ impl Plan {
         self.check_amount()?;
         self.check_load()?;
         self.check_session()?;
+        self.check_commands()?;
+        self.check_watch()?;
         self.check_stub()?;
         if self.lifetime == Connections::PerLogin && self.in_flight != 1 {
             return wrong(
@@ -218,12 +224,67 @@ impl Plan {
         self.targets.iter().all(shown)
     }
 
-    fn check_session(&self) -> Result<(), Error> {
+    /// Whether some target has TLS.
+    pub(crate) fn has_tls(&self) -> bool {
         let secured = |target: &Target| match target {
             Target::Mail(mail) => mail.security != Security::Plain,
             _ => false,
         };
-        let tls = self.targets.iter().any(secured);
+        self.targets.iter().any(secured)
+    }
+
+    fn check_commands(&self) -> Result<(), Error> {
+        let session = &self.session;
+        let busy = u64::from(session.chatty) + u64::from(session.fetching);
+        if busy > 0 && !(self.is_mail() && session.holds()) {
+            let problem = "no mail session is held".to_owned();
+            let right = "a mail target, with --hold or --watch";
+            return wrong("--chatty or --fetching", problem, right);
+        }
+        if busy > u64::from(self.connections) {
+            let problem = format!("{busy} of {}", counted(self.connections, "connection"));
+            let right = "together at most --connections";
+            return wrong("--chatty or --fetching", problem, right);
+        }
+        if session.command_every < FASTEST_PACE {
+            let problem = format!("{:?}", session.command_every);
+            return wrong("--command-every", problem, "at least 0.001 seconds");
+        }
+        Ok(())
+    }
+
+    fn check_watch(&self) -> Result<(), Error> {
+        let Some(watch) = self.session.watch else {
+            return match self.session.exec {
+                Some(_) => wrong("--exec", "nothing is watched".to_owned(), "with --watch"),
+                None => Ok(()),
+            };
+        };
+        let (true, Load::Storm { within }, Users::Known { count, .. }) =
+            (self.is_mail(), self.load, self.users)
+        else {
+            let problem = "it watches the mail sessions of a storm".to_owned();
+            return wrong("--watch", problem, "a mail target, with --storm");
+        };
+        if count != self.connections {
+            let connections = counted(self.connections, "connection");
+            let problem = format!("{} for {connections}", counted(count, "user"));
+            return wrong("--watch", problem, "as many --users as --connections");
+        }
+        if watch.is_zero() || within + watch >= self.time_limit {
+            let problem = format!("{watch:?} after a storm of {within:?}");
+            let right = "more than 0, and together less than --time-limit";
+            return wrong("--watch", problem, right);
+        }
+        Ok(())
+    }
+
+    fn check_session(&self) -> Result<(), Error> {
+        let tls = self.has_tls();
+        if self.session.tls_resume && !tls {
+            let problem = "no target has TLS".to_owned();
+            return wrong("--tls-resume", problem, "a target such as imaps:HOST:993");
+        }
         let trust = self.session.tls_any || self.session.tls_ca.is_some();
         if tls && (!trust || (self.session.tls_any && self.session.tls_ca.is_some())) {
             return wrong(
