@@ -138,6 +138,7 @@ bench:
 # Mail proxies side by side, into benches/results.md: ten minutes, root, two CPUs with nothing else to do.
 # Homing on one CPU and on two alone, in two minutes: make bench-proxy ONLY=cores ROUNDS=20
 # LMTP beside Dovecot alone, in a minute: make bench-proxy ONLY=deliver
+# What 9,000 sessions notice of an upgrade, in two minutes: make bench-proxy ONLY=upgrade
 bench-proxy:
 	sh tests/setup.sh
 	$(CARGO) build --release --workspace
@@ -151,10 +152,11 @@ bench-storm:
 	$(CARGO) build --release -p loadgen --example mail_proxies
 	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
 
-# A million idle sessions beside 100,000, on a driver in memory, into benches/results.md: three minutes, 2 GB.
+# A million idle sessions beside 100,000, on a driver in memory, into benches/results.md: six minutes, 2 GB.
+# Their memory alone, with TLS, in three minutes: make bench-sessions ONLY=memory
 bench-sessions:
 	$(CARGO) build --release --workspace --example homing_in_memory
-	python3 benches/sessions.py
+	python3 benches/sessions.py $(if $(ONLY),--only "$(ONLY)")
 
 # One session over a link with a round trip of 50 ms, into benches/results.md: two minutes, root, two CPUs.
 # Beside another build, whose figures are only printed: make bench-long-link BESIDE=PROGRAM

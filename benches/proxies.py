@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
 """`make bench-proxy`: Homing, nginx, HAProxy and Dovecot as mail proxies, side by side.
 
-    benches/proxies.py [--rounds 30] [--targets homing,nginx] [--only idle,login,cores,deliver] [--beside OTHER]
+    benches/proxies.py [--rounds 30] [--targets homing,nginx] [--only idle,login,upgrade] [--beside OTHER]
 
 All stand before the same mock backends and get the same load in turns. What counts is its CPU time for each
 login, exchange and gigabyte, and its memory for each idle session. The case `cores` compares Homing on
-one CPU and on two, and `deliver` compares its LMTP proxy with Dovecot's. A whole run writes its sections of
-benches/results.md; `--only cores` and `--only deliver` write their section alone.
+one CPU and on two, `deliver` compares its LMTP proxy with Dovecot's, and `upgrade` measures what sessions notice
+of one. Each of these three writes its section of benches/results.md. The other cases write theirs if all of them run.
 Needs root (ports 24, 143 and 993), two CPUs, and what `make bench-proxy` builds and installs before.
 """
 
@@ -24,12 +24,17 @@ import figures
 import proxy_cores
 import proxy_deliveries
 import proxy_rig
+import proxy_upgrade
 from proxy_rig import DEBIAN, RELEASE, Clients, Running, Target, cpu, memory, turns
 
 HEADING = "## Mail proxies"
 PACKAGES = ["nginx-light", "libnginx-mod-mail", "haproxy"]
 # Sessions between which the memory of one is the slope.
 FEW, MANY = 2000, 9500
+# No limit refers to these proxies, and they take most of the time. Their medians get this many rounds at most.
+BYSTANDERS, BYSTANDER_ROUNDS = ("haproxy", "dovecot"), 3
+# Cases with a section of their own.
+APART = ["cores", "deliver", "upgrade"]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -57,12 +62,28 @@ CASES = [
     Case("exchange", "", "sessions 1000", "exchanges 20000", 20_000, "µs", 0.8),
     Case("exchange, TLS", "tls", "sessions 1000", "exchanges 20000", 20_000, "µs", 0.65),
     # A tenth of it in each round.
-    Case("1 GB of bodies", "", "sessions 1", "bodies 10", 1e5, "s", 0.65),
-    Case("1 GB of bodies, TLS", "tls", "sessions 1", "bodies 10", 1e5, "s", 0.65),
+    Case("1 GB of bodies", "", "sessions 1", "bodies 10", 1e5, "s", 0.25),
+    Case("1 GB of bodies, TLS", "tls", "sessions 1", "bodies 10", 1e5, "s", 0.5),
 ]
 RELAY = "bare relay"
-# Bytes for each idle session, at most: 0.8 and 9 KB.
-IDLE = {"": 800, "tls": 9000}
+
+
+@dataclasses.dataclass(frozen=True)
+class Idle:
+    """An idle session, and the bytes that it may take."""
+
+    name: str
+    tls: str
+    limit: int
+    # Only Homing is measured with such settings.
+    settings: str = ""
+
+
+IDLE = [
+    Idle("idle session", "", 800),
+    Idle("idle session, TLS", "tls", 1100),
+    Idle("idle session, TLS to the backend too", "tls", 1400, "imap_backend_port = 993"),
+]
 
 NGINX = """
 daemon off;
@@ -199,28 +220,38 @@ def measure_case(case: Case, rounds: int, targets: list[Target], program: pathli
             pair.clients.do(case.prepare)
             pair.run(case)
         for target in turns(targets, rounds):
-            found[case.name, target.name].append(pairs[target.name].run(case))
+            runs = found[case.name, target.name]
+            if target.name not in BYSTANDERS or len(runs) < BYSTANDER_ROUNDS:
+                runs.append(pairs[target.name].run(case))
         for name, pair in pairs.items():
             print(f"{case.name}: {name} {statistics.median(found[case.name, name]):.2f} {case.unit}", file=sys.stderr)
-            if case.tls == "resume" and (resumed := pair.clients.do("sessions 0")) < case.count * rounds * 0.9:
+            logins = case.count * len(found[case.name, name])
+            if case.tls == "resume" and (resumed := pair.clients.do("sessions 0")) < logins * 0.9:
                 print(f"{name} has resumed only {resumed} sessions", file=sys.stderr)
     return found
 
 
-def measure(wanted: list[str], rounds: int, targets: list[Target], program: pathlib.Path) -> Measured:
+def measure_idle(idle: Idle, target: Target, program: pathlib.Path, many: int) -> float:
+    """Bytes for each session."""
+    few = many * FEW // MANY
+    with Pair(dataclasses.replace(target, text=idle.settings + target.text), 0, program, idle.tls) as pair:
+        pair.clients.do(f"sessions {few}")
+        before = memory(pair.proxy.process.pid)
+        pair.clients.do(f"sessions {many}")
+        used = (memory(pair.proxy.process.pid) - before) / (many - few)
+    print(f"{idle.name}: {target.name} {used:.0f} bytes", file=sys.stderr)
+    return used
+
+
+def measure(wanted: list[str], targets: list[Target], options: argparse.Namespace) -> Measured:
     found: Measured = {}
     for case in CASES:
-        if any(case.name.startswith(word) for word in wanted):
-            found |= measure_case(case, rounds, targets, program)
-    for tls in IDLE if any("idle".startswith(word) for word in wanted) else {}:
-        for target in targets:
-            with Pair(target, 0, program, tls) as pair:
-                pair.clients.do(f"sessions {FEW}")
-                before = memory(pair.proxy.process.pid)
-                pair.clients.do(f"sessions {MANY}")
-                used = (memory(pair.proxy.process.pid) - before) / (MANY - FEW)
-            found[f"idle{tls}", target.name] = [used]
-            print(f"idle {tls}: {target.name} {used:.0f} bytes", file=sys.stderr)
+        if case.name.startswith(tuple(wanted)):
+            found |= measure_case(case, options.rounds, targets, options.program)
+    for idle in IDLE:
+        for target in targets if idle.name.startswith(tuple(wanted)) else []:
+            if not idle.settings or target not in OTHERS:
+                found[idle.name, target.name] = [measure_idle(idle, target, options.program, options.sessions or MANY)]
     return found
 
 
@@ -231,8 +262,8 @@ def tables(found: Measured, targets: list[Target]) -> str:
     for case in CASES:
         if (case.name, names[0]) not in found:
             continue
-        cells = [f"{statistics.median(found[case.name, name]):.1f} {case.unit}" if (case.name, name) in found else ""
-                 for name in names]
+        digits = 2 if case.unit == "s" else 1
+        cells = [f"{statistics.median(found[case.name, name]):.{digits}f} {case.unit}" for name in names]
         ratio = {name: figures.ratios(found[case.name, name], found[case.name, "nginx"])
                  for name in ("homing", RELAY) if {(case.name, name), (case.name, "nginx")} <= found.keys()}
         spread = [figures.spread(ratio[name]) if name in ratio else "" for name in (RELAY, "homing")]
@@ -242,40 +273,54 @@ def tables(found: Measured, targets: list[Target]) -> str:
         beside = [figures.spread(figures.ratios(found[case.name, "homing"], found[case.name, name])) for name in other]
         rows.append([case.name, *cells, *beside, *spread, case.limit, reached])
     ratios = [*(f"Homing / {name}" for name in other), f"{RELAY} / nginx", "Homing / nginx"]
-    text = figures.table(["CPU time", *names, *ratios, "at most", "reached"], rows) + "\n"
+    text = figures.table(["CPU time", *names, *ratios, "at most", "reached"], rows) + "\n" if rows else ""
     rows = []
-    for tls, limit in IDLE.items():
-        if (f"idle{tls}", names[0]) not in found:
+    for idle in IDLE:
+        values = {name: found[idle.name, name][0] for name in names if (idle.name, name) in found}
+        if not values:
             continue
-        values = {name: found.get((f"idle{tls}", name), [0.0])[0] for name in names}
-        reached = "" if "homing" not in values else "yes" if values["homing"] <= limit else "**no**"
-        cells = [f"{value / 1000:.2f} KB" if value else "" for value in values.values()]
-        rows.append([f"idle session{', TLS' if tls else ''}", *cells, f"{limit / 1000} KB", reached])
+        reached = "" if "homing" not in values else "yes" if values["homing"] <= idle.limit else "**no**"
+        cells = [f"{values[name] / 1000:.2f} KB" if name in values else "" for name in names]
+        rows.append([idle.name, *cells, f"{idle.limit / 1000} KB", reached])
     if rows:
         text += "\n" + figures.table(["memory", *names, "at most", "reached"], rows) + "\n"
     return text
 
 
-def write(text: str, rounds: int) -> None:
+def write(text: str, rounds: int, targets: list[Target]) -> None:
     """Puts the part into benches/results.md, in the place of the old one."""
-    parts = [(f"Written by `make bench-proxy`, {rounds} rounds in turns. {proxy_rig.about_medians(rounds)} "
+    names = [target.name for target in targets]
+    few = " and ".join(name for name in names if name in BYSTANDERS and rounds > BYSTANDER_ROUNDS)
+    fewer = f", {BYSTANDER_ROUNDS} for {few}" if few else ""
+    parts = [(f"Written by `{proxy_rig.command()}`, {rounds} rounds in turns{fewer}. {proxy_rig.about_medians(rounds)} "
               "The proxy has one CPU, clients and backends have the other. All proxies log each login. "
               "The other proxies are those of Debian 13, with OpenSSL 3.5. TLS has AES-128-GCM, an ECDSA P-256 "
               "certificate and the group P-256, unless the row names another. Each login checks its group. "
+              "A body is an IMAP literal of 10 MB. "
               f"Memory is the slope between {FEW:,} and {MANY:,} sessions."),
              (f"The {RELAY} knows no mail, writes no log and has no limits (`loadgen/examples/uring_relay`). For "
               "logins and exchanges its time is that of the kernel and of the TLS library, which no proxy can avoid. "
               "It is no lower limit for large bodies.")]
-    proxy_rig.write(HEADING, parts, text)
+    proxy_rig.write(HEADING, parts if RELAY in names else parts[:1], text)
 
 
-def main() -> None:
+def arguments() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=30)
+    parser.add_argument("--upgrades", type=int, default=5)
+    parser.add_argument("--sessions", type=int, help="fewer of them in the cases idle and upgrade, for a trial")
     parser.add_argument("--targets", help="some of them: homing," + ",".join(target.name for target in OTHERS))
     parser.add_argument("--only", help="cases that begin so, such as login,idle,cores")
     proxy_rig.add_programs(parser)
+    parser.add_argument("--loadgen", type=pathlib.Path, default=RELEASE / "loadgen")
+    return parser
+
+
+def main() -> None:
+    parser = arguments()
     options = parser.parse_args()
+    if min(options.rounds, options.upgrades) < 1 or options.sessions is not None and options.sessions < 10:
+        parser.error("--rounds and --upgrades must be at least 1, and --sessions at least 10")
     builds = proxy_rig.builds(options)
     targets = [*builds, *OTHERS]
     if options.targets:
@@ -284,28 +329,36 @@ def main() -> None:
             parser.error(f"no such target: {', '.join(sorted(unknown))}")
         targets = [target for target in targets if target.name in [*names, "other build"]]
     wanted = re.split(",(?! )", options.only) if options.only else [""]
-    cases = [*(case.name for case in CASES), "idle", "cores", "deliver"]
+    cases = [*(case.name for case in CASES), *(idle.name for idle in IDLE), *APART]
     if not all(any(case.startswith(word) for case in cases) for word in wanted):
         parser.error(f"no such case: {options.only}; there are: {'; '.join(cases)}")
-    builds = [build for build in builds if build in targets]
+    cases = [case for case in cases if case.startswith(tuple(wanted))]
+    has_homing = builds[-1] in targets
+    writes = has_homing and proxy_rig.has_defaults(parser, options, "sessions", "loadgen")
     proxy_rig.descriptors()
-    if any(build.name == "homing" for build in builds) and any("deliver".startswith(word) for word in wanted):
+    if has_homing and "deliver" in cases:
         print(text := proxy_deliveries.table(builds, options.rounds))
-        if proxy_rig.has_defaults(parser, options):
+        if writes:
             proxy_deliveries.write(text, options.rounds)
-    if not (wanted := [word for word in wanted if word != "deliver"]):
+    if cases == ["deliver"]:
         return
-    if wanted != ["cores"] and any(target.inside for target in targets):
+    if set(cases) - set(APART) and any(target.inside for target in targets):
         install()
     with proxy_rig.backends(options.program) as backends:
-        if found := measure(wanted, options.rounds, targets, options.program):
+        if found := measure(wanted, targets, options):
             print(text := tables(found, targets))
-            if proxy_rig.has_defaults(parser, options, "targets", "only"):
-                write(text, options.rounds)
-        if builds and any("cores".startswith(word) for word in wanted):
+            # Some rows alone would take the others out of the section.
+            if writes and {case.name for case in CASES} | {idle.name for idle in IDLE} <= set(cases):
+                write(text, options.rounds, targets)
+        if has_homing and "cores" in cases:
             print(text := proxy_cores.table(builds, options.rounds, options.program, backends))
-            if proxy_rig.has_defaults(parser, options):
+            if writes:
                 proxy_cores.write(text, options.rounds)
+        if has_homing and "upgrade" in cases:
+            sessions = options.sessions or proxy_upgrade.SESSIONS
+            print(text := proxy_upgrade.table(builds, options.upgrades, options.loadgen, sessions))
+            if writes:
+                proxy_upgrade.write(text, options.upgrades)
 
 
 if __name__ == "__main__":

@@ -9,6 +9,7 @@ import dataclasses
 import os
 import pathlib
 import resource
+import shlex
 import shutil
 import signal
 import socket
@@ -88,6 +89,11 @@ def has_defaults(parser: argparse.ArgumentParser, options: argparse.Namespace, *
     return all(getattr(options, name) == parser.get_default(name) for name in ("homing", "beside", "program", *names))
 
 
+def command() -> str:
+    """The command line of this run, for results.md."""
+    return shlex.join([f"benches/{pathlib.Path(sys.argv[0]).name}", *sys.argv[1:]])
+
+
 def descriptors() -> None:
     """A proxy needs two for each session."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -148,12 +154,12 @@ class Running:
                   "backends": " ".join(BACKENDS),
                   "servers": "\n".join(f"    server b{at} {ip}:143" for at, ip in enumerate(BACKENDS))}
         (self.folder / target.file).write_text(target.text.format(**values))
-        command = [word.format(**values) for word in target.command]
+        words = [word.format(**values) for word in target.command]
         if target.inside:
-            command = ["chroot", str(DEBIAN), *command]
+            words = ["chroot", str(DEBIAN), *words]
         self.log = self.folder / "output"
         with self.log.open("w") as log:
-            self.process = subprocess.Popen(["taskset", "-c", target.cpus, *command], stdout=log, stderr=log,
+            self.process = subprocess.Popen(["taskset", "-c", target.cpus, *words], stdout=log, stderr=log,
                                             stdin=subprocess.DEVNULL, start_new_session=True)
         self.wait()
 
@@ -212,14 +218,14 @@ class Clients:
         self.process = subprocess.Popen(["taskset", "-c", "0", program, "clients", to, *([tls] if tls else [])],
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
-    def do(self, command: str) -> int:
+    def do(self, line: str) -> int:
         """Returns how many TLS sessions were resumed until then."""
         assert self.process.stdin and self.process.stdout
-        self.process.stdin.write(command + "\n")
+        self.process.stdin.write(line + "\n")
         self.process.stdin.flush()
         answer = self.process.stdout.readline()
         if not answer:
-            raise RuntimeError(f"the clients have failed at: {command}")
+            raise RuntimeError(f"the clients have failed at: {line}")
         return int(answer)
 
     def stop(self) -> None:
@@ -236,9 +242,10 @@ def turns(targets: list[Target], rounds: int) -> Iterator[Target]:
 
 @contextlib.contextmanager
 def backends(program: pathlib.Path, login_seconds: int = 0) -> Iterator[int]:
-    """Runs the mock backends, and gives their process ID."""
-    command = ["taskset", "-c", "0", str(program), "backends", str(login_seconds), *(f"{ip}:143" for ip in BACKENDS)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+    """Runs the mock backends, with TLS at port 993, and gives their process ID."""
+    addresses = [f"{ip}:{port}" for port in (143, 993) for ip in BACKENDS]
+    words = ["taskset", "-c", "0", str(program), "backends", str(login_seconds), *addresses]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout
             if process.stdout.readline() != "ready\n":

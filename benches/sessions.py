@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """`make bench-sessions`: what 1,000,000 idle sessions cost, beside 100,000.
 
-    benches/sessions.py [--rounds 20] [--sessions 1000000]
+    benches/sessions.py [--rounds 20] [--sessions 1000000] [--only memory|requests] [--handshake full]
 
 The program is Homing with clients and backends in memory (benches/in_memory). Operators' requests take the real way.
-A run with the usual sizes writes its section of benches/results.md; any other is only printed. Needs 2 GB of memory.
+The part `requests` times them; the part `memory` measures the process with sessions that have TLS.
+A run with the usual sizes writes its sections of benches/results.md; any other is only printed. Needs 2 GB of memory.
 """
 
 import argparse
@@ -24,6 +25,10 @@ import figures
 import proxy_rig
 
 HEADING = "## A million sessions"
+MEMORY_HEADING = "## Memory of a million sessions"
+# Bytes of the whole process for each of a million sessions with TLS.
+MEMORY_LIMIT = 1100
+HANDSHAKES = {"resumed": "a resumed TLS 1.2 handshake", "full": "a full TLS 1.3 handshake"}
 BACKENDS = [f"{proxy_rig.NET}.3.{number}" for number in range(1, 101)]
 CONFIG = """
 director_mail_servers = "{backends}"
@@ -35,6 +40,7 @@ mail_unlimited_networks = "127.0.0.0/8"
 [[listener]]
 type = "imap"
 address = "{address}:1143"
+ssl = {ssl}
 
 [[listener]]
 type = "http"
@@ -47,7 +53,8 @@ IDLE_SECONDS = 3
 # Each round takes the median of this many requests.
 REQUESTS = 5
 FLUSHES = 6
-LIMIT_SECONDS = 600
+# For a million full handshakes.
+LIMIT_SECONDS = 1200
 
 
 class Proxy:
@@ -110,19 +117,25 @@ class Proxy:
         self.ask(f"/api/v1/backends/{backend}/flush", "POST")
         page = f"/api/v1/sessions?limit=1&backend={backend}"
         self.wait("the flush", lambda: not json.loads(self.ask(page))["items"], 0.1)
-        return (proxy_rig.cpu(self.process.pid) - began) * 1e6 / (before - self.count())
+        used = proxy_rig.cpu(self.process.pid) - began
+        if not (moved := before - self.count()):
+            sys.exit(f"{backend} had no session to flush: give more --sessions")
+        return used * 1e6 / moved
 
 
 @contextlib.contextmanager
-def filled(program: pathlib.Path, sessions: int, number: int) -> Iterator[Proxy]:
+def filled(program: pathlib.Path, sessions: int, number: int, handshake: str = "") -> Iterator[Proxy]:
+    """`handshake`: that of the clients, if they have TLS."""
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
         folder = pathlib.Path(name)
         folder.chmod(0o755)
-        config = CONFIG.format(backends=" ".join(BACKENDS), address=f"{proxy_rig.NET}.1.{number}", folder=folder)
+        config = CONFIG.format(backends=" ".join(BACKENDS), address=f"{proxy_rig.NET}.1.{number}", folder=folder,
+                               ssl=json.dumps(bool(handshake)))
         (folder / "homing.toml").write_text(config)
         command = [str(program), "run", "--config", str(folder / "homing.toml")]
+        environment = {"SESSIONS": str(sessions), "HOMING_ADMIN_SOCKET": ""} | ({"TLS": handshake} if handshake else {})
         with (folder / "log").open("w") as log, subprocess.Popen(
-                command, env={"SESSIONS": str(sessions)}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
+                command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
                 text=True) as process:
             try:
                 proxy = Proxy(process, folder, sessions)
@@ -192,26 +205,66 @@ def measure(proxies: list[Proxy], rounds: int) -> str:
     return figures.table(["", *(f"{proxy.sessions:,}" for proxy in proxies), "ratio", "target", "reached"], rows)
 
 
+def memory(program: pathlib.Path, sessions: int, handshake: str) -> str:
+    """One process after the other. The smaller one gives the slope."""
+    counts, used = [sessions // 10, sessions], []
+    for number, count in enumerate(counts):
+        began = time.monotonic()
+        with filled(program, count, number + 1, handshake) as proxy:
+            print(f"{count:,} logins in {time.monotonic() - began:.0f} s", file=sys.stderr)
+            time.sleep(SETTLE_SECONDS)
+            used.append(proxy_rig.memory(proxy.process.pid))
+            if (left := proxy.count()) != count:
+                sys.exit(f"{left} of {count} sessions are left")
+    slope, limit = (used[1] - used[0]) / (counts[1] - counts[0]), MEMORY_LIMIT * sessions
+    row = ["idle sessions, TLS", *(f"{it / 1e6:,.0f} MB" for it in used), f"{slope / 1000:.2f} KB",
+           f"{limit / 1e6:,.0f} MB", verdict(used[1] <= limit)]
+    return figures.table(["memory", *(f"{it:,}" for it in counts), "each further one", "at most", "reached"], [row])
+
+
+def write_requests(text: str, rounds: int) -> None:
+    proxy_rig.write(HEADING, [
+        (f"Written by `make bench-sessions`, {rounds} rounds in turns, and {FLUSHES} for the flush. Two "
+         f"whole processes run side by side, each with one mail thread and {len(BACKENDS)} backends. Each session "
+         "has its own user. Clients and backends are in memory, so the kernel's part is missing."),
+        ("Requests go by HTTP and are timed at the client. Idle time is that of the whole process, before the "
+         "first refresh of a user. A turn is the CPU time of the mail thread between two waits. A virtual machine "
+         "may count the pauses of its host as CPU time."),
+    ], text)
+
+
+def write_memory(text: str, handshake: str) -> None:
+    proxy_rig.write(MEMORY_HEADING, [
+        (f"Written by `{proxy_rig.command()}`. The figure is the proportional set size of the whole process, with its "
+         "user table. Each session has its own user, and TLS towards the client. "
+         f"Each client makes {HANDSHAKES[handshake]}, and logs in."),
+        ("Clients and backends are in memory, and take 16 bytes a session. So the kernel's sockets are missing, and so "
+         "is what the io_uring or epoll driver keeps for each. [Mail proxies](#mail-proxies) has the slope with real "
+         "sockets."),
+    ], text)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=20)
     parser.add_argument("--sessions", type=int, default=1_000_000)
+    parser.add_argument("--only", choices=["memory", "requests"])
+    parser.add_argument("--handshake", choices=HANDSHAKES, default="resumed", help="of the clients in the part memory")
     parser.add_argument("--program", type=pathlib.Path, default=proxy_rig.RELEASE / "examples/homing_in_memory")
     options = parser.parse_args()
-    if options.rounds < 1 or options.sessions < 1000 * options.rounds:
+    if options.rounds < 1 or options.sessions < 1000 * (1 if options.only == "memory" else options.rounds):
         parser.error("--rounds must be at least 1, and each round needs 1,000 --sessions")
-    with (filled(options.program, options.sessions // 10, 1) as few,
-          filled(options.program, options.sessions, 2) as many):
-        print(text := measure([few, many], options.rounds))
-    if all(getattr(options, name) == parser.get_default(name) for name in ("sessions", "program")):
-        proxy_rig.write(HEADING, [
-            (f"Written by `make bench-sessions`, {options.rounds} rounds in turns, and {FLUSHES} for the flush. Two "
-             f"whole processes run side by side, each with one mail thread and {len(BACKENDS)} backends. Each session "
-             "has its own user. Clients and backends are in memory, so the kernel's part is missing."),
-            ("Requests go by HTTP and are timed at the client. Idle time is that of the whole process, before the "
-             "first refresh of a user. A turn is the CPU time of the mail thread between two waits. A virtual machine "
-             "may count the pauses of its host as CPU time."),
-        ], text)
+    writes = all(getattr(options, name) == parser.get_default(name) for name in ("sessions", "program"))
+    if options.only != "memory":
+        with (filled(options.program, options.sessions // 10, 1) as few,
+              filled(options.program, options.sessions, 2) as many):
+            print(text := measure([few, many], options.rounds))
+        if writes:
+            write_requests(text, options.rounds)
+    if options.only != "requests":
+        print(text := memory(options.program, options.sessions, options.handshake))
+        if writes:
+            write_memory(text, options.handshake)
 
 
 if __name__ == "__main__":

@@ -1,9 +1,10 @@
 //! A driver whose sockets are scripted peers. They take every byte at once.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -13,6 +14,9 @@ use homing::net::io::wait;
 use homing::wire::wiping::Secret;
 use nix::poll::{PollFlags, PollTimeout};
 use nix::time::{ClockId, clock_gettime};
+use rustls::ClientConfig;
+
+use super::tls::TlsClient;
 
 /// CPU time between two waits, in nanoseconds.
 pub static LONGEST_TURN: AtomicU64 = AtomicU64::new(0);
@@ -32,12 +36,12 @@ enum Role {
     Closed,
 }
 
+/// All that an idle peer keeps. It counts as the proxy's memory, so it is small.
 struct Peer {
     owner: u32,
     role: Role,
     /// Its owner has asked for the next bytes.
     is_read: bool,
-    unread: Vec<u8>,
 }
 
 pub struct MemoryDriver {
@@ -52,6 +56,11 @@ pub struct MemoryDriver {
     logging_in: usize,
     greeted: usize,
     peers: Vec<Peer>,
+    /// What peers have sent and the proxy has not read, by socket.
+    unread: BTreeMap<u32, Vec<u8>>,
+    tls: Option<Arc<ClientConfig>>,
+    /// The clients' side of TLS, until their login.
+    secured: BTreeMap<u32, TlsClient>,
     events: VecDeque<Event>,
     readable: VecDeque<Sock>,
     received: Vec<u8>,
@@ -63,7 +72,11 @@ fn cpu_time() -> io::Result<Duration> {
 }
 
 impl MemoryDriver {
-    pub fn new(wake: BorrowedFd<'_>, sessions: usize) -> io::Result<MemoryDriver> {
+    pub fn new(
+        wake: BorrowedFd<'_>,
+        sessions: usize,
+        tls: Option<Arc<ClientConfig>>,
+    ) -> io::Result<MemoryDriver> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let connected = TcpStream::connect(listener.local_addr()?)?;
         // Both ends stay open as long as the process.
@@ -77,6 +90,9 @@ impl MemoryDriver {
             logging_in: 0,
             greeted: 0,
             peers: Vec::with_capacity(2 * sessions),
+            unread: BTreeMap::new(),
+            tls,
+            secured: BTreeMap::new(),
             events: VecDeque::new(),
             readable: VecDeque::new(),
             received: Vec::new(),
@@ -84,46 +100,62 @@ impl MemoryDriver {
         })
     }
 
-    fn add(&mut self, owner: u32, role: Role, unread: &[u8]) -> Sock {
+    fn add(&mut self, owner: u32, role: Role) -> Sock {
         self.peers.push(Peer {
             owner,
             role,
             is_read: false,
-            unread: unread.to_vec(),
         });
         Sock(self.peers.len() as u32 - 1)
+    }
+
+    /// A peer sends these lines, and what its TLS has to say.
+    fn say(&mut self, sock: Sock, lines: &str) {
+        let bytes = match self.secured.get_mut(&sock.0) {
+            Some(tls) => tls.seal(lines.as_bytes()),
+            None => lines.into(),
+        };
+        if !bytes.is_empty() {
+            self.unread.entry(sock.0).or_default().extend(bytes);
+            self.readable.push_back(sock);
+        }
     }
 
     fn peer(&mut self, sock: Sock) -> &mut Peer {
         &mut self.peers[sock.0 as usize]
     }
 
-    /// A peer gets these whole lines.
-    fn deliver(&mut self, sock: Sock, lines: &[u8]) {
-        let (peer, lines) = (
-            &mut self.peers[sock.0 as usize],
-            String::from_utf8_lossy(lines),
-        );
-        match peer.role {
+    /// A peer gets whole lines, or records of TLS.
+    fn deliver(&mut self, sock: Sock, bytes: &[u8]) {
+        let opened = self.secured.get_mut(&sock.0).map(|tls| tls.open(bytes));
+        let lines = String::from_utf8_lossy(opened.as_deref().unwrap_or(bytes));
+        let answer = match self.peer(sock).role {
+            _ if lines.is_empty() => String::new(),
             Role::NewClient => {
                 self.greeted += 1;
-                peer.unread = format!("a LOGIN user{}@example.org secret\r\n", self.greeted).into();
-                peer.role = Role::LoggingIn;
+                self.peer(sock).role = Role::LoggingIn;
+                format!("a LOGIN user{}@example.org secret\r\n", self.greeted)
             }
             Role::LoggingIn => {
                 assert!(lines.contains("a OK"), "a login has failed: {lines}");
                 self.logging_in -= 1;
-                peer.role = Role::IdleClient;
+                self.peer(sock).role = Role::IdleClient;
+                let tls = self.secured.remove(&sock.0);
+                let is_full = tls.is_some_and(|tls| tls.has_missed_resumption());
+                assert!(
+                    !is_full || self.greeted <= 2 * LOGINS_AT_ONCE,
+                    "no resumption"
+                );
+                return;
             }
             Role::Backend => {
-                for tag in lines.lines().filter_map(|line| line.split(' ').next()) {
-                    peer.unread
-                        .extend(format!("{tag} OK [CAPABILITY IMAP4rev1] done\r\n").bytes());
-                }
+                let tags = lines.lines().filter_map(|line| line.split(' ').next());
+                tags.map(|tag| format!("{tag} OK [CAPABILITY IMAP4rev1] done\r\n"))
+                    .collect()
             }
-            Role::IdleClient | Role::Closed => {}
-        }
-        self.readable.push_back(sock);
+            Role::IdleClient | Role::Closed => return,
+        };
+        self.say(sock, &answer);
     }
 }
 
@@ -161,8 +193,10 @@ impl Driver for MemoryDriver {
         }
         while let Some(sock) = self.readable.pop_front() {
             let peer = &mut self.peers[sock.0 as usize];
-            if peer.is_read && !peer.unread.is_empty() && peer.role != Role::Closed {
-                (peer.is_read, self.received) = (false, std::mem::take(&mut peer.unread));
+            if peer.is_read
+                && let Some(unread) = self.unread.remove(&sock.0)
+            {
+                (peer.is_read, self.received) = (false, unread);
                 return Some(Event::Received(peer.owner));
             }
         }
@@ -179,21 +213,24 @@ impl Driver for MemoryDriver {
     }
 
     fn adopt(&mut self, _: OwnedFd, owner: u32) -> io::Result<Sock> {
-        Ok(self.add(owner, Role::NewClient, b""))
+        let sock = self.add(owner, Role::NewClient);
+        if let Some(config) = &self.tls {
+            self.secured.insert(sock.0, TlsClient::new(config));
+            self.say(sock, "");
+        }
+        Ok(sock)
     }
 
     fn dial(&mut self, _: OwnedFd, _: SocketAddr, _: Mono, owner: u32) -> io::Result<Sock> {
         self.events.push_back(Event::Connected(owner));
-        Ok(self.add(
-            owner,
-            Role::Backend,
-            b"* OK [CAPABILITY IMAP4rev1] ready\r\n",
-        ))
+        let sock = self.add(owner, Role::Backend);
+        self.say(sock, "* OK [CAPABILITY IMAP4rev1] ready\r\n");
+        Ok(sock)
     }
 
     fn read(&mut self, sock: Sock) {
         self.peer(sock).is_read = true;
-        if !self.peer(sock).unread.is_empty() {
+        if self.unread.contains_key(&sock.0) {
             self.readable.push_back(sock);
         }
     }
@@ -215,6 +252,8 @@ impl Driver for MemoryDriver {
 
     fn close(&mut self, sock: Sock) {
         self.peer(sock).role = Role::Closed;
+        self.unread.remove(&sock.0);
+        self.secured.remove(&sock.0);
     }
 
     fn fd(&self, _: Sock) -> BorrowedFd<'_> {

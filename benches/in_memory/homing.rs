@@ -3,8 +3,11 @@
 //! `SESSIONS` clients log in through the real dialogue, each as a user of its own, and then idle. Everything else has its
 //! real sockets: HTTP, the admin socket and the ring. Each line on standard input is answered with the CPU time of the
 //! mail thread's longest turn since the last line, in nanoseconds.
+//!
+//! With `TLS=resumed` or `TLS=full` the clients begin with such a handshake; the listener needs `ssl = true`.
 
 mod driver;
+mod tls;
 
 use std::alloc::System;
 use std::process::ExitCode;
@@ -26,7 +29,8 @@ fn main() -> ExitCode {
         let sessions = std::env::var("SESSIONS").expect("SESSIONS is set");
         let sessions = sessions.parse().expect("SESSIONS is a number");
         std::thread::spawn(report_turns);
-        Ok(Box::new(driver::MemoryDriver::new(wake, sessions)?))
+        let tls = std::env::var("TLS").ok().map(|kind| tls::config(&kind));
+        Ok(Box::new(driver::MemoryDriver::new(wake, sessions, tls)?))
     });
     homing::cli::main()
 }

@@ -1,38 +1,43 @@
 //! IMAP servers that take any password, and the auth server that nginx asks.
 
+use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
+use rustls::crypto::aws_lc_rs;
+use rustls::{ServerConfig, ServerConnection};
 use socket2::SockRef;
 
-use super::wire::{ANSWER, body, is_later, wait};
+use super::wire::{FLAGS, body, is_later, wait};
 
-const GREETING: &[u8] = b"* OK [CAPABILITY IMAP4rev1 SASL-IR ID AUTH=PLAIN] ready\r\n";
+const GREETING: &str = "* OK [CAPABILITY IMAP4rev1 SASL-IR ID AUTH=PLAIN] ready\r\n";
 /// Where nginx asks for a user's backend, at the first address.
 const AUTH_PORT: u16 = 8143;
+/// Here TLS begins with the first byte.
+const TLS_PORT: u16 = 993;
 /// A longer line is nobody's.
 const MAX_LINE: usize = 8192;
 /// Linux's default limit. With a short queue a storm would measure the kernel's retries at the backends.
 const BACKLOG: i32 = 4096;
 
-/// What waits for a peer: a text, then perhaps the body.
-#[derive(Default)]
-struct Unsent {
-    text: Vec<u8>,
-    body: Option<usize>,
-}
-
 struct Peer {
     stream: TcpStream,
+    tls: Option<Box<ServerConnection>>,
     is_http: bool,
     line: Vec<u8>,
     /// The command that a literal or a response belongs to.
     open: Option<String>,
-    unsent: Unsent,
+    /// The tag of IDLE.
+    idle: Option<String>,
+    /// Texts and bodies that wait to be sent, and how much of the first has been.
+    unsent: VecDeque<Cow<'static, [u8]>>,
+    sent: usize,
+    has_logged_out: bool,
     /// The next login is answered after a delay.
     is_slow: bool,
     /// The tag of the login that waits for this delay.
@@ -40,27 +45,40 @@ struct Peer {
 }
 
 impl Peer {
-    fn new(stream: TcpStream, is_http: bool, is_slow: bool) -> Peer {
-        let text = if is_http { &[] } else { GREETING }.to_vec();
-        Peer {
+    fn new(stream: TcpStream, tls: Option<ServerConnection>, is_http: bool, is_slow: bool) -> Peer {
+        let mut peer = Peer {
             stream,
+            tls: tls.map(Box::new),
             is_http,
             line: Vec::new(),
             open: None,
-            unsent: Unsent { text, body: None },
+            idle: None,
+            unsent: VecDeque::new(),
+            sent: 0,
+            has_logged_out: false,
             is_slow,
             delayed: None,
+        };
+        if !is_http {
+            peer.say(GREETING);
         }
+        peer
     }
 
     fn say(&mut self, text: &str) {
-        self.unsent.text.extend_from_slice(text.as_bytes());
+        match self.unsent.back_mut() {
+            Some(Cow::Owned(last)) => last.extend_from_slice(text.as_bytes()),
+            _ => self.unsent.push_back(text.as_bytes().to_vec().into()),
+        }
     }
 
     /// One line of IMAP.
     fn imap(&mut self, line: &str) {
         if let Some(tag) = self.open.take() {
             return self.end_login(&tag, line);
+        }
+        if let Some(tag) = self.idle.take() {
+            return self.say(&format!("{tag} OK done\r\n"));
         }
         let mut words = line.splitn(3, ' ');
         let (tag, word) = (
@@ -69,8 +87,19 @@ impl Peer {
         );
         let rest = words.next().unwrap_or_default();
         match word.to_ascii_uppercase().as_str() {
-            "UID" => self.unsent.text.extend_from_slice(ANSWER),
-            "FETCH" => self.unsent.body = Some(0),
+            "UID" => self.say(&format!("{FLAGS}{tag} OK done\r\n")),
+            "FETCH" => {
+                self.unsent.push_back(body().into());
+                self.say(&format!("{tag} OK done\r\n"));
+            }
+            "IDLE" => {
+                self.idle = Some(tag.to_owned());
+                self.say("+ idling\r\n");
+            }
+            "LOGOUT" => {
+                self.has_logged_out = true;
+                self.say(&format!("* BYE Logging out\r\n{tag} OK done\r\n"));
+            }
             "CAPABILITY" => {
                 self.say(&format!(
                     "* CAPABILITY IMAP4rev1 SASL-IR ID\r\n{tag} OK done\r\n"
@@ -101,7 +130,11 @@ impl Peer {
     fn read(&mut self, backends: &[SocketAddr]) -> io::Result<()> {
         let mut buffer = [0; 16 * 1024];
         loop {
-            match self.stream.read(&mut buffer) {
+            let read = match &mut self.tls {
+                None => self.stream.read(&mut buffer),
+                Some(tls) => rustls::Stream::new(&mut **tls, &mut self.stream).read(&mut buffer),
+            };
+            match read {
                 Ok(0) => return Err(io::Error::other("gone")),
                 Ok(count) => self.line.extend_from_slice(&buffer[..count]),
                 Err(error) if is_later(&error) => break,
@@ -143,29 +176,44 @@ impl Peer {
         ));
     }
 
+    /// Sends as much as there is room for. An error ends the connection, as after LOGOUT.
     fn flush(&mut self) -> io::Result<()> {
+        match self.send() {
+            Err(error) if is_later(&error) => Ok(()),
+            Ok(()) if self.has_logged_out => Err(io::Error::other("logged out")),
+            sent => sent,
+        }
+    }
+
+    fn send(&mut self) -> io::Result<()> {
         loop {
-            let Unsent { text, body: at } = &mut self.unsent;
-            let bytes = match *at {
-                _ if !text.is_empty() => text.as_slice(),
-                Some(at) => &body()[at..],
-                None => return Ok(()),
+            while let Some(tls) = self.tls.as_mut().filter(|tls| tls.wants_write()) {
+                tls.write_tls(&mut self.stream)?;
+            }
+            let Some(first) = self.unsent.front() else {
+                return Ok(());
             };
-            let sent = match self.stream.write(bytes) {
-                Ok(sent) => sent,
-                Err(error) if is_later(&error) => return Ok(()),
-                Err(error) => return Err(error),
+            self.sent += match &mut self.tls {
+                None => self.stream.write(&first[self.sent..])?,
+                Some(tls) => tls.writer().write(&first[self.sent..])?,
             };
-            if !text.is_empty() {
-                drop(text.drain(..sent));
-            } else if let Some(from) = at {
-                *from += sent;
-                if *from == body().len() {
-                    *at = None;
-                }
+            if self.sent == first.len() {
+                self.unsent.pop_front();
+                self.sent = 0;
             }
         }
     }
+}
+
+/// With a self-signed certificate.
+fn tls_config() -> Result<Arc<ServerConfig>, Box<dyn std::error::Error + Send + Sync>> {
+    let made = rcgen::generate_simple_self_signed(["backend.example".to_owned()])?;
+    let key = made.signing_key.serialize_der().try_into()?;
+    let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(vec![made.cert.der().clone()], key)?;
+    Ok(Arc::new(config))
 }
 
 /// Serves for ever. A login takes `login_time`.
@@ -180,6 +228,9 @@ pub fn serve(at: &[SocketAddr], login_time: Duration) -> io::Result<()> {
             .register(&mut listener, Token(number), Interest::READABLE)?;
         listeners.push(listener);
     }
+    let tls = tls_config().map_err(io::Error::other)?;
+    let has_tls = |at: &SocketAddr| at.port() == TLS_PORT;
+    let for_nginx: Vec<_> = at.iter().copied().filter(|at| !has_tls(at)).collect();
     println!("ready");
     let (mut peers, mut next) = (HashMap::<usize, Peer>::new(), listeners.len());
     let mut events = Events::with_capacity(1024);
@@ -202,7 +253,7 @@ pub fn serve(at: &[SocketAddr], login_time: Duration) -> io::Result<()> {
                 let Some(peer) = peers.get_mut(&key) else {
                     continue;
                 };
-                if peer.flush().and_then(|()| peer.read(at)).is_err() {
+                if peer.flush().and_then(|()| peer.read(&for_nginx)).is_err() {
                     peers.remove(&key);
                 } else if let Some(tag) = peer.delayed.take() {
                     logins.push_back((Instant::now() + login_time, key, tag));
@@ -214,7 +265,10 @@ pub fn serve(at: &[SocketAddr], login_time: Duration) -> io::Result<()> {
                 let interest = Interest::READABLE | Interest::WRITABLE;
                 poll.registry()
                     .register(&mut stream, Token(next), interest)?;
-                let peer = Peer::new(stream, key == at.len(), !login_time.is_zero());
+                let secured = at.get(key).is_some_and(has_tls);
+                let secured = secured.then(|| ServerConnection::new(Arc::clone(&tls)));
+                let secured = secured.transpose().map_err(io::Error::other)?;
+                let peer = Peer::new(stream, secured, key == at.len(), !login_time.is_zero());
                 peers.insert(next, peer);
                 next += 1;
             }

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! mail_proxies backends SECONDS ADDRESS…    IMAP servers whose logins take that long, and nginx's auth server at the
-//!                                           first address, port 8143
+//!                                           first address, port 8143. Port 993 has TLS
 //! mail_proxies storm ADDRESS N              N clients log in at once; prints the outcome as JSON
 //! mail_proxies handshakes ADDRESS CONTROL N N handshakes at once, and NOOPs at both proxies; prints the outcome as JSON
 //! mail_proxies clients ADDRESS [TLS]        answers each line on standard input when it is done, with the number
@@ -46,8 +46,8 @@ fn clients(to: SocketAddr, tls: Option<&str>) -> io::Result<()> {
         match what {
             "sessions" => clients.sessions(count)?,
             "logins" => clients.logins(count)?,
-            "exchanges" => clients.ask(count, wire::ASK, wire::ANSWER.len())?,
-            "bodies" => clients.ask(count, wire::FETCH, wire::body().len())?,
+            "exchanges" => clients.ask(count, wire::ASK, wire::ANSWER)?,
+            "bodies" => clients.ask(count, wire::FETCH, wire::fetched())?,
             other => return Err(io::Error::other(format!("no such order: {other}"))),
         }
         println!("{}", clients.resumed);

@@ -16,36 +16,33 @@ use socket2::{Domain, Socket, Type};
 
 /// A usual command of a mail reader.
 pub const ASK: &[u8; 30] = b"a01 UID FETCH 123456 (FLAGS)\r\n";
-/// The answer to it.
-pub const ANSWER: &[u8; 200] = &{
-    let mut answer = [b'x'; 200];
-    let (head, tail) = (b"* OK ", b"\r\na01 OK done\r\n");
-    let mut at = 0;
-    while at < head.len() {
-        answer[at] = head[at];
-        at += 1;
-    }
-    at = 0;
-    while at < tail.len() {
-        answer[200 - tail.len() + at] = tail[at];
-        at += 1;
-    }
-    answer
-};
+/// The answer to it is this line and the tagged one: 200 bytes.
+pub const FLAGS: &str = "* 1 FETCH (UID 123456 FLAGS (\\Seen \\Answered \\Flagged $Forwarded $MDNSent $NotJunk NonJunk \
+                         $label1 $label2 $label3 $label4 $label5 $HasAttachment $IsNotification $Important invoices_o))\r\n";
+/// Bytes of the tagged line that ends an answer.
+const DONE: usize = "a01 OK done\r\n".len();
+/// Bytes of the answer to [`ASK`].
+pub const ANSWER: usize = FLAGS.len() + DONE;
+const _: () = assert!(ANSWER == 200);
 /// Asks for a body.
 pub const FETCH: &[u8] = b"a01 FETCH 1 BODY.PEEK[]\r\n";
 const BODY: usize = 10_000_000;
 const NAMES: usize = 256;
 
-/// The answer to [`FETCH`].
+/// The untagged response to [`FETCH`], with the body as a literal.
 pub fn body() -> &'static [u8] {
-    static ANSWER: OnceLock<Vec<u8>> = OnceLock::new();
-    ANSWER.get_or_init(|| {
-        let mut answer = format!("* 1 FETCH (BODY[] {{{BODY}}}\r\n").into_bytes();
-        answer.resize(answer.len() + BODY, b'x');
-        answer.extend_from_slice(b")\r\na01 OK done\r\n");
-        answer
+    static RESPONSE: OnceLock<Vec<u8>> = OnceLock::new();
+    RESPONSE.get_or_init(|| {
+        let mut response = format!("* 1 FETCH (BODY[] {{{BODY}}}\r\n").into_bytes();
+        response.resize(response.len() + BODY, b'x');
+        response.extend_from_slice(b")\r\n");
+        response
     })
+}
+
+/// Bytes of the answer to [`FETCH`].
+pub fn fetched() -> usize {
+    body().len() + DONE
 }
 
 /// TLS 1.3 with the same key exchange and cipher for all proxies.
