@@ -29,7 +29,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-imaptest test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -74,6 +74,13 @@ test-other-servers:
 test-imaptest:
 	$(CARGO) build --workspace --bin homing
 	tests/imaptest.py $(IMAPTEST) 600
+
+# Real Thunderbird under Xvfb, through a move and an upgrade: two minutes. Needs root.
+# With another program: make test-thunderbird HOMING=PROGRAM
+test-thunderbird:
+	sh tests/setup.sh thunderbird
+	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
+	HOMING=$(or $(HOMING),target/debug/homing) tests/thunderbird.py
 
 # Tests of whole processes with io_uring denied, as in a container: epoll serves. Needs root.
 test-epoll:

@@ -5,10 +5,11 @@
 # Postfix, nginx, Roundcube and chrony; cargo-nextest and cargo-deny, if the machine has none. Safe to run
 # again; does nothing when all is there.
 #
-#   tests/setup.sh [tools|linters]
+#   tests/setup.sh [tools|linters|thunderbird]
 #
 #   tools                  only the two programs for cargo
 #   linters                only shellcheck, ruff and mypy, for `make lint`
+#   thunderbird            only what `make test-thunderbird` needs
 #
 #   HOMING_DEBIAN_MIRROR   where debootstrap gets Debian 13 from
 set -eu
@@ -287,8 +288,10 @@ if [ "${1:-}" = tools ]; then
 	has_tools || make_tools
 	exit
 fi
+[ "${1:-}" != thunderbird ] || other_packages="python3 util-linux iproute2 libnss3 thunderbird xvfb"
 packages=$(missing_packages)
 [ -z "$packages" ] || install_packages "$packages"
+[ "${1:-}" != thunderbird ] || exit 0
 has_tools || make_tools
 case $(dovecot --version) in
 2.3.*) ;;

@@ -19,6 +19,7 @@ mod doveadm_proxy;
 mod everyday;
 mod failures;
 mod flush_scripts;
+mod framing;
 mod handshake;
 mod idle;
 mod importing;

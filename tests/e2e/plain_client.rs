@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use crate::rig::PATIENCE;
 
 pub struct PlainClient {
-    stream: BufReader<TcpStream>,
+    pub stream: BufReader<TcpStream>,
     pub greeting: String,
 }
 
