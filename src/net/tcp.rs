@@ -133,6 +133,23 @@ pub fn window_end(fd: BorrowedFd<'_>) -> u64 {
     info.tcpi_bytes_acked.saturating_sub(1) + u64::from(info.tcpi_snd_wnd)
 }
 
+/// How many bytes were written to a dialled connection, by any process.
+pub fn bytes_written(fd: BorrowedFd<'_>) -> u64 {
+    let acknowledged = || {
+        // SAFETY: it has only integers.
+        let (info, _) = unsafe { get::<libc::tcp_info>(fd, libc::IPPROTO_TCP, libc::TCP_INFO) };
+        info.tcpi_bytes_acked.saturating_sub(1)
+    };
+    // The sum is right if no acknowledgement has come between the calls. Their number is finite, since nobody writes.
+    let mut before = acknowledged();
+    loop {
+        let unconfirmed = crate::io::unconfirmed(fd) as u64;
+        if std::mem::replace(&mut before, acknowledged()) == before {
+            return before + unconfirmed;
+        }
+    }
+}
+
 /// Whether the peer has closed its sending side, or is gone. What it has sent before may still be unread.
 pub fn has_closed(fd: BorrowedFd<'_>) -> bool {
     let closed = PollFlags::from_bits_retain(libc::POLLRDHUP);

@@ -14,6 +14,7 @@ use slab::Slab;
 use socket2::{SockAddr, SockRef};
 
 use super::outbox::Outbox;
+use super::pipe::Pipe;
 use super::{
     Detached, Dials, Driver, Event, MOST_WAITING, PIECE, REFUSED_PAUSE, Sock, hang_up, refuses,
     too_late, unread,
@@ -50,6 +51,8 @@ struct Slot {
     watched: bool,
     /// Its owner wants to be told about bytes.
     reads: bool,
+    /// It splices them itself.
+    splices: bool,
     /// There may be some.
     readable: bool,
     hung_up: bool,
@@ -87,6 +90,9 @@ pub struct EpollDriver {
     buffer: Box<[u8]>,
     filled: usize,
     most_waiting: usize,
+    pipe: Pipe,
+    /// What another driver had received for a socket. It comes before the kernel's bytes.
+    unread: BTreeMap<u32, Secret>,
 }
 
 impl EpollDriver {
@@ -107,6 +113,8 @@ impl EpollDriver {
             buffer: vec![0; PIECE].into(),
             filled: 0,
             most_waiting: MOST_WAITING,
+            pipe: Pipe::default(),
+            unread: BTreeMap::new(),
         })
     }
 
@@ -123,6 +131,7 @@ impl EpollDriver {
             dialling,
             watched: false,
             reads: false,
+            splices: false,
             readable: false,
             hung_up: false,
             writable: false,
@@ -234,6 +243,25 @@ impl EpollDriver {
             slot.reads = false;
             // Whether more is there is told again with the next wait.
             slot.readable = false;
+            return Some(Event::Readable(slot.owner));
+        }
+        self.read_slot(sock)
+    }
+
+    /// Its owner has asked, and there may be bytes.
+    fn read_slot(&mut self, sock: Sock) -> Option<Event> {
+        let slot = &mut self.slots[sock.at()];
+        if let Some(mut unread) = self.unread.remove(&sock.0) {
+            self.filled = unread.len().min(self.buffer.len());
+            self.buffer[..self.filled].copy_from_slice(&unread[..self.filled]);
+            unread.drain(..self.filled);
+            self.unread
+                .extend((!unread.is_empty()).then_some((sock.0, unread)));
+            (slot.reads, slot.splices) = (false, false);
+            return Some(Event::Received(slot.owner));
+        }
+        if std::mem::take(&mut slot.splices) {
+            slot.reads = false;
             return Some(Event::Readable(slot.owner));
         }
         match receive(slot.fd.as_fd(), &mut self.buffer) {
@@ -416,6 +444,22 @@ impl Driver for EpollDriver {
         }
     }
 
+    fn await_splice(&mut self, from: Sock, _: Sock) {
+        let slot = &mut self.slots[from.at()];
+        slot.splices |= !slot.reads;
+        self.read(from);
+    }
+
+    fn splice(&mut self, from: Sock, to: Sock, most: usize) -> usize {
+        let (source, target) = (&self.slots[from.at()], &self.slots[to.at()]);
+        if target.out.is_some() || target.write_closed || self.unread.contains_key(&from.0) {
+            return 0;
+        }
+        let spliced = self.pipe.pass(source.fd.as_fd(), target.fd.as_fd(), most);
+        self.put(to, &spliced.rest);
+        spliced.count
+    }
+
     fn received(&mut self) -> &mut [u8] {
         &mut self.buffer[..self.filled]
     }
@@ -451,6 +495,7 @@ impl Driver for EpollDriver {
 
     fn close(&mut self, sock: Sock) {
         self.dials.end(sock);
+        self.unread.remove(&sock.0);
         let slot = self.slots.remove(sock.at());
         if slot.watched {
             // Its owner may have the descriptor as well, which would keep the watch.
@@ -465,10 +510,20 @@ impl Driver for EpollDriver {
         let _ = self.epoll.delete(&slot.fd);
         Some(Detached {
             fd: slot.fd,
-            unread: Secret::default(),
+            unread: self.unread.remove(&sock.0).unwrap_or_default(),
             unsent,
             is_broken: slot.write_closed,
         })
+    }
+
+    fn attach(&mut self, detached: Detached, owner: u32, _: bool) -> io::Result<Sock> {
+        let sock = self.adopt(detached.fd, owner)?;
+        if !detached.unread.is_empty() {
+            self.slots[sock.at()].readable = true;
+            self.unread.insert(sock.0, detached.unread);
+        }
+        self.put(sock, &detached.unsent);
+        Ok(sock)
     }
 
     fn gather(&mut self, _: Duration) {}

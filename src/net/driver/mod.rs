@@ -7,6 +7,7 @@
 mod buffers;
 mod epoll;
 mod outbox;
+mod pipe;
 mod slot;
 #[cfg(test)]
 mod tests;
@@ -70,7 +71,7 @@ pub enum Event {
     Connected(u32),
     /// Bytes came: [`Driver::received`].
     Received(u32),
-    /// What [`Driver::watch`] was given can be read.
+    /// What [`Driver::watch`] was given can be read, or [`Driver::await_splice`] is over.
     Readable(u32),
     /// All that was to be sent is with the kernel. Told to an owner that asked how much waits.
     Sent(u32),
@@ -148,6 +149,18 @@ pub trait Driver {
         self.read(sock);
     }
 
+    /// As [`Driver::read`], for an owner that need not see the next bytes, and has nothing waiting for `to`. The driver
+    /// may report [`Event::Readable`] instead of the bytes. The owner then calls [`Driver::splice`].
+    fn await_splice(&mut self, from: Sock, _to: Sock) {
+        self.read_ahead(from);
+    }
+
+    /// Sends at most `most` of the next bytes to `to`, as a rule without a copy. Returns how many. After zero the owner
+    /// calls [`Driver::read`], which reports an end or an error.
+    fn splice(&mut self, _from: Sock, _to: Sock, _most: usize) -> usize {
+        0
+    }
+
     /// What came with the last event. It is wiped by the next call of [`Driver::next`].
     fn received(&mut self) -> &mut [u8];
 
@@ -180,6 +193,15 @@ pub trait Driver {
     /// Takes a connected socket out of the driver, while all others go on. No more is reported for it. `None`: the
     /// kernel still works on it, so ask again after the next wait. Bytes that are sent meanwhile wait.
     fn detach(&mut self, sock: Sock) -> Option<Detached>;
+
+    /// The opposite of [`Driver::detach`], in any driver and any process. `is_dialled`: it once came from
+    /// [`Driver::dial`].
+    ///
+    /// # Errors
+    /// Out of memory, or this driver has no real sockets.
+    fn attach(&mut self, _: Detached, _owner: u32, _is_dialled: bool) -> io::Result<Sock> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// From now on each wait lasts this long, so that events gather; zero: until the first one. By epoll it never does,
     /// nor before Linux 6.12.

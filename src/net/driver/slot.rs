@@ -60,7 +60,9 @@ pub struct Slot {
     pub watched: bool,
     /// The kernel waits for bytes.
     pub reading: bool,
-    /// Its owner does.
+    /// It waits only until they can be spliced.
+    pub is_polled: bool,
+    /// Its owner waits for bytes.
     pub asked: bool,
     /// The kernel may go on before the owner asks.
     pub reads_ahead: bool,
@@ -91,6 +93,7 @@ impl Slot {
             dialling: false,
             watched: false,
             reading: false,
+            is_polled: false,
             asked: false,
             reads_ahead: false,
             nonempty: false,

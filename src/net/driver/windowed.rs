@@ -32,6 +32,17 @@ struct Window {
     held: Option<Box<Held>>,
 }
 
+impl Window {
+    fn new(owner: u32, given: u64) -> Window {
+        Window {
+            owner,
+            given,
+            end: given,
+            held: None,
+        }
+    }
+}
+
 /// Bytes beyond the window.
 #[derive(Default)]
 struct Held {
@@ -129,13 +140,7 @@ impl WindowedDriver {
 impl Driver for WindowedDriver {
     fn dial(&mut self, fd: OwnedFd, to: SocketAddr, until: Mono, owner: u32) -> io::Result<Sock> {
         let sock = self.inner.dial(fd, to, until, owner)?;
-        let window = Window {
-            owner,
-            given: 0,
-            end: 0,
-            held: None,
-        };
-        self.windows.insert(sock, window);
+        self.windows.insert(sock, Window::new(owner, 0));
         Ok(sock)
     }
 
@@ -188,6 +193,31 @@ impl Driver for WindowedDriver {
         };
         append(&mut detached.unsent, &held.unwrap_or_default());
         Some(detached)
+    }
+
+    fn attach(&mut self, mut detached: Detached, owner: u32, is_dialled: bool) -> io::Result<Sock> {
+        let unsent = std::mem::take(&mut detached.unsent);
+        let sock = self.inner.attach(detached, owner, is_dialled)?;
+        if is_dialled {
+            let given = tcp::bytes_written(self.inner.fd(sock));
+            self.windows.insert(sock, Window::new(owner, given));
+        }
+        self.send(sock, unsent);
+        Ok(sock)
+    }
+
+    fn await_splice(&mut self, from: Sock, to: Sock) {
+        match self.windows.contains_key(&to) {
+            true => self.inner.read_ahead(from),
+            false => self.inner.await_splice(from, to),
+        }
+    }
+
+    fn splice(&mut self, from: Sock, to: Sock, most: usize) -> usize {
+        match self.windows.contains_key(&to) {
+            true => 0,
+            false => self.inner.splice(from, to, most),
+        }
     }
 
     fn wait(&mut self, mut longest: Duration) -> io::Result<()> {

@@ -93,3 +93,55 @@ fn bytes_beyond_the_window_go_with_the_socket() {
         );
     });
 }
+
+#[test]
+fn an_attached_socket_goes_on_where_it_stood() {
+    both(|mut rig| {
+        let (sock, mut peer) = rig.pair(1);
+        peer.write_all(b"kernel").unwrap();
+        let mut detached = detach(&mut rig, sock);
+        (detached.unread, detached.unsent) = (secret(&pattern(40_000)), secret(b"unsent"));
+        let sock = rig.io.attach(detached, 2, false).unwrap();
+        let mut all = Vec::new();
+        while all.len() < 40_006 {
+            all.extend(rig.receive(2, sock));
+        }
+        assert!(all == [&pattern(40_000)[..], b"kernel"].concat());
+        rig.io.wait(Duration::ZERO).unwrap();
+        let mut said = [0; 6];
+        peer.read_exact(&mut said).unwrap();
+        assert_eq!(&said, b"unsent");
+    });
+}
+
+#[test]
+fn spliced_bytes_reach_a_slow_peer_in_order_and_no_more_than_were_asked_for() {
+    const WANTED: usize = 4 * FLOOD;
+    both(|mut rig| {
+        let ((from, mut sender), (to, mut receiver)) = (rig.pair(1), rig.pair(2));
+        let small = SockRef::from(&rig.io.fd(to)).set_send_buffer_size(8192);
+        small.unwrap();
+        let sender = std::thread::spawn(move || sender.write_all(&pattern(WANTED + 5)));
+        let receiver = std::thread::spawn(move || {
+            let mut all = vec![0; WANTED];
+            receiver.read_exact(&mut all).map(|()| all)
+        });
+        let (mut left, end) = (WANTED, clock::mono().after(PATIENCE));
+        while !receiver.is_finished() {
+            assert!(clock::mono() < end, "{}: {left} are left", rig.name);
+            if left > 0 && rig.io.has_room(to, 1) {
+                rig.io.await_splice(from, to);
+            }
+            rig.io.wait(Duration::from_millis(10)).unwrap();
+            while let Some(event) = rig.io.next() {
+                match event {
+                    Event::Readable(1) => left -= rig.io.splice(from, to, left.min(100_000)),
+                    event => assert!(matches!(event, Event::Sent(2)), "{event:?}"),
+                }
+            }
+        }
+        assert!(receiver.join().unwrap().unwrap() == pattern(WANTED));
+        sender.join().unwrap().unwrap();
+        assert_eq!(rig.receive(1, from), pattern(WANTED + 5)[WANTED..]);
+    });
+}

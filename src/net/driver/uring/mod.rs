@@ -8,6 +8,7 @@ mod accept;
 mod quiesce;
 mod receives;
 mod sends;
+mod splices;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +29,7 @@ use socket2::SockAddr;
 
 use super::buffers::{Buffers, Piece};
 use super::outbox::Outbox;
+use super::pipe::Pipe;
 use super::slot::{Listener, Operation, Sending, Slot};
 use super::{Detached, Dials, Driver, Event, MOST_WAITING, Sock, hang_up, too_late, unread};
 use crate::clock;
@@ -90,6 +92,7 @@ pub struct UringDriver {
     /// The same, of what came early.
     own: Secret,
     most_waiting: usize,
+    pipe: Pipe,
 }
 
 impl UringDriver {
@@ -132,6 +135,7 @@ impl UringDriver {
             piece: None,
             own: Secret::default(),
             most_waiting: MOST_WAITING,
+            pipe: Pipe::default(),
         })
     }
 
@@ -193,6 +197,7 @@ impl UringDriver {
         let sock = Sock(number);
         let event = match Operation::of(data) {
             Operation::Connect => self.connected(sock, result),
+            Operation::Receive if self.slots[sock.at()].is_polled => self.polled(sock),
             Operation::Receive => self.came(sock, result, flags),
             _ => self.went(sock, result),
         };
@@ -404,6 +409,14 @@ impl Driver for UringDriver {
         self.ask(sock);
     }
 
+    fn await_splice(&mut self, from: Sock, to: Sock) {
+        self.poll_for_splice(from, to);
+    }
+
+    fn splice(&mut self, from: Sock, to: Sock, most: usize) -> usize {
+        self.splice_now(from, to, most)
+    }
+
     fn received(&mut self) -> &mut [u8] {
         match &self.piece {
             Some(piece) => self.buffers.bytes(piece),
@@ -489,6 +502,16 @@ impl Driver for UringDriver {
 
     fn detach(&mut self, sock: Sock) -> Option<Detached> {
         self.take_out(sock)
+    }
+
+    fn attach(&mut self, detached: Detached, owner: u32, _: bool) -> io::Result<Sock> {
+        let sock = self.adopt(detached.fd, owner)?;
+        if !detached.unread.is_empty() {
+            let early = Early::Bytes(detached.unread);
+            self.early.insert(sock, [early].into());
+        }
+        self.send(sock, detached.unsent);
+        Ok(sock)
     }
 
     fn gather(&mut self, longest: Duration) {

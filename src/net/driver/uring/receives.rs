@@ -82,7 +82,7 @@ impl UringDriver {
             .sum()
     }
 
-    fn has_early(&self, sock: Sock) -> bool {
+    pub(super) fn has_early(&self, sock: Sock) -> bool {
         !self.early.is_empty() && self.early.contains_key(&sock)
     }
 
