@@ -29,7 +29,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-upgrades test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -47,7 +47,7 @@ test-real-time:
 # What CI has no time for: the controls with Dovecot's own director, fuzzing, and what the README promises.
 test-all: lint deny
 	$(MAKE) test TESTS=all
-	$(MAKE) test-epoll test-deliveries package-test image-test fuzz
+	$(MAKE) test-epoll test-deliveries test-upgrades package-test image-test fuzz
 	$(CARGO) run --release -- demo --logins 200000
 
 # Today's program and package beside those of the newest release, which is built from git. Needs root.
@@ -64,13 +64,19 @@ test-deliveries:
 	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- --nocapture --test-threads 1 lmtp_volume::
 	HOMING_MAILS=$(MAILS) $(CARGO) test --workspace --test chaos -- --nocapture deliveries::
 
+# Ten upgrades in a row under 5,000 sessions, by both drivers. Needs root.
+test-upgrades:
+	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- handover::ten_upgrades
+	HOMING_FULL_SIZE=1 tests/without_io_uring.py $(CARGO) test --workspace --test mail -- handover::ten_upgrades
+
 # The mail proxy before Cyrus IMAP and Courier, and behind Exim. Needs root.
 # With another program: make test-other-servers HOMING=PROGRAM
 test-other-servers:
 	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
 	HOMING=$(or $(HOMING),target/debug/homing) tests/other_servers.py
 
-# Dovecot's imaptest through the mail proxy, ten minutes. Needs root and the program: make test-imaptest IMAPTEST=PROGRAM
+# Dovecot's imaptest and mbsync through upgrades of the mail proxy, ten minutes. Needs root and the program:
+# make test-imaptest IMAPTEST=PROGRAM
 test-imaptest:
 	$(CARGO) build --workspace --bin homing
 	tests/imaptest.py $(IMAPTEST) 600

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Dovecot's imaptest through Homing's mail proxy: imaptest.py IMAPTEST [SECONDS]
+"""Dovecot's imaptest and mbsync through a proxy that is upgraded again and again: imaptest.py IMAPTEST [SECONDS]
 
 IMAPTEST is the program, which has to be built from https://github.com/dovecot/imaptest. Needs root and
 Dovecot 2.3. Backends, proxy and clients run in namespaces of their own, and end with this program.
@@ -11,11 +11,14 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
+import signal
 import socket
 import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 BACKENDS = "127.0.0.11-127.0.0.13"
@@ -55,6 +58,8 @@ service imap {{
 HOMING = """
 director_mail_servers = "{backends}"
 user = "nobody"
+ssl_server_cert_file = "{dir}/cert.pem"
+ssl_server_key_file = "{dir}/key.pem"
 
 [[listener]]
 type = "imap"
@@ -64,6 +69,65 @@ address = "{proxy}:143"
 type = "admin"
 path = "{dir}/admin"
 """
+MBSYNC = """
+IMAPStore far
+Host {proxy}
+User syncer
+Pass secret
+AuthMechs LOGIN
+SSLType STARTTLS
+CertificateFile {dir}/cert.pem
+
+MaildirStore near
+Path {near}/
+Inbox {near}/INBOX
+
+Channel all
+Far :far:
+Near :near:
+Create Near
+SyncState *
+"""
+
+
+def upgrade(place: Path, pid: int) -> int:
+    """Returns the process that has taken over all sessions."""
+    os.kill(pid, signal.SIGUSR2)
+    end = time.monotonic() + PATIENCE
+    while time.monotonic() < end:
+        found = re.findall(r"process (\d+) has taken over \d+ mail session", (place / "homing.log").read_text())
+        if found and int(found[-1]) != pid:
+            return int(found[-1])
+        time.sleep(0.1)
+    sys.exit(f"no process has taken over from {pid}")
+
+
+def sync_through_upgrades(place: Path, pid: int, seconds: int) -> int:
+    """mbsync fetches a mailbox, and is held in the middle while the proxy is upgraded. Returns how often."""
+    inbox = place / "mail/syncer/new"
+    inbox.mkdir(parents=True)
+    for number in range(MESSAGES):
+        (inbox / f"{number}.test").write_text(f"Subject: {number}\n\n" + f"line of {number}\n" * 500)
+    subprocess.run(["chown", "-R", "mail:mail", inbox.parent], check=True)
+    end, count = time.monotonic() + seconds, 0
+    while time.monotonic() < end:
+        near = Path(tempfile.mkdtemp(dir=place))
+        (place / "mbsyncrc").write_text(MBSYNC.format(dir=place, proxy=PROXY, near=near))
+        command = ["timeout", str(PATIENCE), "mbsync", "-q", "-c", str(place / "mbsyncrc"), "all"]
+        with subprocess.Popen(command, start_new_session=True) as mbsync:
+            while mbsync.poll() is None and not any(near.glob("INBOX/new/*")):
+                time.sleep(0.005)
+            os.killpg(mbsync.pid, signal.SIGSTOP)
+            try:
+                pid = upgrade(place, pid)
+            finally:
+                os.killpg(mbsync.pid, signal.SIGCONT)
+        lines = sum(file.read_text().count("line of") for file in near.glob("INBOX/*/*"))
+        if mbsync.returncode != 0 or lines != MESSAGES * 500:
+            sys.exit(f"mbsync has ended with {mbsync.returncode}, and has {lines} lines")
+        shutil.rmtree(near)
+        count += 1
+    return count
 
 
 def mailbox(file: Path) -> None:
@@ -105,12 +169,14 @@ def run(program: str, seconds: int, place: Path) -> int:
     values = {"dir": place, "backends": BACKENDS, "proxy": PROXY}
     (place / "dovecot.conf").write_text(DOVECOT.format(**values))
     (place / "homing.toml").write_text(HOMING.format(**values))
+    certificate = f"openssl req -x509 -nodes -newkey rsa:2048 -subj /CN={PROXY} -keyout key.pem -out cert.pem"
+    subprocess.run(certificate.split(), cwd=place, check=True, capture_output=True)
     homing = os.environ.get("HOMING", "target/debug/homing")
     with (place / "homing.log").open("w") as log:
         # The end of the namespace ends both.
         subprocess.Popen(["dovecot", "-F", "-c", place / "dovecot.conf"])
         wait_greeting("127.0.0.13")
-        subprocess.Popen(
+        proxy = subprocess.Popen(
             [homing, "run", "--config", place / "homing.toml"], stdout=log, stderr=log
         )
         wait_greeting(PROXY)
@@ -125,6 +191,7 @@ def run(program: str, seconds: int, place: Path) -> int:
     ]
     # It is linked with the libraries of the Dovecot that it was built with.
     environment = {"LD_LIBRARY_PATH": "/usr/lib/dovecot", **os.environ}
+    syncs = ThreadPoolExecutor().submit(sync_through_upgrades, place, proxy.pid, seconds)
     done = subprocess.run(
         [program, *words, f"secs={seconds}"],
         env=environment,
@@ -147,6 +214,7 @@ def run(program: str, seconds: int, place: Path) -> int:
         if " ERROR " in line
     ]
     print("\n".join(failed[:20]))
+    print(f"{syncs.result()} upgrades, each in the middle of a run of mbsync")
     print(
         f"imaptest ran for {seconds} s and ended with {done.returncode}: {len(errors)} errors, {len(failed)} of Homing"
     )

@@ -31,6 +31,9 @@ pub enum StartError {
     /// It was to take over from a process that goes on.
     #[error("the director that was to be taken over goes on itself: {0}")]
     NotWanted(String),
+    /// The process that had taken over has died, and no other one has taken its place.
+    #[error("the upgrade has failed, and nobody serves: {0}; start Homing again")]
+    NoSuccessor(String),
     /// A socket path is too long.
     #[error("{setting} is longer than the 107 bytes that a unix socket's path may have")]
     PathTooLong {

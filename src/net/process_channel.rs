@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use homing_wire::wiping::Secret;
 use nix::errno::Errno;
-use nix::poll::{PollFlags, PollTimeout};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::descriptors;
 use crate::clock;
@@ -202,6 +202,25 @@ impl Channel {
     /// The kernel refuses to wait.
     pub fn has_more(&mut self, limit: Duration) -> Result<bool, ChannelError> {
         self.poll(PollFlags::POLLIN, limit)
+    }
+
+    /// As [`Channel::has_more`], but the wait also ends when `other` can be read.
+    ///
+    /// # Errors
+    /// The kernel refuses to wait.
+    pub fn has_more_or(
+        &mut self,
+        other: BorrowedFd<'_>,
+        limit: Duration,
+    ) -> Result<bool, ChannelError> {
+        let mut fds = [self.socket.as_fd(), other].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
+        match poll(
+            &mut fds,
+            PollTimeout::try_from(limit).unwrap_or(PollTimeout::MAX),
+        ) {
+            Ok(_) | Err(Errno::EINTR) => Ok(fds[0].any() == Some(true)),
+            Err(errno) => Err(errno.into()),
+        }
     }
 
     fn fill(

@@ -11,15 +11,17 @@
 
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crossbeam::channel::Sender;
 use homing_core::Mono;
 use homing_net::mailbox::Mailbox;
+use homing_wire::takeover::PlaceAnswer;
 
 use crate::accept_pause::AcceptPause;
 use crate::config::Served;
 use crate::counts::Counts;
+use crate::handover::{Asker, Portion, Successor};
 use crate::login_turns::LoginTurns;
 use crate::penalties::SharedPenalties;
 use crate::registry::{Registry, SessionGuard, SessionInfo};
@@ -66,6 +68,14 @@ pub(crate) enum ThreadCommand {
     Spooled(Spooled),
     /// End sessions gracefully, and the thread with the last one. It answers when no session can begin any more.
     Retire(Retirement, Sender<()>),
+    /// The next process has adopted this thread's last portion, or has died.
+    Departed,
+    /// The next process has answered a question.
+    Answered(Asker, PlaceAnswer),
+    /// Go on with these sessions of the last process.
+    Adopt(Portion),
+    /// For the last thread: the portion of this sender is adopted.
+    Adopted(u32),
     /// Answer, for the watchdog.
     Alive(Sender<()>),
     /// Close everything, and end.
@@ -87,6 +97,8 @@ pub(crate) struct ThreadLink {
     pub penalties: Arc<SharedPenalties>,
     /// How many logins wait for a backend.
     pub turns: Arc<LoginTurns>,
+    /// Set once another process has taken over that takes sessions.
+    pub successor: Arc<OnceLock<Successor>>,
 }
 
 impl ThreadLink {

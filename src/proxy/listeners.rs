@@ -15,7 +15,7 @@ use socket2::SockRef;
 
 use super::accept_pause::{AcceptPause, shut};
 use super::backend_link::BackendLink;
-use super::config::{Served, ServiceBuilder};
+use super::config::{Served, Service, ServiceBuilder};
 use super::link::{CommandQueue, ThreadCommand};
 use super::password_check::PasswordCheck;
 use super::pool::{Group, ListenerSpec, Pool};
@@ -308,6 +308,17 @@ impl Listeners {
     /// Reads what is served.
     pub fn with_services<T>(&self, read: impl FnOnce(&ServiceBuilder) -> T) -> T {
         read(&self.state.lock().services)
+    }
+
+    /// For sessions from the process before this one. Their listener may be gone.
+    pub fn service_for_sessions(&self, protocol: Protocol) -> Arc<Service> {
+        Arc::new(self.state.lock().services.service(&ListenerSpec {
+            protocol,
+            local: None,
+            implicit_tls: false,
+            pool: None,
+            haproxy: homing_settings::Haproxy::No,
+        }))
     }
 
     /// Where backends listen.

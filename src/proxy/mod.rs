@@ -10,7 +10,7 @@
 //! | `password_check`, `checks` | who checks passwords if not the backend, and how they are asked |
 //! | `connection`, `context` | one client, its backend, and the relay between them; what they need of their thread |
 //! | [`counts`], `report` | what has become of logins; how the log and operators learn it |
-//! | `handover` | sessions that stay with the old process after an upgrade |
+//! | `handover` | sessions and logins in an upgrade |
 //! | [`password_file`] | the passwords of doveadm and of health checks |
 //! | [`carry_over`] | bans, penalties, keys and capabilities in an upgrade |
 //! | `kept_file` | files for the next process |
@@ -89,7 +89,6 @@ mod unreachable;
 pub mod upstream;
 mod worker;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -112,6 +111,7 @@ use certificates::Certificates;
 use config::{ProxyFiles, Service, ServiceBuilder};
 use counts::ThreadLoad;
 use handover::InheritedSessions;
+pub use handover::{Handover, Predecessor};
 use homing_core::Mono;
 use homing_core::user_hash::Template;
 use homing_net::mailbox::Mailbox;
@@ -207,6 +207,7 @@ impl MailThreads {
             secured,
             penalties,
             turns: Arc::default(),
+            successor: Arc::default(),
         };
         let template = Arc::clone(&user_table.snapshot().username_hash);
         if let Some(services) = &services {
@@ -413,30 +414,42 @@ impl MailThreads {
         }
     }
 
-    /// Another process has taken over: tells it of the sessions that are still here, until they have ended.
-    pub fn hand_over(&self, channel: &Mutex<Channel>, user_table: &UserTable) {
-        let is_over = || self.have_ended();
-        if let Err(error) = handover::tell(&self.registry, &user_table.permit, channel, is_over) {
-            tracing::info!("mail clients must reconnect now: {error}");
-        }
+    /// Before [`MailThreads::retire`]: the process that has taken over takes the sessions. False: there are no mail
+    /// threads, or no descriptor is left.
+    pub fn let_sessions_move(&self) -> bool {
+        let set = |mailbox| self.link.successor.set(mailbox).is_ok();
+        self.listeners.is_some() && Mailbox::new().is_ok_and(set)
     }
 
-    /// The process before this one still has sessions, and reports them.
-    pub fn take_inherited_sessions(&self, channel: Channel, user_table: &Arc<UserTable>) {
+    /// After [`MailThreads::retire`]: for the process that has taken over.
+    pub fn handover(&self, user_table: &Arc<UserTable>) -> Handover {
+        Handover::new(&self.link, user_table)
+    }
+
+    /// The process before this one still has sessions, and reports them. `moves`: it hands them over.
+    pub fn take_inherited_sessions(
+        &self,
+        channel: Channel,
+        moves: bool,
+        user_table: &Arc<UserTable>,
+    ) {
         let stop = Arc::new(AtomicBool::new(false));
-        let inherited = InheritedSessions {
+        let inherited = InheritedSessions::new(
             channel,
-            placement: Placement::new(user_table, &self.link),
-            homes: BTreeMap::new(),
-            link: self.link.clone(),
-            stop: Arc::clone(&stop),
-            is_succeeded: Arc::clone(&self.is_succeeded),
-        };
-        match threads::spawn("mail-handover", Cpus::All, move || inherited.look_after()) {
+            (Placement::new(user_table, &self.link), self.link.clone()),
+            self.listeners.clone(),
+            Arc::clone(&self.is_succeeded),
+        );
+        self.registry.predecessor.set(moves, moves);
+        let stopped = Arc::clone(&stop);
+        match threads::spawn("mail-handover", Cpus::All, move || {
+            inherited.look_after(&stopped)
+        }) {
             Ok(thread) => *self.inherited.lock() = Some((stop, thread)),
             // The old process notices, and ends them.
             Err(error) => {
                 self.registry.set_misses_tasks(false);
+                self.registry.predecessor.set(false, false);
                 tracing::error!("mail clients of the old process: {error}");
             }
         }

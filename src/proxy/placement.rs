@@ -16,6 +16,7 @@ use homing_core::{Mono, TagId, UserHash, UserKey, Via};
 use homing_net::clock;
 use homing_user_table::permit::Permit;
 use homing_user_table::{SnapshotCache, UserTable};
+use homing_wire::takeover::PlaceAnswer;
 
 /// Sessions that end in a round because their mailboxes have other names. All at once would hold up the others of their
 /// thread, and come back in a storm.
@@ -48,6 +49,28 @@ pub(super) enum Claimed {
     Now(Claim),
     /// The ring is not synced, or asks whether the place is right: ask again soon.
     Later,
+}
+
+impl From<UserBackend> for PlaceAnswer {
+    fn from(found: UserBackend) -> PlaceAnswer {
+        match found {
+            UserBackend::At(place) => PlaceAnswer::At(place.address.ip()),
+            UserBackend::Moving => PlaceAnswer::Moving,
+            UserBackend::Nowhere => PlaceAnswer::Refused,
+        }
+    }
+}
+
+impl From<Claimed> for PlaceAnswer {
+    fn from(claimed: Claimed) -> PlaceAnswer {
+        match claimed {
+            Claimed::Now(Claim::Granted) => PlaceAnswer::Granted,
+            Claimed::Now(Claim::Elsewhere(place)) => PlaceAnswer::At(place.address.ip()),
+            Claimed::Now(Claim::Moving) => PlaceAnswer::Moving,
+            Claimed::Now(Claim::Refused | Claim::Full(_)) => PlaceAnswer::Refused,
+            Claimed::Later => PlaceAnswer::Later,
+        }
+    }
 }
 
 /// Whether a session is still where its user lives.

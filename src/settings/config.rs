@@ -279,7 +279,7 @@ declare_settings! {
     /// Networks from which the proxy accepts passwords without TLS. An eavesdropper there can read them.
     login_plain_networks: Vec<IpNet> = "", Live;
 
-    /// Time for a graceful stop or upgrade. Each session ends when it is idle, and the rest after this
+    /// Time for a graceful stop, and for the clients that an upgrade cannot move. Each session ends when it is idle, and the rest after this
     /// time.
     shutdown_timeout: Duration = "30 s", Live, range(0, 3600);
 

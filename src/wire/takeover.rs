@@ -36,7 +36,7 @@ pub enum Kind {
     Hello = 0,
     /// Old: an [`Offer`].
     Offer,
-    /// New: it is ready to take everything.
+    /// New: it is ready to take everything. Each byte names a [`SESSION_FORMAT`] that it reads.
     Willing,
     /// Old: [`Listeners`], with their descriptors.
     Listeners,
@@ -70,9 +70,21 @@ pub enum Kind {
     /// Old, any number before [`Kind::End`], to a process whose hello [`knows_carry_over`]: sections of
     /// [`carry_over`](crate::carry_over).
     CarryOver,
+    /// Old, after [`Follows::Moves`]: a [`MovedPortion`], with two descriptors for each session.
+    Moved,
+    /// New: it serves the last portion of this sender.
+    Adopted,
+    /// Old: a number, and a [`PlaceQuestion`].
+    Question,
+    /// New: that number, and a [`PlaceAnswer`].
+    Answer,
+    /// Old: all sessions have moved that could, and systemd knows the new process.
+    Settled,
+    /// New, after [`Follows::Moves`]: an operator has kicked those of these numbers, so they get no wake-up line.
+    Unwanted,
 }
 
-const KINDS: [Kind; 18] = [
+const KINDS: [Kind; 24] = [
     Kind::Hello,
     Kind::Offer,
     Kind::Willing,
@@ -91,6 +103,12 @@ const KINDS: [Kind; 18] = [
     Kind::Homes,
     Kind::Permit,
     Kind::CarryOver,
+    Kind::Moved,
+    Kind::Adopted,
+    Kind::Question,
+    Kind::Answer,
+    Kind::Settled,
+    Kind::Unwanted,
 ];
 
 /// The first bytes of a frame.
@@ -276,8 +294,74 @@ pub struct End {
     pub parked: u64,
 }
 
-/// What [`Kind::Gone`] says. Older processes say nothing, and nothing follows.
-pub const SESSIONS_FOLLOW: &[u8] = b"sessions";
+/// What [`Kind::Gone`] says of mail clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Follows {
+    /// There are none.
+    Nothing,
+    /// They stay with the old process, which tells of them.
+    Sessions,
+    /// It tells of them, and hands them over.
+    Moves,
+}
+
+impl Follows {
+    /// As the payload.
+    pub fn payload(self) -> &'static [u8] {
+        match self {
+            Follows::Nothing => b"",
+            Follows::Sessions => b"sessions",
+            Follows::Moves => b"moves",
+        }
+    }
+
+    /// The other way round.
+    pub fn of(payload: &[u8]) -> Follows {
+        let mut known = [Follows::Sessions, Follows::Moves].into_iter();
+        known
+            .find(|it| it.payload() == payload)
+            .unwrap_or(Follows::Nothing)
+    }
+}
+
+/// The form of a session in a [`MovedPortion`]. Sessions stay with an old process whose form the new one does not read.
+pub const SESSION_FORMAT: u8 = 1;
+
+/// Sessions that the old process has given up for good.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct MovedPortion<'a> {
+    /// For [`Kind::Adopted`].
+    pub sender: u32,
+    /// [`MailSession::number`] of each, and its state.
+    #[serde(borrow)]
+    pub sessions: Vec<(u64, &'a [u8])>,
+}
+
+/// What a login in the old process asks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlaceQuestion {
+    /// The tag of the user's backends.
+    pub tag: Vec<u8>,
+    /// The hash of its mailbox.
+    pub hash: u32,
+    /// `None`: where does the user live? Else: may the session with this number begin?
+    pub session: Option<u64>,
+}
+
+/// The answer to a [`PlaceQuestion`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PlaceAnswer {
+    /// The user lives there. A session at another backend may not begin.
+    At(IpAddr),
+    /// The user is entered, and the session begins.
+    Granted,
+    /// The user is being moved, or the ring is not synced.
+    Moving,
+    /// Nothing is decided yet: the backend waits.
+    Later,
+    /// The user has no place.
+    Refused,
+}
 
 /// A session of a mail reader that the old process still has. Clocks of both processes are the same.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -84,6 +84,12 @@ impl Client {
             .expect("the connection is open");
     }
 
+    /// Sends bytes, inside TLS if that has begun.
+    pub fn send(&mut self, bytes: &[u8]) {
+        let sent = self.stream.get_mut().write_all(bytes);
+        sent.expect("the connection is open");
+    }
+
     /// Sends these bytes, and says that nothing more comes.
     pub fn finish_with(&mut self, bytes: &[u8]) {
         let stream = self.stream.get_mut();

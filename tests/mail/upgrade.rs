@@ -1,4 +1,4 @@
-//! Sessions of mail readers end at a quiet moment when their process does.
+//! Sessions that cannot move to another process end at a quiet moment when their process does.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -17,11 +17,22 @@ use crate::line::Line;
 use crate::rig::{Site, wait_until};
 use crate::stage::{Ground, Stage, lone, order};
 
+/// With TLS, which keeps the session in its process here.
+fn log_in(imap: std::net::SocketAddr, name: &str) -> Client {
+    let mut client = Client::connect(imap).0.start_tls("imap.example").0;
+    assert!(
+        client
+            .ask(&format!("a LOGIN {name} secret"))
+            .starts_with("a OK")
+    );
+    client
+}
+
 /// One who is in the middle of a command.
 fn busy(imap: std::net::SocketAddr, name: &str) -> Client {
-    let mut reader = Client::log_in(imap, name);
+    let mut reader = log_in(imap, name);
     assert_eq!(reader.ask("b NOOP"), "b OK done NOOP");
-    reader.send_raw(b"c NO");
+    reader.send(b"c NO");
     reader
 }
 
@@ -48,7 +59,9 @@ fn seen(imap: std::net::SocketAddr) -> Vec<u8> {
 fn start(mode: u32) -> (Line, Ground) {
     let mut ground = Ground::new(4, |at, address| Backend::start(address, OFFER, at));
     let site = std::mem::replace(&mut ground.site, crate::rig::Site::new());
-    let site = lone(site).set("log_level", "\"info\"");
+    let site = lone(site)
+        .set("log_level", "\"info\"")
+        .set("tls_records", "\"rustls\"");
     fs::set_permissions(site.path(""), Permissions::from_mode(mode)).unwrap();
     (Line::start(site), ground)
 }
@@ -58,7 +71,7 @@ fn an_upgrade_lets_each_reader_finish_and_serves_new_ones_at_once() {
     let (mut line, ground) = start(0o755);
     let live = tempfile::tempdir().unwrap();
     let certificate = show(&mut line.site, live.path(), "new.example");
-    let mut quiet = Client::log_in(ground.imap, "ann");
+    let mut quiet = log_in(ground.imap, "ann");
     let mut busy = busy(ground.imap, "ben");
     let (imap, is_done) = (ground.imap, Arc::new(AtomicBool::new(false)));
     let stop = Arc::clone(&is_done);

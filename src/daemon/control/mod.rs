@@ -18,6 +18,7 @@
 //! | `mail_clients` | mail clients are let go at an orderly end |
 //! | `ready` | systemd and `/readyz` hear that logins are answered |
 //! | `upgrade`, `carry_over` | another process takes over; bans, keys and commands that go with it |
+//! | `make_way` | this process hands its mail clients over, and ends |
 
 mod carry_over;
 mod certificates;
@@ -25,6 +26,7 @@ mod default_admin;
 mod elsewhere;
 mod listening;
 mod mail_clients;
+mod make_way;
 mod periodic;
 mod predecessor;
 mod ready;
@@ -47,6 +49,7 @@ use super::keeper::{Keeper, KeeperEvent};
 use super::signals::{ControlSource, Notice};
 use super::sockets::default_admin::DefaultAdmin;
 use super::systemd;
+use super::takeover::give::is_fallback;
 use super::takeover::restart;
 use super::takeover::take::{InheritedState, LeavingProcess};
 use super::tasks::{Tasks, begin, blocking, readable, sleep};
@@ -81,6 +84,7 @@ use homing_settings::network::SystemNetwork;
 use homing_settings::{Config, Listener, Loaded, Problem};
 use homing_wire::carry_over::GracefulCommand;
 use homing_wire::health::MarkLine;
+use homing_wire::takeover::Follows;
 use homing_wire::words::counted;
 use listening::{Accepted, Which};
 use periodic::{report_status, sweep, watch_over};
@@ -295,8 +299,7 @@ fn serve(shared: Shared, tasks: Tasks, origin: Origin, reload: Reload) -> Result
         reload,
         succession: origin.succession,
     };
-    tasks.run(look_after(shared, inputs, origin.master, leaving));
-    Ok(())
+    tasks.run(look_after(shared, inputs, origin.master, leaving))
 }
 
 fn start_mail(
@@ -402,7 +405,7 @@ async fn look_after(
     mut inputs: ControlInputs,
     master: Option<StatusReporter>,
     leaving: Option<LeavingProcess>,
-) {
+) -> Result<(), StartError> {
     let under_master = master.is_some();
     let takes_over = leaving.is_some();
     let shared = Rc::new(shared);
@@ -411,7 +414,9 @@ async fn look_after(
         shared.own.set_misses_tasks(true);
         let (mail, user_table) = (&shared.mail, shared.lookups.user_table());
         match blocking(move || leaving.wait()).await.flatten() {
-            Some(channel) => mail.take_inherited_sessions(channel, user_table),
+            Some((channel, follows)) => {
+                mail.take_inherited_sessions(channel, follows == Follows::Moves, user_table)
+            }
             None => shared.own.set_misses_tasks(false),
         }
     }
@@ -432,8 +437,12 @@ async fn look_after(
         begin(ready::tell(Rc::clone(&shared)));
     }
     if takes_over {
+        let status = match is_fallback() {
+            true => "upgrade given up: the new process has died, and the old program goes on",
+            false => "",
+        };
         // The process before may have said it last some time ago.
-        let _ = systemd::notify("STATUS=\nWATCHDOG=1");
+        let _ = systemd::notify(&format!("STATUS={status}\nWATCHDOG=1"));
     }
     tracing::info!(
         "ready: {}",
@@ -447,10 +456,12 @@ async fn look_after(
         shared.dismiss_clients(&mut inputs.source).await;
     }
     shared.stop.set(true);
-    match successor {
-        Some(successor) => shared.make_way(successor),
-        None => shared.end(under_master),
-    }
+    let Some((successor, how)) = successor.zip(inputs.succession.as_ref()) else {
+        shared.end(under_master);
+        return Ok(());
+    };
+    let ended = shared.make_way(successor, how, &mut inputs.source);
+    ended.map_err(|why| StartError::NoSuccessor(why.to_string()))
 }
 
 /// Until the end; `Some`: another process has taken over.

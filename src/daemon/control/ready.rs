@@ -24,6 +24,10 @@ pub(super) async fn tell(shared: Rc<Shared>) {
         }
         sleep(PAUSE).await;
     }
+    // systemd takes the old process for the main one until its sessions are here.
+    while shared.own.predecessor.is_moving() && !shared.stop.get() {
+        sleep(PAUSE).await;
+    }
     // A process that stops, or makes way for another one, has nothing more to say.
     if shared.stop.get() {
         return;

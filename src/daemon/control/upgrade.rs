@@ -15,6 +15,7 @@ use crate::takeover::give::{HandoverError, HandoverState, NewProcess, Program};
 use crate::tasks::sleep;
 use homing_core::ring::Input;
 use homing_core::state::Head;
+use homing_director::cores::Cores;
 use homing_director::pause::Paused;
 use homing_net::clock;
 use homing_wire::takeover::{Listeners, Offer};
@@ -40,7 +41,7 @@ pub struct Succession {
 
 /// Why an upgrade is given up.
 #[derive(Debug, thiserror::Error)]
-enum UpgradeError {
+pub(super) enum UpgradeError {
     #[error("it is the container's first process, so its exit would stop the container")]
     InitProcess,
     #[error(
@@ -60,6 +61,8 @@ enum UpgradeError {
     UsersMoving(usize),
     #[error("the new process would lose the good certificate of {}: {why}", .file.display())]
     Certificate { file: PathBuf, why: String },
+    #[error("the old program cannot take the mail clients with this configuration")]
+    NoFallback,
     #[error(transparent)]
     Listeners(#[from] KeeperError),
     #[error(transparent)]
@@ -70,7 +73,7 @@ enum UpgradeError {
 
 /// Another process serves now.
 pub(super) struct Successor {
-    next: NewProcess,
+    pub next: NewProcess,
     /// Commands, and the state on the disk, are its business.
     _resting: [Option<Paused>; 2],
 }
@@ -123,10 +126,12 @@ impl Shared {
         let began = clock::mono();
         // The new process finds late clients in the kernel's queue.
         self.mail.pause();
-        let gone = self.show_all(&mut next, &how.head).and_then(|end| {
-            let told = next.go().map(|()| end);
-            told.inspect_err(|_| self.lookups.cores().thaw())
-        });
+        let gone = self
+            .show_all(&mut next, &how.head, Some(self.lookups.cores()))
+            .and_then(|end| {
+                let told = next.go().map(|()| end);
+                told.inspect_err(|_| self.lookups.cores().thaw())
+            });
         let end = gone.inspect_err(|_| self.mail.resume())?;
         let millis = clock::mono().since(began) / 1_000_000;
         let (relays, parked, pid) = (end.relays, end.parked, next.pid());
@@ -159,7 +164,7 @@ impl Shared {
     }
 
     /// Keeps what this process is told meanwhile for later. Returns whether it is to end.
-    fn is_told_to_end(&self, source: &mut ControlSource) -> bool {
+    pub(super) fn is_told_to_end(&self, source: &mut ControlSource) -> bool {
         let ends = self.put_off_notices(source, [Notice::Terminate, Notice::Interrupt]);
         // One at a time.
         let is_other = |notice: &Notice| *notice != Notice::Upgrade;
@@ -180,7 +185,7 @@ impl Shared {
         Ok([Some(operators), state])
     }
 
-    fn offer(&self) -> Result<Offer, UpgradeError> {
+    pub(super) fn offer(&self) -> Result<Offer, UpgradeError> {
         let kept = messages::encode_listeners(&self.kept)?;
         let kinds = self.kept.iter().map(|it| it.kind.name().to_owned());
         Ok(Offer {
@@ -212,16 +217,17 @@ impl Shared {
         }
     }
 
-    fn show_all(
+    pub(super) fn show_all(
         &self,
         next: &mut NewProcess,
         head: &Head,
+        cores: Option<&Cores>,
     ) -> Result<homing_wire::takeover::End, HandoverError> {
         let keeper = self.keeper.borrow();
         let held = self.held.borrow();
         let marks = self.handle.marks();
         let mut shown = HandoverState {
-            cores: self.lookups.cores(),
+            cores,
             user_table: self.lookups.user_table(),
             head,
             marks: &marks,
@@ -241,35 +247,6 @@ impl Shared {
             shown.descriptors.push(fd.as_fd());
         }
         next.show_all(&shown)
-    }
-
-    /// Ends everything that the other process does not do already.
-    pub(super) fn make_way(&self, mut successor: Successor) {
-        let pid = successor.next.pid();
-        // Before it says that it is ready, or systemd would not believe it.
-        if let Err(error) = systemd::notify(&format!("MAINPID={pid}")) {
-            tracing::warn!("cannot tell systemd that process {pid} has taken over: {error}");
-        }
-        if let Some(keeper) = self.keeper.borrow_mut().take() {
-            keeper.let_go();
-        }
-        self.held.borrow_mut().clear();
-        let clients = self.mail.retire(true, Duration::MAX);
-        self.ring.stop_listening();
-        self.http.retire();
-        self.health.leave();
-        // Operators' connections end with this process: nothing is taken from them any more.
-        self.ring.leave();
-        successor.next.gone(clients.is_some());
-        if let Some(limit) = clients {
-            let seconds = limit.as_secs();
-            tracing::info!("upgrade: mail clients may go on here for {seconds} s at most");
-            self.mail
-                .hand_over(successor.next.channel(), self.lookups.user_table());
-        }
-        self.mail.leave();
-        self.http.leave();
-        tracing::info!("upgrade: done, this process ends");
     }
 }
 

@@ -24,9 +24,7 @@ pub(super) fn take_over(
 ) -> Result<(), Refused> {
     let ready = get_ready(args, &settings, &mut old);
     let (kept, handed) = ready.inspect_err(|refused| old.refuse(&refused.sentence))?;
-    let (mut all, saved) = old
-        .take_all(settings.user_table_limit)
-        .map_err(Refused::environment)?;
+    let (mut all, saved) = old.take_all(&settings).map_err(Refused::environment)?;
     let made = take(&mut all.listeners.kept).into_iter();
     let made = made.map(|(index, fd)| KeeperEvent::Made { index, fd });
     let default_admin = DefaultAdmin::of(&settings, &args.file);

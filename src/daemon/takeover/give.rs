@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use homing_net::process_channel::{Channel, ChannelError};
 use homing_user_table::UserTable;
 use homing_wire::health::MarkLine;
 use homing_wire::takeover::{
-    End, Kind, Listeners, MAX_PAYLOAD, Offer, Permit, SESSIONS_FOLLOW, encode,
+    End, Follows, Kind, Listeners, MAX_PAYLOAD, Offer, Permit, SESSION_FORMAT, encode,
 };
 use homing_wire::wiping::Secret;
 
@@ -41,6 +42,14 @@ const END_PAUSE: u64 = 10_000_000;
 
 /// The option that tells a process to take over from the one at its standard input.
 pub const OPTION: &str = "--take-over";
+
+/// Set for a process that stands in for one that has died in an upgrade: the path of the program for the next upgrade.
+const FALLBACK: &str = "HOMING_FALLBACK_FOR";
+
+/// Whether this process stands in for one that has died in an upgrade.
+pub fn is_fallback() -> bool {
+    std::env::var_os(FALLBACK).is_some()
+}
 
 /// Why the new process has not taken over.
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +76,8 @@ pub enum HandoverError {
 pub struct Program {
     path: PathBuf,
     args: Vec<OsString>,
+    /// Not the file at that path, but the one that runs.
+    is_running: bool,
 }
 
 impl Program {
@@ -78,14 +89,41 @@ impl Program {
         let mut args: Vec<OsString> = std::env::args_os().skip(1).collect();
         args.retain(|arg| arg != OPTION);
         args.push(OPTION.into());
+        let path = match std::env::var_os(FALLBACK) {
+            Some(path) => {
+                // It would be `exe` in lists of processes.
+                let _ = nix::sys::prctl::set_name(c"homing");
+                path.into()
+            }
+            None => std::env::current_exe()?,
+        };
         Ok(Program {
-            path: std::env::current_exe()?,
+            path,
             args,
+            is_running: false,
         })
     }
 
+    /// The program that runs, even if another one has replaced it on the disk.
+    pub fn running(&self) -> Program {
+        Program {
+            is_running: true,
+            ..self.clone()
+        }
+    }
+
     fn spawn(&self, stdin: OwnedFd) -> io::Result<Child> {
-        Command::new(&self.path)
+        let mut command = Command::new(if self.is_running {
+            "/proc/self/exe".as_ref()
+        } else {
+            self.path.as_path()
+        });
+        match self.is_running {
+            true => command.env(FALLBACK, &self.path),
+            false => command.env_remove(FALLBACK),
+        };
+        command
+            .arg0(&self.path)
             .args(&self.args)
             .stdin(Stdio::from(stdin))
             // They name this process.
@@ -98,8 +136,10 @@ impl Program {
 /// The new process. Ended when this is dropped, unless it was told to go.
 #[derive(Debug)]
 pub struct NewProcess {
-    child: Option<Child>,
-    pid: u32,
+    child: Child,
+    serves: bool,
+    /// It reads the sessions of this process.
+    takes_sessions: bool,
     channel: Arc<Mutex<Channel>>,
 }
 
@@ -117,8 +157,9 @@ impl NewProcess {
         let child = program.spawn(theirs).map_err(cannot)?;
         let channel = Channel::new(ours, START_LIMIT);
         let mut next = NewProcess {
-            pid: child.id(),
-            child: Some(child),
+            child,
+            serves: false,
+            takes_sessions: false,
             channel: Arc::new(Mutex::new(channel)),
         };
         let met = next.meet(offer);
@@ -128,29 +169,38 @@ impl NewProcess {
 
     /// Its number.
     pub fn pid(&self) -> u32 {
-        self.pid
+        self.child.id()
     }
 
-    fn meet(&self, offer: &Offer) -> Result<(), ChannelError> {
+    /// Whether mail sessions can move there.
+    pub fn takes_sessions(&self) -> bool {
+        self.takes_sessions
+    }
+
+    fn meet(&mut self, offer: &Offer) -> Result<(), ChannelError> {
         let mut channel = self.channel.lock();
         channel.send_hello()?;
         channel.expect_hello()?;
         channel.send(Kind::Offer, &encode(offer), &[])?;
-        channel.expect(Kind::Willing).map(drop)
+        self.takes_sessions = channel
+            .expect(Kind::Willing)?
+            .payload
+            .contains(&SESSION_FORMAT);
+        Ok(())
     }
 
     /// An error, with how the new process has ended, if it has.
     fn explain(&mut self, error: ChannelError) -> HandoverError {
-        let (ChannelError::Ended, Some(child)) = (&error, &mut self.child) else {
+        if !matches!(error, ChannelError::Ended) {
             return error.into();
-        };
+        }
         // If it hung up while we were writing, its last message was not read yet.
         if let Err(refused @ ChannelError::Refused(_)) = self.channel.lock().receive() {
             return refused.into();
         }
         let end = clock::mono().after(END_LIMIT);
         while clock::mono() < end {
-            if let Ok(Some(status)) = child.try_wait() {
+            if let Ok(Some(status)) = self.child.try_wait() {
                 return HandoverError::Exited(status);
             }
             clock::sleep_until(clock::mono().after(END_PAUSE));
@@ -185,13 +235,14 @@ impl NewProcess {
     /// # Errors
     /// It has not. The cores go on.
     pub fn show_all(&mut self, shown: &HandoverState<'_>) -> Result<End, HandoverError> {
-        if let Some(core) = shown.cores.freeze(FREEZE_LIMIT) {
-            shown.cores.thaw();
+        let thaw = || shown.cores.into_iter().for_each(Cores::thaw);
+        if let Some(core) = shown.cores.and_then(|it| it.freeze(FREEZE_LIMIT)) {
+            thaw();
             return Err(HandoverError::CoreBusy(core));
         }
         self.channel.lock().allow(STILL_LIMIT);
         self.show(shown).map_err(|error| {
-            shown.cores.thaw();
+            thaw();
             self.explain(error)
         })
     }
@@ -207,10 +258,11 @@ impl NewProcess {
         write_to(&mut pieces, &head, shown.user_table, shown.marks).map_err(fault)?;
         drop(channel);
         let mut all = End::default();
-        for core in 0..shown.cores.count() {
+        let cores = shown.cores.into_iter();
+        for (cores, core) in cores.flat_map(|all| (0..all.count()).map(move |core| (all, core))) {
             let (sender, receiver) = bounded(1);
             let channel = Arc::clone(&self.channel);
-            shown.cores.send(core, Message::Show(channel, sender));
+            cores.send(core, Message::Show(channel, sender));
             let limit = STILL_LIMIT + FREEZE_LIMIT;
             let of_core = receiver.recv_timeout(limit);
             let of_core = of_core.map_err(|_| ChannelError::TooLate)??;
@@ -238,18 +290,28 @@ impl NewProcess {
         let mut channel = self.channel.lock();
         channel.allow(WORD_LIMIT);
         channel.send(Kind::Go, &[], &[])?;
-        // Not ours to end any more.
-        self.child = None;
+        self.serves = true;
         Ok(())
     }
 
-    /// We have left the director ring, and it may join. `sessions`: mail clients are still with us, and it will learn about
-    /// them by [`NewProcess::channel`].
-    pub fn gone(&mut self, sessions: bool) {
+    /// It has failed after [`NewProcess::go`]. Returns why, once it touches nothing any more.
+    pub fn end(&mut self, error: ChannelError) -> HandoverError {
+        let why = self.explain(error);
+        self.kill();
+        why
+    }
+
+    fn kill(&mut self) {
+        // It may have ended by itself.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+
+    /// We have left the director ring, and it may join. What `follows` is said by [`NewProcess::channel`].
+    pub fn gone(&self, follows: Follows) {
         let mut channel = self.channel.lock();
         channel.allow(WORD_LIMIT);
-        let follows = if sessions { SESSIONS_FOLLOW } else { &[] };
-        if let Err(error) = channel.send(Kind::Gone, follows, &[]) {
+        if let Err(error) = channel.send(Kind::Gone, follows.payload(), &[]) {
             tracing::error!("upgrade: the process that has taken over is gone again: {error}");
         }
     }
@@ -272,18 +334,16 @@ fn send_carry_over(channel: &mut Channel, payload: &[u8]) -> Result<(), ChannelE
 
 impl Drop for NewProcess {
     fn drop(&mut self) {
-        if let Some(child) = &mut self.child {
-            // It has touched nothing, and may have ended by itself.
-            let _ = child.kill();
-            let _ = child.wait();
+        if !self.serves {
+            self.kill();
         }
     }
 }
 
 /// What the new process is given.
 pub struct HandoverState<'a> {
-    /// The cores, with the connections.
-    pub cores: &'a Cores,
+    /// The cores, with the connections. `None`: another process has had those already.
+    pub cores: Option<&'a Cores>,
     /// Backends and users.
     pub user_table: &'a UserTable,
     /// The settings that say what users mean.

@@ -12,7 +12,11 @@ use homing_core::state::{Decoder, Saved};
 use homing_net::clock;
 use homing_net::process_channel::{Channel, ChannelError};
 use homing_relay::takeover::Carried;
-use homing_wire::takeover::{End, Fault, Kind, Listeners, Offer, Permit, SESSIONS_FOLLOW, decode};
+use homing_settings::Config;
+use homing_settings::mail::serves_mail;
+use homing_wire::takeover::{
+    End, Fault, Follows, Kind, Listeners, Offer, Permit, SESSION_FORMAT, decode,
+};
 
 /// How long the old process may take with anything before it commits: it waits until no user is being moved.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -83,8 +87,8 @@ impl OldProcess {
     ///
     /// # Errors
     /// The old process has thought better of it, or sent what cannot be used, which it was told.
-    pub fn take_all(mut self, max_users: u64) -> Result<(InheritedState, Saved), ChannelError> {
-        let taken = self.take_in(max_users);
+    pub fn take_all(mut self, settings: &Config) -> Result<(InheritedState, Saved), ChannelError> {
+        let taken = self.take_in(settings);
         let (listeners, saved, relays) = taken.inspect_err(|why| self.refuse(&why.to_string()))?;
         let carried = std::mem::take(&mut self.carried);
         let old = self;
@@ -101,14 +105,15 @@ impl OldProcess {
 
     fn take_in(
         &mut self,
-        max_users: u64,
+        settings: &Config,
     ) -> Result<(Descriptors, Saved, Vec<Carried>), ChannelError> {
         let unusable =
             |fault| ChannelError::Refused(format!("the state of the old process: {fault}"));
         self.channel.allow(COMMIT_TIMEOUT);
-        self.channel.send(Kind::Willing, &[], &[])?;
+        let formats = serves_mail(settings).then_some(SESSION_FORMAT);
+        self.channel.send(Kind::Willing, formats.as_slice(), &[])?;
         let mut listeners = None;
-        let mut state = Decoder::new(max_users);
+        let mut state = Decoder::new(settings.user_table_limit);
         let mut relays: Vec<Carried> = Vec::new();
         let mut seen = End::default();
         loop {
@@ -208,10 +213,12 @@ pub struct LeavingProcess(Channel);
 impl LeavingProcess {
     /// Waits until it has. If it does not say so, it is gone or hangs, and the ring will see to that. `Some`: it still has
     /// sessions of mail clients, and will tell of them.
-    pub fn wait(mut self) -> Option<Channel> {
+    pub fn wait(mut self) -> Option<(Channel, Follows)> {
         self.0.allow(LEAVE_LIMIT);
         match self.0.expect(Kind::Gone) {
-            Ok(gone) => (*gone.payload == SESSIONS_FOLLOW).then_some(self.0),
+            Ok(gone) => {
+                Some((self.0, Follows::of(&gone.payload))).filter(|it| it.1 != Follows::Nothing)
+            }
             Err(error) => {
                 tracing::warn!(
                     "upgrade: the old process did not say that it has left the ring: {error}"

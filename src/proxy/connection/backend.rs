@@ -52,13 +52,13 @@ impl Conn {
             login.is_waiting = true;
             return;
         }
-        match checked::place(session, &self.service, context.placement, now) {
+        match login.find_backend(key, &self.service, context) {
             UserBackend::At(place) => {
                 if login.has_turn(key, context) {
                     login.session.placed(Some(place), since(now));
                 }
             }
-            UserBackend::Nowhere => session.placed(None, since(now)),
+            UserBackend::Nowhere => login.session.placed(None, since(now)),
             UserBackend::Moving => {
                 login.is_waiting = true;
                 login.step_aside();
@@ -117,8 +117,18 @@ impl Conn {
         let now = context.now;
         // In this order. A move changes the user table, and then looks for sessions: so either the claim sees the move, or
         // the move sees the session.
-        let entered = relay::enter(&login.session, &self.service, self.key, context);
-        let claimed = context.placement.claim(key, backend, port, now);
+        let entered = login.entered.take();
+        let entered =
+            entered.or_else(|| relay::enter(&login.session, &self.service, self.key, context));
+        let claimed = match (context.link.successor.get(), &entered) {
+            (Some(successor), Some(entered)) => {
+                login.claim_at((successor, self.key as usize), (entered, port), context)
+            }
+            _ => Some(context.placement.claim(key, backend, port, now)),
+        };
+        let Some(claimed) = claimed else {
+            return (login.entered, login.claim) = (entered, Some((key, backend)));
+        };
         login.entered = entered.filter(|_| matches!(claimed, Claimed::Now(Claim::Granted)));
         match claimed {
             Claimed::Now(Claim::Elsewhere(place)) => {

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use homing_net::driver::{Driver, Sock};
 use homing_net::{Stream, clock, tcp};
+use serde::{Deserialize, Serialize};
 
-use super::{Conn, SessionContext, Stage};
+use super::{Conn, SessionContext, Side, Stage};
 use crate::backend_link::SEND_LIMIT;
 use crate::budget::{Budget, Charge, DEEP_COST, NARROW_COST, WIDE_COST};
 
@@ -24,8 +25,8 @@ const HEAVY_LOGIN: u32 = 32 * 1024;
 /// How long the rest of a TLS record may take. A phone in a tunnel has the same time to acknowledge what it is sent.
 const PARTIAL_RECORD_LIMIT: Duration = SEND_LIMIT;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Width {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Width {
     /// As the kernel and the listener have made them.
     #[default]
     Initial,
@@ -58,7 +59,27 @@ pub(super) struct Buffers {
     is_for_records: bool,
 }
 
+impl Buffers {
+    /// For a session from another process, which has passed so many bytes.
+    pub fn resumed(width: Width, passed: u64) -> Buffers {
+        Buffers {
+            width,
+            mark: passed as u32,
+            ..Buffers::default()
+        }
+    }
+
+    pub fn width(&self) -> Width {
+        self.width
+    }
+}
+
 impl Conn {
+    /// Bytes that the driver holds for it.
+    pub fn buffered(&self, io: &dyn Driver) -> usize {
+        self.ends().map(|end| io.buffered(end.sock)).sum()
+    }
+
     /// Asks for what is to come next. A side that does not take what it is sent holds back the other.
     pub(super) fn read_on(&self, io: &mut dyn Driver, budget: &Budget) {
         let is_short = self.buffers.width == Width::Narrow || budget.is_exceeded();
@@ -84,14 +105,23 @@ impl Conn {
             Stage::Closing(closing) => return closing.listen(&self.client, io),
             Stage::Over => return,
         };
-        let ends = [
-            Some(&self.client).filter(|_| client),
-            self.backend.as_deref().filter(|_| backend),
+        let other = self.backend.as_ref().map(|it| it.sock);
+        let ways = [
+            (Side::Client, client, Some(self.client.sock), other),
+            (Side::Backend, backend, other, Some(self.client.sock)),
         ];
-        for end in ends.into_iter().flatten() {
-            match is_short {
-                true => io.read(end.sock),
-                false => io.read_ahead(end.sock),
+        for (side, is_wanted, from, to) in ways {
+            match (from.filter(|_| is_wanted), to) {
+                (None, _) => {}
+                (Some(from), _) if is_short || self.buffers.has_closed[side as usize] => {
+                    io.read(from)
+                }
+                (Some(from), Some(to)) if self.spliceable(side) > 0 => {
+                    if io.has_room(to, 1) {
+                        io.await_splice(from, to);
+                    }
+                }
+                (Some(from), _) => io.read_ahead(from),
             }
         }
     }
@@ -232,7 +262,7 @@ impl Conn {
         self.ends().for_each(|end| change(io.fd(end.sock)));
     }
 
-    fn ends(&self) -> impl Iterator<Item = &Stream> {
+    pub(super) fn ends(&self) -> impl Iterator<Item = &Stream> {
         [&self.client].into_iter().chain(self.backend.as_deref())
     }
 

@@ -131,6 +131,9 @@ impl Login {
         if !self.session.waits_for_backend() {
             self.turn.end();
         }
+        if !self.waits_for_placement() {
+            self.asked = None;
+        }
         match &mut self.password {
             _ if !self.session.needs_turn() => (self.password, self.answer) = (None, None),
             Some((_, turn)) if self.session.is_challenged() => turn.challenged(now),

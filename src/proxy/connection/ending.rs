@@ -119,7 +119,7 @@ impl Conn {
 
     fn kick_for(&mut self, cause: Option<impl Display>, context: &mut SessionContext<'_>) {
         self.reset_backend(context);
-        self.log_end(KICKED, cause, context);
+        self.log_end(KICKED, cause, context.now);
         self.wake_client(context);
         self.finish(context);
     }
@@ -208,13 +208,13 @@ impl Conn {
 
     /// Ends a relay: the client still gets what its backend has sent.
     pub(super) fn end(&mut self, how: &str, context: &mut SessionContext<'_>) {
-        self.log_end(how, None::<&str>, context);
+        self.log_end(how, None::<&str>, context.now);
         self.finish(context);
     }
 
     /// The same for a client that should come back.
     fn end_and_wake(&mut self, how: &str, context: &mut SessionContext<'_>) {
-        self.log_end(how, None::<&str>, context);
+        self.log_end(how, None::<&str>, context.now);
         self.wake_client(context);
         self.finish(context);
     }
@@ -235,11 +235,11 @@ impl Conn {
     }
 
     /// The cause stands behind the numbers, since scripts match the line up to there.
-    fn log_end(&self, how: &str, cause: Option<impl Display>, context: &SessionContext<'_>) {
+    pub(super) fn log_end(&self, how: &str, cause: Option<impl Display>, now: Mono) {
         if let Stage::Relay(relay) = &self.stage {
             let cause = cause.map_or_else(String::new, |it| format!(" (cause: {it})"));
             let name = self.service.policy.protocol.process_name();
-            let idle = context.now.since(relay.entered.live().active()) / Mono::SECOND;
+            let idle = now.since(relay.entered.live().active()) / Mono::SECOND;
             let sent = self.backend.as_ref().map_or(0, |backend| backend.sent);
             let out = self.client.sent;
             let event = format_args!("{how} ({idle}s idle, in={sent}, out={out}){cause}");

@@ -10,7 +10,10 @@ mod delivery;
 mod ending;
 mod handshake;
 mod hold;
+mod moving;
 mod relay;
+mod splice;
+mod successor;
 mod timer;
 
 use std::io;
@@ -33,7 +36,9 @@ pub(crate) use self::closing::{Closing, untaken};
 use self::delivery::DeliveryWatch;
 use self::ending::ClientFlow;
 use self::handshake::{Handshake, HandshakeFailure};
+pub(crate) use self::moving::Departing;
 use self::relay::Relay;
+use self::successor::Asked;
 pub(crate) use self::timer::FOUND_BY_SWEEP;
 use super::Service;
 use super::budget::Budget;
@@ -80,8 +85,10 @@ struct Login {
     received: usize,
     /// A user whom a backend has accepted, and who cannot be entered yet.
     claim: Option<(UserKey, IpAddr)>,
-    /// From its granted claim until the relay begins, in the same event.
+    /// From its granted claim until the relay begins, in the same event. Also while the next process decides the claim.
     entered: Option<SessionGuard>,
+    /// A question to the process that has taken over.
+    asked: Option<Box<Asked>>,
     /// When it may ask a backend.
     turn: Turn,
     /// Its turn has not come, or the user is being moved: where it is placed is asked again.
@@ -166,6 +173,7 @@ impl Conn {
             received: 0,
             claim: None,
             entered: None,
+            asked: None,
             turn: Turn::default(),
             is_waiting: false,
             ticket: None,
@@ -258,7 +266,8 @@ impl Conn {
             io.close(backend.sock);
         }
         if let Stage::Login(login) = &mut self.stage {
-            (login.handshakes[Side::Backend as usize], login.claim) = (None, None);
+            login.handshakes[Side::Backend as usize] = None;
+            (login.claim, login.entered) = (None, None);
         }
     }
 

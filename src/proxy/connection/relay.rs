@@ -30,7 +30,7 @@ pub(super) struct Relay {
     /// Where the client has connected to.
     pub local: IpAddr,
     /// When its user was last refreshed, in seconds of the system clock, by which users expire.
-    refreshed: u32,
+    pub refreshed: u32,
     pub place: PlaceState,
     /// The version of the rules for names that it was last checked against.
     pub names_seen: u32,

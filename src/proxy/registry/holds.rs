@@ -48,7 +48,7 @@ impl Registry {
             && self.held.lock().begin(user, now)
         {
             for live in sessions {
-                let (thread, key) = live.owner;
+                let (thread, key) = live.owner();
                 threads[thread].send(ThreadCommand::Hold(key as usize, live.position.number));
             }
         }

@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 
 use crate::banned::Banned;
 use crate::counts::Counts;
+use crate::handover::Predecessor;
 use crate::link::{CommandQueue, KickCommand, ThreadCommand};
 use crate::maintenance::Maintenance;
 use crate::routed::RoutedCounts;
@@ -52,6 +53,8 @@ pub struct Registry {
     pub unreachable: Arc<Unreachable>,
     /// The limits and the metrics of LMTP, doveadm and quota-status.
     pub(crate) routed: Arc<RoutedCounts>,
+    /// The process before this one.
+    pub predecessor: Predecessor,
     next_number: AtomicU64,
     /// By thread.
     threads: OnceLock<Vec<CommandQueue>>,
@@ -91,6 +94,18 @@ impl Registry {
     /// Names the threads' queues, in their order. Only the first call counts: a process has one mail proxy.
     pub(crate) fn attach(&self, threads: Vec<CommandQueue>) {
         let _ = self.threads.set(threads);
+    }
+
+    /// The thread of inherited sessions. Its number is the count of mail threads.
+    pub(crate) fn last_thread(&self) -> usize {
+        self.threads.get().map_or(0, |all| all.len() - 1)
+    }
+
+    /// Leaves a command for a thread.
+    pub(crate) fn command(&self, thread: usize, command: ThreadCommand) {
+        if let Some(queue) = self.threads.get().and_then(|all| all.get(thread)) {
+            queue.send(command);
+        }
     }
 
     /// Whether logins must wait before a backend is chosen for them.
@@ -228,15 +243,14 @@ impl Registry {
 
     /// Has the threads check the sessions of a user, or of all, against the user table. Those elsewhere end.
     pub fn check_places(&self, user: Option<UserHash>) {
-        let threads = self.threads.get().map_or(&[][..], Vec::as_slice);
         let Some(user) = user else {
-            // The last queue is that of inherited sessions, which are checked every second.
-            let own = threads.iter().rev().skip(1);
-            return own.for_each(|it| it.send(ThreadCommand::CheckPlace(None)));
+            // Inherited sessions are checked every second.
+            let own = 0..self.last_thread();
+            return own.for_each(|it| self.command(it, ThreadCommand::CheckPlace(None)));
         };
         for live in self.sessions.of_hash(user) {
-            let (thread, key) = live.owner;
-            threads[thread].send(ThreadCommand::CheckPlace(Some(key as usize)));
+            let (thread, key) = live.owner();
+            self.command(thread, ThreadCommand::CheckPlace(Some(key as usize)));
         }
     }
 
@@ -253,9 +267,6 @@ impl Registry {
     }
 
     fn send_kicks(&self, sessions: &[Arc<LiveSession>], is_graceful: bool) {
-        let Some(threads) = self.threads.get() else {
-            return;
-        };
         let mut ending = self.ending.lock();
         if ending.len() + sessions.len() > ending.capacity() {
             ending.retain(|live| live.strong_count() > 0);
@@ -263,13 +274,15 @@ impl Registry {
         ending.extend(sessions.iter().map(Arc::downgrade));
         drop(ending);
         for live in sessions {
-            live.is_kicked.store(true, Ordering::Relaxed);
-            let ((thread, key), number) = (live.owner, live.position.number);
-            threads[thread].send(ThreadCommand::Kick(KickCommand {
+            // In this order: see `LiveSession::move_to`.
+            live.is_kicked.store(true, Ordering::SeqCst);
+            let ((thread, key), number) = (live.owner(), live.position.number);
+            let kick = KickCommand {
                 key,
                 number,
                 is_graceful,
-            }));
+            };
+            self.command(thread, ThreadCommand::Kick(kick));
         }
     }
 }

@@ -152,8 +152,15 @@ pub struct LiveSession {
     to_client: AtomicU64,
     /// The name of a doveadm command. Behind one pointer, since other sessions have none.
     command: Option<Box<Box<str>>>,
-    /// The thread that serves it, and its key there.
-    pub(crate) owner: (usize, u64),
+    /// The thread that serves it, and in the lower [`KEY_BITS`] its key there.
+    owner: AtomicU64,
+}
+
+/// A key may be the number of a session in the process before this one.
+const KEY_BITS: u32 = 48;
+
+fn pack_owner((thread, key): (usize, u64)) -> u64 {
+    (thread as u64) << KEY_BITS | key
 }
 
 impl LiveSession {
@@ -178,8 +185,22 @@ impl LiveSession {
             to_backend: AtomicU64::new(0),
             to_client: AtomicU64::new(0),
             command: None,
-            owner,
+            owner: AtomicU64::new(pack_owner(owner)),
         }
+    }
+
+    /// The thread that serves it, and its key there.
+    pub(crate) fn owner(&self) -> (usize, u64) {
+        let owner = self.owner.load(Ordering::SeqCst);
+        ((owner >> KEY_BITS) as usize, owner & ((1 << KEY_BITS) - 1))
+    }
+
+    /// Another thread serves it from now on. Either a kick sees that, or this returns the kick: whether it is graceful.
+    pub(crate) fn move_to(&self, thread: usize, key: u64) -> Option<bool> {
+        self.owner
+            .store(pack_owner((thread, key)), Ordering::SeqCst);
+        let is_kicked = self.is_kicked.load(Ordering::SeqCst);
+        is_kicked.then(|| self.may_finish.load(Ordering::Relaxed))
     }
 
     /// A client has chosen the name, and it goes into logs and lines of other protocols.
@@ -330,6 +351,11 @@ impl SessionGuard {
     /// What others see of it.
     pub fn live(&self) -> &LiveSession {
         &self.live
+    }
+
+    /// The same, for another thread. That does not keep the session in the registry.
+    pub fn share(&self) -> Arc<LiveSession> {
+        Arc::clone(&self.live)
     }
 
     /// Says what its scanner has found. Call it after [`SessionGuard::touch`], or an old silence would count.

@@ -90,6 +90,17 @@ impl Upstream {
         })
     }
 
+    /// One whose handshake, if any, another process has made.
+    pub(crate) fn resumed(stream: Stream) -> Upstream {
+        let phase = Phase::Open;
+        Upstream { stream, phase }
+    }
+
+    /// For [`Upstream::resumed`] in another process.
+    pub(crate) fn into_stream(self) -> Stream {
+        self.stream
+    }
+
     /// The backend has accepted the connection. Sends the header, which precedes TLS.
     pub fn connected(&mut self, header: ProxyHeader, io: &mut dyn Driver) {
         self.phase = Phase::Open;

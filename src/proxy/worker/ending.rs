@@ -7,6 +7,7 @@ use homing_core::Mono;
 use homing_net::clock;
 
 use super::Worker;
+use super::moving::Departures;
 use crate::accept_pause::AcceptPause;
 use crate::connection::Conn;
 use crate::context::SessionContext;
@@ -70,10 +71,16 @@ impl Worker {
         for ending in self.retiring.iter_mut().chain(&mut self.emptying) {
             ending.resume(keys);
         }
-        self.left |= self
-            .retiring
-            .as_ref()
-            .is_some_and(|it| it.is_over(now) || keys == 0 && self.routed.is_empty());
+        let may_get_more = self.thread.link.registry.predecessor.may_send();
+        let is_empty =
+            self.connections() == 0 && self.arrivals.is_empty() && self.routed.is_empty();
+        let is_moving = !self.portions.is_empty()
+            || self
+                .departures
+                .as_ref()
+                .is_some_and(Departures::is_under_way);
+        let is_done = |it: &Retiring| it.is_over(now) || is_empty && !may_get_more;
+        self.left |= !is_moving && self.retiring.as_ref().is_some_and(is_done);
     }
 
     /// A ban also ends connections that were there before it, unless somebody has logged in.
@@ -93,13 +100,18 @@ impl Worker {
         }
     }
 
-    /// The process is to end: no more clients come, and those go who have not logged in.
+    /// The process is to end: no more clients come. Those who have not logged in go, unless another process takes their
+    /// sessions.
     pub(super) fn retire(&mut self, how: Retirement) {
         self.unlisten_all();
-        self.arrivals.clear(&mut *self.thread.io);
-        self.dismiss_newcomers();
-        for key in self.logins() {
-            self.with_conn(key, clock::mono(), Conn::end_of_service);
+        if self.thread.link.successor.get().is_some() {
+            self.departures = Some(Departures::new(self.keys_used));
+        } else {
+            self.arrivals.clear(&mut *self.thread.io);
+            self.dismiss_newcomers();
+            for key in self.logins() {
+                self.with_conn(key, clock::mono(), Conn::end_of_service);
+            }
         }
         self.routed.retire(
             how.until,
@@ -120,7 +132,8 @@ impl Worker {
             return false;
         };
         let is_quiet = |conn: &Conn| conn.is_quiet(&*self.thread.io, now, retiring.is_graceful());
-        let conn = self.conns.get(key);
+        let stays = |conn: &&Conn| self.departures.is_none() || !conn.can_move();
+        let conn = self.conns.get(key).filter(stays);
         let ends = conn.is_some_and(is_quiet);
         let is_held = !ends && conn.is_some_and(Conn::is_worth_holding);
         retiring.visited(key, ends, is_held);

@@ -4,11 +4,13 @@
 //! |---|---|
 //! | `admission` | new clients, their slots and their TLS handshakes |
 //! | `ending` | kicks, `homing leave`, the end of the process |
+//! | `moving` | sessions that go to the next process, or come from the last |
 //! | `permit` | pauses and fencing |
 //! | `sweep` | sessions that are not where their user lives |
 
 mod admission;
 mod ending;
+mod moving;
 mod permit;
 mod sweep;
 #[cfg(test)]
@@ -38,6 +40,7 @@ use super::shutdown::Retiring;
 use super::timers::{Timer, TimerQueue};
 use super::token::Token;
 use crate::config::Served;
+use crate::handover::Portion;
 use crate::routed::{RoutedClients, client_key};
 use admission::Newcomers;
 use homing_core::Mono;
@@ -45,6 +48,7 @@ use homing_core::log_limit::LogLimit;
 use homing_net::clock;
 use homing_net::driver::{self, Event, WindowedDriver};
 use homing_net::wiping_allocator::wipe_freed_memory;
+use moving::Departures;
 use sweep::Sweep;
 
 /// How often the thread publishes its load, and sees to its connection to the auth service.
@@ -98,6 +102,10 @@ pub(super) struct Worker {
     pausing: Option<Sender<()>>,
     /// Sessions that end when nothing is under way in them, and when they end in any case.
     ending: Vec<(KickCommand, Mono)>,
+    /// Another process takes the sessions.
+    departures: Option<Departures>,
+    /// Sessions of the process before this one.
+    portions: VecDeque<Portion>,
 }
 
 impl Worker {
@@ -150,6 +158,8 @@ impl Worker {
             is_closed: false,
             pausing: None,
             ending: Vec::new(),
+            departures: None,
+            portions: VecDeque::new(),
         }
     }
 
@@ -167,6 +177,7 @@ impl Worker {
             // io_uring sends their last answers only now.
             let _ = self.thread.io.wait(Duration::ZERO);
         }
+        self.dismiss_newcomers();
         let context = &mut self.thread.context(clock::mono());
         for mut conn in self.conns.drain() {
             conn.end_of_service(context);
@@ -179,6 +190,8 @@ impl Worker {
         let has_work = !self.thread.handshakes.is_empty()
             || !self.woken.is_empty()
             || !self.kicks.is_empty()
+            || !self.portions.is_empty()
+            || self.departures.as_ref().is_some_and(Departures::has_work)
             || self.has_checks()
             || self
                 .retiring
@@ -202,6 +215,8 @@ impl Worker {
             self.next_tick = self.timers.next_tick(now);
             self.tick(now);
         }
+        self.adopt(now);
+        self.depart(now);
         self.do_chores(now);
         for key in take(&mut self.woken) {
             self.with_conn(key, now, Conn::drive);
@@ -286,6 +301,7 @@ impl Worker {
         };
         self.with_conn(key, now, |conn, context| match event {
             Event::Received(_) => conn.received(side, context),
+            Event::Readable(_) => conn.splice(side, context),
             Event::Connected(_) => conn.connected(context),
             Event::WriteClosed(_) => conn.ended(side, None, context),
             Event::Ended(_, error) => conn.ended(side, error, context),
@@ -425,6 +441,9 @@ impl Worker {
             return self.evict(key, now);
         }
         conn.listen(&mut **io, budget);
+        if let Some(departures) = self.departures.as_mut().filter(|_| conn.can_move()) {
+            departures.note(key);
+        }
         if let Some(due) = conn.next_due(now) {
             self.timers.arm(&mut conn.timer, key, due);
         }
@@ -478,6 +497,21 @@ impl Worker {
                     // Anyone who does not wait for it needs no answer.
                     let _ = done.send(());
                 }
+                ThreadCommand::Departed => self
+                    .departures
+                    .iter_mut()
+                    .for_each(|it| it.is_waiting = false),
+                ThreadCommand::Answered(asker, answer) => {
+                    let key = asker.key as usize;
+                    self.conns
+                        .get_mut(key)
+                        .into_iter()
+                        .for_each(|it| it.answered(asker.serial, answer));
+                    self.woken.push(key);
+                }
+                ThreadCommand::Adopt(portion) => self.portions.push_back(portion),
+                // For the thread of inherited sessions.
+                ThreadCommand::Adopted(_) => {}
                 ThreadCommand::Alive(answer) => _ = answer.try_send(()),
                 ThreadCommand::Leave => self.left = true,
             }

@@ -154,8 +154,11 @@ impl Worker {
                 .registry
                 .sessions
                 .page((None, Some(backend)), &after, PAGE);
-            let own = page.iter().filter(|live| live.owner.0 == link.thread);
-            sweep.touched.extend(own.map(|live| live.owner.1 as usize));
+            let own = page
+                .iter()
+                .map(|live| live.owner())
+                .filter(|it| it.0 == link.thread);
+            sweep.touched.extend(own.map(|(_, key)| key as usize));
             sweep
                 .forgotten
                 .extend(page.last().map(|last| (backend, last.position.clone())));

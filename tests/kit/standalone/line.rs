@@ -140,6 +140,18 @@ impl Line {
         old
     }
 
+    /// Takes the process for the main one that the log names in a line with `words`, once there is such a line. Returns
+    /// the one before.
+    pub fn follow_log(&mut self, words: &str) -> Pid {
+        let pid = wait_for(words, || {
+            let log = self.log();
+            let mut lines = log.lines().filter(|line| line.contains(words));
+            let (_, rest) = lines.find_map(|line| line.split_once("upgrade: process "))?;
+            rest.split(' ').next()?.parse().ok()
+        });
+        std::mem::replace(&mut self.main, Pid::from_raw(pid))
+    }
+
     /// Waits until a process that another one has taken over from has ended well.
     pub fn wait_end(&self, old: Pid) {
         wait_for("the end of the old process", || {

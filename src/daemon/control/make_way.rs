@@ -1,0 +1,148 @@
+//! The old process after the commit of an upgrade: it leaves the ring, and hands its mail clients over.
+
+use std::time::Duration;
+
+use homing_net::process_channel::{Channel, ChannelError};
+use homing_net::threads::{self, Cpus};
+use homing_proxy::Handover;
+use homing_wire::takeover::Follows;
+use homing_wire::words::counted;
+
+use super::Shared;
+use super::upgrade::{Succession, Successor, UpgradeError};
+use crate::signals::ControlSource;
+use crate::systemd;
+use crate::takeover::give::NewProcess;
+
+impl Shared {
+    /// Ends everything that the other process does not do already.
+    ///
+    /// # Errors
+    /// The new process has died while sessions moved, and nobody serves in its place.
+    pub(super) fn make_way(
+        &self,
+        mut successor: Successor,
+        how: &Succession,
+        source: &mut ControlSource,
+    ) -> Result<(), UpgradeError> {
+        let next = &mut successor.next;
+        let moves = next.takes_sessions() && self.mail.let_sessions_move();
+        if !moves {
+            self.step_down(next);
+        }
+        let clients = self.mail.retire(true, Duration::MAX);
+        self.ring.stop_listening();
+        self.http.retire();
+        self.health.leave();
+        // Operators' connections end with this process: nothing is taken from them any more.
+        self.ring.leave();
+        let mut handover = self.mail.handover(self.lookups.user_table());
+        let served = match (moves, clients) {
+            (true, _) => self.move_or_fall_back(next, &mut handover, how, source),
+            (false, Some(_)) => {
+                next.gone(Follows::Sessions);
+                self.see_clients_off(next, &mut handover, Handover::begin);
+                Ok(())
+            }
+            (false, None) => {
+                next.gone(Follows::Nothing);
+                Ok(())
+            }
+        };
+        self.mail.leave();
+        self.http.leave();
+        served.inspect(|()| tracing::info!("upgrade: done, this process ends"))
+    }
+
+    /// Until here this process can start another one, and systemd takes no notice if the new one dies.
+    fn step_down(&self, next: &NewProcess) {
+        let pid = next.pid();
+        // Before it says that it is ready, or systemd would not believe it.
+        if let Err(error) = systemd::notify(&format!("MAINPID={pid}")) {
+            tracing::warn!("cannot tell systemd that process {pid} has taken over: {error}");
+        }
+        if let Some(keeper) = self.keeper.borrow_mut().take() {
+            keeper.let_go();
+        }
+        self.held.borrow_mut().clear();
+    }
+
+    fn move_or_fall_back(
+        &self,
+        next: &mut NewProcess,
+        handover: &mut Handover,
+        how: &Succession,
+        source: &mut ControlSource,
+    ) -> Result<(), UpgradeError> {
+        let mut moved = move_sessions(next, handover);
+        if let Err(error) = moved {
+            let why = next.end(error);
+            if self.is_told_to_end(source) {
+                return Ok(());
+            }
+            tracing::error!("upgrade: given up, the old program goes on in another process: {why}");
+            *next = self.fall_back(how)?;
+            moved = move_sessions(next, handover);
+        }
+        let (count, pid) = (moved.map_err(|error| next.end(error))?, next.pid());
+        tracing::info!(
+            "upgrade: process {pid} has taken over {}",
+            counted(count, "mail session")
+        );
+        self.step_down(next);
+        self.see_clients_off(next, handover, Handover::settle);
+        Ok(())
+    }
+
+    /// Lets this program take over once more. The threads of this process cannot rejoin the ring, but a fresh start can.
+    fn fall_back(&self, how: &Succession) -> Result<NewProcess, UpgradeError> {
+        let (program, offer) = (how.program.running(), self.offer()?);
+        let start = threads::spawn("upgrade", Cpus::All, move || {
+            NewProcess::start(&program, &offer)
+        });
+        let started = start.ok().and_then(|thread| thread.join().ok());
+        let mut next = started.ok_or(UpgradeError::NoFallback)??;
+        if !next.takes_sessions() {
+            return Err(UpgradeError::NoFallback);
+        }
+        self.send_penalties(&mut next)?;
+        // The connections of login processes have gone with the process that died.
+        self.show_all(&mut next, &how.head, None)?;
+        next.go()?;
+        Ok(next)
+    }
+
+    /// Looks after the clients that stay here, until they have ended.
+    fn see_clients_off(
+        &self,
+        next: &NewProcess,
+        handover: &mut Handover,
+        first: fn(&mut Handover, &mut Channel) -> Result<(), ChannelError>,
+    ) {
+        if !self.mail.is_idle() {
+            let seconds = self.mail.shutdown_timeout().as_secs();
+            tracing::info!("upgrade: mail clients may go on here for {seconds} s at most");
+        }
+        let channel = &mut *next.channel().lock();
+        let mut told = first(handover, channel);
+        while told.is_ok() && !self.mail.have_ended() {
+            told = handover.turn(channel);
+        }
+        if let Err(error) = told {
+            tracing::info!("mail clients must reconnect now: {error}");
+        }
+    }
+}
+
+/// Returns how many sessions have moved, when all have that can.
+fn move_sessions(next: &mut NewProcess, handover: &mut Handover) -> Result<usize, ChannelError> {
+    next.gone(Follows::Moves);
+    let channel = &mut *next.channel().lock();
+    handover.begin(channel)?;
+    loop {
+        match handover.moved() {
+            Some(count) => return Ok(count),
+            None => handover.turn(channel)?,
+        }
+    }
+}

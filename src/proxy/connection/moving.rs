@@ -1,0 +1,290 @@
+//! A session as a value that another process can go on with.
+
+use std::io;
+use std::net::IpAddr;
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
+
+use homing_core::Mono;
+use homing_mail::Secret;
+use homing_mail::sasl::{Mechanism, Passed};
+use homing_mail::scanner::Scanner;
+use homing_net::driver::{Detached, Driver};
+use homing_net::{Stream, tcp};
+use homing_user_table::permit::FENCED_SEND_LIMIT;
+use homing_wire::takeover::{Fault, Kind, decode, encode};
+use serde::{Deserialize, Serialize};
+
+use super::buffers::{Buffers, Width};
+use super::delivery::DeliveryWatch;
+use super::ending::ClientFlow;
+use super::relay::Relay;
+use super::timer::PlaceState;
+use super::{Conn, SessionContext, Stage};
+use crate::config::Service;
+use crate::handover::Parcel;
+use crate::timers::Timer;
+use crate::token::Token;
+use crate::upstream::Upstream;
+
+/// [`homing_wire::takeover::SESSION_FORMAT`] goes up with any change of this, of [`Scanner`] or of [`Stream::export`].
+#[derive(Serialize, Deserialize)]
+struct MovedSession<'a> {
+    /// The client's, and the backend's.
+    #[serde(borrow)]
+    ends: [MovedEnd<'a>; 2],
+    typed: Option<&'a [u8]>,
+    mechanism: &'a str,
+    local: IpAddr,
+    refreshed: u32,
+    is_unused: bool,
+    width: Width,
+    /// When bytes last passed, in monotonic nanoseconds.
+    active: u64,
+    scanner: Scanner,
+}
+
+#[derive(Serialize, Deserialize)]
+struct MovedEnd<'a> {
+    stream: &'a [u8],
+    /// As they are on the wire, so with TLS they are sealed.
+    unread: &'a [u8],
+    unsent: &'a [u8],
+}
+
+/// Why a session that has come cannot go on.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ArrivalError {
+    #[error(transparent)]
+    Damaged(#[from] Fault),
+    #[error("its sockets cannot be served: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// A session that has left its thread's table, while the driver gives up its sockets.
+pub(crate) struct Departing {
+    conn: Conn,
+    ends: [Option<Detached>; 2],
+}
+
+impl Conn {
+    /// Whether another process can go on with it. One that is about to end stays.
+    pub fn can_move(&self) -> bool {
+        let (Stage::Relay(relay), Some(backend)) = (&self.stage, &self.backend) else {
+            return false;
+        };
+        !self.has_finished
+            && !relay.ends_gracefully
+            && self.client.is_movable()
+            && backend.is_movable()
+    }
+
+    /// Only for one that [`Conn::can_move`].
+    pub fn depart(mut self, context: &mut SessionContext<'_>) -> Departing {
+        self.charge(0, false, context.budget);
+        Departing {
+            conn: self,
+            ends: [None, None],
+        }
+    }
+
+    /// Goes on with a session of the process before this one, under `key`. Its place is still to be checked.
+    pub fn arrive(
+        parcel: Parcel,
+        key: usize,
+        service: Arc<Service>,
+        context: &mut SessionContext<'_>,
+    ) -> Result<Conn, ArrivalError> {
+        let Parcel {
+            entered,
+            state,
+            sockets: [client_fd, backend_fd],
+        } = parcel;
+        let moved: MovedSession<'_> = decode(Kind::Moved, &state)?;
+        if context.placement.permit().is_lease() {
+            tcp::set_send_limit(backend_fd.as_fd(), FENCED_SEND_LIMIT);
+        }
+        let client = moved.ends[0].attach(client_fd, Token::Client(key), context.io)?;
+        let backend = moved.ends[1].attach(backend_fd, Token::Backend(key), context.io);
+        let backend = backend.inspect_err(|_| context.io.close(client.sock))?;
+        let about = &entered.live().about;
+        let relay = Relay {
+            key: about
+                .tag
+                .as_ref()
+                .and_then(|tag| context.placement.identity(tag, about.hash)),
+            typed: moved.typed.map(|name| Box::new(name.into())),
+            mechanism: mechanism(moved.mechanism),
+            local: moved.local,
+            refreshed: moved.refreshed,
+            place: PlaceState::Settled,
+            // The other process may have had other rules for names, and another limit for the socket.
+            names_seen: u32::MAX,
+            is_kept_alive: false,
+            ends_gracefully: false,
+            client_flow: match moved.is_unused {
+                true => ClientFlow::Unused,
+                false => ClientFlow::Open,
+            },
+            scanner: moved.scanner,
+            entered,
+        };
+        let conn = Conn {
+            service,
+            key: key as u32,
+            buffers: Buffers::resumed(moved.width, client.sent + backend.sent),
+            client,
+            has_finished: false,
+            is_gone: false,
+            backend: Some(Upstream::resumed(backend)),
+            delivery: DeliveryWatch::default(),
+            timer: Timer::OFF,
+            stage: Stage::Relay(relay),
+        };
+        conn.note_activity(Mono(moved.active));
+        Ok(conn)
+    }
+}
+
+/// Only the log needs it.
+fn mechanism(name: &str) -> Mechanism {
+    let passed = || Passed::of(name.as_bytes(), false).map(Mechanism::Passed);
+    Mechanism::of(name.as_bytes())
+        .or_else(passed)
+        .unwrap_or(Mechanism::APOP)
+}
+
+impl MovedEnd<'_> {
+    fn attach(
+        &self,
+        fd: OwnedFd,
+        token: Token,
+        io: &mut dyn Driver,
+    ) -> Result<Stream, ArrivalError> {
+        let detached = Detached {
+            fd,
+            unread: Secret::new(self.unread.to_vec()),
+            unsent: Secret::new(self.unsent.to_vec()),
+            is_broken: false,
+        };
+        let sock = io.attach(detached, token.into(), matches!(token, Token::Backend(_)))?;
+        Stream::import(sock, self.stream).map_err(|_| {
+            io.close(sock);
+            Fault::Damaged(Kind::Moved).into()
+        })
+    }
+}
+
+impl Departing {
+    /// False: the kernel still works on a socket. Ask again after the next wait.
+    pub fn detach(&mut self, io: &mut dyn Driver) -> bool {
+        for (end, stream) in self.ends.iter_mut().zip(self.conn.ends()) {
+            if end.is_none() {
+                *end = io.detach(stream.sock);
+            }
+        }
+        self.ends.iter().all(Option::is_some)
+    }
+
+    /// After [`Departing::detach`]. `None`: a connection has failed meanwhile, and the session is over.
+    pub fn pack(self) -> Option<Parcel> {
+        let (conn, [Some(client), Some(backend)]) = (self.conn, self.ends) else {
+            return None;
+        };
+        if client.is_broken || backend.is_broken {
+            let side = if client.is_broken { "client" } else { "server" };
+            conn.log_end(
+                &format!("Disconnected by {side}"),
+                None::<&str>,
+                homing_net::clock::mono(),
+            );
+            return None;
+        }
+        let width = conn.buffers.width();
+        let Stage::Relay(relay) = conn.stage else {
+            return None;
+        };
+        let streams = [conn.client.export()?, conn.backend?.into_stream().export()?];
+        let ends = [(&streams[0], &client), (&streams[1], &backend)];
+        let state = encode(&MovedSession {
+            ends: ends.map(|(stream, detached)| MovedEnd {
+                stream,
+                unread: &detached.unread,
+                unsent: &detached.unsent,
+            }),
+            typed: relay.typed.as_deref().map(|it| &**it),
+            mechanism: relay.mechanism.name(),
+            local: relay.local,
+            refreshed: relay.refreshed,
+            is_unused: relay.client_flow == ClientFlow::Unused,
+            width,
+            active: relay.entered.live().active().0,
+            scanner: relay.scanner,
+        });
+        Some(Parcel {
+            entered: relay.entered,
+            state,
+            sockets: [client.fd, backend.fd],
+        })
+    }
+}
+
+/// A release must go on reading this file, or announce another format.
+#[test]
+fn a_session_of_format_1_goes_on_within_its_literal() {
+    if std::env::var_os("REC").is_some() {
+        let mut scanner = Scanner::new(homing_mail::Protocol::Imap, Default::default());
+        scanner
+            .scan_client(&mut b"a FETCH 1 BODY[]\r\n".to_owned())
+            .unwrap();
+        scanner
+            .scan_backend(b"* 1 FETCH (BODY[] {9}\r\nSubj")
+            .unwrap();
+        let s = Stream::new(homing_net::driver::Sock(0)).export().unwrap();
+        let ends = [
+            MovedEnd {
+                stream: &s,
+                unread: b"",
+                unsent: b"Subj",
+            },
+            MovedEnd {
+                stream: &s,
+                unread: b"ect\r\n",
+                unsent: b"",
+            },
+        ];
+        let m = MovedSession {
+            ends,
+            typed: Some(b"Ann"),
+            mechanism: "CRAM-MD5",
+            local: [192, 0, 2, 1].into(),
+            refreshed: 1_800_000_000,
+            is_unused: false,
+            width: Width::Wide,
+            active: 5,
+            scanner,
+        };
+        std::fs::write("../../tests/golden/state/session-1", &*encode(&m)).unwrap();
+    } //REC
+    let bytes = include_bytes!("../../../tests/golden/state/session-1");
+    let mut moved: MovedSession<'_> = decode(Kind::Moved, bytes).unwrap();
+    let [client, backend] = &moved.ends;
+    assert_eq!(
+        (client.unsent, moved.typed),
+        (&b"Subj"[..], Some(&b"Ann"[..]))
+    );
+    assert!(Stream::import(homing_net::driver::Sock(0), backend.stream).is_ok());
+    assert_eq!(
+        (mechanism(moved.mechanism).name(), moved.width),
+        ("CRAM-MD5", Width::Wide)
+    );
+    assert_eq!(
+        moved.scanner.opaque_from_backend(),
+        backend.unread.len() as u64
+    );
+    moved.scanner.scan_backend(b"ect\r\n)\r\na OK\r\n").unwrap();
+    assert_eq!(
+        moved.scanner.activity(),
+        homing_mail::scanner::Activity::Quiet
+    );
+}

@@ -1,0 +1,120 @@
+//! A login that is under way in an upgrade. This process has left the ring, so the new one says where its user lives.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use homing_mail::session::Claim;
+use homing_wire::takeover::{PlaceAnswer, PlaceQuestion};
+
+use super::{Conn, Login, SessionContext, Stage, checked};
+use crate::config::Service;
+use crate::handover::{Asker, Outgoing, Successor};
+use crate::placement::{Claimed, UserBackend};
+use crate::registry::SessionGuard;
+
+/// A login's last question.
+pub(super) struct Asked {
+    serial: u64,
+    question: PlaceQuestion,
+    answer: Option<PlaceAnswer>,
+}
+
+impl Conn {
+    /// The new process has answered. The next [`Conn::drive`] goes on with it.
+    pub fn answered(&mut self, serial: u64, answer: PlaceAnswer) {
+        if let Stage::Login(login) = &mut self.stage
+            && let Some(asked) = login.asked.as_mut().filter(|it| it.serial == serial)
+        {
+            asked.answer = Some(answer);
+        }
+    }
+}
+
+impl Login {
+    /// Where the user of connection `key` is logged in. Until the new process has said so, the user counts as moving.
+    pub(super) fn find_backend(
+        &mut self,
+        key: usize,
+        service: &Service,
+        context: &mut SessionContext<'_>,
+    ) -> UserBackend {
+        let successor = context.link.successor.get();
+        let Some(successor) = successor.filter(|_| !checked::is_fixed(&self.session, service))
+        else {
+            return checked::place(&self.session, service, context.placement, context.now);
+        };
+        match self.ask((successor, key), None, context) {
+            Some(PlaceAnswer::At(ip)) => {
+                let place = context
+                    .placement
+                    .at((ip, checked::port(&self.session, service)).into());
+                UserBackend::At(checked::routed(
+                    self.session.route(),
+                    &service.config,
+                    place,
+                ))
+            }
+            Some(PlaceAnswer::Refused) => UserBackend::Nowhere,
+            _ => UserBackend::Moving,
+        }
+    }
+
+    /// Has the new process enter the user of a session that a backend has accepted. `None`: the answer has not come, and
+    /// the session must stay in the registry until then.
+    pub(super) fn claim_at(
+        &mut self,
+        to: (&Successor, usize),
+        (entered, port): (&SessionGuard, u16),
+        context: &mut SessionContext<'_>,
+    ) -> Option<Claimed> {
+        Some(Claimed::Now(
+            match self.ask(to, Some(entered), context)? {
+                // A kick that finds no session yet ends nothing.
+                PlaceAnswer::Granted if !entered.is_kicked() => Claim::Granted,
+                PlaceAnswer::Granted | PlaceAnswer::Moving => Claim::Moving,
+                PlaceAnswer::At(ip) => Claim::Elsewhere(context.placement.at((ip, port).into())),
+                PlaceAnswer::Refused => Claim::Refused,
+                PlaceAnswer::Later => return Some(Claimed::Later),
+            },
+        ))
+    }
+
+    /// Asks, unless this question is open. Each answer is returned once.
+    fn ask(
+        &mut self,
+        (successor, key): (&Successor, usize),
+        entered: Option<&SessionGuard>,
+        context: &mut SessionContext<'_>,
+    ) -> Option<PlaceAnswer> {
+        static SERIAL: AtomicU64 = AtomicU64::new(0);
+        let question = PlaceQuestion {
+            tag: self.session.tag().to_vec(),
+            hash: context.placement.key(self.session.mailbox()).hash.0,
+            session: entered.map(SessionGuard::number),
+        };
+        if self
+            .asked
+            .as_ref()
+            .is_some_and(|it| it.question == question)
+        {
+            return self.asked.take_if(|it| it.answer.is_some())?.answer;
+        }
+        let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
+        let (thread, key) = (context.link.thread, key as u64);
+        let live = entered.map(SessionGuard::share);
+        successor.send(Outgoing::Question(
+            Asker {
+                thread,
+                key,
+                serial,
+            },
+            question.clone(),
+            live,
+        ));
+        self.asked = Some(Box::new(Asked {
+            serial,
+            question,
+            answer: None,
+        }));
+        None
+    }
+}

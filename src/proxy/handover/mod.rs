@@ -1,0 +1,121 @@
+//! Mail clients in an upgrade (docs/protocol/takeover.md).
+//!
+//! The new process first learns all sessions, and knows them as its own: it shows them, looks after their users, and has
+//! them ended when a user moves. Then the sessions themselves follow, in portions. Logins that are under way finish in
+//! the old process, which asks the new one where their users live.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `old_process` | tells of its sessions, sends portions and questions |
+//! | `new_process` | knows the sessions, answers, and gives portions to its mail threads |
+//! | `homes` | where the backend of a session comes from |
+
+mod homes;
+mod new_process;
+mod old_process;
+
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use homing_mail::Secret;
+use homing_net::mailbox::Mailbox;
+use homing_net::process_channel::{Channel, ChannelError};
+use homing_wire::takeover::PlaceQuestion;
+
+use crate::config::Service;
+use crate::registry::{LiveSession, SessionGuard};
+pub(crate) use new_process::InheritedSessions;
+pub use old_process::Handover;
+
+/// Sessions in a portion. They stand still together, and each has two of a frame's 250 descriptors.
+pub(crate) const PORTION: usize = 100;
+/// How often each side looks at its timers.
+const PAUSE: Duration = Duration::from_millis(50);
+/// How long the other process may take for a frame, or for a portion. Then it counts as dead.
+const LIMIT: Duration = Duration::from_secs(20);
+
+/// A session between two processes. Nothing reads or writes its sockets, and dropping it closes them.
+pub(crate) struct Parcel {
+    /// It stays in the registry on its way, so that kicks find it.
+    pub entered: SessionGuard,
+    /// All that its connection knows, with its TLS keys.
+    pub state: Secret,
+    /// Those of the client and of the backend.
+    pub sockets: [OwnedFd; 2],
+}
+
+/// A portion for a mail thread of the new process.
+pub(crate) struct Portion {
+    pub sessions: Vec<(Parcel, Arc<Service>)>,
+    /// The thread of the old process that waits for their adoption.
+    pub sender: u32,
+}
+
+/// Who gets the answer to a question: a thread, a key there, and a number that no other question of this key has.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Asker {
+    pub thread: usize,
+    pub key: u64,
+    pub serial: u64,
+}
+
+/// What threads of the old process have for the new one.
+pub(crate) enum Outgoing {
+    /// Sessions of this thread. It waits for [`crate::link::ThreadCommand::Departed`] before it sends more.
+    Portion(usize, Vec<Parcel>),
+    /// Where a user lives. With a session: whether that may begin.
+    Question(Asker, PlaceQuestion, Option<Arc<LiveSession>>),
+    /// A thread has sent all sessions that it had at the takeover.
+    Emptied,
+}
+
+/// The way to a process that takes sessions and answers questions.
+pub(crate) type Successor = Mailbox<Outgoing>;
+
+/// What the new process knows of the old one.
+#[derive(Debug, Default)]
+pub struct Predecessor {
+    may_send: AtomicBool,
+    is_moving: AtomicBool,
+}
+
+impl Predecessor {
+    /// Whether the sessions that it had at the takeover are still coming.
+    pub fn is_moving(&self) -> bool {
+        self.is_moving.load(Ordering::Relaxed)
+    }
+
+    /// Whether a session may still come.
+    pub(crate) fn may_send(&self) -> bool {
+        self.may_send.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set(&self, may_send: bool, is_moving: bool) {
+        self.may_send.store(may_send, Ordering::Relaxed);
+        self.is_moving.store(is_moving, Ordering::Relaxed);
+    }
+}
+
+/// Waits for a message or a frame, for at most [`PAUSE`]. True: a frame has come, or the other process has ended.
+fn wait(channel: &mut Channel, mailbox: &impl AsFd) -> Result<bool, ChannelError> {
+    let has_more = channel.has_more_or(mailbox.as_fd(), PAUSE);
+    channel.allow(LIMIT);
+    has_more
+}
+
+/// In test builds the process dies here for the n-th time, if `HOMING_CRASH_AT` is `STEP N FILE` and this process is the
+/// one that removes the file.
+pub(crate) fn crash_point(step: &str) {
+    static PASSED: AtomicUsize = AtomicUsize::new(0);
+    if cfg!(debug_assertions)
+        && let Ok(wanted) = std::env::var("HOMING_CRASH_AT")
+        && let [name, count, file] = Vec::from_iter(wanted.splitn(3, ' '))[..]
+        && name == step
+        && count.parse() == Ok(PASSED.fetch_add(1, Ordering::Relaxed) + 1)
+        && std::fs::remove_file(file).is_ok()
+    {
+        let _ = nix::sys::signal::raise(nix::sys::signal::SIGKILL);
+    }
+}
