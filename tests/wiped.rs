@@ -14,10 +14,11 @@ use std::time::Duration;
 use homing::core::snapshot::RingState;
 use homing::core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing::core::user_hash::Template;
-use homing::net::Tls;
 use homing::net::driver::{self, Event};
+use homing::net::key_exchange::ServerConfigs;
 use homing::net::wake::Wake;
 use homing::net::wiping_allocator::{Wiping, wipe_freed_memory};
+use homing::net::{Tls, TlsSession, trust};
 use homing::relay::login_process::{Greeting, Role};
 use homing::relay::waits::Waits;
 use homing::relay::{Relay, Setup};
@@ -25,6 +26,7 @@ use homing::settings::SharedConfig;
 use homing::user_table::UserTable;
 use homing::wire::auth::parse_reply;
 use homing::wire::line::Splitter;
+use homing::wire::wiping::append;
 use homing_mail::Secret;
 use homing_mail::check::{About, Verdict};
 use homing_mail::dialogue::backend::StartTls;
@@ -38,7 +40,7 @@ use homing_mail::sasl::{Credentials, Mechanism};
 use homing_mail::session::{Action, Claim, Destination, Policy, Session};
 use homing_mail::{Protocol, nginx};
 use rustls::pki_types::PrivateKeyDer;
-use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection};
+use rustls::{ServerConfig, ServerConnection};
 
 /// Bytes that occur nowhere else.
 const SECRET: [u8; 12] = *b"\xf1s3cr3t-\xf2\xf3\xf4\xf5";
@@ -164,25 +166,45 @@ fn nothing_secret_is_left_in_freed_memory() {
     let freed = left_behind(through_a_session);
     assert_eq!(freed, 0, "a login from the reader's bytes to the backend's");
 
-    assert_ne!(
-        left_behind(through_tls),
-        0,
-        "rustls wipes: no need for our own allocator"
-    );
-    let freed = left_behind(|| {
-        let thread = std::thread::spawn(|| {
-            wipe_freed_memory();
-            through_tls();
-        });
-        thread.join().expect("no panic");
-    });
-    assert_eq!(freed, 0, "a password that came by TLS");
+    nothing_is_left_by_tls();
 
     for new in [driver::by_epoll, driver::by_io_uring] {
         for passed in [false, true] {
             let freed = left_behind(|| through_a_driver(new, passed));
             assert_eq!(freed, 0, "bytes that waited for a mail client");
         }
+    }
+}
+
+fn nothing_is_left_by_tls() {
+    assert_ne!(
+        left_behind(|| through_tls(false)),
+        0,
+        "rustls wipes: no need for our own allocator"
+    );
+    let freed = left_behind(|| {
+        let thread = std::thread::spawn(|| {
+            wipe_freed_memory();
+            through_tls(false);
+        });
+        thread.join().expect("no panic");
+    });
+    assert_eq!(freed, 0, "a password that came by rustls");
+    // Without the wiping allocator: so no buffer of rustls has had it, not even while the session lived.
+    let freed = left_behind(|| through_tls(true));
+    assert_eq!(freed, 0, "a password that came by the record layer");
+
+    // Where the traffic secret, the key and the IV stand in an exported state.
+    for at in [16, 64, 96] {
+        let mut state = [0; 218];
+        state[at..at + SECRET.len()].copy_from_slice(&SECRET);
+        let freed = left_behind(|| {
+            let session = TlsSession::import(&state).expect("a state");
+            session
+                .export(&mut Secret::default())
+                .expect("it is movable");
+        });
+        assert_eq!(freed, 0, "the keys of the record layer");
     }
 }
 
@@ -270,47 +292,53 @@ fn through_a_session() {
     assert!(matches!(session.next_action(), Some(Action::Relay(_))));
 }
 
-/// Both ends of a connection by TLS: the secret goes from one to the other, alone and behind other bytes.
-fn through_tls() {
+/// Both ends of a connection by TLS. The secret goes to the server in one segment with the client's Finished, then in
+/// pieces, and then behind other bytes. The client is as Homing before a backend, and sends before it has heard anything.
+fn through_tls(has_own_records: bool) {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
-    let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-    let mut authorities = RootCertStore::empty();
-    authorities
-        .add(made.cert.der().clone())
-        .expect("an authority");
-    let server = ServerConfig::builder_with_provider(homing::net::key_exchange::all_groups())
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(vec![made.cert.der().clone()], key)
-        .expect("they belong together");
-    let client = ClientConfig::builder_with_provider(homing::net::key_exchange::all_groups())
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(authorities)
-        .with_no_client_auth();
-    let name = "localhost".try_into().expect("a name");
-    let server = ServerConnection::new(Arc::new(server)).expect("random numbers");
-    let client = ClientConnection::new(Arc::new(client), name).expect("random numbers");
-    let (mut server, mut client) = (Tls::new(server), Tls::new(client));
-    let mut plain = Secret::default();
-    while !(client.is_ready() && server.is_ready()) {
-        pass(&mut client, &mut server, &mut plain);
-        pass(&mut server, &mut client, &mut plain);
+    let configs = ServerConfigs::new(|provider| {
+        let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+        ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth()
+            .with_single_cert(vec![made.cert.der().clone()], key)
+    });
+    let config = configs
+        .expect("they belong together")
+        .for_groups(std::iter::empty());
+    let server = Tls::new(ServerConnection::new(config).expect("random numbers"));
+    let client = Tls::client(trust::trusting().into(), [127, 0, 0, 1].into(), None);
+    let [mut server, mut client] = [server, client.expect("a name")].map(TlsSession::new);
+    if has_own_records {
+        server.use_own_records();
+        client.use_own_records();
     }
+    let (mut up, mut down) = (Vec::new(), Vec::new());
+    client.seal(b"", &mut up);
+    pass(&mut up, usize::MAX, &mut server, &mut down);
+    pass(&mut down, usize::MAX, &mut client, &mut up);
+    assert!(client.is_ready() && !server.is_ready());
     let long = Secret::new([line(); 30].concat());
-    for secret in [&SECRET[..], &line(), &long] {
-        client.seal(secret);
-        plain.clear();
-        pass(&mut client, &mut server, &mut plain);
-        assert_eq!(**plain, *secret);
+    for (secret, piece) in [(&line()[..], usize::MAX), (&SECRET, 7), (&long, 9000)] {
+        client.seal(secret, &mut up);
+        assert_eq!(**pass(&mut up, piece, &mut server, &mut down), *secret);
+        server.seal(b"OK", &mut down);
+        assert_eq!(**pass(&mut down, piece, &mut client, &mut up), *b"OK");
     }
+    assert_eq!(
+        [server, client].map(|it| it.is_movable()),
+        [has_own_records; 2]
+    );
 }
 
-fn pass(from: &mut Tls, to: &mut Tls, plain: &mut Vec<u8>) {
-    let mut bytes = Vec::new();
-    from.take(&mut bytes);
-    to.open(&bytes, plain).expect("TLS works");
+/// Delivers `wire` in pieces of this length, in buffers that are wiped as a driver's are. Returns the plain text.
+fn pass(wire: &mut Vec<u8>, piece: usize, to: &mut TlsSession, out: &mut Vec<u8>) -> Secret {
+    let mut plain = Secret::default();
+    for piece in std::mem::take(wire).chunks(piece) {
+        let mut piece = Secret::new(piece.to_vec());
+        append(&mut plain, &to.open(&mut piece, out).expect("TLS works"));
+    }
+    plain
 }
 
 /// The secret comes from one side, and waits for another that never reads.

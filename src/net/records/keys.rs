@@ -198,6 +198,11 @@ impl Expanded<'_> {
             Cipher::Aes128Gcm | Cipher::Aes256Gcm => MAX_GCM_RECORDS,
             Cipher::ChaCha20Poly1305 => MAX_RECORDS,
         };
+        #[cfg(debug_assertions)]
+        let most = match self.suite.is_tls13 {
+            true => most.min(*super::test_builds::RECORDS_PER_KEY),
+            false => most,
+        };
         self.keys.sequence >= most - 1
     }
 
@@ -205,7 +210,7 @@ impl Expanded<'_> {
     pub fn seal(&mut self, kind: u8, content: &[u8], out: &mut Vec<u8>) {
         let (suite, (number, nonce)) = (self.suite, self.keys.count());
         #[cfg(debug_assertions)]
-        super::ledger::note(&self.keys.key, &nonce);
+        super::test_builds::note(&self.keys.key, &nonce);
         let body = content.len() + suite.overhead();
         let [high, low] = (body as u16).to_be_bytes();
         let outer = if suite.is_tls13 { DATA } else { kind };

@@ -9,14 +9,14 @@
 //! | `rules` | what the content of a record means, and how much of it a peer may send |
 //! | `switch` | takes a connection over from rustls |
 //! | `format` | the state as bytes |
-//! | `ledger` | test builds only: notes each pair of key and nonce |
+//! | `test_builds` | the nonce ledger, and a lower limit for keys |
 
 mod format;
 mod keys;
-#[cfg(debug_assertions)]
-mod ledger;
 mod rules;
 mod switch;
+#[cfg(debug_assertions)]
+mod test_builds;
 
 use std::ops::{Deref, DerefMut};
 

@@ -8,6 +8,8 @@ mod mail;
 #[path = "../properties/mod.rs"]
 pub mod properties;
 mod reader;
+#[path = "../../records/rig/mod.rs"]
+pub mod records;
 mod script;
 
 pub use machine::{LIMITS, Machine, backend, director, user};

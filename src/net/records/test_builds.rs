@@ -1,7 +1,9 @@
-//! Notes each pair of key and nonce that seals a record, so that a test can see one that is used twice.
+//! What tests need of the record layer. Only builds with debug assertions have this.
 //!
-//! Only builds with debug assertions have this. `HOMING_NONCE_LEDGER` names a file that exists, and that every process
-//! of the test can write. `homing_kit::nonce_ledger` makes and reads it.
+//! `HOMING_NONCE_LEDGER` names a file in which each pair of key and nonce that seals a record is noted. It must exist, and
+//! every process of the test must be able to write it. `homing_kit::nonce_ledger` makes and reads it.
+//!
+//! `HOMING_RECORDS_PER_KEY` lowers the limit of TLS 1.3, so that real peers see a KeyUpdate that Homing begins.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -14,6 +16,11 @@ static LEDGER: LazyLock<Option<File>> = LazyLock::new(|| {
     // A test must not pass because nothing was noted.
     let file = File::options().append(true).open(path);
     Some(file.expect("HOMING_NONCE_LEDGER names a file that can be written"))
+});
+
+pub(super) static RECORDS_PER_KEY: LazyLock<u64> = LazyLock::new(|| {
+    let given = std::env::var("HOMING_RECORDS_PER_KEY");
+    given.map_or(u64::MAX, |it| it.parse::<u64>().expect("a number").max(2))
 });
 
 /// Appends the SHA-256 of both with one write, so entries of several processes do not mix.
