@@ -16,7 +16,8 @@ pub const DESCRIPTOR_RESERVE: u64 = 512;
 /// A connection is a login process's and one to auth.
 pub const DESCRIPTORS_PER_CONNECTION: u64 = 2;
 
-/// Bytes of memory for an idle session with TLS: 9 KB here, and 10 KB for its two sockets in the kernel.
+/// Bytes of memory for an idle session with TLS: up to 9 KB here if rustls keeps it, and 10 KB for its two sockets in
+/// the kernel.
 const SESSION_MEMORY: u64 = 20 * 1024;
 /// The program itself takes this much, and a sixteenth of the memory is left for the user table and all else.
 const BASE_MEMORY: u64 = 16 << 20;

@@ -162,7 +162,7 @@ declare_settings! {
     /// What encrypts a session after its TLS handshake, towards clients and backends. homing: Homing's record layer,
     /// with the ciphers of the library ring. rustls: the TLS library. A session then needs several times the memory,
     /// may keep its password in a buffer, and cannot move to the new process in an upgrade.
-    tls_records: TlsRecords = "rustls", Live;
+    tls_records: TlsRecords = "homing", Live;
 
     /// What checks the passwords at the proxy: backend, the user's backend; dovecot, Dovecot's auth
     /// at auth_login_path; or an HTTP auth server for nginx's mail module, such as https://auth.example.org/mail or

@@ -44,6 +44,7 @@ mod standstill;
 mod storms;
 mod threads;
 mod tickets;
+mod tls_records;
 mod trust;
 mod upgrade;
 
