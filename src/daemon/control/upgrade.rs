@@ -1,5 +1,6 @@
 //! SIGUSR2: the program is started again and takes over, or everything stays as it is.
 
+use std::mem::ManuallyDrop;
 use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -75,7 +76,8 @@ pub(super) enum UpgradeError {
 pub(super) struct Successor {
     pub next: NewProcess,
     /// Commands, and the state on the disk, are its business.
-    _resting: [Option<Paused>; 2],
+    /// The pause lasts until the process ends: an admin thread that woke up would accept an operator and then die.
+    _resting: ManuallyDrop<[Option<Paused>; 2]>,
 }
 
 impl Shared {
@@ -143,7 +145,7 @@ impl Shared {
         );
         Ok(Successor {
             next,
-            _resting: paused,
+            _resting: ManuallyDrop::new(paused),
         })
     }
 
