@@ -266,8 +266,10 @@ fn a_command_rests_during_an_upgrade_and_goes_on_if_that_fails() {
     let (old, new) = (world.home(0, ANN), elsewhere(&world));
     let order = gently(Request::Order(Order::Move(UserHash(ANN), new)), 600);
     world.request(0, 1, &order);
+    world.pass(1);
     world.input(0, Input::Upgrading(true));
     world.input(0, Input::Hurry);
+    world.pass(1);
     assert_eq!(
         answers(&mut world, 0),
         [Answer::Failed(OrderError::GoesOn.into())]
