@@ -122,6 +122,7 @@ fn graceful_kicks(tier: &Tier) {
     expect(&mut half, "\r\n\r\n", "c OK");
     expect(&mut sender, "DATA\r\n", "354 ");
     expect(&mut sender, "Subject: x\r\n\r\n.\r\n", "250 ");
+    expect(&mut sender, "QUIT\r\n", "221 ");
     others.into_iter().for_each(finish);
     for mut client in [slow, half, sender] {
         assert_eq!(client.ask("", END), "");

@@ -47,7 +47,7 @@ impl CommandScanner {
             literal: 0,
             command: new_line(protocol),
             unframed: may_unauthenticate.then(|| new_line(protocol)),
-            exchange: Exchange::default(),
+            exchange: Exchange::new(protocol),
         }
     }
 

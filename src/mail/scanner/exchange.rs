@@ -51,7 +51,7 @@ enum Pending {
     Idle,
     /// If the backend agrees, all behind its answer is compressed.
     Compress,
-    /// POP3: the client collects mail. Its deletions count only with QUIT, and it would fetch those messages twice.
+    /// POP3: the whole session is one transaction. Its deletions count only with QUIT.
     Quit,
 }
 
@@ -76,6 +76,17 @@ pub(super) struct Exchange {
 }
 
 impl Exchange {
+    pub fn new(protocol: Protocol) -> Exchange {
+        let pending = match protocol {
+            Protocol::Pop3 => Pending::Quit,
+            _ => Pending::Nothing,
+        };
+        Exchange {
+            pending,
+            ..Exchange::default()
+        }
+    }
+
     fn is_exact(&self) -> bool {
         matches!(self.mode, Mode::Exact | Mode::Ending)
     }
@@ -168,11 +179,7 @@ impl Exchange {
             }
             (Protocol::Imap, b"NOTIFY") => self.awaits_news = true,
             (Protocol::Imap, b"COMPRESS") => self.pending = Pending::Compress,
-            (Protocol::Pop3, b"RETR") => {
-                (self.summary, self.pending) = (self.summary | 1, Pending::Quit);
-            }
-            (Protocol::Pop3, b"DELE") => self.pending = Pending::Quit,
-            (Protocol::Pop3, b"TOP" | b"CAPA") => self.summary |= 1,
+            (Protocol::Pop3, b"RETR" | b"TOP" | b"CAPA") => self.summary |= 1,
             _ => {}
         }
     }

@@ -137,13 +137,13 @@ fn pop3_and_managesieve_are_quiet_behind_the_last_line_of_an_answer() {
         Pop3,
         &[
             ("LIST\r\n|+OK 2 messages\r\n", Busy),
-            ("list\r\nUIDL 1\r\n|+OK\r\n.\r\n+OK 1 x\r\n", Quiet),
+            ("list\r\nUIDL 1\r\n|+OK\r\n.\r\n+OK 1 x\r\n", Answered),
             ("TOP 1 9\r\n|+OK\r\n+OK\r\n..\r\n", Busy),
             (
                 "TOP 9 9\r\nSTAT\r\n|-ERR No such message\r\n+OK 0 0\r\n",
-                Quiet,
+                Answered,
             ),
-            (&many, Quiet),
+            (&many, Answered),
             (&many[..many.len() - 5], Busy),
             ("DELE 1\r\n|+OK\r\n", Answered),
         ],
@@ -171,10 +171,10 @@ fn submission_is_busy_from_mail_to_the_answer_to_the_message() {
     for (rest, expected) in [
         ("", Busy),
         ("DATA\r\n|354 Go\r\n|x\r\n.\r\n", Busy),
-        ("DATA\r\n|354 Go\r\n|x\r\n.\r\n|250 Queued\r\n", Quiet),
+        ("DATA\r\n|354 Go\r\n|x\r\n.\r\n|250 Queued\r\n", Answered),
         ("BDAT 1\r\nx|250 Ok\r\n", Busy),
-        ("BDAT 1 LAST\r\nx|250 Ok\r\n", Quiet),
-        ("RSET\r\n|250 Ok\r\n", Quiet),
+        ("BDAT 1 LAST\r\nx|250 Ok\r\n", Answered),
+        ("RSET\r\n|250 Ok\r\n", Answered),
         ("MAIL FROM:<a>\r\n|503 Nested\r\n", Busy),
         ("BURL imap://x LAST\r\n|250 Ok\r\n", Answered),
     ] {
@@ -183,7 +183,7 @@ fn submission_is_busy_from_mail_to_the_answer_to_the_message() {
     check(
         Submission,
         &[
-            ("NOOP\r\nMAIL FROM:<a>\r\n|250 Ok\r\n550 No\r\n", Quiet),
+            ("NOOP\r\nMAIL FROM:<a>\r\n|250 Ok\r\n550 No\r\n", Answered),
             ("EHLO a\r\n|250-b\r\n", Busy),
         ],
     );
@@ -217,7 +217,9 @@ fn a_hold_passes_only_what_open_commands_need() {
             "b X\r\n",
             "",
         ),
-        (Pop3, "STAT\r\n#LIST\r\n|+OK\r\n", "", "LIST\r\n"),
+        (Submission, "#MAIL\r\n", "MAIL\r\n", ""),
+        (Submission, "NOOP\r\n|250\r\n|#QUIT\r\n", "QUIT\r\n", ""),
+        (Submission, "NOOP\r\n|250\r\n|#NOOP\r\n", "", "NOOP\r\n"),
         (Pop3, "DELE 1\r\n#QUIT\r\n", "QUIT\r\n", ""),
         (
             Submission,
@@ -294,7 +296,7 @@ fn only_certain_literals_and_chunks_pass_unseen() {
                 .scan_client(&mut client.as_bytes().to_vec())
                 .unwrap();
             scanner.scan_backend(backend.as_bytes()).unwrap();
-            assert_eq!(scanner.activity(), Quiet, "{dialogue:?}");
+            assert_ne!(scanner.activity(), Busy, "{dialogue:?}");
         }
     }
     let mut checked = Scanner::new(Imap, CYRUS);

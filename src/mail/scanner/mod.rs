@@ -55,7 +55,7 @@ pub enum Activity {
     Busy,
     /// Nothing is, except for an IDLE.
     Quiet,
-    /// The last command seems to be answered. Only a silence of [`Protocol::pause`] makes that credible.
+    /// The last command seems to be answered, or the client is in a short visit. A silence of [`Protocol::pause`] decides.
     Answered,
     /// The backend has sent the last bytes, and their meaning is unknown, as under COMPRESS.
     Unknown,
@@ -140,7 +140,7 @@ impl Scanner {
     pub fn activity(&self) -> Activity {
         match &self.framing {
             Framing::Commands(scanner) => scanner.exchange.activity(),
-            Framing::Smtp(scanner) => scanner.activity(),
+            Framing::Smtp(scanner) => scanner.activity(self.held_bytes() > 0),
         }
     }
 

@@ -36,11 +36,12 @@ enum Phase {
 /// Whether the client is between its MAIL and the end of the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Transaction {
+    /// A message is sent, or the client only keeps its connection open. New commands may be held.
     None,
     /// This many replies come before that to MAIL.
     Asked(u16),
     Open,
-    /// A BURL may have ended it.
+    /// The client may be about to send its first message, and would show a close as an error. Or a BURL may have ended one.
     Unknown,
 }
 
@@ -83,7 +84,7 @@ impl SmtpScanner {
     pub fn new(has_chunking: bool) -> SmtpScanner {
         SmtpScanner {
             phase: Phase::Commands,
-            transaction: Transaction::None,
+            transaction: Transaction::Unknown,
             is_answered: false,
             has_chunking,
             expects_command: true,
@@ -97,13 +98,14 @@ impl SmtpScanner {
         }
     }
 
-    pub fn activity(&self) -> Activity {
+    /// `has_held`: a command is held. Otherwise QUIT may be on its way.
+    pub fn activity(&self, has_held: bool) -> Activity {
         let is_idle = self.is_between_commands() && self.unanswered == 0;
         match (self.phase, self.transaction) {
             _ if self.reply_length > 0 => Activity::Busy,
             (Phase::Unknown, _) if self.is_answered => Activity::Answered,
-            (_, Transaction::None) if is_idle => Activity::Quiet,
-            (_, Transaction::Unknown) if is_idle => Activity::Answered,
+            (_, Transaction::None) if is_idle && has_held => Activity::Quiet,
+            (_, Transaction::None | Transaction::Unknown) if is_idle => Activity::Answered,
             _ => Activity::Busy,
         }
     }
@@ -134,7 +136,12 @@ impl SmtpScanner {
     pub fn scan_client(&mut self, all: &[u8], holds: bool) -> Result<usize, Violation> {
         let mut bytes = all;
         while !bytes.is_empty() {
-            if holds && self.is_between_commands() && self.transaction == Transaction::None {
+            let may_quit = bytes[0].eq_ignore_ascii_case(&b'Q');
+            if holds
+                && !may_quit
+                && self.is_between_commands()
+                && self.transaction == Transaction::None
+            {
                 break;
             }
             self.is_answered = false;
@@ -175,7 +182,7 @@ impl SmtpScanner {
         (self.unanswered, self.is_answered) = (self.unanswered.saturating_sub(1), true);
         self.transaction = match self.transaction {
             Transaction::Asked(0) if code[0] == b'2' => Transaction::Open,
-            Transaction::Asked(0) => Transaction::None,
+            Transaction::Asked(0) => Transaction::Unknown,
             Transaction::Asked(before) => Transaction::Asked(before - 1),
             other => other,
         };
@@ -280,7 +287,10 @@ impl SmtpScanner {
             }
             // One of the two may be accepted.
             (Some(b"MAIL"), _) => Transaction::Open,
-            (Some(b"RSET" | b"EHLO" | b"HELO"), _) => Transaction::None,
+            (Some(b"RSET" | b"EHLO" | b"HELO"), Transaction::Asked(_) | Transaction::Open) => {
+                Transaction::Unknown
+            }
+            (Some(b"NOOP"), Transaction::Unknown) => Transaction::None,
             (Some(b"BDAT"), _) if head.ends_with(b" LAST\r") => Transaction::None,
             (Some(b"BURL"), _) => Transaction::Unknown,
             (_, same) => same,
