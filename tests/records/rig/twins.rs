@@ -32,7 +32,8 @@ impl Outcome {
     fn open(&mut self, session: &mut TlsSession, piece: &[u8]) {
         match session.open(&mut piece.to_vec(), &mut self.sent) {
             Ok(plain) => {
-                assert!(!self.has_failed, "a fault is final");
+                // rustls is not asked about an empty piece.
+                assert!(!self.has_failed || piece.is_empty(), "a fault is final");
                 self.plain.extend_from_slice(&plain);
             }
             Err(_) => self.has_failed = true,
@@ -109,7 +110,11 @@ impl Twins<'_> {
         let count = self.pick(&[15_000, 15_000, 15_000, 5, 4, 2, 1]);
         let part = self.messages.drain(..count.min(self.messages.len()));
         let (content, ends): (Vec<u8>, Vec<bool>) = part.unzip();
-        self.send(HANDSHAKE, &content);
+        match content.is_empty() {
+            // Without padding: rustls keeps such records until the next, for which its buffer must have room.
+            true => self.wire.extend(self.peer.seal(HANDSHAKE, &[])),
+            false => self.send(HANDSHAKE, &content),
+        }
         if ends.contains(&true) {
             self.peer.update();
         }
