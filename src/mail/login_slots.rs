@@ -5,7 +5,7 @@
 //! an auth service or for the ring never goes: its client would come back at once, and the work would be done twice.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -16,6 +16,9 @@ const SLOW: Duration = Duration::from_secs(5);
 /// The same for a network with more than [`CROWD`] such connections.
 const SLOW_IN_CROWD: Duration = Duration::from_secs(2);
 const CROWD: usize = 32;
+/// This many logins in the queues of backends leave their slots to others, so that a backend that hangs keeps nobody else
+/// out. It is three times a thread's slots. Beyond it new clients wait: memory is needed, and few of them would be in time.
+const MAX_SET_ASIDE: usize = 12_288;
 
 /// What a connection before its login waits for, in the order of eviction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,6 +55,7 @@ struct Slot {
 pub struct LoginSlots {
     slots: BTreeMap<usize, Slot>,
     evictable: usize,
+    set_aside: BTreeSet<usize>,
 }
 
 impl LoginSlots {
@@ -79,8 +83,18 @@ impl LoginSlots {
         (slot.silence, slot.since, slot.waits_for) = (slot.silence(now), now, waits_for);
     }
 
+    /// Says whether a login waits for its turn at a backend. One without a slot is ignored.
+    pub fn set_aside(&mut self, connection: usize, is_queued: bool) {
+        if !is_queued {
+            self.set_aside.remove(&connection);
+        } else if self.slots.contains_key(&connection) {
+            self.set_aside.insert(connection);
+        }
+    }
+
     /// A connection has logged in, or is gone. One without a slot is ignored.
     pub fn leave(&mut self, connection: usize) {
+        self.set_aside.remove(&connection);
         if let Some(slot) = self.slots.remove(&connection) {
             self.evictable -= usize::from(slot.waits_for != WaitsFor::Server);
         }
@@ -93,7 +107,7 @@ impl LoginSlots {
 
     /// How many slots are taken.
     pub fn taken(&self) -> usize {
-        self.slots.len()
+        self.slots.len() - self.set_aside.len().min(MAX_SET_ASIDE)
     }
 
     /// How many connections could make room.
@@ -193,6 +207,16 @@ mod tests {
         slots.update(0, WaitsFor::Client, at(52));
         assert!(slots.victims(Urgency::CanWait, at(52)).is_empty());
         assert_eq!(slots.victims(Urgency::CanWait, at(53)), [0]);
+    }
+
+    #[test]
+    fn logins_in_the_queue_of_a_backend_leave_their_slots_to_others_up_to_a_limit() {
+        let mut slots = slots(&["192.0.2.1"; MAX_SET_ASIDE + 2]);
+        (0..MAX_SET_ASIDE + 9).for_each(|n| slots.set_aside(n, true));
+        assert_eq!(slots.taken(), 2);
+        (0..3).for_each(|n| slots.set_aside(n, false));
+        slots.leave(3);
+        assert_eq!(slots.taken(), 3);
     }
 
     #[test]

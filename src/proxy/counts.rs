@@ -280,6 +280,13 @@ impl Registry {
         self.counts.write_logins(out);
         self.counts.write_load(out);
         self.counts.write_backends(out);
+        let known = self.counts.trust().into_keys().map(|ip| (ip, 0));
+        let waiting: BTreeMap<_, _> = known.chain(self.backend_turns.waiting()).collect();
+        let help =
+            "Logins that wait for their turn at the backend, because of mail_backend_max_logins.";
+        out.family("homing_mail_backend_logins_waiting", Kind::Gauge, help);
+        let waiting = waiting.into_iter().take(BACKENDS_MAX);
+        out.samples("backend", waiting.map(|(ip, count)| (ip_text(ip), count)));
     }
 }
 

@@ -62,7 +62,7 @@ pub(crate) enum ThreadCommand {
     CheckPlace(Option<usize>),
     /// End a connection before its login: another thread needs room for a client that has arrived at this time.
     MakeRoom(Mono),
-    /// This connection's turn at the password check may have come.
+    /// This connection's turn at the password check, or at its backend, may have come.
     Wake(usize),
     /// The spool's thread has done a job.
     Spooled(Spooled),

@@ -16,6 +16,7 @@
 //! | `kept_file` | files for the next process |
 //! | [`login_times`] | how long logins take |
 //! | `login_turns` | how many logins of one user wait for a backend |
+//! | `backend_turns` | how many logins are in progress at one backend |
 //! | `link` | the seam: what goes into a mail thread, and what comes out |
 //! | `listeners` | which listeners the threads accept from, and what is served there |
 //! | `balance` | how threads give each other connections |
@@ -46,6 +47,7 @@
 
 mod accept_pause;
 mod backend_link;
+mod backend_turns;
 mod balance;
 pub mod banned;
 mod budget;
@@ -342,6 +344,8 @@ impl MailThreads {
 
     /// Serves new connections by `config`, which a reload has put in force, and by the files that it names.
     pub fn reloaded(&self, config: Arc<Config>, files: ProxyFiles) {
+        let turns = &self.registry.backend_turns;
+        turns.set_limit(config.mail_backend_max_logins);
         self.registry
             .sessions
             .set_name_rules(files.names.clone(), &self.template);

@@ -252,6 +252,10 @@ declare_settings! {
     /// more. 0: there is no limit but the backends' own.
     mail_max_userip_connections: usize = "100", Live, range(0, 100_000);
 
+    /// Maximum number of logins of mail clients in progress at one backend, from this proxy. The others wait for their
+    /// turn, for 30 s at most. 0: no limit.
+    mail_backend_max_logins: usize = "500", Live, range(0, 1_000_000);
+
     /// Whether the connection of a mail client is closed without an answer if no backend can log it in now. For clients
     /// that ask for a new password after any answer.
     mail_close_on_failure: bool = "no", Live;

@@ -6,7 +6,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::ops::DerefMut;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ pub struct Backend {
     said: Arc<Mutex<Vec<String>>>,
     /// For each text that was counted: how many lines were searched, and how many had it.
     counted: Mutex<BTreeMap<String, (usize, usize)>>,
-    door: Arc<Mutex<()>>,
+    door: Arc<Door>,
     flooded: Arc<AtomicU64>,
 }
 
@@ -124,7 +124,17 @@ impl Backend {
 
     /// Until this is dropped, LOGIN gets no answer.
     pub fn hold_logins(&self) -> MutexGuard<'_, ()> {
-        self.door.lock()
+        self.door.lock.lock()
+    }
+
+    /// Each LOGIN takes so long from now on.
+    pub fn delay_logins(&self, delay: Duration) {
+        *self.door.delay.lock() = delay;
+    }
+
+    /// The most LOGIN commands that were ever without an answer at the same time.
+    pub fn most_logins(&self) -> usize {
+        self.door.most.load(Ordering::SeqCst)
     }
 
     /// Bytes that FLOOD has made it send.
@@ -148,12 +158,32 @@ impl Backend {
     }
 }
 
+/// What each LOGIN passes before its answer.
+#[derive(Default)]
+struct Door {
+    lock: Mutex<()>,
+    delay: Mutex<Duration>,
+    inside: AtomicUsize,
+    most: AtomicUsize,
+}
+
+impl Door {
+    fn pass(&self) {
+        let inside = self.inside.fetch_add(1, Ordering::SeqCst) + 1;
+        self.most.fetch_max(inside, Ordering::SeqCst);
+        drop(self.lock.lock());
+        let delay = *self.delay.lock();
+        thread::sleep(delay);
+        self.inside.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
 struct Talk {
     offer: String,
     number: usize,
     said: Arc<Mutex<Vec<String>>>,
     tls: Option<Arc<ServerConfig>>,
-    door: Arc<Mutex<()>>,
+    door: Arc<Door>,
     flooded: Arc<AtomicU64>,
 }
 
@@ -176,7 +206,7 @@ impl Talk {
                 continue;
             }
             if line.contains(" LOGIN ") {
-                drop(self.door.lock());
+                self.door.pass();
             }
             let answer = self.answer(line);
             stream.get_mut().write_all(answer.as_bytes())?;

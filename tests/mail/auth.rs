@@ -143,6 +143,27 @@ fn a_user_gets_a_backend_with_the_tag_that_auth_says() {
 }
 
 #[test]
+fn a_login_that_waits_too_long_for_its_turn_at_the_backend_fails_temporarily() {
+    let stage = Stage::with_offers(&[OFFER], |site| {
+        open_to_all(&site);
+        start(&site.path("auth-login"));
+        let site = lone(site).set("mail_auth", "\"dovecot\"");
+        site.set("mail_backend_max_logins", "1")
+    });
+    let held = stage.backends[0].hold_logins();
+    let [(mut ann, _), (mut hasty, _)] = [stage.imap; 2].map(Client::connect);
+    ann.send_raw(b"a LOGIN ann x\r\n");
+    wait_until("it is there", || stage.backends[0].has_read(" LOGIN "));
+    let answer = hasty.ask("a LOGIN hasty x");
+    assert!(answer.starts_with("a NO [UNAVAILABLE]"), "{answer}");
+    stage.homing.wait_said("mail_backend_max_logins = 1");
+    drop(held);
+    assert!(ann.line().starts_with("a OK"));
+    assert!(!stage.backends[0].has_read("hasty"));
+    assert!(hasty.ask("b LOGIN ann x").starts_with("b OK"));
+}
+
+#[test]
 fn a_claim_that_waits_for_the_ring_ends_with_its_login() {
     let ground = Ground::new(1, |at, address| Backend::start(address, OFFER, at));
     open_to_all(&ground.site);

@@ -6,6 +6,7 @@ mod after_login;
 mod auth;
 mod auth_server;
 mod authorities;
+mod backend_queue;
 mod balancers;
 mod bans;
 mod brute_force;

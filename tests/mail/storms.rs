@@ -22,7 +22,8 @@ pub fn address(number: usize) -> Ipv4Addr {
 
 fn one_core() -> Stage {
     Stage::with_offers(&[OFFER], |site| {
-        lone(site).set("cores", "1").set("log_level", "\"info\"")
+        let site = lone(site).set("mail_backend_max_logins", "0");
+        site.set("cores", "1").set("log_level", "\"info\"")
     })
 }
 

@@ -24,12 +24,12 @@ const NO_GUESS: [&[u8]; 12] = [
 ];
 
 impl Session {
-    /// The login waits for its turn, instead of [`Action::Place`](super::Action::Place) or the auth service's check. A
-    /// client that has closed its sending side does not wait for a penalty.
+    /// The login waits for its turn, instead of [`Action::Place`](super::Action::Place) or the auth service's check, or
+    /// of a connection that is not begun yet. A client that has closed its sending side does not wait for a penalty.
     pub fn hold(&mut self, is_penalty: bool, now: Duration) {
         if matches!(
             self.stage,
-            Stage::Placing | Stage::Checking | Stage::Held(_)
+            Stage::Placing | Stage::Checking | Stage::Connecting | Stage::Held(_)
         ) {
             self.stage = Stage::Held(is_penalty);
             if is_penalty && self.is_half_closed {
@@ -44,6 +44,19 @@ impl Session {
             login.since = now;
             self.check_or_place(now);
         }
+    }
+
+    /// The login has waited for its turn at the backend. Its time there counts from now: with the rest of its time each
+    /// login of a long queue would load the backend, and then fail.
+    pub fn leave_queue(&mut self, now: Duration) {
+        if let Some(login) = &mut self.login {
+            login.since = now;
+        }
+    }
+
+    /// Whether its backend is being connected, or owes an answer.
+    pub fn is_at_backend(&self) -> bool {
+        matches!(self.stage, Stage::Connecting | Stage::LoggingIn)
     }
 
     /// The login gets a temporary failure at once, without another try.

@@ -178,6 +178,9 @@ impl Conn {
             };
         }
         let source = login.session.route().and_then(|route| route.source);
+        if !self.may_dial(place, context) {
+            return;
+        }
         let dialled = self.service.link.socket_from(source, place.address);
         let dialled = dialled.and_then(|fd| {
             if is_narrow {

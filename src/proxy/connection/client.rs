@@ -128,6 +128,7 @@ impl Login {
 
     /// Gives up the turns that the session does not need now.
     pub(super) fn return_turns(&mut self, now: Duration) {
+        self.return_backend_turn();
         if !self.session.waits_for_backend() {
             self.turn.end();
         }

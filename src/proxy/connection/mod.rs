@@ -1,6 +1,7 @@
 //! One client, its backend, and the relay between them.
 
 mod backend;
+mod backend_queue;
 mod banned;
 mod buffers;
 mod checked;
@@ -30,6 +31,7 @@ use homing_mail::login_slots::WaitsFor;
 use homing_mail::penalty::Penalties;
 use homing_mail::session::{Action, Session};
 
+use self::backend_queue::BackendQueue;
 use self::buffers::Buffers;
 pub(crate) use self::checked::{routed, tls as backend_tls};
 pub(crate) use self::closing::{Closing, untaken};
@@ -91,6 +93,8 @@ struct Login {
     asked: Option<Box<Asked>>,
     /// When it may ask a backend.
     turn: Turn,
+    /// When its backend has room for it.
+    queue: BackendQueue,
     /// Its turn has not come, or the user is being moved: where it is placed is asked again.
     is_waiting: bool,
     /// A question to who checks passwords.
@@ -175,6 +179,7 @@ impl Conn {
             entered: None,
             asked: None,
             turn: Turn::default(),
+            queue: BackendQueue::default(),
             is_waiting: false,
             ticket: None,
             offered: None,
@@ -268,6 +273,7 @@ impl Conn {
         if let Stage::Login(login) = &mut self.stage {
             login.handshakes[Side::Backend as usize] = None;
             (login.claim, login.entered) = (None, None);
+            login.queue.leave();
         }
     }
 
@@ -343,8 +349,9 @@ impl Conn {
         let waits = matches!(&self.stage, Stage::Login(login) if login.waits_for_placement());
         // A session that has given up lets go of its claim.
         self.carry_out(context);
-        if waits {
+        if waits || self.is_in_backend_queue() {
             self.place_again(context);
+            self.leave_backend_queue(context);
             self.carry_out(context);
         }
         if let Stage::Login(login) = &mut self.stage {

@@ -68,6 +68,7 @@ impl Conn {
         self.pass_half_close(context);
         match &mut self.stage {
             Stage::Login(login) => {
+                login.expire_in_backend_queue(context);
                 login.session.tick(since(now));
                 login.end_if_in_the_way(since(now));
                 if knows_homes {

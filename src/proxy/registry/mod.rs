@@ -21,6 +21,7 @@ use homing_mail::name::Rules;
 use homing_net::clock;
 use parking_lot::Mutex;
 
+use crate::backend_turns::BackendTurns;
 use crate::banned::Banned;
 use crate::counts::Counts;
 use crate::handover::Predecessor;
@@ -55,6 +56,8 @@ pub struct Registry {
     pub(crate) routed: Arc<RoutedCounts>,
     /// The process before this one.
     pub predecessor: Predecessor,
+    /// Logins in progress at each backend, and those that wait.
+    pub(crate) backend_turns: Arc<BackendTurns>,
     next_number: AtomicU64,
     /// By thread.
     threads: OnceLock<Vec<CommandQueue>>,
@@ -84,7 +87,10 @@ impl std::fmt::Debug for Registry {
 impl Registry {
     /// An empty one, whose bans spare the networks that `config` trusts.
     pub fn new(config: homing_settings::SharedConfig) -> Registry {
+        let backend_turns = Arc::<BackendTurns>::default();
+        backend_turns.set_limit(config.load().mail_backend_max_logins);
         Registry {
+            backend_turns,
             banned: Banned::new(config.clone()),
             config,
             ..Registry::default()

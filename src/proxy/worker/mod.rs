@@ -435,6 +435,9 @@ impl Worker {
                 None => {}
             }
         }
+        if waits_for.is_some() {
+            self.login_slots.set_aside(key, conn.is_in_backend_queue());
+        }
         conn.account(&**io, budget);
         let is_short = || budget.is_full_of_logins() || budget.is_exceeded();
         if conn.is_heavy_login() && waits_for != Some(WaitsFor::Server) && is_short() {
