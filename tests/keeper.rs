@@ -5,6 +5,7 @@
 use std::fs;
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -12,7 +13,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use homing::daemon::keeper::{Keeper, KeeperError, KeeperEvent};
+use homing::daemon::keeper::{
+    ChangeError, Keeper, KeeperError, KeeperEvent, PreparedChange, Readable,
+};
 use homing::daemon::sockets::{BindClass, is_fifo, is_listening};
 use homing::director::privileges;
 use homing::settings::{ListenAddress, Listener, ListenerKind};
@@ -419,4 +422,109 @@ fn the_keeper_keeps_four_capabilities() {
         assert!(status.contains(line), "{line} is not in {status}");
     }
     assert!(status.starts_with("Name:\thoming-keeper"), "{status}");
+}
+
+/// A configuration file with these listeners, and a setting of a later version.
+fn configure(dir: &Path, listeners: &[Listener]) -> Readable {
+    let table = |it: &Listener| match &it.place {
+        ListenAddress::Tcp(address) => {
+            format!("[[listener]]\ntype = \"imap\"\naddress = \"{address}\"\n")
+        }
+        ListenAddress::Unix(path) | ListenAddress::Fifo(path) => {
+            let kind = it.kind.name();
+            format!("[[listener]]\ntype = \"{kind}\"\npath = {path:?}\nmode = \"0666\"\n")
+        }
+    };
+    let file = dir.canonicalize().unwrap().join("homing.toml");
+    let tables: String = listeners.iter().map(table).collect();
+    fs::write(&file, format!("not_known_yet = 1\n{tables}")).unwrap();
+    Readable {
+        settings: Some(file),
+        certificate: Vec::new(),
+    }
+}
+
+fn spawn_configured(dir: &Path, listeners: &[Listener]) -> Keeper {
+    let keeper = Keeper::spawn(PROGRAM.as_ref(), listeners, &configure(dir, listeners), &[]);
+    let keeper = keeper.unwrap();
+    keeper.first_round().unwrap();
+    keeper
+}
+
+fn refusal(keeper: &Keeper, listeners: &[Listener]) -> String {
+    match PreparedChange::ask(keeper.as_fd(), listeners) {
+        Err(ChangeError::Refused(error)) => error.sentence,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn listeners_change_only_as_the_configuration_file_says() {
+    let dir = login_dir();
+    let both = listeners(dir.path());
+    let keeper = spawn_configured(dir.path(), &both);
+    let more = dir.path().join("more");
+    let mut added = both.clone();
+    added.push(listener(
+        ListenerKind::Login,
+        ListenAddress::Unix(more.clone()),
+    ));
+    let mut owned = both.clone();
+    owned[0].owner = Some("65534".to_owned());
+    for unconfirmed in [&added[..], &owned, &both[..1]] {
+        let why = refusal(&keeper, unconfirmed);
+        assert!(why.contains("does not find this change"), "{why}");
+    }
+    assert!(!more.exists() && notify(dir.path()).exists());
+
+    // What the old process has not read is not taken for a listener of the new list.
+    configure(dir.path(), &added);
+    added.reverse();
+    let change = PreparedChange::ask(keeper.as_fd(), &added).unwrap();
+    fs::remove_file(auth(dir.path())).unwrap();
+    eventually("it is made again", || {
+        auth(dir.path()).exists().then_some(())
+    });
+    let made = change.commit(&keeper).unwrap();
+    let is_fifo_at = |event: &KeeperEvent| match event {
+        KeeperEvent::Made { index, fd } => (*index, is_fifo(fd.as_fd())),
+        other => panic!("{other:?}"),
+    };
+    let made: Vec<_> = made.iter().map(is_fifo_at).collect();
+    assert_eq!(made, [(0, false), (1, true), (2, false)]);
+    fs::remove_file(auth(dir.path())).unwrap();
+    assert_eq!(is_fifo_at(&next(&keeper)), (2, false));
+}
+
+#[test]
+fn a_listener_on_one_address_replaces_one_on_all_and_back() {
+    let dir = login_dir();
+    let free = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
+    let all = free.local_addr().unwrap();
+    drop(free);
+    let [one, other] = [1, 2].map(|last| SocketAddr::from(([127, 0, 0, last], all.port())));
+    let only = |address| {
+        [Listener::new(
+            ListenerKind::Login,
+            ListenAddress::Tcp(address),
+            0,
+        )]
+    };
+    let keeper = spawn_configured(dir.path(), &only(all));
+    let answers = || [one, other].map(|it| TcpStream::connect(it).is_ok());
+    let change_to = |address, before| {
+        configure(dir.path(), &only(address));
+        let change = PreparedChange::ask(keeper.as_fd(), &only(address)).unwrap();
+        assert_eq!(answers(), before);
+        // The old process keeps its copies.
+        change.commit(&keeper).unwrap()
+    };
+    let _copies = change_to(one, [true, true]);
+    let third_party = TcpListener::bind(other).unwrap();
+    configure(dir.path(), &only(all));
+    let why = refusal(&keeper, &only(all));
+    assert!(why.contains("Address already in use"), "{why}");
+    drop(third_party);
+    change_to(all, [true, false]);
+    assert_eq!(answers(), [true, true]);
 }

@@ -34,6 +34,12 @@ impl Limits {
     }
 }
 
+/// Whether accepting has failed because the listener is shut down. An upgrade does that to a listener that it removes, a
+/// moment before the old process lets go of it.
+pub fn is_shut(error: &std::io::Error) -> bool {
+    error.kind() == std::io::ErrorKind::InvalidInput
+}
+
 /// Connections that the kernel has accepted while there was no room. They wait as others do in the backlog.
 #[derive(Debug)]
 pub struct Early<T> {

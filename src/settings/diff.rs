@@ -46,6 +46,8 @@ fn consequence(name: &str) -> &'static str {
         key::username_alias_file,
     ]) {
         "; sessions of mailboxes that have another name now end, and mail clients connect again"
+    } else if name == "listener" {
+        ", or an upgrade: run homing-upgrade (docs/operations.md, changing listeners)"
     } else {
         ""
     }

@@ -48,7 +48,7 @@ fn about_address() -> &'static str {
     .leak()
 }
 
-/// Every key of a `[[listener]]` table. A change of listeners needs a restart.
+/// Every key of a `[[listener]]` table. A change of listeners needs an upgrade or a restart.
 pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
     vec![
         key(

@@ -369,7 +369,9 @@ pub(crate) fn check_together(
     let real = |one: &Listed| real_place(&one.listener.place, network);
     let places: Vec<_> = listed.iter().map(real).collect();
     for (n, one) in listed.iter().enumerate() {
-        let earlier = places[..n].iter().position(|it| collide(it, &places[n]));
+        let earlier = places[..n]
+            .iter()
+            .position(|it| it.collides_with(&places[n]));
         if let Some(earlier) = earlier.map(|n| &listed[n]) {
             let what = format!(
                 "Two listeners on the same address or path: {} and {}",
@@ -447,16 +449,5 @@ fn check_path(
             what,
             format!("e.g. {}", better.display()),
         );
-    }
-}
-
-fn collide(a: &ListenAddress, b: &ListenAddress) -> bool {
-    match (a, b) {
-        (ListenAddress::Tcp(a), ListenAddress::Tcp(b)) => {
-            a.port() == b.port()
-                && a.is_ipv4() == b.is_ipv4()
-                && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
-        }
-        _ => a.path() == b.path(),
     }
 }

@@ -6,7 +6,7 @@ use super::network::{Anything, Network, SystemNetwork};
 use super::problem::{Problem, Problems};
 use super::resolve::{self, Sockets};
 use super::text_file::{self, TextFault};
-use super::{Certificate, Config, document, mail, syntax, table};
+use super::{Certificate, Config, Listener, document, mail, own_address, syntax, table};
 
 /// Longest settings file in bytes: room for some ten thousand backends written out one by one.
 const MAX_FILE: u64 = 4 << 20;
@@ -51,6 +51,18 @@ pub fn certificates(path: &Path) -> Option<Vec<Certificate>> {
         .errors
         .is_empty()
         .then(|| config.server_certificates())
+}
+
+/// The valid `[[listener]]` tables of a configuration file. Other errors do not count: the file may be written for a later
+/// version. Host names are looked up only for a ring or health listener without an address. `None`: the file cannot be
+/// read, or is no TOML.
+pub fn listeners(path: &Path) -> Option<Vec<Listener>> {
+    let text = read(path).ok()?;
+    let mut problems = Problems::new(path, &text);
+    let (mut document, _) = document::read(&text, &mut problems)?;
+    own_address::fill(&mut document, &SystemNetwork, &mut problems);
+    let listed = document.listeners.into_iter();
+    Some(listed.map(|it| it.listener).collect())
 }
 
 /// The text of a settings file. Blanks that do not break, as web pages have them, look like others and become such.

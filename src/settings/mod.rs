@@ -70,7 +70,7 @@ pub use diff::{Change, diff};
 pub use import::import_dovecot;
 pub use listener::MAX_LISTENERS;
 pub use listener_kind::{Clients, ListenerKind, Transport};
-pub use load::{Loaded, certificates, load, load_with, parse, read};
+pub use load::{Loaded, certificates, listeners, load, load_with, parse, read};
 pub use own_backends::OwnBackend;
 pub use problem::{Problem, describe_problems};
 pub use resolve::Sockets;
@@ -209,6 +209,18 @@ impl ListenAddress {
         match self {
             ListenAddress::Unix(path) | ListenAddress::Fifo(path) => Some(path),
             ListenAddress::Tcp(_) => None,
+        }
+    }
+
+    /// Whether the two cannot be listened on at once.
+    pub fn collides_with(&self, other: &ListenAddress) -> bool {
+        match (self, other) {
+            (ListenAddress::Tcp(a), ListenAddress::Tcp(b)) => {
+                a.port() == b.port()
+                    && a.is_ipv4() == b.is_ipv4()
+                    && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
+            }
+            _ => self.path() == other.path(),
         }
     }
 

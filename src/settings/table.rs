@@ -308,7 +308,7 @@ pub fn reference() -> String {
         let _ = writeln!(out, "| {} | {} |", kind.name(), kind.accepts());
     }
     out.push_str(
-        "\n## Listeners\n\nEach `[[listener]]` table is one socket. A change needs a restart.\n\n\
+        "\n## Listeners\n\nEach `[[listener]]` table is one socket. A change needs an upgrade or a restart.\n\n\
          | key | accepted | what it governs |\n|---|---|---|\n",
     );
     keys(&LISTENER_KEYS, &mut out);

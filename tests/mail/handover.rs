@@ -1,7 +1,9 @@
 //! Sessions move to the new process in an upgrade. With `HOMING_FULL_SIZE` there are 5,000.
 
+use std::fs::Permissions;
 use std::io::Read as _;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
@@ -248,6 +250,28 @@ fn if_the_new_process_dies_the_sessions_that_it_lacks_go_on() {
         let lost = 240 - survivors_of(crash, false);
         assert!(lost <= most_lost, "{crash}: {lost}");
     }
+}
+
+#[test]
+fn if_the_new_process_dies_the_next_one_has_the_changed_listeners() {
+    let mut tier = Tier::start("listed 1");
+    let mut sessions = Vec::from_iter((0..240).map(|number| tier.log_in(number)));
+    let (site, own) = (&tier.line.site, tier.network.address(1));
+    // The keeper trusts no directory that all can write to. The process that dies must remove a file there.
+    std::fs::set_permissions(site.path(""), Permissions::from_mode(0o1777)).unwrap();
+    let nobody = nix::unistd::User::from_name("nobody").unwrap().unwrap();
+    nix::unistd::chown(&site.path("crash"), Some(nobody.uid), None).unwrap();
+    std::fs::write(site.config(), site.text().replace(":1143", ":143")).unwrap();
+    tier.line.signal(Signal::SIGUSR2);
+    let old = tier.line.follow_log(" mail session");
+    tier.line.wait_end(old);
+    assert!(!tier.line.site.path("crash").exists(), "nobody has died");
+    Session::log_in((own, 143).into(), false, "user1");
+    tier.log_in(1);
+    assert!(TcpStream::connect((own, 1143)).is_err());
+    // Every second one came through the listener that is gone.
+    let plain = sessions.iter_mut().step_by(2).map(Session::chat);
+    assert!(plain.filter(|goes_on| *goes_on).count() > 0);
 }
 
 #[test]

@@ -25,6 +25,7 @@ mod half_close;
 mod handover;
 mod key_exchange;
 mod limits;
+mod listeners;
 mod lmtp;
 mod lmtp_backend;
 mod lmtp_health;

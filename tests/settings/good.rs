@@ -419,7 +419,8 @@ fn reloading() {
              forgets users sooner than others sends them elsewhere (docs/operations.md, settings of the \
              whole ring)",
             "lookup_timeout: 45 s -> 9 s: changed",
-            "listener: other type or permissions: login /run/dovecot/login/director/auth: needs a restart",
+            "listener: other type or permissions: login /run/dovecot/login/director/auth: needs a restart, or an \
+             upgrade: run homing-upgrade (docs/operations.md, changing listeners)",
         ]
     );
     let moved = settings(&EXAMPLE.replace("director/auth", "director/other"));

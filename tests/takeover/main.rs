@@ -10,12 +10,14 @@
 //! | `ring` | three directors in turn |
 //! | `half` | requests, replies and keep-alives are cut at every byte |
 //! | `vain` | a script in the place of the next program dies, hangs or lies at each step: no client may notice |
+//! | `listeners` | listeners come and go, also after a process has died in the midst of that |
 //! | `ready` | what `READY=1` means: a login is answered at once, and a ring that hangs fails no start |
 //!
 //! Takeovers with real Dovecots are in `tests/e2e/supervised.rs` and `tests/ring/outages.rs`, with a real systemd in
 //! `tests/packages/`.
 
 mod half;
+mod listeners;
 mod load;
 mod places;
 mod ready;

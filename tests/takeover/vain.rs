@@ -74,7 +74,7 @@ impl Stand {
 }
 
 #[test]
-fn wrong_settings_and_other_listeners_change_nothing() {
+fn wrong_settings_and_impossible_listeners_change_nothing() {
     let mut stand = Stand::start(Line::start(site()));
     let right = stand.line.site.text();
     let write = |stand: &Stand, text: &str| std::fs::write(stand.line.site.config(), text).unwrap();
@@ -82,13 +82,13 @@ fn wrong_settings_and_other_listeners_change_nothing() {
     let why = stand.line.upgrade_in_vain();
     assert!(why.contains("nonsense"), "{why}");
     stand.goes_on();
-    let more = stand.line.site.path("another");
+    let more = stand.line.site.path("log");
     write(
         &stand,
         &format!("{right}\n[[listener]]\ntype = \"login\"\npath = {more:?}\n"),
     );
     let why = stand.line.upgrade_in_vain();
-    assert!(why.contains("configured listeners"), "{why}");
+    assert!(why.contains("exists and is not a socket"), "{why}");
     stand.goes_on();
     write(&stand, &right);
     stand.end();
@@ -146,7 +146,7 @@ if says == "hung up":
 "#;
 
 /// Puts a program where another one was, as a package manager does.
-fn put(text: &[u8], at: &Path) {
+pub fn put(text: &[u8], at: &Path) {
     let new = at.with_extension("new");
     std::fs::write(&new, text).unwrap();
     std::fs::set_permissions(&new, PermissionsExt::from_mode(0o755)).unwrap();

@@ -410,6 +410,7 @@ fn serve(
         keeper: None,
         kept: Vec::new(),
         made: Vec::new(),
+        change: None,
         handed: vec![
             handed(admin_fd, admin.kind, admin.place.clone()),
             handed(imap.fd, imap.kind, imap.place),

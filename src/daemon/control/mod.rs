@@ -17,6 +17,7 @@
 //! | `predecessor` | logins wait for a process that is still stopping |
 //! | `mail_clients` | mail clients are let go at an orderly end |
 //! | `ready` | systemd and `/readyz` hear that logins are answered |
+//! | `state_lines` | what SIGUSR1 logs |
 //! | `upgrade`, `carry_over` | another process takes over; bans, keys and commands that go with it |
 //! | `make_way` | this process hands its mail clients over, and ends |
 
@@ -32,6 +33,7 @@ mod predecessor;
 mod ready;
 mod reload;
 mod shared_handles;
+mod state_lines;
 mod upgrade;
 
 use std::cell::{Cell, RefCell};
@@ -50,12 +52,12 @@ use super::signals::{ControlSource, Notice};
 use super::sockets::default_admin::DefaultAdmin;
 use super::systemd;
 use super::takeover::give::is_fallback;
+use super::takeover::listeners::ListenerChange;
 use super::takeover::restart;
 use super::takeover::take::{InheritedState, LeavingProcess};
 use super::tasks::{Tasks, begin, blocking, readable, sleep};
 use homing_api::Context;
 use homing_core::host_names::HostNames;
-use homing_core::ip_text::ip_text;
 use homing_core::ring::Input;
 use homing_core::snapshot::Snapshot;
 use homing_director::cores::Message;
@@ -69,7 +71,7 @@ use homing_director::ring_io::ring_thread::RingThread;
 use homing_director::ring_io::{self, Driver};
 use homing_director::sessions;
 use homing_director::state::{self, SavedUsers, StateThread};
-use homing_net::{clock, threads};
+use homing_net::threads;
 use homing_operator::DaemonHandles;
 use homing_operator::admin_io;
 use homing_operator::admin_io::Configured;
@@ -108,6 +110,8 @@ pub struct Origin {
     pub kept: Vec<Listener>,
     /// What came of them.
     pub made: Vec<KeeperEvent>,
+    /// In an upgrade `made` has the numbers of the old list, and this leads to the new one.
+    pub change: Option<ListenerChange>,
     /// Listeners that were handed over.
     pub handed: Vec<Handed>,
     /// The default admin socket, if the configuration has one.
@@ -280,7 +284,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
 
 /// Begins to accept, with all threads running, and looks after them until the end.
 fn serve(shared: Shared, tasks: Tasks, origin: Origin, reload: Reload) -> Result<(), StartError> {
-    let (relays, leaving) = match origin.before {
+    let (mut relays, leaving) = match origin.before {
         Some(before) => shared.take_over(before)?,
         None => (origin.left, None),
     };
@@ -288,7 +292,11 @@ fn serve(shared: Shared, tasks: Tasks, origin: Origin, reload: Reload) -> Result
         shared.http.advance(Phase::Serving);
     }
     shared.look_for_predecessor();
-    let made = shared.first_certificates(origin.made);
+    let made = match origin.change {
+        Some(change) => change.commit(shared.keeper.borrow().as_ref(), origin.made, &mut relays),
+        None => origin.made,
+    };
+    let made = shared.first_certificates(made);
     shared.begin_listening(made, origin.handed, &relays);
     if let Some(fd) = origin.default_admin_fd {
         shared.listen_on_default_admin(fd);
@@ -572,33 +580,5 @@ impl Shared {
             keep.leave();
         }
         tracing::info!("stopped");
-    }
-
-    /// One line about users, the ring and lookups each, and one about each core (SIGUSR1).
-    fn log_state(&self) {
-        let user_table = self.lookups.user_table();
-        let snapshot = user_table.snapshot();
-        let users = user_table.users_per_backend(clock::wall(), &snapshot);
-        let mut line = format!("users: total={}", users.iter().sum::<u64>());
-        for (backend, users) in snapshot.backends.iter().zip(&users) {
-            if let Some(backend) = backend {
-                line.push_str(&format!(" backend {}={users}", ip_text(backend.ip)));
-            }
-        }
-        tracing::info!("{line}");
-        if let Some(line) = self.ring.summary() {
-            tracing::info!("{line}");
-        }
-        if let Some(keep) = &self.keep {
-            tracing::info!("{}", keep.summary());
-        }
-        for line in self.mail.state_lines() {
-            tracing::info!("{line}");
-        }
-        let counted = self.lookups.cores().counted();
-        for (core, stats) in &counted.by_core {
-            tracing::info!("core {core}: {}", stats.of_core());
-        }
-        tracing::info!("{}", counted.sum.summary());
     }
 }

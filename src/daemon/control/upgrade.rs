@@ -12,7 +12,7 @@ use crate::keeper::{Keeper, KeeperError, messages};
 use crate::signals::{ControlSource, Notice};
 use crate::systemd;
 use crate::takeover::DEFAULT_ADMIN;
-use crate::takeover::give::{HandoverError, HandoverState, NewProcess, Program};
+use crate::takeover::give::{HandoverError, HandoverState, ListenerOffer, NewProcess, Program};
 use crate::tasks::sleep;
 use homing_core::ring::Input;
 use homing_core::state::Head;
@@ -64,6 +64,8 @@ pub(super) enum UpgradeError {
     Certificate { file: PathBuf, why: String },
     #[error("the old program cannot take the mail clients with this configuration")]
     NoFallback,
+    #[error("cannot copy the socket of the keeper process: {0}")]
+    KeeperSocket(std::io::Error),
     #[error(transparent)]
     Listeners(#[from] KeeperError),
     #[error(transparent)]
@@ -187,14 +189,18 @@ impl Shared {
         Ok([Some(operators), state])
     }
 
-    pub(super) fn offer(&self) -> Result<Offer, UpgradeError> {
+    pub(super) fn offer(&self) -> Result<ListenerOffer, UpgradeError> {
         let kept = messages::encode_listeners(&self.kept)?;
         let kinds = self.kept.iter().map(|it| it.kind.name().to_owned());
-        Ok(Offer {
+        let listeners = Offer {
             kept,
             kinds: kinds.collect(),
             handed: self.places.borrow().clone(),
-        })
+        };
+        let keeper = self.keeper.borrow();
+        let keeper = keeper.as_ref().map(|it| it.as_fd().try_clone_to_owned());
+        let keeper = keeper.transpose().map_err(UpgradeError::KeeperSocket)?;
+        Ok(ListenerOffer { listeners, keeper })
     }
 
     async fn wait_for_moves(&self, source: &mut ControlSource) -> Result<(), UpgradeError> {

@@ -33,11 +33,15 @@ impl Files {
 
     /// Another main process may have other settings.
     pub fn look_up(&mut self) {
-        let settings = self.readable.settings.as_deref();
-        let settings = settings.filter(|file| !geteuid().is_root() || is_roots(file));
-        if let Some(named) = settings.and_then(settings::certificates) {
+        if let Some(named) = self.trusted_settings().and_then(settings::certificates) {
             self.readable.certificate = named;
         }
+    }
+
+    /// The configuration file, unless it could give somebody else the rights of root.
+    pub fn trusted_settings(&self) -> Option<&Path> {
+        let settings = self.readable.settings.as_deref();
+        settings.filter(|file| !geteuid().is_root() || is_roots(file))
     }
 
     /// Sends what is in them; with `only_news` nothing if none has changed.

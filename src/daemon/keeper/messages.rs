@@ -8,6 +8,10 @@
 //! keeper look which files the settings name by then. A keeper that does not know a word is silent, and none says anything
 //! unasked: either process may be older than the other.
 //!
+//! `change`, LF and the listeners as TOML, with a socket, asks for another list. The answer comes at that socket: `done`,
+//! with a `problem` before it if the keeper refuses. `commit` there puts the list in force, and is answered as the first
+//! list was. A keeper that does not know `change` closes the socket.
+//!
 //! The codec is public only for tests/fuzz, which is a crate of its own: anyone who may become the main
 //! process's user can speak to the keeper, so that no bytes at all may make either side panic.
 
@@ -40,6 +44,11 @@ struct Entry {
     mode: u32,
     owner: Option<String>,
     group: Option<String>,
+}
+
+/// Whether the keeper makes the same of both.
+pub(crate) fn is_same(a: &Listener, b: &Listener) -> bool {
+    (&a.place, a.mode, &a.owner, &a.group) == (&b.place, b.mode, &b.owner, &b.group)
 }
 
 /// The packet that tells the keeper what to make.
@@ -133,6 +142,12 @@ pub(super) const NEW_FILES: &str = "new files";
 /// Has the keeper look which files the settings name now.
 pub(super) const SETTINGS: &str = "settings";
 
+/// Stands before another list of listeners.
+pub(super) const CHANGE: &str = "change\n";
+
+/// Puts that list in force.
+pub(super) const COMMIT: &str = "commit";
+
 /// Every listener was tried once.
 pub const DONE: &str = "done";
 
@@ -210,10 +225,7 @@ mod tests {
         let text = encode_listeners(&listeners).unwrap();
         let back = decode_listeners(&text).unwrap();
         for (a, b) in listeners.iter().zip(&back) {
-            assert_eq!(
-                (&a.place, a.mode, &a.owner, &a.group),
-                (&b.place, b.mode, &b.owner, &b.group)
-            );
+            assert!(is_same(a, b), "{b:?}");
         }
         assert_eq!(listeners.len(), back.len());
         assert!(

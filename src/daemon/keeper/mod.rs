@@ -16,6 +16,8 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `process` | the process: one loop |
+//! | `slot` | one listener there |
+//! | `change`, `request` | an upgrade changes the listeners: the keeper's side, and that of the new process |
 //! | `messages` | what the two processes say to each other |
 //! | `watch` | notices what is made or removed near a listener |
 //! | `files` | certificates and keys that the main process may ask for |
@@ -23,12 +25,15 @@
 //! | `rescue` | the keeper of a director whose unit had systemd keep no sockets |
 //! | `confine` | gives up the rights that the keeper does not need |
 
+mod change;
 mod confine;
 mod files;
 #[doc(hidden)]
 pub mod messages;
 mod process;
+mod request;
 mod rescue;
+mod slot;
 mod store;
 mod watch;
 
@@ -49,6 +54,7 @@ use homing_settings::{Listener, MAX_LISTENERS};
 
 pub use messages::Readable;
 pub use process::run;
+pub use request::{ChangeError, PreparedChange};
 pub use rescue::rescue;
 pub use store::is_stored;
 
@@ -133,13 +139,7 @@ impl Keeper {
     ) -> Result<Self, KeeperError> {
         let message = messages::encode_listeners(listeners)?;
         let fail = |errno: Errno| KeeperError::Start(errno.into());
-        let (ours, theirs) = socketpair(
-            AddressFamily::Unix,
-            SockType::SeqPacket,
-            None,
-            SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK,
-        )
-        .map_err(fail)?;
+        let (ours, theirs) = socket_pair().map_err(fail)?;
         // Before it runs: one that ended at once would be reported as a broken pipe.
         messages::send(ours.as_fd(), message.as_bytes(), &[]).map_err(fail)?;
         for some in stored.chunks(LISTENER_LIMIT) {
@@ -191,13 +191,7 @@ impl Keeper {
     /// # Errors
     /// `Gone`, from then on always.
     pub fn recv(&self) -> Result<Option<KeeperEvent>, KeeperError> {
-        match messages::receive(self.as_fd()) {
-            Ok((bytes, mut fds)) if !bytes.is_empty() => {
-                messages::decode_event(&String::from_utf8_lossy(&bytes), fds.pop()).map(Some)
-            }
-            Err(Errno::EAGAIN | Errno::EINTR) => Ok(None),
-            _ => Err(KeeperError::Gone),
-        }
+        next_event(self.as_fd())
     }
 
     /// All events up to `FirstRoundDone`, which is left out. Blocks, for start-up only: a fraction
@@ -206,19 +200,7 @@ impl Keeper {
     /// # Errors
     /// `Gone`, also when it says nothing for a minute.
     pub fn first_round(&self) -> Result<Vec<KeeperEvent>, KeeperError> {
-        let mut events = Vec::new();
-        loop {
-            match self.recv()? {
-                Some(KeeperEvent::FirstRoundDone) => return Ok(events),
-                Some(event) => events.push(event),
-                None => {
-                    // Else a signal, or something to read.
-                    if wait(self, PollFlags::POLLIN, FIRST_ROUND_MS) == Ok(false) {
-                        return Err(KeeperError::Gone);
-                    }
-                }
-            }
-        }
+        round(self.as_fd(), FIRST_ROUND_MS)
     }
 
     /// Asks for what is in the files of certificates; [`KeeperEvent::Files`] is the answer. `only_news`: none comes if
@@ -284,6 +266,38 @@ impl Keeper {
     fn has_ended(&mut self) -> bool {
         let ended = |child: &mut Child| !matches!(child.try_wait(), Ok(None));
         self.child.as_mut().is_some_and(ended)
+    }
+}
+
+fn socket_pair() -> Result<(OwnedFd, OwnedFd), Errno> {
+    let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+    socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)
+}
+
+fn next_event(socket: BorrowedFd<'_>) -> Result<Option<KeeperEvent>, KeeperError> {
+    match messages::receive(socket) {
+        Ok((bytes, mut fds)) if !bytes.is_empty() => {
+            messages::decode_event(&String::from_utf8_lossy(&bytes), fds.pop()).map(Some)
+        }
+        Err(Errno::EAGAIN | Errno::EINTR) => Ok(None),
+        _ => Err(KeeperError::Gone),
+    }
+}
+
+/// All events up to `FirstRoundDone`. Each may take `limit` milliseconds.
+fn round(socket: BorrowedFd<'_>, limit: u16) -> Result<Vec<KeeperEvent>, KeeperError> {
+    let mut events = Vec::new();
+    loop {
+        match next_event(socket)? {
+            Some(KeeperEvent::FirstRoundDone) => return Ok(events),
+            Some(event) => events.push(event),
+            None => {
+                // Else a signal, or something to read.
+                if wait(socket, PollFlags::POLLIN, limit) == Ok(false) {
+                    return Err(KeeperError::Gone);
+                }
+            }
+        }
     }
 }
 

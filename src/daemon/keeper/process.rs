@@ -1,7 +1,7 @@
 //! The keeper process: one thread, one poll loop, a bounded list.
 
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -9,17 +9,16 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{Shutdown, shutdown};
 
+use super::change::PendingChange;
 use super::files::Files;
 use super::messages::{
-    DONE, FILES, NEW_FILES, Readable, SETTINGS, decode_listeners, decode_readable, encode_made,
-    encode_problem, receive, send,
+    CHANGE, FILES, NEW_FILES, Readable, SETTINGS, decode_listeners, decode_readable, receive,
 };
+use super::slot::{self, Slot};
 use super::store::{self, Stored};
 use super::watch::Watch;
 use super::{LISTENER_LIMIT, confine};
 use crate::preflight::Exit;
-use crate::sockets::{BindError, Bound, FIFO_GRACE, bind, take_over};
-use crate::systemd;
 use homing_settings::Listener;
 
 /// How often everything is looked at even if nothing seems to have changed: inotify does not
@@ -51,7 +50,7 @@ pub fn run() -> ExitCode {
     // Without inotify (no instances left) the slow poll alone does it, a second later.
     let mut watch = Watch::new().ok();
     serve(main, &mut slots, &mut watch, Files::new(readable));
-    remove(slots);
+    slot::remove(slots);
     // The main process waits for this, and not for our end: on a busy machine the kernel takes seconds to
     // close an inotify instance.
     let _ = shutdown(main.as_raw_fd(), Shutdown::Both);
@@ -81,95 +80,35 @@ fn more_messages(main: BorrowedFd<'_>) -> (Vec<Stored>, Readable) {
     (stored, Readable::default())
 }
 
-/// One listener and what the main process knows of it.
-struct Slot {
-    listener: Listener,
-    bound: Option<Bound>,
-    /// Its name with systemd, which keeps it for the next start.
-    stored: Option<String>,
-    news: Option<News>,
-    /// The last problem told, so that it is not told every second.
-    reported: Option<BindError>,
-}
-
-enum News {
-    Made,
-    Problem(BindError),
-}
-
-impl Slot {
-    /// Takes its socket out of `kept`, if systemd has kept it.
-    fn new(listener: Listener, kept: &mut Vec<Stored>) -> Self {
-        let before = store::take(kept, &listener.place);
-        let bound = before.and_then(|fd| take_over(&listener, fd).ok());
-        Self {
-            news: bound.is_some().then_some(News::Made),
-            listener,
-            bound,
-            stored: None,
-            reported: None,
-        }
-    }
-
-    /// Makes the listener if it is not there (any more).
-    fn tend(&mut self) {
-        if self.bound.as_ref().is_some_and(Bound::in_place) {
-            return;
-        }
-        match bind(&self.listener) {
-            Ok(bound) => {
-                if let Some(old) = self.stored.take() {
-                    systemd::forget(&old);
-                }
-                self.bound = Some(bound);
-                self.reported = None;
-                self.news = Some(News::Made);
-            }
-            Err(error) => {
-                if self.reported.as_ref() != Some(&error) {
-                    self.news = Some(News::Problem(error));
-                }
-            }
-        }
-    }
-
-    /// Tells what is new. Left for the next time if the main process does not take it now.
-    fn tell(&mut self, index: usize, main: BorrowedFd<'_>) -> Result<(), Errno> {
-        match (&self.news, &self.bound) {
-            (Some(News::Made), Some(bound)) => {
-                send(main, encode_made(index).as_bytes(), &[bound.as_fd()])?;
-                self.stored = store::keep(bound);
-            }
-            (Some(News::Problem(error)), _) => {
-                send(main, encode_problem(index, error).as_bytes(), &[])?;
-                self.reported = Some(error.clone());
-            }
-            _ => {}
-        }
-        self.news = None;
-        Ok(())
-    }
-}
-
 /// Runs until the main process is gone.
-fn serve(main: BorrowedFd<'_>, slots: &mut [Slot], watch: &mut Option<Watch>, mut files: Files) {
+fn serve(main: BorrowedFd<'_>, slots: &mut Vec<Slot>, watch: &mut Option<Watch>, mut files: Files) {
     let mut first = true;
+    let mut change: Option<PendingChange> = None;
     loop {
         if let Some(watch) = watch {
             // Before looking, so that a change after the look is seen.
             watch.cover(slots.iter().map(|slot| &slot.listener.place));
         }
         slots.iter_mut().for_each(Slot::tend);
-        match tell_all(main, slots, &mut first) {
+        match slot::tell_all(main, slots, &mut first) {
             Ok(()) | Err(Errno::EAGAIN | Errno::EINTR | Errno::ENOBUFS | Errno::ETOOMANYREFS) => {}
             Err(_) => return,
         }
-        match wait(main, watch.as_ref()).as_deref() {
-            Some(FILES) => files.tell(main, false),
-            Some(NEW_FILES) => files.tell(main, true),
-            Some(SETTINGS) => files.look_up(),
-            Some(_) => {}
-            None => return,
+        match wait(main, change.as_ref(), watch.as_ref()) {
+            Woken::Request(text, fd) => match (text.as_str(), text.strip_prefix(CHANGE).zip(fd)) {
+                (FILES, _) => files.tell(main, false),
+                (NEW_FILES, _) => files.tell(main, true),
+                (SETTINGS, _) => files.look_up(),
+                (_, Some((list, socket))) => {
+                    // First, since it may have the same ports.
+                    drop(change.take());
+                    change = PendingChange::prepare(list, socket, slots, &files);
+                }
+                _ => {}
+            },
+            Woken::Change => change.take().into_iter().for_each(|it| it.conclude(slots)),
+            Woken::Look => {}
+            Woken::MainIsGone => return,
         }
         if let Some(watch) = watch {
             watch.drain();
@@ -177,50 +116,41 @@ fn serve(main: BorrowedFd<'_>, slots: &mut [Slot], watch: &mut Option<Watch>, mu
     }
 }
 
-fn tell_all(main: BorrowedFd<'_>, slots: &mut [Slot], first: &mut bool) -> Result<(), Errno> {
-    for (index, slot) in slots.iter_mut().enumerate() {
-        slot.tell(index, main)?;
-    }
-    if *first {
-        send(main, DONE.as_bytes(), &[])?;
-        *first = false;
-    }
-    Ok(())
+/// What has ended a wait.
+enum Woken {
+    /// A packet at the main socket, and its descriptor.
+    Request(String, Option<OwnedFd>),
+    /// The process that has asked for a change commits it, or is gone.
+    Change,
+    /// A directory has changed, or the slow poll is due.
+    Look,
+    MainIsGone,
 }
 
-/// Waits for a request, a change or the slow poll. Returns the request, which may be empty. `None`: the main process
-/// is gone.
-fn wait(main: BorrowedFd<'_>, watch: Option<&Watch>) -> Option<String> {
-    let mut fds = vec![PollFd::new(main, PollFlags::POLLIN)];
-    fds.extend(watch.map(|watch| PollFd::new(watch.as_fd(), PollFlags::POLLIN)));
+/// A change comes first: the next request may be that of its process's successor.
+fn wait(main: BorrowedFd<'_>, change: Option<&PendingChange>, watch: Option<&Watch>) -> Woken {
+    let watched = [Some(main), change.map(AsFd::as_fd), watch.map(AsFd::as_fd)];
+    let fds = watched.iter().flatten();
+    let mut fds: Vec<_> = fds.map(|fd| PollFd::new(*fd, PollFlags::POLLIN)).collect();
     let _ = poll(&mut fds, PollTimeout::from(SLOW_POLL_MS));
-    let spoken = fds[0].any().unwrap_or(true);
-    let changed = fds.get(1).and_then(PollFd::any).unwrap_or(false);
+    let mut ready = fds.iter().map(|it| it.any().unwrap_or(true));
+    let [spoken, concluded, changed] =
+        watched.map(|fd| fd.and_then(|_| ready.next()) == Some(true));
+    if concluded {
+        return Woken::Change;
+    }
     if spoken {
         return match receive(main) {
-            Ok((bytes, _)) if bytes.is_empty() => None,
-            Ok((bytes, _)) => Some(String::from_utf8_lossy(&bytes).into_owned()),
-            Err(Errno::EAGAIN | Errno::EINTR) => Some(String::new()),
-            Err(_) => None,
+            Ok((bytes, _)) if bytes.is_empty() => Woken::MainIsGone,
+            Ok((bytes, mut fds)) => {
+                Woken::Request(String::from_utf8_lossy(&bytes).into_owned(), fds.pop())
+            }
+            Err(Errno::EAGAIN | Errno::EINTR) => Woken::Look,
+            Err(_) => Woken::MainIsGone,
         };
     }
     if changed {
         std::thread::sleep(SETTLE);
     }
-    Some(String::new())
-}
-
-/// Removes all that was made, but for what systemd keeps. Other sockets are closed at once, so that login processes are
-/// refused and need not wait; FIFOs stay open for a moment after their names are gone.
-fn remove(slots: Vec<Slot>) {
-    let ours = slots.into_iter().filter(|slot| slot.stored.is_none());
-    let bounds: Vec<Bound> = ours.filter_map(|slot| slot.bound).collect();
-    bounds.iter().for_each(Bound::unlink);
-    let fifos: Vec<Bound> = bounds
-        .into_iter()
-        .filter(|bound| bound.place.is_fifo())
-        .collect();
-    if !fifos.is_empty() {
-        std::thread::sleep(FIFO_GRACE);
-    }
+    Woken::Look
 }

@@ -1,6 +1,6 @@
 //! The admin socket of a mail proxy whose configuration has no admin listener (docs/cli.md, the default admin socket).
 //!
-//! It is not among the keeper's listeners. Their list must stay the same over an upgrade, and a failure of one ends the
+//! It is not among the keeper's listeners. An older keeper cannot change its list, and a failure of one ends the
 //! start. This one may be missing, and Homing serves all the same.
 //!
 //! A link beside the socket leads to the configuration file of the process that made it. With two Homings on a machine it
@@ -41,6 +41,14 @@ pub fn is_wanted(settings: &Config) -> bool {
 pub fn belongs_to(socket: &Path, file: &Path) -> bool {
     let real = |path: &Path| path.canonicalize().ok();
     real(file).is_some_and(|file| real(&link(socket)) == Some(file))
+}
+
+/// Closes the socket of the process before an upgrade for good, and removes it: the configuration has none any more.
+pub(crate) fn give_up(fd: &OwnedFd) {
+    let file = PathBuf::new();
+    if let Some(path) = path() {
+        DefaultAdmin { path, file }.close(fd);
+    }
 }
 
 fn link(socket: &Path) -> PathBuf {

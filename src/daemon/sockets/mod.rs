@@ -20,7 +20,7 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg, OFlag, open};
 use nix::sys::stat::Mode;
-use nix::unistd::mkfifo;
+use nix::unistd::{getegid, geteuid, mkfifo};
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use homing_core::Mono;
@@ -29,6 +29,7 @@ use homing_net::{BACKLOG, clock};
 use homing_settings::{ListenAddress, Listener, ListenerKind};
 
 pub use bind_check::bind_obstacle;
+pub(crate) use bind_check::{access_obstacle, obstacle_beside};
 pub use error::{BindClass, BindError};
 pub use node::FileId;
 use node::Node;
@@ -79,6 +80,18 @@ impl Bound {
             // It can only fail because somebody was faster or took our right to: nothing to do.
             let _ = fs::remove_file(path);
         }
+    }
+
+    /// Gives the file the mode, owner and group of `new`, as if it were made now. It has those of `old`.
+    pub(crate) fn change_access(&self, old: &Listener, new: &Listener) -> Result<(), BindError> {
+        let (Some(node), Some(path)) = (&self.node, self.place.path()) else {
+            return Ok(());
+        };
+        let mut new = new.clone();
+        let own = |before: &Option<String>, id: u32| before.as_ref().map(|_| id.to_string());
+        new.owner = new.owner.or(own(&old.owner, geteuid().as_raw()));
+        new.group = new.group.or(own(&old.group, getegid().as_raw()));
+        set_access(node, path, &new)
     }
 
     /// Unlinks, and lets go of the descriptor; blocks for [`FIFO_GRACE`] if it is a FIFO.
@@ -197,19 +210,22 @@ enum Occupant {
     Other,
 }
 
+/// A socket that is ready to be bound to `address`.
+fn tcp_socket(address: SocketAddr) -> io::Result<Socket> {
+    let domain = Domain::for_address(address);
+    let socket = Socket::new(domain, Type::STREAM.nonblocking(), None)?;
+    // Connections of the process before us in TIME_WAIT must not keep us from listening.
+    socket.set_reuse_address(true)?;
+    if address.is_ipv6() {
+        // `[::]` and `0.0.0.0` are two listeners; anyone who wants both names both.
+        socket.set_only_v6(true)?;
+    }
+    Ok(socket)
+}
+
 fn bind_tcp(address: SocketAddr) -> Result<OwnedFd, BindError> {
     let make = || -> io::Result<OwnedFd> {
-        let socket = Socket::new(
-            Domain::for_address(address),
-            Type::STREAM.nonblocking(),
-            None,
-        )?;
-        // Connections of the process before us in TIME_WAIT must not keep us from listening.
-        socket.set_reuse_address(true)?;
-        if address.is_ipv6() {
-            // `[::]` and `0.0.0.0` are two listeners; anyone who wants both names both.
-            socket.set_only_v6(true)?;
-        }
+        let socket = tcp_socket(address)?;
         socket.bind(&SockAddr::from(address))?;
         socket.listen(BACKLOG)?;
         Ok(socket.into())

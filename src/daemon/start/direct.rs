@@ -94,7 +94,9 @@ pub(super) fn direct(
         .iter()
         .map(|it| (it.kind, &it.place))
         .chain(handed.clone());
-    let serves_dovecot = all.any(|(kind, _)| kind.clients() == Clients::Dovecot);
+    // Connections outlive a listener that an upgrade removes.
+    let has_relays = origin.before.iter().any(|it| !it.relays.is_empty());
+    let serves_dovecot = has_relays || all.any(|(kind, _)| kind.clients() == Clients::Dovecot);
     let (lookups, driver, certificates) = start_tier(&shared, serves_dovecot, kept.ring, &own)?;
     let http = Arc::new(ArcSwap::from_pointee(http::config(&settings)?));
     // Other directors listen for votes on the same port.

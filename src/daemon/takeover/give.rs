@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::io::{self, Write};
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -133,6 +133,15 @@ impl Program {
     }
 }
 
+/// What the new process learns of the listeners before anything stops.
+#[derive(Debug)]
+pub struct ListenerOffer {
+    /// Those that this process has.
+    pub listeners: Offer,
+    /// A copy of the keeper's socket, by which it asks for others.
+    pub keeper: Option<OwnedFd>,
+}
+
 /// The new process. Ended when this is dropped, unless it was told to go.
 #[derive(Debug)]
 pub struct NewProcess {
@@ -149,7 +158,7 @@ impl NewProcess {
     ///
     /// # Errors
     /// It will not. Nothing has changed.
-    pub fn start(program: &Program, offer: &Offer) -> Result<NewProcess, HandoverError> {
+    pub fn start(program: &Program, offer: &ListenerOffer) -> Result<NewProcess, HandoverError> {
         let cannot = |error| HandoverError::Spawn(program.path.clone(), error);
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let (ours, theirs) = socketpair(AddressFamily::Unix, SockType::Stream, None, flags)
@@ -177,11 +186,12 @@ impl NewProcess {
         self.takes_sessions
     }
 
-    fn meet(&mut self, offer: &Offer) -> Result<(), ChannelError> {
+    fn meet(&mut self, offer: &ListenerOffer) -> Result<(), ChannelError> {
         let mut channel = self.channel.lock();
         channel.send_hello()?;
         channel.expect_hello()?;
-        channel.send(Kind::Offer, &encode(offer), &[])?;
+        let keeper = offer.keeper.as_ref().map(AsFd::as_fd);
+        channel.send(Kind::Offer, &encode(&offer.listeners), keeper.as_slice())?;
         self.takes_sessions = channel
             .expect(Kind::Willing)?
             .payload

@@ -6,6 +6,7 @@
 //! | [`give`] | the old process: starts the new one, and shows it everything |
 //! | [`take`] | the new process: takes it in, and waits for the word |
 //! | [`carry_over`] | the new process: bans, penalties, keys and graceful commands |
+//! | [`listeners`] | the new process: listeners that come, go or change |
 //! | [`restart`] | no process at the other end yet: systemd keeps connections until the next start |
 //!
 //! The old process shows what it has and changes nothing by it, while its cores stand still. The word to go
@@ -18,6 +19,7 @@
 
 pub mod carry_over;
 pub mod give;
+pub mod listeners;
 pub mod restart;
 pub mod take;
 

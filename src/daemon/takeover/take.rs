@@ -68,13 +68,14 @@ impl OldProcess {
         })
     }
 
-    /// What must be known before anything stops.
+    /// What must be known before anything stops. The keeper's socket comes along, except from older programs.
     ///
     /// # Errors
     /// [`ChannelError`].
-    pub fn offer(&mut self) -> Result<Offer, ChannelError> {
-        let frame = self.channel.expect(Kind::Offer)?;
-        Ok(decode(Kind::Offer, &frame.payload)?)
+    pub fn offer(&mut self) -> Result<(Offer, Option<OwnedFd>), ChannelError> {
+        let mut frame = self.channel.expect(Kind::Offer)?;
+        let keeper = frame.descriptors.pop_front();
+        Ok((decode(Kind::Offer, &frame.payload)?, keeper))
     }
 
     /// Says why not. It may be gone.

@@ -197,6 +197,7 @@ impl Worker {
             match event {
                 Event::Woken => self.read_mailbox(),
                 Event::Accepted(_, fd) => self.take(fd),
+                Event::Refused(error) if homing_net::acceptor::is_shut(&error) => {}
                 Event::Refused(error) => {
                     self.warn(|| format!("health: cannot accept other directors: {error}"));
                 }

@@ -9,7 +9,7 @@ use super::tcp::Conn;
 use super::{Machine, RingIo, owner};
 use crate::director_tls::Link;
 use homing_core::ring::{Input, Level};
-use homing_net::acceptor::Limits;
+use homing_net::acceptor::{Limits, is_shut};
 use homing_net::{peer, refusal};
 
 /// Connections that came to our listener. A director has one left; a few more are new ones whose directors did not say
@@ -37,6 +37,9 @@ impl<M: Machine> RingIo<M> {
 
     /// The kernel refuses connections for a moment.
     pub(super) fn not_accepted(&mut self, error: &io::Error) {
+        if is_shut(error) {
+            return;
+        }
         let text = || refusal("another director", error);
         self.log
             .line(Level::Error, "not accepted", self.now.mono, text);

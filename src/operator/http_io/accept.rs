@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,8 +17,9 @@ use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use rustls::server::Acceptor;
 use socket2::SockRef;
+use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::LazyConfigAcceptor;
@@ -27,6 +29,7 @@ use super::write_timeout::WriteTimeout;
 use crate::peer;
 use homing_core::log_limit::left_out;
 use homing_director::listener::Gate;
+use homing_net::acceptor::is_shut;
 use homing_net::clock;
 
 /// Most connections at once; more wait in the listener's queue. The descriptors are among those that
@@ -104,7 +107,7 @@ impl Drop for Counted {
 
 enum Listener {
     Tcp(TcpListener),
-    Unix(UnixListener),
+    Unix(AsyncFd<UnixListener>),
 }
 
 enum Stream {
@@ -118,7 +121,11 @@ impl Listener {
         socket.set_nonblocking(true)?;
         match socket.local_addr()?.as_socket() {
             Some(_) => TcpListener::from_std(fd.into()).map(Listener::Tcp),
-            None => UnixListener::from_std(fd.into()).map(Listener::Unix),
+            None => {
+                // SAFETY: the listener owns its descriptor, and nothing replaces either.
+                let listener = unsafe { AsyncFd::register(UnixListener::from(fd)) }?;
+                Ok(Listener::Unix(listener))
+            }
         }
     }
 
@@ -128,12 +135,23 @@ impl Listener {
                 let (stream, address) = listener.accept().await?;
                 Ok(Stream::Tcp(stream, address))
             }
-            Listener::Unix(listener) => Ok(Stream::Unix(listener.accept().await?.0)),
+            // tokio's own accept spins on a Unix listener that is shut down, and never yields.
+            Listener::Unix(listener) => loop {
+                let mut guard = listener.readable().await?;
+                if guard.ready().is_read_closed() {
+                    return Err(io::ErrorKind::InvalidInput.into());
+                }
+                if let Ok(accepted) = guard.try_io(|it| it.get_ref().accept()) {
+                    let (stream, _) = accepted?;
+                    stream.set_nonblocking(true)?;
+                    return UnixStream::from_std(stream).map(Stream::Unix);
+                }
+            },
         }
     }
 }
 
-/// Accepts from a listener, for ever.
+/// Accepts from a listener until that is shut down.
 pub(super) async fn run(app: Arc<App>, router: Router, fd: OwnedFd, gate: Gate) {
     let listener = match Listener::new(fd) {
         Ok(listener) => listener,
@@ -145,6 +163,7 @@ pub(super) async fn run(app: Arc<App>, router: Router, fd: OwnedFd, gate: Gate) 
         };
         match listener.accept().await {
             Ok(stream) => take(&app, &router, &gate, stream, permit),
+            Err(error) if is_shut(&error) => return,
             Err(error) => {
                 app.complain(|| format!("cannot accept an HTTP connection: {error}"));
                 sleep(REFUSED_PAUSE).await;
