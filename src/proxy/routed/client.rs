@@ -10,7 +10,7 @@ use homing_mail::Secret;
 use homing_mail::hello::groups;
 use homing_mail::log::{Level, Who};
 use homing_mail::outbound::Word;
-use homing_mail::routed::{Action, Context, Dialogue, Event, HoldId, Peer, Reading, UpstreamId};
+use homing_mail::routed::{Action, Context, Dialogue, Event, HoldId, Peer, Reading, RoutedProtocol, UpstreamId};
 use homing_net::driver::{self, Driver};
 use homing_net::{Stream, Tls, TlsError, TlsPeer, clock, tcp};
 use rustls::ServerConnection;
@@ -268,7 +268,7 @@ impl Client {
             Action::Send(Peer::Upstream(id), bytes) => self.with_link(id, |it| it.queue(bytes)),
             Action::StartTls(Peer::Upstream(id), behind) => self.start_link_tls(id, &behind, env),
             Action::Finish(Peer::Upstream(id)) => self.with_link(id, |it| it.finish(env.io)),
-            Action::Part(id) => self.with_link(id, |it| it.part(env)),
+            Action::Part(id) => self.part(id, env),
             Action::Close(Peer::Upstream(id)) => self.close_link(id, false, env),
             Action::Abort(id) => self.close_link(id, true, env),
             Action::Dial(id, hold) => self.dial(id, hold, env),
@@ -385,8 +385,9 @@ impl Client {
     }
 
     fn listen(&mut self, io: &mut dyn Driver) {
+        let streams = self.service.spec.protocol == RoutedProtocol::Doveadm;
         for (id, link) in &self.links {
-            link.listen(self.reads(Peer::Upstream(*id), io), io);
+            link.listen(self.reads(Peer::Upstream(*id), io), streams, io);
         }
         let Some(stream) = &self.stream else {
             return;
@@ -411,7 +412,7 @@ impl Client {
         });
         let dialogue = self.dialogue_due().map(|at| at.max(now.after(1)));
         let holds = self.holds.values().filter_map(|it| it.next_due(now));
-        let links = self.links.values().filter_map(Link::next_due);
+        let links = self.links.values().filter_map(|it| it.next_due(now));
         let listing = self.listing.as_ref().map(|_| now.after(1));
         let others = [own, dialogue, listing].into_iter().flatten();
         holds.chain(links).chain(others).min()

@@ -47,6 +47,8 @@ pub(super) struct Link {
     is_finishing: bool,
     /// The dialogue has done with it. It is closed then at the latest.
     parts_by: Option<Mono>,
+    /// Its goodbye is read only when the thread is awake anyway. That spares a delivery two of nine wake-ups.
+    is_left_unread: bool,
 }
 
 impl Link {
@@ -66,8 +68,8 @@ impl Link {
         self.parts_by.is_some()
     }
 
-    pub fn next_due(&self) -> Option<Mono> {
-        self.parts_by
+    pub fn next_due(&self, now: Mono) -> Option<Mono> {
+        if self.is_left_unread { Some(now.after(1)) } else { self.parts_by }
     }
 
     pub fn queue(&mut self, bytes: Vec<u8>) {
@@ -102,19 +104,23 @@ impl Link {
         self.is_finishing = true;
     }
 
-    pub fn part(&mut self, env: &Env<'_>) {
+    fn part(&mut self, env: &Env<'_>) {
         let patience = if self.has_finished { 0 } else { PARTING };
-        self.parts_by = Some(env.now.after(patience));
+        (self.parts_by, self.is_left_unread) = (Some(env.now.after(patience)), true);
         if let Some(slot) = self.slot.take() {
             slot.complete(env.now);
         }
     }
 
-    /// `is_wanted`: the dialogue reads from it.
-    pub fn listen(&self, is_wanted: bool, io: &mut dyn Driver) {
-        let is_ours = self.upstream.is_handshaking() || self.is_parting();
-        if self.upstream.is_connected() && !self.has_finished && (is_wanted || is_ours) {
-            io.read_ahead(self.sock());
+    /// `is_wanted`: the dialogue reads from it. `streams`: its answers may be long.
+    pub fn listen(&self, is_wanted: bool, streams: bool, io: &mut dyn Driver) {
+        let is_wanted = is_wanted || self.upstream.is_handshaking() || self.is_parting();
+        if !is_wanted || self.is_left_unread || self.has_finished || !self.upstream.is_connected() {
+            return;
+        }
+        match streams || self.is_parting() {
+            true => io.read_ahead(self.sock()),
+            false => io.read(self.sock()),
         }
     }
 }
@@ -124,6 +130,12 @@ impl Client {
         let target = self.holds.get(&hold).and_then(|it| it.target()).cloned();
         let target = target.ok_or(UpstreamFailure::Aborted("the user has no place any more"));
         self.dial_backend(id, target, env);
+    }
+
+    /// The dialogue has said goodbye to an upstream.
+    pub fn part(&mut self, id: UpstreamId, env: &Env<'_>) {
+        self.links.values_mut().for_each(|it| it.is_left_unread = false);
+        self.links.get_mut(&id).into_iter().for_each(|it| it.part(env));
     }
 
     /// Tells the dialogue of the backends in service.
@@ -242,6 +254,7 @@ impl Client {
             has_finished: false,
             is_finishing: false,
             parts_by: None,
+is_left_unread: false,
         })
     }
 
@@ -388,6 +401,7 @@ impl Client {
     }
 
     pub fn tick_links(&mut self, env: &mut Env<'_>) {
+        self.links.values_mut().for_each(|it| it.is_left_unread = false);
         let late = self
             .links
             .iter()
