@@ -73,6 +73,8 @@ pub struct Frame {
 pub struct Channel {
     socket: OwnedFd,
     deadline: Mono,
+    /// Frames that came while a send waited. `None`: nothing is read then.
+    inbox: Option<VecDeque<Frame>>,
     /// The other process has said in its hello that it knows [`Kind::Permit`].
     pub knows_permits: bool,
     /// The same for [`Kind::CarryOver`].
@@ -85,6 +87,7 @@ impl Channel {
         let mut channel = Channel {
             socket,
             deadline: Mono(0),
+            inbox: None,
             knows_permits: false,
             knows_carry_over: false,
         };
@@ -96,6 +99,12 @@ impl Channel {
     pub fn allow(&mut self, limit: Duration) {
         let nanos = clock::nanos(limit);
         self.deadline = clock::mono().after(nanos);
+    }
+
+    /// From now on a send that must wait keeps the frames that come meanwhile. Where both sides speak at once, exactly one
+    /// must do so, or each may wait for the other.
+    pub fn read_while_sending(&mut self) {
+        self.inbox.get_or_insert_default();
     }
 
     /// Says who we are.
@@ -145,7 +154,7 @@ impl Channel {
                     // They go with the first bytes.
                     descriptors = &[];
                 }
-                Err(Errno::EAGAIN) => self.wait(PollFlags::POLLOUT)?,
+                Err(Errno::EAGAIN) => self.wait_for_room()?,
                 Err(Errno::ETOOMANYREFS) => {
                     self.in_time()?;
                     clock::sleep_until(clock::mono().after(CROWDED_PAUSE));
@@ -162,6 +171,23 @@ impl Channel {
     /// # Errors
     /// [`ChannelError::Refused`] too, whenever that comes.
     pub fn receive(&mut self) -> Result<Frame, ChannelError> {
+        let kept = self.inbox.as_mut().and_then(VecDeque::pop_front);
+        kept.map_or_else(|| self.read_frame(), Ok)
+    }
+
+    fn wait_for_room(&mut self) -> Result<(), ChannelError> {
+        if self.inbox.is_none() {
+            return self.wait(PollFlags::POLLOUT);
+        }
+        self.wait(PollFlags::POLLOUT | PollFlags::POLLIN)?;
+        if self.poll(PollFlags::POLLIN, Duration::ZERO)? {
+            let frame = self.read_frame()?;
+            self.inbox.get_or_insert_default().push_back(frame);
+        }
+        Ok(())
+    }
+
+    fn read_frame(&mut self) -> Result<Frame, ChannelError> {
         let mut descriptors = VecDeque::new();
         let mut head = [0; HEAD];
         self.fill(&mut head, &mut descriptors)?;
@@ -201,24 +227,26 @@ impl Channel {
     /// # Errors
     /// The kernel refuses to wait.
     pub fn has_more(&mut self, limit: Duration) -> Result<bool, ChannelError> {
-        self.poll(PollFlags::POLLIN, limit)
+        Ok(self.inbox.as_ref().is_some_and(|it| !it.is_empty())
+            || self.poll(PollFlags::POLLIN, limit)?)
     }
 
-    /// As [`Channel::has_more`], but the wait also ends when `other` can be read.
+    /// Waits until the socket or `other` can be read, for at most so long.
     ///
     /// # Errors
     /// The kernel refuses to wait.
-    pub fn has_more_or(
-        &mut self,
-        other: BorrowedFd<'_>,
+    pub fn wait_beside(
+        &self,
+        other: Option<BorrowedFd<'_>>,
         limit: Duration,
-    ) -> Result<bool, ChannelError> {
-        let mut fds = [self.socket.as_fd(), other].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
+    ) -> Result<(), ChannelError> {
+        let fds = other.into_iter().chain([self.socket.as_fd()]);
+        let mut fds = Vec::from_iter(fds.map(|fd| PollFd::new(fd, PollFlags::POLLIN)));
         match poll(
             &mut fds,
             PollTimeout::try_from(limit).unwrap_or(PollTimeout::MAX),
         ) {
-            Ok(_) | Err(Errno::EINTR) => Ok(fds[0].any() == Some(true)),
+            Ok(_) | Err(Errno::EINTR) => Ok(()),
             Err(errno) => Err(errno.into()),
         }
     }
@@ -314,6 +342,30 @@ mod tests {
         assert_eq!(new.expect(Kind::State).unwrap().payload.len(), 3 << 20);
         sender.join().unwrap();
         assert!(matches!(new.receive(), Err(ChannelError::Ended)));
+    }
+
+    #[test]
+    fn both_sides_may_send_more_than_the_socket_holds() {
+        let (mut old, mut new) = pair();
+        old.read_while_sending();
+        let echo = std::thread::spawn(move || {
+            for _ in 0..5_000 {
+                let question = new.expect(Kind::Question).unwrap();
+                new.send(Kind::Answer, &question.payload, &[]).unwrap();
+            }
+            new
+        });
+        for number in 0..5_000_u32 {
+            old.send(Kind::Question, &number.to_le_bytes(), &[])
+                .unwrap();
+        }
+        for number in 0..5_000_u32 {
+            assert_eq!(
+                **old.expect(Kind::Answer).unwrap().payload,
+                number.to_le_bytes()
+            );
+        }
+        echo.join().unwrap();
     }
 
     #[test]

@@ -47,6 +47,10 @@ impl Balance {
         Ok(Balance { members, limit })
     }
 
+    pub fn threads(&self) -> usize {
+        self.members.len()
+    }
+
     /// Where messages for a thread are left.
     pub fn mailbox(&self, thread: usize) -> &CommandQueue {
         &self.members[thread].mailbox

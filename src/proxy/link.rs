@@ -68,7 +68,7 @@ pub(crate) enum ThreadCommand {
     Spooled(Spooled),
     /// End sessions gracefully, and the thread with the last one. It answers when no session can begin any more.
     Retire(Retirement, Sender<()>),
-    /// The next process has adopted this thread's last portion, or has died.
+    /// The next process is ready for this thread's next portion.
     Departed,
     /// The next process has answered a question.
     Answered(Asker, PlaceAnswer),
@@ -76,6 +76,8 @@ pub(crate) enum ThreadCommand {
     Adopt(Portion),
     /// For the last thread: the portion of this sender is adopted.
     Adopted(u32),
+    /// For the last thread: an operator has kicked this user, whose sessions the old process may not have listed yet.
+    KickUnlisted(Vec<u8>),
     /// Answer, for the watchdog.
     Alive(Sender<()>),
     /// Close everything, and end.

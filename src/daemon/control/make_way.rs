@@ -7,10 +7,12 @@ use homing_net::threads::{self, Cpus};
 use homing_proxy::Handover;
 use homing_wire::takeover::Follows;
 use homing_wire::words::counted;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use super::Shared;
 use super::upgrade::{Succession, Successor, UpgradeError};
-use crate::signals::ControlSource;
+use crate::signals::{ControlSource, Notice};
 use crate::systemd;
 use crate::takeover::give::NewProcess;
 
@@ -81,6 +83,8 @@ impl Shared {
                 return Ok(());
             }
             tracing::error!("upgrade: given up, the old program goes on in another process: {why}");
+            // The other process has told the watchdog until it failed, which may be long ago.
+            let _ = systemd::notify("WATCHDOG=1");
             *next = self.fall_back(how)?;
             moved = move_sessions(next, handover);
         }
@@ -90,8 +94,23 @@ impl Shared {
             counted(count, "mail session")
         );
         self.step_down(next);
+        self.pass_signals_on(pid, source);
         self.see_clients_off(next, handover, Handover::settle);
         Ok(())
+    }
+
+    /// This process was still the main one when it got them.
+    fn pass_signals_on(&self, pid: u32, source: &mut ControlSource) {
+        self.is_told_to_end(source);
+        for notice in self.put_off.take() {
+            let signal = match notice {
+                Notice::Reload => Signal::SIGHUP,
+                Notice::Terminate | Notice::Interrupt => Signal::SIGTERM,
+                _ => continue,
+            };
+            // It is our child, so the number is still its own.
+            let _ = kill(Pid::from_raw(pid.cast_signed()), signal);
+        }
     }
 
     /// Lets this program take over once more. The threads of this process cannot rejoin the ring, but a fresh start can.
@@ -137,6 +156,7 @@ impl Shared {
 /// Returns how many sessions have moved, when all have that can.
 fn move_sessions(next: &mut NewProcess, handover: &mut Handover) -> Result<usize, ChannelError> {
     next.gone(Follows::Moves);
+    let _ = systemd::notify("WATCHDOG=1");
     let channel = &mut *next.channel().lock();
     handover.begin(channel)?;
     loop {

@@ -60,6 +60,8 @@ pub(super) enum UpgradeError {
     StateBusy,
     #[error("{0} users are being moved: upgrade when that is over")]
     UsersMoving(usize),
+    #[error("the sessions of the last upgrade are still moving: upgrade when that is over")]
+    SessionsMoving,
     #[error("the new process would lose the good certificate of {}: {why}", .file.display())]
     Certificate { file: PathBuf, why: String },
     #[error("the old program cannot take the mail clients with this configuration")]
@@ -212,11 +214,14 @@ impl Shared {
             user_table.each_shard(clock::wall(), &user_table.snapshot(), |entries| {
                 moving += entries.iter().filter(|entry| entry.is_killing()).count();
             });
-            if moving == 0 {
+            if moving == 0 && !self.own.predecessor.is_moving() {
                 return Ok(());
             }
             if clock::mono() >= end {
-                return Err(UpgradeError::UsersMoving(moving));
+                return Err(match moving {
+                    0 => UpgradeError::SessionsMoving,
+                    _ => UpgradeError::UsersMoving(moving),
+                });
             }
             if self.is_told_to_end(source) {
                 return Err(UpgradeError::Terminated);

@@ -75,6 +75,7 @@ impl Conn {
         };
         !self.has_finished
             && !relay.ends_gracefully
+            && !relay.entered.is_kicked()
             && self.client.is_movable()
             && backend.is_movable()
     }

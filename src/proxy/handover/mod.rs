@@ -14,14 +14,13 @@ mod homes;
 mod new_process;
 mod old_process;
 
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use homing_mail::Secret;
 use homing_net::mailbox::Mailbox;
-use homing_net::process_channel::{Channel, ChannelError};
 use homing_wire::takeover::PlaceQuestion;
 
 use crate::config::Service;
@@ -79,6 +78,7 @@ pub(crate) type Successor = Mailbox<Outgoing>;
 pub struct Predecessor {
     may_send: AtomicBool,
     is_moving: AtomicBool,
+    coming: AtomicUsize,
 }
 
 impl Predecessor {
@@ -92,17 +92,19 @@ impl Predecessor {
         self.may_send.load(Ordering::Relaxed)
     }
 
+    /// How many sessions may still come. They need room here, before new clients.
+    pub(crate) fn coming(&self) -> usize {
+        if self.may_send() {
+            self.coming.load(Ordering::Relaxed)
+        } else {
+            0
+        }
+    }
+
     pub(crate) fn set(&self, may_send: bool, is_moving: bool) {
         self.may_send.store(may_send, Ordering::Relaxed);
         self.is_moving.store(is_moving, Ordering::Relaxed);
     }
-}
-
-/// Waits for a message or a frame, for at most [`PAUSE`]. True: a frame has come, or the other process has ended.
-fn wait(channel: &mut Channel, mailbox: &impl AsFd) -> Result<bool, ChannelError> {
-    let has_more = channel.has_more_or(mailbox.as_fd(), PAUSE);
-    channel.allow(LIMIT);
-    has_more
 }
 
 /// In test builds the process dies here for the n-th time, if `HOMING_CRASH_AT` is `STEP N FILE` and this process is the

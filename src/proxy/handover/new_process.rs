@@ -1,8 +1,10 @@
 //! The new process's side, on a thread of its own.
 
 use std::collections::BTreeMap;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use homing_core::{Mono, UserHash, UserKey};
 use homing_mail::Protocol;
@@ -15,12 +17,12 @@ use homing_wire::takeover::{
 
 use super::homes::{BackendSource, learn};
 use super::old_process::AT_ONCE;
-use super::{Asker, Outgoing, Parcel, Portion, crash_point, wait};
+use super::{Asker, LIMIT, Outgoing, PAUSE, Parcel, Portion, crash_point};
 use crate::config::Service;
 use crate::link::{ThreadCommand, ThreadLink};
 use crate::listeners::Listeners;
 use crate::placement::{PlaceCheck, Placement, UserBackend};
-use crate::registry::{SessionGuard, SessionInfo, SessionProtocol};
+use crate::registry::{Registry, SessionGuard, SessionInfo, SessionProtocol};
 
 /// How often it is looked whether users have moved. With many sessions that takes at most a tenth of the time.
 const ROUND: u64 = Mono::SECOND;
@@ -61,6 +63,8 @@ pub(crate) struct InheritedSessions {
     sent_until: u64,
     /// The old process has listed all its tasks.
     knows_all: bool,
+    /// Users that operators have kicked before that.
+    kicked: Vec<Vec<u8>>,
 }
 
 impl InheritedSessions {
@@ -84,6 +88,7 @@ impl InheritedSessions {
             next_renewal: Mono(0),
             sent_until: 0,
             knows_all: false,
+            kicked: Vec::new(),
         }
     }
 
@@ -107,7 +112,10 @@ impl InheritedSessions {
     }
 
     fn turn(&mut self) -> Result<(), ChannelError> {
-        if wait(&mut self.channel, &*self.link.commands)? {
+        self.channel
+            .wait_beside(Some(self.link.commands.as_fd()), PAUSE)?;
+        self.channel.allow(LIMIT);
+        if self.channel.has_more(Duration::ZERO)? {
             let frame = self.channel.receive()?;
             self.heed(frame)?;
         }
@@ -115,6 +123,7 @@ impl InheritedSessions {
         for command in self.link.commands.take() {
             match command {
                 ThreadCommand::Kick(kick) => ends.push(kick.key),
+                ThreadCommand::KickUnlisted(name) => self.kicked.push(name),
                 ThreadCommand::Adopted(sender) => self.tell(Kind::Adopted, &sender)?,
                 ThreadCommand::Answered(asker, answer) => {
                     self.tell(Kind::Answer, &(asker.serial, answer))?
@@ -122,6 +131,14 @@ impl InheritedSessions {
                 _ => {}
             }
         }
+        if self.knows_all {
+            self.kick_unlisted();
+        }
+        self.link
+            .registry
+            .predecessor
+            .coming
+            .store(self.sessions.len(), Ordering::Relaxed);
         let now = clock::mono();
         // Read before the sessions are looked at. After a lapse they all are, before they may go on.
         let own = self.placement.permit();
@@ -140,6 +157,17 @@ impl InheritedSessions {
             self.tell(Kind::Permit, &takeover::Permit { until, is_lease })?;
         }
         Ok(())
+    }
+
+    /// No session has moved before the list was whole, so those of this process are of later logins.
+    fn kick_unlisted(&mut self) {
+        let registry = &self.link.registry;
+        for name in self.kicked.drain(..) {
+            let mut meant = registry.sessions.of_name(&name);
+            meant.retain(|it| it.owner().0 == self.link.thread && !it.about.protocol.is_task());
+            Registry::mark_unwanted(&meant);
+            registry.end(&meant);
+        }
     }
 
     fn end(&mut self, numbers: &[u64], now: Mono) -> Result<(), ChannelError> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::os::fd::AsFd;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use homing_core::Mono;
 use homing_net::clock;
@@ -12,7 +13,7 @@ use homing_user_table::permit::Lapse;
 use homing_wire::takeover::{self, Kind, MovedPortion, PlaceAnswer, PlaceQuestion, decode, encode};
 
 use super::homes::frames;
-use super::{Asker, LIMIT, Outgoing, PAUSE, Parcel, Successor, wait};
+use super::{Asker, LIMIT, Outgoing, PAUSE, Parcel, Successor};
 use crate::link::{ThreadCommand, ThreadLink};
 use crate::registry::{LiveSession, Registry};
 
@@ -22,6 +23,10 @@ const LOOK: u64 = Mono::SECOND / 4;
 /// Sessions in a frame of the list.
 pub(super) const AT_ONCE: usize = 1000;
 
+/// With fencing, a new process counts as dead if it has been silent for this long, and the lease is as near its end.
+/// Another one can still save the sessions then.
+const LEASE_MARGIN: u64 = 3 * Mono::SECOND;
+
 type OpenQuestion = (Asker, PlaceQuestion, Option<Arc<LiveSession>>);
 
 /// The mail clients of a process that another one has taken over from. If that dies, a third one can take its place.
@@ -30,7 +35,7 @@ pub struct Handover {
     user_table: Arc<UserTable>,
     /// Mail threads that still have sessions from before the takeover.
     full_threads: usize,
-    /// Threads whose portion is on its way, and since when.
+    /// Threads that may send no portion now, and since when: their last one is on its way, or the list is.
     portions: BTreeMap<usize, Mono>,
     questions: BTreeMap<u64, OpenQuestion>,
     last_question: u64,
@@ -40,6 +45,8 @@ pub struct Handover {
     known: BTreeMap<u64, Weak<LiveSession>>,
     /// A permit counts a moment after it has come: sessions that were to end before it are gone by then.
     renewed: Option<(Mono, takeover::Permit)>,
+    /// When the last frame came.
+    heard: Mono,
     next_look: Mono,
     /// Sessions that were sent.
     moved: usize,
@@ -48,16 +55,18 @@ pub struct Handover {
 impl Handover {
     /// `link`: that of the last thread, whose number is the count of mail threads.
     pub(crate) fn new(link: &ThreadLink, user_table: &Arc<UserTable>) -> Handover {
+        let full_threads = link.successor.get().map_or(0, |_| link.thread);
         Handover {
-            full_threads: link.successor.get().map_or(0, |_| link.thread),
+            full_threads,
             link: link.clone(),
             user_table: Arc::clone(user_table),
-            portions: BTreeMap::new(),
+            portions: (0..full_threads).map(|it| (it, Mono(0))).collect(),
             questions: BTreeMap::new(),
             last_question: 0,
             waiting: VecDeque::new(),
             known: BTreeMap::new(),
             renewed: None,
+            heard: Mono(0),
             next_look: Mono(0),
             moved: 0,
         }
@@ -72,9 +81,7 @@ impl Handover {
         if !channel.knows_permits && !permit.is_lease() {
             permit.set(u64::MAX, Lapse::Pause);
         }
-        for thread in std::mem::take(&mut self.portions).into_keys() {
-            self.link.registry.command(thread, ThreadCommand::Departed);
-        }
+        channel.read_while_sending();
         let open = std::mem::take(&mut self.questions).into_values();
         self.waiting
             .extend(open.map(|(asker, question, live)| Outgoing::Question(asker, question, live)));
@@ -87,6 +94,11 @@ impl Handover {
         if all.len().is_multiple_of(AT_ONCE) {
             channel.send(Kind::Sessions, &encode(&Vec::<u64>::new()), &[])?;
         }
+        for thread in std::mem::take(&mut self.portions).into_keys() {
+            self.link.registry.command(thread, ThreadCommand::Departed);
+        }
+        self.heard = clock::mono();
+        self.next_look = self.heard.after(LOOK);
         Ok(())
     }
 
@@ -111,13 +123,10 @@ impl Handover {
     /// The new process is gone, hangs, or knows nothing of sessions: nobody can have them ended any more.
     pub fn turn(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
         let successor = Arc::clone(&self.link.successor);
-        let has_frame = match successor.get() {
-            Some(mailbox) => wait(channel, mailbox)?,
-            None => channel.has_more(PAUSE).inspect(|_| channel.allow(LIMIT))?,
-        };
-        if has_frame {
-            self.heed(channel.receive()?)?;
+        if !channel.has_more(Duration::ZERO)? {
+            channel.wait_beside(successor.get().map(AsFd::as_fd), PAUSE)?;
         }
+        self.listen(channel)?;
         self.waiting
             .extend(successor.get().map(Successor::take).unwrap_or_default());
         while let Some(message) = self.waiting.pop_front() {
@@ -130,9 +139,31 @@ impl Handover {
                 }
                 Outgoing::Emptied => self.full_threads -= 1,
             }
+            self.listen(channel)?;
         }
         let now = clock::mono();
-        if let Some((_, new)) = self.renewed.take_if(|(from, _)| now >= *from) {
+        let (permit, is_late) = (&self.user_table.permit, |&at| {
+            now.since(at) > clock::nanos(LIMIT)
+        });
+        let lease_ends = permit.is_lease() && permit.until() < clock::boot() + LEASE_MARGIN;
+        let is_silent = self.moved().is_none() && now.since(self.heard) > LEASE_MARGIN;
+        if lease_ends && is_silent || self.portions.values().any(is_late) {
+            return Err(ChannelError::TooLate);
+        }
+        match now >= self.next_look {
+            true => self.look(channel, now),
+            false => Ok(()),
+        }
+    }
+
+    /// Takes the frames that have come, and renews the permit. Long work calls it between two frames.
+    fn listen(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
+        channel.allow(LIMIT);
+        while channel.has_more(Duration::ZERO)? {
+            self.heed(channel.receive()?)?;
+            self.heard = clock::mono();
+        }
+        if let Some((_, new)) = self.renewed.take_if(|(from, _)| clock::mono() >= *from) {
             let lapse = if new.is_lease {
                 Lapse::Fence
             } else {
@@ -140,17 +171,7 @@ impl Handover {
             };
             self.user_table.permit.set(new.until, lapse);
         }
-        if self
-            .portions
-            .values()
-            .any(|&at| now.since(at) > clock::nanos(LIMIT))
-        {
-            return Err(ChannelError::TooLate);
-        }
-        match now >= self.next_look {
-            true => self.look(channel, now),
-            false => Ok(()),
-        }
+        Ok(())
     }
 
     fn heed(&mut self, frame: Frame) -> Result<(), ChannelError> {
@@ -192,20 +213,21 @@ impl Handover {
         channel: &mut Channel,
         sessions: &[Arc<LiveSession>],
     ) -> Result<(), ChannelError> {
-        let is_new = |live: &&Arc<LiveSession>| {
-            let before = self
-                .known
-                .insert(live.position.number, Arc::downgrade(live));
-            before.is_none()
-        };
-        let (homes, sessions) = frames(&Vec::from_iter(sessions.iter().filter(is_new).cloned()));
-        // An older process does not know this frame, nor the setting without which there is none.
-        for some in homes.chunks(AT_ONCE) {
-            channel.send(Kind::Homes, &encode(&some), &[])?;
-        }
         for some in sessions.chunks(AT_ONCE) {
-            channel.allow(LIMIT);
-            channel.send(Kind::Sessions, &encode(&some), &[])?;
+            let is_new = |live: &&Arc<LiveSession>| {
+                self.known
+                    .insert(live.position.number, Arc::downgrade(live))
+                    .is_none()
+            };
+            let (homes, new) = frames(&Vec::from_iter(some.iter().filter(is_new).cloned()));
+            // An older process does not know this frame, nor the setting without which there is none.
+            if !homes.is_empty() {
+                channel.send(Kind::Homes, &encode(&homes), &[])?;
+            }
+            if !new.is_empty() {
+                channel.send(Kind::Sessions, &encode(&new), &[])?;
+            }
+            self.listen(channel)?;
         }
         Ok(())
     }

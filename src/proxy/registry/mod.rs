@@ -213,6 +213,12 @@ impl Registry {
             Kick::Hash(hash, home) => placed(*hash, Some(*home)),
             // A cut delivery may come twice, and a cut command goes on unseen at its backend.
             Kick::User(name) => {
+                if !self.knows_all_tasks() {
+                    self.command(
+                        self.last_thread(),
+                        ThreadCommand::KickUnlisted(name.clone()),
+                    );
+                }
                 let hash = self.sessions.naming().hash(name);
                 self.commands.lock().kick_begins(hash, clock::mono());
                 let mut all = self.sessions.of_name(name);

@@ -10,7 +10,9 @@ use homing_mail::Secret;
 use homing_mail::hello::groups;
 use homing_mail::log::{Level, Who};
 use homing_mail::outbound::Word;
-use homing_mail::routed::{Action, Context, Dialogue, Event, HoldId, Peer, Reading, RoutedProtocol, UpstreamId};
+use homing_mail::routed::{
+    Action, Context, Dialogue, Event, HoldId, Peer, Reading, RoutedProtocol, UpstreamId,
+};
 use homing_net::driver::{self, Driver};
 use homing_net::{Stream, Tls, TlsError, TlsPeer, clock, tcp};
 use rustls::ServerConnection;

@@ -69,7 +69,11 @@ impl Link {
     }
 
     pub fn next_due(&self, now: Mono) -> Option<Mono> {
-        if self.is_left_unread { Some(now.after(1)) } else { self.parts_by }
+        if self.is_left_unread {
+            Some(now.after(1))
+        } else {
+            self.parts_by
+        }
     }
 
     pub fn queue(&mut self, bytes: Vec<u8>) {
@@ -134,8 +138,13 @@ impl Client {
 
     /// The dialogue has said goodbye to an upstream.
     pub fn part(&mut self, id: UpstreamId, env: &Env<'_>) {
-        self.links.values_mut().for_each(|it| it.is_left_unread = false);
-        self.links.get_mut(&id).into_iter().for_each(|it| it.part(env));
+        self.links
+            .values_mut()
+            .for_each(|it| it.is_left_unread = false);
+        self.links
+            .get_mut(&id)
+            .into_iter()
+            .for_each(|it| it.part(env));
     }
 
     /// Tells the dialogue of the backends in service.
@@ -254,7 +263,7 @@ impl Client {
             has_finished: false,
             is_finishing: false,
             parts_by: None,
-is_left_unread: false,
+            is_left_unread: false,
         })
     }
 
@@ -401,7 +410,9 @@ is_left_unread: false,
     }
 
     pub fn tick_links(&mut self, env: &mut Env<'_>) {
-        self.links.values_mut().for_each(|it| it.is_left_unread = false);
+        self.links
+            .values_mut()
+            .for_each(|it| it.is_left_unread = false);
         let late = self
             .links
             .iter()

@@ -254,8 +254,15 @@ impl Worker {
 
     fn count(&self) {
         let evictable = self.newcomers.evictable(self.login_slots.evictable());
+        let ThreadLink {
+            thread, registry, ..
+        } = &self.thread.link;
+        let coming = registry
+            .predecessor
+            .coming()
+            .div_ceil(self.balance.threads());
         self.balance
-            .count(self.thread.link.thread, self.connections(), evictable);
+            .count(*thread, self.connections() + coming, evictable);
     }
 
     fn resize_budget(&mut self) {
@@ -514,7 +521,7 @@ impl Worker {
                 }
                 ThreadCommand::Adopt(portion) => self.portions.push_back(portion),
                 // For the thread of inherited sessions.
-                ThreadCommand::Adopted(_) => {}
+                ThreadCommand::Adopted(_) | ThreadCommand::KickUnlisted(_) => {}
                 ThreadCommand::Alive(answer) => _ = answer.try_send(()),
                 ThreadCommand::Leave => self.left = true,
             }

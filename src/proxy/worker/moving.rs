@@ -25,7 +25,7 @@ pub(super) struct Departures {
     late: Vec<usize>,
     /// The portion whose sockets the driver is giving up.
     detaching: Vec<Departing>,
-    /// The new process has not adopted the last portion yet.
+    /// The new process does not know all sessions yet, or has not adopted the last portion.
     pub is_waiting: bool,
     /// [`Outgoing::Emptied`] was sent.
     is_emptied: bool,
@@ -38,7 +38,7 @@ impl Departures {
             pass: 0..keys,
             late: Vec::new(),
             detaching: Vec::new(),
-            is_waiting: false,
+            is_waiting: true,
             is_emptied: false,
         }
     }
