@@ -299,9 +299,9 @@ pub struct End {
 pub enum Follows {
     /// There are none.
     Nothing,
-    /// They stay with the old process, which tells of them.
+    /// They stay with the old process, which lists them.
     Sessions,
-    /// It tells of them, and hands them over.
+    /// It lists them, and hands them over.
     Moves,
 }
 

@@ -36,7 +36,7 @@ pub struct Seen {
     pub sessions: AtomicUsize,
 }
 
-/// Starts an IMAP server with IDLE, FETCH, APPEND, and a COMPRESS that echoes all bytes.
+/// Starts an IMAP server with IDLE, FETCH, APPEND, a COMPRESS that changes no byte, and DIE, which closes.
 pub fn start_backend(address: SocketAddr, tls: Option<Arc<ServerConfig>>, seen: &Arc<Seen>) {
     let (listener, seen) = (TcpListener::bind(address).unwrap(), Arc::clone(seen));
     thread::spawn(move || {
@@ -91,6 +91,7 @@ fn serve(mut connection: Connection) -> io::Result<()> {
         let mut status = "OK";
         match command {
             _ if is_compressed => {}
+            "DIE" => return Ok(()),
             "COMPRESS DEFLATE" => is_compressed = true,
             "IDLE" => {
                 connection.get_mut().write_all(b"+ idling\r\n")?;

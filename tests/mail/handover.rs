@@ -43,7 +43,6 @@ impl Tier {
         let own = network.address(1);
         let site = ring_member(&network, 0, 2)
             .set("log_level", "\"info\"")
-            .set("tls_records", "\"homing\"")
             .set("mail_unlimited_networks", "\"127.0.0.0/8\"")
             .append(&format!(
                 "[[listener]]\ntype = \"imap\"\naddress = \"{own}:1993\"\nssl = true\n"
@@ -285,9 +284,7 @@ fn if_the_old_process_dies_the_sessions_that_it_has_sent_go_on() {
 #[test]
 fn logins_under_way_finish_where_the_newest_process_places_their_users() {
     let ground = Ground::new(2, |at, address| Backend::start(address, OFFER, at));
-    let site = lone(ground.site)
-        .set("tls_records", "\"homing\"")
-        .set("shutdown_timeout", "\"1 hour\"");
+    let site = lone(ground.site).set("shutdown_timeout", "\"1 hour\"");
     open_to_all(&site);
     let mut line = Line::start(site);
     let move_to = |site: &Site, user, at: u8| {
@@ -329,4 +326,24 @@ fn logins_under_way_finish_where_the_newest_process_places_their_users() {
     }
     let listed = order(&line.site, &["sessions", "--json"]).1;
     assert_eq!(listed.matches("\"protocol\"").count(), 3);
+}
+
+/// Only a plain backend's close can be trusted to be its own.
+#[test]
+fn a_moved_client_gets_no_close_notify_if_its_backend_has_sent_none() {
+    let mut tier = Tier::start("none 0");
+    let sessions = [0, 1].map(|at| {
+        let backend = tier.network.address(11 + at).to_string();
+        assert_eq!(
+            order(&tier.line.site, &["move", &format!("user{at}"), &backend]).0,
+            0
+        );
+        tier.log_in(2 * usize::from(at) + 1)
+    });
+    tier.line.upgrade();
+    let ends = sessions.map(|mut session| {
+        session.send(b"x DIE\r\n");
+        session.0.read(&mut [0]).map_err(|error| error.kind())
+    });
+    assert_eq!(ends, [Ok(0), Err(std::io::ErrorKind::UnexpectedEof)]);
 }

@@ -79,7 +79,10 @@ impl Session {
 
     /// What must see all bytes of the relay, beginning with those of [`Action::Relay`].
     pub fn scanner(&self) -> Scanner {
-        self.front.scanner()
+        let mut scanner = self.front.scanner();
+        // The client has sent no command yet that a verdict could be about.
+        let _ = scanner.scan_backend(&self.behind_welcome);
+        scanner
     }
 
     fn heed_backend(&mut self, now: Duration) {

@@ -178,6 +178,8 @@ pub struct Session {
     is_half_closed: bool,
     /// Backends get a PROXY header that names the client.
     speaks_as_client: bool,
+    /// What the backend has sent behind its OK. The client gets it with the answer.
+    behind_welcome: Secret,
     actions: VecDeque<Action>,
     events: Vec<Event>,
 }
@@ -205,6 +207,7 @@ impl Session {
             is_abandoned: false,
             is_half_closed: false,
             speaks_as_client: false,
+            behind_welcome: Secret::default(),
             actions: VecDeque::new(),
             events: Vec::new(),
         }
@@ -280,6 +283,7 @@ impl Session {
             Claim::Granted => {
                 let behind = self.front.accept(&welcome);
                 self.front.out().extend_from_slice(&rest);
+                self.behind_welcome = rest;
                 if let Some(login) = &self.login {
                     self.events.push(Event::Started {
                         backend: login.place.map(|place| place.address),

@@ -60,7 +60,7 @@ pub(super) struct Buffers {
 }
 
 impl Buffers {
-    /// For a session from another process, which has passed so many bytes.
+    /// For a session from another process, and the count of bytes that it has passed.
     pub fn resumed(width: Width, passed: u64) -> Buffers {
         Buffers {
             width,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use homing_core::Mono;
 use homing_mail::Secret;
 use homing_mail::log::BackendFailureKind;
-use homing_net::tcp;
+use homing_net::{Stream, tcp};
 
 use super::closing::{Closing, LINGER_TIMEOUT, untaken};
 use super::{Conn, FENCED, GONE, SessionContext, Side, Stage, checked, since};
@@ -31,6 +31,11 @@ pub(super) enum ClientFlow {
     Closed,
 }
 
+/// For a side that has ended: whether its TLS lacks close_notify, so that somebody may have cut it.
+fn is_cut(end: &Stream) -> bool {
+    end.has_tls() && !end.has_finished()
+}
+
 impl Conn {
     /// One side has finished, or is gone.
     pub fn ended(
@@ -42,6 +47,8 @@ impl Conn {
         self.has_finished |= side == Side::Client;
         let may_read = error.is_none() && !context.io.is_write_closed(self.client.sock);
         self.is_gone |= side == Side::Client && !may_read;
+        self.is_truncated |=
+            side == Side::Backend && self.is_relay() && self.backend.as_deref().is_some_and(is_cut);
         match (&mut self.stage, side) {
             (Stage::Login(login), Side::Client)
                 if may_read && login.handshakes[side as usize].is_none() =>
@@ -90,7 +97,9 @@ impl Conn {
             self.end(BY_CLIENT, context);
         } else if relay.client_flow == ClientFlow::Open {
             relay.client_flow = ClientFlow::Finishing;
-            backend.finish(context.io);
+            if !is_cut(&self.client) {
+                backend.finish(context.io);
+            }
         } else if !is_delivered() {
             // The time for the backend's answer begins when it has all commands.
             let sent = self.client.sent;
@@ -225,7 +234,11 @@ impl Conn {
             return;
         };
         let live = relay.entered.live();
-        let silence = Duration::from_nanos(context.now.since(live.active()));
+        // A client that does not read holds the backend back, which is no silence.
+        let silence = match untaken(&self.client, context.io) {
+            0 => Duration::from_nanos(context.now.since(live.active())),
+            _ => Duration::ZERO,
+        };
         if !live.is_unwanted()
             && !self.has_finished
             && let Some(line) = relay.scanner.wake_up_line(silence)
@@ -250,7 +263,9 @@ impl Conn {
     pub(super) fn finish(&mut self, context: &mut SessionContext<'_>) {
         self.withdraw(context);
         self.hang_up(context.io);
-        self.client.finish(context.io);
+        if !self.is_truncated {
+            self.client.finish(context.io);
+        }
         let was_session = matches!(self.stage, Stage::Relay(_));
         self.stage = Stage::Closing(Box::new(Closing::new(was_session, context.now)));
     }

@@ -145,6 +145,8 @@ pub(super) struct Conn {
     has_finished: bool,
     /// Nothing more reaches it either.
     is_gone: bool,
+    /// The backend's TLS has ended without close_notify. The client must not get one either.
+    is_truncated: bool,
     backend: Option<Upstream>,
     buffers: Buffers,
     delivery: DeliveryWatch,
@@ -190,6 +192,7 @@ impl Conn {
             client: Stream::new(context.io.adopt(fd, Token::Client(key).into())?),
             has_finished: false,
             is_gone: false,
+            is_truncated: false,
             backend: None,
             buffers: Buffers::default(),
             delivery: DeliveryWatch::default(),

@@ -137,6 +137,7 @@ impl Conn {
             client,
             has_finished: false,
             is_gone: false,
+            is_truncated: false,
             backend: Some(Upstream::resumed(backend)),
             delivery: DeliveryWatch::default(),
             timer: Timer::OFF,
@@ -233,41 +234,7 @@ impl Departing {
 /// A release must go on reading this file, or announce another format.
 #[test]
 fn a_session_of_format_1_goes_on_within_its_literal() {
-    if std::env::var_os("REC").is_some() {
-        let mut scanner = Scanner::new(homing_mail::Protocol::Imap, Default::default());
-        scanner
-            .scan_client(&mut b"a FETCH 1 BODY[]\r\n".to_owned())
-            .unwrap();
-        scanner
-            .scan_backend(b"* 1 FETCH (BODY[] {9}\r\nSubj")
-            .unwrap();
-        let s = Stream::new(homing_net::driver::Sock(0)).export().unwrap();
-        let ends = [
-            MovedEnd {
-                stream: &s,
-                unread: b"",
-                unsent: b"Subj",
-            },
-            MovedEnd {
-                stream: &s,
-                unread: b"ect\r\n",
-                unsent: b"",
-            },
-        ];
-        let m = MovedSession {
-            ends,
-            typed: Some(b"Ann"),
-            mechanism: "CRAM-MD5",
-            local: [192, 0, 2, 1].into(),
-            refreshed: 1_800_000_000,
-            is_unused: false,
-            width: Width::Wide,
-            active: 5,
-            scanner,
-        };
-        std::fs::write("../../tests/golden/state/session-1", &*encode(&m)).unwrap();
-    } //REC
-    let bytes = include_bytes!("../../../tests/golden/state/session-1");
+    let bytes = include_bytes!("../../../tests/golden/takeover/session-1");
     let mut moved: MovedSession<'_> = decode(Kind::Moved, bytes).unwrap();
     let [client, backend] = &moved.ends;
     assert_eq!(

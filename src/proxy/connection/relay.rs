@@ -82,7 +82,7 @@ impl Conn {
         let (Stage::Relay(relay), Some(backend)) = (&mut self.stage, &mut self.backend) else {
             return;
         };
-        let mut verdict = Ok(());
+        let (mut verdict, before) = (Ok(()), backend.sent + self.client.sent);
         let passed = match side {
             Side::Client if relay.scanner.held_until().is_some() => {
                 let opened = self.client.open(context.io);
@@ -98,7 +98,10 @@ impl Conn {
                 verdict.is_ok()
             }),
         };
-        self.note_activity(context.now);
+        // Records without plain text, such as close_notify, end no silence.
+        if self.ends().map(|it| it.sent).sum::<u64>() != before {
+            self.note_activity(context.now);
+        }
         match (passed, verdict) {
             (Err(fault), _) => self.ended(side, Some(io::Error::other(fault)), context),
             (Ok(()), Err(violation)) => self.end_for(violation, context),

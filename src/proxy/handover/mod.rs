@@ -6,7 +6,7 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `old_process` | tells of its sessions, sends portions and questions |
+//! | `old_process` | lists its sessions, sends portions and questions |
 //! | `new_process` | knows the sessions, answers, and gives portions to its mail threads |
 //! | `homes` | where the backend of a session comes from |
 

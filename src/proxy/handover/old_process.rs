@@ -72,7 +72,7 @@ impl Handover {
         }
     }
 
-    /// Tells a new process of all sessions. A portion that was sent to another one before is lost.
+    /// Lists all sessions for a new process. A portion that was sent to another one before is lost.
     ///
     /// # Errors
     /// It is gone.
@@ -207,7 +207,7 @@ impl Handover {
         Ok(())
     }
 
-    /// Tells of those sessions that the new process does not know yet.
+    /// Lists those sessions that the new process does not know yet.
     fn announce(
         &mut self,
         channel: &mut Channel,

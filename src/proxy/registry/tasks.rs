@@ -101,9 +101,10 @@ impl Registry {
         self.gates.lock().misses_tasks = misses_tasks;
     }
 
-    /// Whether [`Registry::close_gate`] sees every task of this proxy.
+    /// Whether [`Registry::close_gate`] sees every task of this proxy. Not while an upgrade can still fall back, which
+    /// would repeat the commands that wait for this.
     pub fn knows_all_tasks(&self) -> bool {
-        !self.gates.lock().misses_tasks && !self.are_logins_held()
+        !self.gates.lock().misses_tasks && !self.are_logins_held() && !self.predecessor.is_moving()
     }
 
     /// Another process has taken over, and gets the list of all sessions next.
