@@ -89,7 +89,7 @@ exit 0
 %postun
 [ -d /run/systemd/system ] && systemctl daemon-reload
 if [ "$1" -ge 1 ] && [ -d /run/systemd/system ]; then
-    if systemctl is-active --quiet homing.service && ! homing-upgrade homing.service; then
+    if systemctl is-active --quiet homing.service && { homing-upgrade homing.service; [ $? = 1 ]; }; then
         homing check --can-start > /dev/null && systemctl try-restart homing.service
     fi
 fi

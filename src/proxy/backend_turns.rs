@@ -2,7 +2,7 @@
 //! order, and a login that ends hands its turn to the first of them.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -36,12 +36,12 @@ impl Queue {
     }
 }
 
-/// The queues of all backends that have a login.
+/// The queues of all backends that have a login. Each port has its own, so that one which hangs holds up no other.
 #[derive(Default)]
 pub(crate) struct BackendTurns {
     /// 0: there is none, and logins are not counted.
     limit: AtomicUsize,
-    shards: [CachePadded<Mutex<BTreeMap<IpAddr, Queue>>>; SHARDS],
+    shards: [CachePadded<Mutex<BTreeMap<SocketAddr, Queue>>>; SHARDS],
 }
 
 impl BackendTurns {
@@ -61,13 +61,15 @@ impl BackendTurns {
     pub fn waiting(&self) -> BTreeMap<IpAddr, usize> {
         let mut all = BTreeMap::new();
         for shard in &self.shards {
-            all.extend(shard.lock().iter().map(|(ip, it)| (*ip, it.waiting.len())));
+            for (backend, queue) in shard.lock().iter() {
+                *all.entry(backend.ip()).or_default() += queue.waiting.len();
+            }
         }
         all
     }
 
-    fn shard(&self, backend: IpAddr) -> MutexGuard<'_, BTreeMap<IpAddr, Queue>> {
-        let low = match backend {
+    fn shard(&self, backend: SocketAddr) -> MutexGuard<'_, BTreeMap<SocketAddr, Queue>> {
+        let low = match backend.ip() {
             IpAddr::V4(ip) => ip.octets()[3],
             IpAddr::V6(ip) => ip.octets()[15],
         };
@@ -78,7 +80,7 @@ impl BackendTurns {
 /// One login that is counted at a backend, or waits for that, until this is dropped.
 pub(crate) struct BackendTurn {
     turns: Arc<BackendTurns>,
-    backend: IpAddr,
+    backend: SocketAddr,
     /// `None`: it is known to have its turn.
     rank: Option<Rank>,
 }
@@ -88,7 +90,7 @@ impl BackendTurn {
     /// come. `None`: there is no limit.
     pub fn take(
         turns: &Arc<BackendTurns>,
-        backend: IpAddr,
+        backend: SocketAddr,
         since: u64,
         waker: impl FnOnce() -> Waker,
     ) -> Option<BackendTurn> {
@@ -150,7 +152,7 @@ mod tests {
     fn turns_go_in_order_and_none_is_lost() {
         let turns = Arc::new(BackendTurns::default());
         let woken = Arc::new(Mutex::new(Vec::new()));
-        let (one, other) = ([10, 0, 0, 1].into(), [10, 0, 0, 33].into());
+        let [one, other] = [143, 110].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
         let take = |backend, since: u64| {
             let woken = Arc::clone(&woken);
             let wake = move || woken.lock().push(since);
@@ -171,7 +173,7 @@ mod tests {
         assert_eq!([e.is_waiting(), f.is_waiting()], [false, true]);
         turns.set_limit(1);
         drop(b);
-        assert_eq!(turns.waiting(), [(one, 1)].into());
+        assert_eq!(turns.waiting(), [(one.ip(), 1)].into());
         turns.set_limit(0);
         assert_eq!(*woken.lock(), [2, 4, 5, 6]);
         drop((e, f));

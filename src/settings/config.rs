@@ -252,7 +252,7 @@ declare_settings! {
     /// more. 0: there is no limit but the backends' own.
     mail_max_userip_connections: usize = "100", Live, range(0, 100_000);
 
-    /// Maximum number of logins of mail clients in progress at one backend, from this proxy. The others wait for their
+    /// Maximum number of logins of mail clients in progress at one port of a backend, from this proxy. The others wait for their
     /// turn, for 30 s at most. 0: no limit.
     mail_backend_max_logins: usize = "500", Live, range(0, 1_000_000);
 

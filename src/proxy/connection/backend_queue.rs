@@ -17,6 +17,8 @@ pub(super) struct BackendQueue {
     waits_for: Option<Destination>,
     /// When it first asked. It keeps that rank after a move, a failed try, or a wait for the password check.
     since: Option<u64>,
+    /// It has waited, and its turn has come once.
+    has_had_turn: bool,
 }
 
 impl BackendQueue {
@@ -37,20 +39,23 @@ impl Conn {
         if queue.turn.is_none() {
             let turns = &context.link.registry.backend_turns;
             let first_asked = *queue.since.get_or_insert(context.now.0);
-            queue.turn = BackendTurn::take(turns, place.address.ip(), first_asked, || {
+            queue.turn = BackendTurn::take(turns, place.address, first_asked, || {
                 let mailbox = Arc::clone(&context.link.commands);
                 Box::new(move || mailbox.send(ThreadCommand::Wake(key)))
             });
         }
         if queue.turn.as_mut().is_some_and(BackendTurn::is_waiting) {
             queue.waits_for = Some(place);
-            // Other logins of its address may be for other backends.
-            login.step_aside();
+            // Other logins of its address may be for other backends. A second time it would lose each turn for the other.
+            if !queue.has_had_turn {
+                login.step_aside();
+            }
             return false;
         }
         if queue.waits_for.take().is_none() {
             return true;
         }
+        queue.has_had_turn = true;
         login.session.leave_queue(since(context.now));
         login.has_turn(key, context)
     }

@@ -118,7 +118,7 @@ impl Worker {
                 }
             }
         }
-        let own = (self.thread.link.thread, self.connections());
+        let own = (self.thread.link.thread, self.load());
         if let Some(fd) = self.balance.keep(own, fd, &service, arrived) {
             self.serve(fd, service, arrived);
         }
@@ -126,9 +126,8 @@ impl Worker {
 
     /// Takes the connections that other threads have for this one.
     pub(super) fn serve_given(&mut self) {
-        while let Some((fd, service, arrived)) = self
-            .balance
-            .take(self.thread.link.thread, self.connections())
+        while let Some((fd, service, arrived)) =
+            self.balance.take(self.thread.link.thread, self.load())
         {
             self.serve(fd, service, arrived);
         }

@@ -254,15 +254,14 @@ impl Worker {
 
     fn count(&self) {
         let evictable = self.newcomers.evictable(self.login_slots.evictable());
-        let ThreadLink {
-            thread, registry, ..
-        } = &self.thread.link;
-        let coming = registry
-            .predecessor
-            .coming()
-            .div_ceil(self.balance.threads());
         self.balance
-            .count(*thread, self.connections() + coming, evictable);
+            .count(self.thread.link.thread, self.load(), evictable);
+    }
+
+    /// Its connections, and its share of the sessions that an upgrade still brings.
+    fn load(&self) -> usize {
+        let coming = self.thread.link.registry.predecessor.coming();
+        self.connections() + coming.div_ceil(self.balance.threads())
     }
 
     fn resize_budget(&mut self) {
