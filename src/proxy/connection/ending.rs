@@ -48,7 +48,7 @@ impl Conn {
         let may_read = error.is_none() && !context.io.is_write_closed(self.client.sock);
         self.is_gone |= side == Side::Client && !may_read;
         self.is_truncated |=
-            side == Side::Backend && self.is_relay() && self.backend.as_deref().is_some_and(is_cut);
+            !self.has_finished && self.is_relay() && self.backend.as_deref().is_some_and(is_cut);
         match (&mut self.stage, side) {
             (Stage::Login(login), Side::Client)
                 if may_read && login.handshakes[side as usize].is_none() =>

@@ -145,7 +145,7 @@ pub(super) struct Conn {
     has_finished: bool,
     /// Nothing more reaches it either.
     is_gone: bool,
-    /// The backend's TLS has ended without close_notify. The client must not get one either.
+    /// The backend's TLS has ended without close_notify, and before the client's. The client gets none either.
     is_truncated: bool,
     backend: Option<Upstream>,
     buffers: Buffers,
