@@ -26,6 +26,8 @@ const SILENCE: u64 = Mono::SECOND;
 #[derive(Debug, Default)]
 struct BackendLoad {
     count: usize,
+    /// Those that wait for its answer. The others wait for their clients, which says nothing about the backend.
+    unanswered: usize,
     /// Since then it has had deliveries, and has completed none. `None`: the last one was completed.
     owes_since: Option<Mono>,
 }
@@ -67,17 +69,22 @@ impl RoutedCounts {
     ) -> Option<BackendSlot> {
         let mut connections = self.connections.lock();
         let load = connections.entry(backend).or_default();
-        let most = match (most, now.since(*load.owes_since.get_or_insert(now))) {
-            (0, SILENCE..) => SILENT_CAP,
-            (0, _) => DEFAULT_CAP,
-            _ => most,
+        let is_full = match (most, now.since(*load.owes_since.get_or_insert(now))) {
+            (0, SILENCE..) if load.unanswered >= SILENT_CAP => true,
+            (0, _) => load.count >= DEFAULT_CAP,
+            _ => load.count >= most,
         };
-        if load.count >= most {
+        if is_full {
             self.capped.fetch_add(1, Relaxed);
             return None;
         }
         load.count += 1;
-        Some(BackendSlot(Arc::clone(self), backend))
+        load.unanswered += 1;
+        Some(BackendSlot {
+            counts: Arc::clone(self),
+            backend,
+            is_unanswered: true,
+        })
     }
 
     pub fn write_metrics(&self, out: &mut Exposition) {
@@ -129,12 +136,27 @@ impl RoutedCounts {
 }
 
 /// One connection's share of `lmtp_backend_max_connections`.
-pub(super) struct BackendSlot(Arc<RoutedCounts>, IpAddr);
+pub(super) struct BackendSlot {
+    counts: Arc<RoutedCounts>,
+    backend: IpAddr,
+    is_unanswered: bool,
+}
 
 impl BackendSlot {
+    /// `true`: something was sent to the backend. `false`: something came from it.
+    pub fn set_unanswered(&mut self, is_unanswered: bool) {
+        if std::mem::replace(&mut self.is_unanswered, is_unanswered) == is_unanswered {
+            return;
+        }
+        if let Some(load) = self.counts.connections.lock().get_mut(&self.backend) {
+            load.unanswered += usize::from(is_unanswered);
+            load.unanswered -= usize::from(!is_unanswered);
+        }
+    }
+
     /// The backend has answered all.
     pub fn complete(self, now: Mono) {
-        if let Some(load) = self.0.connections.lock().get_mut(&self.1) {
+        if let Some(load) = self.counts.connections.lock().get_mut(&self.backend) {
             load.owes_since = (load.count > 1).then_some(now);
         }
     }
@@ -142,8 +164,9 @@ impl BackendSlot {
 
 impl Drop for BackendSlot {
     fn drop(&mut self) {
-        if let Some(load) = self.0.connections.lock().get_mut(&self.1) {
+        if let Some(load) = self.counts.connections.lock().get_mut(&self.backend) {
             load.count -= 1;
+            load.unanswered -= usize::from(self.is_unanswered);
         }
     }
 }
@@ -210,5 +233,11 @@ fn by_default_a_silent_backend_gets_fewer_deliveries_than_postfix_has_slots() {
     for slot in take_all(0, 300) {
         slot.complete(Mono(300 * Mono::SECOND));
     }
-    assert_eq!(take_all(0, 900).len(), DEFAULT_CAP);
+    let mut slow_clients = take_all(0, 900);
+    assert_eq!(slow_clients.len(), DEFAULT_CAP);
+    slow_clients.truncate(20);
+    for slot in &mut slow_clients {
+        slot.set_unanswered(false);
+    }
+    assert_eq!(take_all(0, 960).len(), SILENT_CAP, "they do not count");
 }

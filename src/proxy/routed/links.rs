@@ -96,6 +96,9 @@ impl Link {
     }
 
     pub fn flush(&mut self, io: &mut dyn Driver) {
+        if let Some(slot) = self.slot.as_mut().filter(|_| !self.out.is_empty()) {
+            slot.set_unanswered(true);
+        }
         for bytes in self.out.drain(..) {
             self.upstream.send(Secret::new(bytes), io);
         }
@@ -329,6 +332,10 @@ impl Client {
         };
         let input = link.upstream.receive(kept, env.io);
         let has_finished = link.upstream.has_finished();
+        let has_answered = input.plain.as_ref().is_ok_and(|it| !it.is_empty());
+        if let Some(slot) = link.slot.as_mut().filter(|_| has_answered) {
+            slot.set_unanswered(false);
+        }
         if input.is_secured {
             let event = match std::mem::replace(&mut link.is_announced, true) {
                 true => Event::Secured(Peer::Upstream(id)),
