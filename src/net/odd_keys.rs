@@ -46,7 +46,11 @@ pub(crate) fn allow(provider: &CryptoProvider) -> CryptoProvider {
         }
     }
     let curves = BRAINPOOL.iter().map(|it| it as &dyn SupportedKxGroup);
-    provider.kx_groups.extend(curves);
+    // rustls sends a key share for the first classical group, and that must not be one of these.
+    let mut groups = provider.kx_groups.iter();
+    if groups.any(|it| it.usable_for_version(ProtocolVersion::TLSv1_2)) {
+        provider.kx_groups.extend(curves);
+    }
     provider
 }
 
@@ -60,4 +64,13 @@ fn with_ed448(suite: &SupportedCipherSuite) -> Option<Tls12CipherSuite> {
         sign: [suite.sign, &[SignatureScheme::ED448]].concat().leak(),
         ..*suite
     })
+}
+
+#[test]
+fn a_client_with_a_hybrid_group_alone_begins_its_handshake() {
+    let mut provider = CryptoProvider::clone(&crate::key_exchange::all_groups());
+    provider.kx_groups.truncate(1);
+    provider.cipher_suites.retain(|it| it.tls13().is_some());
+    let config = crate::trust::client(provider.into(), None).unwrap();
+    rustls::ClientConnection::new(config.into(), "mail.example".try_into().unwrap()).unwrap();
 }
