@@ -108,16 +108,18 @@ impl Predecessor {
 }
 
 /// In test builds the process dies here for the n-th time, if `HOMING_CRASH_AT` is `STEP N FILE` and this process is the
-/// one that removes the file.
+/// one that removes the file. No other thread passes the step meanwhile.
 pub(crate) fn crash_point(step: &str) {
-    static PASSED: AtomicUsize = AtomicUsize::new(0);
+    static PASSED: parking_lot::Mutex<usize> = parking_lot::Mutex::new(0);
     if cfg!(debug_assertions)
         && let Ok(wanted) = std::env::var("HOMING_CRASH_AT")
         && let [name, count, file] = Vec::from_iter(wanted.splitn(3, ' '))[..]
         && name == step
-        && count.parse() == Ok(PASSED.fetch_add(1, Ordering::Relaxed) + 1)
-        && std::fs::remove_file(file).is_ok()
     {
-        let _ = nix::sys::signal::raise(nix::sys::signal::SIGKILL);
+        let mut passed = PASSED.lock();
+        *passed += 1;
+        if count.parse() == Ok(*passed) && std::fs::remove_file(file).is_ok() {
+            let _ = nix::sys::signal::raise(nix::sys::signal::SIGKILL);
+        }
     }
 }
