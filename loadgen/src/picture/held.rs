@@ -4,7 +4,7 @@ use plotters::coord::Shift;
 use plotters::prelude::*;
 
 use super::axis::Axis;
-use super::{Curve, Drawn, FONT, GRID, framed};
+use super::{Curve, Drawn, FONT, GRID, draw_legend, framed};
 use crate::report::table::grouped;
 use crate::saved::Saved;
 
@@ -47,13 +47,5 @@ pub(super) fn draw<B: DrawingBackend>(area: &DrawingArea<B, Shift>, runs: &[Curv
             chart.draw_series(LineSeries::new([(at, 0.0), (at, top)], colour))?;
         }
     }
-    chart
-        .configure_series_labels()
-        .position(SeriesLabelPosition::MiddleRight)
-        .legend_area_size(34)
-        .margin(14)
-        .background_style(WHITE.mix(0.85))
-        .border_style(GRID)
-        .label_font((FONT, 15))
-        .draw()
+    draw_legend(&mut chart, SeriesLabelPosition::MiddleRight)
 }

@@ -218,9 +218,16 @@ fn by_percentile<B: DrawingBackend>(
             .label(framed(&run.name))
             .legend(move |(x, y)| PathElement::new([(x, y), (x + 24, y)], colour.stroke_width(2)));
     }
+    draw_legend(&mut chart, SeriesLabelPosition::UpperLeft)
+}
+
+fn draw_legend<'a, B: DrawingBackend + 'a>(
+    chart: &mut ChartContext<'a, B, impl CoordTranslate>,
+    position: SeriesLabelPosition,
+) -> Result<(), DrawingAreaErrorKind<B::ErrorType>> {
     chart
         .configure_series_labels()
-        .position(SeriesLabelPosition::UpperLeft)
+        .position(position)
         .legend_area_size(34)
         .margin(14)
         .background_style(WHITE.mix(0.85))
