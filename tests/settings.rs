@@ -71,5 +71,7 @@ mod mail;
 mod own_address;
 #[path = "settings/pages.rs"]
 mod pages;
+#[path = "settings/tags.rs"]
+mod tags;
 #[path = "settings/total.rs"]
 mod total;

@@ -5,6 +5,7 @@ pub(super) fn array_of(name: &str) -> Option<&'static str> {
     match name {
         "listener" | "listeners" => Some("[[listener]]"),
         "health_check" | "health_checks" => Some("[[health_check]]"),
+        "tag" | "tags" => Some("[[tag]]"),
         _ => None,
     }
 }

@@ -22,7 +22,7 @@ use super::kinds::Kind;
 use super::mail_auth::MailAuth;
 use super::table::{Reload, Spec, declare_settings};
 use super::value::{ProtocolPorts, SettingType};
-use super::{BackendTls, TlsRecords};
+use super::{BackendTls, TagSettings, TlsRecords};
 use super::{FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat, MailServer};
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";

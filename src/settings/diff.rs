@@ -1,6 +1,6 @@
 //! What a reload would change, and whether it can.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::table::{Reload, Spec, TABLE};
@@ -72,6 +72,12 @@ pub fn diff(old: &Config, new: &Config) -> Vec<Change> {
         };
         add(spec.name, spec.reload(), lines);
     }
+    let tags = old.tags.iter().chain(&new.tags);
+    for tag in BTreeSet::from_iter(tags.map(|it| it.name.as_str())) {
+        let [before, after] = [old, new].map(|it| standby(it, tag));
+        let line = arrow(&before, &after).map(|it| format!("{tag}: standby: {it}"));
+        add("tag", Reload::Live, line.into_iter().collect());
+    }
     let (checks, name) = (&old.health_checks, |it: &HealthCheck| it.name.clone());
     let lines = tables((checks, &live.health_checks), name, name, "other");
     add("health_check", Reload::Live, lines);
@@ -88,9 +94,17 @@ pub fn diff(old: &Config, new: &Config) -> Vec<Change> {
 }
 
 fn setting(spec: &Spec, old: &Config, new: &Config) -> Vec<String> {
-    let (before, after) = (spec.show(old), spec.show(new));
-    let line = (before != after).then(|| format!("{} -> {}", quoted(&before), quoted(&after)));
-    line.into_iter().collect()
+    Vec::from_iter(arrow(&spec.show(old), &spec.show(new)))
+}
+
+fn arrow(before: &str, after: &str) -> Option<String> {
+    (before != after).then(|| format!("{} -> {}", quoted(before), quoted(after)))
+}
+
+fn standby(config: &Config, tag: &str) -> String {
+    let table = config.tags.iter().find(|it| it.name == tag);
+    let standby = table.and_then(|it| it.standby);
+    standby.map(|it| it.to_string()).unwrap_or_default()
 }
 
 fn quoted(text: &str) -> &str {

@@ -14,6 +14,7 @@ use super::kinds::Kind;
 use super::listener::{self, Listed};
 use super::problem::Problems;
 use super::table::{self, Spec, TABLE};
+use super::tags::{self, WrittenTag};
 use super::unknown::nearest;
 
 /// One item of a list and its byte offset in the file.
@@ -30,6 +31,7 @@ pub(crate) struct Document {
     items: BTreeMap<&'static str, Vec<Item>>,
     places: BTreeMap<&'static str, usize>,
     pub(crate) listeners: Vec<Listed>,
+    pub(crate) tags: Vec<WrittenTag>,
 }
 
 /// Reads a text. An invalid value leaves its default in the configuration. `None` when it is not TOML.
@@ -47,6 +49,8 @@ pub(crate) fn read(text: &str, problems: &mut Problems<'_>) -> Option<(Document,
             document.listeners = listener::read(value.get_ref(), at, problems);
         } else if name == "health_check" {
             checks = Some((value.get_ref(), at));
+        } else if name == "tag" {
+            document.tags = tags::read((value.get_ref(), at), problems);
         } else if let Some(spec) = table::find(name) {
             document.places.insert(spec.name, at);
             let mut items = written(spec, value.get_ref(), value.span(), problems);
@@ -216,7 +220,7 @@ fn unknown(name: &str, value: &DeValue<'_>, at: usize, problems: &mut Problems<'
         _ => match brackets::array_of(name) {
             Some(right) => right.to_owned(),
             None => {
-                let tables = ["listener", "health_check"];
+                let tables = ["listener", "health_check", "tag"];
                 nearest(problems, name, TABLE.iter().map(|s| s.name).chain(tables))
             }
         },

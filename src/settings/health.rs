@@ -292,7 +292,7 @@ fn text(value: &DeValue<'_>) -> Result<String, InvalidValue> {
     }
 }
 
-fn word(value: &DeValue<'_>) -> Result<String, InvalidValue> {
+pub(super) fn word(value: &DeValue<'_>) -> Result<String, InvalidValue> {
     let text = text(value)?;
     if text.contains(char::is_whitespace) {
         return Err(format!("There is a space in '{text}'").into());
@@ -330,7 +330,7 @@ fn count(value: &DeValue<'_>) -> Result<u32, InvalidValue> {
     }
 }
 
-fn one_address(text: &str) -> Result<IpAddr, InvalidValue> {
+pub(super) fn one_address(text: &str) -> Result<IpAddr, InvalidValue> {
     let ip = address::parse_address(text).filter(|_| address::is_plain(text));
     let invalid = || ranges::refusal(text).unwrap_or_else(|| format!("Invalid address '{text}'"));
     Ok(ip.ok_or_else(invalid)?)

@@ -1,4 +1,4 @@
-//! The keys of the tables in a settings file: `[[listener]]` and `[[health_check]]`.
+//! The keys of the tables in a settings file: `[[listener]]`, `[[health_check]]` and `[[tag]]`.
 
 use std::sync::LazyLock;
 
@@ -12,7 +12,7 @@ use super::servers::{HEALTH_PORT, RING_PORT};
 use super::unknown::unknown_in;
 use super::value::InvalidValue;
 
-/// A key of a `[[listener]]` or `[[health_check]]` table.
+/// A key of a `[[listener]]`, `[[health_check]]` or `[[tag]]` table.
 pub struct ListenerKey {
     /// Its name.
     pub name: &'static str,
@@ -226,6 +226,21 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         ),
     ]
 });
+
+/// The keys that only a `[[tag]]` table has.
+pub static TAG_KEYS: [ListenerKey; 2] = [
+    key(
+        "name",
+        "a tag, as it stands behind @ in director_mail_servers",
+        "The backends that the table is for. Required.",
+    ),
+    key(
+        "standby",
+        "the address of a backend of this tag",
+        "It gets users only when all other backends of the tag are down, and keeps them until homing failback. It needs \
+         state_path, and must be the same on all directors.",
+    ),
+];
 
 /// Gives `each` every table of the array `name`, with the table's byte offset. Anything else there is an error.
 pub(crate) fn each_table<'p>(

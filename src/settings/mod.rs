@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `config` | the declaration of every setting |
 //! | [`table`], `value` | what a declaration expands to, and the types that it can have; [`reference()`] prints all |
-//! | `keys` | those of the `[[listener]]` and `[[health_check]]` tables, and how both are read |
+//! | `keys` | those of the `[[listener]]`, `[[health_check]]` and `[[tag]]` tables, and how they are read |
 //! | `shared` | the configuration in force, which all threads read |
 //! | [`kinds`] | times, sizes, numbers: text to value |
 //! | [`load`] | a TOML file to [`Config`], or everything that is wrong with it |
@@ -25,6 +25,7 @@
 //! | `listener_kind` | all that is known of each kind of listener |
 //! | `fencing` | what `director_fencing` needs of the other settings |
 //! | [`health`] | the `[[health_check]]` tables |
+//! | `tags` | the `[[tag]]` tables |
 //! | [`mail`], [`mail_auth`] | what only the mail proxy needs |
 //! | [`mod@diff`] | what a reload would change, and whether it can |
 //! | [`import`] | a Dovecot 2.3 configuration to a settings file |
@@ -60,6 +61,7 @@ mod servers;
 mod shared;
 mod syntax;
 pub mod table;
+mod tags;
 pub mod text_file;
 mod unknown;
 mod value;
@@ -76,6 +78,7 @@ pub use problem::{Problem, describe_problems};
 pub use resolve::Sockets;
 pub use shared::{ConfigCache, SharedConfig};
 pub use table::reference;
+pub use tags::TagSettings;
 pub use written::place_text;
 
 use std::collections::BTreeSet;

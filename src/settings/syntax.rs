@@ -47,7 +47,7 @@ pub(super) fn tell(text: &str, check: CheckSetting<'_>, problems: &mut Problems<
 /// What is wrong with a table in single brackets, and what would be right.
 fn not_an_array(name: &str) -> (String, &'static str) {
     let what = match name {
-        "listener" | "health_check" => "It is not an array of tables".to_owned(),
+        "listener" | "health_check" | "tag" => "It is not an array of tables".to_owned(),
         _ => format!("Unknown setting: {name}"),
     };
     (what, brackets::array_of(name).unwrap_or_default())

@@ -7,7 +7,7 @@ use homing_mail::Protocol;
 
 use super::Config;
 pub use super::config::TABLE;
-pub use super::keys::{HEALTH_KEYS, LISTENER_KEYS, ListenerKey};
+pub use super::keys::{HEALTH_KEYS, LISTENER_KEYS, ListenerKey, TAG_KEYS};
 use super::kinds::Kind::{self, AbsolutePath, Bool, List, Path, Size, Text, Time, Uint};
 use super::kinds::{self, show_size, show_time};
 use super::value::{InvalidValue, SettingType};
@@ -33,6 +33,8 @@ macro_rules! declare_settings {
             pub health_checks: Vec<HealthCheck>,
             /// The file has no `[[health_check]]`, so the checks follow the mail listeners.
             pub has_usual_checks: bool,
+            /// The `[[tag]]` tables, each with another name.
+            pub tags: Vec<TagSettings>,
         }
 
         /// The row of each setting, under the setting's name.
@@ -65,6 +67,7 @@ macro_rules! declare_settings {
                     listeners: Vec::new(),
                     health_checks: Vec::new(),
                     has_usual_checks: false,
+                    tags: Vec::new(),
                 };
                 for spec in TABLE.iter().filter(|spec| !spec.default.is_empty()) {
                     spec.set(&mut config, spec.default).expect("defaults are valid");
@@ -317,6 +320,11 @@ pub fn reference() -> String {
          effect at a reload.\n\n| key | accepted | what it governs |\n|---|---|---|\n",
     );
     keys(&HEALTH_KEYS, &mut out);
+    out.push_str(
+        "\n## Tags\n\nEach `[[tag]]` table is for the backends of one tag. A change takes effect at a reload.\n\n\
+         | key | accepted | what it governs |\n|---|---|---|\n",
+    );
+    keys(&TAG_KEYS, &mut out);
     out
 }
 

@@ -16,15 +16,15 @@ pub(crate) fn unknown_in(
         return (format!("Unknown setting: {name}"), hint);
     }
     let what = format!("{name} stands below [[{table}]] and would be its setting");
-    let first = "above the first [[listener]] and [[health_check]]";
+    let first = "above the first [[listener]], [[health_check]] and [[tag]]";
     (what, format!("{name} {first}"))
 }
 
 /// "did you mean", or all names when none is near.
-pub(crate) fn nearest(
+pub(crate) fn nearest<'k>(
     problems: &Problems<'_>,
     name: &str,
-    known: impl Iterator<Item = &'static str>,
+    known: impl Iterator<Item = &'k str>,
 ) -> String {
     if !problems.advises() {
         return String::new();

@@ -17,11 +17,11 @@ const BACKENDS: &str = "director_mail_servers = \"10.2.0.11\"\n";
 
 #[test]
 fn a_setting_below_a_table() {
-    for table in ["listener", "health_check"] {
+    for table in ["listener", "health_check", "tag"] {
         let text = format!("{BACKENDS}[[{table}]]\n\nclient_limit = 5000\n");
         let told = told(&text);
         let what = format!("client_limit stands below [[{table}]] and would be its setting");
-        let right = "client_limit above the first [[listener]] and [[health_check]]";
+        let right = "client_limit above the first [[listener]], [[health_check]] and [[tag]]";
         assert!(told.contains(&(4, what, right.to_owned())), "{told:?}");
     }
 }

@@ -105,7 +105,8 @@ fn the_shipped_file_loads_and_shows_the_defaults() {
         })
         .flat_map(|l| [l, "\n"])
         .collect();
-    let s = settings(&on);
+    let pair = "10.2.0.30 10.2.0.31-10.2.0.32@pair\"";
+    let s = settings(&on.replacen("10.2.0.30\"", pair, 1));
     assert_eq!(s.director_servers.len(), 2);
     let not_default = [
         "director_servers",

@@ -174,6 +174,7 @@ pub fn settings(reference: &str) -> Facts {
             table = match heading {
                 "Listeners" => "[[listener]] ",
                 "Health checks" => "[[health_check]] ",
+                "Tags" => "[[tag]] ",
                 "Types" => continue,
                 other => panic!("what is {other:?}?"),
             };
