@@ -214,6 +214,9 @@ impl From<&Answer> for Response {
             }
             Answer::Failed(RequestError::TimedOut) => Reply::SyncTimedOut,
             Answer::Failed(RequestError::Busy) => Reply::TryAgain,
+            Answer::Failed(RequestError::Record(error)) => {
+                return Response::Text(error.to_string());
+            }
             Answer::Failed(RequestError::Order(error)) => match error {
                 OrderError::Backend(BackendError::Unknown(_))
                 | OrderError::UnknownDirector

@@ -22,6 +22,8 @@
 //! | [`lookup`] | what an auth reply asks for, and how the answer is written |
 //! | [`parking`] | lookups that must wait |
 //! | [`ring`] | the machine of the director ring |
+//! | [`records`] | suspensions and failovers, which all directors keep |
+//! | [`homes`] | what the ring knows of the user maps of its directors |
 //! | [`sessions`] | how sessions are ended |
 //! | [`failures`] | which logins have failed, and why |
 //! | [`times`] | how long the last checks and logins took |
@@ -42,6 +44,7 @@ pub mod expiry;
 pub mod failures;
 pub mod hash_ring;
 pub mod health;
+pub mod homes;
 pub mod host_names;
 pub mod kick_cause;
 pub mod log_limit;
@@ -49,6 +52,7 @@ pub mod lookup;
 pub mod members;
 pub mod moves;
 pub mod parking;
+pub mod records;
 pub mod ring;
 pub mod sessions;
 pub mod snapshot;

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use super::expiry::Expiry;
 use super::hash_ring::HashRing;
 use super::{BackendSlot, TagId, UserKey, Wall};
+use crate::homes::HomesState;
+use crate::records::Records;
 use crate::user_hash::Template;
 use homing_wire::ring::{Drain, MINOR};
 
@@ -84,6 +86,10 @@ pub struct Snapshot {
     pub flushing: Arc<[IpAddr]>,
     /// Backends that are being drained, or were.
     pub drains: Arc<[Drain]>,
+    /// Suspended users, and tags that have failed over.
+    pub records: Arc<Records>,
+    /// Whether the directors agree on their user maps.
+    pub homes: HomesState,
 }
 
 /// How the ring is; what of a snapshot changes without the backends.

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use super::backends::{BackendError, Backends, NewBackend};
 use super::expiry::Expiry;
 use super::hash_ring::{HashRing, Usable};
+use super::homes::HomesState;
 use super::ip_text::ip_text;
 use super::lookup::suffix;
+use super::records::Records;
 use super::snapshot::{BackendState, BackendView, RingState, Snapshot, TagIds, tag_ids};
 use super::state::SavedBackend;
 use super::user_hash::Template;
@@ -51,6 +53,8 @@ pub struct SnapshotBuilder {
     flushing: Arc<[IpAddr]>,
     /// Backends that are being drained.
     drains: Arc<[Drain]>,
+    records: Arc<Records>,
+    homes: HomesState,
     /// What snapshots show of `backends`; `None`: they have changed since.
     shown: Option<Shown>,
     /// The hash rings that were made last, and what of.
@@ -92,6 +96,8 @@ impl SnapshotBuilder {
             generation: 0,
             flushing: Arc::default(),
             drains: Arc::default(),
+            records: Arc::default(),
+            homes: HomesState::default(),
             shown: None,
             rings: Arc::default(),
             usable: Vec::new(),
@@ -138,6 +144,27 @@ impl SnapshotBuilder {
 
     pub(super) fn set_flushing(&mut self, flushing: Arc<[IpAddr]>) {
         self.flushing = flushing;
+        self.shown = None;
+    }
+
+    /// Suspended users, and tags that have failed over.
+    pub fn records(&self) -> &Records {
+        &self.records
+    }
+
+    /// The records, to be changed. A start puts those of its file here, before the first snapshot.
+    pub fn change_records(&mut self) -> &mut Records {
+        self.shown = None;
+        Arc::make_mut(&mut self.records)
+    }
+
+    /// Whether the directors agree on their user maps.
+    pub(super) fn homes(&self) -> HomesState {
+        self.homes
+    }
+
+    pub(super) fn set_homes(&mut self, homes: HomesState) {
+        self.homes = homes;
         self.shown = None;
     }
 
@@ -204,6 +231,8 @@ impl SnapshotBuilder {
             gone: shown.gone,
             flushing: Arc::clone(&self.flushing),
             drains: Arc::clone(&self.drains),
+            records: Arc::clone(&self.records),
+            homes: self.homes,
         }
     }
 

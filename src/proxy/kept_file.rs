@@ -9,7 +9,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// The disk is full or read-only, or the directory is missing.
-pub(super) fn write(file: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+pub fn write(file: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     let mut new = file.as_os_str().to_owned();
     new.push(".new");
     let mut options = OpenOptions::new();

@@ -13,7 +13,7 @@
 //! | `handover` | sessions and logins in an upgrade |
 //! | [`password_file`] | the passwords of doveadm and of health checks |
 //! | [`carry_over`] | bans, penalties, keys and capabilities in an upgrade |
-//! | `kept_file` | files for the next process |
+//! | [`kept_file`] | files for the next process |
 //! | [`login_times`] | how long logins take |
 //! | `login_turns` | how many logins of one user wait for a backend |
 //! | `backend_turns` | how many logins are in progress at one backend |
@@ -62,7 +62,7 @@ mod connection;
 mod context;
 pub mod counts;
 mod handover;
-mod kept_file;
+pub mod kept_file;
 mod link;
 mod listeners;
 pub mod login_times;

@@ -3,6 +3,7 @@
 //! A lookup of a known user takes one shard lock and touches no other core. Many more shards than
 //! cores make it rare that two want the same one; none is held across a system call.
 
+pub mod homes;
 pub mod notes;
 pub mod permit;
 mod prefetch;
@@ -16,6 +17,7 @@ use arc_swap::ArcSwap;
 use crossbeam::utils::CachePadded;
 use parking_lot::Mutex;
 
+use homes::Homes;
 use homing_core::admission::{Rate, has_room};
 use homing_core::failures::Failures;
 use homing_core::snapshot::Snapshot;
@@ -46,6 +48,8 @@ pub struct UserTable {
     pub failures: Mutex<Failures>,
     /// Until when the mail proxy may relay.
     pub permit: CachePadded<Permit>,
+    /// The user map, and the gate that a user passes before a backend is chosen.
+    pub homes: CachePadded<Homes>,
 }
 
 /// A core's own view of the snapshot; a load costs about a nanosecond while nothing has changed.
@@ -75,6 +79,7 @@ impl UserTable {
             notes: Arc::new(Notes::new()?),
             failures: Mutex::default(),
             permit: CachePadded::default(),
+            homes: CachePadded::default(),
         })
     }
 
@@ -97,7 +102,8 @@ impl UserTable {
             generation > self.generation.load(Ordering::Relaxed),
             "S6: generations go up"
         );
-        self.snapshot.store(snapshot);
+        self.snapshot.store(Arc::clone(&snapshot));
+        self.homes.published(&snapshot);
         self.generation.store(generation, Ordering::Release);
         for shard in &self.shards {
             drop(shard.lock());

@@ -78,7 +78,7 @@ impl RingRecord {
                 return self.events.grow(wall, "move", text);
             }
             Kick::Hash(..) => "hash",
-            Kick::User(_) => "user",
+            Kick::User(_) | Kick::AtDovecot(_) => "user",
             Kick::Alt(..) => "passdb_field",
         };
         *self.counts.kicks.entry(of).or_default() += 1;

@@ -45,6 +45,8 @@ fn lab() -> Snapshot {
         gone: Arc::default(),
         flushing: Arc::default(),
         drains: Arc::default(),
+        records: Arc::default(),
+        homes: Default::default(),
     }
 }
 

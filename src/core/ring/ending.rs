@@ -13,6 +13,8 @@ pub enum Kick {
     Hash(UserHash, IpAddr),
     /// Those of a login name.
     User(Vec<u8>),
+    /// Those of a mailbox that Dovecot's login processes relay. Homing's own proxy ends its sessions gracefully instead.
+    AtDovecot(Vec<u8>),
     /// Those whose passdb field has a value.
     Alt(Vec<u8>, Vec<u8>),
 }

@@ -138,6 +138,8 @@ pub enum Event {
     Corrected(DirectorId, i64),
     /// A stall, a lease or a tunnel.
     Notice(Notice),
+    /// Suspensions and user maps.
+    Homes(super::HomesEvent),
 }
 
 /// The source of an order.
@@ -294,6 +296,7 @@ impl Event {
             Event::Unattended(_, None) => Level::Info,
             Event::Unattended(..) => Level::Error,
             Event::Ordered(change) => change.level(),
+            Event::Homes(event) => event.level(),
             Event::Notice(Notice::CaughtUp | Notice::LeaseGranted) => Level::Info,
             Event::Notice(Notice::LeaseExpired | Notice::CannotFence) => Level::Error,
             Event::Notice(Notice::Stalled(_) | Notice::Unfenced | Notice::Tunnel(_)) => {
@@ -341,6 +344,7 @@ impl Event {
             Event::Notice(Notice::Stalled(_) | Notice::CaughtUp) => "stall",
             Event::Notice(Notice::Tunnel(_)) => "tunnel",
             Event::Notice(_) => "fencing",
+            Event::Homes(_) => "homes",
             Event::OrderedAt(..) => "order",
             Event::Ignored(_) => "ignored",
             Event::MoveTimedOut(..) => "move",
@@ -484,6 +488,7 @@ impl fmt::Display for Event {
             Event::Member(id, false) => write!(f, "director {} removed from the ring", name(*id)),
             Event::Ordered(change) => change.fmt(f),
             Event::Notice(notice) => notice.fmt(f),
+            Event::Homes(event) => event.fmt(f),
             Event::OrderedAt(id, text) => {
                 write!(f, "at director {}: admin client {text}", name(*id))
             }

@@ -79,6 +79,8 @@ impl Ring {
             | Command::Quiet { .. }
             | Command::Query(_)
             | Command::MayMove(_)
+            | Command::Record(_)
+            | Command::Homes(_)
             | Command::Roll(_) => USER_ORDER,
             _ => IDLE_LINE,
         };

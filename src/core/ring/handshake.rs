@@ -44,6 +44,7 @@ impl Ring {
         }
         self.tell_settings(id);
         self.tell_joined(id);
+        self.tell_records(id);
         if dialler {
             self.offer(id);
         }

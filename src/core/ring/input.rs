@@ -53,6 +53,10 @@ pub enum Input<'a> {
     Ordered(&'a str),
     /// An operator asks all directors, or this one answers.
     Query(QueryInput<'a>),
+    /// The user map or the settings have changed, or logins have left [`super::Table::take_home_questions`].
+    Homes,
+    /// The records of this [`crate::records::Records::version`] are on disk.
+    RecordsSaved(u64),
     /// This director's proxy refuses mail clients after `homing leave`, or accepts them again.
     HasLeft(bool),
     /// The driver has not had a turn for this many nanoseconds ([`super::Permission::Watched`]). It comes before all that

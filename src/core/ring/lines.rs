@@ -161,6 +161,8 @@ impl Ring {
             Command::Answer(part) => self.answer_received(id, part),
             Command::AskFirst => self.ask_first_received(id),
             Command::MayMove(question) => self.may_move_received(question, table),
+            Command::Record(line) => self.record_received(Some(id), line),
+            Command::Homes(round) => self.homes_received(round, table),
             Command::DirectorRemove(named) => self.removal_received(id, *named),
             Command::Sync(sync) => self.sync_received(*sync, table),
             Command::UserKilled(hash) => self.killed_received(UserHash(hash.get()), table),

@@ -9,7 +9,7 @@
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | `input` | what the driver tells the machine |
+//! | `input`, `output` | what the driver tells the machine; what it must do |
 //! | `connection`, `tally`, `connections` | one connection: buffers, stage, timers; what is counted for it; all of them |
 //! | `neighbours` | the neighbours on the left and on the right, CONNECT |
 //! | `probing` | a neighbour is silent |
@@ -42,6 +42,7 @@
 //! | `requests` | what operators ask for, and what they must wait for |
 //! | `orders`, `ordered` | what they order; how the logs of all directors name them |
 //! | `query` | their questions to all directors |
+//! | `records`, `homes` | suspensions and failovers; the comparison of user maps |
 //! | `report` | their list of directors |
 //! | `settings` | those that must be the same everywhere |
 //! | `table` | what the machine needs of the user table |
@@ -59,7 +60,7 @@ pub use super::snapshot::RingState;
 use super::snapshot::Snapshot;
 use super::snapshot_builder::SnapshotBuilder;
 use super::{BackendSlot, Mono, UserKey, Wall};
-use homing_wire::ring::{Command, DirectorId, Hash, Origin, Segment};
+use homing_wire::ring::{Command, DirectorId, Hash, MAX_LINE, Origin, Segment};
 
 mod after_outage;
 mod announcements;
@@ -80,6 +81,7 @@ mod gap;
 mod gentle;
 mod handshake;
 mod held_moves;
+mod homes;
 mod hosts;
 mod input;
 mod joined;
@@ -91,12 +93,14 @@ mod neighbours;
 mod notice;
 mod ordered;
 mod orders;
+mod output;
 mod planned;
 mod probing;
 mod query;
 mod recall;
 mod receipts;
 mod recent_lines;
+mod records;
 mod rejoin;
 mod report;
 mod requests;
@@ -118,10 +122,12 @@ pub use drain::{DrainState, Draining, MAX_DRAINS, MAX_RATE};
 pub use ending::{Flush, FlushResult, Kick};
 pub use event::{Asker, Change, Event, Level, Setting};
 pub use fencing::FencingStatus;
+pub use homes::HomesEvent;
 pub use input::Input;
 pub use limits::{Limits, Tls};
 pub use notice::Notice;
 pub use orders::{Order, OrderError};
+pub use output::Output;
 pub use planned::{LocalTask, Staying};
 pub use query::{QueryEvent, QueryInput};
 pub use recall::Recall;
@@ -160,35 +166,6 @@ pub struct Now {
     pub mono: Mono,
     /// For the time stamps of users.
     pub wall: Wall,
-}
-
-/// What the driver must do.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Output {
-    /// Connect to this director, from our own address; [`Input::Connected`] or
-    /// [`Input::DialFailed`] is the answer.
-    Dial(ConnId, DirectorId),
-    /// Begin TLS as its client: see [`homing_wire::ring::START_TLS`]. [`Input::Secured`] or
-    /// [`Input::Ended`] is the answer; nothing that comes before it is for the machine.
-    Secure(ConnId),
-    /// Try once more to write `rest`, without waiting, and close.
-    Close(ConnId, Vec<u8>),
-    /// End sessions. [`Input::Kicked`] or [`Input::KickOver`] is the answer.
-    Kick(Kick),
-    /// A kick that is no longer needed; its answer is ignored.
-    AbortKick(UserKey),
-    /// Run the flush script.
-    Flush(Flush),
-    /// Its result is no longer waited for.
-    AbortFlush(UserKey),
-    /// Lookups of this user that wait must be tried again. After a new snapshot all are anyway.
-    Wake(UserKey),
-    /// For who asked ([`Input::Request`]).
-    Answer(Ticket, Answer),
-    /// For the thread that asks and answers queries.
-    Query(Box<QueryEvent>),
-    /// For the log.
-    Event(Event),
 }
 
 /// The machine. See the module's page.
@@ -237,6 +214,8 @@ pub struct Ring {
     planned: planned::Planned,
     requests: Requests,
     queries: query::Queries,
+    homes: homes::HomeRounds,
+    suspensions: records::Suspensions,
     recent_lines: RecentLines,
     /// The room of lines that are followed together.
     ahead: UserBatch,
@@ -292,6 +271,8 @@ impl Ring {
             ..RingState::alone()
         };
         let snapshot = Arc::new(director.snapshot(standing));
+        // Others remember numbers of the process before.
+        let first = (limits.jitter ^ now.wall.0) as u32;
         Ok(Ring {
             director,
             members,
@@ -312,24 +293,25 @@ impl Ring {
             has_idle_backend: false,
             held: BTreeMap::new(),
             joiner_moves: BTreeMap::new(),
-            rolls: RollCalls::new((limits.jitter ^ now.wall.0) as u32),
+            rolls: RollCalls::new(first),
             lease: None,
             receipts: Vec::new(),
             is_rejoining: false,
             segments: Vec::new(),
             resets: Vec::new(),
             drains: Vec::new(),
-            gentle: Gentle::new((limits.jitter ^ now.wall.0) as u32),
-            planned: planned::Planned::new((limits.jitter ^ now.wall.0) as u32),
+            gentle: Gentle::new(first),
+            planned: planned::Planned::new(first),
             requests: Requests::default(),
             queries: query::Queries::default(),
+            homes: homes::HomeRounds::new(first),
+            suspensions: records::Suspensions::default(),
             recent_lines: RecentLines::default(),
             ahead: UserBatch::default(),
             confirming: Confirming::default(),
             retired: Vec::new(),
             numbers: Vec::new(),
-            // Others remember some of the process before.
-            joins: (limits.jitter ^ now.wall.0) as u32,
+            joins: first,
             feeding: false,
             hosts_gone: false,
             recall: if is_ring { Recall::NotYet } else { Recall::Now },
@@ -371,6 +353,7 @@ impl Ring {
                 self.presume_leases();
                 self.started = now.wall;
                 self.members.begin_grace(now.mono);
+                self.look_at_homes(table);
             }
             Input::Accepted { conn, source } => self.accepted(conn, source),
             Input::Connected(conn) => self.connected(conn),
@@ -399,6 +382,8 @@ impl Ring {
             }
             Input::Ordered(text) => self.tell_ordered(text),
             Input::Query(input) => self.query_input(input),
+            Input::Homes => self.look_at_homes(table),
+            Input::RecordsSaved(version) => self.records_saved(version),
             Input::HasLeft(has_left) => self.set_has_left(has_left),
             Input::Stalled(time) => self.stalled(time, table),
             Input::Suspended(_) => {}
@@ -486,6 +471,8 @@ impl Ring {
         self.try_direct_way();
         self.release_joiner_moves();
         self.hold_moves_at_gap(table);
+        self.go_on_with_homes(table);
+        self.end_suspended_sessions(table);
         self.answer_receipts(table);
         self.tell_open();
         self.call_roll(table);
@@ -528,7 +515,9 @@ impl Ring {
 
     /// A neighbour that does not read what it is told would be told old news one day.
     fn cut_full(&mut self) {
-        let limit = self.limits.output_buffer;
+        // A handshake has all records in one piece.
+        let records = self.director.records().line_count() * (MAX_LINE + 1);
+        let limit = self.limits.output_buffer.saturating_add(records);
         for id in self.conns.ids(|conn| conn.waiting() > limit) {
             self.close(id, "Output buffer is full", Level::Error);
         }

@@ -13,7 +13,7 @@ use super::waitlist::Waitlist;
 use super::{Conn, ConnId, Event, Order, OrderError, RequestError, Ring, Table, Ticket};
 use crate::users::shard_of;
 use crate::{Mono, TagId, UserHash, UserKey};
-use homing_wire::ring::{Command, HOMING_TASKS, Hash, MayMove, Task};
+use homing_wire::ring::{Command, DirectorId, HOMING_TASKS, Hash, MayMove, Task};
 
 /// A user is waited for as long as `move_timeout`, and at most this long: operators' tools wait 70 s for a reply.
 const LONGEST_WAIT: u64 = 60 * Mono::SECOND;
@@ -230,6 +230,10 @@ impl Ring {
     /// The end of every input, behind flushes, drains and graceful commands.
     pub(super) fn go_on_planning<T: Table>(&mut self, table: &mut T) {
         let (now, is_hurried) = (self.now.mono, std::mem::take(&mut self.planned.is_hurried));
+        let before = std::mem::replace(&mut self.planned.right, self.right);
+        if before.is_some() && self.right.is_none() {
+            self.planned.absent_until = now.after(ABSENCE);
+        }
         if !self.planned.is_needed {
             return;
         }
@@ -237,10 +241,6 @@ impl Ring {
         for id in self.conns.ids(is_untold) {
             self.send(id, &Command::AskFirst);
             self.ask_first_received(id);
-        }
-        let before = std::mem::replace(&mut self.planned.right, self.right);
-        if before.is_some() && self.right.is_none() {
-            self.planned.absent_until = now.after(ABSENCE);
         }
         if is_hurried {
             let deadlines = self.planned.deadlines.values_mut();
@@ -353,33 +353,46 @@ impl Ring {
         }
     }
 
-    /// Leaves out the users who are busy here, and sends the question on. It turns round at a gap, and before a director
-    /// that does not know it. So it reaches all that can be reached, and comes home from the left.
+    /// Leaves out the users who are busy here, and sends the question on.
     fn pass_may_move<T: Table>(&mut self, mut question: MayMove, table: &mut T) {
         self.leave_out_busy(&mut question, table);
         question.hops += 1;
-        while question.turns <= 2 {
-            if question.turns == 2 && question.asker == self.members.me() {
-                return self.may_move_is_home(&question);
-            }
-            let next = [self.right, self.left, self.right][question.turns as usize];
-            let knows = |id: &ConnId| {
-                self.conns
-                    .get(*id)
-                    .is_some_and(|it| it.homing >= HOMING_TASKS)
-            };
-            if let Some(next) = next.filter(knows) {
-                return self.send(next, &Command::MayMove(question));
-            }
-            question.turns += 1;
+        match self.next_in_round(question.asker, &mut question.turns, HOMING_TASKS) {
+            Some(next) => self.send(next, &Command::MayMove(question)),
+            None if question.asker == self.members.me() => self.may_move_is_home(&question),
+            None => {}
         }
     }
 
-    fn leave_out_busy<T: Table>(&self, question: &mut MayMove, table: &mut T) {
+    /// Where a line goes next that is to pass all directors. It turns round at a gap, and before a director below `level`.
+    /// So it reaches all that can be reached, and comes home from the left. `None`: it is home, or cannot get there.
+    pub(super) fn next_in_round(
+        &self,
+        asker: DirectorId,
+        turns: &mut u32,
+        level: u32,
+    ) -> Option<ConnId> {
+        let last = if asker == self.members.me() { 1 } else { 2 };
+        while *turns <= last {
+            let next = [self.right, self.left, self.right][*turns as usize];
+            let knows = |id: &ConnId| self.conns.get(*id).is_some_and(|it| it.homing >= level);
+            if let Some(next) = next.filter(knows) {
+                return Some(next);
+            }
+            *turns += 1;
+        }
+        None
+    }
+
+    /// Whether the right has just gone. It may be in an upgrade, with sessions and tasks that go on.
+    pub(super) fn misses_right(&self) -> bool {
         let has_lost_right = self.planned.right.is_some() && self.right.is_none()
             || self.now.mono < self.planned.absent_until;
-        let misses_right = has_lost_right && self.right() != self.members.preferred_right();
-        let is_sure = !misses_right && self.standing.handshaked && table.knows_all_tasks();
+        has_lost_right && self.right() != self.members.preferred_right()
+    }
+
+    fn leave_out_busy<T: Table>(&self, question: &mut MayMove, table: &mut T) {
+        let is_sure = !self.misses_right() && self.standing.handshaked && table.knows_all_tasks();
         question.users.retain(|&hash| {
             let Some(local) = table.stop_new_tasks(UserHash(hash.get())) else {
                 return is_sure;

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use thiserror::Error;
 
 use super::{Asker, Change, Event, Kick, Order, OrderError, Output, Ring, Table};
+use crate::records::{RecordChange, RecordError};
 use crate::users::SHARDS;
 use crate::{BackendSlot, Mono, UserHash};
 use homing_wire::ring::DirectorId;
@@ -60,6 +61,8 @@ pub enum Request {
     /// Which directors have not ended the sessions of the moves and kicks before? [`Answer::Unconfirmed`] comes when all
     /// that can be reached have, or after `move_timeout`.
     Confirmations,
+    /// Sets or lifts a record. It is answered at once, before the disk and the other directors have it.
+    Record(RecordChange),
 }
 
 /// An order that waits for quiet sessions.
@@ -97,6 +100,9 @@ pub enum RequestError {
     /// Too much is under way. Nothing was changed.
     #[error("too many kicks or requests are under way: try again later")]
     Busy,
+    /// The record was not set.
+    #[error(transparent)]
+    Record(#[from] RecordError),
 }
 
 /// What a request waits for.
@@ -118,7 +124,7 @@ impl Request {
                 !order.is_kick() && !order.removes_director() && !matches!(order, Order::Move(..))
             }
             Request::ForgetAll => true,
-            Request::ResetUsers { .. } | Request::Confirmations => false,
+            Request::ResetUsers { .. } | Request::Confirmations | Request::Record(_) => false,
             Request::Gently(order) => order.request.needs_sync(),
         }
     }
@@ -129,7 +135,8 @@ impl Request {
             Request::ForgetAll
             | Request::ResetUsers { .. }
             | Request::Gently(_)
-            | Request::Confirmations => None,
+            | Request::Confirmations
+            | Request::Record(_) => None,
         }
     }
 
@@ -145,7 +152,8 @@ impl Request {
             Request::ForgetAll
             | Request::ResetUsers { .. }
             | Request::Gently(_)
-            | Request::Confirmations => false,
+            | Request::Confirmations
+            | Request::Record(_) => false,
         }
     }
 }
@@ -271,6 +279,10 @@ impl Ring {
             }
             Request::Gently(order) => return self.begin_gently(ticket, order, table),
             Request::Confirmations => return self.await_receipt(ticket),
+            Request::Record(RecordChange { kind, key, text }) => {
+                let done = self.set_record(*kind, key, text.as_deref());
+                done.map_err(RequestError::Record)
+            }
         };
         self.answer_when_synced(ticket, request, done);
     }

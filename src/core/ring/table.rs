@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use super::LocalTask;
+use crate::homes::{HomeVerdict, LocalHomes};
 use crate::snapshot::Snapshot;
 use crate::users::Shard;
 use crate::{Refusal, UserHash, UserKey};
+use homing_wire::ring::HomeQuestion;
 
 /// The user table, as the machine sees it.
 pub trait Table {
@@ -57,6 +59,30 @@ pub trait Table {
     /// The table has forgotten or relocated a user, and no kick follows. `None`: any number of users. Sessions that this
     /// process relays may be at another backend than their users now.
     fn displaced(&mut self, _user: Option<UserHash>) {}
+
+    /// The digest of this director's user map, and what else the others compare. It is read at [`super::Input::Homes`].
+    fn local_homes(&self) -> LocalHomes {
+        LocalHomes::default()
+    }
+
+    /// The new questions of logins. Each gets one [`Table::home_decided`] with its number.
+    fn take_home_questions(&mut self) -> Vec<(u64, HomeQuestion)> {
+        Vec::new()
+    }
+
+    /// The answer to a question.
+    fn home_decided(&mut self, _number: u64, _verdict: HomeVerdict) {}
+
+    /// Whether this director's map gives the user another home. If not, no login begins at another tag from now on.
+    fn disputes_home(&mut self, _question: &HomeQuestion) -> bool {
+        false
+    }
+
+    /// Counts the sessions that this process relays for a mailbox, but for those at `keep_tag`. `ends`: they end
+    /// gracefully.
+    fn sessions_of(&mut self, _mailbox: &[u8], _keep_tag: Option<&[u8]>, _ends: bool) -> usize {
+        0
+    }
 
     /// Whether a user that others tell of may be taken in.
     ///

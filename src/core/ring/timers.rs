@@ -61,6 +61,8 @@ impl Ring {
             self.timers.drain,
             self.gentle.next_deadline(),
             self.planned.next_deadline(),
+            self.homes.next_deadline(),
+            self.suspensions.next_deadline(),
             self.timers.renewal,
             self.round.resend_at,
             self.round.further_until(),
@@ -78,7 +80,7 @@ impl Ring {
         let weak = self.confirming.newest();
         let weak = weak.is_some_and(|at| self.now.mono.since(at) < SOON);
         let is_moving = self.moves.moving() > 0 || self.planned.is_asking();
-        joining || !self.standing.synced || weak || is_moving
+        joining || !self.standing.synced || weak || is_moving || self.homes.is_asking()
     }
 
     fn due(&self, id: ConnId) -> Option<(Mono, Due)> {

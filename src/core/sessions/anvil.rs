@@ -64,7 +64,7 @@ pub(super) struct Anvil {
 fn write(kick: &Kick, out: &mut Vec<u8>) {
     let mut digits = Vec::new();
     let command = match kick {
-        Kick::User(name) => Command::KickUser(name),
+        Kick::User(name) | Kick::AtDovecot(name) => Command::KickUser(name),
         Kick::Alt(field, value) => Command::KickAlt { field, value },
         Kick::Moved(key) => {
             push_number(u64::from(key.hash.0), &mut digits);
@@ -87,7 +87,7 @@ fn is_meant(kick: &Kick, dump: &Dump, session: &Session<'_>) -> bool {
     match kick {
         Kick::Moved(key) => has_hash(key.hash.0),
         Kick::Hash(hash, except) => session.backend != Some(*except) && has_hash(hash.0),
-        Kick::User(name) => *session.user == **name,
+        Kick::User(name) | Kick::AtDovecot(name) => *session.user == **name,
         Kick::Alt(field, value) => *dump.field(session, field) == **value,
     }
 }

@@ -39,7 +39,7 @@ fn command(kick: &Kick) -> Command<'_> {
             hash: hash.0,
             except: Some(*except),
         },
-        Kick::User(name) => Command::KickUser(name),
+        Kick::User(name) | Kick::AtDovecot(name) => Command::KickUser(name),
         Kick::Alt(field, value) => Command::KickAlt { field, value },
     }
 }

@@ -72,7 +72,7 @@ fn meant(kick: &Kick) -> Option<(UserHash, Option<IpAddr>)> {
     match kick {
         Kick::Moved(key) => Some((key.hash, None)),
         Kick::Hash(hash, except) => Some((*hash, Some(*except))),
-        Kick::User(_) | Kick::Alt(..) => None,
+        Kick::User(_) | Kick::AtDovecot(_) | Kick::Alt(..) => None,
     }
 }
 

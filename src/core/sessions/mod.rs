@@ -258,7 +258,7 @@ impl Sessions {
         match &kick {
             Kick::Moved(key) => self.common.late.begin(key.hash, now),
             Kick::Hash(hash, _) if id.0 < OWN => self.common.late.begin(*hash, now),
-            Kick::Hash(..) | Kick::User(_) | Kick::Alt(..) => {}
+            Kick::Hash(..) | Kick::User(_) | Kick::AtDovecot(_) | Kick::Alt(..) => {}
         }
         if self.retry.is_some_and(|retry| now < retry) {
             // Why was said a moment ago.
@@ -465,7 +465,7 @@ fn whose(kick: &Kick) -> String {
             hash.0,
             homing_wire::ip_text::ip_text(*except)
         ),
-        Kick::User(name) => format!("user {}", text(name)),
+        Kick::User(name) | Kick::AtDovecot(name) => format!("user {}", text(name)),
         Kick::Alt(field, value) => format!("users with {}={}", text(field), text(value)),
     }
 }

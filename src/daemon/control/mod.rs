@@ -254,7 +254,12 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         handle: Arc::clone(&handles.health),
         ring_history: Arc::clone(&handles.ring_history),
     })?;
-    let keep = StateThread::start(control.state, lookups.user_table(), &handles.health);
+    let keep = StateThread::start(
+        control.state,
+        lookups.user_table(),
+        &handles.health,
+        ring.mailbox(),
+    );
     let tasks = Tasks::new(threads::cpu_of_ring())?;
     let shared = Shared {
         mail: start_mail(control.mail, lookups, &handles)?,

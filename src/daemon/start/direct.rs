@@ -165,10 +165,13 @@ pub(super) fn control_source(death_watch: Option<OwnedFd>) -> Result<ControlSour
 pub fn start_tier(
     config: &SharedConfig,
     serves_dovecot: bool,
-    before: ring::SavedRing,
+    mut before: ring::SavedRing,
     own: &Arc<Registry>,
 ) -> Result<(LookupService, Driver, Option<Arc<Certificates>>), Refused> {
     let settings = &config.current();
+    if let Some(path) = &settings.state_path {
+        before.records = homing_director::state::read_records(path).map_err(Refused::config)?;
+    }
     let ring = ring::build(settings, before)?;
     // Read as whom a reload will read them.
     let (certificates, warnings) = ring::certificates(settings)?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::preflight::Refused;
 use homing_core::host_names::HostNames;
+use homing_core::records::Records;
 use homing_core::ring::{Now, Ring};
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::state::SavedBackend;
@@ -27,6 +28,8 @@ pub struct SavedRing {
     pub gone: Vec<(IpAddr, Wall)>,
     /// Backends that were being drained.
     pub drains: Vec<Drain>,
+    /// Suspended users, and tags that had failed over.
+    pub records: Records,
 }
 
 /// The director of these settings, with its place among the others or alone.
@@ -39,6 +42,7 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
         wall: clock::wall(),
     };
     let mut director = director(settings)?;
+    *director.change_records() = before.records;
     let mut gone = None;
     if !saved.is_empty() {
         match director.recall(saved, removed, now.wall) {

@@ -127,6 +127,7 @@ fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedS
             backends: saved.backends,
             gone: saved.gone,
             drains: saved.drains,
+            ..SavedRing::default()
         },
         saved: Some(SavedUsers {
             users,

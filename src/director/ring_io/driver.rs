@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use crate::director_tls::Certificates;
 use crate::sessions::{DovecotSession, User};
 use crate::state::SavedUsers;
+use homing_core::homes::{HomeVerdict, LocalHomes, NO_MAP};
 use homing_core::ring::{
     ConnId, Draining, Event, Input, Limits, Now, Output, Permission, Recall, Report, Ring,
     RingState, RingView, Table, Tls, Whereabouts,
@@ -17,10 +18,10 @@ use homing_core::users::Shard;
 use homing_core::{Mono, Refusal, UserHash, UserKey};
 use homing_net::{clock, random};
 use homing_proxy::registry::Registry;
-use homing_settings::Config;
+use homing_settings::{Clients, Config, Listener};
 use homing_user_table::UserTable;
 use homing_wire::carry_over::GracefulCommand;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::{DirectorId, HomeQuestion};
 use homing_wire::words::counted;
 
 /// The configuration in the units of the ring's state machine, which cannot read [`Config`] itself.
@@ -181,9 +182,50 @@ impl Table for SharedTable {
         self.mail.end(&self.mail.sessions.all());
     }
 
+    fn local_homes(&self) -> LocalHomes {
+        let (config, map) = (self.user_table.config().load(), self.user_table.homes.map());
+        let digest = map.as_ref().map(|it| it.digest());
+        LocalHomes {
+            is_used: map.is_some() || config.tags.iter().any(|it| it.standby.is_some()),
+            digest: digest.or(places_users(&config).then_some(NO_MAP)),
+            has_state_path: config.state_path.is_some(),
+        }
+    }
+
+    fn take_home_questions(&mut self) -> Vec<(u64, HomeQuestion)> {
+        self.user_table.homes.take_questions()
+    }
+
+    fn home_decided(&mut self, number: u64, verdict: HomeVerdict) {
+        self.user_table.homes.decide(number, verdict);
+    }
+
+    fn disputes_home(&mut self, question: &HomeQuestion) -> bool {
+        let places_users = places_users(&self.user_table.config().load());
+        self.user_table.homes.disputes(question, places_users)
+    }
+
+    fn sessions_of(&mut self, mailbox: &[u8], keep_tag: Option<&[u8]>, ends: bool) -> usize {
+        self.mail.end_named(mailbox, keep_tag, ends)
+    }
+
     fn room(&self) -> Result<(), Refusal> {
         self.user_table.room()
     }
+}
+
+impl Drop for SharedTable {
+    fn drop(&mut self) {
+        self.user_table.homes.close();
+    }
+}
+
+/// False for a witness, which has only listeners for directors and operators.
+fn places_users(config: &Config) -> bool {
+    let is_inner =
+        |it: &Listener| matches!(it.kind.clients(), Clients::Directors | Clients::Operators);
+    // Dovecot's master passes its listeners, so the settings have none.
+    config.listeners.is_empty() || !config.listeners.iter().all(is_inner)
 }
 
 /// The machine and its table. Knows neither sockets nor clocks.

@@ -97,6 +97,9 @@ impl RingThread {
                 answer => mailbox.send(Message::Over(answer)),
             })
         };
+        let own_mailbox = Arc::clone(&mailbox);
+        let wake = move || own_mailbox.send(Message::Input(Input::Homes));
+        user_table.homes.attach_ring(Arc::new(wake));
         let permission = ring.machine.permission();
         ring.permit = Some(PermitKeeper::new(Arc::clone(&user_table), permission));
         ring.health = Some(setup.health);
@@ -231,7 +234,8 @@ impl<M: Machine> RingIo<M> {
                     }
                 }
                 Message::Reloaded(config, certificates) => {
-                    self.machine.reloaded(&config, certificates)
+                    self.machine.reloaded(&config, certificates);
+                    self.handle(Input::Homes);
                 }
                 Message::Summary(sender) => {
                     // A full or closed channel means that nobody waits for the answer any more.

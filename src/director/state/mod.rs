@@ -5,6 +5,7 @@
 //! | `read` | at the start: read within a time, or not at all |
 //! | `write` | one whole file in the place of the one before |
 //! | `state_thread` | the thread that writes now and then, and at the end |
+//! | `records` | the file of suspensions and failovers |
 //! | `place` | the directory, and what is wrong with it |
 
 use std::net::IpAddr;
@@ -15,11 +16,13 @@ use homing_core::state::SavedUser;
 
 mod place;
 mod read;
+mod records;
 mod state_thread;
 mod write;
 
 pub use place::{look, prepare};
 pub use read::{LIMIT, Unread, at_start, read};
+pub use records::{UnreadRecords, read_records};
 pub use state_thread::{Setup, StateThread};
 pub use write::write_to;
 

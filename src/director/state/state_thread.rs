@@ -8,19 +8,26 @@ use std::time::Duration;
 
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 
+use super::records::write_records;
 use super::write::write;
 use crate::messages::health::HealthHandle;
+use crate::messages::ring;
 use crate::pause::{PauseRequest, Paused, pause};
 use homing_core::Mono;
 use homing_core::log_limit::{LogLimit, left_out};
+use homing_core::ring::Input;
 use homing_core::state::Head;
 use homing_net::clock;
+use homing_net::mailbox::Mailbox;
 use homing_net::threads::{self, Cpus};
 use homing_user_table::UserTable;
 use homing_wire::words::counted;
 
 /// How long the end waits for the last file.
 const END_LIMIT: Duration = Duration::from_secs(10);
+
+/// After a failed write of the records the next one is tried this soon. Operators wait for it.
+const RECORDS_RETRY: Duration = Duration::from_secs(1);
 
 /// Where the state is written.
 #[derive(Debug)]
@@ -35,6 +42,8 @@ pub struct Setup {
 
 enum Message {
     Reloaded,
+    /// The snapshot has records that are not on disk.
+    Records,
     PauseRequest(PauseRequest),
     Leave(Sender<()>),
 }
@@ -59,6 +68,7 @@ impl StateThread {
         setup: Option<Setup>,
         user_table: &Arc<UserTable>,
         health: &Arc<HealthHandle>,
+        ring: Arc<Mailbox<ring::Message>>,
     ) -> Option<StateThread> {
         let setup = setup?;
         let (mailbox, messages) = unbounded();
@@ -70,7 +80,13 @@ impl StateThread {
             counts: Arc::clone(&counts),
             limit: LogLimit::rare(),
             failing: false,
+            ring,
+            records_written: 0,
         };
+        let own = mailbox.clone();
+        // A thread that is not there needs not know.
+        let wake = move || drop(own.send(Message::Records));
+        user_table.homes.attach_writer(Arc::new(wake));
         if let Err(error) = threads::spawn("state", Cpus::All, move || writer.serve(&messages)) {
             tracing::error!("state: will not be written: {error}");
         }
@@ -125,6 +141,9 @@ struct Writer {
     counts: Arc<Counts>,
     limit: LogLimit,
     failing: bool,
+    ring: Arc<Mailbox<ring::Message>>,
+    /// Their version in the file, which the snapshot learns later.
+    records_written: u64,
 }
 
 impl Writer {
@@ -132,22 +151,31 @@ impl Writer {
         let mut due = self.next();
         loop {
             let left = due.map(|due| Duration::from_nanos(due.since(clock::mono())));
+            let left = match self.save_records(false) {
+                true => left,
+                false => Some(left.map_or(RECORDS_RETRY, |it| it.min(RECORDS_RETRY))),
+            };
             let message = match left {
                 Some(left) => messages.recv_timeout(left),
                 None => messages.recv().map_err(|_| RecvTimeoutError::Disconnected),
             };
             match message {
                 Ok(Message::Reloaded) => due = self.next(),
+                Ok(Message::Records) => {}
                 Ok(Message::PauseRequest(rest)) => {
+                    // The next process reads them from the file, and would not start with a damaged one.
+                    self.save_records(true);
                     rest.take();
                     due = self.next();
                 }
                 Ok(Message::Leave(done)) => {
+                    self.save_records(false);
                     self.write(true);
                     // Anyone who waits may have given up.
                     let _ = done.send(());
                     return;
                 }
+                Err(RecvTimeoutError::Timeout) if due.is_none_or(|it| clock::mono() < it) => {}
                 Err(RecvTimeoutError::Timeout) => {
                     self.write(false);
                     due = self.next();
@@ -155,6 +183,26 @@ impl Writer {
                 Err(RecvTimeoutError::Disconnected) => return,
             }
         }
+    }
+
+    /// Writes the records if they have changed, and with `again` also if there are any. False: that has failed.
+    fn save_records(&mut self, again: bool) -> bool {
+        let records = Arc::clone(&self.user_table.snapshot().records);
+        let is_new = records.has_unsaved() && records.version() > self.records_written;
+        if !is_new && (!again || records.line_count() == 0) {
+            return true;
+        }
+        if let Err(error) = write_records(&self.setup.path, &records) {
+            if let Some(more) = self.limit.allow(clock::mono()) {
+                let (path, more) = (self.setup.path.display(), left_out(more));
+                tracing::error!("state: {path}.records cannot be written: {error}{more}");
+            }
+            return false;
+        }
+        self.records_written = records.version();
+        let saved = Input::RecordsSaved(records.version());
+        self.ring.send(ring::Message::Input(saved));
+        true
     }
 
     fn next(&self) -> Option<Mono> {

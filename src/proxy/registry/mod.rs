@@ -2,6 +2,7 @@
 
 mod holds;
 mod index;
+mod named;
 mod session;
 mod tasks;
 #[cfg(test)]
@@ -227,7 +228,7 @@ impl Registry {
                 all
             }
             // No passdb has told anything of them.
-            Kick::Alt(..) => Vec::new(),
+            Kick::Alt(..) | Kick::AtDovecot(_) => Vec::new(),
         };
         let (graceful, others): (Vec<_>, Vec<_>) = meant
             .into_iter()

@@ -15,6 +15,7 @@ use super::ip_text::ip_order;
 mod dense;
 mod error;
 mod fields;
+mod homes;
 mod may_move;
 mod parse;
 mod query;
@@ -26,6 +27,10 @@ mod write;
 
 pub use dense::{HandUsers, MAX_AGE};
 pub use error::{RingError, Verdict};
+pub use homes::{
+    HomeQuestion, HomesRound, MAX_RECORD_KEY, MAX_RECORD_TEXT, Objection, ROOM_FOR_QUESTIONS,
+    RecordLine,
+};
 pub use may_move::{MAX_MAY_MOVE, MayMove, Task};
 pub use parse::{Line, Received, parse};
 pub use query::{AnswerPart, Query, QueryId};
@@ -48,7 +53,7 @@ pub const MAX_LINE: usize = 1023;
 /// its hash ring at once; its administrators can set 1000.
 pub const MAX_VHOSTS: u32 = 1_000_000;
 /// Extensions of Homing that this codec knows.
-pub const HOMING: u32 = 6;
+pub const HOMING: u32 = 7;
 /// Level from which on [`Command::Users`] is understood.
 pub const HOMING_USERS: u32 = 2;
 /// Level from which on HOST lines have [`Stamps`], and [`Command::HostGone`], [`Command::Settings`],
@@ -63,6 +68,8 @@ pub const HOMING_ROLL: u32 = 5;
 pub const HOMING_QUERY: u32 = 6;
 /// Level from which on [`Command::AskFirst`] and [`Command::MayMove`] are understood.
 pub const HOMING_TASKS: u32 = 6;
+/// Level from which on [`Command::Record`] and [`Command::Homes`] are understood.
+pub const HOMING_HOMES: u32 = 7;
 /// Most users of a [`Command::Quiet`]: with the longest address and hashes the line still fits.
 pub const MAX_QUIET: usize = 80;
 /// What a dialler writes in place of VERSION when the other side has offered TLS. It is answered with
@@ -237,6 +244,10 @@ pub enum Command<'a> {
     AskFirst,
     /// `MAY-MOVE`: is none under way for these users?
     MayMove(MayMove),
+    /// `RECORD`: a suspension or a failover is set or lifted.
+    Record(RecordLine),
+    /// `HOMES`: do all directors have the same user map, and may these users begin at their tags?
+    Homes(HomesRound),
     /// This director must be forgotten.
     DirectorRemove(DirectorId),
     /// A round of synchronisation.

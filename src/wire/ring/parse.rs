@@ -9,9 +9,9 @@ use super::fields::{Fields, split_word, text, time_of, u64_of};
 use super::usual;
 use super::{
     AnswerPart, CONSISTENT_HASHING, Command, Context, Drain, HOMING_FIELD, HandUser, HandUsers,
-    Host, JOINING_FIELD, Load, MAJOR, MAX_LINE, MAX_VHOSTS, MINOR_USER_TIME, MayMove, Moved, Order,
-    Origin, PROTOCOL, Query, RECALLS_FIELD, RingError, Role, RollCall, Segment, Settings, Stage,
-    Stamps, Sync, TLS_FIELD,
+    HomesRound, Host, JOINING_FIELD, Load, MAJOR, MAX_LINE, MAX_VHOSTS, MINOR_USER_TIME, MayMove,
+    Moved, Order, Origin, PROTOCOL, Query, RECALLS_FIELD, RecordLine, RingError, Role, RollCall,
+    Segment, Settings, Stage, Stamps, Sync, TLS_FIELD,
 };
 
 /// A line, read as far as it is safe to read it at once.
@@ -293,6 +293,8 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         b"ANSWER" => Command::Answer(AnswerPart::read(Fields::new("ANSWER", rest))?),
         b"ASK-FIRST" => Command::AskFirst,
         b"MAY-MOVE" => Command::MayMove(MayMove::read(Fields::new("MAY-MOVE", rest))?),
+        b"RECORD" => Command::Record(RecordLine::read(Fields::new("RECORD", rest))?),
+        b"HOMES" => Command::Homes(HomesRound::read(Fields::new("HOMES", rest))?),
         b"NOT-ASKED" => {
             let mut fields = Fields::new("NOT-ASKED", rest).at_least(5)?;
             Command::NotAsked {

@@ -58,6 +58,7 @@ impl Command<'_> {
             Command::Moved(_) | Command::Roll(_) | Command::Via(_) => HOMING_ROLL,
             Command::Query(_) | Command::Answer(_) => HOMING_QUERY,
             Command::AskFirst | Command::MayMove(_) => HOMING_TASKS,
+            Command::Record(_) | Command::Homes(_) => super::HOMING_HOMES,
             _ => 0,
         }
     }
@@ -117,14 +118,14 @@ impl Command<'_> {
             Command::Drain(drain) => push_drain(drain, out),
             Command::Quiet {
                 director,
-                number: count,
+                number,
                 users,
-            } => push_quiet(*director, *count, users, out),
+            } => push_quiet(*director, *number, users, out),
             Command::NotAsked {
                 director,
-                number: count,
+                number,
                 by,
-            } => push_not_asked(*director, *count, *by, out),
+            } => push_not_asked(*director, *number, *by, out),
             Command::Moved(moved) => push_moved(moved, out),
             Command::Roll(call) => call.push(out),
             Command::Via(segment) => segment.push(out),
@@ -132,6 +133,8 @@ impl Command<'_> {
             Command::Answer(part) => part.push(out),
             Command::AskFirst => word(b"ASK-FIRST", out),
             Command::MayMove(question) => question.push(out),
+            Command::Record(line) => line.push(out),
+            Command::Homes(round) => round.push(out),
             Command::DirectorRemove(id) => named(b"DIRECTOR-REMOVE", *id, out),
             Command::Sync(sync) => push_sync(sync, versions.peer, out),
             Command::User { hash, host, time } => {

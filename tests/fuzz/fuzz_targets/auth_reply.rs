@@ -47,6 +47,8 @@ static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| Snapshot {
     gone: [].into(),
     flushing: [].into(),
     drains: [].into(),
+    records: Default::default(),
+    homes: Default::default(),
 });
 
 // Input: the socket type in one byte, what the request said, LF, the reply.

@@ -72,6 +72,8 @@ fn ring() -> Snapshot {
         gone: Arc::default(),
         flushing: Arc::default(),
         drains: Arc::default(),
+        records: Arc::default(),
+        homes: Default::default(),
     }
 }
 

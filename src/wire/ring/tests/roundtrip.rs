@@ -247,6 +247,71 @@ fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
     prop_oneof![Just(Command::AskFirst), question].boxed()
 }
 
+fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {
+    use crate::ring::{
+        HomeQuestion, HomesRound, MAX_RECORD_KEY, Objection, ROOM_FOR_QUESTIONS, RecordLine,
+    };
+    let value = prop::option::of((any::<u64>(), bytes(400)));
+    let record = (any::<(u32, u64)>(), bytes(MAX_RECORD_KEY), value).prop_map(
+        |((kind, stamp), key, value)| {
+            let value = value.map(|(since, text)| (since, RecordLine::text(&text)));
+            Command::Record(RecordLine {
+                kind,
+                key,
+                stamp,
+                value,
+            })
+        },
+    );
+    let objection = prop::sample::select(&[
+        Objection::None,
+        Objection::Unsure,
+        Objection::Busy,
+        Objection::Disputed,
+    ]);
+    let question = (
+        bytes(60),
+        prop::option::of(bytes(9)),
+        any::<bool>(),
+        objection,
+    );
+    let question = question.prop_map(|(mailbox, tag, is_from_map, objection)| HomeQuestion {
+        mailbox,
+        tag,
+        is_from_map,
+        objection,
+    });
+    let named = prop::array::uniform3(prop::option::of(an_id()));
+    let fields = (
+        an_id(),
+        any::<([u32; 3], bool, Option<u64>)>(),
+        named,
+        prop::collection::vec(question, 0..60),
+    );
+    let round = fields.prop_map(
+        |(asker, head, [differs, lacks_state, is_old], mut questions)| {
+            let (([number, turns, hops], ends_sessions, digest), mut size) = (head, 0);
+            questions.retain(|it| {
+                size += it.size().unwrap();
+                size <= ROOM_FOR_QUESTIONS
+            });
+            Command::Homes(HomesRound {
+                asker,
+                number,
+                turns,
+                hops,
+                ends_sessions,
+                digest,
+                differs,
+                lacks_state,
+                is_old,
+                questions,
+            })
+        },
+    );
+    prop_oneof![record, round].boxed()
+}
+
 fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
     let time = prop::option::of(0..=u64::from(u32::MAX));
     let user = (any::<Hash>(), any::<IpAddr>(), time);
@@ -263,7 +328,7 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
             })
         }),
         a_line_of_level_5(),
-        prop_oneof![a_query_line(), a_line_about_tasks()],
+        prop_oneof![a_query_line(), a_line_about_tasks(), a_line_about_homes()],
         an_id().prop_map(Command::Connect),
         text.prop_map(Command::Quit),
         an_id().prop_map(Command::Director),

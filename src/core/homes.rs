@@ -1,0 +1,98 @@
+//! What the ring knows of the user maps of its directors (docs/homes.md).
+
+use std::fmt;
+use std::net::SocketAddr;
+
+use homing_wire::ring::DirectorId;
+
+/// The digest of a director that places users and has no `user_map`.
+pub const NO_MAP: u64 = 0;
+
+/// The result of the last comparison.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HomesState {
+    /// Whether all directors have the same map.
+    pub maps: MapAgreement,
+    /// The digest that this director had then. `maps` says nothing of a map with another one.
+    pub digest: u64,
+    /// Why homes cannot change, and no tag can fail over.
+    pub unsupported: Option<Unsupported>,
+}
+
+/// Whether all directors that can be reached have the same map.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MapAgreement {
+    /// They have, or none has a map.
+    #[default]
+    Agree,
+    /// This director has just started or read its map, and waits for the comparison.
+    Unknown,
+    /// This director has another one.
+    Differ(DirectorId),
+}
+
+/// Why a ring cannot change homes, suspend users or switch tags.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unsupported {
+    /// This director would forget it at a restart.
+    NoStatePath(DirectorId),
+    /// This director would not hear of it.
+    OldDirector(DirectorId),
+}
+
+/// A director in a message. One without a ring has no address.
+pub(crate) struct DirectorName(pub DirectorId);
+
+impl fmt::Display for DirectorName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0.port {
+            0 => f.write_str("this director"),
+            port => write!(f, "director {}", SocketAddr::new(self.0.ip, port)),
+        }
+    }
+}
+
+impl fmt::Display for Unsupported {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Unsupported::NoStatePath(id) => {
+                let who = DirectorName(id);
+                write!(
+                    f,
+                    "{who} has no state_path: set it, and restart Homing there"
+                )
+            }
+            Unsupported::OldDirector(id) => {
+                let who = DirectorName(id);
+                write!(
+                    f,
+                    "{who} is Dovecot or an older Homing: upgrade or remove it"
+                )
+            }
+        }
+    }
+}
+
+/// What the ring needs to know of this director.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LocalHomes {
+    /// A `user_map` or a standby is configured, so the maps are compared every second.
+    pub is_used: bool,
+    /// The map's digest, or [`NO_MAP`]. `None`: this director places no users, as a witness.
+    pub digest: Option<u64>,
+    /// Records survive a restart.
+    pub has_state_path: bool,
+}
+
+/// The ring's answer to a [`homing_wire::ring::HomeQuestion`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HomeVerdict {
+    /// No director disputes the tag, and none has a session of the user at another one.
+    Clear,
+    /// The map of a director gives the user another home.
+    Disputed,
+    /// Sessions are still ending, or the line was lost.
+    AskAgain,
+    /// The user has sessions at another tag, and this ring cannot end them.
+    Unsupported(Unsupported),
+}

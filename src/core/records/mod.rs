@@ -1,0 +1,239 @@
+//! Decisions that every director keeps until they are lifted, also on disk: suspended users, and tags that have failed
+//! over (docs/protocol/ring.md, records).
+//!
+//! Each key has one state, and the later stamp wins. So directors agree in whatever order they hear of changes.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `file` | the records in bytes |
+
+mod file;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use thiserror::Error;
+
+use crate::Wall;
+pub use file::RecordFileError;
+use homing_wire::ring::{MAX_RECORD_KEY, RecordLine};
+
+/// Most records of a kind that an operator can set. Each is in every handshake, and in every write of the file.
+pub const MAX_RECORDS: usize = 10_000;
+/// Lifted records of a kind that are remembered, for a director that was away and still has them. A migration does not
+/// go on while a director is away, so few are lifted meanwhile.
+const MAX_LIFTED: usize = 4096;
+/// A stamp is the clock's seconds shifted by this, or one more than the highest stamp known.
+const STAMP_SHIFT: u32 = 20;
+
+/// What a record is about. The numbers are those of the ring and of the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RecordKind {
+    /// A user is suspended. The key is the full name of the mailbox.
+    Suspension = 0,
+    /// A tag is served by its standby. The key is the tag.
+    Failover = 1,
+}
+
+impl RecordKind {
+    /// All of them, by their numbers.
+    pub const ALL: [RecordKind; 2] = [RecordKind::Suspension, RecordKind::Failover];
+
+    /// `None`: a later release has added it.
+    pub fn of(number: u32) -> Option<RecordKind> {
+        RecordKind::ALL.get(number as usize).copied()
+    }
+}
+
+/// A record that is in force.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Record {
+    /// Tells it from earlier and later records of its key.
+    pub stamp: u64,
+    /// When it was set. A new text does not change that.
+    pub since: Wall,
+    /// Who has set it, and why.
+    pub text: Box<str>,
+}
+
+/// Sets or lifts a record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecordChange {
+    /// What it is about.
+    pub kind: RecordKind,
+    /// The mailbox or the tag.
+    pub key: Vec<u8>,
+    /// [`Record::text`]; a long one is shortened. `None` lifts the record.
+    pub text: Option<String>,
+}
+
+/// Why a record is not set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum RecordError {
+    /// No line could carry it.
+    #[error("the name has a NUL byte, or more than {MAX_RECORD_KEY} bytes")]
+    BadKey,
+    /// [`MAX_RECORDS`] are in force.
+    #[error("{MAX_RECORDS} of this kind are in force already: lift some first")]
+    TooMany,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct KeyState {
+    stamp: u64,
+    /// `None`: it is lifted.
+    record: Option<Record>,
+    /// The [`Records::version`] that has brought this state.
+    version: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct RecordsOfKind {
+    keys: BTreeMap<Box<[u8]>, KeyState>,
+    in_force: usize,
+}
+
+/// All records of one director.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Records {
+    kinds: [RecordsOfKind; RecordKind::ALL.len()],
+    highest_stamp: u64,
+    version: u64,
+    saved: u64,
+}
+
+impl Records {
+    /// The record of a key, if it is in force.
+    pub fn get(&self, kind: RecordKind, key: &[u8]) -> Option<&Record> {
+        self.kinds[kind as usize].keys.get(key)?.record.as_ref()
+    }
+
+    /// Those of a kind that are in force, in the order of their keys.
+    pub fn all(&self, kind: RecordKind) -> impl Iterator<Item = (&[u8], &Record)> {
+        let keys = self.kinds[kind as usize].keys.iter();
+        keys.filter_map(|(key, state)| Some((&**key, state.record.as_ref()?)))
+    }
+
+    /// How many of a kind are in force.
+    pub fn count(&self, kind: RecordKind) -> usize {
+        self.kinds[kind as usize].in_force
+    }
+
+    /// Whether the present state of a key, in force or not, is on this director's disk.
+    pub fn is_saved(&self, kind: RecordKind, key: &[u8]) -> bool {
+        let state = self.kinds[kind as usize].keys.get(key);
+        state.is_none_or(|it| it.version <= self.saved)
+    }
+
+    /// Counts the changes in this process.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Whether a change is not on disk yet.
+    pub fn has_unsaved(&self) -> bool {
+        self.saved < self.version
+    }
+
+    /// The file has this version now.
+    pub fn set_saved(&mut self, version: u64) {
+        self.saved = self.saved.max(version.min(self.version));
+    }
+
+    /// How many [`Records::lines`] there are.
+    pub fn line_count(&self) -> usize {
+        self.kinds.iter().map(|it| it.keys.len()).sum()
+    }
+
+    /// All that another director, or the next process, needs to know.
+    pub fn lines(&self) -> impl Iterator<Item = RecordLine> {
+        let kinds = RecordKind::ALL.into_iter().zip(&self.kinds);
+        kinds.flat_map(|(kind, of_kind)| {
+            of_kind.keys.iter().map(move |(key, state)| RecordLine {
+                kind: kind as u32,
+                key: key.to_vec(),
+                stamp: state.stamp,
+                value: (state.record.as_ref()).map(|it| (it.since.0, it.text.to_string())),
+            })
+        })
+    }
+
+    /// The line of a change that is made here and now. It is later than all that this director knows.
+    ///
+    /// # Errors
+    /// See [`RecordError`].
+    pub fn line_of(&self, change: &RecordChange, now: Wall) -> Result<RecordLine, RecordError> {
+        let RecordChange { kind, key, text } = change;
+        if key.len() > MAX_RECORD_KEY || key.contains(&0) {
+            return Err(RecordError::BadKey);
+        }
+        let known = self.get(*kind, key);
+        if text.is_some() && known.is_none() && self.count(*kind) >= MAX_RECORDS {
+            return Err(RecordError::TooMany);
+        }
+        let since = known.map_or(now, |it| it.since).0;
+        Ok(RecordLine {
+            kind: *kind as u32,
+            key: key.clone(),
+            stamp: (now.0 << STAMP_SHIFT).max(self.highest_stamp.saturating_add(1)),
+            value: (text.as_ref()).map(|it| (since, RecordLine::text(it.as_bytes()))),
+        })
+    }
+
+    /// Whether [`Records::take`] would change something. Then the line goes on to the other directors.
+    pub fn is_news(&self, line: &RecordLine) -> bool {
+        let Some(kind) = RecordKind::of(line.kind) else {
+            return false;
+        };
+        let (of_kind, record) = (&self.kinds[kind as usize], record_of(line));
+        match of_kind.keys.get(&*line.key) {
+            // With equal stamps a record in force wins, which is the safe side.
+            Some(known) => (line.stamp, &record) > (known.stamp, &known.record),
+            // Twice the limit, for two parts of a ring that meet.
+            None if record.is_some() => of_kind.in_force < 2 * MAX_RECORDS,
+            // One that would be forgotten at once must not go round for ever.
+            None => of_kind.next_to_forget(1).is_none_or(|it| it.0 < line.stamp),
+        }
+    }
+
+    /// Takes a line that [`Records::is_news`].
+    pub fn take(&mut self, line: &RecordLine) {
+        let Some(kind) = RecordKind::of(line.kind) else {
+            return;
+        };
+        self.version += 1;
+        self.highest_stamp = self.highest_stamp.max(line.stamp);
+        let state = KeyState {
+            stamp: line.stamp,
+            record: record_of(line),
+            version: self.version,
+        };
+        let of_kind = &mut self.kinds[kind as usize];
+        of_kind.in_force += usize::from(state.record.is_some());
+        let before = of_kind.keys.insert(line.key.as_slice().into(), state);
+        of_kind.in_force -= usize::from(before.is_some_and(|it| it.record.is_some()));
+        if let Some(key) = of_kind.next_to_forget(0).map(|it| it.1.to_vec()) {
+            of_kind.keys.remove(&*key);
+        }
+    }
+}
+
+impl RecordsOfKind {
+    /// The oldest lifted record, if there are too many with this many `more`.
+    fn next_to_forget(&self, more: usize) -> Option<(u64, &[u8])> {
+        if self.keys.len() - self.in_force + more <= MAX_LIFTED {
+            return None;
+        }
+        let lifted = self.keys.iter().filter(|it| it.1.record.is_none());
+        lifted.map(|(key, state)| (state.stamp, &**key)).min()
+    }
+}
+
+fn record_of(line: &RecordLine) -> Option<Record> {
+    line.value.as_ref().map(|(since, text)| Record {
+        stamp: line.stamp,
+        since: Wall(*since),
+        text: text.as_str().into(),
+    })
+}

@@ -1,0 +1,51 @@
+//! The file of the ring's [`Records`]. It is apart from the state, which is large and is written only now and then.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use thiserror::Error;
+
+use homing_core::records::{RecordFileError, Records};
+use homing_proxy::kept_file;
+
+/// Why a start cannot have its records. Without them it might serve a suspended user, or an outdated primary.
+#[derive(Debug, Error)]
+#[error(
+    "{}: {cause}. It lists suspended users and tags that have failed over. Restore it, or remove it and start this \
+     director while another one of its ring runs",
+    path.display()
+)]
+pub struct UnreadRecords {
+    path: PathBuf,
+    cause: Cause,
+}
+
+#[derive(Debug, Error)]
+enum Cause {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Content(#[from] RecordFileError),
+}
+
+fn path_of(state_path: &Path) -> PathBuf {
+    state_path.with_added_extension("records")
+}
+
+/// The records beside a state file; none if there is no such file.
+///
+/// # Errors
+/// There is one, and it cannot be read.
+pub fn read_records(state_path: &Path) -> Result<Records, UnreadRecords> {
+    let path = path_of(state_path);
+    if !path.is_file() {
+        return Ok(Records::default());
+    }
+    let read = || Ok(Records::from_file(&std::fs::read(&path)?)?);
+    read().map_err(|cause| UnreadRecords { path, cause })
+}
+
+/// When this returns, the records survive a power cut.
+pub(super) fn write_records(state_path: &Path, records: &Records) -> io::Result<()> {
+    kept_file::write(&path_of(state_path), &records.to_file(), 0o600)
+}

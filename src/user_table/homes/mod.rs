@@ -1,0 +1,114 @@
+//! The gate before placement: which tag is a user's home, and whether a session may begin there now (docs/homes.md).
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `search` | the way of one login, delivery or lookup through the gate |
+//! | `questions` | what searches ask the ring, and what other directors have asked lately |
+
+mod questions;
+mod search;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
+
+use homing_core::homes::MapAgreement;
+use homing_core::records::RecordKind;
+use homing_core::snapshot::Snapshot;
+use questions::Questions;
+pub use search::{HomeRefusal, HomeSearch, HomeStatus};
+
+/// Tells a thread that it has work. Any thread may call it.
+pub type Wake = Arc<dyn Fn() + Send + Sync>;
+
+/// A user's tag. `Ok(None)`: the map has no home for the user.
+pub type MapResult = Result<Option<Box<[u8]>>, MapFailure>;
+
+/// Why a map has not answered, for the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MapFailure(pub Arc<str>);
+
+impl fmt::Display for MapFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// A `user_map`.
+pub trait UserMap: Send + Sync {
+    /// Equal for equal entries, whatever their form and order. A file's is above 1, and every socketmap's is 1.
+    fn digest(&self) -> u64;
+
+    /// By the mailbox, then its domain, then `*`. `None`: only [`UserMap::ask`] can tell.
+    fn look_up(&self, mailbox: &[u8]) -> Option<MapResult>;
+
+    /// The same for any map. It never blocks, and calls `done` within a timeout.
+    fn ask(&self, mailbox: &[u8], done: Box<dyn FnOnce(MapResult) + Send>) {
+        done(self.look_up(mailbox).unwrap_or(Ok(None)));
+    }
+}
+
+/// What all threads share about homes. Suspensions and the state of the ring are in the snapshot.
+#[derive(Default)]
+pub struct Homes {
+    map: ArcSwapOption<Arc<dyn UserMap>>,
+    has_map: AtomicBool,
+    generation: AtomicU64,
+    questions: Mutex<Questions>,
+    /// Counts the tags that directors have announced, so that most searches need not take the lock.
+    announcements: AtomicU64,
+    /// The ring thread's.
+    wake_ring: OnceLock<Wake>,
+    /// That of the thread that writes the records.
+    wake_writer: OnceLock<Wake>,
+}
+
+impl Homes {
+    /// Puts a map in force. Searches under way begin again, and the ring compares the digests.
+    pub fn set_map(&self, map: Option<Arc<dyn UserMap>>) {
+        let has_map = map.is_some();
+        self.map.store(map.map(Arc::new));
+        self.has_map.store(has_map, Ordering::SeqCst);
+        self.generation.fetch_add(1, Ordering::SeqCst);
+        self.wake_ring.get().inspect(|wake| wake());
+    }
+
+    /// The map in force.
+    pub fn map(&self) -> Option<Arc<dyn UserMap>> {
+        self.map.load().as_deref().cloned()
+    }
+
+    /// Counts the calls of [`Homes::set_map`].
+    pub fn generation(&self) -> u64 {
+        self.generation.load(Ordering::SeqCst)
+    }
+
+    /// Whether every search would return its given tag at once. Then none is needed.
+    #[inline]
+    pub fn is_idle(&self, snapshot: &Snapshot) -> bool {
+        !self.has_map.load(Ordering::Relaxed)
+            && snapshot.homes.maps == MapAgreement::Agree
+            && snapshot.records.count(RecordKind::Suspension) == 0
+    }
+
+    /// `wake` is called when the map has changed or a search has a question. Only the first call counts.
+    pub fn attach_ring(&self, wake: Wake) {
+        let _ = self.wake_ring.set(wake);
+    }
+
+    /// `wake` is called when a snapshot has records that are not on disk. Only the first call counts.
+    pub fn attach_writer(&self, wake: Wake) {
+        let _ = self.wake_writer.set(wake);
+    }
+
+    pub(crate) fn published(&self, snapshot: &Snapshot) {
+        if snapshot.records.has_unsaved() {
+            self.wake_writer.get().inspect(|wake| wake());
+        }
+    }
+}

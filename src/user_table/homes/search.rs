@@ -1,0 +1,248 @@
+//! The way of one login, delivery or lookup through the gate.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::questions::AnswerSlot;
+use super::{MapFailure, MapResult, UserMap, Wake};
+use crate::{UserTable, keys_of};
+use homing_core::homes::{HomeVerdict, MapAgreement, NO_MAP, Unsupported};
+use homing_core::records::RecordKind;
+use homing_core::snapshot::Snapshot;
+use homing_core::users::shard_of;
+use homing_core::{Mono, UserHash};
+use homing_net::clock;
+use homing_wire::ring::{HomeQuestion, Objection};
+
+/// How far a search is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum HomeStatus<'a> {
+    /// A session may begin at this tag.
+    At(&'a [u8]),
+    /// The map or the ring is asked. The search's [`Wake`] is called when it may go on.
+    Pending,
+    /// No session may begin.
+    Refused(HomeRefusal),
+}
+
+/// Why a user gets no session. Only [`HomeRefusal::NoHome`] is permanent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum HomeRefusal {
+    /// The map has no line for the user.
+    NoHome,
+    /// The map or the ring has not answered.
+    MapFailed(MapFailure),
+    /// `homing suspend` or `homing migrate`.
+    Suspended,
+    /// The maps of two directors give different answers for this user.
+    Disputed,
+    /// The user's home has changed, and this ring cannot end the sessions at the old one.
+    Unsupported(Unsupported),
+}
+
+impl fmt::Display for HomeRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            HomeRefusal::NoHome => f.write_str("user_map has no home for this user"),
+            HomeRefusal::MapFailed(why) => write!(f, "the user's home is unknown: {why}"),
+            HomeRefusal::Suspended => f.write_str("the user is suspended"),
+            HomeRefusal::Disputed => f.write_str(
+                "the user_map of another director differs for this user: give all directors the same map",
+            ),
+            HomeRefusal::Unsupported(why) => {
+                write!(f, "the user has sessions at another tag, and {why}")
+            }
+        }
+    }
+}
+
+enum SearchStep {
+    Begin,
+    AskingMap(AnswerSlot<MapResult>),
+    /// The tag has just been found.
+    Found,
+    AskingRing(AnswerSlot<Option<HomeVerdict>>),
+    /// The caller has got the tag, and the ring was not asked.
+    Passed,
+    /// The ring has no objection.
+    Cleared,
+}
+
+/// Finds a user's tag, and waits until a session may begin there.
+///
+/// The caller polls before it chooses a backend, and again when its session is in the registry. So either a suspension
+/// or a change of the home finds the session, or the second poll sees the change.
+pub struct HomeSearch {
+    mailbox: Box<[u8]>,
+    hash: UserHash,
+    /// `None`: the user has no home.
+    tag: Option<Box<[u8]>>,
+    is_from_map: bool,
+    step: SearchStep,
+    /// The generation of the map and the version of the records that the tag was found with.
+    found_with: (u64, u64),
+    announcements_seen: u64,
+    wake: Wake,
+}
+
+impl HomeSearch {
+    /// `given`: the tag of an auth service, which wins. Empty: it has named none.
+    pub fn new(mailbox: &[u8], hash: UserHash, given: &[u8], wake: Wake) -> HomeSearch {
+        HomeSearch {
+            mailbox: mailbox.into(),
+            hash,
+            tag: Some(given.into()),
+            is_from_map: given.is_empty(),
+            step: SearchStep::Begin,
+            found_with: (0, 0),
+            announcements_seen: 0,
+            wake,
+        }
+    }
+
+    /// The last tag that was found; empty before.
+    pub fn tag(&self) -> &[u8] {
+        self.tag.as_deref().unwrap_or_default()
+    }
+
+    /// Goes on as far as it can. After [`HomeStatus::Refused`] the next call begins again.
+    pub fn poll(&mut self, table: &UserTable, snapshot: &Snapshot, now: Mono) -> HomeStatus<'_> {
+        let status = match self.advance(table, snapshot, now) {
+            Ok(false) => return HomeStatus::Pending,
+            Ok(true) if self.tag.is_some() => return HomeStatus::At(self.tag()),
+            Ok(true) => HomeStatus::Refused(HomeRefusal::NoHome),
+            Err(refusal) => HomeStatus::Refused(refusal),
+        };
+        self.step = SearchStep::Begin;
+        status
+    }
+
+    /// True: the tag holds. False: an answer is waited for.
+    fn advance(
+        &mut self,
+        table: &UserTable,
+        snapshot: &Snapshot,
+        now: Mono,
+    ) -> Result<bool, HomeRefusal> {
+        let (homes, records) = (&table.homes, &snapshot.records);
+        if records.get(RecordKind::Suspension, &self.mailbox).is_some() {
+            return Err(HomeRefusal::Suspended);
+        }
+        // A whole migration may lie between two polls, so a change of the records counts too.
+        let versions = (homes.generation(), records.version());
+        let map = homes.map();
+        let needs_ring =
+            |search: &HomeSearch| search.needs_ring(map.as_deref(), table, snapshot, now);
+        let tag = self.tag.as_deref().unwrap_or_default();
+        let is_superseded = homes.is_superseded(&self.mailbox, tag, &mut self.announcements_seen);
+        let is_outdated = match self.step {
+            // An old tag must not end the sessions at a newer one.
+            SearchStep::Passed => needs_ring(self) || versions != self.found_with,
+            SearchStep::Cleared => versions != self.found_with,
+            // Without waiting for a quiet time: a long migration changes the records all the time.
+            _ => versions.0 != self.found_with.0,
+        };
+        if is_outdated || is_superseded || matches!(self.step, SearchStep::Begin) {
+            self.found_with = versions;
+            self.announcements_seen = homes.announcements.load(Ordering::SeqCst);
+            self.step = self.ask_map(map.as_deref())?;
+        }
+        if let SearchStep::AskingMap(slot) = &self.step {
+            let Some(result) = slot.get() else {
+                return Ok(false);
+            };
+            self.tag = result.clone().map_err(HomeRefusal::MapFailed)?;
+            self.step = SearchStep::Found;
+        }
+        if let SearchStep::Found = self.step {
+            self.step = match needs_ring(self) {
+                true => SearchStep::AskingRing(homes.ask_ring(self.question(), &self.wake)),
+                false => SearchStep::Passed,
+            };
+        }
+        self.follow_ring(table, now)
+    }
+
+    fn ask_map(&mut self, map: Option<&dyn UserMap>) -> Result<SearchStep, HomeRefusal> {
+        if !self.is_from_map {
+            return Ok(SearchStep::Found);
+        }
+        let Some(map) = map else {
+            self.tag = Some(Box::default());
+            return Ok(SearchStep::Found);
+        };
+        if let Some(result) = map.look_up(&self.mailbox) {
+            self.tag = result.map_err(HomeRefusal::MapFailed)?;
+            return Ok(SearchStep::Found);
+        }
+        let slot = AnswerSlot::default();
+        let (answer, wake) = (Arc::clone(&slot), Arc::clone(&self.wake));
+        let done = move |result| {
+            let _ = answer.set(result);
+            wake();
+        };
+        map.ask(&self.mailbox, Box::new(done));
+        Ok(SearchStep::AskingMap(slot))
+    }
+
+    fn follow_ring(&mut self, table: &UserTable, now: Mono) -> Result<bool, HomeRefusal> {
+        let SearchStep::AskingRing(slot) = &self.step else {
+            return Ok(true);
+        };
+        match slot.get() {
+            None => Ok(false),
+            Some(Some(HomeVerdict::Clear)) => {
+                table.homes.note_clear(&self.mailbox, self.tag(), now);
+                self.step = SearchStep::Cleared;
+                Ok(true)
+            }
+            // With the map's latest answer.
+            Some(Some(HomeVerdict::AskAgain)) => {
+                self.step = SearchStep::Begin;
+                (self.wake)();
+                Ok(false)
+            }
+            Some(Some(HomeVerdict::Disputed)) => Err(HomeRefusal::Disputed),
+            Some(Some(HomeVerdict::Unsupported(why))) => Err(HomeRefusal::Unsupported(*why)),
+            Some(None) => {
+                let why = "the ring cannot be asked at the moment";
+                Err(HomeRefusal::MapFailed(MapFailure(why.into())))
+            }
+        }
+    }
+
+    /// Whether another director may give another tag, or may have sessions of the user at one.
+    fn needs_ring(
+        &self,
+        map: Option<&dyn UserMap>,
+        table: &UserTable,
+        snapshot: &Snapshot,
+        now: Mono,
+    ) -> bool {
+        let digest = map.map_or(NO_MAP, UserMap::digest);
+        let agree = snapshot.homes.maps == MapAgreement::Agree && snapshot.homes.digest == digest;
+        if self.is_from_map && !agree {
+            return true;
+        }
+        let Some(tag) = self.tag.as_deref().filter(|_| map.is_some()) else {
+            return false;
+        };
+        // The table knows only hashes. So this may be another name, which the ring finds out.
+        let (own, wall) = (snapshot.tag(tag), clock::wall());
+        let mut others = keys_of(self.hash, snapshot).filter(|it| Some(it.tag) != own);
+        let shard = table.shards[shard_of(self.hash)].lock();
+        let is_elsewhere = others.any(|key| shard.peek(key, wall, snapshot).is_some());
+        drop(shard);
+        is_elsewhere && !table.homes.is_clear(&self.mailbox, tag, now)
+    }
+
+    fn question(&self) -> HomeQuestion {
+        HomeQuestion {
+            mailbox: self.mailbox.to_vec(),
+            tag: self.tag.as_deref().map(<[u8]>::to_vec),
+            is_from_map: self.is_from_map,
+            objection: Objection::None,
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! `RECORD` and `HOMES` (docs/protocol/ring.md, records and homes).
+
+use super::fields::{Fields, u64_of};
+use super::query::{push_director, push_field};
+use super::{DirectorId, RingError};
+use crate::line::escape_into;
+
+/// Most bytes of a record's key: the longest mail address.
+pub const MAX_RECORD_KEY: usize = 320;
+/// Most bytes of a record's text. With the longest key, escaped, the line still fits.
+pub const MAX_RECORD_TEXT: usize = 200;
+/// The room for the questions of one `HOMES` line, behind the longest addresses and numbers.
+pub const ROOM_FOR_QUESTIONS: usize = 780;
+
+/// A `RECORD` line: the state of one record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecordLine {
+    /// What the record is about. A director ignores kinds that it does not know.
+    pub kind: u32,
+    /// At most [`MAX_RECORD_KEY`] bytes.
+    pub key: Vec<u8>,
+    /// Of two lines about a key the one with the higher stamp is the later one.
+    pub stamp: u64,
+    /// When it was set, in seconds since 1970, and a text as [`RecordLine::text`] returns it. `None`: it is lifted.
+    pub value: Option<(u64, String)>,
+}
+
+impl RecordLine {
+    /// An operator's words as a text that is short, and harmless in lines and logs.
+    pub fn text(bytes: &[u8]) -> String {
+        let mut text = String::from_utf8_lossy(bytes).replace(char::is_control, " ");
+        text.truncate(text.floor_char_boundary(MAX_RECORD_TEXT));
+        text
+    }
+
+    pub(super) fn read(fields: Fields<'_>) -> Result<RecordLine, RingError> {
+        let mut fields = fields.at_least(3)?;
+        let (kind, key) = (fields.u32("kind")?, fields.string().into_owned());
+        if key.len() > MAX_RECORD_KEY {
+            return Err(fields.bad("key", b"(too long)"));
+        }
+        let stamp = fields.u64("stamp")?;
+        let value = match fields.is_over() {
+            true => None,
+            false => Some((fields.u64("since")?, RecordLine::text(&fields.string()))),
+        };
+        Ok(RecordLine {
+            kind,
+            key,
+            stamp,
+            value,
+        })
+    }
+
+    pub(super) fn push(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(b"RECORD");
+        push_field(self.kind.into(), out);
+        push_text(&self.key, out);
+        push_field(self.stamp, out);
+        if let Some((since, text)) = &self.value {
+            push_field(*since, out);
+            push_text(text.as_bytes(), out);
+        }
+    }
+}
+
+/// A `HOMES` line. It passes all directors, and each adds what it knows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HomesRound {
+    /// The director that reads the result.
+    pub asker: DirectorId,
+    /// Which of its rounds it is.
+    pub number: u32,
+    /// As in [`super::MayMove::turns`].
+    pub turns: u32,
+    /// How often it was sent.
+    pub hops: u32,
+    /// Directors end the sessions that are in the way of a question. Otherwise they only report them.
+    pub ends_sessions: bool,
+    /// The digest of the first director that places users.
+    pub digest: Option<u64>,
+    /// The first director with another digest.
+    pub differs: Option<DirectorId>,
+    /// The first director without `state_path`.
+    pub lacks_state: Option<DirectorId>,
+    /// The first director that was met and does not know the line.
+    pub is_old: Option<DirectorId>,
+    /// They take [`ROOM_FOR_QUESTIONS`] at most.
+    pub questions: Vec<HomeQuestion>,
+}
+
+/// A user is about to get a session at a tag.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HomeQuestion {
+    /// The full name of the mailbox.
+    pub mailbox: Vec<u8>,
+    /// `None`: the asker's map has no home for the user.
+    pub tag: Option<Vec<u8>>,
+    /// False: an auth service has named the tag, so no map can dispute it.
+    pub is_from_map: bool,
+    /// The strongest objection so far.
+    pub objection: Objection,
+}
+
+/// What a director has against a [`HomeQuestion`], the weakest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Objection {
+    /// Nothing.
+    None = 0,
+    /// It cannot know at the moment.
+    Unsure = 1,
+    /// The user has sessions at another tag.
+    Busy = 2,
+    /// Its map gives the user another home.
+    Disputed = 3,
+}
+
+const OBJECTIONS: [Objection; 4] = [
+    Objection::None,
+    Objection::Unsure,
+    Objection::Busy,
+    Objection::Disputed,
+];
+/// Bits of a question's flags, above its objection.
+const HAS_TAG: u32 = 4;
+const FROM_MAP: u32 = 8;
+/// The bit of a round's flags behind those of its three directors.
+const ENDS_SESSIONS: u32 = 8;
+
+impl HomeQuestion {
+    /// The most bytes that it takes in a line. `None`: no line can carry it.
+    pub fn size(&self) -> Option<usize> {
+        let bytes = || self.mailbox.iter().chain(self.tag.iter().flatten());
+        let size = 5 + bytes().map(|it| 1 + usize::from(*it < b' ')).sum::<usize>();
+        (size <= ROOM_FOR_QUESTIONS && bytes().all(|it| *it != 0)).then_some(size)
+    }
+
+    fn read(fields: &mut Fields<'_>) -> Result<HomeQuestion, RingError> {
+        let flags = fields.u32("flags")?;
+        let (mailbox, tag) = (fields.string(), fields.string());
+        Ok(HomeQuestion {
+            mailbox: mailbox.into_owned(),
+            tag: (flags & HAS_TAG != 0).then(|| tag.into_owned()),
+            is_from_map: flags & FROM_MAP != 0,
+            objection: OBJECTIONS[flags as usize % OBJECTIONS.len()],
+        })
+    }
+
+    fn push(&self, out: &mut Vec<u8>) {
+        let flags = self.objection as u32
+            | (u32::from(self.tag.is_some()) * HAS_TAG)
+            | (u32::from(self.is_from_map) * FROM_MAP);
+        push_field(flags.into(), out);
+        push_text(&self.mailbox, out);
+        push_text(self.tag.as_deref().unwrap_or_default(), out);
+    }
+}
+
+impl HomesRound {
+    pub(super) fn read(fields: Fields<'_>) -> Result<HomesRound, RingError> {
+        let mut fields = fields.at_least(7)?;
+        let (asker, number) = (fields.director()?, fields.u32("number")?);
+        let (turns, hops) = (fields.u32("turns")?, fields.u32("hops")?);
+        let digest = match &*fields.string() {
+            b"" => None,
+            text => Some(u64_of(text).ok_or_else(|| fields.bad("digest", text))?),
+        };
+        let flags = fields.u32("flags")?;
+        let mut named = |bit: u32| (flags & bit != 0).then(|| fields.director()).transpose();
+        let (differs, lacks_state, is_old) = (named(1)?, named(2)?, named(4)?);
+        let (mut questions, mut room) = (Vec::new(), ROOM_FOR_QUESTIONS);
+        while !fields.is_over() {
+            let question = HomeQuestion::read(&mut fields)?;
+            let left = question.size().and_then(|it| room.checked_sub(it));
+            room = left.ok_or_else(|| fields.bad("question", b"(too long)"))?;
+            questions.push(question);
+        }
+        Ok(HomesRound {
+            asker,
+            number,
+            turns,
+            hops,
+            ends_sessions: flags & ENDS_SESSIONS != 0,
+            digest,
+            differs,
+            lacks_state,
+            is_old,
+            questions,
+        })
+    }
+
+    pub(super) fn push(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(b"HOMES");
+        push_director(self.asker, out);
+        for number in [self.number, self.turns, self.hops] {
+            push_field(number.into(), out);
+        }
+        match self.digest {
+            Some(digest) => push_field(digest, out),
+            None => out.push(b'\t'),
+        }
+        let named = [self.differs, self.lacks_state, self.is_old];
+        let bits = named.iter().zip([1, 2, 4]).filter(|it| it.0.is_some());
+        let flags =
+            bits.map(|it| it.1).sum::<u32>() + u32::from(self.ends_sessions) * ENDS_SESSIONS;
+        push_field(flags.into(), out);
+        for director in named.into_iter().flatten() {
+            push_director(director, out);
+        }
+        for question in &self.questions {
+            question.push(out);
+        }
+    }
+}
+
+fn push_text(text: &[u8], out: &mut Vec<u8>) {
+    out.push(b'\t');
+    escape_into(text, out);
+}
