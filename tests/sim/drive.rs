@@ -31,7 +31,8 @@ impl World {
         node.dark = false;
         let clocks = node.clocks(self.now);
         let memory = node.memory.take();
-        let mut process = Process::new(&self.options, me, &others, memory.as_ref(), clocks);
+        let disk = (memory.as_ref(), node.records_file.as_deref());
+        let mut process = Process::new(&self.options, me, &others, disk, clocks);
         if let Some(memory) = memory {
             memory.recall(&mut process, clocks.wall);
         }
@@ -108,6 +109,7 @@ impl World {
             }
         }
         self.tell_cores(n);
+        self.follow_records(n);
         self.catch_up(n);
         self.set_timer(n);
         self.inspect(n);

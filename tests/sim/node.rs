@@ -5,7 +5,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use homing_core::admission::has_room;
+use homing_core::homes::LocalHomes;
 use homing_core::parking::Parking;
+use homing_core::records::Records;
 use homing_core::ring::{ConnId, Limits, Now, Ring, Table, Tls};
 use homing_core::snapshot::Snapshot;
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
@@ -41,6 +43,7 @@ pub struct Node {
     pub skew: i64,
     /// What the next process finds on the disk.
     pub memory: Option<Memory>,
+    pub records_file: Option<Vec<u8>>,
 }
 
 pub struct Process {
@@ -69,6 +72,8 @@ pub struct Process {
     pub lease_end: u64,
     /// For bugs that are put in.
     pub before: Before,
+    /// The records are being written.
+    pub is_saving: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -110,6 +115,9 @@ pub struct SimTable {
     pub beside: Beside,
     /// Users whose sessions late kicks have not ended yet, by the serials of the kicks.
     pub ending: BTreeMap<u64, UserHash>,
+    pub homes: LocalHomes,
+    /// Whose sessions the proxy is to end.
+    pub ended_mailboxes: BTreeSet<Vec<u8>>,
 }
 
 impl SimTable {
@@ -207,6 +215,15 @@ impl Table for SimTable {
         self.ending.values().copied().collect()
     }
 
+    fn local_homes(&self) -> LocalHomes {
+        self.homes
+    }
+
+    fn sessions_of(&mut self, mailbox: &[u8], _: Option<&[u8]>, _: bool) -> usize {
+        self.ended_mailboxes.insert(mailbox.to_vec());
+        0
+    }
+
     fn room(&self) -> Result<(), Refusal> {
         has_room(self.users, self.limit)
     }
@@ -223,6 +240,7 @@ impl Node {
             dark: false,
             skew,
             memory: None,
+            records_file: None,
         }
     }
 
@@ -302,11 +320,14 @@ impl Process {
         options: &Options,
         me: DirectorId,
         others: &[DirectorId],
-        memory: Option<&Memory>,
+        (memory, records_file): (Option<&Memory>, Option<&[u8]>),
         now: Now,
     ) -> Process {
         let limits = limits(options, now);
         let mut director = director(options);
+        if let Some(file) = records_file {
+            *director.change_records() = Records::from_file(file).unwrap();
+        }
         if let Some(memory) = memory {
             let (backends, gone) = (&memory.backends, &memory.gone);
             director.recall(backends, gone, now.wall).unwrap();
@@ -338,6 +359,11 @@ impl Process {
                 read: vec![Arc::clone(&snapshot); options.cores],
                 beside: Beside::default(),
                 ending: BTreeMap::new(),
+                homes: LocalHomes {
+                    has_state_path: true,
+                    ..LocalHomes::default()
+                },
+                ended_mailboxes: BTreeSet::new(),
             },
             cores: (0..options.cores).map(|_| core()).collect(),
             notes: VecDeque::new(),
@@ -355,6 +381,7 @@ impl Process {
             paused_since: None,
             lease_end: 0,
             before: Before::default(),
+            is_saving: false,
             ring,
         }
     }

@@ -91,6 +91,9 @@ impl World {
     }
 
     pub fn open_session(&mut self, n: usize, user: usize, backend: IpAddr) {
+        if self.is_suspended(n, user) {
+            return;
+        }
         self.check_promise(user, backend);
         let id = self.next_session;
         self.next_session += 1;
@@ -243,7 +246,7 @@ impl World {
                 Kick::Moved(key) => key.hash.0 == hash,
                 Kick::Hash(of, except) => of.0 == hash && session.backend != *except,
                 Kick::User(name) => *name == format!("user{hash}").into_bytes(),
-                Kick::Alt(..) => false,
+                Kick::Alt(..) | Kick::AtDovecot(_) => false,
             }
     }
 

@@ -6,8 +6,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
 use homing_core::UserKey;
+use homing_core::records::Records;
 use homing_core::ring::{Answer, ConnId, Flush, FlushResult, Kick, Order, Ticket};
 use homing_wire::ring::DirectorId;
 
@@ -70,6 +72,8 @@ pub enum Event {
     Written(LinkId, usize),
     /// This side learns that its connection is gone.
     Ends(LinkId, usize),
+    /// These are on the disk.
+    RecordsWritten(At, Arc<Records>),
     Login,
     Return(usize),
     KeepAlive(u64),
@@ -471,6 +475,7 @@ impl World {
             Event::Arrive(id, from) => self.arrive(id, from),
             Event::Written(id, side) => self.written(id, side),
             Event::Ends(id, side) => self.ends(id, side),
+            Event::RecordsWritten(at, records) => self.records_written(at.node, &records),
             Event::Login => self.somebody_logs_in(),
             Event::Return(user) => self.user_logs_in(user),
             Event::KeepAlive(id) => self.keep_alive(id),
@@ -526,6 +531,7 @@ fn process_of(event: &Event) -> Option<At> {
         | Event::Claim(at, _)
         | Event::Kick(at, _, _)
         | Event::Flushed(at, _, _, _)
+        | Event::RecordsWritten(at, _)
         | Event::Syn(at, ..)
         | Event::Failed(at, _) => Some(*at),
         _ => None,

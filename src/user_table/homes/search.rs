@@ -140,7 +140,13 @@ impl HomeSearch {
             // An old tag must not end the sessions at a newer one.
             SearchStep::Passed => needs_ring(self) || versions != self.found_with,
             SearchStep::Cleared => versions != self.found_with,
-            // Without waiting for a quiet time: a long migration changes the records all the time.
+            // With the map's latest answer.
+            SearchStep::AskingRing(ref slot)
+                if slot.get() == Some(&Some(HomeVerdict::AskAgain)) =>
+            {
+                true
+            }
+            // Not for the records, which a long migration changes all the time. The next poll sees them.
             _ => versions.0 != self.found_with.0,
         };
         if is_outdated || is_superseded || matches!(self.step, SearchStep::Begin) {
@@ -191,17 +197,12 @@ impl HomeSearch {
             return Ok(true);
         };
         match slot.get() {
-            None => Ok(false),
+            // An answer that has come only now has called the wake.
+            None | Some(Some(HomeVerdict::AskAgain)) => Ok(false),
             Some(Some(HomeVerdict::Clear)) => {
                 table.homes.note_clear(&self.mailbox, self.tag(), now);
                 self.step = SearchStep::Cleared;
                 Ok(true)
-            }
-            // With the map's latest answer.
-            Some(Some(HomeVerdict::AskAgain)) => {
-                self.step = SearchStep::Begin;
-                (self.wake)();
-                Ok(false)
             }
             Some(Some(HomeVerdict::Disputed)) => Err(HomeRefusal::Disputed),
             Some(Some(HomeVerdict::Unsupported(why))) => Err(HomeRefusal::Unsupported(*why)),

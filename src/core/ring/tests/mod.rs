@@ -5,10 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::*;
+use crate::homes::{HomeVerdict, LocalHomes};
 use crate::snapshot_builder::{Config, Seed};
 use crate::user_hash::Template;
 use crate::users::{Decision, Note, SHARDS, Shard, shard_of};
 use crate::{DelayReason, Refusal, TagId, UserHash, Via};
+use homing_wire::ring::HomeQuestion;
 
 mod connections;
 mod drains;
@@ -16,6 +18,7 @@ mod everywhere;
 mod floods;
 mod gentle;
 mod history;
+mod homes;
 mod leases;
 mod news;
 mod planned;
@@ -48,6 +51,7 @@ pub(super) struct Users {
     pub(super) fenced: u32,
     /// The arguments of [`Table::displaced`].
     pub(super) displaced: Vec<Option<UserHash>>,
+    homes: homes::FakeHomes,
 }
 
 impl Users {
@@ -62,6 +66,7 @@ impl Users {
             stopped: Vec::new(),
             fenced: 0,
             displaced: Vec::new(),
+            homes: homes::FakeHomes::default(),
         }
     }
 }
@@ -107,6 +112,31 @@ impl Table for Users {
 
     fn end_all_sessions(&mut self) {
         self.fenced += 1;
+    }
+
+    fn local_homes(&self) -> LocalHomes {
+        self.homes.local
+    }
+
+    fn take_home_questions(&mut self) -> Vec<(u64, HomeQuestion)> {
+        std::mem::take(&mut self.homes.questions)
+    }
+
+    fn home_decided(&mut self, number: u64, verdict: HomeVerdict) {
+        self.homes.verdicts.push((number, verdict));
+    }
+
+    fn disputes_home(&mut self, question: &HomeQuestion) -> bool {
+        question.tag.as_deref() != Some(self.homes.tag.as_bytes())
+    }
+
+    fn sessions_of(&mut self, _: &[u8], keep_tag: Option<&[u8]>, ends: bool) -> usize {
+        let meant = self
+            .homes
+            .session
+            .iter_mut()
+            .filter(|it| Some(it.0.as_bytes()) != keep_tag);
+        meant.map(|it| it.1 |= ends).count()
     }
 
     fn room(&self) -> Result<(), Refusal> {
