@@ -123,8 +123,9 @@ fn a_confirmed_suspension_holds_everywhere_through_crashes_and_partitions() {
         ];
         world.after(0, Event::Fault);
         confirmed += operate(&mut world, &mut Rng::new(seed), seed);
-        world.options.faults = vec![Fault::Intruder];
-        world.run_until(world.now + 240 * SECOND);
+        // One more fault is planned already.
+        world.options.fault_every = 1_000_000 * SECOND;
+        world.run_until(world.now + 400 * SECOND);
         assert_eq!(world.violation, None, "seed {seed}");
         let files =
             Vec::from_iter((0..world.options.directors).map(|n| &world.nodes[n].records_file));

@@ -131,6 +131,8 @@ impl Machine for Script {
             | Input::Start
             | Input::Swept
             | Input::Query(_)
+            | Input::Homes
+            | Input::RecordsSaved(_)
             | Input::Ordered(_) => Recorded::Other,
         };
         self.recorded.push(recorded);
