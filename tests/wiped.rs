@@ -413,6 +413,7 @@ impl Relayed {
             io: driver::by_io_uring(wake.as_fd()).expect("a driver"),
             user_table: Arc::clone(&user_table),
             waits: Arc::new(Waits::default()),
+            waker: Arc::new(drop),
             seed: 1,
         };
         let mut relay = Relay::new(setup);

@@ -8,6 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::net::IpAddr;
 
+use homing_wire::home::HomeFault;
+use homing_wire::metrics::{Exposition, Kind};
+
 use crate::{DelayReason, Mono, Refusal, Via, Wall};
 
 /// Entries in each of the two lists; some hundred bytes each.
@@ -54,6 +57,8 @@ pub enum Reason {
     Credentials,
     /// The client has tried to log in without the TLS that it needs.
     ClientNoTls,
+    /// The user does not reach its home.
+    Home(HomeFault),
 }
 
 impl Reason {
@@ -65,6 +70,7 @@ impl Reason {
             Reason::TimedOut(DelayReason::Weak) => "user_weak",
             Reason::TimedOut(DelayReason::Killing) => "user_moving",
             Reason::TimedOut(DelayReason::NoBackend) => "no_backend",
+            Reason::TimedOut(DelayReason::Home) => HomeFault::TimedOut.word(),
             Reason::Refused(Refusal::TableFull) => "table_full",
             Reason::Refused(Refusal::TooManyNewUsers) => "too_many_new_users",
             Reason::Refused(Refusal::NoSuchTag) => "no_such_tag",
@@ -78,12 +84,17 @@ impl Reason {
             Reason::Backend(Trouble::Other) => "backend_other",
             Reason::Credentials => "credentials",
             Reason::ClientNoTls => "client_no_tls",
+            Reason::Home(fault) => fault.word(),
         }
     }
 
     /// Whether the tier is at fault, and not who logs in.
     pub fn is_ours(self) -> bool {
-        !matches!(self, Reason::Credentials | Reason::ClientNoTls)
+        match self {
+            Reason::Credentials | Reason::ClientNoTls => false,
+            Reason::Home(fault) => !fault.is_intended(),
+            _ => true,
+        }
     }
 }
 
@@ -95,6 +106,7 @@ impl fmt::Display for Reason {
             Reason::TimedOut(DelayReason::Weak) => "the directors did not confirm the user's place",
             Reason::TimedOut(DelayReason::Killing) => "the user was being moved",
             Reason::TimedOut(DelayReason::NoBackend) => "no backend took the user",
+            Reason::TimedOut(DelayReason::Home) => HomeFault::TimedOut.text(),
             Reason::Refused(Refusal::TableFull) => "the user table is full (user_table_limit)",
             Reason::Refused(Refusal::TooManyNewUsers) => "too many new users (new_user_rate)",
             Reason::Refused(Refusal::NoSuchTag) => "no backend has the user's tag",
@@ -108,6 +120,7 @@ impl fmt::Display for Reason {
             Reason::Backend(Trouble::Other) => "the backend failed",
             Reason::Credentials => "refused, mostly a wrong name or password",
             Reason::ClientNoTls => "the client did not use TLS",
+            Reason::Home(fault) => fault.text(),
         })
     }
 }
@@ -180,11 +193,16 @@ pub struct Failures {
     ours: VecDeque<Kept>,
     theirs: VecDeque<Kept>,
     counters: BTreeMap<Reason, Counter>,
+    /// Since the start, by [`HomeFault`].
+    not_home: [u64; HomeFault::ALL.len()],
 }
 
 impl Failures {
     /// A login has failed.
     pub fn add(&mut self, mut failure: Failure, wall: Wall, mono: Mono) {
+        if let Reason::Home(fault) = failure.reason {
+            self.count_home(fault);
+        }
         let new = || Counter {
             slices: [0; SLICES],
             last: mono,
@@ -210,6 +228,19 @@ impl Failures {
             first: known.map_or(wall, |it| it.first),
             last: wall,
         });
+    }
+
+    /// Counts a user who has not reached its home, without an entry in the lists.
+    pub fn count_home(&mut self, fault: HomeFault) {
+        self.not_home[fault as usize] += 1;
+    }
+
+    /// Writes how often users have not reached their homes.
+    pub fn write_metrics(&self, out: &mut Exposition) {
+        let help = "Logins, lookups, deliveries, commands and quota checks that user_map or a suspension has stopped.";
+        out.family("homing_home_failures", Kind::Counter, help);
+        let reasons = HomeFault::ALL.map(HomeFault::word);
+        out.samples("reason", reasons.iter().zip(self.not_home));
     }
 
     /// The last ones: faults of the tier first, then refused users; of both the newest first.

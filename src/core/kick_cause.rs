@@ -64,6 +64,17 @@ pub struct KickCause {
     new_backend: Option<IpAddr>,
 }
 
+impl KickCause {
+    /// A cause that is no command about backends, such as a suspension.
+    pub fn named(what: &'static str) -> KickCause {
+        KickCause {
+            what,
+            operator: None,
+            new_backend: None,
+        }
+    }
+}
+
 impl fmt::Display for KickCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.what)?;

@@ -121,16 +121,19 @@ pub enum DelayReason {
     Killing,
     /// The tag has no usable backend.
     NoBackend,
+    /// `user_map` or the ring has not said yet where the user's home is.
+    Home,
 }
 
 impl DelayReason {
     /// Every reason, in the order of [`DelayReason::index`].
-    pub const ALL: [DelayReason; 5] = [
+    pub const ALL: [DelayReason; 6] = [
         DelayReason::NotHandshaked,
         DelayReason::NotSynced,
         DelayReason::Weak,
         DelayReason::Killing,
         DelayReason::NoBackend,
+        DelayReason::Home,
     ];
 
     /// Position in [`DelayReason::ALL`], for counters by reason.
@@ -147,6 +150,7 @@ impl fmt::Display for DelayReason {
             DelayReason::Weak => "weak user",
             DelayReason::Killing => "kill waiting",
             DelayReason::NoBackend => "no hosts",
+            DelayReason::Home => "home unknown",
         })
     }
 }

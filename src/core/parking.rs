@@ -94,6 +94,11 @@ impl<T> Parking<T> {
         self.waiting.get(&id.0)
     }
 
+    /// The caller's part of it.
+    pub fn lookup_mut(&mut self, id: ParkedId) -> Option<&mut T> {
+        self.waiting.get_mut(&id.0).map(|it| &mut it.lookup)
+    }
+
     /// The reason of any lookup to wait may be gone: all must be tried again.
     pub fn wake_all(&mut self) {
         self.woken_up_to = Some(0);
@@ -150,6 +155,16 @@ impl<T> Parking<T> {
             let old = std::mem::replace(&mut parked.key, key);
             old.map(|old| self.by_key.remove(&(old, id.0)));
             self.by_key.extend(key.map(|key| (key, id.0)));
+        }
+    }
+
+    /// A lookup must be answered by `deadline`, unless its own is sooner.
+    pub fn hasten(&mut self, id: ParkedId, deadline: Mono) {
+        let parked = self.waiting.get_mut(&id.0);
+        if let Some(parked) = parked.filter(|it| deadline < it.deadline) {
+            let old = std::mem::replace(&mut parked.deadline, deadline);
+            self.by_deadline.remove(&(old, id.0));
+            self.by_deadline.insert((deadline, id.0), ());
         }
     }
 

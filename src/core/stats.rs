@@ -24,7 +24,7 @@ pub struct Stats {
     /// Lookups answered with a backend, by [`Socket`].
     pub answered: [u64; 3],
     /// Lookups answered with a temporary failure at their deadline, by [`DelayReason`].
-    pub timed_out: [u64; 5],
+    pub timed_out: [u64; DelayReason::ALL.len()],
     /// New users refused, by [`Refusal`].
     pub refused: [u64; Refusal::ALL.len()],
     /// Lookups that failed because of the passdb's answer.
@@ -51,7 +51,7 @@ pub struct Stats {
     /// [`Socket`], in nanoseconds.
     pub latency: [Histogram<u64>; 3],
     /// How long waiting lookups waited, by [`DelayReason`], in nanoseconds.
-    pub delay: [Histogram<u64>; 5],
+    pub delay: [Histogram<u64>; DelayReason::ALL.len()],
 }
 
 /// What several cores have counted, each as of when it answered.
@@ -108,7 +108,7 @@ impl Default for Stats {
     fn default() -> Self {
         Stats {
             answered: [0; 3],
-            timed_out: [0; 5],
+            timed_out: [0; DelayReason::ALL.len()],
             refused: [0; Refusal::ALL.len()],
             misconfigured: 0,
             created: 0,

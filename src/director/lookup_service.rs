@@ -74,10 +74,12 @@ impl LookupService {
             threads: Mutex::default(),
         };
         for core in 0..count {
+            let cores = Arc::clone(&service.cores);
             let setup = Setup {
                 io: driver::new(service.cores.mailbox_of(core).as_fd())?,
                 user_table: Arc::clone(&service.user_table),
                 waits: service.cores.waits_of(core),
+                waker: Arc::new(move |user| cores.send(core, Message::Woken([user].into()))),
                 seed: seed.rotate_left(core as u32 % 64) ^ core as u64,
             };
             service.start_core(core, setup)?;

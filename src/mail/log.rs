@@ -4,6 +4,8 @@ use std::fmt::{self, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use homing_wire::home::HomeFailure;
+
 use super::Refusal;
 use super::origin::Origin;
 use super::sasl::{Credentials, Mechanism};
@@ -90,6 +92,13 @@ pub enum Event {
         /// Its words.
         words: String,
     },
+    /// The user does not reach its home. No backend is at fault.
+    NotHome {
+        /// Why.
+        failure: HomeFailure,
+        /// It counts as a wrong password.
+        is_guess: bool,
+    },
     /// The reader has gone, after it had waited for the answer to its login.
     GivenUp {
         /// The backend that was being tried.
@@ -155,6 +164,7 @@ impl Event {
     pub fn level(&self) -> Level {
         match self {
             Event::Failed { .. } => Level::Error,
+            Event::NotHome { failure, .. } if !failure.fault.is_intended() => Level::Error,
             Event::Again { .. } => Level::Warning,
             _ => Level::Info,
         }
@@ -216,6 +226,10 @@ impl fmt::Display for Words<'_> {
                 write!(f, "{about}{why} - reconnecting (attempt #{attempt})")
             }
             Event::Failed { backend, why, .. } => write!(f, "{}{why}", proxy(backend)),
+            Event::NotHome { failure, is_guess } => {
+                let code = if *is_guess { "[AUTH] " } else { "" };
+                write!(f, "{}Login failed: {code}{failure}", proxy(&None))
+            }
             Event::GivenUp { backend, after } => {
                 let (about, seconds) = (proxy(backend), after.as_secs());
                 write!(

@@ -13,7 +13,8 @@ use super::descriptors;
 use crate::clock;
 use crate::io::wait;
 use homing_wire::takeover::{
-    Fault, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello, knows_carry_over, knows_permits,
+    Fault, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello, knows_carry_over,
+    knows_mailboxes, knows_permits,
 };
 use homing_wire::time::Mono;
 
@@ -79,6 +80,8 @@ pub struct Channel {
     pub knows_permits: bool,
     /// The same for [`Kind::CarryOver`].
     pub knows_carry_over: bool,
+    /// The same for [`Kind::Mailboxes`].
+    pub knows_mailboxes: bool,
 }
 
 impl Channel {
@@ -90,6 +93,7 @@ impl Channel {
             inbox: None,
             knows_permits: false,
             knows_carry_over: false,
+            knows_mailboxes: false,
         };
         channel.allow(limit);
         channel
@@ -123,6 +127,7 @@ impl Channel {
         let hello = self.expect(Kind::Hello)?;
         self.knows_permits = knows_permits(&hello.payload);
         self.knows_carry_over = knows_carry_over(&hello.payload);
+        self.knows_mailboxes = knows_mailboxes(&hello.payload);
         Ok(check_hello(&hello.payload)?)
     }
 

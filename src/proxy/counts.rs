@@ -110,7 +110,13 @@ impl Counts {
             let key = (protocol.name(), failure(*trouble));
             *self.counters().failures.entry(key).or_default() += 1;
         }
-        if let Event::Refused { cause, .. } = event {
+        let refusal = match event {
+            Event::Refused { cause, .. } => Some(*cause),
+            Event::NotHome { is_guess: true, .. } => Some(Cause::Credentials),
+            Event::NotHome { failure, .. } => failure.fault.is_intended().then_some(Cause::Other),
+            _ => None,
+        };
+        if let Some(cause) = refusal {
             let reason = match cause {
                 Cause::Credentials => REFUSALS[0],
                 Cause::Limit => REFUSALS[1],
@@ -133,7 +139,8 @@ impl Counts {
         let result = match event {
             Event::Started { .. } => RESULTS[0],
             Event::Refused { .. } => RESULTS[1],
-            Event::Failed { .. } => RESULTS[2],
+            Event::NotHome { .. } if refusal.is_some() => RESULTS[1],
+            Event::Failed { .. } | Event::NotHome { .. } => RESULTS[2],
             Event::Again { .. }
             | Event::GivenUp { .. }
             | Event::TlsRequired { .. }

@@ -16,7 +16,8 @@ use std::sync::{Arc, OnceLock};
 use crossbeam::channel::Sender;
 use homing_core::Mono;
 use homing_net::mailbox::Mailbox;
-use homing_wire::takeover::PlaceAnswer;
+use homing_user_table::homes::Wake;
+use homing_wire::takeover::MailboxAnswer;
 
 use crate::accept_pause::AcceptPause;
 use crate::config::Served;
@@ -24,7 +25,7 @@ use crate::counts::Counts;
 use crate::handover::{Asker, Portion, Successor};
 use crate::login_turns::LoginTurns;
 use crate::penalties::SharedPenalties;
-use crate::registry::{Registry, SessionGuard, SessionInfo};
+use crate::registry::Registry;
 use crate::routed::Spooled;
 use crate::secured::Secured;
 use crate::shutdown::Retirement;
@@ -62,7 +63,7 @@ pub(crate) enum ThreadCommand {
     CheckPlace(Option<usize>),
     /// End a connection before its login: another thread needs room for a client that has arrived at this time.
     MakeRoom(Mono),
-    /// This connection's turn at the password check, or at its backend, may have come.
+    /// This connection's turn at the password check, or at its backend, may have come. Or its user's home is known.
     Wake(usize),
     /// The spool's thread has done a job.
     Spooled(Spooled),
@@ -71,7 +72,7 @@ pub(crate) enum ThreadCommand {
     /// The next process is ready for this thread's next portion.
     Departed,
     /// The next process has answered a question.
-    Answered(Asker, PlaceAnswer),
+    Answered(Asker, MailboxAnswer),
     /// Go on with these sessions of the last process.
     Adopt(Portion),
     /// For the last thread: the portion of this sender is adopted.
@@ -112,8 +113,9 @@ impl ThreadLink {
         self.registry.banned.has(client, now)
     }
 
-    /// A session has begun at `since`, and lasts as long as the guard. `key`: its key in this thread.
-    pub fn enter(&self, key: u64, about: SessionInfo, id: &str, since: Mono) -> SessionGuard {
-        self.registry.enter((self.thread, key), about, id, since)
+    /// What sends [`ThreadCommand::Wake`] with this key to this thread.
+    pub fn waker(&self, key: usize) -> Wake {
+        let commands = Arc::clone(&self.commands);
+        Arc::new(move || commands.send(ThreadCommand::Wake(key)))
     }
 }

@@ -24,7 +24,7 @@
 //! | `origin` | where a client comes from |
 //! | `own_certificate` | that of a proxy whose settings have none |
 //! | `penalties` | when a login has its password checked, and how long a wrong one delays it |
-//! | `placement` | where a mailbox lives |
+//! | `home_gate`, `placement` | which tag a mailbox has, and whether it is suspended; where it lives |
 //! | `pool` | backends of one listener alone |
 //! | `routed` | clients of LMTP, doveadm and quota-status, who name users without a login |
 //! | [`registry`] | the live sessions |
@@ -62,6 +62,7 @@ mod connection;
 mod context;
 pub mod counts;
 mod handover;
+mod home_gate;
 pub mod kept_file;
 mod link;
 mod listeners;

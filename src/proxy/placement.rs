@@ -6,7 +6,7 @@ use std::sync::Arc;
 use homing_mail::session::{Claim, Destination};
 
 use super::link::ThreadLink;
-use super::registry::{Registry, SessionInfo};
+use super::registry::{LiveSession, Registry, SessionInfo};
 use super::secured::Secured;
 use homing_core::failures::Failure;
 use homing_core::kick_cause::{KickCause, KickedSession};
@@ -18,9 +18,9 @@ use homing_user_table::permit::Permit;
 use homing_user_table::{SnapshotCache, UserTable};
 use homing_wire::takeover::PlaceAnswer;
 
-/// Sessions that end in a round because their mailboxes have other names. All at once would hold up the others of their
-/// thread, and come back in a storm.
-const MOST_RENAMED: usize = 500;
+/// Sessions that end in a round because their mailboxes have other names or homes. All at once would hold up the others of
+/// their thread, and come back in a storm.
+pub(crate) const MOST_RENAMED: usize = 500;
 
 /// A thread's view of the user table.
 pub(super) struct Placement {
@@ -167,10 +167,13 @@ impl Placement {
     pub fn kick_cause(
         &mut self,
         key: Option<UserKey>,
-        session: &SessionInfo,
+        live: &LiveSession,
         now: Mono,
     ) -> Option<KickCause> {
-        let snapshot = self.snapshot.load();
+        if let Some(cause) = live.cause_by_name() {
+            return Some(KickCause::named(cause));
+        }
+        let (session, snapshot) = (&live.about, self.snapshot.load());
         let known = key.and_then(|key| self.user_table.peek(key, clock::wall(), snapshot));
         let home = known.and_then(|entry| snapshot.backend(entry.backend()));
         let kicked = KickedSession {
@@ -238,6 +241,16 @@ impl Placement {
     /// The snapshot as it is now.
     pub fn snapshot(&mut self) -> Arc<Snapshot> {
         Arc::clone(self.snapshot.load())
+    }
+
+    /// Whether there is neither a map nor a suspension.
+    pub fn are_homes_idle(&mut self) -> bool {
+        self.user_table.homes.is_idle(self.snapshot.load())
+    }
+
+    /// What all threads share.
+    pub fn user_table(&self) -> &UserTable {
+        &self.user_table
     }
 
     /// Whether [`Placement::is_renamed`] may find more sessions in this round.

@@ -55,6 +55,7 @@ fn failure(event: &Event, session: &Session, protocol: Protocol) -> Option<Failu
             (backend, Reason::Backend(Trouble::Connection), why)
         }
         Event::Refused { backend, words, .. } => (backend, Reason::Credentials, words.clone()),
+        Event::NotHome { failure, .. } => (&None, Reason::Home(failure.fault), failure.why.clone()),
         Event::TlsRequired { .. } => (&None, Reason::ClientNoTls, TLS_REQUIRED.to_owned()),
         _ => return None,
     };

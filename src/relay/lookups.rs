@@ -1,22 +1,26 @@
 //! Replies that ask for a backend: answered at once, parked, woken, failed at their deadline.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use homing_mail::Secret;
 
+use super::homes::{Home, wake_key};
 use super::login_process::{Conn, Greeting, Next, Role, send_cancels};
 use super::requests::{Asked, Client, Requests};
 use super::{ConnId, Context, Relay};
 use homing_core::failures::Reason;
 use homing_core::lookup::{
     Answer, LookupRequest, Question, Socket, answer, write_answer, write_failure, write_too_long,
+    write_wrong_password,
 };
 use homing_core::parking::{Parked, ParkedId};
 use homing_core::user_hash::cut_master_user;
 use homing_core::users::Decision;
-use homing_core::{BackendSlot, DelayReason, Mono, Refusal, UserHash, Via};
+use homing_core::{BackendSlot, DelayReason, Mono, Refusal, UserHash, UserKey, Via};
 use homing_wire::anvil::can_be_told;
 use homing_wire::auth::{Found, Reply, parse_refused, parse_reply};
+use homing_wire::home::HomeFailure;
 use homing_wire::line::{fields, number, unescape};
 
 /// First minor version of auth's protocol whose login processes can be told the user's hash, and
@@ -38,12 +42,12 @@ pub enum Line {
 }
 
 /// A lookup that waits.
-#[derive(Debug)]
 pub struct Waiting {
     pub(super) id: ConnId,
     pub(super) socket: Socket,
     pub(super) line: Secret,
     pub(super) question: Question,
+    pub(super) home: Home,
     pub(super) add_hash: bool,
     pub(super) about: LogAbout,
 }
@@ -57,7 +61,7 @@ pub struct LogAbout {
 }
 
 impl LogAbout {
-    fn of(line: &[u8], socket: Socket, requests: &Requests, asked: Asked) -> LogAbout {
+    pub(super) fn of(line: &[u8], socket: Socket, requests: &Requests, asked: Asked) -> LogAbout {
         LogAbout {
             client: requests.client(asked),
             ..LogAbout::with_session(line, socket, requests.session(asked))
@@ -92,10 +96,11 @@ impl Domains {
 }
 
 /// What a lookup came to.
-enum Outcome {
+pub(super) enum Outcome {
     Backend(BackendSlot),
     Wait(DelayReason),
     Refuse(Refusal),
+    NotHome(Box<HomeFailure>),
 }
 
 /// Whether this is the first line that an authreply client must send.
@@ -186,6 +191,9 @@ fn found_reply(line: &[u8], found: &Found<'_>, conn: &mut Conn, cx: &mut Context
     }
     let local = || conn.requests.local(asked);
     let Some(demand) = LookupRequest::of(found, conn.socket(), local, &cx.snapshot) else {
+        if cx.has_homes && cx.refuse_if_suspended(line, (found, asked), conn) {
+            return Line::Kept;
+        }
         return Line::Passed;
     };
     let has_domain = demand.0.contains(&b'@');
@@ -212,7 +220,7 @@ fn found_reply(line: &[u8], found: &Found<'_>, conn: &mut Conn, cx: &mut Context
 /// Answers the lookup that auth's `line` asked for. False: it waits.
 pub(super) fn answer_found(
     line: &[u8],
-    question: Question,
+    mut question: Question,
     asked: Asked,
     conn: &mut Conn,
     id: ConnId,
@@ -220,10 +228,11 @@ pub(super) fn answer_found(
 ) -> bool {
     let socket = conn.socket();
     let add_hash = socket == Socket::Login && conn.auth_minor >= MINOR_WITH_USER_FIELDS;
-    match cx.look_up(&question) {
+    let mut home = Home::Unasked;
+    match cx.decide((line, socket), &mut question, &mut home) {
         Outcome::Backend(slot) => {
             let about = || LogAbout::of(line, socket, &conn.requests, asked);
-            let mut out = std::mem::take(&mut cx.out);
+            let mut out = take(&mut cx.out);
             let answer = cx.write(line, &question, slot, add_hash, socket, &mut out, about);
             cx.out = out;
             if answer != Answer::Here {
@@ -231,9 +240,9 @@ pub(super) fn answer_found(
             }
             true
         }
-        Outcome::Refuse(refusal) => {
+        refusal @ (Outcome::Refuse(_) | Outcome::NotHome(_)) => {
             cx.refuse(
-                refusal,
+                &refusal,
                 &question,
                 &LogAbout::of(line, socket, &conn.requests, asked),
             );
@@ -247,6 +256,7 @@ pub(super) fn answer_found(
                 socket,
                 line: Secret::new(line.to_vec()),
                 question,
+                home,
                 add_hash,
                 about: LogAbout::of(line, socket, &conn.requests, asked),
             };
@@ -261,11 +271,34 @@ fn to_cancel(socket: Socket, question: &Question, line: &[u8]) -> Option<u32> {
     id_of(line).filter(|_| waits)
 }
 
-fn id_of(line: &[u8]) -> Option<u32> {
+pub(super) fn id_of(line: &[u8]) -> Option<u32> {
     line.split(|&byte| byte == b'\t').nth(1).and_then(number)
 }
 
 impl Context {
+    /// The user's home first, and then the backend there.
+    fn decide(
+        &mut self,
+        reply: (&[u8], Socket),
+        question: &mut Question,
+        home: &mut Home,
+    ) -> Outcome {
+        if (self.has_homes || !matches!(home, Home::Unasked))
+            && let Some(outcome) = self.find_home(reply, question, home)
+        {
+            return outcome;
+        }
+        self.look_up(question)
+    }
+
+    /// By which identity a lookup is woken that waits for `reason`.
+    fn parked_key(&self, question: &Question, reason: DelayReason) -> Option<UserKey> {
+        match reason {
+            DelayReason::Home => Some(wake_key(question)),
+            _ => question.key(&self.snapshot),
+        }
+    }
+
     fn look_up(&mut self, question: &Question) -> Outcome {
         for _ in 0..TRIES {
             let Some(key) = question.key(&self.snapshot) else {
@@ -321,7 +354,7 @@ impl Context {
         match answer {
             Answer::Misconfigured(why) => {
                 self.stats.misconfigured += 1;
-                self.report_failure(Reason::Misconfigured, question, &about(), why);
+                self.report_failure(Reason::Misconfigured, &question.tag, &about(), why);
             }
             _ => self.stats.answered[socket.index()] += 1,
         }
@@ -340,13 +373,19 @@ impl Context {
         }
     }
 
-    fn refuse(&mut self, refusal: Refusal, question: &Question, about: &LogAbout) {
+    /// Counts and logs a lookup that fails at once.
+    fn refuse(&mut self, outcome: &Outcome, question: &Question, about: &LogAbout) {
+        let refusal = match outcome {
+            Outcome::Refuse(refusal) => *refusal,
+            Outcome::NotHome(failure) => return self.report_home(failure, &question.tag, about),
+            Outcome::Backend(_) | Outcome::Wait(_) => return,
+        };
         self.stats.refused[refusal.index()] += 1;
         let why = match refusal {
             Refusal::NoSuchTag => self.lacking(&question.tag),
             Refusal::TableFull | Refusal::TooManyNewUsers => refusal.to_string(),
         };
-        self.report_failure(Reason::Refused(refusal), question, about, &why);
+        self.report_failure(Reason::Refused(refusal), &question.tag, about, &why);
     }
 
     /// True: there is no room, and it was answered with a failure.
@@ -359,8 +398,8 @@ impl Context {
         let parked = Parked {
             reason,
             since: self.now,
-            deadline,
-            key: waiting.question.key(&self.snapshot),
+            deadline: waiting.home.deadline(self.now).unwrap_or(deadline),
+            key: self.parked_key(&waiting.question, reason),
             bytes: waiting.line.len(),
             lookup: waiting,
         };
@@ -386,7 +425,7 @@ impl Context {
                 write_failure(line, &mut self.out);
                 conn.cancels.extend(to_cancel(*socket, question, line));
                 let why = "too many lookups are waiting";
-                self.report_failure(Reason::Crowded, question, &full.lookup.about, why);
+                self.report_failure(Reason::Crowded, &question.tag, &full.lookup.about, why);
                 true
             }
         }
@@ -411,17 +450,24 @@ impl Relay {
             let Some((place, parked)) = self.cx.parking.next_woken() else {
                 return;
             };
-            let question = parked.lookup.question.clone();
-            match self.cx.look_up(&question) {
-                Outcome::Wait(reason) => {
-                    let key = question.key(&self.cx.snapshot);
-                    self.cx.parking.waits_on(place, reason, key);
-                }
-                outcome => {
-                    if let Some(parked) = self.cx.parking.remove(place) {
-                        self.answer_parked(place, parked, &outcome);
-                    }
-                }
+            let (lookup, since) = (&mut parked.lookup, parked.since);
+            let (mut question, mut home) = (lookup.question.clone(), take(&mut lookup.home));
+            let (line, socket) = (take(&mut lookup.line), lookup.socket);
+            let outcome = self.cx.decide((&line, socket), &mut question, &mut home);
+            if let Outcome::Wait(reason) = outcome {
+                let key = self.cx.parked_key(&question, reason);
+                self.cx.parking.waits_on(place, reason, key);
+            }
+            if let Some(deadline) = home.deadline(since) {
+                self.cx.parking.hasten(place, deadline);
+            }
+            if let Some(lookup) = self.cx.parking.lookup_mut(place) {
+                (lookup.line, lookup.question, lookup.home) = (line, question, home);
+            }
+            if !matches!(outcome, Outcome::Wait(_))
+                && let Some(parked) = self.cx.parking.remove(place)
+            {
+                self.answer_parked(place, parked, &outcome);
             }
         }
     }
@@ -441,6 +487,7 @@ impl Relay {
             question,
             add_hash,
             about,
+            ..
         } = lookup;
         let mut out = Secret::default();
         let mut cancel = None;
@@ -452,8 +499,8 @@ impl Relay {
                     cancel = to_cancel(socket, &question, &line);
                 }
             }
-            Outcome::Refuse(refusal) => {
-                self.cx.refuse(refusal, &question, &about);
+            Outcome::Refuse(_) | Outcome::NotHome(_) => {
+                self.cx.refuse(outcome, &question, &about);
                 write_failure(&line, &mut out);
                 cancel = to_cancel(socket, &question, &line);
             }
@@ -481,20 +528,26 @@ impl Relay {
             let Some((place, parked)) = self.cx.parking.pop_expired(self.cx.now) else {
                 return;
             };
-            self.cx.stats.timed_out[parked.reason.index()] += 1;
-            self.cx
-                .stats
-                .waited(parked.reason, self.cx.now.since(parked.since));
-            self.cx.report_timeout(&parked);
             let mut out = Secret::default();
             let Waiting {
                 id,
                 socket,
                 question,
                 line,
+                home,
+                about,
                 ..
             } = &parked.lookup;
-            write_failure(line, &mut out);
+            if let Home::Missing(failure) = home {
+                self.cx.report_home(failure, &question.tag, about);
+                write_wrong_password(line, &about.user, &mut out);
+            } else {
+                let waited = self.cx.now.since(parked.since);
+                self.cx.stats.timed_out[parked.reason.index()] += 1;
+                self.cx.stats.waited(parked.reason, waited);
+                self.cx.report_timeout(&parked);
+                write_failure(line, &mut out);
+            }
             self.deliver(*id, place, out, to_cancel(*socket, question, line));
         }
     }

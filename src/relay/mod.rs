@@ -10,6 +10,7 @@
 //! | `pace`, [`waits`] | how fast lookups come; whether some wait |
 //! | `forward` | moves bytes between a client and auth |
 //! | `lookups` | answers replies that ask for a backend, and those that had to wait |
+//! | `homes` | gives a lookup the tag of its user's home, or refuses it |
 //! | `report` | what is logged about lookups |
 //!
 //! A driver ([`driver`]) says what happens to the sockets; there is no task per connection.
@@ -17,6 +18,7 @@
 //! by another process.
 
 mod forward;
+mod homes;
 pub mod login_process;
 mod lookup_batch;
 mod lookups;
@@ -76,6 +78,9 @@ impl ConnId {
     }
 }
 
+/// Has [`Relay::wake`] called for a user, from any thread.
+pub type Waker = Arc<dyn Fn(UserKey) + Send + Sync>;
+
 /// What a relay is given.
 pub struct Setup {
     /// What happens to its sockets.
@@ -84,6 +89,8 @@ pub struct Setup {
     pub user_table: Arc<UserTable>,
     /// Where it says whether lookups wait.
     pub waits: Arc<Waits>,
+    /// For lookups that wait for their user's home.
+    pub waker: Waker,
     /// Seed of the jitter between dials.
     pub seed: u64,
 }
@@ -107,6 +114,9 @@ struct Context {
     waits: Arc<Waits>,
     /// What was last said there.
     said_waits: bool,
+    waker: Waker,
+    /// There is a map, or a suspension.
+    has_homes: bool,
     config: ConfigCache,
     cache: SnapshotCache,
     snapshot: Arc<Snapshot>,
@@ -130,11 +140,13 @@ impl Relay {
         let cache = setup.user_table.cache();
         let snapshot = setup.user_table.snapshot();
         let random = setup.seed | 1;
-        let cx = Context {
+        let mut cx = Context {
             config: setup.user_table.config().cache(),
             user_table: setup.user_table,
             waits: setup.waits,
             said_waits: false,
+            waker: setup.waker,
+            has_homes: false,
             cache,
             snapshot,
             parking: Parking::default(),
@@ -150,6 +162,7 @@ impl Relay {
             wall: clock::wall(),
             random,
         };
+        cx.heed_homes();
         Relay {
             conns: Slab::new(),
             io: setup.io,
@@ -210,6 +223,7 @@ impl Relay {
             self.cx.snapshot = Arc::clone(snapshot);
             self.cx.parking.wake_all();
         }
+        self.cx.heed_homes();
         Ok(())
     }
 

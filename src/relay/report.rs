@@ -8,11 +8,12 @@ use super::lookups::{LogAbout, Waiting};
 use super::requests::Client;
 use homing_core::failures::{Failure, Reason};
 use homing_core::log_limit::{LogLimit, left_out};
-use homing_core::lookup::{Question, Socket};
+use homing_core::lookup::Socket;
 use homing_core::parking::Parked;
 use homing_core::user_hash::cut_master_user;
 use homing_core::{DelayReason, Refusal, Via};
 use homing_wire::auth::Refused;
+use homing_wire::home::{HomeFailure, HomeFault};
 use homing_wire::line::TooLong;
 use homing_wire::words::counted;
 
@@ -24,6 +25,7 @@ const NAME_SHOWN: usize = 40;
 pub struct Limits {
     timed_out: [LogLimit; DelayReason::ALL.len()],
     refused: [LogLimit; Refusal::ALL.len()],
+    not_home: [LogLimit; HomeFault::ALL.len()],
     misconfigured: LogLimit,
     crowded: LogLimit,
     dial: LogLimit,
@@ -41,6 +43,7 @@ impl Default for Limits {
         Limits {
             timed_out: Default::default(),
             refused: Default::default(),
+            not_home: Default::default(),
             misconfigured: LogLimit::default(),
             crowded: LogLimit::default(),
             dial: LogLimit::default(),
@@ -61,6 +64,7 @@ impl Limits {
         match reason {
             Reason::TimedOut(reason) => &mut self.timed_out[reason.index()],
             Reason::Refused(refusal) => &mut self.refused[refusal.index()],
+            Reason::Home(fault) => &mut self.not_home[fault as usize],
             Reason::Crowded => &mut self.crowded,
             // The others are those of the mail proxy.
             _ => &mut self.misconfigured,
@@ -78,7 +82,7 @@ impl Context {
     pub(super) fn report_failure(
         &mut self,
         reason: Reason,
-        question: &Question,
+        tag: &[u8],
         about: &LogAbout,
         why: &str,
     ) {
@@ -90,7 +94,7 @@ impl Context {
         } = about.client.clone();
         let failure = Failure {
             user: String::from_utf8_lossy(user).into_owned(),
-            tag: String::from_utf8_lossy(&question.tag).into_owned(),
+            tag: String::from_utf8_lossy(tag).into_owned(),
             reason,
             why: why.to_owned(),
             protocol,
@@ -106,11 +110,16 @@ impl Context {
             return;
         };
         let user = printable(user);
-        tracing::error!(
-            session = about.session,
-            "User {user} host lookup failed: {why}{}",
-            left_out(more)
-        );
+        let line = format!("User {user} host lookup failed: {why}{}", left_out(more));
+        match reason.is_ours() {
+            true => tracing::error!(session = about.session, "{line}"),
+            false => tracing::info!(session = about.session, "{line}"),
+        }
+    }
+
+    /// A lookup's user has not reached its home.
+    pub(super) fn report_home(&mut self, failure: &HomeFailure, tag: &[u8], about: &LogAbout) {
+        self.report_failure(Reason::Home(failure.fault), tag, about, &failure.why);
     }
 
     /// Auth has refused a login. Its own log says so; operators ask here too.
@@ -143,6 +152,10 @@ impl Context {
     pub(super) fn lacking(&self, tag: &[u8]) -> String {
         match tag {
             [] => "no backend is without a tag, and the passdb returns no director_tag".to_owned(),
+            tag if self.user_table.homes.map().is_some() => format!(
+                "no backend has the tag {} that user_map or the passdb returns; homing status shows the tags",
+                printable(tag)
+            ),
             tag => format!(
                 "no backend has the tag {} that the passdb returns (director_tag); homing status shows the tags",
                 printable(tag)
@@ -153,6 +166,10 @@ impl Context {
     /// A lookup waited until its deadline.
     pub(super) fn report_timeout(&mut self, parked: &Parked<Waiting>) {
         let question = parked.lookup.question();
+        if parked.reason == DelayReason::Home {
+            let about = &parked.lookup.about;
+            return self.report_home(&HomeFailure::timed_out(), &question.tag, about);
+        }
         let tag = match &*question.tag {
             [] => String::new(),
             tag => format!(", tag={}", printable(tag)),
@@ -172,7 +189,7 @@ impl Context {
             question.hash.0,
         );
         let reason = Reason::TimedOut(parked.reason);
-        self.report_failure(reason, question, &parked.lookup.about, &why);
+        self.report_failure(reason, &question.tag, &parked.lookup.about, &why);
     }
 
     /// Auth could not be reached.

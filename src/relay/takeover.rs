@@ -8,6 +8,7 @@ use std::os::fd::OwnedFd;
 
 use homing_mail::Secret;
 
+use super::homes::Home;
 use super::login_process::{Conn, Greeting, Next, Role, Upstream, send_cancels};
 use super::lookups::{LogAbout, MINOR_WITH_USER_FIELDS, Waiting};
 use super::{ConnId, Relay};
@@ -217,6 +218,7 @@ impl Relay {
             add_hash: socket == Socket::Login && conn.auth_minor >= MINOR_WITH_USER_FIELDS,
             about: LogAbout::with_session(shown.line, socket, shown.session),
             question,
+            home: Home::Unasked,
         };
         let parked = Parked {
             // The first try says what is true here.

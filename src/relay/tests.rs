@@ -28,6 +28,7 @@ fn relay(user_table: &Arc<UserTable>, new: New) -> (Relay, Wake) {
         io: new(wake.as_fd()).unwrap(),
         user_table: Arc::clone(user_table),
         waits: Arc::new(Waits::default()),
+        waker: Arc::new(drop),
         seed: 1,
     };
     (Relay::new(setup), wake)

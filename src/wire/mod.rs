@@ -14,6 +14,7 @@
 //! | [`takeover`], [`carry_over`] | an old process and the one that takes its place; bans, keys and the like between them |
 //! | [`mod@line`], [`words`] | lines of escaped fields; numbers and times in sentences |
 //! | [`ip_text`] | addresses as text |
+//! | [`home`] | why a user does not reach its home |
 //! | [`time`], [`tls`] | values that the pure crates share with those that have clocks and sockets |
 //! | [`text`] | text files as editors save them |
 //! | [`wiping`] | buffers of lines that carry passwords |
@@ -30,6 +31,7 @@ pub mod dovecot_service;
 pub mod escape;
 pub mod health;
 pub mod hgrm;
+pub mod home;
 pub mod ip_text;
 pub mod ipc;
 pub mod line;

@@ -5,6 +5,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use crate::home::HomeFailure;
 use crate::wiping::Secret;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,8 @@ const MAGIC: &[u8; 16] = b"HOMING TAKEOVER\n";
 const PERMITS: u8 = 1;
 /// Another bit of that byte.
 const CARRY_OVER: u8 = 2;
+/// And another.
+const MAILBOXES: u8 = 4;
 
 /// What a frame is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +85,18 @@ pub enum Kind {
     Settled,
     /// New, after [`Follows::Moves`]: an operator has kicked those of these numbers, so they get no wake-up line.
     Unwanted,
+    /// Old, before their [`Kind::Sessions`]: the numbers and mailboxes of those whose mailbox does not follow from their
+    /// name. This kind and the next three go only to a process whose hello [`knows_mailboxes`].
+    Mailboxes,
+    /// Old, in place of [`Kind::Question`]: a number, and a [`MailboxQuestion`].
+    MailboxQuestion,
+    /// New: that number, and a [`MailboxAnswer`].
+    MailboxAnswer,
+    /// New: end those of these numbers when nothing is under way in them.
+    EndGracefully,
 }
 
-const KINDS: [Kind; 24] = [
+const KINDS: [Kind; 28] = [
     Kind::Hello,
     Kind::Offer,
     Kind::Willing,
@@ -109,6 +121,10 @@ const KINDS: [Kind; 24] = [
     Kind::Answer,
     Kind::Settled,
     Kind::Unwanted,
+    Kind::Mailboxes,
+    Kind::MailboxQuestion,
+    Kind::MailboxAnswer,
+    Kind::EndGracefully,
 ];
 
 /// The first bytes of a frame.
@@ -170,19 +186,28 @@ impl Head {
 
 /// The payload of a hello.
 pub fn hello() -> Vec<u8> {
-    [&MAGIC[..], &VERSION.to_le_bytes(), &[PERMITS | CARRY_OVER]].concat()
+    let features = PERMITS | CARRY_OVER | MAILBOXES;
+    [&MAGIC[..], &VERSION.to_le_bytes(), &[features]].concat()
+}
+
+fn has_feature(hello: &[u8], feature: u8) -> bool {
+    let features = hello.get(MAGIC.len() + size_of_val(&VERSION));
+    features.is_some_and(|features| features & feature != 0)
 }
 
 /// Whether the sender of a hello knows [`Kind::Permit`].
 pub fn knows_permits(hello: &[u8]) -> bool {
-    let features = hello.get(MAGIC.len() + size_of_val(&VERSION));
-    features.is_some_and(|features| features & PERMITS != 0)
+    has_feature(hello, PERMITS)
 }
 
 /// Whether the sender of a hello knows [`Kind::CarryOver`].
 pub fn knows_carry_over(hello: &[u8]) -> bool {
-    let features = hello.get(MAGIC.len() + size_of_val(&VERSION));
-    features.is_some_and(|features| features & CARRY_OVER != 0)
+    has_feature(hello, CARRY_OVER)
+}
+
+/// Whether the sender of a hello knows [`Kind::Mailboxes`].
+pub fn knows_mailboxes(hello: &[u8]) -> bool {
+    has_feature(hello, MAILBOXES)
 }
 
 /// Until when a proxy may relay.
@@ -347,6 +372,20 @@ pub struct PlaceQuestion {
     /// `None`: where does the user live? Else: may the session with this number begin?
     pub session: Option<u64>,
 }
+
+/// A [`PlaceQuestion`] with what the map and the suspensions need.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MailboxQuestion {
+    /// Its tag is the auth service's.
+    pub place: PlaceQuestion,
+    /// The full name. Empty: an older process has asked.
+    pub mailbox: Vec<u8>,
+    /// The auth service has named the backend. [`PlaceAnswer::Granted`] then says that the user is not suspended.
+    pub is_fixed: bool,
+}
+
+/// The answer to a [`MailboxQuestion`]: the user's tag, and the place there.
+pub type MailboxAnswer = Result<(Vec<u8>, PlaceAnswer), HomeFailure>;
 
 /// The answer to a [`PlaceQuestion`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

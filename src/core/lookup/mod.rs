@@ -12,7 +12,7 @@ use super::snapshot::{BackendView, Snapshot};
 use super::user_hash::cut_master_user;
 use super::{UserHash, UserKey};
 use homing_wire::auth::{About, Found};
-use homing_wire::line::{number, push_number};
+use homing_wire::line::{escape_into, number, push_number};
 use homing_wire::wiping::make_room;
 
 /// Which protocol a reply belongs to.
@@ -301,6 +301,16 @@ pub fn write_failure(line: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(b"FAIL\t");
     out.extend_from_slice(id);
     out.extend_from_slice(b"\tcode=temp_fail\n");
+}
+
+/// Appends what auth answers to a wrong password of `user`.
+pub fn write_wrong_password(line: &[u8], user: &[u8], out: &mut Vec<u8>) {
+    let id = line.split(|&byte| byte == b'\t').nth(1).unwrap_or_default();
+    out.extend_from_slice(b"FAIL\t");
+    out.extend_from_slice(id);
+    out.extend_from_slice(b"\tuser=");
+    escape_into(user, out);
+    out.push(b'\n');
 }
 
 /// Appends the refusal of a login whose name no part of Dovecot 2.4 could hand on; the mail reader is told so.

@@ -287,7 +287,9 @@ impl Job {
         let (status, outcome): (&[u8], _) = match why {
             Unplaced::Unknown => (NOUSER, Outcome::Refused),
             Unplaced::Disabled => (b"-NOPERM", Outcome::Refused),
-            Unplaced::Moving | Unplaced::Failed(_) => (TEMPFAIL, Outcome::Failed),
+            Unplaced::Moving | Unplaced::Failed(_) | Unplaced::NotHome(_) => {
+                (TEMPFAIL, Outcome::Failed)
+            }
         };
         shared.client.explain(&why.to_string(), context);
         self.decide(status, outcome, &why.to_string(), context);

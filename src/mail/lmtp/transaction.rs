@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use homing_wire::home::HomeFault;
+
 use super::backend::{Answer, Backend, Failure, Rcpt, Verdict, Verdicts};
 use super::command::{Recipient, Sender, address_of};
 use super::overdue::Overdue;
@@ -113,7 +115,12 @@ impl Ending {
             Unplaced::Unknown => ("550 5.1.1", "User doesn't exist"),
             Unplaced::Disabled => ("550 5.3.5", "Login disabled"),
             Unplaced::Moving => ("451 4.2.1", "Mailbox is being moved"),
-            Unplaced::Failed(_) => ("451 4.3.0", "Temporary user lookup failure"),
+            Unplaced::NotHome(failure) if failure.fault == HomeFault::Suspended => {
+                ("451 4.2.1", "Mailbox is temporarily unavailable")
+            }
+            Unplaced::Failed(_) | Unplaced::NotHome(_) => {
+                ("451 4.3.0", "Temporary user lookup failure")
+            }
         };
         Ending::own(code, text, why)
     }

@@ -112,6 +112,10 @@ impl QuotaStatusDialogue {
                 Unplaced::Unknown | Unplaced::Disabled => {
                     self.dunno(Outcome::Refused, &why, context)
                 }
+                // Spam has many recipients without a home.
+                Unplaced::NotHome(ref failure) if failure.fault.is_intended() => {
+                    self.dunno(Outcome::Refused, &why, context)
+                }
                 _ => self.dunno(Outcome::Failed, &why, context),
             },
             Event::Connected(id) if id == upstream => {

@@ -21,6 +21,8 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use homing_wire::home::HomeFailure;
+
 use crate::check::Route;
 use crate::dialogue::backend::StartTls;
 use crate::log::Level;
@@ -134,6 +136,9 @@ pub enum Unplaced {
     /// No backend is in service, the proxy is fenced, or the lookup has failed: why, for the log.
     #[error("{0}")]
     Failed(String),
+    /// The user does not reach its home. A name that the map lacks may still exist, so that is temporary too.
+    #[error("{0}")]
+    NotHome(HomeFailure),
 }
 
 /// Why an upstream is gone.

@@ -84,11 +84,6 @@ impl Session {
         Some(&self.grant()?.route)
     }
 
-    /// The group of backends to which the user belongs; empty: that without a name.
-    pub fn tag(&self) -> &[u8] {
-        self.grant().map_or(b"", |grant| &grant.tag)
-    }
-
     /// By which name the user is placed.
     pub fn mailbox(&self) -> &[u8] {
         self.login.as_ref().map_or(b"", |login| &login.mailbox)
@@ -142,6 +137,8 @@ impl Session {
             follows_rules: true,
             credentials: Arc::new(credentials),
             grant: None,
+            is_proven: false,
+            home: None,
             place: None,
             since: now,
             reconnects: 0,
@@ -208,9 +205,11 @@ impl Session {
     }
 
     fn granted(&mut self, grant: Grant, now: Duration) {
+        let is_final = self.is_final(&grant);
         let Some(login) = &mut self.login else {
             return;
         };
+        login.is_proven = is_final || login.credentials.password() != grant.credentials.password();
         login.mailbox = match &grant.mailbox {
             Mailbox::Typed(name) => self.policy.names.mailbox(name),
             Mailbox::Known(name) => self.policy.names.without_master(name),

@@ -35,6 +35,7 @@ const MAX_DETOURS: u8 = 3;
 mod abandoned;
 mod backend;
 mod checking;
+mod home;
 mod penalties;
 mod proxied;
 
@@ -144,6 +145,10 @@ struct Login {
     credentials: Arc<Credentials>,
     /// What the service has said that checks passwords.
     grant: Option<Box<Grant>>,
+    /// That service has left no check of the password to the backend.
+    is_proven: bool,
+    /// The tag of the user's home, if it is not the one that the service has named.
+    home: Option<Box<[u8]>>,
     mailbox: Vec<u8>,
     /// The rules for names have made it of what [`Credentials::mailbox`] says.
     follows_rules: bool,

@@ -56,6 +56,7 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
             .counted_per_backend(snapshot.backends.len());
         metrics::logins::write_metrics(&logins, out);
         counted.write_metrics(out);
+        app.daemon.user_table.failures.lock().write_metrics(out);
         write_user_table(&app, out);
         metrics::backends::write_metrics(&rows::hosts(&snapshot, &users), &drains, out);
         metrics::health::write_metrics(&health, out);

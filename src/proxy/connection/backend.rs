@@ -15,11 +15,11 @@ use crate::login_turns::Progress;
 use crate::placement::{Claimed, UserBackend};
 use crate::token::Token;
 use crate::upstream::{ProxyHeader, Upstream};
-use homing_core::UserKey;
 use homing_net::tcp::{self, has_closed};
 use homing_net::{TlsErrorKind, TlsPeer};
 use homing_settings::BackendTls;
 use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse};
+use homing_wire::home::HomeFault;
 
 impl Conn {
     /// Finds the backend of the login, when its turn has come.
@@ -53,13 +53,19 @@ impl Conn {
             return;
         }
         match login.find_backend(key, &self.service, context) {
-            UserBackend::At(place) => {
+            Ok(UserBackend::At(place)) => {
                 if login.has_turn(key, context) {
                     login.session.placed(Some(place), since(now));
                 }
             }
-            UserBackend::Nowhere => login.session.placed(None, since(now)),
-            UserBackend::Moving => {
+            // A guess at a name without a home waits for its turn like any other.
+            Err(failure) => {
+                if failure.fault != HomeFault::NoHome || login.has_turn(key, context) {
+                    login.session.refuse_home(failure, since(now));
+                }
+            }
+            Ok(UserBackend::Nowhere) => login.session.placed(None, since(now)),
+            Ok(UserBackend::Moving) => {
                 login.is_waiting = true;
                 login.step_aside();
             }
@@ -95,21 +101,14 @@ impl Conn {
         if is_limited && context.link.registry.sessions.count_from(hash, client) >= most {
             return login.session.claimed(Claim::Full(most), now);
         }
-        if checked::is_fixed(&login.session, &self.service) {
+        if self.service.pool.is_some() {
             return login.session.claimed(Claim::Granted, now);
         }
-        match checked::key(&login.session, context.placement) {
-            Some(key) => self.claim(key, backend, context),
-            None => login.session.claimed(Claim::Refused, now),
-        }
+        self.claim(backend, context);
     }
 
-    pub(super) fn claim(
-        &mut self,
-        key: UserKey,
-        backend: IpAddr,
-        context: &mut SessionContext<'_>,
-    ) {
+    fn claim(&mut self, backend: IpAddr, context: &mut SessionContext<'_>) {
+        let key = self.key();
         let Stage::Login(login) = &mut self.stage else {
             return;
         };
@@ -122,12 +121,16 @@ impl Conn {
             entered.or_else(|| relay::enter(&login.session, &self.service, self.key, context));
         let claimed = match (context.link.successor.get(), &entered) {
             (Some(successor), Some(entered)) => {
-                login.claim_at((successor, self.key as usize), (entered, port), context)
+                login.claim_at((successor, key), (entered, port), &self.service, context)
             }
-            _ => Some(context.placement.claim(key, backend, port, now)),
+            _ => Some(login.claim_here((key, &self.service), (backend, port), context)),
         };
         let Some(claimed) = claimed else {
-            return (login.entered, login.claim) = (entered, Some((key, backend)));
+            return (login.entered, login.claim) = (entered, Some(backend));
+        };
+        let claimed = match claimed {
+            Ok(claimed) => claimed,
+            Err(failure) => return login.session.refuse_home(failure, since(now)),
         };
         login.entered = entered.filter(|_| matches!(claimed, Claimed::Now(Claim::Granted)));
         match claimed {
@@ -136,7 +139,7 @@ impl Conn {
                 login.session.claimed(Claim::Elsewhere(place), since(now));
             }
             Claimed::Now(claim) => login.session.claimed(claim, since(now)),
-            Claimed::Later => login.claim = Some((key, backend)),
+            Claimed::Later => login.claim = Some(backend),
         }
     }
 
@@ -148,13 +151,13 @@ impl Conn {
         if take(&mut login.is_waiting) {
             return self.place(context);
         }
-        let Some((key, backend)) = login.claim.take() else {
+        let Some(backend) = login.claim.take() else {
             return;
         };
         let end = self.backend.as_ref();
         match end.is_none_or(|end| has_closed(context.io.fd(end.sock))) {
             true => self.backend_lost(GONE.to_owned(), BackendFailureKind::Connection, context),
-            false => self.claim(key, backend, context),
+            false => self.claim(backend, context),
         }
     }
 

@@ -113,8 +113,8 @@ impl Conn {
     pub fn kick(&mut self, context: &mut SessionContext<'_>) {
         let cause = match &self.stage {
             Stage::Relay(relay) => {
-                let about = &relay.entered.live().about;
-                context.placement.kick_cause(relay.key, about, context.now)
+                let live = relay.entered.live();
+                context.placement.kick_cause(relay.key, live, context.now)
             }
             _ => None,
         };

@@ -11,6 +11,7 @@ mod delivery;
 mod ending;
 mod handshake;
 mod hold;
+mod home;
 mod moving;
 mod relay;
 mod splice;
@@ -47,6 +48,7 @@ use super::budget::Budget;
 use super::checks::Ticket;
 use super::context::SessionContext;
 use super::counts::TurnedAway;
+use super::home_gate::HomeGate;
 use super::login_turns::Turn;
 use super::origin::{Peer, origin};
 use super::penalties::PasswordTurn;
@@ -55,7 +57,7 @@ use super::report::report;
 use super::timers::Timer;
 use super::token::Token;
 use super::upstream::Upstream;
-use homing_core::{Mono, UserKey};
+use homing_core::Mono;
 use homing_net::driver::Driver;
 use homing_net::{Stream, tcp};
 
@@ -85,8 +87,10 @@ struct Login {
     answer: Option<Secret>,
     /// Bytes that have come from the client.
     received: usize,
-    /// A user whom a backend has accepted, and who cannot be entered yet.
-    claim: Option<(UserKey, IpAddr)>,
+    /// The search for the user's home, and for which of [`Session::attempts`].
+    home: (u32, HomeGate),
+    /// The backend that has accepted a user who cannot be entered yet.
+    claim: Option<IpAddr>,
     /// From its granted claim until the relay begins, in the same event. Also while the next process decides the claim.
     entered: Option<SessionGuard>,
     /// A question to the process that has taken over.
@@ -177,6 +181,7 @@ impl Conn {
             password: None,
             answer: None,
             received: 0,
+            home: Default::default(),
             claim: None,
             entered: None,
             asked: None,

@@ -17,7 +17,7 @@ use super::timer::PlaceState;
 use super::{Conn, SessionContext, Side, Stage, checked, say};
 use crate::config::Service;
 use crate::placement::PlaceCheck;
-use crate::registry::{SessionGuard, SessionInfo};
+use crate::registry::{Extras, SessionGuard, SessionInfo};
 use crate::report::report;
 
 /// A login that has succeeded.
@@ -203,6 +203,8 @@ pub(super) fn enter(
         port: backend.port(),
         tls: origin.tls,
     };
-    let (id, now) = (&origin.session, context.now);
-    Some(context.link.enter(key.into(), about, id, now))
+    let (mailbox, command) = (Some(session.mailbox()), None);
+    let (link, about) = (context.link, (about, Extras { mailbox, command }));
+    let (owner, id) = ((link.thread, key.into()), &origin.session);
+    Some(link.registry.enter_with(owner, about, id, context.now))
 }

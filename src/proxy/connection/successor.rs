@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use homing_mail::session::Claim;
-use homing_wire::takeover::{PlaceAnswer, PlaceQuestion};
+use homing_wire::home::HomeFailure;
+use homing_wire::takeover::{MailboxAnswer, MailboxQuestion, PlaceAnswer, PlaceQuestion};
 
 use super::{Conn, Login, SessionContext, Stage, checked};
 use crate::config::Service;
@@ -14,13 +15,13 @@ use crate::registry::SessionGuard;
 /// A login's last question.
 pub(super) struct Asked {
     serial: u64,
-    question: PlaceQuestion,
-    answer: Option<PlaceAnswer>,
+    question: MailboxQuestion,
+    answer: Option<MailboxAnswer>,
 }
 
 impl Conn {
     /// The new process has answered. The next [`Conn::drive`] goes on with it.
-    pub fn answered(&mut self, serial: u64, answer: PlaceAnswer) {
+    pub fn answered(&mut self, serial: u64, answer: MailboxAnswer) {
         if let Stage::Login(login) = &mut self.stage
             && let Some(asked) = login.asked.as_mut().filter(|it| it.serial == serial)
         {
@@ -36,14 +37,22 @@ impl Login {
         key: usize,
         service: &Service,
         context: &mut SessionContext<'_>,
-    ) -> UserBackend {
+    ) -> Result<UserBackend, HomeFailure> {
         let successor = context.link.successor.get();
-        let Some(successor) = successor.filter(|_| !checked::is_fixed(&self.session, service))
-        else {
-            return checked::place(&self.session, service, context.placement, context.now);
+        let Some(successor) = successor.filter(|_| service.pool.is_none()) else {
+            return self.find_backend_here(key, service, context);
         };
-        match self.ask((successor, key), None, context) {
-            Some(PlaceAnswer::At(ip)) => {
+        let answer = self.ask((successor, key), None, service, context);
+        let Some((tag, answer)) = answer.transpose()? else {
+            return Ok(UserBackend::Moving);
+        };
+        self.session.set_home(&tag);
+        let session = &self.session;
+        Ok(match answer {
+            PlaceAnswer::Granted => {
+                checked::place(session, service, context.placement, context.now)
+            }
+            PlaceAnswer::At(ip) => {
                 let place = context
                     .placement
                     .at((ip, checked::port(&self.session, service)).into());
@@ -53,9 +62,9 @@ impl Login {
                     place,
                 ))
             }
-            Some(PlaceAnswer::Refused) => UserBackend::Nowhere,
-            _ => UserBackend::Moving,
-        }
+            PlaceAnswer::Refused => UserBackend::Nowhere,
+            PlaceAnswer::Moving | PlaceAnswer::Later => UserBackend::Moving,
+        })
     }
 
     /// Has the new process enter the user of a session that a backend has accepted. `None`: the answer has not come, and
@@ -64,18 +73,20 @@ impl Login {
         &mut self,
         to: (&Successor, usize),
         (entered, port): (&SessionGuard, u16),
+        service: &Service,
         context: &mut SessionContext<'_>,
-    ) -> Option<Claimed> {
-        Some(Claimed::Now(
-            match self.ask(to, Some(entered), context)? {
+    ) -> Option<Result<Claimed, HomeFailure>> {
+        let answer = self.ask(to, Some(entered), service, context)?;
+        Some(answer.map(|(_, answer)| {
+            Claimed::Now(match answer {
                 // A kick that finds no session yet ends nothing.
                 PlaceAnswer::Granted if !entered.is_kicked() => Claim::Granted,
                 PlaceAnswer::Granted | PlaceAnswer::Moving => Claim::Moving,
                 PlaceAnswer::At(ip) => Claim::Elsewhere(context.placement.at((ip, port).into())),
                 PlaceAnswer::Refused => Claim::Refused,
-                PlaceAnswer::Later => return Some(Claimed::Later),
-            },
-        ))
+                PlaceAnswer::Later => return Claimed::Later,
+            })
+        }))
     }
 
     /// Asks, unless this question is open. Each answer is returned once.
@@ -83,13 +94,18 @@ impl Login {
         &mut self,
         (successor, key): (&Successor, usize),
         entered: Option<&SessionGuard>,
+        service: &Service,
         context: &mut SessionContext<'_>,
-    ) -> Option<PlaceAnswer> {
+    ) -> Option<MailboxAnswer> {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
-        let question = PlaceQuestion {
-            tag: self.session.tag().to_vec(),
-            hash: context.placement.key(self.session.mailbox()).hash.0,
-            session: entered.map(SessionGuard::number),
+        let question = MailboxQuestion {
+            place: PlaceQuestion {
+                tag: self.session.given_tag().to_vec(),
+                hash: context.placement.key(self.session.mailbox()).hash.0,
+                session: entered.map(SessionGuard::number),
+            },
+            mailbox: self.session.mailbox().to_vec(),
+            is_fixed: checked::is_fixed(&self.session, service),
         };
         if self
             .asked

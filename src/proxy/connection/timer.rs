@@ -69,6 +69,7 @@ impl Conn {
         match &mut self.stage {
             Stage::Login(login) => {
                 login.expire_in_backend_queue(context);
+                login.expire_at_gate(context);
                 login.session.tick(since(now));
                 login.end_if_in_the_way(since(now));
                 if knows_homes {

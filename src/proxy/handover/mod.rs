@@ -8,8 +8,10 @@
 //! |---|---|
 //! | `old_process` | lists its sessions, sends portions and questions |
 //! | `new_process` | knows the sessions, answers, and gives portions to its mail threads |
+//! | `answers` | where the user of a login in the old process lives |
 //! | `homes` | where the backend of a session comes from |
 
+mod answers;
 mod homes;
 mod new_process;
 mod old_process;
@@ -21,7 +23,7 @@ use std::time::Duration;
 
 use homing_mail::Secret;
 use homing_net::mailbox::Mailbox;
-use homing_wire::takeover::PlaceQuestion;
+use homing_wire::takeover::MailboxQuestion;
 
 use crate::config::Service;
 use crate::registry::{LiveSession, SessionGuard};
@@ -65,7 +67,7 @@ pub(crate) enum Outgoing {
     /// Sessions of this thread. It waits for [`crate::link::ThreadCommand::Departed`] before it sends more.
     Portion(usize, Vec<Parcel>),
     /// Where a user lives. With a session: whether that may begin.
-    Question(Asker, PlaceQuestion, Option<Arc<LiveSession>>),
+    Question(Asker, MailboxQuestion, Option<Arc<LiveSession>>),
     /// A thread has sent all sessions that it had at the takeover.
     Emptied,
 }

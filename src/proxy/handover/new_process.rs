@@ -12,9 +12,11 @@ use homing_mail::routed::RoutedProtocol;
 use homing_net::clock;
 use homing_net::process_channel::{Channel, ChannelError, Frame};
 use homing_wire::takeover::{
-    self, Fault, Kind, MailSession, MovedPortion, PlaceAnswer, PlaceQuestion, decode, encode,
+    self, Fault, Kind, MailSession, MailboxAnswer, MailboxQuestion, MovedPortion, PlaceAnswer,
+    decode, encode,
 };
 
+use super::answers::OpenQuestion;
 use super::homes::{BackendSource, learn};
 use super::old_process::AT_ONCE;
 use super::{Asker, LIMIT, Outgoing, PAUSE, Parcel, Portion, crash_point};
@@ -22,7 +24,7 @@ use crate::config::Service;
 use crate::link::{ThreadCommand, ThreadLink};
 use crate::listeners::Listeners;
 use crate::placement::{PlaceCheck, Placement, UserBackend};
-use crate::registry::{Registry, SessionGuard, SessionInfo, SessionProtocol};
+use crate::registry::{Extras, Registry, SessionGuard, SessionInfo, SessionProtocol};
 
 /// How often it is looked whether users have moved. With many sessions that takes at most a tenth of the time.
 const ROUND: u64 = Mono::SECOND;
@@ -54,6 +56,8 @@ pub(crate) struct InheritedSessions {
     sessions: BTreeMap<u64, InheritedSession>,
     /// What is known already of sessions that are still to come.
     homes: BTreeMap<u64, BackendSource>,
+    mailboxes: BTreeMap<u64, Vec<u8>>,
+    questions: Vec<OpenQuestion>,
     services: BTreeMap<Protocol, Arc<Service>>,
     /// Portions that have come. The mail threads get them in turn.
     portions: usize,
@@ -82,6 +86,8 @@ impl InheritedSessions {
             is_succeeded,
             sessions: BTreeMap::new(),
             homes: BTreeMap::new(),
+            mailboxes: BTreeMap::new(),
+            questions: Vec::new(),
             services: BTreeMap::new(),
             portions: 0,
             next_round: Mono(0),
@@ -122,15 +128,18 @@ impl InheritedSessions {
         let mut ends = Vec::new();
         for command in self.link.commands.take() {
             match command {
+                ThreadCommand::Kick(kick) if kick.is_graceful && self.channel.knows_mailboxes => {
+                    self.log_cause(kick.key, clock::mono());
+                    self.tell(Kind::EndGracefully, &vec![kick.key])?;
+                }
                 ThreadCommand::Kick(kick) => ends.push(kick.key),
                 ThreadCommand::KickUnlisted(name) => self.kicked.push(name),
                 ThreadCommand::Adopted(sender) => self.tell(Kind::Adopted, &sender)?,
-                ThreadCommand::Answered(asker, answer) => {
-                    self.tell(Kind::Answer, &(asker.serial, answer))?
-                }
+                ThreadCommand::Answered(asker, answer) => self.tell_answer(asker.serial, answer)?,
                 _ => {}
             }
         }
+        self.answer_questions()?;
         if self.knows_all {
             self.kick_unlisted();
         }
@@ -212,11 +221,22 @@ impl InheritedSessions {
                 }
             }
             Kind::Moved => self.take_portion(frame)?,
+            Kind::Mailboxes => {
+                let named: Vec<(u64, Vec<u8>)> = decode(frame.kind, &frame.payload)?;
+                self.mailboxes.extend(named);
+            }
             Kind::Question => {
-                let (number, question) = decode(frame.kind, &frame.payload)?;
-                if let Some(answer) = self.answer(number, question) {
-                    self.tell(Kind::Answer, &(number, answer))?;
-                }
+                let (serial, place) = decode(frame.kind, &frame.payload)?;
+                let question = MailboxQuestion {
+                    place,
+                    mailbox: Vec::new(),
+                    is_fixed: false,
+                };
+                self.take_question(serial, question);
+            }
+            Kind::MailboxQuestion => {
+                let (serial, question) = decode(frame.kind, &frame.payload)?;
+                self.take_question(serial, question);
             }
             Kind::Settled => self.link.registry.predecessor.set(true, false),
             kind => return Err(ChannelError::OutOfTurn(kind)),
@@ -259,36 +279,61 @@ impl InheritedSessions {
         Ok(())
     }
 
-    /// `None`: a third process has taken over by now, and is asked in turn.
-    fn answer(&mut self, serial: u64, mut question: PlaceQuestion) -> Option<PlaceAnswer> {
-        let session = question.session.map(|number| self.sessions.get(&number));
-        let live = session.flatten().map(|it| it.entered.share());
-        let is_succeeded = self.is_succeeded.load(Ordering::Relaxed);
-        if let Some(successor) = self.link.successor.get() {
-            question.session = live.as_ref().map(|it| it.position.number);
-            let (thread, key) = (self.link.thread, 0);
-            successor.send(Outgoing::Question(
-                Asker {
+    fn take_question(&mut self, serial: u64, mut question: MailboxQuestion) {
+        let session = question.place.session.and_then(|it| self.sessions.get(&it));
+        let live = session.map(|it| it.entered.share());
+        if let Some(live) = live.as_ref().filter(|_| question.mailbox.is_empty()) {
+            let naming = self.link.registry.sessions.naming();
+            question.mailbox = live.mailbox(&naming.rules).into_owned();
+        }
+        let open = OpenQuestion::new(serial, question, live, clock::mono());
+        self.questions.push(open);
+    }
+
+    /// If a third process has taken over by now, that is asked in turn.
+    fn answer_questions(&mut self) -> Result<(), ChannelError> {
+        for mut open in std::mem::take(&mut self.questions) {
+            let (serial, is_succeeded) = (open.serial, self.is_succeeded.load(Ordering::Relaxed));
+            if let Some(successor) = self.link.successor.get() {
+                open.question.place.session = open.live.as_ref().map(|it| it.position.number);
+                let (thread, key) = (self.link.thread, 0);
+                let asker = Asker {
                     thread,
                     key,
                     serial,
-                },
-                question,
-                live,
-            ));
-            return None;
+                };
+                successor.send(Outgoing::Question(asker, open.question, open.live));
+            } else if is_succeeded {
+                self.tell_answer(serial, Ok((open.question.place.tag, PlaceAnswer::Refused)))?;
+            } else {
+                match open.answer(&mut self.placement, &self.link, clock::mono()) {
+                    Some(answer) => self.tell_answer(serial, answer)?,
+                    None => self.questions.push(open),
+                }
+            }
         }
-        let key = self
-            .placement
-            .identity(&question.tag, UserHash(question.hash));
-        Some(match (key.filter(|_| !is_succeeded), live) {
-            (None, _) => PlaceAnswer::Refused,
-            (Some(key), None) => self.placement.peek(key, 0).into(),
-            (Some(key), Some(live)) => self
-                .placement
-                .claim(key, live.about.backend, 0, clock::mono())
-                .into(),
-        })
+        Ok(())
+    }
+
+    fn tell_answer(&mut self, serial: u64, answer: MailboxAnswer) -> Result<(), ChannelError> {
+        if self.channel.knows_mailboxes {
+            return self.tell(Kind::MailboxAnswer, &(serial, answer));
+        }
+        let answer = answer.map_or(PlaceAnswer::Refused, |(_, it)| it);
+        self.tell(Kind::Answer, &(serial, answer))
+    }
+
+    /// The mailbox of a session, if it may not follow from its name. An older process does not say it. Then the hash
+    /// shows which form of the name it is, or that it is another name.
+    fn mailbox(&mut self, session: &MailSession) -> Option<Vec<u8>> {
+        if self.channel.knows_mailboxes || session.follows_rules {
+            return self.mailboxes.remove(&session.number);
+        }
+        let naming = self.link.registry.sessions.naming();
+        let (rules, user) = (&naming.rules, &session.user);
+        let mut forms = [rules.mailbox(user), rules.without_master(user)].into_iter();
+        let fitting = forms.find(|it| naming.hash_of_mailbox(it).0 == session.hash);
+        Some(fitting.unwrap_or_default())
     }
 
     /// The old process logs the end of the session, but only this one knows the cause.
@@ -298,7 +343,7 @@ impl InheritedSessions {
         };
         let live = session.entered.live();
         if !std::mem::replace(&mut session.is_ending, true)
-            && let Some(cause) = self.placement.kick_cause(session.key, &live.about, now)
+            && let Some(cause) = self.placement.kick_cause(session.key, live, now)
         {
             let (user, id) = (live.row().user, &live.position.id);
             tracing::info!(
@@ -308,7 +353,7 @@ impl InheritedSessions {
     }
 
     fn enter(&mut self, session: MailSession) {
-        let hash = UserHash(session.hash);
+        let (hash, mailbox) = (UserHash(session.hash), self.mailbox(&session));
         let usual = BackendSource {
             tag: Some(Vec::new()),
             is_relayed: false,
@@ -334,7 +379,13 @@ impl InheritedSessions {
         };
         let (owner, since) = ((self.link.thread, session.number), Mono(session.since));
         let registry = &self.link.registry;
-        let entered = registry.enter_with(owner, (about, command), &session.id, since);
+        let mailbox = mailbox.as_deref();
+        let entered = registry.enter_with(
+            owner,
+            (about, Extras { command, mailbox }),
+            &session.id,
+            since,
+        );
         entered.touch(Mono(session.active), session.bytes.0, session.bytes.1);
         let inherited = InheritedSession {
             key,

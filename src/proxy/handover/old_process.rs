@@ -10,7 +10,9 @@ use homing_net::clock;
 use homing_net::process_channel::{Channel, ChannelError, Frame};
 use homing_user_table::UserTable;
 use homing_user_table::permit::Lapse;
-use homing_wire::takeover::{self, Kind, MovedPortion, PlaceAnswer, PlaceQuestion, decode, encode};
+use homing_wire::takeover::{
+    self, Kind, MailboxAnswer, MailboxQuestion, MovedPortion, PlaceAnswer, decode, encode,
+};
 
 use super::homes::frames;
 use super::{Asker, LIMIT, Outgoing, PAUSE, Parcel, Successor};
@@ -27,7 +29,7 @@ pub(super) const AT_ONCE: usize = 1000;
 /// Another one can still save the sessions then.
 const LEASE_MARGIN: u64 = 3 * Mono::SECOND;
 
-type OpenQuestion = (Asker, PlaceQuestion, Option<Arc<LiveSession>>);
+type OpenQuestion = (Asker, MailboxQuestion, Option<Arc<LiveSession>>);
 
 /// The mail clients of a process that another one has taken over from. If that dies, a third one can take its place.
 pub struct Handover {
@@ -177,13 +179,13 @@ impl Handover {
     fn heed(&mut self, frame: Frame) -> Result<(), ChannelError> {
         let registry = &self.link.registry;
         match frame.kind {
-            Kind::EndSessions | Kind::Unwanted => {
+            Kind::EndSessions | Kind::EndGracefully | Kind::Unwanted => {
                 let numbers: Vec<u64> = decode(frame.kind, &frame.payload)?;
                 let live = |number| self.known.get(number)?.upgrade();
                 let meant = Vec::from_iter(numbers.iter().filter_map(live));
                 match frame.kind {
                     Kind::Unwanted => Registry::mark_unwanted(&meant),
-                    _ => registry.end(&meant),
+                    kind => registry.send_kicks(&meant, kind == Kind::EndGracefully),
                 }
             }
             Kind::Permit => {
@@ -198,13 +200,22 @@ impl Handover {
             }
             Kind::Answer => {
                 let (number, answer): (u64, PlaceAnswer) = decode(frame.kind, &frame.payload)?;
-                if let Some((asker, ..)) = self.questions.remove(&number) {
-                    registry.command(asker.thread, ThreadCommand::Answered(asker, answer));
-                }
+                self.pass_answer(number, |it| Ok((it.place.tag, answer)));
+            }
+            Kind::MailboxAnswer => {
+                let (number, answer): (u64, MailboxAnswer) = decode(frame.kind, &frame.payload)?;
+                self.pass_answer(number, |_| answer);
             }
             kind => return Err(ChannelError::OutOfTurn(kind)),
         }
         Ok(())
+    }
+
+    fn pass_answer(&mut self, number: u64, answer: impl FnOnce(MailboxQuestion) -> MailboxAnswer) {
+        if let Some((asker, question, _)) = self.questions.remove(&number) {
+            let answered = ThreadCommand::Answered(asker, answer(question));
+            self.link.registry.command(asker.thread, answered);
+        }
     }
 
     /// Lists those sessions that the new process does not know yet.
@@ -219,7 +230,14 @@ impl Handover {
                     .insert(live.position.number, Arc::downgrade(live))
                     .is_none()
             };
-            let (homes, new) = frames(&Vec::from_iter(some.iter().filter(is_new).cloned()));
+            let new = Vec::from_iter(some.iter().filter(is_new).cloned());
+            let named = new.iter();
+            let named = named.filter_map(|it| Some((it.position.number, it.kept_mailbox()?)));
+            let mailboxes = Vec::from_iter(named);
+            if channel.knows_mailboxes && !mailboxes.is_empty() {
+                channel.send(Kind::Mailboxes, &encode(&mailboxes), &[])?;
+            }
+            let (homes, new) = frames(&new);
             // An older process does not know this frame, nor the setting without which there is none.
             if !homes.is_empty() {
                 channel.send(Kind::Homes, &encode(&homes), &[])?;
@@ -264,10 +282,18 @@ impl Handover {
 
     fn ask(&mut self, channel: &mut Channel, open: OpenQuestion) -> Result<(), ChannelError> {
         self.last_question += 1;
-        let (payload, live) = (encode(&(self.last_question, &open.1)), open.2.clone());
-        self.questions.insert(self.last_question, open);
+        let (number, question, live) = (self.last_question, open.1.clone(), open.2.clone());
+        self.questions.insert(number, open);
         self.announce(channel, live.as_slice())?;
-        channel.send(Kind::Question, &payload, &[])
+        if channel.knows_mailboxes {
+            return channel.send(Kind::MailboxQuestion, &encode(&(number, question)), &[]);
+        }
+        // An older process has no suspensions.
+        if question.is_fixed {
+            self.pass_answer(number, |it| Ok((it.place.tag, PlaceAnswer::Granted)));
+            return Ok(());
+        }
+        channel.send(Kind::Question, &encode(&(number, question.place)), &[])
     }
 
     /// Tells which sessions have begun, and which have ended.

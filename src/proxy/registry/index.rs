@@ -106,7 +106,11 @@ impl Naming {
     /// A name that is not UTF-8 counts as lists show it, which is how an operator will type it.
     pub(crate) fn hash(&self, name: &[u8]) -> UserHash {
         let mailbox = self.rules.mailbox(String::from_utf8_lossy(name).as_bytes());
-        let hash = |template: &Arc<Template>| template.hash(&mailbox, &mut Vec::new());
+        self.hash_of_mailbox(&mailbox)
+    }
+
+    pub(crate) fn hash_of_mailbox(&self, mailbox: &[u8]) -> UserHash {
+        let hash = |template: &Arc<Template>| template.hash(mailbox, &mut Vec::new());
         self.template.as_ref().map_or(UserHash(0), hash)
     }
 }
@@ -228,6 +232,17 @@ impl SessionIndex {
         let shard = self.shard(user);
         let all = shard.by_user.range(all_of(user));
         all.map(|(_, live)| Arc::clone(live)).collect()
+    }
+
+    /// The sessions that were placed by exactly this name, whichever name has logged in.
+    pub(super) fn of_mailbox(&self, mailbox: &[u8]) -> Vec<Arc<LiveSession>> {
+        let naming = self.naming();
+        let mut found = self.of_hash(naming.hash_of_mailbox(mailbox));
+        found.retain(|live| {
+            let own = live.mailbox(&naming.rules);
+            own.is_empty() || own.eq_ignore_ascii_case(mailbox)
+        });
+        found
     }
 
     /// The sessions of a mailbox, however either name was typed.

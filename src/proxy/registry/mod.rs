@@ -33,7 +33,8 @@ use crate::unreachable::Unreachable;
 pub(crate) use holds::HOLD;
 use holds::RecentHolds;
 pub use index::SessionIndex;
-pub(crate) use session::SessionGuard;
+use session::GracefulEnd;
+pub(crate) use session::{Extras, SessionGuard};
 pub use session::{ListPosition, LiveSession, SessionInfo, SessionProtocol};
 use tasks::Gates;
 
@@ -73,6 +74,8 @@ pub struct Registry {
     config: homing_settings::SharedConfig,
     /// Sessions that were kicked. Some have ended.
     ending: Mutex<Vec<Weak<LiveSession>>>,
+    /// Sessions that a new map has displaced. They end in portions.
+    rehomed: Mutex<Vec<Weak<LiveSession>>>,
     /// What operators have asked for, for the log of the sessions that end.
     pub(crate) commands: Mutex<RecentCommands>,
     /// A process before this one still has sessions, of users that are not known here.
@@ -133,7 +136,7 @@ impl Registry {
         alive.map(|live| live.about.hash).collect()
     }
 
-    /// `owner`: the thread, and the session's key there.
+    #[cfg(test)]
     pub(crate) fn enter(
         self: &Arc<Self>,
         owner: (usize, u64),
@@ -141,14 +144,14 @@ impl Registry {
         id: &str,
         since: Mono,
     ) -> SessionGuard {
-        self.enter_with(owner, (about, None), id, since)
+        self.enter_with(owner, (about, Extras::default()), id, since)
     }
 
-    /// As [`Registry::enter`], with the name of a doveadm command.
+    /// A session has begun at `since`, and lasts as long as the guard. `owner`: its thread, and its key there.
     pub(crate) fn enter_with(
         self: &Arc<Self>,
         owner: (usize, u64),
-        (about, command): (SessionInfo, Option<&str>),
+        (about, extras): (SessionInfo, Extras<'_>),
         id: &str,
         since: Mono,
     ) -> SessionGuard {
@@ -157,7 +160,7 @@ impl Registry {
             self.has_had_task.store(true, Ordering::Relaxed);
         }
         let live = LiveSession::new(owner, about, (id, number), since);
-        let live = Arc::new(live.with_command(command));
+        let live = Arc::new(live.with_extras(extras));
         self.sessions.insert(&live);
         let registry = Arc::clone(self);
         SessionGuard { live, registry }
@@ -234,7 +237,7 @@ impl Registry {
             .into_iter()
             .partition(|it| !it.about.protocol.is_task() && self.is_marked_quiet(it.about.hash));
         for live in &graceful {
-            live.may_finish.store(true, Ordering::Relaxed);
+            live.set_graceful_end(GracefulEnd::Command);
         }
         self.unmark(kick, &graceful);
         self.send_kicks(&others, false);
@@ -279,7 +282,7 @@ impl Registry {
         self.send_kicks(sessions, false);
     }
 
-    fn send_kicks(&self, sessions: &[Arc<LiveSession>], is_graceful: bool) {
+    pub(crate) fn send_kicks(&self, sessions: &[Arc<LiveSession>], is_graceful: bool) {
         let mut ending = self.ending.lock();
         if ending.len() + sessions.len() > ending.capacity() {
             ending.retain(|live| live.strong_count() > 0);

@@ -1,11 +1,13 @@
 //! One live session, as its own thread writes it and all others read it.
 
+use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use homing_core::{Mono, UserHash};
 use homing_mail::Protocol;
+use homing_mail::name::Rules;
 use homing_mail::routed::RoutedProtocol;
 use homing_mail::scanner::Activity;
 use homing_net::clock::{self, nanos};
@@ -127,6 +129,32 @@ impl ListPosition {
     }
 }
 
+/// What few sessions have.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Extras<'a> {
+    /// The name of a doveadm command.
+    pub command: Option<&'a str>,
+    /// The name by which the user is placed. It is kept only if it does not follow from [`SessionInfo::user`]. Empty: it
+    /// is not known, so the session counts for every mailbox of its hash.
+    pub mailbox: Option<&'a [u8]>,
+}
+
+/// The same, behind one pointer.
+#[derive(Debug)]
+struct KeptExtras {
+    command: Option<Box<str>>,
+    mailbox: Option<Box<[u8]>>,
+}
+
+/// Why a session may finish its command before it ends. The later cause is the one for the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum GracefulEnd {
+    /// A graceful command of the ring.
+    Command = 1,
+    NewHome,
+    Suspension,
+}
+
 /// A client that is logged in.
 #[derive(Debug)]
 pub struct LiveSession {
@@ -144,14 +172,13 @@ pub struct LiveSession {
     pub(super) is_unwanted: AtomicBool,
     /// A kick is on its way to its thread, or has arrived.
     pub(super) is_kicked: AtomicBool,
-    /// That kick is graceful.
-    pub(super) may_finish: AtomicBool,
+    /// That kick is graceful, for the [`GracefulEnd`] of this number. 0: it is not.
+    graceful_end: AtomicU8,
     /// The hash under which its name is indexed. It changes only under the lock of its shard.
     pub(super) name_hash: AtomicU32,
     to_backend: AtomicU64,
     to_client: AtomicU64,
-    /// The name of a doveadm command. Behind one pointer, since other sessions have none.
-    command: Option<Box<Box<str>>>,
+    extras: Option<Box<KeptExtras>>,
     /// The thread that serves it, and in the lower [`KEY_BITS`] its key there.
     owner: AtomicU64,
 }
@@ -181,10 +208,10 @@ impl LiveSession {
             under_way: AtomicU8::new(Activity::Busy as u8),
             is_unwanted: AtomicBool::new(false),
             is_kicked: AtomicBool::new(false),
-            may_finish: AtomicBool::new(false),
+            graceful_end: AtomicU8::new(0),
             to_backend: AtomicU64::new(0),
             to_client: AtomicU64::new(0),
-            command: None,
+            extras: None,
             owner: AtomicU64::new(pack_owner(owner)),
         }
     }
@@ -200,20 +227,61 @@ impl LiveSession {
         self.owner
             .store(pack_owner((thread, key)), Ordering::SeqCst);
         let is_kicked = self.is_kicked.load(Ordering::SeqCst);
-        is_kicked.then(|| self.may_finish.load(Ordering::Relaxed))
+        is_kicked.then(|| self.ends_gracefully())
     }
 
-    /// A client has chosen the name, and it goes into logs and lines of other protocols.
-    pub(super) fn with_command(mut self, command: Option<&str>) -> LiveSession {
+    /// Whether a kick is on its way, or has arrived.
+    pub(crate) fn is_kicked(&self) -> bool {
+        self.is_kicked.load(Ordering::Relaxed)
+    }
+
+    /// The kick that is sent next is graceful.
+    pub(super) fn set_graceful_end(&self, cause: GracefulEnd) {
+        self.graceful_end.fetch_max(cause as u8, Ordering::Relaxed);
+    }
+
+    fn ends_gracefully(&self) -> bool {
+        self.graceful_end.load(Ordering::Relaxed) != 0
+    }
+
+    /// For the log: why it ends, if it was meant by the name of its mailbox.
+    pub(crate) fn cause_by_name(&self) -> Option<&'static str> {
+        match self.graceful_end.load(Ordering::Relaxed) {
+            it if it == GracefulEnd::Suspension as u8 => Some("the user is suspended"),
+            it if it == GracefulEnd::NewHome as u8 => Some("the user's home has changed"),
+            _ => None,
+        }
+    }
+
+    /// A client has chosen the name of the command, and it goes into logs and lines of other protocols.
+    pub(super) fn with_extras(mut self, extras: Extras<'_>) -> LiveSession {
         let shown = |c: char| if matches!(c, ' '..='~') { c } else { '?' };
         let kept = |name: &str| name.chars().take(MAX_COMMAND).map(shown).collect();
-        self.command = command.map(|name| Box::new(kept(name)));
+        let differs = |name: &&[u8]| !self.about.follows_rules && **name != *self.about.user;
+        let command = extras.command.map(kept);
+        let mailbox = extras.mailbox.filter(differs).map(Box::from);
+        if command.is_some() || mailbox.is_some() {
+            self.extras = Some(Box::new(KeptExtras { command, mailbox }));
+        }
         self
     }
 
     /// The name of a doveadm command.
     pub fn command(&self) -> Option<&str> {
-        self.command.as_deref().map(|it| &**it)
+        self.extras.as_ref()?.command.as_deref()
+    }
+
+    /// See [`Extras::mailbox`].
+    pub(crate) fn kept_mailbox(&self) -> Option<&[u8]> {
+        self.extras.as_ref()?.mailbox.as_deref()
+    }
+
+    /// The name by which its user is placed. Empty: it is not known.
+    pub(crate) fn mailbox(&self, rules: &Rules) -> Cow<'_, [u8]> {
+        match self.about.follows_rules {
+            true => rules.mailbox(&self.about.user).into(),
+            false => self.kept_mailbox().unwrap_or(&self.about.user).into(),
+        }
     }
 
     /// The protocol, and behind a space the command if there is one.
@@ -325,7 +393,7 @@ impl SessionGuard {
 
     /// Whether a kick is on its way, or has arrived.
     pub fn is_kicked(&self) -> bool {
-        self.live.is_kicked.load(Ordering::Relaxed)
+        self.live.is_kicked()
     }
 
     /// Where it is.
@@ -344,8 +412,7 @@ impl SessionGuard {
     /// Whether a command may be finished though the user has moved: a graceful kick is under way.
     pub fn may_finish(&self) -> bool {
         // In this order: a kick says so here before it takes the user's mark away.
-        self.registry.is_marked_quiet(self.live.about.hash)
-            || self.live.may_finish.load(Ordering::Relaxed)
+        self.registry.is_marked_quiet(self.live.about.hash) || self.live.ends_gracefully()
     }
 
     /// What others see of it.

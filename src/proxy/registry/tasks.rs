@@ -12,7 +12,7 @@ use homing_core::{Mono, UserHash};
 use homing_mail::routed::RoutedProtocol;
 use homing_net::clock;
 
-use super::{Registry, SessionGuard, SessionInfo};
+use super::{Extras, Registry, SessionGuard, SessionInfo};
 
 /// How long a question closes a gate. The ring moves the user within 3 s, or asks again.
 const CLOSED_FOR: u64 = 5 * Mono::SECOND;
@@ -48,15 +48,15 @@ impl Gates {
 }
 
 impl Registry {
-    /// Enters a task. `command`: the name of a doveadm command. `None`: a move waits for the user's other tasks, or
-    /// another process has taken over. The caller treats that as a user who is being moved, and may try again.
+    /// Enters a task. `None`: a move waits for the user's other tasks, or another process has taken over.
+    /// The caller treats that as a user who is being moved, and may try again.
     ///
     /// The caller must:
     /// - enter the task, then read the user's place again, and only then name the user to a backend. A move changes the
     ///   user table and then looks for sessions, so one of the two sees the other.
     /// - keep the guard until the backend has answered or is gone, also if the client has left. It keeps none between
     ///   requests, since a planned move waits for every guard.
-    /// - share one guard among requests of a connection for the same user. A second one would wait for the first.
+    /// - not come here while it has a guard for the same user hash: the second would wait for the first.
     /// - on [`crate::link::ThreadCommand::Kick`] reset the backend's connection at once, and then drop the guard. Only a
     ///   move that does not wait sends one, and it is never graceful. An operator's `kick` spares tasks.
     /// - check the place on [`crate::link::ThreadCommand::CheckPlace`], and refresh the user, as for a login's session.
@@ -65,14 +65,14 @@ impl Registry {
     pub(crate) fn enter_task(
         self: &Arc<Self>,
         owner: (usize, u64),
-        (about, command): (SessionInfo, Option<&str>),
+        (about, extras): (SessionInfo, Extras<'_>),
         id: &str,
         since: Mono,
     ) -> Option<SessionGuard> {
         // Held throughout: either the ring's question sees the task, or the task sees the closed gate.
         let gates = self.gates.lock();
         let is_held_up = about.tag.is_some() && gates.is_closed(about.hash, clock::mono());
-        (!is_held_up).then(|| self.enter_with(owner, (about, command), id, since))
+        (!is_held_up).then(|| self.enter_with(owner, (about, extras), id, since))
     }
 
     /// A user is to move: no new task begins for a while. Returns the oldest task that is under way.

@@ -249,7 +249,13 @@ fn purge(registry: &Arc<Registry>, user: &str) -> Option<SessionGuard> {
         protocol: RoutedProtocol::Doveadm.into(),
         ..about(user, hash(user), 1)
     };
-    registry.enter_task((1, 4), (about, Some("purge\n")), "SID", clock::mono())
+    let (command, mailbox) = (Some("purge\n"), None);
+    registry.enter_task(
+        (1, 4),
+        (about, Extras { command, mailbox }),
+        "SID",
+        clock::mono(),
+    )
 }
 
 #[test]

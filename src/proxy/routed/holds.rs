@@ -16,18 +16,22 @@ use homing_mail::routed::{
 use homing_mail::session::{Claim, Destination};
 use homing_net::clock::nanos;
 use homing_user_table::permit::Lapse;
+use homing_wire::home::{HomeFailure, HomeFault};
 
 use super::client::Client;
 use super::passdb::Answer;
 use super::{Env, KEY_MARK};
 use crate::connection::{FENCED, routed};
+use crate::home_gate::{self, Closed, HomeGate};
 use crate::placement::{Claimed, PlaceCheck, UserBackend};
-use crate::registry::{SessionGuard, SessionInfo};
+use crate::registry::{Extras, SessionGuard, SessionInfo};
 
 /// How often the place of a request that lasts is checked. A move reaches it sooner, as a kick.
 const CHECK_INTERVAL: u64 = Mono::SECOND;
 /// How long the entry of a user may wait for the ring.
 const KEEP_TIMEOUT: u64 = 10 * Mono::SECOND;
+/// How long a hold waits for its user's home at least. A quota check has no patience of its own, and 10 s in all.
+const HOME_TIMEOUT: u64 = 8 * Mono::SECOND;
 const MOVED: &str = "the user was moved to another backend";
 
 /// One user of a client.
@@ -35,13 +39,16 @@ pub(super) struct Hold {
     wanted: Wanted,
     /// What Dovecot's auth has said. The default: nothing.
     found: Found,
+    gate: HomeGate,
+    /// Why the user has not reached its home.
+    fault: Option<HomeFault>,
     state: State,
 }
 
 enum State {
     /// The lookup with this number is under way.
     Lookup(u32),
-    /// The user is being moved. It waits until then.
+    /// The user is being moved, or its home is not known yet. It has waited since then.
     Waiting(Mono),
     Held(Box<Held>),
     /// It has no place, or has lost the one at this backend.
@@ -49,7 +56,7 @@ enum State {
 }
 
 struct Held {
-    /// Shared by the client's holds for one user.
+    /// Shared by the client's holds for one mailbox.
     session: Arc<SessionGuard>,
     /// `None`: the passdb has named the backend.
     key: Option<UserKey>,
@@ -111,7 +118,7 @@ impl Held {
 
 impl Client {
     pub fn hold(&mut self, id: HoldId, wanted: Wanted, env: &mut Env<'_>) {
-        let mut state = Ok(State::Waiting(env.now.after(nanos(wanted.patience))));
+        let mut state = Ok(State::Waiting(env.now));
         if let Some(address) = &self.service.passdb {
             let (user, service) = self.lookup_name(&wanted.user);
             let question = (&user[..], service, &self.context.origin);
@@ -131,6 +138,8 @@ impl Client {
             Hold {
                 wanted,
                 found,
+                gate: HomeGate::default(),
+                fault: None,
                 state,
             },
         );
@@ -169,10 +178,7 @@ impl Client {
                         ..Route::default()
                     };
                 }
-                (hold.found, hold.state) = (
-                    found,
-                    State::Waiting(env.now.after(nanos(hold.wanted.patience))),
-                );
+                (hold.found, hold.state) = (found, State::Waiting(env.now));
                 self.place(answer.hold, env);
             }
             Err(why) => {
@@ -184,17 +190,30 @@ impl Client {
 
     /// Looks for the place of a hold that waits for one.
     fn place(&mut self, id: HoldId, env: &mut Env<'_>) {
-        let Some(
-            hold @ Hold {
-                state: State::Waiting(until),
-                ..
-            },
-        ) = self.holds.get(&id)
+        let Some(Hold {
+            state: State::Waiting(since),
+            gate,
+            ..
+        }) = self.holds.get_mut(&id)
         else {
             return;
         };
-        let (state, result) = match self.enter(hold, env) {
-            Err(Unplaced::Moving) if env.now < *until && env.common.knows_homes => return,
+        let (waited, mut gate) = (env.now.since(*since), std::mem::take(gate));
+        let hold = &self.holds[&id];
+        let entered = self.enter(hold, &mut gate, env);
+        let patience = match gate.is_pending() {
+            true => nanos(hold.wanted.patience).max(HOME_TIMEOUT),
+            false => nanos(hold.wanted.patience),
+        };
+        let (state, result) = match entered {
+            Err(Unplaced::Moving) if waited < patience && env.common.knows_homes => {
+                self.holds.entry(id).and_modify(|it| it.gate = gate);
+                return;
+            }
+            Err(Unplaced::Moving) if gate.is_pending() => {
+                let why = Unplaced::NotHome(HomeFailure::timed_out());
+                (State::Void(None), Err(why))
+            }
             Err(why) => (State::Void(None), Err(why)),
             Ok(held) => {
                 let is_other = |name: &Vec<u8>| {
@@ -212,12 +231,17 @@ impl Client {
                 (State::Held(Box::new(held)), Ok(place))
             }
         };
-        self.holds.entry(id).and_modify(|it| it.state = state);
+        let fault = match &result {
+            Err(Unplaced::NotHome(failure)) => Some(failure.fault),
+            _ => None,
+        };
+        let change = |it: &mut Hold| (it.state, it.gate, it.fault) = (state, gate, fault);
+        self.holds.entry(id).and_modify(change);
         self.tell(Event::Placed(id, result), env);
     }
 
     /// Enters the session of a hold at its user's backend.
-    fn enter(&self, hold: &Hold, env: &mut Env<'_>) -> Result<Held, Unplaced> {
+    fn enter(&self, hold: &Hold, gate: &mut HomeGate, env: &mut Env<'_>) -> Result<Held, Unplaced> {
         if env.placement.permit().lapse() == Some(Lapse::Fence) {
             return Err(Unplaced::Failed(FENCED.to_owned()));
         }
@@ -230,17 +254,18 @@ impl Client {
             env.placement.key(&mailbox).hash,
             found.route.port.unwrap_or(self.service.backend_port),
         );
+        let tag = self.pass_gate((&mailbox, found), gate, env)?;
         let (key, backend) = match found.route.host {
             Some(host) => (None, host),
             None => {
-                let key = env.placement.identity(&found.tag, hash);
+                let key = env.placement.identity(&tag, hash);
                 (key, home(key, env)?)
             }
         };
         let about = SessionInfo {
             protocol: self.service.spec.protocol.into(),
             hash,
-            tag: key.map(|_| found.tag.as_slice().into()),
+            tag: key.map(|_| tag.clone()),
             is_relayed: false,
             user: user.as_slice().into(),
             // New rules for names end no task: it ends by itself, and a delivery that is cut off comes twice.
@@ -250,22 +275,13 @@ impl Client {
             port,
             tls: origin.tls,
         };
-        let mut others = self.holds.values().filter_map(Hold::held);
-        let shared =
-            others.find(|it| key.is_some() && it.key == key && it.session.backend() == backend);
-        let session = shared.map(|it| Arc::clone(&it.session)).or_else(|| {
-            let (owner, command) = (
-                (env.link.thread, self.key as u64 | KEY_MARK),
-                hold.wanted.command.as_deref(),
-            );
-            env.link
-                .registry
-                .enter_task(owner, (about, command), &origin.session, env.now)
-                .map(Arc::new)
-        });
+        let session = self.session((about, key), (hold, &mailbox), env);
         let session = session.ok_or(Unplaced::Moving)?;
         // A move changes the user table, and then looks for sessions: either this sees the move, or the move the session.
-        if key.is_some() && home(key, env)? != backend {
+        // So it is with a suspension, and with a new map.
+        if self.pass_gate((&mailbox, found), gate, env)? != tag
+            || key.is_some() && home(key, env)? != backend
+        {
             return Err(Unplaced::Moving);
         }
         Ok(Held {
@@ -275,6 +291,53 @@ impl Client {
             entry: Entry::Nothing,
             checked: env.now,
         })
+    }
+
+    /// The tag of a mailbox. Until that is known, the user counts as moving.
+    fn pass_gate(
+        &self,
+        (mailbox, found): (&[u8], &Found),
+        gate: &mut HomeGate,
+        env: &mut Env<'_>,
+    ) -> Result<Box<[u8]>, Unplaced> {
+        let wanted = home_gate::Wanted {
+            mailbox,
+            tag: &found.tag,
+            is_fixed: found.route.host.is_some(),
+        };
+        let wake = || env.link.waker(self.key | KEY_MARK as usize);
+        match gate.pass(wanted, wake, env.placement, env.now) {
+            Ok(tag) => Ok(tag.into()),
+            Err(Closed::Pending) => Err(Unplaced::Moving),
+            Err(Closed::Refused(failure)) => Err(Unplaced::NotHome(failure)),
+        }
+    }
+
+    /// The task that the client has for this mailbox, or a new one. `None`: none may begin now.
+    fn session(
+        &self,
+        (about, key): (SessionInfo, Option<UserKey>),
+        (hold, mailbox): (&Hold, &[u8]),
+        env: &Env<'_>,
+    ) -> Option<Arc<SessionGuard>> {
+        let mut has_sibling = false;
+        for held in self.holds.values().filter_map(Hold::held) {
+            if key.is_some() && held.key == key && held.session.backend() == about.backend {
+                if held.session.live().mailbox(&self.service.names) == mailbox {
+                    return Some(Arc::clone(&held.session));
+                }
+                has_sibling = true;
+            }
+        }
+        let (command, mailbox) = (hold.wanted.command.as_deref(), Some(mailbox));
+        let task = (about, Extras { command, mailbox });
+        let owner = (env.link.thread, self.key as u64 | KEY_MARK);
+        let (registry, id) = (&env.link.registry, &self.context.origin.session);
+        // A planned move that waits for another name of this hash must not hold up the rest of its message.
+        match has_sibling {
+            true => Some(Arc::new(registry.enter_with(owner, task, id, env.now))),
+            false => registry.enter_task(owner, task, id, env.now).map(Arc::new),
+        }
     }
 
     pub fn target(&self, address: SocketAddr, route: &Route, env: &Env<'_>) -> Target {
@@ -444,12 +507,12 @@ impl Client {
         }
         // For `homing why`. A quota check that fails harms nobody.
         if level != Level::Info && protocol != RoutedProtocol::QuotaStatus {
+            let tag = hold.gate.tag().unwrap_or(&hold.found.tag);
+            let trouble = backend.map_or(Trouble::Placement, |_| Trouble::Connection);
             let failure = Failure {
                 user: String::from_utf8_lossy(&hold.wanted.user).into_owned(),
-                tag: String::from_utf8_lossy(&hold.found.tag).into_owned(),
-                reason: Reason::Backend(
-                    backend.map_or(Trouble::Placement, |_| Trouble::Connection),
-                ),
+                tag: String::from_utf8_lossy(tag).into_owned(),
+                reason: hold.fault.map_or(Reason::Backend(trouble), Reason::Home),
                 why: words.to_owned(),
                 protocol: protocol.name().to_owned(),
                 client: Some(who.client.to_canonical()),
@@ -458,6 +521,8 @@ impl Client {
                 via: Via::Proxy,
             };
             env.placement.failed(failure, env.now);
+        } else if let Some(fault) = hold.fault {
+            env.placement.user_table().failures.lock().count_home(fault);
         }
     }
 

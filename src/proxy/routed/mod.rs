@@ -193,6 +193,11 @@ impl RoutedClients {
         }
     }
 
+    /// The home of one of this client's users may be known by now.
+    pub fn wake(&mut self, key: usize, thread: &mut ThreadResources, now: Mono) {
+        self.with_client(key, thread, now, Client::tick_holds);
+    }
+
     /// A move ends the session with this number, if the client still has it.
     pub fn kick(&mut self, key: usize, number: u64, thread: &mut ThreadResources, now: Mono) {
         self.with_client(key, thread, now, |client, env| client.kick(number, env));

@@ -34,7 +34,7 @@ use super::connection::{Conn, Side, since};
 use super::context::{HandshakeQueue, SessionContext, ThreadResources};
 use super::counts::ThreadLoad;
 use super::link::{KickCommand, ThreadCommand, ThreadLink};
-use super::placement::Placement;
+use super::placement::{MOST_RENAMED, Placement};
 use super::proxy_headers::Arrivals;
 use super::shutdown::Retiring;
 use super::timers::{Timer, TimerQueue};
@@ -79,7 +79,7 @@ pub(super) struct Worker {
     login_slots: LoginSlots,
     /// Logins from networks without limits. They need no slot, and go only when memory is short.
     unlimited_logins: LoginSlots,
-    /// Logins whose turn at the password check may have come.
+    /// Logins whose turn may have come, and clients whose user's home is known.
     woken: Vec<usize>,
     /// The last ban that this thread knows.
     last_ban: u64,
@@ -219,7 +219,13 @@ impl Worker {
         self.depart(now);
         self.do_chores(now);
         for key in take(&mut self.woken) {
-            self.with_conn(key, now, Conn::drive);
+            match client_key(key as u64) {
+                Some(client) => {
+                    self.heed_permit();
+                    self.routed.wake(client, &mut self.thread, now);
+                }
+                None => self.with_conn(key, now, Conn::drive),
+            }
         }
         while let Some((ticket, verdict)) = self.thread.checks.next_verdict() {
             self.with_conn(ticket.conn, now, |conn, context| {
@@ -376,6 +382,7 @@ impl Worker {
         self.next_round = now.after(HOUSEKEEPING_INTERVAL);
         let thread = &mut self.thread;
         thread.placement.begin_round();
+        thread.link.registry.end_rehomed(MOST_RENAMED);
         if thread.link.thread == 0 {
             thread.link.penalties.expire(since(now));
         }
@@ -512,10 +519,9 @@ impl Worker {
                     .for_each(|it| it.is_waiting = false),
                 ThreadCommand::Answered(asker, answer) => {
                     let key = asker.key as usize;
-                    self.conns
-                        .get_mut(key)
-                        .into_iter()
-                        .for_each(|it| it.answered(asker.serial, answer));
+                    if let Some(conn) = self.conns.get_mut(key) {
+                        conn.answered(asker.serial, answer);
+                    }
                     self.woken.push(key);
                 }
                 ThreadCommand::Adopt(portion) => self.portions.push_back(portion),

@@ -21,7 +21,7 @@ use homing_core::homes::MapAgreement;
 use homing_core::records::RecordKind;
 use homing_core::snapshot::Snapshot;
 use questions::Questions;
-pub use search::{HomeRefusal, HomeSearch, HomeStatus};
+pub use search::{HomeRefusal, HomeSearch, HomeStatus, is_suspended};
 
 /// Tells a thread that it has work. Any thread may call it.
 pub type Wake = Arc<dyn Fn() + Send + Sync>;

@@ -13,6 +13,7 @@ use homing_core::snapshot::Snapshot;
 use homing_core::users::shard_of;
 use homing_core::{Mono, UserHash};
 use homing_net::clock;
+use homing_wire::home::{HomeFailure, HomeFault};
 use homing_wire::ring::{HomeQuestion, Objection};
 
 /// How far a search is.
@@ -55,6 +56,26 @@ impl fmt::Display for HomeRefusal {
             }
         }
     }
+}
+
+impl From<HomeRefusal> for HomeFailure {
+    fn from(refusal: HomeRefusal) -> HomeFailure {
+        let fault = match refusal {
+            HomeRefusal::NoHome => HomeFault::NoHome,
+            HomeRefusal::MapFailed(_) => HomeFault::MapFailed,
+            HomeRefusal::Suspended => HomeFault::Suspended,
+            HomeRefusal::Disputed => HomeFault::Disputed,
+            HomeRefusal::Unsupported(_) => HomeFault::Unsupported,
+        };
+        let why = refusal.to_string();
+        HomeFailure { fault, why }
+    }
+}
+
+/// Whether a mailbox is suspended. An auth service may name it with capitals, which the operator's name has lost.
+pub fn is_suspended(mailbox: &[u8], snapshot: &Snapshot) -> bool {
+    let has = |name: &[u8]| snapshot.records.get(RecordKind::Suspension, name).is_some();
+    has(mailbox) || mailbox.iter().any(u8::is_ascii_uppercase) && has(&mailbox.to_ascii_lowercase())
 }
 
 enum SearchStep {
@@ -126,7 +147,7 @@ impl HomeSearch {
         now: Mono,
     ) -> Result<bool, HomeRefusal> {
         let (homes, records) = (&table.homes, &snapshot.records);
-        if records.get(RecordKind::Suspension, &self.mailbox).is_some() {
+        if is_suspended(&self.mailbox, snapshot) {
             return Err(HomeRefusal::Suspended);
         }
         // A whole migration may lie between two polls, so a change of the records counts too.

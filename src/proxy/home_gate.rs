@@ -1,0 +1,77 @@
+//! What a login or a hold asks before it gets a backend: the user's home, and whether the user is suspended.
+
+use homing_core::Mono;
+use homing_user_table::homes::{HomeRefusal, HomeSearch, HomeStatus, Wake, is_suspended};
+use homing_wire::home::HomeFailure;
+
+use crate::placement::Placement;
+
+/// Whose home is wanted.
+#[derive(Clone, Copy)]
+pub(crate) struct Wanted<'a> {
+    pub mailbox: &'a [u8],
+    /// The auth service's tag; empty: none.
+    pub tag: &'a [u8],
+    /// The auth service has named the backend. Only a suspension concerns such a user.
+    pub is_fixed: bool,
+}
+
+/// Why a user gets no backend now.
+pub(crate) enum Closed {
+    /// The map or the ring has not answered yet.
+    Pending,
+    Refused(HomeFailure),
+}
+
+/// One search. It stays empty at a site without a map and without suspensions.
+#[derive(Default)]
+pub(crate) struct HomeGate {
+    search: Option<Box<HomeSearch>>,
+    is_pending: bool,
+}
+
+impl HomeGate {
+    /// The user's tag. Ask before a backend is chosen, and again once the session is in the registry: a suspension or a
+    /// new map is published before sessions are looked for, so one of the two sees the other.
+    ///
+    /// `wake` makes what is called, on any thread, when a pending search may go on.
+    pub fn pass<'a>(
+        &'a mut self,
+        wanted: Wanted<'a>,
+        wake: impl FnOnce() -> Wake,
+        placement: &mut Placement,
+        now: Mono,
+    ) -> Result<&'a [u8], Closed> {
+        if self.search.is_none() && placement.are_homes_idle() {
+            return Ok(wanted.tag);
+        }
+        let snapshot = placement.snapshot();
+        if wanted.is_fixed {
+            return match is_suspended(wanted.mailbox, &snapshot) {
+                true => Err(Closed::Refused(HomeRefusal::Suspended.into())),
+                false => Ok(wanted.tag),
+            };
+        }
+        let search = self.search.get_or_insert_with(|| {
+            let hash = placement.key(wanted.mailbox).hash;
+            Box::new(HomeSearch::new(wanted.mailbox, hash, wanted.tag, wake()))
+        });
+        let status = search.poll(placement.user_table(), &snapshot, now);
+        self.is_pending = matches!(status, HomeStatus::Pending);
+        match status {
+            HomeStatus::At(tag) => Ok(tag),
+            HomeStatus::Pending => Err(Closed::Pending),
+            HomeStatus::Refused(refusal) => Err(Closed::Refused(refusal.into())),
+        }
+    }
+
+    /// Whether the last answer was [`Closed::Pending`].
+    pub fn is_pending(&self) -> bool {
+        self.is_pending
+    }
+
+    /// The tag that was last found. `None`: nothing was searched.
+    pub fn tag(&self) -> Option<&[u8]> {
+        self.search.as_deref().map(HomeSearch::tag)
+    }
+}

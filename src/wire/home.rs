@@ -1,0 +1,83 @@
+//! Why a user does not reach its home: what logins, deliveries, lookups and the two processes of an upgrade share.
+
+use serde::{Deserialize, Serialize};
+
+/// The kind of a [`HomeFailure`]. Upgrades carry it by its position, so new kinds go to the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum HomeFault {
+    /// `user_map` has no line for the user.
+    NoHome,
+    /// The socketmap does not answer.
+    MapFailed,
+    /// An operator has suspended the user.
+    Suspended,
+    /// The proxies' maps give different tags.
+    Disputed,
+    /// A director of the ring cannot take part in a change of homes.
+    Unsupported,
+    /// The answer of the map or of the other proxies has not come in time.
+    TimedOut,
+}
+
+impl HomeFault {
+    /// Every kind; each stands at its own number.
+    pub const ALL: [HomeFault; 6] = [
+        HomeFault::NoHome,
+        HomeFault::MapFailed,
+        HomeFault::Suspended,
+        HomeFault::Disputed,
+        HomeFault::Unsupported,
+        HomeFault::TimedOut,
+    ];
+
+    /// In one word, for JSON and metrics.
+    pub fn word(self) -> &'static str {
+        match self {
+            HomeFault::NoHome => "no_home",
+            HomeFault::MapFailed => "map_failed",
+            HomeFault::Suspended => "suspended",
+            HomeFault::Disputed => "home_disputed",
+            HomeFault::Unsupported => "home_unsupported",
+            HomeFault::TimedOut => "home_timed_out",
+        }
+    }
+
+    /// For lists of failed logins.
+    pub fn text(self) -> &'static str {
+        match self {
+            HomeFault::NoHome => "the user has no home in user_map",
+            HomeFault::MapFailed => "user_map did not answer",
+            HomeFault::Suspended => "the user is suspended",
+            HomeFault::Disputed => "the proxies' maps give the user different tags",
+            HomeFault::Unsupported => "the ring cannot change the user's home",
+            HomeFault::TimedOut => "the user's home was not confirmed in time",
+        }
+    }
+
+    /// Whether the operator has wanted the refusal. The others are faults of the tier.
+    pub fn is_intended(self) -> bool {
+        matches!(self, HomeFault::NoHome | HomeFault::Suspended)
+    }
+}
+
+/// Why a login, a delivery or a lookup gets no backend.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{why}")]
+pub struct HomeFailure {
+    /// Its kind.
+    pub fault: HomeFault,
+    /// The words of the log.
+    pub why: String,
+}
+
+impl HomeFailure {
+    /// The search for the home has lasted too long.
+    pub fn timed_out() -> HomeFailure {
+        HomeFailure {
+            fault: HomeFault::TimedOut,
+            why: "the user's home was not confirmed in time: user_map or another proxy does not answer, or a \
+                  session at the old tag has not ended"
+                .to_owned(),
+        }
+    }
+}
