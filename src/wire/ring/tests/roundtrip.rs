@@ -257,7 +257,7 @@ fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {
             let value = value.map(|(since, text)| (since, RecordLine::text(&text)));
             Command::Record(RecordLine {
                 kind,
-                key,
+                key: key.into_owned(),
                 stamp,
                 value,
             })
@@ -276,8 +276,8 @@ fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {
         objection,
     );
     let question = question.prop_map(|(mailbox, tag, is_from_map, objection)| HomeQuestion {
-        mailbox,
-        tag,
+        mailbox: mailbox.into_owned(),
+        tag: tag.map(Cow::into_owned),
         is_from_map,
         objection,
     });
