@@ -28,6 +28,7 @@
 //! | [`capability_probe`], [`features`] | what a backend offers |
 //! | [`health_check`] | how a backend is tried |
 //! | [`name`] | the name by which a mailbox is placed |
+//! | [`user_map`] | the homes of users: a map file, and the socketmap protocol |
 //! | [`hello`] | which versions of TLS a client knows |
 //! | [`unnamed_proxy`] | a load balancer that hides all clients |
 //! | [`login_slots`] | who has to go when there are too many connections before their login |
@@ -67,6 +68,7 @@ pub mod sasl;
 pub mod scanner;
 pub mod session;
 pub mod unnamed_proxy;
+pub mod user_map;
 
 mod imap;
 mod input;

@@ -21,6 +21,7 @@ use ipnet::IpNet;
 use super::kinds::Kind;
 use super::mail_auth::MailAuth;
 use super::table::{Reload, Spec, declare_settings};
+use super::user_map::{self, UserMapSource};
 use super::value::{ProtocolPorts, SettingType};
 use super::{BackendTls, TagSettings, TlsRecords};
 use super::{FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat, MailServer};
@@ -302,6 +303,11 @@ declare_settings! {
     /// Names that lead to another mailbox, for the choice of a backend by the proxy: lines of an alias and a
     /// name, or of two domains that begin with @. It is read again at every reload.
     username_alias_file: Option<PathBuf> = "", Live;
+
+    /// The home of each user, which is a tag: a file with lines of a mailbox, @domain or * and a tag, or a server of
+    /// Postfix's socketmap protocol. A tag from an auth service comes first. The file is read again at every reload.
+    /// Empty: users have no fixed home. See docs/user-map.md.
+    user_map: Option<UserMapSource> = "" by resolve, Live, accepting(user_map::ACCEPTED);
 
     /// This many directors must agree that a backend has failed, or has recovered. 0: the majority of all directors of
     /// the ring, reachable or not.

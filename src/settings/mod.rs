@@ -27,6 +27,7 @@
 //! | [`health`] | the `[[health_check]]` tables |
 //! | `tags` | the `[[tag]]` tables |
 //! | [`mail`], [`mail_auth`] | what only the mail proxy needs |
+//! | [`user_map`] | where the homes of users are written |
 //! | [`mod@diff`] | what a reload would change, and whether it can |
 //! | [`import`] | a Dovecot 2.3 configuration to a settings file |
 //!
@@ -64,6 +65,7 @@ pub mod table;
 mod tags;
 pub mod text_file;
 mod unknown;
+pub mod user_map;
 mod value;
 mod written;
 

@@ -19,6 +19,7 @@ use super::own_backends;
 use super::problem::Problems;
 use super::table::Spec;
 use super::tags;
+use super::user_map::UserMapSource;
 use super::{Config, FlushUri, Haproxy, Listener, ListenerKind, key, listener, log_level, servers};
 use homing_core::user_hash::{Template, TemplateError};
 use tracing_subscriber::filter::Targets;
@@ -96,6 +97,7 @@ pub(crate) fn resolve(
     (s.director_servers, s.director_self) = servers::directors(directors, &ring, network, problems);
     s.director_mail_servers = servers::mail_servers(backends, at, network, problems);
     s.mail_auth = MailAuth::of(document, &s, network, problems);
+    s.user_map = UserMapSource::of(document, network, problems);
     s.login_source_ips = mail::sources(document, network, problems);
     tags::resolve(&document.tags, &mut s, problems);
     mail::check_backends(&s, network, at, problems);

@@ -10,6 +10,7 @@ use ipnet::IpNet;
 use super::kinds::{self, Kind, show_size, show_time};
 use super::mail_auth::MailAuth;
 use super::table::Spec;
+use super::user_map::UserMapSource;
 use super::{FlushUri, MailServer, listener, ranges, written};
 
 /// Why the text of a value is refused.
@@ -164,6 +165,7 @@ shown! {
     Option<usize>: Uint => |number| number.unwrap_or(0).to_string();
     Option<u8>: Text => |byte| joined(byte, |it| char::from(*it));
     Option<FlushUri>: Text => |uri| joined(uri, written::flush_uri);
+    Option<UserMapSource>: Text => |source| joined(source, |it| it);
     Vec<PathBuf>: List => |paths| joined(paths, |it| it.display());
     Vec<IpAddr>: List => |addresses| joined(addresses, |it| it);
     Vec<SocketAddr>: List => |addresses| joined(addresses, |it| it);

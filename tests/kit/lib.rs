@@ -5,6 +5,7 @@
 //! | [`e2e`] | real Dovecots, a director between them, and real mail clients |
 //! | [`standalone`] | a Homing process without Dovecot: its settings, log, signals and takeovers |
 //! | [`imap_backend`] | a scripted IMAP server |
+//! | [`socketmap`] | a socketmap server, for `user_map` |
 //! | [`http_client`] | single HTTP requests, byte by byte |
 //! | [`authority`] | a certificate authority |
 //! | [`nonce_ledger`] | finds a TLS nonce that has sealed twice |
@@ -32,6 +33,7 @@ pub mod imap_backend;
 pub mod networks;
 pub mod nonce_ledger;
 pub mod released;
+pub mod socketmap;
 pub mod standalone;
 pub mod user_table;
 

@@ -44,7 +44,7 @@ enum FaultKind {
 /// The aliases of a site. All names are as [`Rules::mailbox`] makes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Aliases {
-    /// By [`key`]. `@example.org` stands for all names of a domain.
+    /// By [`folded`]. `@example.org` stands for all names of a domain.
     targets: BTreeMap<Box<[u8]>, Box<[u8]>>,
     ignored: Vec<AliasLineFault>,
 }
@@ -104,7 +104,7 @@ impl Aliases {
         });
         match self
             .targets
-            .insert(key(&alias).into(), target.clone().into())
+            .insert(folded(&alias).into(), target.clone().into())
         {
             Some(before) if *before == *target => Err(FaultKind::Repeated),
             Some(_) => Err(FaultKind::Conflict),
@@ -145,14 +145,17 @@ impl Aliases {
 
     /// Where an alias leads. One of the name itself counts before one of its domain. `None`: `name` is none.
     fn next(&self, name: &[u8]) -> Option<Vec<u8>> {
-        let own = self.targets.get(&*key(name)).map(|target| target.to_vec());
+        let own = self
+            .targets
+            .get(&*folded(name))
+            .map(|target| target.to_vec());
         let target = own.or_else(|| self.by_domain(name))?;
         Some(target).filter(|target| target != name)
     }
 
     fn by_domain(&self, name: &[u8]) -> Option<Vec<u8>> {
         let at = name.iter().rposition(|&byte| byte == b'@')?;
-        let domain = self.targets.get(&*key(&name[at..]))?;
+        let domain = self.targets.get(&*folded(&name[at..]))?;
         Some([&name[..at], domain].concat())
     }
 }
@@ -223,7 +226,7 @@ fn pair(line: &str) -> Result<(&str, &str), FaultKind> {
 }
 
 /// An alias matches in any letter case, also outside ASCII. So one line joins names for a backend that lowers all letters.
-fn key(name: &[u8]) -> Vec<u8> {
+pub(crate) fn folded(name: &[u8]) -> Vec<u8> {
     match std::str::from_utf8(name) {
         Ok(text) => text.to_lowercase().into_bytes(),
         Err(_) => name.to_vec(),

@@ -10,6 +10,7 @@ mod alias;
 #[cfg(test)]
 mod backend_tests;
 
+pub(crate) use alias::folded;
 pub use alias::{AliasLineFault, Aliases};
 
 /// What differs between names that mean the same mailbox.

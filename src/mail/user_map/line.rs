@@ -1,0 +1,110 @@
+//! One line of a map file, as people and their programs write it.
+
+use super::LineFault;
+use crate::text::shown;
+
+/// Words by which a header row names its first column.
+const TITLES: [&str; 16] = [
+    "account",
+    "address",
+    "domain",
+    "email",
+    "emailaddress",
+    "key",
+    "login",
+    "mail",
+    "mailbox",
+    "name",
+    "recipient",
+    "uid",
+    "user",
+    "userid",
+    "username",
+    "users",
+];
+
+/// A line that is not empty, cut at its first separator.
+pub(super) struct Columns<'l> {
+    /// Without its comment.
+    pub(super) text: &'l str,
+    pub(super) name: &'l str,
+    pub(super) tag: &'l str,
+}
+
+fn is_separator(c: char) -> bool {
+    matches!(c, ',' | ';' | '|')
+}
+
+/// Also what editors do not show. Files of Windows that were joined have a byte order mark in the middle.
+fn is_blank(c: char) -> bool {
+    match c {
+        '!'..='~' => false,
+        '\u{feff}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{1a}' => true,
+        _ => c.is_whitespace(),
+    }
+}
+
+/// A `#` inside a word belongs to it: names may have one.
+fn without_comment(line: &[u8]) -> &[u8] {
+    let line = homing_wire::text::without_mark(line);
+    let begins_word = |&at: &usize| at == 0 || b" \t,;|".contains(&line[at - 1]);
+    let start = memchr::memchr_iter(b'#', line).find(begins_word);
+    &line[..start.unwrap_or(line.len())]
+}
+
+fn unquoted(column: &str) -> &str {
+    let column = column.trim_matches(is_blank);
+    match column.as_bytes() {
+        [b'"', .., b'"'] | [b'\'', .., b'\''] | [b'<', .., b'>'] => {
+            column[1..column.len() - 1].trim_matches(is_blank)
+        }
+        _ => column,
+    }
+}
+
+impl<'l> Columns<'l> {
+    /// `None`: the line says nothing.
+    pub(super) fn of(line: &'l [u8]) -> Result<Option<Columns<'l>>, LineFault> {
+        let text = str::from_utf8(without_comment(line)).map_err(|_| LineFault::NoText)?;
+        // Spreadsheets add empty columns, and may name their separator in a line of its own.
+        let text = text.trim_matches(|c| is_blank(c) || is_separator(c));
+        let parts = text.split_once(is_separator);
+        let (name, tag) = parts
+            .or_else(|| text.split_once(is_blank))
+            .unwrap_or((text, ""));
+        let (name, tag) = (
+            unquoted(name.strip_suffix(':').unwrap_or(name)),
+            unquoted(tag),
+        );
+        let is_empty = tag.is_empty() && matches!(name, "" | "sep=");
+        Ok((!is_empty).then_some(Columns { text, name, tag }))
+    }
+
+    /// Whether the first column is a title such as "User name". Any other word may be a user whose tag is mistyped.
+    pub(super) fn has_title(&self) -> bool {
+        let is_title = |word: &str| TITLES.iter().any(|it| it.eq_ignore_ascii_case(word));
+        let mut words = self.name.split([' ', '_', '-', '"']);
+        !self.tag.is_empty() && !self.text.contains('@') && words.any(is_title)
+    }
+
+    /// Refuses what no login would ever match: its user would silently get the home of the domain.
+    pub(super) fn check(&self) -> Result<(), LineFault> {
+        let (name, tag) = (self.name, self.tag);
+        if name.is_empty() || tag.is_empty() || tag.contains(|c| is_blank(c) || is_separator(c)) {
+            return Err(LineFault::NoPair(shown(self.text.as_bytes())));
+        }
+        let is_foreign = |c: char| match c {
+            '"' | '<' | '>' | ':' | '*' | '\u{2018}'..='\u{201f}' | '\u{fffd}' => true,
+            '!'..='~' => false,
+            _ => is_blank(c) || c.is_control(),
+        };
+        let has_odd_ends = matches!(
+            name.as_bytes(),
+            [b'\'' | b'=' | b'/' | b'.', ..] | [.., b'@']
+        );
+        match name != "*" && (has_odd_ends || name.contains(is_foreign)) {
+            true => Err(LineFault::NoName(shown(name.as_bytes()))),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Reads a map file in pieces of any size, so that the file is never in memory.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+
+use super::line::Columns;
+use super::table::{MapTable, MapTag, key};
+use super::{KnownTags, LineFault, MapFault};
+use crate::name::{Rules, folded};
+
+/// Longest line, with its comment. A file that is no text has longer ones.
+const MAX_LINE: usize = 16 * 1024;
+/// As many as a ring has room for.
+const MAX_TAGS: usize = 4096;
+
+/// Makes a [`MapTable`] of UTF-8 text. Lines end with LF, CRLF or CR.
+pub struct MapParser {
+    table: MapTable,
+    known: KnownTags,
+    /// By the tag in lower case.
+    tag_numbers: BTreeMap<Vec<u8>, u16>,
+    /// The line of each entry, for the message about a conflict.
+    entry_lines: Vec<u32>,
+    /// The number of the line that is being read, and what has come of it.
+    number: u32,
+    line: Vec<u8>,
+    follows_return: bool,
+    /// Exports that were joined repeat it.
+    header: String,
+}
+
+impl MapParser {
+    /// `rules` make one name of all ways to type it. `known` only tells a header row from an entry: see
+    /// [`MapTable::bind_tags`]. `seed` scatters the names in memory, and should be random.
+    pub fn new(rules: Rules, known: KnownTags, seed: u64) -> MapParser {
+        MapParser {
+            table: MapTable::new(rules, seed),
+            known,
+            tag_numbers: BTreeMap::new(),
+            entry_lines: Vec::new(),
+            number: 1,
+            line: Vec::new(),
+            follows_return: false,
+            header: String::new(),
+        }
+    }
+
+    /// Takes the next piece of the file.
+    ///
+    /// # Errors
+    /// A line is wrong.
+    pub fn push(&mut self, mut piece: &[u8]) -> Result<(), MapFault> {
+        while let [first, rest @ ..] = piece {
+            if take(&mut self.follows_return) && *first == b'\n' {
+                piece = rest;
+                continue;
+            }
+            let end = memchr::memchr2(b'\n', b'\r', piece).unwrap_or(piece.len());
+            if self.line.len() + end > MAX_LINE {
+                return Err(MapFault::Line(self.number, LineFault::TooLong));
+            }
+            self.line.extend_from_slice(&piece[..end]);
+            let [line_end, rest @ ..] = &piece[end..] else {
+                break;
+            };
+            (self.follows_return, piece) = (*line_end == b'\r', rest);
+            self.end_line()?;
+        }
+        Ok(())
+    }
+
+    /// The file has ended.
+    ///
+    /// # Errors
+    /// It has no entry, its last line is wrong, or a name has two tags.
+    pub fn finish(mut self) -> Result<MapTable, MapFault> {
+        let number = self.number;
+        self.table.unended = self.end_line()?.map(|tag| (number, tag));
+        if self.entry_lines.is_empty() {
+            return Err(MapFault::Empty);
+        }
+        self.table.index(&self.entry_lines)?;
+        Ok(self.table)
+    }
+
+    /// Returns the number of the line's tag, if it is an entry.
+    fn end_line(&mut self) -> Result<Option<u16>, MapFault> {
+        let mut line = take(&mut self.line);
+        let tag = self
+            .add(&line)
+            .map_err(|it| MapFault::Line(self.number, it));
+        line.clear();
+        (self.line, self.number) = (line, self.number.saturating_add(1));
+        tag
+    }
+
+    fn add(&mut self, line: &[u8]) -> Result<Option<u16>, LineFault> {
+        let Some(columns) = Columns::of(line)?.filter(|it| it.text != self.header) else {
+            return Ok(None);
+        };
+        let (name, tag) = (columns.name.as_bytes(), columns.tag.as_bytes());
+        if self.entry_lines.is_empty() && columns.has_title() && self.known.find(tag).is_err() {
+            self.header = columns.text.to_owned();
+            return Ok(None);
+        }
+        columns.check()?;
+        let tag = self.tag_number(tag)?;
+        let key = key(self.table.rules(), name);
+        // Some names of a domain may be exempt from its alias.
+        let own_domain = name.starts_with(b"@").then(|| folded(name));
+        for key in own_domain.iter().filter(|it| **it != key).chain([&key]) {
+            self.table.append(key, tag)?;
+            self.entry_lines.push(self.number);
+        }
+        Ok(Some(tag))
+    }
+
+    fn tag_number(&mut self, tag: &[u8]) -> Result<u16, LineFault> {
+        let lower = tag.to_ascii_lowercase();
+        if let Some(&number) = self.tag_numbers.get(&lower) {
+            return Ok(number);
+        }
+        if self.tag_numbers.len() == MAX_TAGS {
+            return Err(LineFault::TooManyTags);
+        }
+        let number = self.tag_numbers.len() as u16;
+        self.table.tags.push(MapTag::new(&lower, self.number));
+        self.tag_numbers.insert(lower, number);
+        Ok(number)
+    }
+}

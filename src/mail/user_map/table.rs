@@ -1,0 +1,227 @@
+//! The entries of a map file in memory. An entry takes its name and nine bytes.
+
+use siphasher::sip::SipHasher13;
+
+use super::{EVERYBODY, KnownTags, LineFault, MapFault, domain, written};
+use crate::name::{Rules, folded};
+use crate::text::shown;
+
+/// The bytes before the name of an entry: its length, and the number of its tag.
+const HEAD: usize = 3;
+
+/// A map file. Names are compared in full.
+#[derive(Debug, Default)]
+pub struct MapTable {
+    /// One entry behind the other, in the order of the file.
+    entries: Vec<u8>,
+    /// Open addressing: the offset of an entry plus one, or 0. A third stays free, so that a search ends soon.
+    slots: Vec<u32>,
+    pub(super) tags: Vec<MapTag>,
+    /// The last line, and the number of its tag, if it has no line end.
+    pub(super) unended: Option<(u32, u16)>,
+    rules: Rules,
+    seed: u64,
+    names: usize,
+    digest: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct MapTag {
+    /// In lower case, until [`MapTable::bind_tags`].
+    name: Box<[u8]>,
+    hash: u64,
+    first_line: u32,
+}
+
+impl MapTag {
+    pub(super) fn new(name: &[u8], first_line: u32) -> MapTag {
+        MapTag {
+            name: name.into(),
+            hash: hash(name),
+            first_line,
+        }
+    }
+}
+
+/// A mailbox, `@DOMAIN` or `*`, as the table has it. Like an alias it matches in any letter case, also outside ASCII.
+pub(super) fn key(rules: &Rules, name: &[u8]) -> Vec<u8> {
+    if name == EVERYBODY {
+        return name.to_vec();
+    }
+    let mailbox = rules.mailbox(name);
+    if mailbox.is_ascii() {
+        mailbox
+    } else {
+        folded(&mailbox)
+    }
+}
+
+/// Proxies of all versions compare digests: neither this nor [`mix`] may change.
+fn hash(text: &[u8]) -> u64 {
+    SipHasher13::new().hash(text)
+}
+
+/// A bijection after which a sum depends on which name has which tag.
+fn mix(value: u64) -> u64 {
+    const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
+    let value = (value ^ value >> 32).wrapping_mul(ODD);
+    (value ^ value >> 29).wrapping_mul(ODD)
+}
+
+impl MapTable {
+    pub(super) fn new(rules: Rules, seed: u64) -> MapTable {
+        MapTable {
+            rules,
+            seed,
+            ..MapTable::default()
+        }
+    }
+
+    /// The home of a user: by its own line, else by that of its domain, else by `*`.
+    ///
+    /// `mailbox` need not be in its one form: Dovecot's auth has rules of its own.
+    pub fn tag_of(&self, mailbox: &[u8]) -> Option<&[u8]> {
+        self.find(mailbox).or_else(|| {
+            let key = key(&self.rules, mailbox);
+            let own = if key == mailbox {
+                None
+            } else {
+                self.find(&key)
+            };
+            own.or_else(|| self.find(domain(&key)?))
+                .or_else(|| self.find(EVERYBODY))
+        })
+    }
+
+    /// The tag in the line of this very key, which other rules may have made.
+    pub(super) fn line_of(&self, name: &[u8]) -> Option<&[u8]> {
+        self.find(name)
+            .or_else(|| self.find(&key(&self.rules, name)))
+    }
+
+    /// How many different mailboxes, domains and `*` it has.
+    pub fn names(&self) -> usize {
+        self.names
+    }
+
+    /// The same for all files with the same entries, whatever their form and order, on any machine. Never 0 or 1.
+    pub fn digest(&self) -> u64 {
+        self.digest.max(2)
+    }
+
+    /// Those by which its names were read.
+    pub fn rules(&self) -> &Rules {
+        &self.rules
+    }
+
+    /// Spells each tag as the backends have it. This is a step of its own, since an upgrade reads the file before it
+    /// knows the backends.
+    ///
+    /// # Errors
+    /// The first line with a tag that no backend has, or a last line that may be cut off.
+    pub fn bind_tags(&mut self, known: &KnownTags) -> Result<(), MapFault> {
+        for tag in &mut self.tags {
+            let found = known.find(written(&tag.name));
+            tag.name = found
+                .map_err(|it| MapFault::Line(tag.first_line, it.into()))?
+                .into();
+        }
+        let Some((line, number)) = self.unended else {
+            return Ok(());
+        };
+        let last = written(self.tag(number));
+        let is_longer =
+            |it: &&[u8]| it.len() > last.len() && it[..last.len()].eq_ignore_ascii_case(last);
+        match known.iter().find(is_longer) {
+            Some(longer) => Err(MapFault::Line(
+                line,
+                LineFault::MayBeCut(shown(last), shown(longer)),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Each key once, with its tag, in no order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let used = self.slots.iter().filter(|&&slot| slot > 0);
+        let entries = used.map(|&slot| self.entry(slot as usize - 1));
+        entries.map(|(name, tag)| (name, self.tag(tag)))
+    }
+
+    pub(super) fn append(&mut self, name: &[u8], tag: u16) -> Result<(), LineFault> {
+        let length = u8::try_from(name.len()).map_err(|_| LineFault::TooLong)?;
+        if self.entries.len() >= u32::MAX as usize {
+            return Err(LineFault::TooManyNames);
+        }
+        let [low, high] = tag.to_le_bytes();
+        self.entries.extend_from_slice(&[length, low, high]);
+        self.entries.extend_from_slice(name);
+        Ok(())
+    }
+
+    /// Makes the slots, once and in their final size. `lines` has the line of each entry.
+    pub(super) fn index(&mut self, lines: &[u32]) -> Result<(), MapFault> {
+        self.entries.shrink_to_fit();
+        self.slots = vec![0; lines.len() + lines.len() / 2 + 1];
+        let mut offset = 0;
+        for &line in lines {
+            let (name, tag) = self.entry(offset);
+            let (next, hash) = (offset + HEAD + name.len(), hash(name));
+            let slot = self.slot(name, hash);
+            match (self.slots[slot] as usize).checked_sub(1) {
+                Some(earlier) if self.entry(earlier).1 == tag => {}
+                Some(earlier) => {
+                    return Err(MapFault::Line(line, self.conflict(earlier, tag, lines)));
+                }
+                None => {
+                    self.slots[slot] = offset as u32 + 1;
+                    self.names += 1;
+                    let entry = mix(hash ^ self.tags[usize::from(tag)].hash.rotate_left(1));
+                    self.digest = self.digest.wrapping_add(entry);
+                }
+            }
+            offset = next;
+        }
+        Ok(())
+    }
+
+    fn conflict(&self, earlier: usize, tag: u16, lines: &[u32]) -> LineFault {
+        let next = |&at: &usize| Some(at + HEAD + self.entry(at).0.len());
+        let before = std::iter::successors(Some(0), next).take_while(|&at| at < earlier);
+        let (name, earlier_tag) = self.entry(earlier);
+        LineFault::Conflict {
+            name: shown(name),
+            tag: shown(self.tag(tag)),
+            earlier: lines[before.count()],
+            earlier_tag: shown(self.tag(earlier_tag)),
+        }
+    }
+
+    fn find(&self, name: &[u8]) -> Option<&[u8]> {
+        let slot = *self.slots.get(self.slot(name, hash(name)))?;
+        Some(self.tag(self.entry((slot as usize).checked_sub(1)?).1))
+    }
+
+    /// The slot that has this name, or the free one where it belongs.
+    fn slot(&self, name: &[u8], hash: u64) -> usize {
+        let count = self.slots.len();
+        let mut at = ((u128::from(mix(hash ^ self.seed)) * count as u128) >> 64) as usize;
+        while let Some(&slot @ 1..) = self.slots.get(at) {
+            if self.entry(slot as usize - 1).0 == name {
+                break;
+            }
+            at = if at + 1 == count { 0 } else { at + 1 };
+        }
+        at
+    }
+
+    fn entry(&self, offset: usize) -> (&[u8], u16) {
+        let entry = &self.entries[offset..];
+        let name = &entry[HEAD..HEAD + usize::from(entry[0])];
+        (name, u16::from_le_bytes([entry[1], entry[2]]))
+    }
+
+    fn tag(&self, number: u16) -> &[u8] {
+        &self.tags[usize::from(number)].name
+    }
+}
