@@ -29,7 +29,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-upgrades test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-upgrades test-user-map test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -68,6 +68,10 @@ test-deliveries:
 test-upgrades:
 	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- handover::ten_upgrades
 	HOMING_FULL_SIZE=1 tests/without_io_uring.py $(CARGO) test --workspace --test mail -- handover::ten_upgrades
+
+# A user map of 10 million users: its memory, and logins while it is read.
+test-user-map:
+	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- --nocapture user_map::a_large_map
 
 # The mail proxy before Cyrus IMAP and Courier, and behind Exim. Needs root.
 # With another program: make test-other-servers HOMING=PROGRAM

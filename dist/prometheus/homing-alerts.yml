@@ -242,6 +242,20 @@ groups:
         annotations:
           summary: "The LMTP spool of {{ $labels.instance }} cannot hold messages"
           description: "They get 452. Check the free space in lmtp_spool_dir, and lmtp_spool_limit."
+      - alert: HomingUserMapRefused
+        expr: homing_user_map_refused == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has refused a new user map"
+          description: "The old map is in force, so new users may have no home. homing user-map says why, and what to do."
+      - alert: HomingUserMapFails
+        expr: rate(homing_user_map_failures_total[2m]) > 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "The socketmap of user_map fails at {{ $labels.instance }}"
+          description: "Logins fail temporarily, and deliveries are deferred. The log names the cause."
       - alert: HomingBackendDistrusts
         expr: homing_mail_backend_trust{trust="no"} > 0
         for: 15m

@@ -87,6 +87,10 @@ requests! {
         "Closes the mail listeners of this proxy. Lookups and the ring go on.";
     Join -> Completed: Post "/api/v1/join",
         "Opens the mail listeners of this proxy again.";
+    ShowUserMap -> UserMapStatus: Get "/api/v1/user-map",
+        "The user map that is in force at this director, and why a newer one was refused.";
+    ReloadUserMap -> UserMapStatus: Post "/api/v1/user-map/reload",
+        "Reads the file of user_map again if it has changed. It does not wait: ask until is_loading is false.";
     RingSessions -> RingReport: Get "/api/v1/ring/sessions" ? [USER, BACKEND, LIMIT_EACH],
         "Sessions of mail clients at all proxies of the ring. Names the directors that have not answered within 3 s.";
     RingWhy -> RingReport: Get "/api/v1/ring/why" ? [USER],
@@ -186,6 +190,48 @@ pub struct Leave {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Join {}
+
+/// Asks for the state of `user_map`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowUserMap {}
+
+/// Reads the file of `user_map` again, and no other file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReloadUserMap {
+    /// The digest from a refusal. The map with this digest may drop or change over 1 % of the lines.
+    pub confirm: Option<String>,
+}
+
+impl ReloadUserMap {
+    /// The number that a digest in text means.
+    ///
+    /// # Errors
+    /// It is none.
+    pub fn digest(text: &str) -> Result<u64, ApiError> {
+        let number = u64::from_str_radix(text, 16)
+            .ok()
+            .filter(|_| text.len() == 16);
+        let what = "a digest has 16 hexadecimal digits: take it from the refusal";
+        number.ok_or_else(|| ApiError::Invalid(what.to_owned()))
+    }
+}
+
+/// The user map of one director.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UserMapStatus {
+    /// The file or socketmap in force; null: there is none.
+    pub source: Option<String>,
+    /// How many mailboxes, domains and `*` the file has; null without a file.
+    pub names: Option<usize>,
+    /// Equal for files with equal entries; null without a file.
+    pub digest: Option<String>,
+    /// A file is being read. The other fields may be about to change.
+    pub is_loading: bool,
+    /// Why the last map was refused; null: it is in force.
+    pub refusal: Option<String>,
+}
 
 /// The reply to a change that has nothing more to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -9,9 +9,9 @@ use super::ConfigArgs;
 use super::operator::trust_remarks;
 use super::print::counted;
 use homing_daemon::start::direct::AS_ROOT;
-use homing_daemon::start::faults::{self, Subject};
+use homing_daemon::start::faults::{self, Fault, Subject};
 use homing_daemon::start::{refuse, ring};
-use homing_director::privileges;
+use homing_director::privileges::{self, Account};
 use homing_settings::mail::serves_mail;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{self as settings, Config, Loaded, Problem, Sockets};
@@ -78,7 +78,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     if let Ok((_, warnings)) = ring::certificates(&settings) {
         warnings.iter().for_each(|warning| warn(warning));
     }
-    let (found, warnings) = faults::find(&Subject {
+    let (mut found, warnings) = faults::find(&Subject {
         file,
         settings: &settings,
         to_make: (!args.dovecot_service).then_some(&settings.listeners),
@@ -86,6 +86,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         begins: true,
     });
     warnings.iter().for_each(|it| warn(it));
+    check_user_map(&settings, who.as_ref(), &mut found);
     for fault in found {
         match fault.ends {
             None if args.can_start => warn(&fault.sentence),
@@ -98,9 +99,19 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     describe_backends(&settings, file, args.can_start);
     let backends = counted(settings.director_mail_servers.len(), "backend");
     let listeners = counted(settings.listeners.len(), "listener");
-    let file = file.display();
-    println!("{file}: valid, {backends}, {listeners}");
+    println!("{}: valid, {backends}, {listeners}", file.display());
     ExitCode::SUCCESS
+}
+
+/// Not among the other faults, since a start reads the map itself, and only once.
+fn check_user_map(settings: &Config, who: Option<&Account>, found: &mut Vec<Fault>) {
+    // Another fault may be the cause of one here.
+    if found.iter().all(|it| it.ends.is_none()) {
+        match faults::user_map(settings, who) {
+            Ok(note) => note.iter().for_each(|it| println!("note: {it}")),
+            Err(fault) => found.push(fault),
+        }
+    }
 }
 
 /// What backends must do for the mail proxy. `starts`: the director is about to start, and waits for nothing.

@@ -9,6 +9,7 @@ use homing_core::availability::{Availability, Facts, Ring, Tag, UnreachableBacke
 use homing_core::ring::Now;
 use homing_director::messages::health::HealthHandle;
 use homing_director::messages::ring::Message;
+use homing_director::user_map::UserMapLoader;
 use homing_director::{cores::Cores, ring_history::RingHistory};
 use homing_net::clock;
 use homing_net::mailbox::Mailbox;
@@ -32,6 +33,8 @@ pub struct DaemonHandles {
     pub health: Arc<HealthHandle>,
     /// The mail proxy's sessions and counters.
     pub mail: Arc<Registry>,
+    /// Reads `user_map` again, and says what has become of that.
+    pub user_map: Arc<UserMapLoader>,
 }
 
 impl DaemonHandles {
@@ -67,6 +70,7 @@ impl DaemonHandles {
         let facts = Facts {
             has_left: self.mail.presence.is_open() == Some(false),
             serves_lookups: self.cores.connections() > 0,
+            map_refusal: self.user_map.status().refusal,
             no_quorum: self.health.no_quorum(),
             unreachable: timed_out.into_iter().map(unreachable).collect(),
             certificates: Vec::from_iter(self.mail.certificates.load().warnings.clone()),

@@ -6,7 +6,7 @@ mod properties;
 use homing_mail::proxy_protocol;
 use homing_mail::sasl::encode;
 use properties::{CountingAllocator, SEPARATOR, after_login, proxy_header, whole_login};
-use properties::{doveadm, lmtp, quota_status};
+use properties::{doveadm, lmtp, quota_status, user_map};
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
@@ -203,4 +203,18 @@ fn no_text_of_a_message_is_a_command_at_a_backend() {
     };
     let events = "||||s|s|f|v|t|r|l|b250 x\r\n|bx\n";
     run(10_000, lmtp, |random| requests(random, transaction, events));
+}
+
+#[test]
+fn a_map_file_means_the_same_in_any_pieces() {
+    run(5_000, user_map, |random| {
+        let mut text = String::new();
+        for _ in 0..random.below(4) {
+            text += random.pick("ann|\"Ben@X\"|@x|*|user|\u{feff}Ö|# c|6:OK");
+            text += random.pick(" |,|\t|; | ,,");
+            text += random.pick("a|a|OLD|old,|-|o");
+            text += random.pick("\n|\r\n|\r|\n\n|");
+        }
+        random.cut(text.into_bytes())
+    });
 }

@@ -1067,6 +1067,26 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HomingSpoolFails"}', value: 1}
+  - name: HomingUserMapRefused
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'homing_user_map_refused{job="homing",instance="d1:8080"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HomingUserMapRefused"}', value: 1}
+  - name: HomingUserMapFails
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'homing_user_map_failures_total{job="homing",instance="d1:8080"}', values: '0+60x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HomingUserMapFails"}', value: 1}
   - name: HomingBackendDistrusts
     interval: 1m
     input_series:

@@ -41,6 +41,7 @@ mod ring_wide;
 mod rings;
 mod services;
 mod sessions;
+mod socketmap;
 mod stage;
 mod standstill;
 mod storms;
@@ -49,6 +50,7 @@ mod tickets;
 mod tls_records;
 mod trust;
 mod upgrade;
+mod user_map;
 
 use homing_kit::standalone::line;
 use homing_kit::{imap_backend as backend, networks, standalone as rig};

@@ -33,6 +33,7 @@ use homing_director::listener::{BoundListener, Service};
 use homing_director::lookup_service::LookupService;
 use homing_director::privileges::{self, PrivilegeError};
 use homing_director::ring_io::Driver;
+use homing_director::user_map::UserMapLoader;
 use homing_net::clock;
 use homing_proxy::{self as proxy, MailThreads};
 use homing_settings::{
@@ -418,10 +419,12 @@ fn serve(
         ],
         left: Vec::new(),
         before: None,
+        map_file: None,
         succession: None,
         master: None,
     };
     let control = Control {
+        user_map: UserMapLoader::new(Arc::clone(lookups.user_table()), Arc::default()),
         lookups,
         driver,
         own: Arc::default(),

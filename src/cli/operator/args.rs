@@ -47,6 +47,8 @@ pub(crate) enum OperatorCommand {
     Sessions(SessionsArgs),
     #[command(flatten)]
     Request(RequestCommand),
+    /// Show the user map in force at this director; read its file again, or confirm a large change.
+    UserMap(super::user_map::UserMapArgs),
     /// Print all backends in a form that `restore` reads.
     Dump(Common),
     /// Restore the backends from the output of `dump`.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::client::Client;
 use super::failure::Failure;
 use super::output;
-use homing_core::availability::{CertificateWarning, UnreachableBackend};
+use homing_core::availability::{CertificateWarning, MAP_REFUSED, UnreachableBackend};
 use homing_wire::admin::{Command, LoginsRow};
 
 /// What begins every line but the first.
@@ -27,6 +27,7 @@ pub(super) fn warn_of_hidden_faults(client: &mut Client) {
     }
     for row in ask(client).unwrap_or_default() {
         if UnreachableBackend::is_subject_of(&row.text)
+            || row.text.starts_with(MAP_REFUSED)
             || CertificateWarning::is_subject_of(&row.text)
         {
             eprintln!("homing: {}", output::safe(&row.text));

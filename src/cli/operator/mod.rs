@@ -16,6 +16,7 @@
 //! | `ring_report` | `--ring`: a question to all directors |
 //! | `histogram` | how long lookups took |
 //! | `trust` | what `homing check` asks a proxy that runs |
+//! | `user_map` | the user map in force, and its reload |
 //! | `user_names` | which user names there are |
 //! | `requests` | commands that are one typed request: `ban`, `leave`, `join` |
 //! | `restore` | the commands `dump` and `restore` |
@@ -44,6 +45,7 @@ mod source;
 mod table;
 mod trust;
 mod up;
+mod user_map;
 mod user_names;
 mod users;
 mod values;
@@ -81,6 +83,7 @@ pub(super) fn run(command: &OperatorCommand) -> ExitCode {
         OperatorCommand::Health(args) => health::run(args),
         OperatorCommand::Sessions(args) => mail::run(args),
         OperatorCommand::Request(command) => requests::run(command),
+        OperatorCommand::UserMap(args) => user_map::run(args),
         OperatorCommand::Dump(args) => restore::dump(args),
         OperatorCommand::Restore(args) => restore::restore(args),
         OperatorCommand::Ring(args) => ring::run(args),

@@ -110,6 +110,8 @@ pub struct Facts {
     pub unreachable: Vec<UnreachableBackend>,
     /// What is wrong with the certificates for mail clients.
     pub certificates: Vec<CertificateWarning>,
+    /// Why the last `user_map` was refused.
+    pub map_refusal: Option<String>,
     /// Logins that have failed lately.
     pub failures: Vec<Recent>,
 }
@@ -166,6 +168,7 @@ pub fn judge(facts: &Facts) -> Availability {
                 .then(certificate::of_ring),
         )
         .chain(tier::absence_of_others(&facts.ring.absent))
+        .chain(facts.map_refusal.as_deref().map(of_map_refusal))
         .chain(missing(&facts.ring))
         .chain(facts.no_quorum.map(NoQuorum::objection))
         .chain(facts.ring.tunnel.as_deref().map(of_tunnel))
@@ -239,6 +242,17 @@ fn of_fencing(status: &FencingStatus) -> Option<Objection> {
         text,
         look: RING,
     })
+}
+
+/// How the objection about a refused `user_map` begins.
+pub const MAP_REFUSED: &str = "the old user map is in force";
+
+fn of_map_refusal(why: &str) -> Objection {
+    Objection {
+        everybody: CanLogIn::Partly,
+        text: format!("{MAP_REFUSED}: {why}"),
+        look: "homing user-map",
+    }
 }
 
 fn of_tunnel(neighbour: &str) -> Objection {

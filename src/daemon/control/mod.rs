@@ -71,6 +71,7 @@ use homing_director::ring_io::ring_thread::RingThread;
 use homing_director::ring_io::{self, Driver};
 use homing_director::sessions;
 use homing_director::state::{self, SavedUsers, StateThread};
+use homing_director::user_map::{MapFile, UserMapLoader};
 use homing_net::threads;
 use homing_operator::DaemonHandles;
 use homing_operator::admin_io;
@@ -122,6 +123,8 @@ pub struct Origin {
     pub left: Vec<Carried>,
     /// The process that this one takes over from, with everything that it had.
     pub before: Option<InheritedState>,
+    /// The file of `user_map`, which was read while the process before this one still served.
+    pub map_file: Option<MapFile>,
     /// How another process takes over from this one; `None`: none may.
     pub succession: Option<Succession>,
     /// Dovecot's master, when it started us.
@@ -136,6 +139,8 @@ pub struct Control {
     pub driver: Driver,
     /// The sessions of Homing's own proxy.
     pub own: Arc<Registry>,
+    /// The user map, which is in force already.
+    pub user_map: Arc<UserMapLoader>,
     /// Sessions that are there already.
     pub learnt: Vec<sessions::DovecotSession>,
     /// Users that were saved.
@@ -190,6 +195,7 @@ struct Shared {
     handle: Arc<HealthHandle>,
     /// The sessions of Homing's own proxy.
     own: Arc<Registry>,
+    user_map: Arc<UserMapLoader>,
     /// Never borrowed across an await.
     keeper: RefCell<Option<Keeper>>,
     kept: Vec<Listener>,
@@ -221,17 +227,13 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
     if let Some(before) = &origin.before {
         control.driver.inherit_lease(before.lease());
     }
-    let handles = SharedHandles::new(&control.own)?;
+    let handles = SharedHandles::new(&control.own, control.user_map)?;
     // Taken before the ring thread can change it.
     let lookups = &control.lookups;
     let initial = lookups.user_table().snapshot();
     let context = context(&control.driver, &initial);
-    let ring = start_ring(
-        control.driver,
-        (control.learnt, control.saved),
-        lookups,
-        &handles,
-    )?;
+    let known = (control.learnt, control.saved);
+    let ring = start_ring(control.driver, known, lookups, &handles)?;
     let (admin, http) = prepare_operator(
         (initial, configured(&control.reload)),
         (context, control.http),
@@ -272,6 +274,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         health,
         handle: handles.health,
         own: handles.own,
+        user_map: handles.user_map,
         keeper: RefCell::new(origin.keeper.take()),
         kept: std::mem::take(&mut origin.kept),
         default_admin: origin.default_admin.take(),
@@ -383,6 +386,7 @@ fn prepare_operator(
         ring_history: Arc::clone(&handles.ring_history),
         health: Arc::clone(&handles.health),
         mail: Arc::clone(&handles.own),
+        user_map: Arc::clone(&handles.user_map),
     });
     let admin = AdminThread::new(admin_io::Setup {
         daemon: Arc::clone(&daemon),
@@ -510,7 +514,7 @@ async fn take_notices(
                 }
                 Ok(Some(Notice::Reload)) => shared.reload(reload, source).await,
                 Ok(Some(Notice::Upgrade)) => {
-                    let successor = shared.upgrade(succession.as_ref(), source).await;
+                    let successor = shared.upgrade(succession.as_ref(), reload, source).await;
                     if successor.is_some() {
                         return successor;
                     }

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use super::elsewhere::elsewhere;
-use super::{Reload, Shared};
+use super::elsewhere::{BlockingError, elsewhere};
+use super::{Read, Reload, Shared};
 use crate::signals::{ControlSource, Notice};
 use crate::systemd;
 use homing_director::director_tls::Certificates;
 use homing_director::messages::{health, ring};
+use homing_director::user_map::{PreparedMap, UserMapError};
 use homing_proxy::config::ProxyFiles;
 use homing_settings::Config;
 
@@ -38,16 +39,18 @@ impl Shared {
 
     /// Reads the settings again, unless the process is to end meanwhile.
     pub(super) async fn reload(&self, reload: &mut Reload, source: &mut ControlSource) {
-        let read = Arc::clone(&reload.read);
-        let ends = [Notice::Terminate, Notice::MasterGone];
-        let is_cancelled = || self.put_off_notices(source, ends);
-        let read = match elsewhere("reload", move || read(), is_cancelled).await {
+        let (read, map) = match self.read_again(reload, source).await {
             Ok(read) => read,
             Err(why) => return tracing::error!("the configuration was not read: {why}"),
         };
         let config = self.lookups.user_table().config();
-        let reloaded = (reload.apply)(read, &config.current());
-        let is_done = reloaded.map(|it| self.publish(it));
+        let is_done = match map {
+            Ok(map) => (reload.apply)(read, &config.current()).map(|it| self.publish(it, map)),
+            Err(_) => {
+                tracing::error!("reload: user_map is refused, nothing was changed");
+                None
+            }
+        };
         self.reloads.set(self.reloads.get() + 1);
         let count = self.reloads.get();
         // `systemctl reload` waits for it (dist/homing.service). Nothing can be done when nobody listens.
@@ -59,9 +62,29 @@ impl Shared {
         };
     }
 
+    /// Reads the configuration and its user map on another thread. An invalid configuration has no map.
+    pub(super) async fn read_again(
+        &self,
+        reload: &Reload,
+        source: &mut ControlSource,
+    ) -> Result<(Read, Result<Option<PreparedMap>, UserMapError>), BlockingError> {
+        let (read, user_map) = (Arc::clone(&reload.read), Arc::clone(&self.user_map));
+        let current = self.lookups.user_table().config().current();
+        let work = move || {
+            let read = read();
+            let new = read
+                .as_ref()
+                .ok()
+                .map(|it| it.settings.clone().in_place_of(&current));
+            (read, new.map(|it| user_map.prepare(&it)).transpose())
+        };
+        let ends = [Notice::Terminate, Notice::MasterGone];
+        elsewhere("reload", work, || self.put_off_notices(source, ends)).await
+    }
+
     /// Puts a configuration in force. Threads read it when they need it. Only those are told that have a timer to plan
     /// or that keep something made from it.
-    fn publish(&self, reloaded: Reloaded) {
+    fn publish(&self, reloaded: Reloaded, map: Option<PreparedMap>) {
         let Reloaded {
             config,
             certificates,
@@ -81,6 +104,7 @@ impl Shared {
             .mailbox()
             .send(ring::Message::Reloaded(config.clone(), certificates));
         self.mail.reloaded(config, proxy_files);
+        map.into_iter().for_each(PreparedMap::install);
         // A `log_level` that names `homing::cli` means this line too.
         tracing::info!(target: "homing_daemon::start::direct", "reload: done, {changes} differences");
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use homing_director::messages::health::HealthHandle;
 use homing_director::messages::ring::Replies;
 use homing_director::ring_history::RingHistory;
+use homing_director::user_map::UserMapLoader;
 use homing_proxy::registry::Registry;
 
 pub(super) struct SharedHandles {
@@ -12,15 +13,20 @@ pub(super) struct SharedHandles {
     pub(super) ring_history: Arc<RingHistory>,
     pub(super) health: Arc<HealthHandle>,
     pub(super) own: Arc<Registry>,
+    pub(super) user_map: Arc<UserMapLoader>,
 }
 
 impl SharedHandles {
-    pub(super) fn new(own: &Arc<Registry>) -> std::io::Result<SharedHandles> {
+    pub(super) fn new(
+        own: &Arc<Registry>,
+        user_map: Arc<UserMapLoader>,
+    ) -> std::io::Result<SharedHandles> {
         Ok(SharedHandles {
             replies: Arc::new(Replies::new()?),
             ring_history: Arc::new(RingHistory::default()),
             health: Arc::new(HealthHandle::new()?),
             own: Arc::clone(own),
+            user_map,
         })
     }
 }

@@ -5,9 +5,9 @@ use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::Shared;
 use super::elsewhere::{BlockingError, elsewhere};
 use super::listening::Which;
+use super::{Reload, Shared};
 use crate::keeper::{Keeper, KeeperError, messages};
 use crate::signals::{ControlSource, Notice};
 use crate::systemd;
@@ -64,6 +64,8 @@ pub(super) enum UpgradeError {
     SessionsMoving,
     #[error("the new process would lose the good certificate of {}: {why}", .file.display())]
     Certificate { file: PathBuf, why: String },
+    #[error("the new process would replace the user map in use by one that is refused: {0}")]
+    UserMap(homing_director::user_map::UserMapError),
     #[error("the old program cannot take the mail clients with this configuration")]
     NoFallback,
     #[error("cannot copy the socket of the keeper process: {0}")]
@@ -89,11 +91,12 @@ impl Shared {
     pub(super) async fn upgrade(
         &self,
         how: Option<&Succession>,
+        reload: &Reload,
         source: &mut ControlSource,
     ) -> Option<Successor> {
         let done = match how {
             Some(_) if std::process::id() == 1 => Err(UpgradeError::InitProcess),
-            Some(how) => self.try_upgrade(how, source).await,
+            Some(how) => self.try_upgrade(how, reload, source).await,
             None => Err(UpgradeError::DovecotService),
         };
         done.inspect_err(|why| {
@@ -108,6 +111,7 @@ impl Shared {
     async fn try_upgrade(
         &self,
         how: &Succession,
+        reload: &Reload,
         source: &mut ControlSource,
     ) -> Result<Successor, UpgradeError> {
         if let Some((file, why)) = self.mail.unusable_renewal()
@@ -119,6 +123,14 @@ impl Shared {
         tracing::info!("upgrade: starting the new process");
         // Nothing can be done when systemd does not listen.
         let _ = systemd::notify("STATUS=upgrade: starting the new process");
+        // The new process has no old map to compare the file with.
+        if self.user_map.status().digest.is_some() {
+            let (_, map) = self
+                .read_again(reload, source)
+                .await
+                .map_err(UpgradeError::Thread)?;
+            map.map_err(UpgradeError::UserMap)?;
+        }
         let mut next = self.start(how, source).await?;
         self.set_commands_aside(&next);
         self.wait_for_moves(source).await?;

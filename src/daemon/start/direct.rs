@@ -17,6 +17,7 @@ use homing_director::lookup_service::{LookupService, check_auth_paths};
 use homing_director::privileges;
 use homing_director::ring_io::Driver;
 use homing_director::sessions;
+use homing_director::user_map::UserMapLoader;
 use homing_net::random;
 use homing_operator::http_io;
 use homing_proxy::config::{ProxyFiles, ServiceBuilder};
@@ -98,6 +99,10 @@ pub(super) fn direct(
     let has_relays = origin.before.iter().any(|it| !it.relays.is_empty());
     let serves_dovecot = has_relays || all.any(|(kind, _)| kind.clients() == Clients::Dovecot);
     let (lookups, driver, certificates) = start_tier(&shared, serves_dovecot, kept.ring, &own)?;
+    let user_map = UserMapLoader::new(Arc::clone(lookups.user_table()), Arc::clone(&own));
+    user_map
+        .start(origin.map_file.take())
+        .map_err(Refused::config)?;
     let http = Arc::new(ArcSwap::from_pointee(http::config(&settings)?));
     // Other directors listen for votes on the same port.
     let port =
@@ -118,6 +123,7 @@ pub(super) fn direct(
         lookups,
         driver,
         own,
+        user_map,
         learnt,
         saved: kept.saved,
         marks: kept.marks,

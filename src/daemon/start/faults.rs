@@ -13,6 +13,7 @@ use crate::sockets::bind_obstacle;
 use homing_director::health::target::Target;
 use homing_director::privileges::{self, Account, PrivilegeError};
 use homing_director::state;
+use homing_director::user_map::MapFile;
 use homing_net::clock;
 use homing_proxy as proxy;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
@@ -126,6 +127,39 @@ pub fn find(subject: &Subject<'_>) -> (Vec<Fault>, Vec<String>) {
     (faults, warnings)
 }
 
+/// For a start: the file of `user_map`. The process is by now whom it will be at a reload.
+pub(super) fn map_file(settings: &Config) -> Result<Option<MapFile>, Refused> {
+    let read = MapFile::of(settings);
+    read.map_err(|error| Refused::config(by_whom(error.to_string(), settings, true)))
+}
+
+/// For `homing check`: a sentence about `user_map`, if there is one. It is read as `who` will read it.
+///
+/// # Errors
+/// The file is refused, or the socketmap does not answer.
+pub fn user_map(settings: &Config, who: Option<&Account>) -> Result<Option<String>, Fault> {
+    let check = || homing_director::user_map::check(settings);
+    let checked = who.map_or_else(|| Ok(check()), |who| who.borrowed(check));
+    let checked = checked.map_err(|error| Fault::ending(Refused::config(error)))?;
+    checked.map_err(|error| {
+        let sentence = by_whom(error.to_string(), settings, who.is_some());
+        match error.is_temporary() {
+            true => Fault::nonfatal(sentence),
+            false => Fault::ending(Refused::config(sentence)),
+        }
+    })
+}
+
+/// Anyone who looks into a denied permission is often root, who can read everything.
+fn by_whom(mut sentence: String, settings: &Config, is_other_user: bool) -> String {
+    if let Some(user) = settings.user.as_ref().filter(|_| is_other_user)
+        && sentence.contains("ermission denied")
+    {
+        sentence.push_str(&format!(": {user}, who will run, needs that right"));
+    }
+    sentence
+}
+
 /// For a start: what will not work is logged.
 ///
 /// # Errors
@@ -162,16 +196,7 @@ fn place(listener: &Listener) -> Option<Fault> {
 /// What the user who runs must be able to use.
 fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
     let settings = subject.settings;
-    // Anyone who looks into it is often root, who can read everything.
-    let by_whom = |mut sentence: String| {
-        let user = settings.user.as_ref();
-        if let Some(user) = user.filter(|_| subject.who.is_some())
-            && sentence.contains("ermission denied")
-        {
-            sentence.push_str(&format!(": {user}, who will run, needs that right"));
-        }
-        sentence
-    };
+    let by_whom = |sentence| by_whom(sentence, settings, subject.who.is_some());
     let errors = [
         ring::certificates(settings).err().map(|it| it.sentence),
         http::config(settings).err().map(|it| it.sentence),

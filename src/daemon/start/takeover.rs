@@ -4,7 +4,7 @@ use std::mem::take;
 
 use super::direct::{control_source, direct, drop_privileges, override_cores, prepare, read_again};
 use super::log::Level;
-use super::{RunOptions, state};
+use super::{RunOptions, faults, state};
 use crate::control::{Handed, Origin, Succession};
 use crate::keeper::KeeperEvent;
 use crate::preflight::Refused;
@@ -13,6 +13,7 @@ use crate::takeover::DEFAULT_ADMIN;
 use crate::takeover::give::Program;
 use crate::takeover::listeners::ListenerPlan;
 use crate::takeover::take::OldProcess;
+use homing_director::user_map::MapFile;
 use homing_settings::{Config, Listener, Sockets};
 
 /// Takes over, and directs until told to stop.
@@ -23,7 +24,7 @@ pub(super) fn take_over(
     level: Level,
 ) -> Result<(), Refused> {
     let ready = get_ready(args, &settings, &mut old);
-    let mut plan = ready.inspect_err(|refused| old.refuse(&refused.sentence))?;
+    let (mut plan, map_file) = ready.inspect_err(|refused| old.refuse(&refused.sentence))?;
     let (mut all, saved) = old.take_all(&settings).map_err(Refused::environment)?;
     let made = take(&mut all.listeners.kept).into_iter();
     let made = made.map(|(index, fd)| KeeperEvent::Made { index, fd });
@@ -51,6 +52,7 @@ pub(super) fn take_over(
         default_admin_fd: inherited,
         left: Vec::new(),
         before: Some(all),
+        map_file,
         succession: Some(succession(&settings, &args.file)?),
         master: None,
         handed: handed.collect(),
@@ -65,12 +67,13 @@ fn get_ready(
     args: &RunOptions,
     settings: &Config,
     old: &mut OldProcess,
-) -> Result<ListenerPlan, Refused> {
+) -> Result<(ListenerPlan, Option<MapFile>), Refused> {
     // The keeper finds out what is wrong with new listeners.
     prepare(args, settings, &[], false)?;
     drop_privileges(settings)?;
+    let map_file = faults::map_file(settings)?;
     let (offer, keeper) = old.offer().map_err(Refused::environment)?;
-    ListenerPlan::make(settings, &offer, keeper)
+    Ok((ListenerPlan::make(settings, &offer, keeper)?, map_file))
 }
 
 /// How another process will take over from this one.

@@ -93,6 +93,10 @@ impl<'l> Columns<'l> {
         if name.is_empty() || tag.is_empty() || tag.contains(|c| is_blank(c) || is_separator(c)) {
             return Err(LineFault::NoPair(shown(self.text.as_bytes())));
         }
+        let is_accent = |c| matches!(c, '\u{300}'..='\u{36f}' | '\u{3099}' | '\u{309a}');
+        if !name.is_ascii() && name.contains(is_accent) {
+            return Err(LineFault::Decomposed(shown(name.as_bytes())));
+        }
         let is_foreign = |c: char| match c {
             '"' | '<' | '>' | ':' | '*' | '\u{2018}'..='\u{201f}' | '\u{fffd}' => true,
             '!'..='~' => false,

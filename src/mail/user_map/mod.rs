@@ -51,6 +51,10 @@ pub enum LineFault {
     TooLong,
     #[error("'{0}' is not a mailbox, @DOMAIN or *")]
     NoName(String),
+    #[error(
+        "'{0}' has an accent as a character of its own, which clients do not send: convert the file to Unicode NFC"
+    )]
+    Decomposed(String),
     #[error("{name} has the tag '{tag}', but '{earlier_tag}' in line {earlier}: remove one line")]
     Conflict {
         name: String,

@@ -79,8 +79,11 @@ impl MapParser {
         if self.entry_lines.is_empty() {
             return Err(MapFault::Empty);
         }
-        self.table.index(&self.entry_lines)?;
-        Ok(self.table)
+        match self.table.index(&self.entry_lines) {
+            Ok(()) => Ok(self.table),
+            // Swapped columns look like a conflict.
+            Err(conflict) => self.table.bind_tags(&self.known).and(Err(conflict)),
+        }
     }
 
     /// Returns the number of the line's tag, if it is an entry.

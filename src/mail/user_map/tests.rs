@@ -152,7 +152,11 @@ fn a_wrong_line_is_named_with_its_cause() {
             "line 2: no backend has the tag 'ne'; the tags are: - Pair new old old2",
         ),
         (b"ismail olt\n", "line 1: no backend has the tag 'olt'"),
-        (b"old,a\n", "line 1: no backend has the tag 'a'"),
+        (b"old,a\nold,b\n", "line 1: no backend has the tag 'a'"),
+        (
+            b"ju\xcc\x88rgen old\n",
+            "line 1: 'ju\u{308}rgen' has an accent as a character",
+        ),
         (
             b"a new\nb old",
             "line 2: it has no line end, and 'old' may be the tag 'old2' cut off",

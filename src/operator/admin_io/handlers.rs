@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use super::Setup;
 use homing_api::requests::{
-    AddBan, ApiError, Bans, Completed, EndBan, Handle, Join, Leave, ListBans, RingSessions, RingWhy,
+    AddBan, ApiError, Bans, Completed, EndBan, Handle, Join, Leave, ListBans, ReloadUserMap,
+    RingSessions, RingWhy, ShowUserMap, UserMapStatus,
 };
 use homing_api::ring_report::{MAX_SESSIONS, RingReport};
 use homing_api::rows;
@@ -66,6 +67,20 @@ impl Handle<Leave> for Handlers<'_> {
 impl Handle<Join> for Handlers<'_> {
     fn handle(&self, _: Join) -> Result<Completed, ApiError> {
         self.change_listeners(Presence::Join)
+    }
+}
+
+impl Handle<ShowUserMap> for Handlers<'_> {
+    fn handle(&self, _: ShowUserMap) -> Result<UserMapStatus, ApiError> {
+        Ok(self.setup.daemon.user_map.status())
+    }
+}
+
+impl Handle<ReloadUserMap> for Handlers<'_> {
+    fn handle(&self, request: ReloadUserMap) -> Result<UserMapStatus, ApiError> {
+        let confirmed = request.confirm.as_deref().map(ReloadUserMap::digest);
+        self.setup.daemon.user_map.reload(confirmed.transpose()?);
+        self.handle(ShowUserMap {})
     }
 }
 

@@ -79,6 +79,10 @@ impl Stage {
         let read = parking_lot::Mutex::new(read);
         let daemon = DaemonHandles {
             mail: Arc::default(),
+            user_map: homing_director::user_map::UserMapLoader::new(
+                Arc::clone(&user_table),
+                Arc::default(),
+            ),
             ring_history: Arc::default(),
             health: Arc::new(homing_director::messages::health::HealthHandle::new().unwrap()),
             user_table: Arc::clone(&user_table),

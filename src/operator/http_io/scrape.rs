@@ -63,6 +63,7 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
         metrics::ring::write_metrics(&snapshot, &peers, out);
         app.daemon.ring_history.lock().counts().write_metrics(out);
         app.daemon.mail.write_metrics(out);
+        app.daemon.user_map.write_metrics(out);
         app.write_metrics(out);
         homing_net::metrics::write_metrics(out);
         let cores = counted.by_core.iter().map(|it| it.0);

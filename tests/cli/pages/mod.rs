@@ -22,7 +22,7 @@ use shown::{Form, Shown, commands, variants};
 const TOKEN: &str = "0123456789abcdef0123456789abcdef0123456789abcdef";
 
 /// What placeholders stand for, one after the other.
-const MEANT: [(&str, &str); 25] = [
+const MEANT: [(&str, &str); 26] = [
     (
         "doveconf -n -c FILE",
         "doveconf -n -c /etc/dovecot/dovecot.conf",
@@ -38,6 +38,7 @@ const MEANT: [(&str, &str); 25] = [
     ("<base_dir>", "/run/dovecot"),
     ("<command>", "status"),
     ("USER", "ann"),
+    ("DIGEST", "0123456789abcdef"),
     ("WEIGHT", "50"),
     ("HOST", "10.2.0.12"),
     ("HASH", "2114813834"),

@@ -6,6 +6,7 @@ mod header;
 mod login;
 mod relay;
 mod requests;
+mod user_map;
 
 pub use allocations::CountingAllocator;
 pub use delivery::lmtp;
@@ -13,6 +14,7 @@ pub use header::proxy_header;
 pub use login::whole_login;
 pub use relay::after_login;
 pub use requests::{doveadm, quota_status};
+pub use user_map::user_map;
 
 /// Stands between the pieces of an input.
 pub const SEPARATOR: u8 = 255;

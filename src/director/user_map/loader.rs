@@ -1,0 +1,370 @@
+//! Puts a user map in force, or keeps the old one and says why.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::{Condvar, Mutex};
+
+use super::file::{self, FileStamp, MapFile};
+use super::socketmap::{FAILURES, SocketmapClient};
+use super::{RefusalCause, UserMapError, known_tags};
+use homing_api::requests::UserMapStatus;
+use homing_core::Mono;
+use homing_core::records::RecordKind;
+use homing_mail::name::Rules;
+use homing_mail::user_map::{MapChanges, MovedUser};
+use homing_net::clock;
+use homing_net::threads::{self, Cpus};
+use homing_proxy::registry::Registry;
+use homing_settings::Config;
+use homing_settings::user_map::{SocketmapServer, UserMapSource};
+use homing_user_table::UserTable;
+use homing_user_table::homes::UserMap;
+use homing_wire::metrics::Exposition;
+
+/// For this long [`UserMapLoader::reread`] does not read a refused file again. Later the tags or the ring may differ.
+const REFUSAL_HOLDS: u64 = 5 * Mono::SECOND;
+
+#[derive(Clone)]
+enum LoadedMap {
+    /// With the stamp of the last file that had these entries.
+    File(Arc<MapFile>, FileStamp),
+    Socketmap(Arc<SocketmapClient>),
+}
+
+impl LoadedMap {
+    fn shared(&self) -> Arc<dyn UserMap> {
+        match self {
+            LoadedMap::File(file, _) => file.clone(),
+            LoadedMap::Socketmap(client) => client.clone(),
+        }
+    }
+}
+
+struct MapRefusal {
+    text: String,
+    /// Of the file before it was read. `None`: there was none.
+    stamp: Option<FileStamp>,
+    holds_until: Mono,
+}
+
+#[derive(Default)]
+struct LoaderState {
+    in_force: Option<LoadedMap>,
+    /// Of the last attempt.
+    refusal: Option<MapRefusal>,
+    /// The digest of a map that may change any number of lines.
+    confirmed: Option<u64>,
+    /// Somebody has the [`LoadTurn`].
+    is_busy: bool,
+    /// A thread waits for the turn, to read the file again.
+    is_queued: bool,
+}
+
+impl LoaderState {
+    fn file(&self) -> Option<(Arc<MapFile>, FileStamp)> {
+        match self.in_force.clone()? {
+            LoadedMap::File(file, stamp) => Some((file, stamp)),
+            LoadedMap::Socketmap(_) => None,
+        }
+    }
+}
+
+/// The one place where the map in force changes.
+pub struct UserMapLoader {
+    user_table: Arc<UserTable>,
+    sessions: Arc<Registry>,
+    /// Never held while a file is read.
+    state: Mutex<LoaderState>,
+    turn_ended: Condvar,
+}
+
+/// The right to change the map. Without it an older file could replace a newer one.
+struct LoadTurn(Arc<UserMapLoader>);
+
+impl Drop for LoadTurn {
+    fn drop(&mut self) {
+        self.0.state.lock().is_busy = false;
+        self.0.turn_ended.notify_all();
+    }
+}
+
+/// A map that has passed all checks. No other map is read until it is installed or dropped.
+pub struct PreparedMap {
+    map: Option<LoadedMap>,
+    turn: LoadTurn,
+}
+
+impl UserMapLoader {
+    /// Without a map.
+    pub fn new(user_table: Arc<UserTable>, sessions: Arc<Registry>) -> Arc<UserMapLoader> {
+        Arc::new(UserMapLoader {
+            user_table,
+            sessions,
+            state: Mutex::default(),
+            turn_ended: Condvar::new(),
+        })
+    }
+
+    /// Puts the first map in force. `file` is [`MapFile::of`] the configuration.
+    ///
+    /// # Errors
+    /// The file has a tag that no backend has, or there are no threads for the socketmap.
+    pub fn start(self: &Arc<Self>, file: Option<MapFile>) -> Result<(), UserMapError> {
+        let config = self.user_table.config().current();
+        let Some(mut file) = file else {
+            return self.prepare(&config).map(PreparedMap::install);
+        };
+        file.bind_tags(&known_tags(&config, Some(&self.user_table.snapshot())))?;
+        let (stamp, turn) = (file.stamp, self.take_turn());
+        let map = Some(LoadedMap::File(Arc::new(file), stamp));
+        PreparedMap { map, turn }.install();
+        Ok(())
+    }
+
+    /// Reads and checks the map of a configuration, unless it is the one in force. That may take seconds.
+    ///
+    /// # Errors
+    /// The old map stays. The log and [`UserMapLoader::status`] have the reason.
+    pub fn prepare(self: &Arc<Self>, config: &Config) -> Result<PreparedMap, UserMapError> {
+        let turn = self.take_turn();
+        let map = match &config.user_map {
+            None => None,
+            Some(UserMapSource::File(path)) => {
+                let load = || self.load_file(path, &file::rules(config, path)?, config);
+                Some(self.attempt(FileStamp::of(path).ok(), load)?)
+            }
+            Some(UserMapSource::Socketmap(server)) => {
+                Some(self.attempt(None, || self.connect(server))?)
+            }
+        };
+        Ok(PreparedMap { map, turn })
+    }
+
+    /// Has a thread read the map file again if it has changed, and returns at once. Until that is over,
+    /// [`UserMapLoader::status`] says `is_loading`. It may be polled: an unchanged file starts nothing.
+    pub fn reread(self: &Arc<Self>) {
+        if self.changed_file().is_none()
+            || std::mem::replace(&mut self.state.lock().is_queued, true)
+        {
+            return;
+        }
+        let loader = Arc::clone(self);
+        let work = move || {
+            let turn = loader.take_turn();
+            loader.state.lock().is_queued = false;
+            let Some((old, stamp)) = loader.changed_file() else {
+                return;
+            };
+            let config = loader.user_table.config().current();
+            let load = || loader.load_file(&old.path, old.table.rules(), &config);
+            if let Ok(map) = loader.attempt(stamp, load) {
+                PreparedMap {
+                    map: Some(map),
+                    turn,
+                }
+                .install();
+            }
+        };
+        if let Err(error) = threads::spawn("user-map", Cpus::All, work) {
+            let _ = self.attempt(None, || {
+                Err(UserMapError::new("reload", RefusalCause::NoThread(error)))
+            });
+            self.state.lock().is_queued = false;
+        }
+    }
+
+    /// As [`UserMapLoader::reread`], also for a file that was just refused. The map with the digest `confirmed` may
+    /// change any number of lines, until the next map is in force.
+    pub fn reload(self: &Arc<Self>, confirmed: Option<u64>) {
+        let mut state = self.state.lock();
+        state.confirmed = confirmed.or(state.confirmed);
+        if let Some(refusal) = &mut state.refusal {
+            refusal.holds_until = Mono::default();
+        }
+        drop(state);
+        self.reread();
+    }
+
+    /// The map in force, and what has become of the last attempt.
+    pub fn status(&self) -> UserMapStatus {
+        let state = self.state.lock();
+        let file = state.file().map(|it| it.0);
+        let source = state.in_force.as_ref().map(|map| match map {
+            LoadedMap::File(file, _) => file.path.display().to_string(),
+            LoadedMap::Socketmap(client) => client.server().text.clone(),
+        });
+        UserMapStatus {
+            source,
+            names: file.as_ref().map(|it| it.table.names()),
+            digest: file.map(|it| format!("{:016x}", it.digest())),
+            is_loading: state.is_busy || state.is_queued,
+            refusal: state.refusal.as_ref().map(|it| it.text.clone()),
+        }
+    }
+
+    /// Adds its metrics to a scrape.
+    pub fn write_metrics(&self, out: &mut Exposition) {
+        let status = self.status();
+        let help = "Mailboxes, domains and * in the file of user_map that is in force.";
+        out.gauge("homing_user_map_names", help, status.names.unwrap_or(0));
+        let help = "1 if the last user_map was refused, so that the old one is in force.";
+        out.gauge("homing_user_map_refused", help, status.refusal.is_some());
+        FAILURES.publish();
+    }
+
+    fn take_turn(self: &Arc<Self>) -> LoadTurn {
+        let mut state = self.state.lock();
+        self.turn_ended.wait_while(&mut state, |it| it.is_busy);
+        state.is_busy = true;
+        LoadTurn(Arc::clone(self))
+    }
+
+    /// The file map in force and the stamp that its path has now, if the last attempt does not answer for that.
+    fn changed_file(&self) -> Option<(Arc<MapFile>, Option<FileStamp>)> {
+        let (file, loaded) = self.state.lock().file()?;
+        let stamp = FileStamp::of(&file.path).ok();
+        let is_known = match &self.state.lock().refusal {
+            Some(refusal) => refusal.stamp == stamp && clock::mono() < refusal.holds_until,
+            None => stamp == Some(loaded),
+        };
+        (!is_known).then_some((file, stamp))
+    }
+
+    /// Logs and keeps the reason if `load` fails.
+    fn attempt(
+        &self,
+        stamp: Option<FileStamp>,
+        load: impl FnOnce() -> Result<LoadedMap, UserMapError>,
+    ) -> Result<LoadedMap, UserMapError> {
+        load().inspect_err(|error| {
+            tracing::error!("{error}");
+            let (text, holds_until) = (error.to_string(), clock::mono().after(REFUSAL_HOLDS));
+            self.state.lock().refusal = Some(MapRefusal {
+                text,
+                stamp,
+                holds_until,
+            });
+        })
+    }
+
+    fn connect(&self, server: &SocketmapServer) -> Result<LoadedMap, UserMapError> {
+        if let Some(LoadedMap::Socketmap(client)) = &self.state.lock().in_force
+            && client.server() == server
+        {
+            return Ok(LoadedMap::Socketmap(Arc::clone(client)));
+        }
+        let client = SocketmapClient::start(server.clone(), super::tag_finder(&self.user_table));
+        let client =
+            client.map_err(|it| UserMapError::new(&server.text, RefusalCause::NoThread(it)))?;
+        Ok(LoadedMap::Socketmap(Arc::new(client)))
+    }
+
+    fn load_file(
+        &self,
+        path: &Path,
+        rules: &Rules,
+        config: &Config,
+    ) -> Result<LoadedMap, UserMapError> {
+        let old = self.state.lock().file();
+        let same = old
+            .as_ref()
+            .filter(|(old, _)| old.path == path && old.table.rules() == rules);
+        if let Some((old, stamp)) = same
+            && FileStamp::of(path).is_ok_and(|it| it == *stamp)
+        {
+            return Ok(LoadedMap::File(Arc::clone(old), *stamp));
+        }
+        let known = known_tags(config, Some(&self.user_table.snapshot()));
+        let mut new = MapFile::read(path, rules, &known)?;
+        new.bind_tags(&known)?;
+        let stamp = new.stamp;
+        if let Some((old, _)) = same.filter(|(old, _)| old.digest() == new.digest()) {
+            return Ok(LoadedMap::File(Arc::clone(old), stamp));
+        }
+        if let Some((old, _)) = &old {
+            let judged = self.judge(old, &new, config, same.is_none());
+            judged.map_err(|cause| UserMapError::new(path.display(), cause))?;
+        }
+        Ok(LoadedMap::File(Arc::new(new), stamp))
+    }
+
+    /// Whether `new` may follow `old`. `needs_reload`: it belongs to a configuration that is not in force.
+    fn judge(
+        &self,
+        old: &MapFile,
+        new: &MapFile,
+        config: &Config,
+        needs_reload: bool,
+    ) -> Result<(), RefusalCause> {
+        let snapshot = self.user_table.snapshot();
+        let unsupported = snapshot.homes.unsupported;
+        if (config.state_path.is_none() || unsupported.is_some())
+            && let Some(user) = MovedUser::between(&old.table, &new.table)
+        {
+            return Err(match unsupported {
+                Some(why) if config.state_path.is_some() => RefusalCause::Unsupported(user, why),
+                _ => RefusalCause::NoStatePath(user),
+            });
+        }
+        let digest = new.digest();
+        if self.state.lock().confirmed == Some(digest) {
+            return Ok(());
+        }
+        // A migration changes as many users at a time as the operator likes.
+        let is_suspended =
+            |name: &[u8]| snapshot.records.get(RecordKind::Suspension, name).is_some();
+        let changes = MapChanges::between(&old.table, &new.table, is_suspended);
+        match changes.need_confirmation() {
+            true => Err(RefusalCause::Unconfirmed {
+                changes,
+                digest,
+                needs_reload,
+            }),
+            false => Ok(()),
+        }
+    }
+}
+
+impl PreparedMap {
+    /// Puts it in force, and returns at once.
+    pub fn install(self) {
+        let PreparedMap { map, turn } = self;
+        let loader = Arc::clone(&turn.0);
+        let mut state = loader.state.lock();
+        state.refusal = None;
+        let old = std::mem::replace(&mut state.in_force, map.clone());
+        let address = |map: &Option<LoadedMap>| {
+            map.as_ref()
+                .map(|it| Arc::as_ptr(&it.shared()).cast::<()>())
+        };
+        let is_same = address(&old) == address(&map);
+        state.confirmed.take_if(|_| !is_same);
+        drop(state);
+        if is_same {
+            return;
+        }
+        loader
+            .user_table
+            .homes
+            .set_map(map.as_ref().map(LoadedMap::shared));
+        match &map {
+            Some(LoadedMap::File(file, _)) => tracing::info!("{file}"),
+            Some(LoadedMap::Socketmap(client)) => {
+                tracing::info!("user_map: {}", client.server().text)
+            }
+            None => tracing::warn!("user_map is not set any more: users have no fixed home"),
+        }
+        let end_sessions = move || {
+            // The next map waits for this.
+            let turn = turn;
+            let [old, new] = [old, map].map(|it| it.as_ref().map(LoadedMap::shared));
+            turn.0.sessions.map_changed(old.as_deref(), new.as_deref());
+        };
+        if let Err(error) = threads::spawn("user-map", Cpus::All, end_sessions) {
+            tracing::error!(
+                "user_map: sessions at an old home end only at their user's next login: {error}"
+            );
+        }
+    }
+}
