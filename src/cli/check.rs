@@ -116,10 +116,18 @@ fn check_user_map(settings: &Config, who: Option<&Account>, found: &mut Vec<Faul
 
 /// What backends must do for the mail proxy. `starts`: the director is about to start, and waits for nothing.
 fn describe_backends(settings: &Config, file: &Path, starts: bool) {
-    if settings.mail_backend_haproxy {
-        println!(
-            "note: mail_backend_haproxy: every backend must expect a PROXY header from this proxy, or nobody can log in there"
-        );
+    let must = "must expect a PROXY header from this proxy, or nobody can log in there";
+    let differs =
+        |(_, own): &(_, Config)| own.mail_backend_haproxy != settings.mail_backend_haproxy;
+    let tags = Vec::from_iter(settings.own_tags().filter(differs).map(|(it, _)| &*it.name));
+    let note = |who: &str| println!("note: mail_backend_haproxy: every backend{who} {must}");
+    match (settings.mail_backend_haproxy, tags.join(" ").as_str()) {
+        (false, "") => {}
+        (true, "") => note(""),
+        (true, tags) => note(&format!(" but those of the tags {tags}")),
+        (false, _) => tags
+            .iter()
+            .for_each(|it| note(&format!(" of the tag {it}"))),
     }
     if serves_mail(settings) && !starts {
         trust_remarks(settings, file)

@@ -1,5 +1,6 @@
 //! How backends are reached, and by which certificates they are known.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -16,6 +17,7 @@ use socket2::{SockRef, TcpKeepalive};
 use crate::certificate_files::{Mark, mark};
 use crate::config::SetupError;
 use crate::upstream::{InquiryRoute, ProxyHeader, UpstreamTls};
+use homing_core::snapshot::Snapshot;
 use homing_mail::check::Route;
 use homing_net::trust::{certificates, trusting, verifying};
 use homing_settings::mail::serves_mail;
@@ -35,16 +37,29 @@ const PROBES: u32 = 4;
 /// The same seven minutes while data waits for that end, when the kernel sends no keepalive.
 pub(super) const SEND_LIMIT: Duration = Duration::from_mins(7);
 
-/// What all connections to backends have in common: source addresses, the PROXY header and authorities.
+/// How backends are reached: ports, source addresses, the PROXY header and authorities.
+///
+/// A tag with settings of its own has a link of its own, which [`BackendLink::to`] finds.
 #[derive(Debug)]
 pub struct BackendLink {
     /// The version whose files were read.
     config: Config,
+    /// `None`: it is for all backends whose tag has no settings.
+    tag: Option<Box<str>>,
+    tags: BTreeMap<Box<[u8]>, Arc<BackendLink>>,
     /// How often a source address was chosen.
     chosen: AtomicUsize,
-    /// Of the files, before they were read.
+    /// Of the files, before they were read. Those of the tags are among them.
     marks: Vec<Mark>,
     client: Arc<ClientConfig>,
+}
+
+/// `ssl_client_ca_file` and `ssl_client_ca_dir`.
+type Authorities<'c> = (Option<&'c Path>, Option<&'c Path>);
+
+fn authorities(config: &Config) -> Authorities<'_> {
+    let (file, dir) = (&config.ssl_client_ca_file, &config.ssl_client_ca_dir);
+    (file.as_deref(), dir.as_deref())
 }
 
 impl BackendLink {
@@ -53,23 +68,93 @@ impl BackendLink {
     /// # Errors
     /// One cannot be used.
     pub fn of(config: &Config) -> Result<BackendLink, SetupError> {
-        let (file, dir) = (&config.ssl_client_ca_file, &config.ssl_client_ca_dir);
-        let marks = marks(config);
-        let client = match config.verifies_backends() && serves_mail(config) {
-            true => verifying_by(file.as_deref(), dir.as_deref())?,
-            false => trusting().into(),
+        let tags = Vec::from_iter(config.own_tags());
+        let marks = marks(tags.iter().map(|(_, own)| own).chain([config]));
+        let mut general = BackendLink::new(config.clone(), None, None)?;
+        for (tag, own) in tags {
+            let is_twin = |it: &&BackendLink| authorities(&it.config) == authorities(&own);
+            let mut known = general.tags.values().map(Arc::as_ref);
+            let twin = Some(&general).filter(is_twin).or(known.find(is_twin));
+            let link = BackendLink::new(own, Some(&tag.name), twin)?;
+            general
+                .tags
+                .insert(tag.name.as_bytes().into(), Arc::new(link));
+        }
+        Ok(BackendLink { marks, ..general })
+    }
+
+    /// `twin` has read the same authorities.
+    fn new(
+        config: Config,
+        tag: Option<&str>,
+        twin: Option<&BackendLink>,
+    ) -> Result<BackendLink, SetupError> {
+        let (file, dir) = authorities(&config);
+        let client = match twin {
+            Some(twin) => twin.client(),
+            None if config.verifies_backends() && serves_mail(&config) => verifying_by(file, dir)?,
+            None => trusting().into(),
         };
         Ok(BackendLink {
-            config: config.clone(),
+            config,
+            tag: tag.map(Box::from),
+            tags: BTreeMap::new(),
             chosen: AtomicUsize::new(0),
-            marks,
+            marks: Vec::new(),
             client,
         })
     }
 
+    /// The settings of the backends that it reaches.
+    pub(super) fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// The tag that it is for.
+    pub(super) fn tag(&self) -> Option<&str> {
+        self.tag.as_deref()
+    }
+
+    /// Whether any tag has a link of its own.
+    pub(super) fn has_tags(&self) -> bool {
+        !self.tags.is_empty()
+    }
+
+    /// Whether `holds` is true of its settings, or of those of a tag.
+    pub(super) fn any(&self, holds: impl Fn(&Config) -> bool) -> bool {
+        self.configs().any(holds)
+    }
+
+    fn configs(&self) -> impl Iterator<Item = &Config> {
+        let tags = self.tags.values().map(|it| &it.config);
+        tags.chain([&self.config])
+    }
+
+    /// The link of the tag that a backend has now. `None`: this one applies.
+    pub(super) fn own(&self, backend: IpAddr, snapshot: &Snapshot) -> Option<&Arc<BackendLink>> {
+        if !self.has_tags() {
+            return None;
+        }
+        let mut backends = snapshot.backends.iter().flatten();
+        let tag = backends.find(|it| it.ip == backend)?.shown.tag;
+        let (name, _) = snapshot.tags.iter().find(|(_, id)| **id == tag)?;
+        self.tags.get(name)
+    }
+
+    /// The link by which a backend of the director is reached.
+    pub(super) fn to(&self, backend: IpAddr, snapshot: &Snapshot) -> &BackendLink {
+        self.own(backend, snapshot).map_or(self, Arc::as_ref)
+    }
+
+    /// The link whose [`BackendLink::tag`] this is.
+    pub(super) fn of_tag(&self, tag: Option<&str>) -> &BackendLink {
+        let own = tag.and_then(|it| self.tags.get(it.as_bytes()));
+        own.map_or(self, Arc::as_ref)
+    }
+
     /// What has changed in the files since they were read; `None`: nothing.
     pub(super) fn news(&self) -> Option<Vec<Mark>> {
-        let marks = marks(&self.config);
+        let marks = marks(self.configs());
         (marks != self.marks).then_some(marks)
     }
 
@@ -188,11 +273,13 @@ pub(super) fn probe_window(fd: &impl AsFd) {
     let _ = SockRef::from(fd).set_tcp_keepalive(&keepalive);
 }
 
-fn marks(config: &Config) -> Vec<Mark> {
-    let dir = config.ssl_client_ca_dir.as_deref().map(files_in);
-    let files = dir.and_then(Result::ok).unwrap_or_default();
-    let all = config.ssl_client_ca_file.iter().cloned().chain(files);
-    all.map(mark).collect()
+fn marks<'c>(configs: impl Iterator<Item = &'c Config>) -> Vec<Mark> {
+    let files = |(file, dir): Authorities<'_>| {
+        let files = dir.map(files_in).and_then(Result::ok).unwrap_or_default();
+        file.map(Path::to_owned).into_iter().chain(files)
+    };
+    let distinct = BTreeSet::from_iter(configs.map(authorities));
+    distinct.into_iter().flat_map(files).map(mark).collect()
 }
 
 fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {

@@ -1,6 +1,6 @@
 //! A thread that asks backends what they offer: clients are offered a capability, or a mechanism that Homing cannot
 //! translate, only if all backends in service have it. The first clients of a process wait for the first answers,
-//! unless an upgrade has carried the last ones over.
+//! unless an upgrade has carried the last ones over. A tag that is down keeps its say.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,10 +13,10 @@ use std::time::Duration;
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
 use homing_mail::Protocol;
 use homing_mail::capability_probe::{CapabilityProbe, Offered, Trust};
-use homing_mail::features::Features;
-use homing_mail::sasl::Mechanism;
 use homing_wire::words::counted;
 
+use super::backend_link::BackendLink;
+use super::common_offer::TagOffers;
 use super::config::{Common, ServiceBuilder};
 use super::listeners::Listeners;
 use super::offers::Offers;
@@ -69,6 +69,8 @@ impl CapabilityProbes {
         let user_table = Arc::clone(user_table);
         let work = move || {
             Worker {
+                tags: TagOffers::inheriting(listeners.with_services(|it| it.offers.clone())),
+                link: listeners.link(),
                 snapshot,
                 user_table,
                 listeners,
@@ -106,6 +108,9 @@ struct Worker {
     listeners: Arc<Listeners>,
     secured: Arc<Secured>,
     known: BTreeMap<(IpAddr, u16), ProbedBackend>,
+    tags: TagOffers,
+    /// By which `known` was asked.
+    link: Arc<BackendLink>,
     /// How many backends of each group had answered at the last log line.
     counted: BTreeMap<Group, usize>,
     /// Files of authorities that cannot be used, as they were then.
@@ -194,6 +199,11 @@ impl Worker {
     }
 
     fn look(&mut self, stopped: &Receiver<()>) {
+        let old = replace(&mut self.link, self.listeners.link());
+        // A reload may have changed how a tag is reached.
+        if !Arc::ptr_eq(&old, &self.link) && (old.has_tags() || self.link.has_tags()) {
+            self.known.values_mut().for_each(|it| it.next = Mono(0));
+        }
         let targets = self.targets();
         let is_there = |(ip, port): &(IpAddr, u16)| {
             let address = SocketAddr::new(*ip, *port);
@@ -223,7 +233,8 @@ impl Worker {
             self.settle_trust(some);
             self.secured.save(clock::mono());
         }
-        if has_gone || !due.is_empty() {
+        // Backends that are down may have been removed.
+        if has_gone || !due.is_empty() || self.tags.has_absent() {
             self.tell();
             self.tell_trust();
         }
@@ -241,8 +252,9 @@ impl Worker {
         if !own.is_empty() {
             return own.iter().map(|to| (protocol, *to)).collect();
         }
-        let port = self.listeners.port(protocol);
-        let backends = Arc::clone(&self.snapshot.load().backends);
+        let (link, snapshot) = (self.listeners.link(), Arc::clone(self.snapshot.load()));
+        let port = |ip| link.to(ip, &snapshot).config().backend_port(protocol);
+        let backends = &snapshot.backends;
         let users = LazyCell::new(|| self.user_table.counted_per_backend(backends.len()));
         // Users of a backend that is being emptied log in there until they have left.
         let serves = |(slot, backend): &(usize, &BackendView)| {
@@ -252,15 +264,29 @@ impl Worker {
         slots
             .filter_map(|(slot, backend)| Some((slot, backend.as_ref()?)))
             .filter(serves)
-            .map(|(_, backend)| (protocol, SocketAddr::new(backend.ip, port)))
+            .map(|(_, backend)| (protocol, SocketAddr::new(backend.ip, port(backend.ip))))
             .collect()
+    }
+
+    /// How a service is reached. The backends of a listener have no tag.
+    fn link_to(&mut self, address: SocketAddr) -> Arc<BackendLink> {
+        let general = self.listeners.link();
+        let is_pooled = || {
+            self.listeners
+                .groups()
+                .keys()
+                .any(|it| it.1.contains(&address))
+        };
+        let own = general.own(address.ip(), self.snapshot.load()).cloned();
+        own.filter(|_| !is_pooled()).unwrap_or(general)
     }
 
     /// Asks these services at the same time.
     fn probe(&mut self, targets: &[Target], timeout: Duration) -> Vec<InquiryResult<Offered>> {
         let link = self.listeners.link();
         let probe = |&(protocol, address): &Target| {
-            let route = link.route(address, self.host_name(address.ip()));
+            let own = self.link_to(address);
+            let route = own.route(address, self.host_name(&own, address.ip()));
             (CapabilityProbe::new(protocol), route)
         };
         inquire_all(
@@ -276,28 +302,27 @@ impl Worker {
 
     /// Finds out whether backends trust this proxy where their answers do not show it.
     fn settle_trust(&mut self, targets: &[Target]) {
-        let has_header = self.listeners.link().header(ProxyHeader::Local) != ProxyHeader::None;
-        let pop3 = self.listeners.port(Protocol::Pop3);
         let mut open = Vec::new();
         for &(protocol, to) in targets {
+            let link = self.link_to(to);
             let Some(offered) = self.offered(to) else {
                 continue;
             };
-            if has_header {
+            if link.header(ProxyHeader::Local) != ProxyHeader::None {
                 // Each login says who comes, before the backend decides whom it trusts.
                 offered.trust = Trust::Yes;
             } else if protocol == Protocol::Imap
                 && offered.trust == Trust::Unknown
                 && offered.is_dovecot
             {
-                open.push(to);
+                let pop3 = link.config().backend_port(Protocol::Pop3);
+                open.push((to, SocketAddr::new(to.ip(), pop3)));
             }
         }
         for some in open.chunks(MAX_FIRST_PROBES) {
             // Before 2.4 Dovecot shows it only in its POP3 greeting.
-            let other = |to: &SocketAddr| (Protocol::Pop3, SocketAddr::new(to.ip(), pop3));
-            let others: Vec<Target> = some.iter().map(other).collect();
-            for (to, other) in some.iter().zip(self.probe(&others, PROBE_TIMEOUT)) {
+            let others = Vec::from_iter(some.iter().map(|(_, pop3)| (Protocol::Pop3, *pop3)));
+            for ((to, _), other) in some.iter().zip(self.probe(&others, PROBE_TIMEOUT)) {
                 if let (Some(offered), Ok((other, _))) = (self.offered(*to), other) {
                     offered.trust = match other.trust {
                         Trust::Yes => Trust::Yes,
@@ -314,9 +339,12 @@ impl Worker {
     }
 
     /// What the backends of a group have said, as far as they have answered.
-    fn answers(&mut self, group: &Group) -> Vec<&Offered> {
+    fn answers(&mut self, group: &Group) -> Vec<(IpAddr, Common)> {
         let targets = self.backends(group);
-        let offered = |(_, to): &Target| self.known.get(&(to.ip(), to.port()))?.offered.as_ref();
+        let offered = |(_, to): &Target| {
+            let offered = self.known.get(&(to.ip(), to.port()))?.offered.as_ref()?;
+            Some((to.ip(), Common::of(offered)))
+        };
         targets.iter().filter_map(offered).collect()
     }
 
@@ -333,6 +361,7 @@ impl Worker {
                 }
                 Err(_) => RETRY_INTERVAL,
             });
+            let link = self.link_to(*to);
             let known = self
                 .known
                 .entry((to.ip(), to.port()))
@@ -359,7 +388,6 @@ impl Worker {
             match answer {
                 Ok((offered, own)) => {
                     known.own = own;
-                    let link = self.listeners.link();
                     if offered.starttls || link.route(*to, None).has_implicit_tls {
                         self.secured.note(*to);
                     }
@@ -412,13 +440,10 @@ impl Worker {
         self.registry.counts.set_trust(trust, own);
     }
 
-    fn host_name(&mut self, backend: IpAddr) -> Option<Box<str>> {
+    fn host_name(&mut self, link: &BackendLink, backend: IpAddr) -> Option<Box<str>> {
         let mut pools = self.listeners.groups().into_values().flatten();
         let own = pools.find_map(|pool| pool.host_name(backend));
-        own.or_else(|| {
-            let link = self.listeners.link();
-            link.name(self.snapshot.load().host_name(backend))
-        })
+        own.or_else(|| link.name(self.snapshot.load().host_name(backend)))
     }
 
     fn tell(&mut self) {
@@ -428,7 +453,8 @@ impl Worker {
             if known.is_empty() {
                 continue;
             }
-            let (common, count) = (common(&known), known.len());
+            let count = known.len();
+            let common = self.tags.common(&group, known, self.snapshot.load());
             let names: Vec<&str> = common.mechanisms.iter().map(|it| it.name()).collect();
             let change = |config: &mut ServiceBuilder| config.offer(group.clone(), common.clone());
             let has_other_count = self.counted.insert(group.clone(), count) != Some(count);
@@ -445,36 +471,5 @@ impl Worker {
                 );
             }
         }
-    }
-}
-
-/// What all of them offer, and clients are told. Backends that have never answered have no say: nobody is logged in there.
-fn common(offers: &[&Offered]) -> Common {
-    let by_all = |mechanism: &Mechanism| offers.iter().all(|it| it.mechanisms.contains(mechanism));
-    let features: Vec<&Features> = offers.iter().map(|it| &it.features).collect();
-    Common {
-        mechanisms: Mechanism::ALL
-            .into_iter()
-            .filter(|mechanism| !mechanism.is_translated())
-            .filter(by_all)
-            .collect(),
-        features: Features::common(&features),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_what_all_have_is_common() {
-        let offer = |mechanisms: &[Mechanism]| Offered {
-            mechanisms: mechanisms.to_vec(),
-            ..Offered::default()
-        };
-        let both = offer(&[Mechanism::Plain, Mechanism::XOauth2, Mechanism::OauthBearer]);
-        let one = offer(&[Mechanism::Plain, Mechanism::OauthBearer]);
-        assert_eq!(common(&[&both, &one]).mechanisms, [Mechanism::OauthBearer]);
-        assert_eq!(common(&[&both]).mechanisms.len(), 2);
     }
 }

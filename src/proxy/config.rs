@@ -166,7 +166,6 @@ pub(super) struct Service {
     pub local: Option<SocketAddr>,
     /// TLS begins with the first byte.
     pub implicit_tls: bool,
-    pub backend_port: u16,
     /// The listener's own backends; `None`: those of the director.
     pub pool: Option<Arc<Pool>>,
     /// For clients.
@@ -370,7 +369,7 @@ impl ServiceBuilder {
         let is_kept = list.is_some();
         let secured = Secured::open(list, shared.clone());
         let link = BackendLink::of(settings)?;
-        if !settings.verifies_backends() {
+        if settings.for_any_backend(|it| !it.verifies_backends()) {
             warn_unverified(is_kept);
         }
         check_spool_dir(settings);
@@ -417,11 +416,6 @@ impl ServiceBuilder {
         self.names = files.names;
         self.tickets.set_shared(files.ticket_secrets);
         self.faulty_balancers = Arc::default();
-    }
-
-    /// Where backends listen.
-    pub(super) fn port(&self, protocol: Protocol) -> u16 {
-        self.config.backend_port(protocol)
     }
 
     pub(super) fn listener(&self, address: SocketAddr) -> Option<&Listener> {
@@ -529,12 +523,11 @@ impl ServiceBuilder {
                 reconnects: RECONNECTS,
                 closes_on_failure: self.config.mail_close_on_failure,
                 skips_smtp_auth: protocol == Protocol::Submission
-                    && !self.config.mail_backend_smtp_auth,
+                    && self.link.any(|it| !it.mail_backend_smtp_auth),
             }),
             local: spec.local,
             implicit_tls: spec.implicit_tls,
             pool: spec.pool.clone(),
-            backend_port: self.port(protocol),
             server: self.server.with_alpn(protocol.alpn_names()),
             link: Arc::clone(&self.link),
             config: Arc::clone(&self.config),

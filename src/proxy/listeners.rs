@@ -321,18 +321,11 @@ impl Listeners {
         }))
     }
 
-    /// Where backends listen.
-    pub fn port(&self, protocol: Protocol) -> u16 {
-        self.state.lock().services.port(protocol)
-    }
-
-    /// Where backends listen for LMTP. `None`: no listener delivers there.
-    pub fn lmtp_port(&self) -> Option<u16> {
+    /// Whether a listener delivers by LMTP.
+    pub fn serve_lmtp(&self) -> bool {
         let config = &self.state.lock().services.config;
         let mut kinds = config.listeners.iter().map(|it| it.kind.routed());
-        kinds
-            .any(|it| it == Some(RoutedProtocol::Lmtp))
-            .then_some(config.lmtp_backend_port)
+        kinds.any(|it| it == Some(RoutedProtocol::Lmtp))
     }
 
     /// How backends are reached.

@@ -32,7 +32,7 @@
 //! | `budget` | one thread's memory for buffers |
 //! | `unreachable` | backends that this proxy cannot connect to |
 //! | `shutdown` | how sessions end with their process |
-//! | `capability_probes` | what backends offer |
+//! | `capability_probes`, `common_offer` | what backends offer; what clients are offered of that |
 //! | `secured` | which backends have had TLS |
 //! | `accept_pause` | listening sockets that accept nobody for a while |
 //! | [`tls`], `tickets` | TLS towards clients; the keys of their session tickets |
@@ -57,6 +57,7 @@ pub mod certificate_files;
 pub mod certificate_set;
 pub mod certificates;
 mod checks;
+mod common_offer;
 pub mod config;
 mod connection;
 mod context;

@@ -5,8 +5,8 @@ use std::path::Path;
 use homing_mail::Secret;
 use homing_mail::doveadm::DoveadmPasswords;
 use homing_net::trust::read_secret;
-use homing_settings::Config;
 use homing_settings::mail::serves_doveadm;
+use homing_settings::{Config, key};
 
 use crate::config::SetupError;
 
@@ -23,11 +23,18 @@ pub(crate) fn doveadm_passwords(config: &Config) -> Result<DoveadmPasswords, Set
         return Ok(DoveadmPasswords::default());
     };
     let client = read_password("doveadm_password_file", file)?;
-    let backend = match &config.doveadm_backend_password_file {
-        Some(file) => read_password("doveadm_backend_password_file", file)?,
-        None => client.clone(),
+    let key = key::doveadm_backend_password_file.name;
+    let read = |of: &Config| match &of.doveadm_backend_password_file {
+        Some(file) => read_password(key, file),
+        None => Ok(client.clone()),
     };
-    Ok(DoveadmPasswords { client, backend })
+    let tags = config.own_tags().filter(|(tag, _)| tag.sets(key));
+    let tags = tags.map(|(tag, own)| Ok((tag.name.as_str().into(), read(&own)?)));
+    Ok(DoveadmPasswords {
+        backend: read(config)?,
+        tags: tags.collect::<Result<_, SetupError>>()?,
+        client,
+    })
 }
 
 /// The first line of the file that the setting `key` names, whatever editor has saved it.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use homing_mail::session::{Claim, Destination};
 
+use super::backend_link::BackendLink;
 use super::link::ThreadLink;
 use super::registry::{LiveSession, Registry, SessionInfo};
 use super::secured::Secured;
@@ -121,6 +122,21 @@ impl Placement {
     pub fn at(&self, address: SocketAddr) -> Destination {
         let starttls = self.secured.starttls(address);
         Destination { address, starttls }
+    }
+
+    /// The same for one that is reached by `link`.
+    pub fn at_by(&self, link: &BackendLink, address: SocketAddr) -> Destination {
+        let starttls = self.secured.starttls_by(link.config(), address);
+        Destination { address, starttls }
+    }
+
+    /// The link of a backend whose tag has settings of its own.
+    pub fn own_link<'l>(
+        &mut self,
+        general: &'l BackendLink,
+        backend: IpAddr,
+    ) -> Option<&'l Arc<BackendLink>> {
+        general.own(backend, self.snapshot.load())
     }
 
     /// Where a user lives, or would live. Writes nothing.

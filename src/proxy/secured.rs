@@ -16,7 +16,7 @@ use crossbeam::channel::bounded;
 use homing_core::Mono;
 use homing_mail::dialogue::backend::StartTls;
 use homing_net::threads::{self, Cpus};
-use homing_settings::SharedConfig;
+use homing_settings::{Config, SharedConfig};
 use parking_lot::Mutex;
 
 use super::kept_file;
@@ -74,7 +74,11 @@ impl Secured {
 
     /// Whether a backend must have TLS. Where certificates are verified, all must that are not exempt.
     pub fn starttls(&self, backend: SocketAddr) -> StartTls {
-        let config = self.config.load();
+        self.starttls_by(&self.config.load(), backend)
+    }
+
+    /// The same by the settings of the backend's tag.
+    pub fn starttls_by(&self, config: &Config, backend: SocketAddr) -> StartTls {
         let is_exempt = || config.mail_backends_without_tls.contains(&backend.ip());
         let is_needed = config.verifies_backends() || self.has_had_tls(backend.ip());
         match is_needed && !is_exempt() {
@@ -148,8 +152,6 @@ fn write(file: &Path, seen: &BTreeSet<SocketAddr>) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use homing_settings::Config;
-
     use super::*;
 
     fn open(file: Option<PathBuf>) -> Secured {

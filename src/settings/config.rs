@@ -146,19 +146,19 @@ declare_settings! {
     /// File with the CAs that the proxy trusts for the certificates of backends. With it a backend gets no
     /// password without TLS and a valid certificate, unless mail_backend_tls is none. Changed files are used within
     /// seconds. Without it, and without ssl_client_ca_dir, certificates of backends are not verified.
-    ssl_client_ca_file: Option<PathBuf> = "", Live;
+    ssl_client_ca_file: Option<PathBuf> = "", Live, per_tag();
 
     /// Directory of such files, as /etc/ssl/certs. May be set beside ssl_client_ca_file.
-    ssl_client_ca_dir: Option<PathBuf> = "", Live;
+    ssl_client_ca_dir: Option<PathBuf> = "", Live, per_tag();
 
     /// When TLS with a backend begins. auto: with the first byte at the ports 993, 995 and 465, elsewhere by STARTTLS if
     /// the backend offers it. starttls: by STARTTLS, or the login fails. implicit: with the first byte at every port.
     /// none: never. The fields ssl and starttls of Dovecot's auth come first.
-    mail_backend_tls: BackendTls = "auto", Live;
+    mail_backend_tls: BackendTls = "auto", Live, per_tag();
 
     /// The host name that the certificates of all backends must have. Empty: each its own host name as in
     /// director_mail_servers, or its address if it has none there.
-    mail_backend_tls_name: Option<String> = "", Live;
+    mail_backend_tls_name: Option<String> = "", Live, per_tag();
 
     /// What encrypts a session after its TLS handshake, towards clients and backends. homing: Homing's record layer,
     /// with the ciphers of the library ring. rustls: the TLS library. A session then needs several times the memory,
@@ -179,13 +179,13 @@ declare_settings! {
     mail_auth_tls_required: bool = "yes", Live;
 
     /// Where backends listen for the PROTOCOL sessions of the proxy.
-    backend_port: ProtocolPorts = "", Restart, range(1, 65_535), port_per_protocol();
+    backend_port: ProtocolPorts = "", Restart, range(1, 65_535), port_per_protocol(), per_tag();
 
     /// Where backends listen for the deliveries of listeners of type lmtp.
-    lmtp_backend_port: u16 = "24", Restart, range(1, 65_535);
+    lmtp_backend_port: u16 = "24", Restart, range(1, 65_535), per_tag();
 
     /// Where backends listen for the commands of listeners of type doveadm. 0: at the listener's port.
-    doveadm_backend_port: u16 = "0", Restart;
+    doveadm_backend_port: u16 = "0", Restart, per_tag();
 
     /// File whose first line is the password of doveadm clients. A listener of type doveadm requires it. It is read
     /// again at every reload.
@@ -193,10 +193,10 @@ declare_settings! {
 
     /// File whose first line is the doveadm_password of the backends. Empty: they have the password of
     /// doveadm_password_file.
-    doveadm_backend_password_file: Option<PathBuf> = "", Live;
+    doveadm_backend_password_file: Option<PathBuf> = "", Live, per_tag();
 
     /// Where backends listen for the requests of listeners of type quota-status. 0: at the listener's port.
-    quota_status_backend_port: u16 = "0", Restart;
+    quota_status_backend_port: u16 = "0", Restart, per_tag();
 
     /// Maximum number of deliveries in progress from this proxy to one backend. Further recipients there get 451 at once. Keep it
     /// below the MTA's concurrency, so that a backend that hangs cannot occupy all its slots. 0: 50, but 10 at a backend that has
@@ -232,7 +232,7 @@ declare_settings! {
     /// Connections of the proxy to backends begin with a PROXY header of version 2, which names the client:
     /// for backends that learn it in no other way, as Stalwart's. Every backend must expect it (Dovecot: haproxy =
     /// yes).
-    mail_backend_haproxy: bool = "no", Live;
+    mail_backend_haproxy: bool = "no", Live, per_tag();
 
     /// Source addresses for connections to backends, used round robin. Each allows some 28,000 connections to one
     /// backend. With a leading ?, addresses that the machine lacks are ignored. Empty: the system
@@ -243,7 +243,7 @@ declare_settings! {
     /// Addresses of backends that may be used without TLS. Any other backend that has once offered TLS gets no password
     /// without it, also after a restart if there is a state_path or a STATE_DIRECTORY, which the packages set; with
     /// ssl_client_ca_file all others need TLS.
-    mail_backends_without_tls: Vec<IpAddr> = "", Live, accepting("addresses");
+    mail_backends_without_tls: Vec<IpAddr> = "", Live, accepting("addresses"), per_tag();
 
     /// Networks in which many people share an address: webmail, a campus, a carrier. They are exempt from bans,
     /// from limits per address, and from the growing delay against brute force.
@@ -268,7 +268,7 @@ declare_settings! {
     /// Whether Homing logs senders in at a submission backend with AUTH, like nginx's proxy_smtp_auth. With false it names
     /// them by XCLIENT LOGIN, without a password. That needs an auth service in mail_auth. Dovecot's passdb must also
     /// give proxy_noauth, since it may leave the password to the backend.
-    mail_backend_smtp_auth: bool = "yes", Live;
+    mail_backend_smtp_auth: bool = "yes", Live, per_tag();
 
     /// Networks of load balancers. At a listener with haproxy = true their connections begin with a PROXY header, which
     /// names the client.

@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::table::{Reload, Spec, TABLE};
 use super::written::{mail_server, place_text};
-use super::{Config, HealthCheck, Listener, MailServer, key};
+use super::{Config, HealthCheck, Listener, MailServer, TagSettings, key};
 
 /// One difference between two configurations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,9 +74,7 @@ pub fn diff(old: &Config, new: &Config) -> Vec<Change> {
     }
     let tags = old.tags.iter().chain(&new.tags);
     for tag in BTreeSet::from_iter(tags.map(|it| it.name.as_str())) {
-        let [before, after] = [old, new].map(|it| standby(it, tag));
-        let line = arrow(&before, &after).map(|it| format!("{tag}: standby: {it}"));
-        add("tag", Reload::Live, line.into_iter().collect());
+        add("tag", Reload::Live, of_tag(tag, old, &live));
     }
     let (checks, name) = (&old.health_checks, |it: &HealthCheck| it.name.clone());
     let lines = tables((checks, &live.health_checks), name, name, "other");
@@ -101,10 +99,21 @@ fn arrow(before: &str, after: &str) -> Option<String> {
     (before != after).then(|| format!("{} -> {}", quoted(before), quoted(after)))
 }
 
-fn standby(config: &Config, tag: &str) -> String {
-    let table = config.tags.iter().find(|it| it.name == tag);
-    let standby = table.and_then(|it| it.standby);
-    standby.map(|it| it.to_string()).unwrap_or_default()
+/// What changes for the backends of a tag through its table. A global setting has its own line.
+fn of_tag(tag: &str, old: &Config, new: &Config) -> Vec<String> {
+    let tables = [old, new].map(|it| it.tag(tag));
+    if tables[0] == tables[1] {
+        return Vec::new();
+    }
+    let standby = |table: Option<&TagSettings>| Some(table?.standby?.to_string());
+    let [before, after] = tables.map(|it| standby(it).unwrap_or_default());
+    let standby = arrow(&before, &after).map(|it| ("standby", it));
+    let [old, new] = [old, new].map(|it| it.of_tag(tag));
+    let is_set = |spec: &&Spec| tables.iter().flatten().any(|it| it.sets(spec.name));
+    let change = |spec: &Spec| Some((spec.name, setting(spec, &old, &new).pop()?));
+    let settings = TABLE.iter().filter(is_set).filter_map(change);
+    let line = |(name, change)| format!("{tag}: {name}: {change}");
+    standby.into_iter().chain(settings).map(line).collect()
 }
 
 fn quoted(text: &str) -> &str {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::Config;
@@ -52,14 +53,12 @@ pub(crate) fn read(text: &str, problems: &mut Problems<'_>) -> Option<(Document,
         } else if name == "tag" {
             document.tags = tags::read((value.get_ref(), at), problems);
         } else if let Some(spec) = table::find(name) {
-            document.places.insert(spec.name, at);
-            let mut items = written(spec, value.get_ref(), value.span(), problems);
-            items.retain(|item| store(spec, item, &mut config, problems));
-            document.items.insert(spec.name, items);
+            document.take((spec, at), value, &mut config, problems);
         } else {
             unknown(name, value.get_ref(), at, problems);
         }
     }
+    config.tags = document.tags.iter().map(WrittenTag::settings).collect();
     // Their defaults follow the other settings.
     if let Some(checks) = checks {
         config.health_checks = health::read(checks, &config, problems);
@@ -68,6 +67,27 @@ pub(crate) fn read(text: &str, problems: &mut Problems<'_>) -> Option<(Document,
 }
 
 impl Document {
+    /// Stores the value of a setting whose key is at this byte offset, here and in `config`, as far as it is valid.
+    pub(crate) fn take(
+        &mut self,
+        (spec, at): (&Spec, usize),
+        value: &Spanned<DeValue<'_>>,
+        config: &mut Config,
+        problems: &mut Problems<'_>,
+    ) {
+        self.places.insert(spec.name, at);
+        let mut items = written(spec, value.get_ref(), value.span(), problems);
+        items.retain(|item| store(spec, item, config, problems));
+        self.items.insert(spec.name, items);
+    }
+
+    /// The valid items of each setting that is written.
+    pub(crate) fn texts(&self) -> BTreeMap<&'static str, Vec<String>> {
+        let texts = |items: &[Item]| items.iter().map(|it| it.text.clone()).collect();
+        let all = self.items.iter();
+        all.map(|(name, items)| (*name, texts(items))).collect()
+    }
+
     /// The text of a setting that is no list: as written if that is valid, else its default.
     pub(crate) fn text(&self, key: &Spec) -> &str {
         self.list(key).first().map_or(key.default, |it| &it.text)

@@ -12,10 +12,11 @@ use homing_mail::sasl::Mechanism;
 use toml::de::{DeTable, DeValue};
 
 use super::keys::{self, HEALTH_KEYS, string, string_or_number};
-use super::mail::is_tls_port;
+use super::mail::{is_tls_port, port_key};
 use super::problem::Problems;
 use super::value::InvalidValue;
-use super::{BackendTls, CheckTls, Config, HealthCheck, ListenerKind, address, kinds, ranges};
+use super::{BackendTls, CheckTls, Config, HealthCheck, ListenerKind, TagSettings};
+use super::{address, key, kinds, ranges};
 
 /// Most checks. A backend has a few services.
 const MAX_CHECKS: usize = 16;
@@ -32,24 +33,41 @@ pub(crate) fn read(
     config: &Config,
     problems: &mut Problems<'_>,
 ) -> Vec<HealthCheck> {
-    let mut checks: Vec<HealthCheck> = Vec::new();
-    keys::each_table(
-        KEY,
-        (value, at),
-        problems,
-        |table, at, problems| match read_table((table, at), config, problems) {
-            Some(check) if checks.iter().any(|known| known.name == check.name) => {
-                let what = format!("Two checks are named '{}'", check.name);
-                let accepted = "a name of its own for each";
-                problems.error(Some(at), "health_check.name", what, accepted);
-            }
-            check => checks.extend(check),
-        },
-    );
+    let tags = Vec::from_iter(config.own_tags());
+    let (mut checks, mut for_tags) = (Vec::<HealthCheck>::new(), Vec::new());
+    keys::each_table(KEY, (value, at), problems, |table, at, problems| {
+        let Some(written) = WrittenCheck::read(table, at, problems) else {
+            return;
+        };
+        let named = written.check.tag.as_ref();
+        let own = tags.iter().find(|(tag, _)| Some(&tag.name) == named);
+        let Some(check) = written.complete(config, own, problems) else {
+            return;
+        };
+        if checks.iter().any(|known| known.name == check.name) {
+            let what = format!("Two checks are named '{}'", check.name);
+            let accepted = "a name of its own for each";
+            return problems.error(Some(at), "health_check.name", what, accepted);
+        }
+        for own in tags.iter().filter(|_| named.is_none()) {
+            let Some(mut copy) = written.complete(config, Some(own), problems) else {
+                continue;
+            };
+            // Two tables may lead to the tag's one port.
+            let names = [&copy.name, &check.name].map(|it| format!("{it}@{}", own.0.name));
+            let is_free = |name: &String| for_tags.iter().all(|it: &HealthCheck| it.name != *name);
+            let numbered = || format!("{}-{}@{}", copy.name, checks.len() + 1, own.0.name);
+            copy.name = names.into_iter().find(is_free).unwrap_or_else(numbered);
+            copy.tag = Some(own.0.name.clone());
+            for_tags.push(copy);
+        }
+        checks.push(check);
+    });
     if checks.len() > MAX_CHECKS {
         let accepted = format!("at most {MAX_CHECKS}");
         problems.error(Some(at), KEY, "Too many checks", accepted);
     }
+    checks.extend(for_tags);
     checks
 }
 
@@ -57,7 +75,32 @@ pub(crate) fn read(
 ///
 /// LMTP gets one unless the file checks its port. That one only raises an alert: a flood of mail can exhaust the port
 /// of a backend that serves IMAP well, and moving its users would carry the flood to the next.
+///
+/// A tag with settings of its own gets its own checks, and the others leave it out.
 pub(super) fn add_usual(config: &mut Config) {
+    let tags = Vec::from_iter(config.own_tags());
+    let names = BTreeSet::from_iter(tags.iter().map(|(tag, _)| tag.name.clone()));
+    let written = |tag: Option<&String>| {
+        let is_meant = |it: &&HealthCheck| it.tag.as_ref().filter(|it| names.contains(*it)) == tag;
+        Vec::from_iter(config.health_checks.iter().filter(is_meant).cloned())
+    };
+    let mut all = with_usual(written(None), config);
+    for check in all.iter_mut().filter(|it| it.tag.is_none()) {
+        check.except_tags.clone_from(&names);
+    }
+    for (tag, own) in &tags {
+        for mut check in with_usual(written(Some(&tag.name)), own) {
+            if check.tag.replace(tag.name.clone()).is_none() {
+                check.name = format!("{}@{}", check.name, tag.name);
+            }
+            all.push(check);
+        }
+    }
+    config.health_checks = all;
+}
+
+/// All checks of the backends that are reached by `config`.
+fn with_usual(written: Vec<HealthCheck>, config: &Config) -> Vec<HealthCheck> {
     let usual = |name: &str, port: u16| {
         let mut check = new(protocol(name).ok()?, port);
         if config.backend_tls_at(port) == BackendTls::Implicit {
@@ -69,7 +112,7 @@ pub(super) fn add_usual(config: &mut Config) {
         true => served(config)
             .filter_map(|it| usual(it.name(), config.backend_port(it)))
             .collect(),
-        false => config.health_checks.clone(),
+        false => written,
     };
     if let Some(mut lmtp) = lmtp_port(config).and_then(|port| usual("lmtp", port))
         && !checks
@@ -79,8 +122,8 @@ pub(super) fn add_usual(config: &mut Config) {
         lmtp.failover = false;
         checks.push(lmtp);
     }
-    config.health_checks = checks;
-    follow_logins(config);
+    follow_logins(&mut checks, config);
+    checks
 }
 
 /// Where backends take deliveries, if a listener has any.
@@ -110,6 +153,7 @@ fn new(protocol: Protocol, port: u16) -> HealthCheck {
         fall_share: 60,
         failover: true,
         tag: None,
+        except_tags: BTreeSet::new(),
         backends: BTreeSet::new(),
         haproxy: None,
         source: None,
@@ -127,38 +171,103 @@ pub(super) fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
 }
 
 /// A port at which logins or deliveries begin with a PROXY header expects the same of checks.
-fn follow_logins(s: &mut Config) {
+fn follow_logins(checks: &mut [HealthCheck], s: &Config) {
     let ports = served(s).map(|it| s.backend_port(it));
     let ports: Vec<u16> = ports.chain(lmtp_port(s)).collect();
-    for check in &mut s.health_checks {
+    for check in checks {
         let is_login = s.mail_backend_haproxy && ports.contains(&check.port);
         check.haproxy.get_or_insert(is_login);
     }
 }
 
-fn read_table(
-    (table, at): (&DeTable<'_>, usize),
-    config: &Config,
-    problems: &mut Problems<'_>,
-) -> Option<HealthCheck> {
-    let before = problems.errors.len();
-    let mut check = new(Protocol::Tcp, 0);
-    keys::read_keys((KEY, table), &HEALTH_KEYS, problems, |name, value, _| {
-        read_key(name, value, &mut check)
-    });
-    if problems.errors.len() > before {
-        return None;
+/// A table whose values are valid, without the defaults that depend on other settings.
+struct WrittenCheck {
+    check: HealthCheck,
+    keys: BTreeSet<&'static str>,
+    at: usize,
+}
+
+impl WrittenCheck {
+    fn read(table: &DeTable<'_>, at: usize, problems: &mut Problems<'_>) -> Option<WrittenCheck> {
+        let before = problems.errors.len();
+        let (mut check, mut keys) = (new(Protocol::Tcp, 0), BTreeSet::new());
+        keys::read_keys((KEY, table), &HEALTH_KEYS, problems, |name, value, _| {
+            keys.insert(name);
+            read_key(name, value, &mut check)
+        });
+        (problems.errors.len() == before).then_some(WrittenCheck { check, keys, at })
     }
-    let is_set = |name: &str| table.keys().any(|key| key.get_ref() == name);
-    if let Err((key, what, accepted)) = complete(&mut check, config, is_set) {
-        problems.error(Some(at), &format!("{KEY}.{key}"), what, accepted);
-        return None;
+
+    /// The check for backends that are reached by `general`, or by the settings of a tag.
+    fn complete(
+        &self,
+        general: &Config,
+        tag: Option<&(&TagSettings, Config)>,
+        problems: &mut Problems<'_>,
+    ) -> Option<HealthCheck> {
+        let (mut check, mut keys) = (self.check.clone(), self.keys.clone());
+        if let Some((tag, own)) = tag.filter(|_| !self.keys.contains("port")) {
+            follow_tag(&mut check, &mut keys, tag, own);
+        }
+        let config = tag.map_or(general, |(_, own)| own);
+        let place = tag.map_or_else(String::new, |(it, _)| format!(" (tag '{}')", it.name));
+        if let Err((key, what, accepted)) = complete(&mut check, config, |it| keys.contains(it)) {
+            let (key, what) = (format!("{KEY}.{key}"), format!("{what}{place}"));
+            problems.error(Some(self.at), &key, what, accepted);
+            return None;
+        }
+        if check.user.is_some() && check.tls == CheckTls::No {
+            let what = format!("The password crosses the network in clear text{place}: set tls");
+            problems.warning(Some(self.at), "health_check.password_file", what);
+        }
+        Some(check)
     }
-    if check.user.is_some() && check.tls == CheckTls::No {
-        let what = "The password crosses the network in clear text: set tls";
-        problems.warning(Some(at), "health_check.password_file", what);
+}
+
+/// Leads a check without a port to where the tag's backends listen. `keys`: those that count as written.
+///
+/// A table that names the tag keeps its own TLS. In one for all backends the tag's values are the more specific ones.
+fn follow_tag(
+    check: &mut HealthCheck,
+    keys: &mut BTreeSet<&'static str>,
+    tag: &TagSettings,
+    own: &Config,
+) {
+    let is_for_all = check.tag.is_none();
+    let port = match check.protocol {
+        Protocol::Tcp => return,
+        Protocol::Lmtp => Some(own.lmtp_backend_port),
+        other => MailProtocol::of(other.name()).map(|it| own.backend_port(it)),
+    };
+    let is_moved =
+        tag.sets(&port_key(check.protocol.name())) || tag.sets(key::mail_backend_tls.name);
+    if let Some(port) = port.filter(|_| is_moved) {
+        let tls = match (own.backend_tls_at(port), check.tls) {
+            (BackendTls::Implicit, _) => CheckTls::Yes,
+            (BackendTls::None, _) | (_, CheckTls::No) => CheckTls::No,
+            _ => CheckTls::StartTls,
+        };
+        if is_for_all || !keys.contains("tls") || tls == check.tls {
+            match (check.tls, tls) {
+                (CheckTls::No, CheckTls::Yes) => {
+                    begin_with_tls(check, own, says_how(|it| keys.contains(it)))
+                }
+                (CheckTls::Yes | CheckTls::StartTls, CheckTls::No) => {
+                    keys.retain(|it| !it.starts_with("tls_"))
+                }
+                _ => {}
+            }
+            (check.port, check.tls) = (port, tls);
+            keys.extend(["port", "tls"]);
+        }
     }
-    Some(check)
+    let is_open = |name: &str, of: &str| tag.sets(of) && (is_for_all || !keys.contains(name));
+    if is_open("tls_ca", key::ssl_client_ca_file.name) && own.ssl_client_ca_file.is_some() {
+        check.tls_ca.clone_from(&own.ssl_client_ca_file);
+    }
+    if is_open("tls_name", key::mail_backend_tls_name.name) {
+        check.tls_name.clone_from(&own.mail_backend_tls_name);
+    }
 }
 
 fn read_key(name: &str, value: &DeValue<'_>, check: &mut HealthCheck) -> Result<(), InvalidValue> {
@@ -205,7 +314,7 @@ fn complete(
         check.port = usual.ok_or(("port", "A check of type tcp needs a port", "1 to 65535"))?;
     }
     if !is_set("tls") && check.protocol != Protocol::Tcp {
-        follow_port(check, config, is_set("tls_verify") || is_set("tls_ca"));
+        follow_port(check, config, says_how(&is_set));
     }
     if !is_set("name") {
         check.name = new(check.protocol, check.port).name;
@@ -238,13 +347,22 @@ fn complete(
     }
 }
 
-/// Begins with TLS where the port does. Unless the table says how, it verifies only to protect a password as logins do.
+/// Whether a table with these keys says how certificates are verified.
+fn says_how(is_set: impl Fn(&str) -> bool) -> bool {
+    is_set("tls_verify") || is_set("tls_ca")
+}
+
+/// Begins with TLS where the port does.
 fn follow_port(check: &mut HealthCheck, config: &Config, says_how: bool) {
     let is_login = |it| config.backend_port(it) == check.port;
     let as_logins = config.backend_tls_at(check.port) == BackendTls::Implicit;
-    if !(is_tls_port(check.port) || as_logins && MailProtocol::ALL.into_iter().any(is_login)) {
-        return;
+    if is_tls_port(check.port) || as_logins && MailProtocol::ALL.into_iter().any(is_login) {
+        begin_with_tls(check, config, says_how);
     }
+}
+
+/// Unless the table says how, it verifies only to protect a password as logins do.
+fn begin_with_tls(check: &mut HealthCheck, config: &Config, says_how: bool) {
     check.tls = CheckTls::Yes;
     if !says_how {
         check.tls_verify = check.user.is_some() && config.verifies_backends();

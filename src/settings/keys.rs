@@ -9,6 +9,7 @@ use toml::de::{DeTable, DeValue};
 use super::ListenerKind;
 use super::problem::Problems;
 use super::servers::{HEALTH_PORT, RING_PORT};
+use super::table::TABLE;
 use super::unknown::unknown_in;
 use super::value::InvalidValue;
 
@@ -124,7 +125,8 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "name",
             "a word",
-            "Its name in logs and tables. Default: protocol and port, e.g. imap-143.",
+            "Its name in logs and tables. Default: protocol and port, e.g. imap-143. At a tag with settings of its own @TAG \
+             follows, unless tag is set.",
         ),
         key(
             "protocol",
@@ -134,7 +136,8 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "port",
             "1 to 65535",
-            "Default: the protocol's, with tls = \"yes\" that of the protocol over TLS. Required for tcp.",
+            "Default: the protocol's, with tls = \"yes\" that of the protocol over TLS. A port of the backend's [[tag]] \
+             comes first. Required for tcp.",
         ),
         key(
             "tls",
@@ -227,20 +230,26 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
     ]
 });
 
-/// The keys that only a `[[tag]]` table has.
-pub static TAG_KEYS: [ListenerKey; 2] = [
-    key(
-        "name",
-        "a tag, as it stands behind @ in director_mail_servers",
-        "The backends that the table is for. Required.",
-    ),
-    key(
-        "standby",
-        "the address of a backend of this tag",
-        "It gets users only when all other backends of the tag are down, and keeps them until homing failback. It needs \
-         state_path, and must be the same on all directors.",
-    ),
-];
+/// Every key of a `[[tag]]` table: its own, and the settings that are declared `per_tag`.
+pub static TAG_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
+    let own = [
+        key(
+            "name",
+            "a tag, as it stands behind @ in director_mail_servers",
+            "The backends that the table is for. Required.",
+        ),
+        key(
+            "standby",
+            "the address of a backend of this tag",
+            "It gets users only when all other backends of the tag are down, and keeps them until homing failback. It needs \
+             state_path, and must be the same on all directors.",
+        ),
+    ];
+    let about = "For the backends of this tag. Default: the global setting.";
+    let settings = TABLE.iter().filter(|it| it.is_per_tag);
+    let settings = settings.map(|it| key(it.name, it.accepts().leak(), about));
+    own.into_iter().chain(settings).collect()
+});
 
 /// Gives `each` every table of the array `name`, with the table's byte offset. Anything else there is an error.
 pub(crate) fn each_table<'p>(

@@ -1,5 +1,6 @@
 //! Settings of the mail proxy.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use homing_mail::Protocol;
@@ -11,8 +12,8 @@ use super::mail_auth::MailAuth;
 use super::network::Network;
 use super::problem::Problems;
 use super::ranges;
-use super::table::Spec;
-use super::{BackendTls, Clients, Config, ListenerKind, health, key};
+use super::table::{self, Spec};
+use super::{BackendTls, Clients, Config, health, key};
 
 /// Whether there are listeners for mail clients.
 pub fn serves_mail(settings: &Config) -> bool {
@@ -46,50 +47,95 @@ pub(super) fn is_tls_port(port: u16) -> bool {
 /// Warns where `mail_backend_tls` contradicts a standard port, or the wish to verify backends.
 pub(super) fn check_backend_tls(document: &Document, config: &Config, problems: &mut Problems<'_>) {
     let (key, mode) = (key::mail_backend_tls, config.mail_backend_tls);
-    let mut warn = |what: &str| problems.warning(document.place(key), key.name, what);
+    // A tag is silent on what it only inherits.
+    let mut warn = |other: Option<usize>, what: &str| {
+        if let Some(at) = document.place(key).or(other) {
+            problems.warning(Some(at), key.name, what);
+        }
+    };
     for protocol in health::served(config) {
         let (name, port) = (protocol.name(), config.backend_port(protocol));
+        let port_at = table::find(&port_key(name)).and_then(|it| document.place(it));
         let usual = match config.backend_tls_at(port) == BackendTls::Implicit {
             true if port == protocol.port() => "begins without TLS",
             false if is_tls_port(port) => "has TLS from the first byte",
             _ => continue,
         };
         let mode = mode.name();
-        warn(&format!(
-            "It is {mode}, but port {port} usually {usual}: logins will fail. Set {name}_backend_port, or use auto"
-        ));
+        warn(
+            port_at,
+            &format!(
+                "It is {mode}, but port {port} usually {usual}: logins will fail. Set {name}_backend_port, or use auto"
+            ),
+        );
     }
     if mode == BackendTls::None && config.verifies_backends() {
+        let authorities = [key::ssl_client_ca_file, key::ssl_client_ca_dir];
         warn(
+            authorities.into_iter().find_map(|it| document.place(it)),
             "It is none: no certificate of a backend is verified, and passwords go there in clear text",
         );
     }
 }
 
+/// The setting with the port of backends for a kind of listener or check.
+pub(super) fn port_key(protocol: &str) -> String {
+    format!("{}_backend_port", protocol.replace('-', "_"))
+}
+
+/// Checks the values of a `[[tag]]` table, which are in `document`. `config` has the tag's settings.
+pub(super) fn check_tag(document: &Document, config: &Config, problems: &mut Problems<'_>) {
+    check_name(
+        document,
+        key::mail_backend_tls_name,
+        "a certificate",
+        problems,
+    );
+    check_backend_tls(document, config, problems);
+    if config.mail_auth == MailAuth::Backend {
+        check_senders(document, config, problems);
+    }
+}
+
+fn check_name(document: &Document, key: &Spec, of: &str, problems: &mut Problems<'_>) {
+    let name = document.text(key);
+    if !name.is_empty() && DnsName::try_from(name).is_err() {
+        let what = format!("'{name}' is not a valid name for {of}");
+        let accepted = "a host name, as imap.example.org";
+        problems.error(document.place(key), key.name, what, accepted);
+    }
+}
+
+/// For a proxy without an auth service.
+fn check_senders(document: &Document, config: &Config, problems: &mut Problems<'_>) {
+    let (key, what) = (
+        key::mail_backend_smtp_auth,
+        "Nobody would check the passwords of senders",
+    );
+    if let (false, Some(at)) = (config.mail_backend_smtp_auth, document.place(key)) {
+        let accepted = "true, or dovecot or an auth server in mail_auth";
+        problems.error(Some(at), key.name, what, accepted);
+    }
+}
+
 /// Checks the names and characters that the proxy uses.
 pub(super) fn check(document: &Document, config: &Config, problems: &mut Problems<'_>) {
+    check_name(
+        document,
+        key::mail_backend_tls_name,
+        "a certificate",
+        problems,
+    );
+    check_name(document, key::hostname, "a host", problems);
+    if document
+        .text(key::mail_auth)
+        .eq_ignore_ascii_case("backend")
+    {
+        check_senders(document, config, problems);
+    }
     let mut error = |key: &Spec, what: String, accepted: &str| {
         problems.error(document.place(key), key.name, what, accepted);
     };
-    for (key, of) in [
-        (key::mail_backend_tls_name, "a certificate"),
-        (key::hostname, "a host"),
-    ] {
-        let name = document.text(key);
-        if !name.is_empty() && DnsName::try_from(name).is_err() {
-            let what = format!("'{name}' is not a valid name for {of}");
-            error(key, what, "a host name, as imap.example.org");
-        }
-    }
-    if !config.mail_backend_smtp_auth
-        && document
-            .text(key::mail_auth)
-            .eq_ignore_ascii_case("backend")
-    {
-        let what = "Nobody would check the passwords of senders".to_owned();
-        let accepted = "true, or dovecot or an auth server in mail_auth";
-        error(key::mail_backend_smtp_auth, what, accepted);
-    }
     let pairs = &config.auth_username_translation;
     if !pairs.is_ascii() || !pairs.len().is_multiple_of(2) {
         let what = format!("'{pairs}' is not a list of pairs");
@@ -191,16 +237,16 @@ pub(super) fn check_backends(
             "a file whose first line is the password",
         );
     }
+    let tags = BTreeMap::from_iter(s.own_tags().map(|(tag, it)| (tag.name.as_str(), it)));
     let listeners = s.listeners.iter();
-    for listener in listeners.filter(|it| it.backends.is_empty()) {
+    for listener in listeners.filter(|it| it.backends.is_empty() && it.kind.is_proxied()) {
         let (address, name) = (listener.place.tcp(), listener.kind.name());
-        let key = format!("{}_backend_port", name.replace('-', "_"));
-        let port = match listener.kind {
-            ListenerKind::Mail(protocol) => Some(s.backend_port(protocol)),
-            ListenerKind::Routed(protocol) => s.routed_backend_port(protocol, address),
-            _ => continue,
+        let key = port_key(name);
+        let port = |of: &Config| match listener.kind.mail() {
+            Some(protocol) => Some(of.backend_port(protocol)),
+            None => of.routed_backend_port(listener.kind.routed()?, address),
         };
-        let Some(port) = port else {
+        let Some(general) = port(s) else {
             let what =
                 format!("It is missing, and the {name} listener at a path has no port to go by");
             problems.error(None, &key, what, "the port at which backends listen");
@@ -209,8 +255,12 @@ pub(super) fn check_backends(
         let Some(address) = address else {
             continue;
         };
-        let mut backends = s.director_mail_servers.iter().map(|it| it.ip);
-        if let Some(ip) = backends.find(|&ip| network.reaches((ip, port).into(), address)) {
+        let port = |tag: &str| tags.get(tag).and_then(port).unwrap_or(general);
+        let mut backends = s
+            .director_mail_servers
+            .iter()
+            .map(|it| (it.ip, port(&it.tag)));
+        if let Some((ip, port)) = backends.find(|&it| network.reaches(it.into(), address)) {
             let what =
                 format!("Backend {ip} is this proxy itself: it has a listener at port {port}");
             let accepted = format!("backends on other machines, or at another port by {key}");

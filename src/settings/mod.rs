@@ -183,6 +183,8 @@ pub struct HealthCheck {
     pub failover: bool,
     /// Only backends of this tag.
     pub tag: Option<String>,
+    /// Not the backends of these tags. They have settings of their own, and so checks of their own.
+    pub except_tags: BTreeSet<String>,
     /// Only these backends; empty: all.
     pub backends: BTreeSet<IpAddr>,
     /// Whether probes begin with a PROXY header. `None`: nobody has said so.

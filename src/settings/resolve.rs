@@ -99,7 +99,7 @@ pub(crate) fn resolve(
     s.mail_auth = MailAuth::of(document, &s, network, problems);
     s.user_map = UserMapSource::of(document, network, problems);
     s.login_source_ips = mail::sources(document, network, problems);
-    tags::resolve(&document.tags, &mut s, problems);
+    tags::check(&document.tags, &s, problems);
     mail::check_backends(&s, network, at, problems);
     warn_of_unnamed_balancers(&s, problems);
     warn_of_lonely_checks(&s, sockets, problems);

@@ -50,6 +50,7 @@ macro_rules! declare_settings {
                     concat!($($text),+).trim_ascii_start(),
                     declare_settings!(@set $name $($resolver)?),
                     |config, spec| config.$name.show(spec),
+                    |config| config.$name = Default::default(),
                 )$(.$method($($argument),*))*;
             )*
         }
@@ -135,10 +136,14 @@ pub struct Spec {
     /// What is accepted, where the kind does not say enough. For a list: its items.
     accepted: Option<&'static str>,
     is_per_protocol: bool,
+    /// A `[[tag]]` table may have it too.
+    pub(crate) is_per_tag: bool,
     /// The protocol of a row that [`Spec::port_per_protocol`] has made.
     pub(crate) protocol: Option<Protocol>,
     set: Setter,
     show: fn(&Config, &Spec) -> String,
+    /// Empties the field.
+    clear: fn(&mut Config),
 }
 
 type Setter = fn(&mut Config, &Spec, &str) -> Result<(), InvalidValue>;
@@ -154,6 +159,7 @@ impl Spec {
         about: &'static str,
         set: Setter,
         show: fn(&Config, &Spec) -> String,
+        clear: fn(&mut Config),
     ) -> Spec {
         Spec {
             name,
@@ -165,9 +171,11 @@ impl Spec {
             reload,
             accepted: T::ACCEPTED,
             is_per_protocol: false,
+            is_per_tag: false,
             protocol: None,
             set,
             show,
+            clear,
         }
     }
 
@@ -199,6 +207,12 @@ impl Spec {
         self
     }
 
+    /// Lets a `[[tag]]` table have another value. Code reads such a setting from [`Config::of_tag`].
+    pub(crate) const fn per_tag(mut self) -> Spec {
+        self.is_per_tag = true;
+        self
+    }
+
     /// The rows of [`TABLE`] for this declaration. It runs once, so the texts may leak.
     pub(crate) fn rows(&self) -> Vec<Spec> {
         let row = |protocol: Protocol| Spec {
@@ -227,6 +241,16 @@ impl Spec {
     /// Stores a value, or adds one item to a list. An error leaves `config` unchanged.
     pub(crate) fn set(&self, config: &mut Config, text: &str) -> Result<(), InvalidValue> {
         (self.set)(config, self, text)
+    }
+
+    /// Replaces a value, or a whole list, with items that [`Spec::set`] has accepted before.
+    pub(crate) fn replace(&self, config: &mut Config, items: &[String]) {
+        if self.kind == List {
+            (self.clear)(config);
+        }
+        for item in items {
+            self.set(config, item).expect("it was checked");
+        }
     }
 
     /// Checks the notation and the range of a value. Any item of a list passes.

@@ -1,14 +1,16 @@
 //! The `[[tag]]` tables: what holds for one group of backends.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use toml::de::{DeTable, DeValue};
 
+use super::document::Document;
 use super::health::{one_address, word};
 use super::keys::{self, TAG_KEYS, string};
 use super::problem::Problems;
 use super::unknown::nearest;
-use super::{Config, key};
+use super::{Config, key, mail, table};
 
 const KEY: &str = "tag";
 
@@ -19,6 +21,59 @@ pub struct TagSettings {
     pub name: String,
     /// The backend that gets users only when all others of the tag are down.
     pub standby: Option<IpAddr>,
+    /// The items of each global setting for which the table has a value.
+    own: BTreeMap<&'static str, Vec<String>>,
+}
+
+impl TagSettings {
+    /// Whether its backends are reached in another way than the global settings say.
+    pub fn has_own_settings(&self) -> bool {
+        !self.own.is_empty()
+    }
+
+    /// Whether the table has a value for this global setting.
+    pub fn sets(&self, name: &str) -> bool {
+        self.own.contains_key(name)
+    }
+}
+
+impl Config {
+    /// The settings by which the backends of a tag are reached: these, with the values of its table. It has no tags,
+    /// backends or checks. It is a copy, so make it once for each version of the configuration.
+    pub fn of_tag(&self, tag: &str) -> Config {
+        let mut config = Config {
+            tags: Vec::new(),
+            director_mail_servers: Vec::new(),
+            health_checks: Vec::new(),
+            ..self.clone()
+        };
+        for (name, items) in self.tag(tag).into_iter().flat_map(|it| &it.own) {
+            let spec = table::find(name).expect("it was read by its row");
+            spec.replace(&mut config, items);
+        }
+        config
+    }
+
+    /// [`Config::of_tag`] for each tag with settings of its own.
+    pub fn own_tags(&self) -> impl Iterator<Item = (&TagSettings, Config)> {
+        let tags = self.tags.iter().filter(|it| it.has_own_settings());
+        tags.map(|it| (it, self.of_tag(&it.name)))
+    }
+
+    /// The table of a tag.
+    pub fn tag(&self, name: &str) -> Option<&TagSettings> {
+        self.tags.iter().find(|it| it.name == name)
+    }
+
+    /// Whether `holds` is true of the settings of any backend in `director_mail_servers`.
+    pub fn for_any_backend(&self, holds: impl Fn(&Config) -> bool) -> bool {
+        let tags = self
+            .own_tags()
+            .map(|(tag, it)| (tag.name.as_str(), holds(&it)));
+        let (tags, general) = (BTreeMap::from_iter(tags), holds(self));
+        let mut servers = self.director_mail_servers.iter();
+        servers.any(|it| *tags.get(it.tag.as_str()).unwrap_or(&general))
+    }
 }
 
 /// A table, with the byte offsets of its values.
@@ -27,6 +82,14 @@ pub(crate) struct WrittenTag {
     settings: TagSettings,
     name_at: Option<usize>,
     standby_at: Option<usize>,
+    /// Its values for global settings.
+    document: Document,
+}
+
+impl WrittenTag {
+    pub(crate) fn settings(&self) -> TagSettings {
+        self.settings.clone()
+    }
 }
 
 /// All tables of the key `tag`. What is wrong inside one leaves it out.
@@ -55,19 +118,31 @@ fn read_table(table: &DeTable<'_>, at: usize, problems: &mut Problems<'_>) -> Op
                 tag.settings.standby = Some(one_address(string(value)?)?);
                 tag.standby_at = Some(at);
             }
-            _ => unreachable!("every key of the table is read"),
+            // A global setting: see below.
+            _ => {}
         }
         Ok(())
     });
+    let mut scratch = Config::unresolved();
+    for (key, value) in table {
+        if let Some(spec) = table::find(key.get_ref()).filter(|it| it.is_per_tag) {
+            let key = (spec, key.span().start);
+            tag.document.take(key, value, &mut scratch, problems);
+        }
+    }
+    tag.settings.own = tag.document.texts();
     if is_valid && tag.name_at.is_none() {
         problems.error(Some(at), "tag.name", "It is missing", TAG_KEYS[0].accepts);
     }
     (is_valid && tag.name_at.is_some()).then_some(tag)
 }
 
-/// Gives `config` its tags. It has its backends already.
-pub(super) fn resolve(tags: &[WrittenTag], config: &mut Config, problems: &mut Problems<'_>) {
-    config.tags = tags.iter().map(|it| it.settings.clone()).collect();
+/// Checks the tables against the other settings, which are complete.
+pub(super) fn check(tags: &[WrittenTag], config: &Config, problems: &mut Problems<'_>) {
+    for tag in tags.iter().filter(|it| it.settings.has_own_settings()) {
+        let own = config.of_tag(&tag.settings.name);
+        mail::check_tag(&tag.document, &own, problems);
+    }
     // A list with a fault lacks some of its backends.
     let mut errors = problems.errors.iter();
     if !errors.any(|it| it.key == key::director_mail_servers.name) {

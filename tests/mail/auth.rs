@@ -22,7 +22,7 @@ pub const GREETING: &[u8] = b"VERSION\t1\t2\nMECH\tPLAIN\tplaintext\nMECH\tXOAUT
 /// An auth that lets everybody in, but for `wait`, who gets no answer. It reports each connection that has asked, so that
 /// a test can end it. Only `gold` has a tag, and only `hasty` does not wait.
 /// The backend hangs up after the first login of `once`.
-fn start(path: &Path) -> Receiver<UnixStream> {
+pub fn start(path: &Path) -> Receiver<UnixStream> {
     // A proxy that runs already must not find the socket before it has its mode.
     let new = path.with_extension("new");
     let listener = UnixListener::bind(&new).unwrap();

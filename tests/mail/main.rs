@@ -45,6 +45,7 @@ mod socketmap;
 mod stage;
 mod standstill;
 mod storms;
+mod tags;
 mod threads;
 mod tickets;
 mod tls_records;

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use homing::settings::{Config, Loaded, Problem, Sockets, diff, parse};
+use homing::settings::{
+    CheckTls, Config, HealthCheck, Loaded, Problem, Sockets, diff, parse, table,
+};
 
 use crate::support::Lab;
 
@@ -100,4 +102,166 @@ fn a_reload_names_what_changes_in_a_tag() {
     assert_eq!(lines(&diff(&plain, &with)), [told]);
     let told = "tag: pair: standby: 10.2.0.32 -> (none): changed";
     assert_eq!(lines(&diff(&with, &settings(STATE))), [told]);
+}
+
+const IMAP: &str = "[[listener]]\ntype = 'imap'\naddress = '10.1.0.2:143'\n";
+
+#[test]
+fn the_global_settings_are_the_defaults_of_a_tag() {
+    let all = settings(
+        "pop3_backend_port = 1110\nssl_client_ca_file = '/ca'\nmail_backends_without_tls = '10.2.0.41'\n\
+         [[tag]]\nname = 'old'\nimap_backend_port = 993\nssl_client_ca_file = ''\n\
+         mail_backends_without_tls = ['10.2.0.11']\n[[tag]]\nname = 'pair'",
+    );
+    let shown = |tag: &str| {
+        let names = [
+            "imap_backend_port",
+            "pop3_backend_port",
+            "ssl_client_ca_file",
+            "mail_backends_without_tls",
+        ];
+        names.map(|it| table::find(it).unwrap().show(&all.of_tag(tag)))
+    };
+    assert_eq!(shown("old"), ["993", "1110", "", "10.2.0.11"]);
+    for tag in ["pair", "other", ""] {
+        assert_eq!(shown(tag), ["143", "1110", "/ca", "10.2.0.41"]);
+    }
+}
+
+#[test]
+fn the_values_of_a_tag_are_checked_as_the_global_ones() {
+    for (line, cause) in [
+        ("imap_backend_port = 0", "imap_backend_port is too low"),
+        ("mail_backend_tls = 'yes'", "Unknown value 'yes'"),
+        ("ssl_client_ca_file = 'ca.pem'", "is not absolute"),
+        ("mail_backend_tls_name = 'a b'", "is not a valid name"),
+        ("mail_backend_smtp_auth = false", "Nobody would check"),
+        ("imap_backend_prot = 993", "did you mean imap_backend_port?"),
+        ("hostname = 'a'", "hostname stands below [[tag]]"),
+    ] {
+        let told = lines(&read(&format!("[[tag]]\nname = 'old'\n{line}")).unwrap_err());
+        let is_right = |it: &str| it.starts_with("t.toml:4: ") && it.contains(cause);
+        assert!(told.len() == 1 && is_right(&told[0]), "{line}: {told:?}");
+    }
+    let text = format!(
+        "mail_backend_tls = 'starttls'\n{IMAP}[[tag]]\nname = 'old'\nimap_backend_port = 993"
+    );
+    let told = lines(&read(&text).unwrap().warnings);
+    let cause = "t.toml:8: mail_backend_tls: It is starttls, but port 993";
+    assert!(told.len() == 1 && told[0].starts_with(cause), "{told:?}");
+}
+
+#[test]
+fn a_backend_is_this_proxy_by_the_port_of_its_tag() {
+    let read = |general: u16, own: u16| {
+        let text = format!(
+            "director_mail_servers = '10.1.0.2@here 10.2.0.11'\nimap_backend_port = {general}\n{IMAP}\
+             [[tag]]\nname = 'here'\nimap_backend_port = {own}"
+        );
+        parse(Path::new("t.toml"), &text, &Lab, &Sockets::FromSettings)
+    };
+    assert!(read(143, 1143).is_ok());
+    let told = lines(&read(1143, 143).unwrap_err());
+    assert!(told[0].contains("Backend 10.1.0.2 is this proxy itself"));
+}
+
+/// Name, tag or exceptions, port, TLS, CA and PROXY header of each check.
+fn checks(config: &Config) -> Vec<String> {
+    let shown = |it: &HealthCheck| {
+        let except = String::from_iter(it.except_tags.iter().map(|it| format!("-{it}")));
+        let (name, tag) = (&it.name, it.tag.as_ref().unwrap_or(&except));
+        let ca = it
+            .tls_ca
+            .clone()
+            .filter(|_| it.tls != CheckTls::No && it.tls_verify)
+            .unwrap_or_default();
+        let header = if it.haproxy == Some(true) { "+" } else { "" };
+        format!(
+            "{name} {tag} {} {:?}{}{header}",
+            it.port,
+            it.tls,
+            ca.display()
+        )
+    };
+    config.health_checks.iter().map(shown).collect()
+}
+
+#[test]
+fn a_tag_with_settings_has_its_own_checks() {
+    let lmtp = "[[listener]]\ntype = 'lmtp'\naddress = '10.1.0.2:24'\nallow = '10.0.0.0/8'\n";
+    let with = |tables: &str| {
+        checks(&settings(&format!(
+            "{IMAP}{lmtp}{tables}\n[[tag]]\nname = 'pair'\n[[tag]]\nname = 'old'\nimap_backend_port = 993\n\
+             lmtp_backend_port = 2003\nmail_backend_haproxy = true\nssl_client_ca_file = '/old'"
+        )))
+    };
+    let [lmtp, own_lmtp] = ["lmtp-24 -old 24 No", "lmtp-2003@old old 2003 No+"];
+    let usual = [
+        "imap-143 -old 143 No",
+        lmtp,
+        "imap-993@old old 993 Yes+",
+        own_lmtp,
+    ];
+    assert_eq!(with(""), usual);
+    let check = "[[health_check]]\nprotocol = 'imap'\n";
+    assert_eq!(with(check), usual);
+    for (keys, general, own) in [
+        (
+            "name = 'a'\ntls = 'starttls'\ntls_ca = '/ca'",
+            "a -old 143 StartTls/ca",
+            "a@old old 993 Yes/old+",
+        ),
+        (
+            "port = 1143",
+            "imap-1143 -old 1143 No",
+            "imap-1143@old old 1143 No",
+        ),
+    ] {
+        assert_eq!(
+            with(&format!("{check}{keys}")),
+            [general, lmtp, own, own_lmtp]
+        );
+    }
+    for (keys, own) in [
+        ("", "imap-993 old 993 Yes+"),
+        ("tls = 'yes'", "imap-993 old 993 Yes/old+"),
+        ("tls_ca = '/ca'", "imap-993 old 993 Yes/ca+"),
+        ("tls = 'no'", "imap-143 old 143 No"),
+    ] {
+        assert_eq!(
+            with(&format!("{check}tag = 'old'\n{keys}")),
+            [lmtp, own, own_lmtp]
+        );
+    }
+    let two = with(&format!("{check}{check}tls = 'yes'\ntls_verify = false"));
+    assert!(
+        two[3].starts_with("imap-993@old ") && two[4].starts_with("imap-993-2@old "),
+        "{two:?}"
+    );
+}
+
+#[test]
+fn a_reload_changes_the_port_of_a_tag_but_not_the_global_one() {
+    let old = settings(&format!(
+        "{IMAP}[[tag]]\nname = 'old'\nmail_backend_haproxy = true"
+    ));
+    let new = settings(&format!(
+        "pop3_backend_port = 1110\n{IMAP}[[tag]]\nname = 'old'\nimap_backend_port = 993"
+    ));
+    assert_eq!(
+        lines(&diff(&old, &new)),
+        [
+            "pop3_backend_port: 110 -> 1110: needs a restart",
+            "tag: old: imap_backend_port: 143 -> 993: changed",
+            "tag: old: mail_backend_haproxy: yes -> no: changed",
+            "health_check: new imap-993@old: changed",
+            "health_check: gone imap-143@old: changed",
+        ]
+    );
+    let live = new.in_place_of(&old);
+    assert_eq!(live.of_tag("old").backend_port[..2], [993, 110]);
+    assert_eq!(
+        checks(&live),
+        ["imap-143 -old 143 No", "imap-993@old old 993 Yes"]
+    );
 }

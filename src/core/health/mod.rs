@@ -57,6 +57,8 @@ pub struct Plan {
     pub rhythm: Rhythm,
     /// Backends of this tag; `None`: of all tags.
     pub tag: Option<Vec<u8>>,
+    /// But not the backends of these tags.
+    pub except_tags: BTreeSet<Vec<u8>>,
     /// These backends; empty: all.
     pub backends: BTreeSet<IpAddr>,
     /// Whether it has a part in votes. Otherwise it is only logged and shown.
@@ -224,6 +226,7 @@ impl Health {
     /// Whether a check concerns a backend.
     fn concerns(plan: &Plan, ip: IpAddr, backend: &Backend) -> bool {
         plan.tag.as_ref().is_none_or(|tag| *tag == backend.tag)
+            && !plan.except_tags.contains(&backend.tag)
             && (plan.backends.is_empty() || plan.backends.contains(&ip))
     }
 

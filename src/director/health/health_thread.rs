@@ -121,6 +121,7 @@ fn policy(config: &Config) -> Policy {
             fall_share: check.fall_share,
         },
         tag: check.tag.clone().map(String::into_bytes),
+        except_tags: (check.except_tags.iter().cloned().map(String::into_bytes)).collect(),
         backends: check.backends.clone(),
         failover: check.failover,
     };

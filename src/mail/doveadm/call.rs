@@ -44,7 +44,7 @@ pub(super) struct Call {
 
 impl Call {
     pub fn new(id: UpstreamId, target: &Target, now: Duration) -> Call {
-        let login = BackendLogin::new(Peer::Upstream(id), target.starttls);
+        let login = BackendLogin::new(Peer::Upstream(id), target);
         Call {
             id,
             address: target.address,

@@ -1,5 +1,6 @@
 //! Versions and passwords, with clients and with backends.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use homing_wire::line::{fields, number};
@@ -8,7 +9,7 @@ use subtle::ConstantTimeEq;
 use crate::Secret;
 use crate::dialogue::backend::StartTls;
 use crate::input::Input;
-use crate::routed::{Action, Context, Peer};
+use crate::routed::{Action, Context, Peer, Target};
 use crate::sasl;
 
 /// Longest line of a handshake: a password of 1 KB in base64 fits twice.
@@ -26,6 +27,8 @@ pub struct DoveadmPasswords {
     pub client: Secret,
     /// What backends are told.
     pub backend: Secret,
+    /// The same for tags that have a password of their own.
+    pub tags: BTreeMap<Box<str>, Secret>,
 }
 
 /// Nothing of the passwords.
@@ -38,7 +41,11 @@ impl fmt::Debug for DoveadmPasswords {
 impl DoveadmPasswords {
     /// Whether a reload has changed one of them. Not for a client's input: the time is not constant.
     pub fn differ_from(&self, other: &DoveadmPasswords) -> bool {
-        self.client[..] != other.client[..] || self.backend[..] != other.backend[..]
+        let mut pairs = self.tags.values().zip(other.tags.values());
+        self.client[..] != other.client[..]
+            || self.backend[..] != other.backend[..]
+            || !self.tags.keys().eq(other.tags.keys())
+            || pairs.any(|(one, other)| one[..] != other[..])
     }
 
     /// Whether this line is PLAIN with the clients' password. The time depends only on the length of the line.
@@ -54,8 +61,9 @@ impl DoveadmPasswords {
     }
 
     /// The line for a backend. It is made at its full size, so that no copy stays behind.
-    fn login(&self) -> Vec<u8> {
-        let plain = Secret::new([LOGIN_NAME, &self.backend].concat());
+    fn login(&self, tag: Option<&str>) -> Vec<u8> {
+        let password = tag.and_then(|it| self.tags.get(it));
+        let plain = Secret::new([LOGIN_NAME, password.unwrap_or(&self.backend)].concat());
         [b"PLAIN\t", &sasl::encode(&plain)[..], b"\n"].concat()
     }
 }
@@ -94,6 +102,8 @@ pub(super) struct BackendLogin {
     peer: Peer,
     /// The protocol has no way to offer STARTTLS, so it is used only where it is required.
     needs_starttls: bool,
+    /// [`Target::tag`].
+    tag: Option<Box<str>>,
     awaited: Awaited,
     input: Input,
     /// The backend's own version.
@@ -101,10 +111,11 @@ pub(super) struct BackendLogin {
 }
 
 impl BackendLogin {
-    pub fn new(peer: Peer, starttls: StartTls) -> BackendLogin {
+    pub fn new(peer: Peer, target: &Target) -> BackendLogin {
         BackendLogin {
             peer,
-            needs_starttls: starttls == StartTls::Required,
+            needs_starttls: target.starttls == StartTls::Required,
+            tag: target.tag.clone(),
             awaited: Awaited::Version,
             input: Input::default(),
             minor: 0,
@@ -118,7 +129,10 @@ impl BackendLogin {
 
     /// The connection is as secure as it will be.
     pub fn send_password(&mut self, passwords: &DoveadmPasswords, context: &mut Context) {
-        context.act(Action::Send(self.peer, passwords.login()));
+        context.act(Action::Send(
+            self.peer,
+            passwords.login(self.tag.as_deref()),
+        ));
         self.awaited = Awaited::Verdict;
     }
 

@@ -16,6 +16,7 @@ fn begin() -> Talk {
     let passwords = DoveadmPasswords {
         client: b"front".to_vec().into(),
         backend: b"back".to_vec().into(),
+        ..DoveadmPasswords::default()
     };
     Transcript::begin(DoveadmDialogue::new(Arc::new(passwords)))
 }

@@ -202,6 +202,7 @@ impl Replay {
                     address: ([10, 0, 0, 9], found.route.port.unwrap_or(24)).into(),
                     starttls: found.route.tls.starttls(StartTls::Never),
                     route: found.route,
+                    tag: None,
                 },
                 user: Some(found.user).filter(|it| !it.is_empty() && *it != user),
                 forward: found.forward,

@@ -95,6 +95,8 @@ pub struct Target {
     pub starttls: StartTls,
     /// What Dovecot's auth has said. The default: nothing.
     pub route: Route,
+    /// The backend's tag, if that has settings of its own.
+    pub tag: Option<Box<str>>,
 }
 
 /// A user's place, which is held.

@@ -20,6 +20,7 @@ pub fn target(host: u8) -> Target {
         address: ([192, 0, 2, host], 24245).into(),
         starttls: StartTls::IfOffered,
         route: Route::default(),
+        tag: None,
     }
 }
 

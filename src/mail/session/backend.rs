@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use super::{Action, BackendFailureKind, Cause, Destination, Event, MAX_DETOURS, Session, Stage};
+use super::{
+    Action, BackendFailureKind, BackendManner, Cause, Destination, Event, MAX_DETOURS, Session,
+    Stage,
+};
 use crate::Refusal;
 use crate::back::BackendLogin;
 use crate::denial;
@@ -15,9 +18,9 @@ use crate::text::shown;
 const MAX_CHALLENGES: u8 = 8;
 
 impl Session {
-    /// A PROXY header makes the backend take this connection for the client's. So SMTP uses the client's name in EHLO.
-    pub fn speak_as_client(&mut self) {
-        self.speaks_as_client = true;
+    /// Says how the backend is spoken to that is connected next.
+    pub fn set_manner(&mut self, manner: BackendManner) {
+        self.manner = manner;
     }
 
     /// The connection to the backend is there, with TLS if it begins with the first byte.
@@ -42,8 +45,11 @@ impl Session {
             None => (Default::default(), &self.origin.forward),
         };
         let context = back.context();
-        context.is_auth_kept = self.policy.skips_smtp_auth && !quirks.needs_no_login;
-        if self.speaks_as_client {
+        let skips_auth = self.policy.skips_smtp_auth && !self.manner.needs_smtp_auth;
+        let is_final = |grant| skips_auth && self.is_final(grant);
+        quirks.needs_no_login |= login.grant.as_deref().is_some_and(is_final);
+        context.is_auth_kept = skips_auth && !quirks.needs_no_login;
+        if self.manner.speaks_as_client {
             context.backend.speak_as_client();
         }
         let separator = self.policy.names.master_separator;
@@ -270,7 +276,7 @@ mod tests {
 
     /// With `mail_backend_smtp_auth = false` Dovecot's auth returns `fields` for the password `x`. What a backend
     /// with this line in its list is sent then.
-    fn sender(fields: &str, offer: &str) -> (String, Session) {
+    fn sender(fields: &str, offer: &str, needs_smtp_auth: bool) -> (String, Session) {
         let protocol = Protocol::Submission;
         let mut session = session_by(protocol);
         let policy = Arc::make_mut(&mut session.policy);
@@ -287,6 +293,7 @@ mod tests {
         auth.receive(answer.as_bytes()).unwrap();
         session.authenticated(auth.next_verdict().unwrap().1, "", at(1));
         session.placed(Some(place(1)), at(1));
+        session.manner.needs_smtp_auth = needs_smtp_auth;
         session.connected();
         let list = format!("220 me\r\n250-{offer}\r\n250 XCLIENT ADDR LOGIN\r\n");
         session.from_backend(list.repeat(2).as_bytes(), at(1));
@@ -306,16 +313,25 @@ mod tests {
             ("proxy master=admin pass=other", true),
             ("proxy proxy_noauth", true),
         ] {
-            let sent = sender(fields, "AUTH PLAIN").0;
+            let sent = sender(fields, "AUTH PLAIN", false).0;
             let seen = (sent.contains("LOGIN=ann"), sent.contains("AUTH PLAIN"));
             assert_eq!(seen, (is_named, !is_named), "{fields}: {sent}");
         }
         for fields in ["proxy pass=x", "proxy"] {
-            let mut session = sender(fields, "DSN").1;
+            let mut session = sender(fields, "DSN", false).1;
             assert!(said(&mut session).contains("\r\n454 "));
             let events = format!("{:?}", session.take_events());
             assert!(events.contains("return proxy_noauth"), "{events}");
         }
+    }
+
+    #[test]
+    fn a_tag_that_needs_auth_gets_it_though_others_do_not() {
+        let sent = sender("proxy master=admin pass=other", "AUTH PLAIN", true).0;
+        assert!(
+            sent.contains("AUTH PLAIN") && !sent.contains("LOGIN="),
+            "{sent}"
+        );
     }
 
     #[test]

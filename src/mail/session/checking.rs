@@ -17,7 +17,7 @@ const EMPTY_PAUSE: Duration = Duration::from_secs(2);
 
 impl Session {
     /// What came of [`Action::Authenticate`]. `stamp`: where and when, for a reader that reads of a failure.
-    pub fn authenticated(&mut self, mut verdict: Verdict, stamp: &str, now: Duration) {
+    pub fn authenticated(&mut self, verdict: Verdict, stamp: &str, now: Duration) {
         match &mut self.stage {
             Stage::Checking => {}
             // The service is gone, or has lost its patience. A reader that is asked something has to answer first.
@@ -33,9 +33,6 @@ impl Session {
             }
             self.leave(now);
             return;
-        }
-        if let Verdict::Accepted(grant) = &mut verdict {
-            grant.quirks.needs_no_login |= self.policy.skips_smtp_auth && self.is_final(grant);
         }
         match verdict {
             Verdict::Challenge(text) => self.challenge(&text, None, now),
@@ -68,7 +65,7 @@ impl Session {
 
     /// Whether the service has left no check of the client's password to the backend. An nginx auth server never does.
     /// Dovecot's answer to a proxy hides `nopassword`, so only a master password shows it.
-    fn is_final(&self, grant: &Grant) -> bool {
+    pub(super) fn is_final(&self, grant: &Grant) -> bool {
         let given = &grant.credentials;
         // After a master login Dovecot repeats the master user and the password that the client has sent.
         let is_repeated = self

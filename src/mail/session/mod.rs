@@ -58,7 +58,7 @@ pub struct Policy {
     pub reconnects: u8,
     /// A reader that no backend can log in reads nothing: its connection is closed.
     pub closes_on_failure: bool,
-    /// A submission backend gets the name of a checked user by XCLIENT, and no password.
+    /// A submission backend gets the name of a checked user by XCLIENT, and no password. [`BackendManner`] may exempt it.
     pub skips_smtp_auth: bool,
 }
 
@@ -69,6 +69,15 @@ pub struct Destination {
     pub address: SocketAddr,
     /// Whether TLS begins after its greeting.
     pub starttls: StartTls,
+}
+
+/// What depends on the settings of the backend's tag. One connection may try several backends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BackendManner {
+    /// A PROXY header makes the backend take this connection for the client's. So SMTP uses the client's name in EHLO.
+    pub speaks_as_client: bool,
+    /// [`Policy::skips_smtp_auth`] is for other backends.
+    pub needs_smtp_auth: bool,
 }
 
 /// What placement says of a user who has logged in.
@@ -181,8 +190,7 @@ pub struct Session {
     is_abandoned: bool,
     /// The reader sends nothing more, and may still read.
     is_half_closed: bool,
-    /// Backends get a PROXY header that names the client.
-    speaks_as_client: bool,
+    manner: BackendManner,
     /// What the backend has sent behind its OK. The client gets it with the answer.
     behind_welcome: Secret,
     actions: VecDeque<Action>,
@@ -211,7 +219,7 @@ impl Session {
             is_last: false,
             is_abandoned: false,
             is_half_closed: false,
-            speaks_as_client: false,
+            manner: BackendManner::default(),
             behind_welcome: Secret::default(),
             actions: VecDeque::new(),
             events: Vec::new(),

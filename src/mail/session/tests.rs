@@ -112,7 +112,10 @@ fn behind_a_proxy_header_ehlo_has_the_name_of_the_client() {
     let mut session = session_by(Protocol::Submission);
     session.from_client(b"EHLO laptop\r\nAUTH PLAIN AGFubgB4\r\n", at(1));
     session.placed(Some(place(1)), at(1));
-    session.speak_as_client();
+    session.set_manner(BackendManner {
+        speaks_as_client: true,
+        ..BackendManner::default()
+    });
     session.connected();
     session.from_backend(b"220 ready\r\n", at(1));
     assert_eq!(**session.backend_out().unwrap(), *b"EHLO laptop\r\n");

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd;
 
 use homing_mail::log::{BackendFailureKind, elements};
-use homing_mail::session::{Claim, Destination};
+use homing_mail::session::{BackendManner, Claim, Destination};
 
 use super::handshake::{Handshake, choose_records};
 use super::{
@@ -135,7 +135,8 @@ impl Conn {
         login.entered = entered.filter(|_| matches!(claimed, Claimed::Now(Claim::Granted)));
         match claimed {
             Claimed::Now(Claim::Elsewhere(place)) => {
-                let place = checked::routed(login.session.route(), &self.service.config, place);
+                let place =
+                    checked::reached(&login.session, &self.service, context.placement, place);
                 login.session.claimed(Claim::Elsewhere(place), since(now));
             }
             Claimed::Now(claim) => login.session.claimed(claim, since(now)),
@@ -180,6 +181,9 @@ impl Conn {
                     .fail(why, BackendFailureKind::Connection, since(context.now)),
             };
         }
+        let (service, backend) = (&self.service, place.address.ip());
+        login.link =
+            checked::own_link(&login.session, service, context.placement, backend).cloned();
         let source = login.session.route().and_then(|route| route.source);
         if !self.may_dial(place, context) {
             return;
@@ -208,14 +212,15 @@ impl Conn {
         if let (Stage::Login(login), Some(backend)) = (&mut self.stage, &mut self.backend) {
             let origin = login.session.origin();
             let header = ProxyHeader::Client(origin.client, origin.local);
-            let header = self.service.link.header(header);
-            if header != ProxyHeader::None {
-                login.session.speak_as_client();
-            }
+            let link = login.link.as_ref().unwrap_or(&self.service.link);
+            let header = link.header(header);
+            login.session.set_manner(BackendManner {
+                speaks_as_client: header != ProxyHeader::None,
+                needs_smtp_auth: link.config().mail_backend_smtp_auth,
+            });
             backend.connected(header, context.io);
-            let tls = |to: SocketAddr| {
-                checked::tls(login.session.route(), &self.service.config, to.port())
-            };
+            let tls =
+                |to: SocketAddr| checked::tls(login.session.route(), link.config(), to.port());
             match login.session.backend().map(tls) == Some(BackendTls::Implicit) {
                 // The session goes on when it has begun.
                 true => self.backend_tls(context),
@@ -232,7 +237,10 @@ impl Conn {
         let Some(address) = login.session.backend() else {
             return;
         };
-        let (link, ip) = (&self.service.link, address.ip());
+        let (link, ip) = (
+            login.link.as_ref().unwrap_or(&self.service.link),
+            address.ip(),
+        );
         let tls = link.tls_by_route(ip, login.session.route(), || {
             let pooled = self.service.pool.as_ref().and_then(|it| it.host_name(ip));
             pooled.or_else(|| link.name(context.placement.host_name(ip)))

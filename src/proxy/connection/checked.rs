@@ -1,7 +1,9 @@
 //! What a login needs if a service checks passwords: its questions, and what the service has said of the backend.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
+use homing_mail::Protocol;
 use homing_mail::check::{About, Request, Route, RouteTls, Verdict};
 use homing_mail::dialogue::backend::StartTls;
 use homing_mail::session::{Destination, Session, may_be_guess};
@@ -10,6 +12,7 @@ use jiff::Timestamp;
 
 use super::{Conn, SessionContext, Stage, since};
 use crate::Service;
+use crate::backend_link::BackendLink;
 use crate::checks::Ticket;
 use crate::placement::{Placement, UserBackend};
 use homing_core::{Mono, UserKey};
@@ -99,7 +102,7 @@ pub(super) fn place(
                 let key = key(session, placement);
                 return match key.map_or(UserBackend::Nowhere, |key| placement.peek(key, port)) {
                     UserBackend::At(place) => {
-                        UserBackend::At(routed(session.route(), &service.config, place))
+                        UserBackend::At(reached(session, service, placement, place))
                     }
                     home => home,
                 };
@@ -107,19 +110,56 @@ pub(super) fn place(
         },
     };
     fixed.map_or(UserBackend::Nowhere, |place| {
-        UserBackend::At(routed(session.route(), &service.config, place))
+        UserBackend::At(reached(session, service, placement, place))
     })
 }
 
-/// The port at which the user's backend is reached.
+/// The port at which a backend is reached whose tag has no settings of its own.
 pub(super) fn port(session: &Session, service: &Service) -> u16 {
-    let Some(route) = session.route() else {
-        return service.backend_port;
+    port_by(session.route(), &service.config, service.policy.protocol)
+}
+
+fn port_by(route: Option<&Route>, config: &Config, protocol: Protocol) -> u16 {
+    let configured = config.backend_port(protocol);
+    let Some(route) = route else {
+        return configured;
     };
-    let usual = service.config.backend_tls_at(service.backend_port);
+    let usual = config.backend_tls_at(configured);
     let needs_other = route.tls == RouteTls::Implicit && usual != BackendTls::Implicit;
-    let tls_port = service.policy.protocol.tls_port().filter(|_| needs_other);
-    route.port.or(tls_port).unwrap_or(service.backend_port)
+    let tls_port = protocol.tls_port().filter(|_| needs_other);
+    route.port.or(tls_port).unwrap_or(configured)
+}
+
+/// The link of a backend whose tag has settings of its own. The backends of a listener have no tag.
+pub(super) fn own_link<'s>(
+    session: &Session,
+    service: &'s Service,
+    placement: &mut Placement,
+    backend: IpAddr,
+) -> Option<&'s Arc<BackendLink>> {
+    let is_pooled = service.pool.is_some() && session.route().is_none_or(|it| it.host.is_none());
+    placement
+        .own_link(&service.link, backend)
+        .filter(|_| !is_pooled)
+}
+
+/// A place with the port and the STARTTLS of its backend's tag, and of the auth service's route.
+pub(super) fn reached(
+    session: &Session,
+    service: &Service,
+    placement: &mut Placement,
+    place: Destination,
+) -> Destination {
+    let (route, backend) = (session.route(), place.address.ip());
+    let Some(link) = own_link(session, service, placement, backend) else {
+        return routed(route, &service.config, place);
+    };
+    let port = port_by(route, link.config(), service.policy.protocol);
+    routed(
+        route,
+        link.config(),
+        placement.at_by(link, (backend, port).into()),
+    )
 }
 
 /// When TLS begins with the backend at this port. The auth service's route comes before `mail_backend_tls`.

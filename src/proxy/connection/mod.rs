@@ -57,6 +57,7 @@ use super::report::report;
 use super::timers::Timer;
 use super::token::Token;
 use super::upstream::Upstream;
+use crate::backend_link::BackendLink;
 use homing_core::Mono;
 use homing_net::driver::Driver;
 use homing_net::{Stream, tcp};
@@ -95,6 +96,8 @@ struct Login {
     entered: Option<SessionGuard>,
     /// A question to the process that has taken over.
     asked: Option<Box<Asked>>,
+    /// How the backend that was dialled last is reached, if its tag has settings of its own.
+    link: Option<Arc<BackendLink>>,
     /// When it may ask a backend.
     turn: Turn,
     /// When its backend has room for it.
@@ -185,6 +188,7 @@ impl Conn {
             claim: None,
             entered: None,
             asked: None,
+            link: None,
             turn: Turn::default(),
             queue: BackendQueue::default(),
             is_waiting: false,

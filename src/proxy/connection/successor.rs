@@ -56,9 +56,10 @@ impl Login {
                 let place = context
                     .placement
                     .at((ip, checked::port(&self.session, service)).into());
-                UserBackend::At(checked::routed(
-                    self.session.route(),
-                    &service.config,
+                UserBackend::At(checked::reached(
+                    &self.session,
+                    service,
+                    context.placement,
                     place,
                 ))
             }

@@ -250,10 +250,7 @@ impl Client {
             true => (&hold.wanted.user, names.mailbox(&hold.wanted.user)),
             false => (&found.user, names.without_master(&found.user)),
         };
-        let (hash, port) = (
-            env.placement.key(&mailbox).hash,
-            found.route.port.unwrap_or(self.service.backend_port),
-        );
+        let hash = env.placement.key(&mailbox).hash;
         let tag = self.pass_gate((&mailbox, found), gate, env)?;
         let (key, backend) = match found.route.host {
             Some(host) => (None, host),
@@ -262,6 +259,7 @@ impl Client {
                 (key, home(key, env)?)
             }
         };
+        let target = self.target(backend, &found.route, env);
         let about = SessionInfo {
             protocol: self.service.spec.protocol.into(),
             hash,
@@ -272,7 +270,7 @@ impl Client {
             follows_rules: false,
             client: origin.client.ip().to_canonical(),
             backend,
-            port,
+            port: target.address.port(),
             tls: origin.tls,
         };
         let session = self.session((about, key), (hold, &mailbox), env);
@@ -287,7 +285,7 @@ impl Client {
         Ok(Held {
             session,
             key,
-            target: self.target((backend, port).into(), &found.route, env),
+            target,
             entry: Entry::Nothing,
             checked: env.now,
         })
@@ -340,12 +338,18 @@ impl Client {
         }
     }
 
-    pub fn target(&self, address: SocketAddr, route: &Route, env: &Env<'_>) -> Target {
-        let config = &self.service.config;
+    /// How a backend is reached: as the passdb has said, else by the settings of its tag.
+    pub fn target(&self, backend: IpAddr, route: &Route, env: &mut Env<'_>) -> Target {
+        let (general, spec) = (&self.service.link, &self.service.spec);
+        let link = env.placement.own_link(general, backend).unwrap_or(general);
+        let config = link.config();
+        // The settings refuse a Unix socket without a port for backends.
+        let port = config.routed_backend_port(spec.protocol, spec.address);
+        let address = SocketAddr::new(backend, route.port.or(port).unwrap_or_default());
         let is_exempt = config.mail_backends_without_tls.contains(&address.ip());
         // Only doveadm has a password to lose. A backend with TLS for IMAP need not have it for LMTP.
         let starttls = match self.service.spec.protocol {
-            RoutedProtocol::Doveadm => env.placement.at(address).starttls,
+            RoutedProtocol::Doveadm => env.placement.at_by(link, address).starttls,
             _ if config.verifies_backends() && !is_exempt => StartTls::Required,
             _ => StartTls::IfOffered,
         };
@@ -355,6 +359,7 @@ impl Client {
             address,
             starttls,
             route: route.clone(),
+            tag: link.tag().map(Box::from),
         }
     }
 

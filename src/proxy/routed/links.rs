@@ -158,14 +158,10 @@ impl Client {
             .iter()
             .flatten()
             .filter(|it| !it.shown.down);
-        let target = |ip| {
-            self.target(
-                (ip, self.service.backend_port).into(),
-                &Route::default(),
-                env,
-            )
-        };
-        let targets = in_service.map(|it| target(it.ip)).collect();
+        let route = Route::default();
+        let targets = in_service
+            .map(|it| self.target(it.ip, &route, env))
+            .collect();
         self.tell(Event::Backends(targets), env);
     }
 
@@ -306,14 +302,12 @@ impl Client {
             return;
         };
         let origin = &self.context.origin;
-        let header = self
-            .service
-            .link
-            .header(ProxyHeader::Client(origin.client, origin.local));
+        let own = self.service.link.of_tag(link.target.tag.as_deref());
+        let header = own.header(ProxyHeader::Client(origin.client, origin.local));
         link.upstream.connected(header, env.io);
         let tls = backend_tls(
             Some(&link.target.route),
-            &self.service.config,
+            own.config(),
             link.address().port(),
         );
         // Dovecot's quota-status has no TLS.
@@ -374,9 +368,10 @@ impl Client {
             return;
         };
         link.flush(env.io);
-        let (common, ip) = (&self.service.link, link.address().ip());
-        let name = || common.name(env.placement.host_name(ip));
-        let tls = common.tls_by_route(ip, Some(&link.target.route), name);
+        let own = self.service.link.of_tag(link.target.tag.as_deref());
+        let ip = link.address().ip();
+        let name = || own.name(env.placement.host_name(ip));
+        let tls = own.tls_by_route(ip, Some(&link.target.route), name);
         match link.upstream.start_tls(tls, env.io) {
             Ok(()) if behind.is_empty() => {}
             Ok(()) => self.link_received(id, Some(behind), env),

@@ -25,9 +25,9 @@ pub(crate) struct Utf8Offers(BTreeMap<IpAddr, (Option<bool>, Mono)>);
 impl Utf8Offers {
     /// Asks those that are due, for at most `timeout`, and tells the listeners.
     pub fn look(&mut self, listeners: &Listeners, snapshot: &Snapshot, timeout: Duration) {
-        let Some(port) = listeners.lmtp_port() else {
+        if !listeners.serve_lmtp() {
             return;
-        };
+        }
         let in_service = snapshot
             .backends
             .iter()
@@ -39,8 +39,11 @@ impl Utf8Offers {
         let due = self.0.iter_mut().filter(|(_, (_, next))| now >= *next);
         let due: Vec<_> = due.take(AT_ONCE).collect();
         if !due.is_empty() {
-            let route =
-                |ip| link.route(SocketAddr::new(ip, port), link.name(snapshot.host_name(ip)));
+            let route = |ip| {
+                let link = link.to(ip, snapshot);
+                let address = SocketAddr::new(ip, link.config().lmtp_backend_port);
+                link.route(address, link.name(snapshot.host_name(ip)))
+            };
             let probes = due
                 .iter()
                 .map(|(ip, _)| (Utf8Probe::default(), route(**ip)));

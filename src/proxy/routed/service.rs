@@ -33,7 +33,6 @@ pub(crate) struct RoutedService {
     pub config: Arc<Config>,
     /// TLS begins with the first byte.
     pub implicit_tls: bool,
-    pub backend_port: u16,
     /// For clients.
     pub server: ServerConfigs,
     /// To backends.
@@ -54,10 +53,6 @@ impl RoutedService {
             spec: spec.clone(),
             config: Arc::clone(config),
             implicit_tls: listener.is_some_and(|it| it.ssl == Some(true)),
-            // The settings refuse a Unix socket without a port for backends.
-            backend_port: config
-                .routed_backend_port(spec.protocol, spec.address)
-                .unwrap_or_default(),
             server: builder.server.with_alpn(&[]),
             link: Arc::clone(&builder.link),
             names: Rules {

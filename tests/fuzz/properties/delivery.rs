@@ -131,6 +131,7 @@ impl Shell {
                     address,
                     starttls: StartTls::Never,
                     route,
+                    tag: None,
                 };
                 let place = Place {
                     target,

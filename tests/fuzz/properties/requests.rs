@@ -37,6 +37,7 @@ fn target() -> Target {
         address: ([192, 0, 2, 9], 24245).into(),
         starttls: StartTls::Never,
         route: Route::default(),
+        tag: None,
     }
 }
 
@@ -205,6 +206,7 @@ pub fn doveadm(script: &[u8]) -> bool {
     let passwords = DoveadmPasswords {
         client: b"x".to_vec().into(),
         backend: b"y".to_vec().into(),
+        ..DoveadmPasswords::default()
     };
     let dialogue = DoveadmDialogue::new(Arc::new(passwords));
     let mut shell = Shell::new(dialogue, &[b"VERSION\tdoveadm-client\t1\t3\n-\n", b"+\n"]);

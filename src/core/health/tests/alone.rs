@@ -400,6 +400,7 @@ fn checks_are_for_their_tag_and_their_backends() {
         name: "only".to_owned(),
         rhythm: RHYTHM,
         tag: None,
+        except_tags: [].into(),
         backends: [ip(4)].into(),
         failover: true,
     });

@@ -39,6 +39,7 @@ fn policy() -> Policy {
             name: "imap".to_owned(),
             rhythm: RHYTHM,
             tag: None,
+            except_tags: BTreeSet::new(),
             backends: BTreeSet::new(),
             failover: true,
         }],
