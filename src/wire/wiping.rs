@@ -3,12 +3,19 @@
 //! The crate `zeroize` writes each byte by itself, so that nothing can leave that out. Here memory is filled, and then shown
 //! to [`black_box`]: that is many times faster, and mail passes through these buffers.
 
+use std::fmt;
 use std::hint::black_box;
 use std::ops::{Deref, DerefMut};
 
-/// Bytes that may hold a password. They are wiped when they are freed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// Bytes that may hold a password. They are wiped when they are freed, and `Debug` does not show them.
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(Vec<u8>);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret(..)")
+    }
+}
 
 impl Secret {
     /// Takes these bytes, without a copy.
@@ -84,6 +91,12 @@ fn grow(buffer: &mut Vec<u8>, more: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn debug_shows_neither_the_bytes_nor_their_number() {
+        let shown = |bytes: &[u8]| format!("{:?}", Secret::new(bytes.to_vec()));
+        assert_eq!(shown(b"secret"), shown(b""));
+    }
 
     #[test]
     fn a_vector_is_wiped_to_the_end_of_its_room() {
