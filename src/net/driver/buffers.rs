@@ -52,9 +52,12 @@ impl Drop for Pages {
 #[derive(Debug)]
 pub struct Piece {
     buffer: u16,
-    from: u32,
-    pub length: u32,
+    from: u16,
+    pub length: u16,
 }
+
+// Every socket's slot has room for a piece, so its numbers are short.
+const _: () = assert!(PIECE <= u16::MAX as usize);
 
 #[derive(Clone, Copy, Default)]
 struct State {
@@ -136,8 +139,8 @@ impl Buffers {
         state.full = !more;
         Piece {
             buffer,
-            from,
-            length,
+            from: from as u16,
+            length: length as u16,
         }
     }
 

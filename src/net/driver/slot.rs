@@ -154,3 +154,8 @@ pub struct Listener {
     pub watched: bool,
     pub leaving: bool,
 }
+
+#[test]
+fn an_idle_session_has_two_small_slots() {
+    assert!(size_of::<Slot>() <= 40, "{}", size_of::<Slot>());
+}

@@ -448,3 +448,10 @@ fn say(end: &mut Stream, out: &mut Vec<u8>, io: &mut dyn Driver) {
 pub(super) fn since(now: Mono) -> Duration {
     Duration::from_nanos(now.0)
 }
+
+/// With the TLS state and the driver's slots, which have their own tests, these are most of an idle session.
+#[test]
+fn an_idle_session_does_not_grow() {
+    let sizes = [size_of::<Conn>(), size_of::<super::registry::LiveSession>()];
+    assert!(sizes[0] <= 248 && sizes[1] <= 168, "{sizes:?}");
+}

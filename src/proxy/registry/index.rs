@@ -9,7 +9,7 @@ use std::borrow::{Borrow, Cow};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::ops::{Bound, RangeInclusive};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -25,11 +25,32 @@ use super::session::{ListPosition, LiveSession, SessionProtocol};
 /// Locks, so that threads seldom wait for each other.
 pub(super) const SHARDS: usize = 16;
 
-/// Sessions by a hash and their number.
-type ByHash = BTreeMap<(UserHash, u64), Arc<LiveSession>>;
+/// Sessions by a hash. An entry takes two words. No entry has `None`, which stands before the sessions of its hash.
+#[derive(Default)]
+struct ByHash(BTreeSet<(UserHash, Option<Listed>)>);
 
-fn all_of(hash: UserHash) -> RangeInclusive<(UserHash, u64)> {
-    (hash, 0)..=(hash, u64::MAX)
+impl ByHash {
+    fn entry(hash: UserHash, live: &Arc<LiveSession>) -> (UserHash, Option<Listed>) {
+        (hash, Some(Listed(Arc::clone(live))))
+    }
+
+    fn insert(&mut self, hash: UserHash, live: &Arc<LiveSession>) {
+        self.0.insert(ByHash::entry(hash, live));
+    }
+
+    fn remove(&mut self, hash: UserHash, live: &Arc<LiveSession>) {
+        self.0.remove(&ByHash::entry(hash, live));
+    }
+
+    fn contains(&self, hash: UserHash, live: &Arc<LiveSession>) -> bool {
+        self.0.contains(&ByHash::entry(hash, live))
+    }
+
+    fn of(&self, hash: UserHash) -> impl Iterator<Item = &Arc<LiveSession>> {
+        let behind = self.0.range((hash, None)..);
+        let own = behind.take_while(move |(it, _)| *it == hash);
+        own.filter_map(|(_, listed)| listed.as_ref().map(|it| &it.0))
+    }
 }
 
 /// A session in the order of lists. It is its own key, so an entry takes one word.
@@ -74,13 +95,13 @@ struct Shard {
 impl Shard {
     /// Makes a session that is still here findable by the hash of its name.
     fn set_name(&mut self, live: &Arc<LiveSession>, name: UserHash) {
-        let (user, number) = live.key();
+        let user = live.about.hash;
         let was = UserHash(live.name_hash.load(Relaxed));
-        if was != name && self.by_user.contains_key(&(user, number)) {
+        if was != name && self.by_user.contains(user, live) {
             live.name_hash.store(name.0, Relaxed);
-            self.by_name.remove(&(was, number));
+            self.by_name.remove(was, live);
             if name != user {
-                self.by_name.insert((name, number), Arc::clone(live));
+                self.by_name.insert(name, live);
             }
         }
     }
@@ -133,7 +154,7 @@ impl SessionIndex {
         let (about, naming) = (&live.about, self.naming());
         let name = naming.hash(&about.user);
         let mut shard = self.shard(about.hash);
-        shard.by_user.insert(live.key(), Arc::clone(live));
+        shard.by_user.insert(about.hash, live);
         shard.by_protocol[about.protocol.index()] += 1;
         let backend = shard.by_backend.entry(about.backend).or_default();
         backend.insert(Listed(Arc::clone(live)));
@@ -149,7 +170,7 @@ impl SessionIndex {
         let about = &live.about;
         let mut shard = self.shard(about.hash);
         shard.set_name(live, about.hash);
-        shard.by_user.remove(&live.key());
+        shard.by_user.remove(about.hash, live);
         shard.by_protocol[about.protocol.index()] -= 1;
         if let Some(backend) = shard.by_backend.get_mut(&about.backend) {
             backend.remove(&live.position);
@@ -183,7 +204,7 @@ impl SessionIndex {
 
     /// How many sessions there are.
     pub fn len(&self) -> usize {
-        self.shards.iter().map(|it| it.lock().by_user.len()).sum()
+        self.shards.iter().map(|it| it.lock().by_user.0.len()).sum()
     }
 
     /// Whether there is none.
@@ -201,8 +222,7 @@ impl SessionIndex {
     /// How many sessions of a user hash pass `test`.
     pub(crate) fn count(&self, user: UserHash, test: impl Fn(&LiveSession) -> bool) -> usize {
         let shard = self.shard(user);
-        let all = shard.by_user.range(all_of(user));
-        all.filter(|(_, live)| test(live)).count()
+        shard.by_user.of(user).filter(|live| test(live)).count()
     }
 
     /// How many logins a user hash has from an address, or from its /64.
@@ -229,9 +249,7 @@ impl SessionIndex {
 
     /// The sessions of a user hash.
     pub fn of_hash(&self, user: UserHash) -> Vec<Arc<LiveSession>> {
-        let shard = self.shard(user);
-        let all = shard.by_user.range(all_of(user));
-        all.map(|(_, live)| Arc::clone(live)).collect()
+        self.shard(user).by_user.of(user).cloned().collect()
     }
 
     /// The sessions that were placed by exactly this name, whichever name has logged in.
@@ -251,8 +269,7 @@ impl SessionIndex {
         let (rules, hash) = (&naming.rules, naming.hash(name));
         let mut found = self.of_hash(hash);
         for shard in &self.shards {
-            let shard = shard.lock();
-            found.extend(shard.by_name.range(all_of(hash)).map(|it| Arc::clone(it.1)));
+            found.extend(shard.lock().by_name.of(hash).cloned());
         }
         let mailbox = rules.mailbox(name);
         found.retain(|live| {

@@ -291,10 +291,6 @@ impl LiveSession {
             .map_or_else(|| protocol.to_owned(), |it| format!("{protocol} {it}"))
     }
 
-    pub(super) fn key(&self) -> (UserHash, u64) {
-        (self.about.hash, self.position.number)
-    }
-
     /// When bytes last went either way.
     pub fn active(&self) -> Mono {
         Mono(self.active.load(Ordering::Relaxed))

@@ -75,11 +75,11 @@ impl UringDriver {
         slot.tried = false;
         match take(&mut slot.sending) {
             Sending::Piece(piece) => {
-                let count = sent.unwrap_or(0);
-                if count < piece.length && !slot.closing && is_patient(result) {
+                let (count, length) = (sent.unwrap_or(0), u32::from(piece.length));
+                if count < length && !slot.closing && is_patient(result) {
                     let rest = &self.buffers.bytes(&piece)[count as usize..];
                     slot.out.get_or_insert_default().begin_with(rest);
-                } else if count < piece.length {
+                } else if count < length {
                     slot.write_closed = true;
                 }
                 self.buffers.release(piece);
