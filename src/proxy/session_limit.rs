@@ -17,7 +17,8 @@ pub const DESCRIPTOR_RESERVE: u64 = 512;
 pub const DESCRIPTORS_PER_CONNECTION: u64 = 2;
 
 /// Bytes of memory for an idle session with TLS: up to 9 KB here if rustls keeps it, and 10 KB for its two sockets in
-/// the kernel.
+/// the kernel. Homing's record layer needs far less, but a reload may change `tls_records` for any number of sessions.
+/// And under a cap each session has as much again for its buffers, which must come near `NARROW_COST`.
 const SESSION_MEMORY: u64 = 20 * 1024;
 /// The program itself takes this much, and a sixteenth of the memory is left for the user table and all else.
 const BASE_MEMORY: u64 = 16 << 20;
