@@ -30,10 +30,10 @@ fn log_in(imap: std::net::SocketAddr, name: &str) -> Client {
 
 /// One who is in the middle of a command.
 fn busy(imap: std::net::SocketAddr, name: &str) -> Client {
-    let mut reader = log_in(imap, name);
-    assert_eq!(reader.ask("b NOOP"), "b OK done NOOP");
-    reader.send(b"c NO");
-    reader
+    let mut client = log_in(imap, name);
+    assert_eq!(client.ask("b NOOP"), "b OK done NOOP");
+    client.send(b"c NO");
+    client
 }
 
 fn show(site: &mut Site, live: &Path, name: &str) -> Vec<u8> {
