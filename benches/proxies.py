@@ -31,6 +31,9 @@ HEADING = "## Mail proxies"
 PACKAGES = ["nginx-light", "libnginx-mod-mail", "haproxy"]
 # Sessions between which the memory of one is the slope.
 FEW, MANY = 2000, 9500
+# Before that, traffic passes all buffers that sessions share: a page counts only from its first use, so the slope would
+# include them. Few sessions make it, since later ones would live in the memory that it frees.
+WARM_SESSIONS, WARM_EXCHANGES = 16, 20_000
 # No limit refers to these proxies, and they take most of the time. Their medians get this many rounds at most.
 BYSTANDERS, BYSTANDER_ROUNDS = ("haproxy", "dovecot"), 3
 # Cases with a section of their own.
@@ -235,6 +238,8 @@ def measure_idle(idle: Idle, target: Target, program: pathlib.Path, many: int) -
     """Bytes for each session."""
     few = many * FEW // MANY
     with Pair(dataclasses.replace(target, text=idle.settings + target.text), 0, program, idle.tls) as pair:
+        pair.clients.do(f"sessions {min(few, WARM_SESSIONS)}")
+        pair.clients.do(f"exchanges {WARM_EXCHANGES}")
         pair.clients.do(f"sessions {few}")
         before = memory(pair.proxy.process.pid)
         pair.clients.do(f"sessions {many}")
@@ -297,7 +302,8 @@ def write(text: str, rounds: int, targets: list[Target]) -> None:
               "The other proxies are those of Debian 13, with OpenSSL 3.5. TLS has AES-128-GCM, an ECDSA P-256 "
               "certificate and the group P-256, unless the row names another. Each login checks its group. "
               "A body is an IMAP literal of 10 MB. "
-              f"Memory is the slope between {FEW:,} and {MANY:,} sessions."),
+              f"Memory is the slope between {FEW:,} and {MANY:,} sessions. Before that, {WARM_EXCHANGES:,} exchanges "
+              "use the buffers that all sessions share, so these are not in the slope."),
              (f"The {RELAY} knows no mail, writes no log and has no limits (`loadgen/examples/uring_relay`). For "
               "logins and exchanges its time is that of the kernel and of the TLS library, which no proxy can avoid. "
               "It is no lower limit for large bodies.")]
