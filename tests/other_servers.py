@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Homing's mail proxy before Cyrus IMAP and before Courier: other_servers.py [cyrus|courier]...
 
-Exim also delivers through Homing to Cyrus, with the lines of docs/delivery.md.
+Exim also delivers through Homing to Cyrus, with the lines of docs/delivery.md. And Cyrus stands beside this machine's
+Dovecot, each in a tag.
 
 Needs root. Each server is Debian 12's, in a root directory of its own that is made once; what is written there later is
 kept in memory. Servers, Homing and clients run in namespaces of their own, for processes, mounts and the network. All
@@ -255,6 +256,42 @@ SERVERS = {
         "127.0.0.12", "courier", "msmtp-mta courier-imap courier-pop courier-authlib-userdb", start_courier
     ),
 }
+
+
+DOVECOT = "127.0.0.13"
+
+
+def start_dovecot() -> str:
+    """A Dovecot for CLEO, on other ports and behind PROXY headers. Returns Homing's settings for it and for Cyrus."""
+    ports = {"imap": 1143, "imaps": 0, "pop3": 1110, "pop3s": 0, "lmtp": 1024}
+    text = f"""base_dir = {WORK}/dovecot
+state_dir = {WORK}/dovecot
+log_path = {WORK}/dovecot.log
+listen = {DOVECOT}
+protocols = imap pop3 lmtp
+ssl = no
+disable_plaintext_auth = no
+haproxy_trusted_networks = 127.0.0.0/8
+mail_location = maildir:{WORK}/mail/%u
+passdb {{\n driver = static\n args = password={CLEO.password}\n}}
+userdb {{\n driver = static\n args = uid=nobody gid=nogroup\n}}
+"""
+    for name, port in ports.items():
+        service = name if name == "lmtp" else f"{name.removesuffix('s')}-login"
+        text += f"service {service} {{\n inet_listener {name} {{\n port = {port}\n haproxy = yes\n }}\n}}\n"
+    (WORK / "dovecot.conf").write_text(text, encoding="utf-8")
+    (WORK / "map").write_text(f"{CLEO.name} dovecot\n* cyrus\n")
+    subprocess.run(["install", "-d", "-o", "nobody", WORK / "mail"], check=True)
+    subprocess.run(["dovecot", "-c", WORK / "dovecot.conf"], check=True)
+    return f"""user_map = "{WORK}/map"
+state_path = "{WORK}/state/state"
+{LMTP_LISTENER}
+[[tag]]
+name = "dovecot"
+imap_backend_port = 1143
+pop3_backend_port = 1110
+lmtp_backend_port = 1024
+mail_backend_haproxy = true"""
 
 
 def wait_until(what: str, is_there: Callable[[], object]) -> None:
@@ -709,6 +746,24 @@ def lmtp_is_healthy(stage: Stage) -> None:
     wait_until("checks that say 'up'", lambda: states() == {"up"})
 
 
+def beside_dovecot(stage: Stage) -> None:
+    """beside a Dovecot each user's mail is at the user's own server, and clients are offered what both have"""
+    body = b"\r\n\r\nFor two tags.\r\n"
+    with smtplib.LMTP(PROXY, 24, "mx.example.org", timeout=PATIENCE) as client:
+        for user in (BEN, CLEO):
+            client.sendmail("shop@example.org", user.name, b"Subject: Tags" + body)
+    through = Stage(stage.program, PROXY)
+    must_be("copies through Homing", [copies(through, user, body) for user in (BEN, CLEO)], [1, 1])
+    must_be("copies at Cyrus", [copies(stage, user, body) for user in (BEN, CLEO)], [1, 0])
+    must_be("cleo's mail by POP3", pop3_in(PROXY, CLEO).stat()[0], 1)
+    # The ways to log in are Homing's own.
+    before = {it for it in imap(PROXY).capabilities if not it.startswith(("AUTH=", "SASL-IR"))}
+    cyrus, dovecot = (set(imap_in(PROXY, user).capability()[1][0].decode().upper().split()) for user in (BEN, CLEO))
+    must_be("what only one has", [bool(cyrus - dovecot), bool(dovecot - cyrus)], [True, True])
+    must_be("offers that one lacks", before & (cyrus ^ dovecot), set())
+    wait_until("six checks 'up'", lambda: [it["state"] for it in order(stage.program, "health")] == ["up"] * 6)
+
+
 LMTP_LISTENER = f'[[listener]]\ntype = "lmtp"\naddress = "{PROXY}:24"\nallow = ["127.0.0.0/8"]'
 LMTP_CHECKS = (exim_delivers, cyrus_receives, lmtp_is_healthy, quiet)
 SIEVE_LISTENER = f'[[listener]]\ntype = "managesieve"\naddress = "{PROXY}:4190"'
@@ -761,11 +816,12 @@ def check_all(name: str, program: str) -> bool:
     ]
     if name == "cyrus":
         rounds.append((backends(server.address), LMTP_LISTENER, LMTP_CHECKS))
+        rounds.append(([f"{server.address}@cyrus", f"{DOVECOT}@dovecot"], start_dovecot(), (beside_dovecot, quiet)))
     for servers, settings, checks in rounds:
         with homing(program, servers, settings):
             for check in checks:
                 try:
-                    check(Stage(program, servers[0]))
+                    check(Stage(program, servers[0].partition("@")[0]))
                     print(f"ok      {name}: {check.__doc__}", flush=True)
                 except FAULTS as error:
                     is_good = False
@@ -775,7 +831,7 @@ def check_all(name: str, program: str) -> bool:
 
 def show_logs() -> None:
     """The ends of all logs."""
-    for log in (WORK / "server.log", WORK / "homing.log", ROOT / "var/log/exim4/mainlog"):
+    for log in (WORK / "server.log", WORK / "dovecot.log", WORK / "homing.log", ROOT / "var/log/exim4/mainlog"):
         if log.exists():
             lines = log.read_text(encoding="utf-8", errors="replace").splitlines()[-40:]
             print(f"---- {log.name}", *lines, sep="\n", file=sys.stderr)

@@ -51,6 +51,7 @@ mod senders;
 mod service;
 mod submission;
 mod supervised;
+mod tags;
 mod webmail;
 
 use homing_kit::e2e as rig;
