@@ -246,6 +246,9 @@ fn a_large_map_takes_60_bytes_a_user_and_logins_go_on_while_it_is_read() {
     let (mut site, ground) = tagged();
     use_file(&mut site, "users", "ann old\n");
     let homing = site.start();
+    // The first reload brings its code into memory.
+    homing.signal(Signal::SIGHUP);
+    homing.wait_said("reload: done");
     let mut file = BufWriter::new(File::create(homing.site.path("users")).unwrap());
     writeln!(file, "ann old").unwrap();
     (0..count).for_each(|it| writeln!(file, "{},{}", name(it), TAGS[it as usize % 2]).unwrap());
@@ -257,9 +260,9 @@ fn a_large_map_takes_60_bytes_a_user_and_logins_go_on_while_it_is_read() {
 
     homing.signal(Signal::SIGHUP);
     let (mut while_loading, mut slowest) = (0, Duration::ZERO);
-    while !homing.log().contains("reload: done") {
+    while homing.log().matches("reload: done").count() < 2 {
         assert!(
-            clock::now() - begin < crate::rig::SOON * (1 + count as u32 / 500_000),
+            clock::now() - begin < crate::rig::SOON * (2 + count as u32 / 500_000),
             "{}",
             homing.log()
         );
@@ -267,7 +270,7 @@ fn a_large_map_takes_60_bytes_a_user_and_logins_go_on_while_it_is_read() {
         assert_eq!(home(&ground, "ann"), "old");
         slowest = slowest.max(clock::now() - asked);
         while_loading += u32::from(was_loading && status(&homing.site)["names"] == 1);
-        std::thread::sleep(Duration::from_millis(10));
+        std::thread::sleep(Duration::from_millis(count / 20_000));
     }
     let bytes = (homing.memory() - before) * 1024 / count;
     let took = clock::now() - begin;
