@@ -29,7 +29,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-upgrades test-user-map test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -47,7 +47,7 @@ test-real-time:
 # What CI has no time for: the controls with Dovecot's own director, fuzzing, and what the README promises.
 test-all: lint deny
 	$(MAKE) test TESTS=all
-	$(MAKE) test-epoll test-deliveries test-upgrades package-test image-test fuzz
+	$(MAKE) test-epoll test-deliveries test-migration test-upgrades package-test image-test fuzz
 	$(CARGO) run --release -- demo --logins 200000
 
 # Today's program and package beside those of the newest release, which is built from git. Needs root.
@@ -63,6 +63,11 @@ test-deliveries:
 	sh tests/setup.sh
 	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- --nocapture --test-threads 1 lmtp_volume::
 	HOMING_MAILS=$(MAILS) $(CARGO) test --workspace --test chaos -- --nocapture deliveries::
+
+# 200 users migrate from Dovecot 2.3 to 2.4 under load, with kills. Needs root.
+test-migration:
+	sh tests/setup.sh
+	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test e2e -- --nocapture migration::
 
 # Ten upgrades in a row under 5,000 sessions, by both drivers. Needs root.
 test-upgrades:

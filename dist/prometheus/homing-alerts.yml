@@ -24,6 +24,26 @@ groups:
         annotations:
           summary: "Not everybody can log in at {{ $labels.instance }}"
           description: "The first line of its dashboard and of homing status at a terminal says why."
+      - alert: HomingUserSuspendedTooLong
+        expr: max by (job) (homing_oldest_suspension_age_seconds) > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "A user has been suspended for {{ $value | humanizeDuration }}"
+          description: "The user cannot log in, and mail bounces when the MTA gives up. homing suspend lists the suspensions with their reasons, and homing resume lifts one."
+      - alert: HomingUserMapsDiffer
+        expr: homing_user_maps_differ == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the proxies have different user maps"
+          description: "Users whose home has changed fail temporarily. homing status names the director: give all the same file, and reload them."
+      - alert: HomingHomesUnsupported
+        expr: homing_homes_unsupported == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the ring cannot change the home of a user"
+          description: "A director has no state_path, or is Dovecot's or an older Homing. Suspensions, migrations and standbys do not work. homing status names the director."
       - alert: HomingRestarted
         expr: changes(process_start_time_seconds{job="homing"}[15m]) > 2
         labels: {severity: warning}

@@ -12,6 +12,7 @@
 //! | [`context`] | from a command to what the ring is asked |
 //! | [`response`] | what a director answers, as a value and as lines |
 //! | [`ring_report`] | what all directors say to one question |
+//! | [`homes`] | suspensions, and what all directors say about the homes of users |
 //! | [`rows`] | the rows of lists |
 //! | [`session_count`] | sessions that a command is about to end |
 //! | [`last_order`] | who changed a backend last |
@@ -30,6 +31,7 @@
 pub mod context;
 pub mod documents;
 pub mod dump;
+pub mod homes;
 pub mod http;
 pub mod in_service;
 pub mod json_command;

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::homes::{ChangeSuspension, HomesReport, ListSuspensions, RingHomes, Suspensions};
 use crate::http::routes::{CURSOR, LIMIT, Method, Route};
 use crate::ring_report::RingReport;
 use homing_wire::admin::{BanRow, Network};
@@ -95,6 +96,12 @@ requests! {
         "Sessions of mail clients at all proxies of the ring. Names the directors that have not answered within 3 s.";
     RingWhy -> RingReport: Get "/api/v1/ring/why" ? [USER],
         "The last failed logins at all directors of the ring; with a user, also the user's sessions.";
+    ListSuspensions -> Suspensions: Get "/api/v1/suspensions" ? [USER, LIMIT, CURSOR],
+        "The users that are suspended.";
+    ChangeSuspension -> Completed: Patch "/api/v1/suspensions/{user}",
+        "Suspends or resumes a user, if the present reason is the expected one. Waits for no confirmation.";
+    RingHomes -> HomesReport: Post "/api/v1/ring/homes",
+        "The tag, backend, suspension and sessions of some users, as each director of the ring sees them.";
 }
 
 const USER: (&str, &str) = (
@@ -110,7 +117,10 @@ const LIMIT_EACH: (&str, &str) = (
 impl ApiRequest {
     /// Whether every director of the ring handles it. Directors take no other requests from each other.
     pub fn is_for_ring(&self) -> bool {
-        matches!(self, ApiRequest::RingSessions(_) | ApiRequest::RingWhy(_))
+        matches!(
+            self,
+            ApiRequest::RingSessions(_) | ApiRequest::RingWhy(_) | ApiRequest::RingHomes(_)
+        )
     }
 }
 

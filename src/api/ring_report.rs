@@ -6,8 +6,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::homes::{DirectorHomes, HomesReport};
 use homing_wire::admin::{FailureRow, MailSessionRow};
 use homing_wire::ring::{AnswerPart, DirectorId};
 
@@ -17,6 +19,8 @@ pub const MAX_SESSIONS: usize = 1000;
 const MAX_ROW_BYTES: usize = 256 * 1024;
 /// Most bytes of that report, with its few other fields.
 const MAX_REPORT_BYTES: usize = MAX_ROW_BYTES + 1024;
+/// In messages about homes, the name of a director without a ring.
+const ALONE: &str = "localhost";
 
 /// Sessions and failed logins at the directors of a ring. Each director is named by its ring address and port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -53,7 +57,7 @@ pub struct RingFailure {
     pub row: FailureRow,
 }
 
-/// A director whose sessions and failed logins are missing.
+/// A director whose answer is missing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Unanswered {
     /// Its ring address and port.
@@ -132,7 +136,7 @@ impl RingReport {
 enum Progress {
     /// The index of the next part, and the bytes so far.
     Reading(u32, Vec<u8>),
-    Over(Result<RingReport, NoAnswer>),
+    Over(Result<Vec<u8>, NoAnswer>),
 }
 
 /// The answers to one query, as far as they have come.
@@ -164,8 +168,7 @@ impl Answers {
         *next = next.saturating_add(1);
         bytes.extend_from_slice(&part.bytes);
         if part.is_last {
-            let report = serde_json::from_slice(bytes).map_err(|_| NoAnswer::Invalid);
-            *progress = Progress::Over(report);
+            *progress = Progress::Over(Ok(std::mem::take(bytes)));
         }
     }
 
@@ -174,27 +177,61 @@ impl Answers {
         self.0.values().all(|it| matches!(it, Progress::Over(_)))
     }
 
-    /// Joins the reports that have come, and names the other directors.
-    pub fn into_report(self) -> RingReport {
-        let mut all = RingReport::default();
+    /// The answers that have come, each with its director; and the other directors.
+    fn read<T: DeserializeOwned>(self) -> (Vec<(String, T)>, Vec<Unanswered>) {
+        let (mut answers, mut unanswered) = (Vec::new(), Vec::new());
         for (director, progress) in self.0 {
-            let director = name(director);
-            let reason = match progress {
-                Progress::Reading(..) => NoAnswer::Timeout,
-                Progress::Over(Err(reason)) => reason,
-                Progress::Over(Ok(report)) => {
-                    all.sessions.extend(report.sessions);
-                    all.failures.extend(report.failures);
-                    if !report.truncated.is_empty() {
-                        all.truncated.push(director.clone());
-                    }
-                    all.answered.push(director);
-                    continue;
+            let answer = match progress {
+                Progress::Reading(..) => Err(NoAnswer::Timeout),
+                Progress::Over(Err(reason)) => Err(reason),
+                // It reads queries, but does not know this one.
+                Progress::Over(Ok(bytes)) if bytes.is_empty() => Err(NoAnswer::Unsupported),
+                Progress::Over(Ok(bytes)) => {
+                    serde_json::from_slice(&bytes).map_err(|_| NoAnswer::Invalid)
                 }
             };
-            all.unanswered.push(Unanswered { director, reason });
+            let director = name(director);
+            match answer {
+                Ok(answer) => answers.push((director, answer)),
+                Err(reason) => unanswered.push(Unanswered { director, reason }),
+            }
+        }
+        (answers, unanswered)
+    }
+
+    /// Joins the reports that have come, and names the other directors.
+    pub fn into_report(self) -> RingReport {
+        let (reports, unanswered) = self.read::<RingReport>();
+        let mut all = RingReport {
+            unanswered,
+            ..RingReport::default()
+        };
+        for (director, report) in reports {
+            all.sessions.extend(report.sessions);
+            all.failures.extend(report.failures);
+            if !report.truncated.is_empty() {
+                all.truncated.push(director.clone());
+            }
+            all.answered.push(director);
         }
         all
+    }
+
+    /// The same for a question about homes.
+    pub fn into_homes(self) -> HomesReport {
+        let (answers, unanswered) = self.read::<DirectorHomes>();
+        let named = |(director, answer): (String, _)| DirectorHomes {
+            director: if director.ends_with(":0") {
+                ALONE.to_owned()
+            } else {
+                director
+            },
+            ..answer
+        };
+        HomesReport {
+            directors: answers.into_iter().map(named).collect(),
+            unanswered,
+        }
     }
 }
 
@@ -218,6 +255,20 @@ mod tests {
             bytes: bytes.to_vec(),
         };
         json.chunks(800).enumerate().map(part).collect()
+    }
+
+    #[test]
+    fn an_empty_answer_is_that_of_an_older_homing() {
+        let mut answers = Answers::expect(&[(director(2), true)]);
+        let mut part = parts(director(2), b" ").remove(0);
+        part.bytes.clear();
+        answers.add(&part);
+        let obstacle = answers.into_homes().unsupported().expect("an obstacle");
+        assert!(
+            obstacle
+                .to_string()
+                .contains("10.0.0.2:9090 is Dovecot's or an older Homing")
+        );
     }
 
     #[test]

@@ -23,6 +23,7 @@
 //! | [`parking`] | lookups that must wait |
 //! | [`ring`] | the machine of the director ring |
 //! | [`records`] | suspensions and failovers, which all directors keep |
+//! | [`suspension`] | the reason of a suspension, and who has given it |
 //! | [`homes`] | what the ring knows of the user maps of its directors |
 //! | [`sessions`] | how sessions are ended |
 //! | [`failures`] | which logins have failed, and why |
@@ -59,6 +60,7 @@ pub mod snapshot;
 pub mod snapshot_builder;
 pub mod state;
 pub mod stats;
+pub mod suspension;
 pub mod times;
 pub mod user_hash;
 pub mod users;

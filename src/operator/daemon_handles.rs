@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use crossbeam::channel::bounded;
 
-use homing_core::availability::{Availability, Facts, Ring, Tag, UnreachableBackend, judge};
+use homing_core::availability::{
+    Availability, Facts, HomesFacts, Ring, Tag, UnreachableBackend, judge,
+};
 use homing_core::ring::Now;
 use homing_director::messages::health::HealthHandle;
 use homing_director::messages::ring::Message;
@@ -77,6 +79,7 @@ impl DaemonHandles {
             tags: Tag::all(&snapshot, &users, &failing.map(|row| row.ip).collect()),
             ring: Ring::of(view.as_ref(), &self.health.silent(), &snapshot, now),
             failures: self.user_table.failures.lock().recent(now.mono),
+            homes: HomesFacts::of(&snapshot, now.wall),
         };
         let availability = judge(&facts);
         (facts, availability)

@@ -34,6 +34,7 @@ mod mail_auth;
 mod mail_clients;
 mod mail_proxy;
 mod maintenance;
+mod migration;
 mod mixed_backends;
 mod mixed_ring;
 mod names;

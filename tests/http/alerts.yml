@@ -45,6 +45,42 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate='firing'})
         eval_time: 20m
         exp_samples: []
+  - name: HomingUserSuspendedTooLong
+    interval: 1m
+    input_series:
+      - {series: 'homing_oldest_suspension_age_seconds{job="homing",instance="d1:8080"}', values: '1800+60x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HomingUserSuspendedTooLong"}', value: 1}
+  - name: HomingUserMapsDiffer
+    interval: 1m
+    input_series:
+      - {series: 'homing_user_maps_differ{job="homing",instance="d1:8080"}', values: '0x17 1x43'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HomingUserMapsDiffer"}', value: 1}
+  - name: HomingHomesUnsupported
+    interval: 1m
+    input_series:
+      - {series: 'homing_homes_unsupported{job="homing",instance="d1:8080"}', values: '0x15 1x45'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HomingHomesUnsupported"}', value: 1}
   - name: HomingDown
     interval: 1m
     input_series:

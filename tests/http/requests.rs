@@ -1,4 +1,4 @@
-//! Typed requests: bans, `leave` and `join`. HTTP and both kinds of admin lines reach the same handlers.
+//! Typed requests: bans, suspensions, `leave` and `join`. HTTP and both kinds of admin lines reach the same handlers.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -141,4 +141,49 @@ fn a_name_ends_at_a_nul_as_on_the_admin_socket() {
     wait_until("ann is kicked", PATIENCE, || {
         stage.log().contains(": USER-KICK ann\n")
     });
+}
+
+#[test]
+fn a_suspension_is_confirmed_listed_and_changed_only_as_expected() {
+    let stage = Stage::with_mail_and_state(PORT);
+    let path = "/api/v1/suspensions/Ann%40example.org";
+    let done = stage.admin("PUT", path, r#"{"why": "repair"}"#).expect(200);
+    assert_eq!(
+        done.json(),
+        json!({ "user": "ann@example.org", "unconfirmed": [] })
+    );
+    stage
+        .admin("PUT", "/api/v1/suspensions/ben", "")
+        .expect(200);
+    let first = stage.get("/api/v1/suspensions?limit=1");
+    assert_eq!(
+        (&first["items"][0]["why"], &first["next"]),
+        (&json!("repair"), &json!("ann@example.org"))
+    );
+    assert!(
+        first["items"][0]["by"]
+            .to_string()
+            .contains("http token ann"),
+        "{first}"
+    );
+    let rest = stage.get("/api/v1/suspensions?cursor=ann%40example.org");
+    assert_eq!(
+        (&rest["items"][0]["user"], &rest["next"]),
+        (&json!("ben"), &json!(null))
+    );
+
+    stage
+        .admin("PATCH", path, r#"{"expected": "restore"}"#)
+        .expect(409);
+    stage
+        .admin("PATCH", path, r#"{"why": "restore", "expected": ""}"#)
+        .expect(409);
+    stage
+        .admin("PATCH", path, r#"{"expected": "repair"}"#)
+        .expect(200);
+    stage.admin("DELETE", path, "").expect(404);
+    stage
+        .admin("DELETE", "/api/v1/suspensions/ben", "")
+        .expect(200);
+    assert_eq!(stage.get("/api/v1/suspensions")["items"], json!([]));
 }

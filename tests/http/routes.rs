@@ -126,7 +126,7 @@ fn every_route_refuses_a_huge_body_and_an_unknown_parameter() {
 
 #[test]
 fn every_answer_is_as_it_is_described() {
-    let stage = Stage::with_mail(1143);
+    let stage = Stage::with_mail_and_state(1143);
     stage.wait_until_ready();
     stage.log_in(50);
     let described = described(&stage);
@@ -151,6 +151,8 @@ fn every_answer_is_as_it_is_described() {
             (_, "/api/v1/backends/{address}/drain") => r#"{"rate": 2}"#,
             (_, "/api/v1/users/{user}/move") => r#"{"backend": "127.61.0.12"}"#,
             (_, "/api/v1/bans/{network}") => r#"{"seconds": 600}"#,
+            (_, "/api/v1/suspensions/{user}") => r#"{"why": "repair"}"#,
+            (_, "/api/v1/ring/homes") => r#"{"users": ["user1"], "tag": "t1"}"#,
             (_, "/api/v1/restore") => r#"{"format": 1, "backends": []}"#,
             _ => "",
         };

@@ -45,6 +45,12 @@ impl Stage {
         Stage::at(|site| as_proxy(site, 1, port, ""))
     }
 
+    /// The same with a `state_path`.
+    pub fn with_mail_and_state(port: u16) -> Stage {
+        let state = |site: &Site| format!("state_path = {:?}\n", site.path().join("state"));
+        Stage::at(|site| as_proxy(site, 1, port, &state(site)))
+    }
+
     /// `settings`: more of them.
     fn at(settings: impl FnOnce(&Site) -> String) -> Stage {
         let site = Site::new();

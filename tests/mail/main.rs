@@ -32,6 +32,7 @@ mod lmtp_health;
 mod lmtp_volume;
 mod mechanisms;
 mod memory;
+mod migration;
 mod names;
 mod noon;
 mod planned_moves;

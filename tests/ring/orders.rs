@@ -135,6 +135,15 @@ fn a_query_of_the_ring_names_a_dovecot_and_leaves_it_alone() {
     let why = format!("no answer from {dovecot}:9090: it is Dovecot's director");
     assert!(said.contains(&why), "{said}");
     assert_eq!(said.matches("no answer").count(), 1, "{said}");
+    for words in [
+        &["suspend", "ann"][..],
+        &["migrate", "ann", "new", "--run", "true"],
+    ] {
+        let (said, status) = ring.try_homing_at(0, words);
+        assert_eq!(status, Some(75), "{said}");
+        let why = format!("director {dovecot}:9090 is Dovecot's or an older Homing");
+        assert!(said.contains(&why), "{said}");
+    }
     ring.agree();
     ring.check_logs(&[]);
 }

@@ -8,6 +8,7 @@ use serde::Serialize;
 use homing_core::Wall;
 use homing_core::availability::{Availability, CanLogIn, Facts, Objection};
 use homing_core::failures::{Recent, SPAN};
+use homing_core::homes::MapAgreement;
 use homing_core::ring::FencingStatus;
 
 /// Whether everybody can log in, as this director sees it now.
@@ -37,6 +38,14 @@ pub struct Logins {
     pub votes_missing: u32,
     /// The state of `director_fencing`; null: it is off.
     pub fencing: Option<Fencing>,
+    /// How many users are suspended.
+    pub suspended_users: usize,
+    /// The age of the oldest suspension; 0 without one.
+    pub oldest_suspension_seconds: u64,
+    /// Some director has another `user_map`. A reason names it.
+    pub user_maps_differ: bool,
+    /// Some director has no `state_path`, or is too old for changes of homes. A reason names it.
+    pub homes_unsupported: bool,
     /// Logins that have failed lately, the most frequent reason first.
     pub failures: Vec<Failures>,
     /// Over how many seconds these are counted.
@@ -152,6 +161,10 @@ impl Logins {
             proxies_left: facts.ring.absent.clone(),
             votes_missing: facts.no_quorum.map_or(0, |it| it.needed - it.votes),
             fencing: facts.ring.fencing.as_ref().map(Fencing::of),
+            suspended_users: facts.homes.suspended,
+            oldest_suspension_seconds: facts.homes.oldest.first().map_or(0, |it| it.0),
+            user_maps_differ: matches!(facts.homes.state.maps, MapAgreement::Differ(_)),
+            homes_unsupported: facts.homes.state.unsupported.is_some(),
             failures: facts.failures.iter().map(failures).collect(),
             failures_seconds: SPAN,
         }

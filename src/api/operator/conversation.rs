@@ -3,6 +3,8 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use crate::released;
+use crate::requests::{ApiError, TypedRequest};
 use crate::response::{Response, Row};
 use homing_wire::admin::{Command, Fact, Host, TextArg, User};
 
@@ -52,6 +54,22 @@ pub trait Conversation: Send {
         async {
             self.say(command).await?;
             self.reply(command).await
+        }
+    }
+
+    /// A typed request, to a director that is known to read them. The inner error is the handler's.
+    fn typed<R: TypedRequest>(
+        &mut self,
+        request: R,
+    ) -> impl Future<Output = Result<Result<R::Reply, ApiError>, Self::Fault>> + Send {
+        let command = request.into().generic_command();
+        async move {
+            match released::result(self.ask(&command).await?) {
+                Ok(reply) => serde_json::from_value(reply)
+                    .map(Ok)
+                    .map_err(|error| self.unexpected(&error)),
+                Err(error) => Ok(Err(error)),
+            }
         }
     }
 

@@ -7,6 +7,7 @@
 //! | [`sessions`] | sessions that a command ends |
 //! | [`backends`] | changes of one backend |
 //! | [`users`] | moves and kicks |
+//! | [`suspensions`] | a user is suspended or resumed |
 //! | [`flush`] | users leave a backend |
 //! | [`drain`] | they leave it gradually |
 //! | [`ring`] | directors of the ring |
@@ -22,6 +23,7 @@ pub mod plan;
 pub mod restore;
 pub mod ring;
 pub mod sessions;
+pub mod suspensions;
 #[cfg(test)]
 mod tests;
 pub mod users;

@@ -7,8 +7,10 @@ use std::path::PathBuf;
 use clap::{ArgAction, Args, Subcommand, ValueEnum};
 
 use super::failure::Failure;
+use super::migrate::MigrateArgs;
 use super::requests::RequestCommand;
 use super::source::{Common, HashArgs};
+use super::suspensions::{ResumeArgs, SuspendArgs};
 use super::values;
 
 /// Largest weight that can be said; the next number means "not given" in the protocol
@@ -37,6 +39,12 @@ pub(crate) enum OperatorCommand {
     Move(MoveArgs),
     /// End a user's sessions.
     Kick(KickArgs),
+    /// End a user's sessions, and let logins and deliveries fail temporarily until `resume`; or list the suspensions.
+    Suspend(SuspendArgs),
+    /// Lift a user's suspension.
+    Resume(ResumeArgs),
+    /// Move users to another tag. Each is suspended while a command copies the mail and changes the user map.
+    Migrate(MigrateArgs),
     /// Move the users of a backend to where the hash ring places them.
     Flush(FlushArgs),
     /// Drain a backend: set its weight to 0, and move its users away gradually.

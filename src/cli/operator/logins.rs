@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::client::Client;
 use super::failure::Failure;
 use super::output;
-use homing_core::availability::{CertificateWarning, MAP_REFUSED, UnreachableBackend};
+use homing_core::availability::{CertificateWarning, HomesFacts, MAP_REFUSED, UnreachableBackend};
 use homing_wire::admin::{Command, LoginsRow};
 
 /// What begins every line but the first.
@@ -26,7 +26,8 @@ pub(super) fn warn_of_hidden_faults(client: &mut Client) {
         return;
     }
     for row in ask(client).unwrap_or_default() {
-        if UnreachableBackend::is_subject_of(&row.text)
+        if HomesFacts::is_subject_of(&row.text, &row.look)
+            || UnreachableBackend::is_subject_of(&row.text)
             || row.text.starts_with(MAP_REFUSED)
             || CertificateWarning::is_subject_of(&row.text)
         {

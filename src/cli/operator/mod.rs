@@ -19,6 +19,7 @@
 //! | `user_map` | the user map in force, and its reload |
 //! | `user_names` | which user names there are |
 //! | `requests` | commands that are one typed request: `ban`, `leave`, `join` |
+//! | `suspensions`, `migrate` | `suspend` and `resume`; users go to another tag |
 //! | `restore` | the commands `dump` and `restore` |
 //! | `plan_command` | what a change would move |
 //! | `why` | why a user is where it is |
@@ -33,6 +34,7 @@ mod histogram;
 mod hosts;
 mod logins;
 mod mail;
+mod migrate;
 mod output;
 mod place;
 mod plan_command;
@@ -42,6 +44,7 @@ mod ring;
 mod ring_report;
 mod sessions;
 mod source;
+mod suspensions;
 mod table;
 mod trust;
 mod up;
@@ -79,6 +82,9 @@ pub(super) fn run(command: &OperatorCommand) -> ExitCode {
         OperatorCommand::Flush(args) => hosts::flush(args),
         OperatorCommand::Move(args) => users::move_user(args),
         OperatorCommand::Kick(args) => users::kick(args),
+        OperatorCommand::Suspend(args) => suspensions::suspend(args),
+        OperatorCommand::Resume(args) => suspensions::resume(args),
+        OperatorCommand::Migrate(args) => migrate::run(args),
         OperatorCommand::Drain(args) => drain::run(args),
         OperatorCommand::Health(args) => health::run(args),
         OperatorCommand::Sessions(args) => mail::run(args),

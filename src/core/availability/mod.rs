@@ -2,6 +2,7 @@
 
 mod certificate;
 mod facts;
+mod homes;
 mod tier;
 mod unreachable;
 
@@ -13,6 +14,7 @@ use crate::ring::FencingStatus;
 use crate::Mono;
 use crate::failures::Recent;
 pub use certificate::{CertificateDefect, CertificateWarning};
+pub use homes::HomesFacts;
 pub use tier::NoQuorum;
 pub use unreachable::UnreachableBackend;
 
@@ -114,6 +116,8 @@ pub struct Facts {
     pub map_refusal: Option<String>,
     /// Logins that have failed lately.
     pub failures: Vec<Recent>,
+    /// Suspensions, and the comparison of user maps.
+    pub homes: HomesFacts,
 }
 
 /// What speaks against it.
@@ -172,6 +176,7 @@ pub fn judge(facts: &Facts) -> Availability {
         .chain(missing(&facts.ring))
         .chain(facts.no_quorum.map(NoQuorum::objection))
         .chain(facts.ring.tunnel.as_deref().map(of_tunnel))
+        .chain(facts.homes.objections())
         .chain(facts.failures.iter().filter_map(of_failures))
         .collect();
     // Stable: of what is equally bad the cause is named before what comes of it.

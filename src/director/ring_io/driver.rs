@@ -221,7 +221,7 @@ impl Drop for SharedTable {
 }
 
 /// False for a witness, which has only listeners for directors and operators.
-fn places_users(config: &Config) -> bool {
+pub fn places_users(config: &Config) -> bool {
     let is_inner =
         |it: &Listener| matches!(it.kind.clients(), Clients::Directors | Clients::Operators);
     // Dovecot's master passes its listeners, so the settings have none.

@@ -24,11 +24,13 @@ const TITLES: [&str; 16] = [
 ];
 
 /// A line that is not empty, cut at its first separator.
-pub(super) struct Columns<'l> {
+pub struct Columns<'l> {
     /// Without its comment.
-    pub(super) text: &'l str,
-    pub(super) name: &'l str,
-    pub(super) tag: &'l str,
+    pub text: &'l str,
+    /// The first column, without quotes.
+    pub name: &'l str,
+    /// All behind it; empty: there is nothing.
+    pub tag: &'l str,
 }
 
 fn is_separator(c: char) -> bool {
@@ -64,7 +66,10 @@ fn unquoted(column: &str) -> &str {
 
 impl<'l> Columns<'l> {
     /// `None`: the line says nothing.
-    pub(super) fn of(line: &'l [u8]) -> Result<Option<Columns<'l>>, LineFault> {
+    ///
+    /// # Errors
+    /// It is not UTF-8.
+    pub fn of(line: &'l [u8]) -> Result<Option<Columns<'l>>, LineFault> {
         let text = str::from_utf8(without_comment(line)).map_err(|_| LineFault::NoText)?;
         // Spreadsheets add empty columns, and may name their separator in a line of its own.
         let text = text.trim_matches(|c| is_blank(c) || is_separator(c));
@@ -81,10 +86,10 @@ impl<'l> Columns<'l> {
     }
 
     /// Whether the first column is a title such as "User name". Any other word may be a user whose tag is mistyped.
-    pub(super) fn has_title(&self) -> bool {
+    pub fn has_title(&self) -> bool {
         let is_title = |word: &str| TITLES.iter().any(|it| it.eq_ignore_ascii_case(word));
         let mut words = self.name.split([' ', '_', '-', '"']);
-        !self.tag.is_empty() && !self.text.contains('@') && words.any(is_title)
+        !self.text.contains('@') && words.any(is_title)
     }
 
     /// Refuses what no login would ever match: its user would silently get the home of the domain.

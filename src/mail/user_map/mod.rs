@@ -16,6 +16,7 @@ mod table;
 mod tests;
 
 pub use changes::{MapChanges, MovedUser};
+pub use line::Columns;
 pub use parser::MapParser;
 pub use table::MapTable;
 

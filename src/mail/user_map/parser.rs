@@ -102,7 +102,11 @@ impl MapParser {
             return Ok(None);
         };
         let (name, tag) = (columns.name.as_bytes(), columns.tag.as_bytes());
-        if self.entry_lines.is_empty() && columns.has_title() && self.known.find(tag).is_err() {
+        if self.entry_lines.is_empty()
+            && !tag.is_empty()
+            && columns.has_title()
+            && self.known.find(tag).is_err()
+        {
             self.header = columns.text.to_owned();
             return Ok(None);
         }

@@ -6,10 +6,12 @@ use std::net::IpAddr;
 
 use super::handlers::Handlers;
 use super::{AdminIo, SessionWatch, Setup};
+use homing_api::documents::lossy;
 use homing_api::requests::{ApiRequest, ApiResult};
 use homing_api::session::log_words;
 use homing_api::{Context, Fault, Response, Whose, json_command, released, rows};
 use homing_core::failures::Kept;
+use homing_core::records::RecordKind;
 use homing_core::ring::{Request, Ticket, Whereabouts};
 use homing_core::{UserHash, Via};
 use homing_director::messages::{health, ring};
@@ -122,8 +124,14 @@ impl AdminIo {
 
     /// Responds with the result of this director's handler, or asks those of all directors.
     pub(super) fn begin_typed(&mut self, id: u32, request: ApiRequest, words: &str) {
+        if let ApiRequest::ChangeSuspension(change) = request.clone() {
+            return match self.handle(id, request, words) {
+                Ok(_) => self.change_suspension(id, &change),
+                refused => self.respond(id, Response::Api(refused)),
+            };
+        }
         match request.is_for_ring() {
-            true => self.ask_ring(id, &request),
+            true => self.ask_ring(id, request),
             false => self.respond(id, Response::Api(self.handle(id, request, words))),
         }
     }
@@ -142,7 +150,7 @@ impl AdminIo {
     }
 
     /// Who has sent the command that is under way.
-    fn operator(&self, id: u32) -> &str {
+    pub(super) fn operator(&self, id: u32) -> &str {
         let peer = self.conns.get(&id).map(|conn| &conn.peer);
         peer.or(self.calls.get(&id).map(|call| &call.operator))
             .map_or("", String::as_str)
@@ -225,6 +233,22 @@ impl Setup {
         Context {
             names: self.daemon.mail.names(),
             ..self.context.clone()
+        }
+    }
+
+    /// The mailbox that an operator means. A suspension keeps its name when the rules for names change.
+    pub(super) fn mailbox(&self, typed: &str) -> String {
+        let records = &self.daemon.user_table.snapshot().records;
+        match records.get(RecordKind::Suspension, typed.as_bytes()) {
+            Some(_) => typed.to_owned(),
+            None => lossy(
+                &self
+                    .daemon
+                    .mail
+                    .names()
+                    .unwrap_or_default()
+                    .mailbox(typed.as_bytes()),
+            ),
         }
     }
 

@@ -8,6 +8,7 @@
 //! | `commands` | the handler of each released command |
 //! | `handlers` | the handler of each typed request |
 //! | `ring_queries` | requests that go to all directors |
+//! | `suspensions`, `homes_query` | suspended users; what this director says about the homes of some users |
 //! | `sessions` | how many sessions somebody has |
 //! | [`admin_thread`] | the thread, and what others tell it |
 //!
@@ -20,11 +21,13 @@ pub mod admin_thread;
 mod client;
 mod commands;
 mod handlers;
+mod homes_query;
 mod jobs;
 mod ring_queries;
 mod sessions;
+mod suspensions;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -105,6 +108,8 @@ pub struct AdminIo {
     jobs: Jobs,
     /// By their numbers.
     queries: BTreeMap<u64, ring_queries::PendingQuery>,
+    /// Those that wait for the ring thread.
+    suspension_changes: BTreeSet<Ticket>,
     left: bool,
     looked: Mono,
     now: Mono,
@@ -137,6 +142,7 @@ impl AdminIo {
             again: VecDeque::new(),
             jobs,
             queries: BTreeMap::new(),
+            suspension_changes: BTreeSet::new(),
             left: false,
             looked: now,
             now,
@@ -297,6 +303,9 @@ impl AdminIo {
     fn read_replies(&mut self) {
         for (ticket, reply) in self.setup.replies.take() {
             let response = match reply {
+                ring::Reply::Answer(answer) if self.suspension_changes.remove(&ticket) => {
+                    suspensions::response(&answer)
+                }
                 ring::Reply::Answer(answer) => Response::from(&answer),
                 ring::Reply::Report(report) => {
                     Response::Directors(report.iter().map(|row| row.peer()).collect())

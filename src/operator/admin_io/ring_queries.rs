@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::AdminIo;
 use super::handlers::Handlers;
+use super::{AdminIo, homes_query};
 use homing_api::Response;
 use homing_api::requests::{ApiError, ApiRequest};
 use homing_api::ring_report::Answers;
@@ -24,6 +24,8 @@ pub(super) struct PendingQuery {
     deadline: Mono,
     /// `None` until the ring thread has sent the query.
     answers: Option<Answers>,
+    /// Its reply has another type.
+    is_about_homes: bool,
 }
 
 fn too_many() -> ApiError {
@@ -32,7 +34,13 @@ fn too_many() -> ApiError {
 
 impl AdminIo {
     /// The response follows when all directors have answered, or at the deadline.
-    pub(super) fn ask_ring(&mut self, id: u32, request: &ApiRequest) {
+    pub(super) fn ask_ring(&mut self, id: u32, mut request: ApiRequest) {
+        // A witness has no rules for names.
+        if let ApiRequest::RingHomes(homes) = &mut request {
+            for user in &mut homes.users {
+                *user = self.setup.mailbox(user);
+            }
+        }
         let question = serde_json::json!(request).to_string().into_bytes();
         if Segment::room_for(&question) < question.len() {
             let error = ApiError::Invalid("the user name is too long for the ring".to_owned());
@@ -45,6 +53,7 @@ impl AdminIo {
             ticket: self.ticket(id),
             deadline: clock::mono().after(ANSWER_TIMEOUT),
             answers: None,
+            is_about_homes: matches!(request, ApiRequest::RingHomes(_)),
         };
         let number = random::seed();
         self.queries.insert(number, pending);
@@ -75,6 +84,9 @@ impl AdminIo {
     /// Another director gets no other request carried out. It learns that from an empty answer.
     fn answer_query(&self, query: &Query, me: DirectorId) {
         let request = serde_json::from_slice(&query.question).ok();
+        if let Some(ApiRequest::RingHomes(request)) = request {
+            return homes_query::answer(&self.setup, query.id, request);
+        }
         let handlers = Handlers {
             setup: &self.setup,
             operator: "",
@@ -90,7 +102,10 @@ impl AdminIo {
     fn finish_query(&mut self, number: u64) {
         if let Some(pending) = self.queries.remove(&number) {
             let report = pending.answers.ok_or_else(too_many);
-            let result = report.map(|it| serde_json::json!(it.into_report()));
+            let result = report.map(|it| match pending.is_about_homes {
+                true => serde_json::json!(it.into_homes()),
+                false => serde_json::json!(it.into_report()),
+            });
             self.complete(pending.ticket, Response::Api(result));
         }
     }

@@ -12,6 +12,7 @@ use homing_api::http::{documents as doc, page};
 use homing_api::operator::backends::{Done, NewBackend, NewWeight};
 use homing_api::operator::drain::DrainRequest;
 use homing_api::operator::flush::{FlushRequest, Flushed};
+use homing_api::operator::suspensions::{SuspendRequest, SuspensionChanged};
 use homing_api::operator::users::{KickRequest, Kicked, MoveRequest, Moved};
 use homing_api::operator::{plan::PlannedChange, restore::Restored, ring::ChangedDirector};
 use homing_api::requests::REQUEST_ROUTES;
@@ -170,6 +171,11 @@ endpoints! {
     RingRemove: Delete "/api/v1/ring/{address}" -> Json(schema::<ChangedDirector>), |call| ring::change(call, false),
         "Removes a director from the ring.",
         .query(&[("port", "Its port; without: the first with that address.")]);
+    Suspend: Put "/api/v1/suspensions/{user}" -> Json(schema::<SuspensionChanged>), users::suspend,
+        "Suspends a user. 200: all directors have it on disk, and no session is left. 202: some have not confirmed.",
+        .body(schema::<SuspendRequest>);
+    Resume: Delete "/api/v1/suspensions/{user}" -> Json(schema::<SuspensionChanged>), users::resume,
+        "Lifts a suspension. 202: some directors have not confirmed.";
     Plan: Get "/api/v1/plan" -> Json(schema::<PlannedChange>), backends::plan,
         "What a change of backends would move. Changes nothing.",
         .query(&[

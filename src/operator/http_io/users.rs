@@ -3,6 +3,9 @@
 use std::collections::{BinaryHeap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
 
 use super::call::{Answer, Call, blocking, json, json_with};
 use super::director::judge;
@@ -11,6 +14,7 @@ use homing_api::Response;
 use homing_api::documents::{Mapped, UserLocation};
 use homing_api::http::documents as doc;
 use homing_api::http::problem::{Fault, Problem};
+use homing_api::operator::suspensions::{self, SuspensionChanged};
 use homing_api::operator::users::{self, KickRequest, MoveRequest};
 use homing_api::operator::{Conversation, why};
 use homing_core::UserHash;
@@ -23,6 +27,8 @@ use homing_wire::admin::{Reply, User, UserRow};
 
 /// Names of one hash that the map tells; more than one is rare, many are an accident.
 const NAMES_IN_MAP: usize = 10;
+/// How long the confirmation of a suspension may take until the answer is 202, as for a flush.
+const CONFIRMATION_LIMIT: Duration = Duration::from_secs(10);
 
 /// Where a part of the user table begins: behind this tag and hash.
 type Cursor = (u16, u32);
@@ -33,6 +39,24 @@ fn cursor(text: &str) -> Result<Cursor, Problem> {
         Some((tag.parse().ok()?, hash.parse().ok()?))
     };
     read().ok_or_else(|| Problem::bad("invalid cursor"))
+}
+
+pub(super) async fn suspend(call: Call) -> Answer {
+    let (user, request) = (call.user()?, call.document()?);
+    let director = &mut call.director().await?;
+    confirmation(&suspensions::suspend(director, user, &request, CONFIRMATION_LIMIT).await??)
+}
+
+pub(super) async fn resume(call: Call) -> Answer {
+    let director = &mut call.director().await?;
+    confirmation(&suspensions::resume(director, call.user()?, CONFIRMATION_LIMIT).await??)
+}
+
+fn confirmation(changed: &SuspensionChanged) -> Answer {
+    match changed.unconfirmed.is_empty() {
+        true => json(changed),
+        false => json_with(StatusCode::ACCEPTED, changed),
+    }
 }
 
 pub(super) async fn list(call: Call) -> Answer {

@@ -180,6 +180,11 @@ fn try_it(text: &str, is_named: bool) -> Result<(), String> {
         if said.lines().count() == 1 && said.starts_with("homing: no answer from 10.1.0.5:") {
             continue;
         }
+        if said.lines().count() == 2
+            && said.starts_with("homing: not confirmed: director 10.1.0.5:")
+        {
+            continue;
+        }
         let is_word = |word: &str| word.chars().all(|it| it.is_ascii_lowercase() || it == '-');
         let is_bare = is_named && output.status.code() == Some(64) && part.split(' ').all(is_word);
         // doveadm has no such option, and says what is missing. Of an unknown command it lists the others.

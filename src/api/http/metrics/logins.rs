@@ -27,6 +27,19 @@ pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
     let help =
         "Votes that the quorum for a failover lacks. Above 0 a failed backend stays in service.";
     out.gauge("homing_health_votes_missing", help, logins.votes_missing);
+    let help = "Users whose logins and deliveries fail temporarily until `homing resume`.";
+    out.gauge("homing_suspended_users", help, logins.suspended_users);
+    let help = "Age of the oldest suspension; 0 without one.";
+    out.gauge(
+        "homing_oldest_suspension_age_seconds",
+        help,
+        logins.oldest_suspension_seconds,
+    );
+    let help =
+        "1: some director has another user_map, and users whose home has changed fail temporarily.";
+    out.gauge("homing_user_maps_differ", help, logins.user_maps_differ);
+    let help = "1: a user_map or a standby is configured, but some director has no state_path or is too old.";
+    out.gauge("homing_homes_unsupported", help, logins.homes_unsupported);
     let fencing = logins.fencing.as_ref();
     let help = "With director_fencing: how long the lease still lasts; 0: this director is fenced.";
     let lease = fencing.map(|it| it.lease_seconds);

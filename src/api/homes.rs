@@ -1,0 +1,389 @@
+//! Suspensions, and what each director says about the homes of some users (docs/homes.md).
+
+use std::net::IpAddr;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::ring_report::{NoAnswer, Unanswered};
+use homing_core::words::counted;
+
+/// Longest reason of a suspension, in bytes. The rest of its record names the operator.
+pub const MAX_WHY: usize = 160;
+
+/// Lists the suspended users.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListSuspensions {
+    /// Only this user, however the name was typed.
+    pub user: Option<String>,
+    /// Only names that sort behind this one.
+    pub cursor: Option<String>,
+    /// Most items; without it, all.
+    pub limit: Option<usize>,
+}
+
+/// A part of the list of suspensions.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Suspensions {
+    /// In the order of names.
+    pub items: Vec<Suspension>,
+    /// Where the next part begins, as `cursor`; null: this is the last one.
+    pub next: Option<String>,
+}
+
+/// A user whose logins and deliveries fail temporarily.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Suspension {
+    /// The mailbox.
+    pub user: String,
+    /// Seconds since 1970.
+    pub since: u64,
+    /// The reason.
+    pub why: String,
+    /// Who has sent the command, in the words of the log. It may be truncated.
+    pub by: String,
+}
+
+/// Suspends or resumes a user, without waiting for disks and other directors.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeSuspension {
+    /// The login name.
+    pub user: String,
+    /// The reason of the suspension; null: the user is resumed.
+    pub why: Option<String>,
+    /// The change is refused unless the present reason is this one. Empty: unless the user is not suspended.
+    pub expected: Option<String>,
+}
+
+/// Asks all directors about some users. Names and tag together may have about 800 bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RingHomes {
+    /// Login names.
+    pub users: Vec<String>,
+    /// Also name each user's backend under this tag.
+    pub tag: Option<String>,
+    /// Each director begins to read its map file again, if that has changed.
+    #[serde(default)]
+    pub reread: bool,
+}
+
+/// The answers to [`RingHomes`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HomesReport {
+    /// The directors that have answered.
+    pub directors: Vec<DirectorHomes>,
+    /// The others.
+    pub unanswered: Vec<Unanswered>,
+}
+
+/// The answer of one director.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DirectorHomes {
+    /// Its ring address and port.
+    pub director: String,
+    /// Whether it can keep a suspension on disk.
+    pub has_state_path: bool,
+    /// Whether it has listeners for mail clients or for Dovecot. A witness has none.
+    pub serves_users: bool,
+    /// Its `user_map`; null: it has none.
+    pub map: Option<MapState>,
+    /// One for each user of the question, in that order.
+    pub users: Vec<UserHome>,
+}
+
+/// A director's `user_map`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MapState {
+    /// The same at directors whose maps have the same entries. All socketmaps have one digest.
+    pub digest: String,
+    /// With `reread`: the file has changed and is being read. The tags of this answer are those of before.
+    pub is_loading: bool,
+    /// With `reread`: why the file as it is now was not loaded.
+    pub refusal: Option<String>,
+}
+
+/// What one director knows about a user.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UserHome {
+    /// The mailbox.
+    pub user: String,
+    /// By this director's map; null: it names none.
+    pub tag: Option<String>,
+    /// Why the map has not answered.
+    pub map_error: Option<String>,
+    /// Where a login would go under that tag; null: nowhere.
+    pub backend: Option<IpAddr>,
+    /// The same under the tag of the question.
+    pub target: Option<IpAddr>,
+    /// One of these two is not known now: the user is being moved, or the ring is not synced.
+    pub is_undecided: bool,
+    /// The reason of the suspension; null: there is none.
+    pub suspension: Option<String>,
+    /// The suspension, or its end, is on this director's disk.
+    pub is_saved: bool,
+    /// Sessions, deliveries and doveadm commands at this director's own proxy.
+    pub sessions: usize,
+}
+
+/// Where all proxies place a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Placement<'a> {
+    /// `None`: the map names no home.
+    pub tag: Option<&'a str>,
+    /// [`UserHome::backend`].
+    pub backend: Option<IpAddr>,
+    /// [`UserHome::target`].
+    pub target: Option<IpAddr>,
+}
+
+/// Why a step cannot be confirmed, with the remedy. The first field names the director.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    /// It cannot keep suspensions.
+    #[error(
+        "director {0} is Dovecot's or an older Homing, and knows no suspensions: upgrade it, or remove it from the ring"
+    )]
+    OldDirector(String),
+    /// It would forget them.
+    #[error("director {0} has no state_path, and would forget a suspension: set it, and restart")]
+    NoStatePath(String),
+    /// It may serve the user.
+    #[error("director {0} does not answer: start it, or remove it with `homing ring remove`")]
+    Silent(String),
+    /// It has another state of the suspension.
+    #[error("director {0} has not received the change: see `homing ring status`")]
+    NotTold(String),
+    /// Its disk is slow or full.
+    #[error("director {0} has not saved the change: see its log, and the disk of its state_path")]
+    NotSaved(String),
+    /// The number of sessions that have not ended.
+    #[error("director {} still has {} of the user: see `homing sessions --ring`", .0, counted(.1, "session"))]
+    Sessions(String, usize),
+    /// It serves users without a map.
+    #[error("director {0} has no user_map: set it at all proxies")]
+    NoMap(String),
+    /// Its tags are about to change.
+    #[error("director {0} is still reading its user_map")]
+    MapLoading(String),
+    /// Its file and its tags differ.
+    #[error("director {0} keeps its old user_map: {1}")]
+    MapRefused(String, String),
+    /// Its socketmap has failed.
+    #[error("the user_map of director {0} does not answer: {1}")]
+    MapFailed(String, String),
+    /// It knows no backend for the user now.
+    #[error(
+        "director {0} cannot place the user now: a move is in progress, or the ring is not synced"
+    )]
+    Undecided(String),
+    /// What the first one says, another director, and what that one says.
+    #[error("the proxies disagree: {0} says {1}, and {2} says {3}")]
+    Disagreement(String, String, String, String),
+}
+
+impl Obstacle {
+    /// The director that is named first.
+    pub fn director(&self) -> &str {
+        use Obstacle::*;
+        match self {
+            OldDirector(it) | NoStatePath(it) | Silent(it) | NotTold(it) | NotSaved(it) => it,
+            NoMap(it) | MapLoading(it) | Undecided(it) | Sessions(it, _) => it,
+            MapRefused(it, _) | MapFailed(it, _) | Disagreement(it, ..) => it,
+        }
+    }
+}
+
+impl HomesReport {
+    /// What each director says about the user at this index of the question.
+    pub fn user(&self, index: usize) -> impl Iterator<Item = (&DirectorHomes, &UserHome)> {
+        let all = self.directors.iter();
+        all.filter_map(move |it| Some((it, it.users.get(index)?)))
+    }
+
+    /// Why this ring cannot keep suspensions.
+    pub fn unsupported(&self) -> Option<Obstacle> {
+        let mut missing = self.unanswered.iter();
+        let old = missing.find(|it| it.reason == NoAnswer::Unsupported);
+        let forgetful = self.directors.iter().find(|it| !it.has_state_path);
+        let old = old.map(|it| Obstacle::OldDirector(it.director.clone()));
+        old.or(forgetful.map(|it| Obstacle::NoStatePath(it.director.clone())))
+    }
+
+    /// The directors that should have answered.
+    pub fn silent(&self) -> impl Iterator<Item = Obstacle> {
+        let missing = self.unanswered.iter();
+        let silent = missing.filter(|it| it.reason != NoAnswer::Unsupported);
+        silent.map(|it| Obstacle::Silent(it.director.clone()))
+    }
+
+    /// Why no migration of any user can go on.
+    pub fn unfit_for_migration(&self) -> Option<Obstacle> {
+        let of_map = |it: &DirectorHomes| match &it.map {
+            None => Some(Obstacle::NoMap(it.director.clone())),
+            Some(map) => Some(Obstacle::MapRefused(
+                it.director.clone(),
+                map.refusal.clone()?,
+            )),
+        };
+        let mut proxies = self.directors.iter().filter(|it| self.is_proxy(it));
+        let first = self.unsupported().or_else(|| self.silent().next());
+        first.or_else(|| proxies.find_map(of_map))
+    }
+
+    /// The map of a witness does not count, unless there are only witnesses.
+    fn is_proxy(&self, director: &DirectorHomes) -> bool {
+        director.serves_users || !self.directors.iter().any(|it| it.serves_users)
+    }
+
+    /// The directors that do not confirm that the user is suspended for this reason, without sessions. `None`: that the
+    /// user is resumed.
+    pub fn unconfirmed(&self, index: usize, why: Option<&str>) -> Vec<Obstacle> {
+        let judge = |(director, user): (&DirectorHomes, &UserHome)| {
+            let name = director.director.clone();
+            if user.suspension.as_deref() != why {
+                Some(Obstacle::NotTold(name))
+            } else if director.has_state_path && !user.is_saved {
+                Some(Obstacle::NotSaved(name))
+            } else {
+                (why.is_some() && user.sessions > 0)
+                    .then_some(Obstacle::Sessions(name, user.sessions))
+            }
+        };
+        let unsupported = self.unsupported().filter(|_| why.is_some());
+        let answered = self.user(index).filter_map(judge);
+        unsupported
+            .into_iter()
+            .chain(self.silent())
+            .chain(answered)
+            .collect()
+    }
+
+    /// Where all proxies place the user, by their maps as these are now.
+    ///
+    /// # Errors
+    /// One of them does not know, or they disagree.
+    pub fn placement(&self, index: usize) -> Result<Placement<'_>, Obstacle> {
+        if let Some(obstacle) = self.unfit_for_migration() {
+            return Err(obstacle);
+        }
+        let mut agreed: Option<(&str, Placement<'_>)> = None;
+        for (director, user) in self.user(index).filter(|it| self.is_proxy(it.0)) {
+            let (name, own) = (&director.director, director.placement(user)?);
+            let (first, theirs) = *agreed.get_or_insert((name, own));
+            if own != theirs {
+                let with_backends = own.tag == theirs.tag;
+                let [one, other] = [theirs, own].map(|it| it.words(with_backends));
+                return Err(Obstacle::Disagreement(
+                    first.to_owned(),
+                    one,
+                    name.clone(),
+                    other,
+                ));
+            }
+        }
+        let nobody = || Obstacle::Silent("of this command".to_owned());
+        agreed.map(|it| it.1).ok_or_else(nobody)
+    }
+}
+
+impl DirectorHomes {
+    fn placement<'a>(&self, user: &'a UserHome) -> Result<Placement<'a>, Obstacle> {
+        let name = || self.director.clone();
+        if self.map.as_ref().is_some_and(|it| it.is_loading) {
+            return Err(Obstacle::MapLoading(name()));
+        }
+        if let Some(error) = &user.map_error {
+            return Err(Obstacle::MapFailed(name(), error.clone()));
+        }
+        match user.is_undecided {
+            true => Err(Obstacle::Undecided(name())),
+            false => Ok(Placement {
+                tag: user.tag.as_deref(),
+                backend: user.backend,
+                target: user.target,
+            }),
+        }
+    }
+}
+
+impl Placement<'_> {
+    /// For messages: `tag old`, or `no home`.
+    pub fn words(self, with_backends: bool) -> String {
+        let tag = self.tag.map(|it| format!("tag {it}"));
+        let tag = tag.unwrap_or_else(|| "no home".to_owned());
+        let [backend, target] = [self.backend, self.target]
+            .map(|it| it.map_or_else(|| "none".to_owned(), |ip| ip.to_string()));
+        match with_backends {
+            true => format!("{tag} with old backend {backend} and new backend {target}"),
+            false => tag,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Two proxies and a witness without a map. Ann is suspended at tag `old`.
+    fn report() -> HomesReport {
+        let director = |name: &str, is_proxy: bool| DirectorHomes {
+            director: name.to_owned(),
+            has_state_path: true,
+            serves_users: is_proxy,
+            map: is_proxy.then(MapState::default),
+            users: vec![UserHome {
+                tag: is_proxy.then(|| "old".to_owned()),
+                suspension: Some("repair".to_owned()),
+                is_saved: true,
+                ..UserHome::default()
+            }],
+        };
+        HomesReport {
+            directors: vec![
+                director("a", true),
+                director("b", true),
+                director("w", false),
+            ],
+            unanswered: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_suspension_is_confirmed_by_every_disk_and_without_sessions() {
+        let mut report = report();
+        assert_eq!(report.unconfirmed(0, Some("repair")), []);
+        assert_eq!(report.unconfirmed(0, Some("another")).len(), 3);
+        report.directors[1].users[0].sessions = 2;
+        report.directors[2].users[0].is_saved = false;
+        let expected = [
+            Obstacle::Sessions("b".to_owned(), 2),
+            Obstacle::NotSaved("w".to_owned()),
+        ];
+        assert_eq!(report.unconfirmed(0, Some("repair")), expected);
+    }
+
+    #[test]
+    fn a_placement_needs_the_present_map_of_every_proxy() {
+        let with = |change: fn(&mut DirectorHomes)| {
+            let mut report = report();
+            change(&mut report.directors[1]);
+            let placement = report.placement(0);
+            placement.map_or_else(|it| it.to_string(), |it| it.words(false))
+        };
+        assert_eq!(with(|_| {}), "tag old");
+        assert_eq!(
+            with(|it| it.users[0].tag = None),
+            "the proxies disagree: a says tag old, and b says no home"
+        );
+        let elsewhere = with(|it| it.users[0].target = Some([10, 0, 0, 1].into()));
+        assert!(elsewhere.ends_with("new backend 10.0.0.1"), "{elsewhere}");
+        assert!(with(|it| it.map = None).contains("b has no user_map"));
+        let loading = with(|it| it.map.as_mut().unwrap().is_loading = true);
+        assert!(loading.contains("b is still reading"));
+        let refused = with(|it| it.map.as_mut().unwrap().refusal = Some("line 3".to_owned()));
+        assert!(refused.ends_with("keeps its old user_map: line 3"));
+    }
+}

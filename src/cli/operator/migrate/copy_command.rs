@@ -1,0 +1,77 @@
+//! The operator's command for one user.
+
+use std::io::{self, Write};
+use std::net::IpAddr;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, ExitStatus, Stdio};
+
+use nix::sys::signal::SigSet;
+use nix::unistd::setsid;
+
+/// Runs the command after a line on standard input. Without one, as when `migrate` is killed, nothing is run.
+const GATE: &str = r#"read -r _ && exec sh -c "$0" < /dev/null"#;
+
+/// A user's way from one backend to another.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Route {
+    pub(super) old_tag: String,
+    pub(super) old_backend: IpAddr,
+    pub(super) new_backend: IpAddr,
+}
+
+/// The process exists before the user is suspended, so that the suspension can name it.
+#[derive(Debug)]
+pub(super) struct CopyCommand(Child);
+
+impl CopyCommand {
+    /// The command waits for [`CopyCommand::release`]. Names reach it only through its environment.
+    pub(super) fn prepare(
+        text: &str,
+        user: &str,
+        new_tag: &str,
+        route: &Route,
+    ) -> io::Result<CopyCommand> {
+        let mut command = Command::new("sh");
+        command
+            .args(["-c", GATE, text])
+            .env("HOMING_USER", user)
+            .env("HOMING_OLD_TAG", &route.old_tag)
+            .env("HOMING_NEW_TAG", new_tag)
+            .env("HOMING_OLD_BACKEND", route.old_backend.to_string())
+            .env("HOMING_NEW_BACKEND", route.new_backend.to_string())
+            .stdin(Stdio::piped())
+            // Standard output is for results.
+            .stdout(io::stderr());
+        // In a session of its own it gets no Ctrl-C, cannot stop at a prompt, and can be found by a later run.
+        let detach = || Ok(setsid().and(SigSet::empty().thread_set_mask())?);
+        // SAFETY: both calls are async-signal-safe, and allocate nothing.
+        unsafe { command.pre_exec(detach) };
+        command.spawn().map(CopyCommand)
+    }
+
+    pub(super) fn session(&self) -> i32 {
+        self.0.id().cast_signed()
+    }
+
+    /// Lets it run.
+    pub(super) fn release(&mut self) {
+        if let Some(mut gate) = self.0.stdin.take() {
+            // If the shell was killed, its exit status says so.
+            let _ = gate.write_all(b"\n");
+        }
+    }
+
+    /// `None`: it still runs.
+    pub(super) fn status(&mut self) -> Option<io::Result<ExitStatus>> {
+        self.0.try_wait().transpose()
+    }
+}
+
+impl Drop for CopyCommand {
+    /// A command that was never released ends at once.
+    fn drop(&mut self) {
+        if self.0.stdin.take().is_some() {
+            let _ = self.0.wait();
+        }
+    }
+}

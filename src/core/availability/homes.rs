@@ -1,0 +1,112 @@
+//! Suspended users, maps that differ, and directors that cannot take part in a change of homes.
+
+use super::{CanLogIn, NAMED, Objection, RING};
+use crate::Wall;
+use crate::homes::{DirectorName, HomesState, MapAgreement};
+use crate::records::RecordKind;
+use crate::snapshot::Snapshot;
+use crate::suspension::reason_and_operator;
+use crate::words::counted;
+
+/// The commands that tell more.
+const SUSPENSIONS: &str = "homing suspend";
+const MAPS: &str = "homing user-map";
+/// Begins the text of an objection to the ring as a whole.
+const UNSUPPORTED: &str = "homes cannot change: ";
+const DIFFER: &str = "user maps differ: ";
+
+/// What is known of homes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HomesFacts {
+    /// How many users are suspended.
+    pub suspended: usize,
+    /// The oldest few suspensions, the oldest first: the age in seconds, the user and the reason.
+    pub oldest: Vec<(u64, String, String)>,
+    /// The result of the last comparison.
+    pub state: HomesState,
+}
+
+impl HomesFacts {
+    /// Walks all suspensions, which are 20,000 at most.
+    pub fn of(snapshot: &Snapshot, now: Wall) -> HomesFacts {
+        let mut all: Vec<_> = snapshot.records.all(RecordKind::Suspension).collect();
+        all.sort_by_key(|it| it.1.since);
+        let oldest = all.iter().take(NAMED).map(|(user, record)| {
+            let (user, why) = (String::from_utf8_lossy(user), reason_and_operator(record).0);
+            let age = now.0.saturating_sub(record.since.0);
+            (age, user.into_owned(), why.to_owned())
+        });
+        HomesFacts {
+            suspended: all.len(),
+            oldest: oldest.collect(),
+            state: snapshot.homes,
+        }
+    }
+
+    /// Whether an objection with this text and command is one of these.
+    pub fn is_subject_of(text: &str, look: &str) -> bool {
+        look == SUSPENSIONS || text.starts_with(UNSUPPORTED) || text.starts_with(DIFFER)
+    }
+
+    /// A suspension is only a warning: an operator wants it, and a migration makes some for hours.
+    pub(super) fn objections(&self) -> Vec<Objection> {
+        let mut all = Vec::new();
+        let mut add = |everybody, text, look| {
+            all.push(Objection {
+                everybody,
+                text,
+                look,
+            })
+        };
+        if let MapAgreement::Differ(director) = self.state.maps {
+            let text = format!(
+                "{DIFFER}{} has another user_map, and users whose home has changed fail temporarily",
+                DirectorName(director)
+            );
+            add(CanLogIn::Partly, text, MAPS);
+        }
+        if let Some(why) = self.state.unsupported {
+            add(CanLogIn::Yes, format!("{UNSUPPORTED}{why}"), RING);
+        }
+        for (age, user, why) in &self.oldest {
+            let text = format!("user {user} has been suspended for {}: {why}", length(*age));
+            add(CanLogIn::Yes, text, SUSPENSIONS);
+        }
+        if self.suspended > self.oldest.len() {
+            let text = format!("{} users are suspended in all", self.suspended);
+            add(CanLogIn::Yes, text, SUSPENSIONS);
+        }
+        all
+    }
+}
+
+fn length(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7200 => format!("{} min", seconds / 60),
+        _ => counted(seconds / 3600, "hour"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_suspensions_are_named_and_the_others_counted() {
+        let oldest = [90_000, 600, 5].map(|age| (age, format!("u{age}"), "repair".to_owned()));
+        let facts = HomesFacts {
+            suspended: 40,
+            oldest: oldest.into(),
+            ..HomesFacts::default()
+        };
+        let texts: Vec<_> = facts.objections().into_iter().map(|it| it.text).collect();
+        let expected = [
+            "user u90000 has been suspended for 25 hours: repair",
+            "user u600 has been suspended for 10 min: repair",
+            "user u5 has been suspended for 5 s: repair",
+            "40 users are suspended in all",
+        ];
+        assert_eq!(texts, expected);
+    }
+}

@@ -1,0 +1,133 @@
+//! This director's answer to `RingHomes`. A socketmap answers later and on another thread, which then sends it.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::Setup;
+use super::handlers::Handlers;
+use crate::DaemonHandles;
+use homing_api::documents::lossy;
+use homing_api::homes::{DirectorHomes, HomesReport, MapState, RingHomes, UserHome};
+use homing_api::requests::{ApiError, Handle};
+use homing_core::UserKey;
+use homing_core::records::RecordKind;
+use homing_core::snapshot::Snapshot;
+use homing_core::suspension::reason_and_operator;
+use homing_core::users::Home;
+use homing_director::messages::ring::Message;
+use homing_director::ring_io::driver::places_users;
+use homing_net::clock;
+use homing_user_table::homes::MapResult;
+use homing_wire::ring::QueryId;
+
+/// No director answers it alone: see [`answer`].
+impl Handle<RingHomes> for Handlers<'_> {
+    fn handle(&self, _: RingHomes) -> Result<HomesReport, ApiError> {
+        Err(ApiError::Invalid(
+            "this request is only for the ring".to_owned(),
+        ))
+    }
+}
+
+/// An answer that waits for the map. It is sent when the last lookup drops it.
+struct PendingAnswer {
+    daemon: Arc<DaemonHandles>,
+    id: QueryId,
+    /// [`RingHomes::tag`].
+    target: Option<String>,
+    map: Option<MapState>,
+    /// Each mailbox, with its tag.
+    users: Mutex<Vec<(String, MapResult)>>,
+}
+
+/// Never blocks.
+pub(super) fn answer(setup: &Setup, id: QueryId, request: RingHomes) {
+    let daemon = Arc::clone(&setup.daemon);
+    // First the state of the file, then the map: a file that counts as read is in that map.
+    let (is_loading, refusal) = match request.reread {
+        true => {
+            daemon.user_map.reread();
+            let status = daemon.user_map.status();
+            (
+                status.is_loading,
+                status.refusal.filter(|_| !status.is_loading),
+            )
+        }
+        false => (false, None),
+    };
+    let map = daemon.user_table.homes.map();
+    let mailboxes: Vec<String> = request.users.iter().map(|it| setup.mailbox(it)).collect();
+    let pending = Arc::new(PendingAnswer {
+        daemon,
+        id,
+        target: request.tag,
+        map: map.as_ref().map(|it| MapState {
+            digest: format!("{:016x}", it.digest()),
+            is_loading,
+            refusal,
+        }),
+        users: Mutex::new(mailboxes.iter().map(|it| (it.clone(), Ok(None))).collect()),
+    });
+    let Some(map) = map else {
+        return;
+    };
+    for (index, mailbox) in mailboxes.iter().enumerate() {
+        let pending = Arc::clone(&pending);
+        let note = move |tag| pending.users.lock()[index].1 = tag;
+        map.ask(mailbox.as_bytes(), Box::new(note));
+    }
+}
+
+impl Drop for PendingAnswer {
+    fn drop(&mut self) {
+        // First the snapshot, then the sessions: a login that has not seen the suspension is among them.
+        let user_table = &self.daemon.user_table;
+        let (snapshot, config) = (user_table.snapshot(), user_table.config().current());
+        let users = std::mem::take(self.users.get_mut()).into_iter();
+        let answer = DirectorHomes {
+            director: String::new(),
+            has_state_path: config.state_path.is_some(),
+            serves_users: places_users(&config),
+            map: self.map.take(),
+            users: users
+                .map(|(user, tag)| self.home(user, &tag, &snapshot))
+                .collect(),
+        };
+        let answer = serde_json::json!(answer).to_string().into_bytes();
+        self.daemon.ring.send(Message::AnswerQuery(self.id, answer));
+    }
+}
+
+impl PendingAnswer {
+    fn home(&self, user: String, found: &MapResult, snapshot: &Snapshot) -> UserHome {
+        let (key, records) = (user.as_bytes(), &snapshot.records);
+        let hash = snapshot.username_hash.hash(key, &mut Vec::new());
+        let place = |tag: Option<&[u8]>| {
+            let key = UserKey {
+                tag: snapshot.tag(tag?)?,
+                hash,
+            };
+            let entry = self.daemon.user_table.peek(key, clock::wall(), snapshot);
+            Some(Home::of(entry.as_ref(), key, snapshot))
+        };
+        let tag = found.as_ref().ok().and_then(Option::as_deref);
+        let places = [tag, self.target.as_deref().map(str::as_bytes)].map(place);
+        let [backend, target] = places.map(|it| match it {
+            Some(Home::At(ip)) => Some(ip),
+            _ => None,
+        });
+        let record = records.get(RecordKind::Suspension, key);
+        UserHome {
+            tag: tag.map(lossy),
+            map_error: found.as_ref().err().map(ToString::to_string),
+            backend,
+            target,
+            is_undecided: places.iter().any(|it| matches!(it, Some(Home::Wait(_)))),
+            suspension: record.map(|it| reason_and_operator(it).0.to_owned()),
+            is_saved: records.is_saved(RecordKind::Suspension, key),
+            sessions: self.daemon.mail.end_named(key, None, false),
+            user,
+        }
+    }
+}
