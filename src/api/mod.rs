@@ -20,6 +20,7 @@
 //! | [`dump`] | the backends as a file, and the steps back to it |
 //! | [`in_service`] | which tags have a backend for new users |
 //! | [`shares`] | whether the users of a tag are spread by weight |
+//! | [`user_tag`] | which tag `user_map` gives a user |
 //! | [`operator`] | commands and questions from end to end, for the command line and for HTTP |
 //! | [`documents`] | what is told about backends, users and directors in JSON |
 //! | [`http`] | routes, tokens, metrics and the page |
@@ -46,6 +47,7 @@ pub mod rows;
 pub mod session;
 pub mod session_count;
 pub mod shares;
+pub mod user_tag;
 
 pub use context::Context;
 pub use response::Response;

@@ -13,6 +13,7 @@ use serde_json::Value;
 use crate::homes::{ChangeSuspension, HomesReport, ListSuspensions, RingHomes, Suspensions};
 use crate::http::routes::{CURSOR, LIMIT, Method, Route};
 use crate::ring_report::RingReport;
+use crate::user_tag::{FindTag, UserTag};
 use homing_wire::admin::{BanRow, Network};
 
 /// A request, and the type of its reply.
@@ -92,6 +93,8 @@ requests! {
         "The user map that is in force at this director, and why a newer one was refused.";
     ReloadUserMap -> UserMapStatus: Post "/api/v1/user-map/reload",
         "Reads the file of user_map again if it has changed. It does not wait: ask until is_loading is false.";
+    FindTag -> UserTag: Get "/api/v1/users/{user}/tag",
+        "The tag that this director's user_map gives a user, and whether the user is suspended.";
     RingSessions -> RingReport: Get "/api/v1/ring/sessions" ? [USER, BACKEND, LIMIT_EACH],
         "Sessions of mail clients at all proxies of the ring. Names the directors that have not answered within 3 s.";
     RingWhy -> RingReport: Get "/api/v1/ring/why" ? [USER],

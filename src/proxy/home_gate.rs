@@ -1,7 +1,7 @@
 //! What a login or a hold asks before it gets a backend: the user's home, and whether the user is suspended.
 
 use homing_core::Mono;
-use homing_user_table::homes::{HomeRefusal, HomeSearch, HomeStatus, Wake, is_suspended};
+use homing_user_table::homes::{HomeRefusal, HomeSearch, HomeStatus, Wake, suspension};
 use homing_wire::home::HomeFailure;
 
 use crate::placement::Placement;
@@ -28,6 +28,8 @@ pub(crate) enum Closed {
 pub(crate) struct HomeGate {
     search: Option<Box<HomeSearch>>,
     is_pending: bool,
+    /// A login asks again when its turn at the password check has come. Another wait for the map would cost it that turn.
+    has_no_home: bool,
 }
 
 impl HomeGate {
@@ -45,11 +47,14 @@ impl HomeGate {
         if self.search.is_none() && placement.are_homes_idle() {
             return Ok(wanted.tag);
         }
+        if self.has_no_home {
+            return Err(Closed::Refused(HomeRefusal::NoHome.into()));
+        }
         let snapshot = placement.snapshot();
         if wanted.is_fixed {
-            return match is_suspended(wanted.mailbox, &snapshot) {
-                true => Err(Closed::Refused(HomeRefusal::Suspended.into())),
-                false => Ok(wanted.tag),
+            return match suspension(wanted.mailbox, &snapshot) {
+                Some(_) => Err(Closed::Refused(HomeRefusal::Suspended.into())),
+                None => Ok(wanted.tag),
             };
         }
         let search = self.search.get_or_insert_with(|| {
@@ -58,6 +63,7 @@ impl HomeGate {
         });
         let status = search.poll(placement.user_table(), &snapshot, now);
         self.is_pending = matches!(status, HomeStatus::Pending);
+        self.has_no_home = status == HomeStatus::Refused(HomeRefusal::NoHome);
         match status {
             HomeStatus::At(tag) => Ok(tag),
             HomeStatus::Pending => Err(Closed::Pending),

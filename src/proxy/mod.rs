@@ -511,5 +511,6 @@ fn start_workers(
     }
     let all = queues.iter().chain([&last.commands]);
     last.registry.attach(all.cloned().collect());
+    last.registry.attach_user_table(user_table);
     Ok((queues, threads))
 }

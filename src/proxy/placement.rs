@@ -249,7 +249,7 @@ impl Placement {
         }
         if refresh {
             self.user_table
-                .keep_alive(Via::Proxy, key.hash, wall, snapshot);
+                .keep_identity_alive(Via::Proxy, key, wall, snapshot);
         }
         PlaceCheck::Here
     }

@@ -191,9 +191,24 @@ impl UserTable {
     /// A session of a user with this hash is alive; the line names no tag, so the hash is
     /// refreshed under every tag where it exists. Returns how many identities that were.
     pub fn keep_alive(&self, via: Via, hash: UserHash, now: Wall, snapshot: &Snapshot) -> usize {
+        self.refresh(via, (hash, keys_of(hash, snapshot)), now, snapshot)
+    }
+
+    /// The same for a session whose tag is known. The user's entry at an earlier home expires.
+    pub fn keep_identity_alive(&self, via: Via, key: UserKey, now: Wall, snapshot: &Snapshot) {
+        self.refresh(via, (key.hash, [key].into_iter()), now, snapshot);
+    }
+
+    fn refresh(
+        &self,
+        via: Via,
+        (hash, keys): (UserHash, impl Iterator<Item = UserKey>),
+        now: Wall,
+        snapshot: &Snapshot,
+    ) -> usize {
         let mut shard = self.shards[shard_of(hash)].lock();
         let (mut known, mut noted) = (0, false);
-        for key in keys_of(hash, snapshot) {
+        for key in keys {
             let Refreshed::Known(note) = shard.keep_alive(via, key, now, snapshot) else {
                 continue;
             };

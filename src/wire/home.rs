@@ -1,6 +1,17 @@
-//! Why a user does not reach its home: what logins, deliveries, lookups and the two processes of an upgrade share.
+//! Where a user's home comes from, and why the user does not reach it. The two processes of an upgrade share the latter.
 
 use serde::{Deserialize, Serialize};
+
+/// The kind of a line in a map file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MapLine {
+    /// `ann@example.org`.
+    Mailbox,
+    /// `@example.org`.
+    Domain,
+    /// `*`.
+    Everybody,
+}
 
 /// The kind of a [`HomeFailure`]. Upgrades carry it by its position, so new kinds go to the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -104,6 +104,7 @@ fn what_only_homing_knows_is_shown() {
     );
     let heard = server.join().expect("the director");
     // It knows best which names are one mailbox, and their hash.
-    let [by_name, by_hash] = ["alice", "1"].map(|user| format!("USER-LOOKUP\t{user}\t\twhy"));
-    assert_eq!(heard, [by_name.as_str(), "HOST-LIST", &by_hash]);
+    let [by_name, has_map, by_hash] =
+        ["alice", "0", "1"].map(|user| format!("USER-LOOKUP\t{user}\t\twhy"));
+    assert_eq!(heard, [by_name.as_str(), "HOST-LIST", &has_map, &by_hash]);
 }

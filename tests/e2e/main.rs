@@ -18,6 +18,7 @@ mod doveadm;
 mod doveadm_proxy;
 mod everyday;
 mod failures;
+mod fixed_homes;
 mod flush_scripts;
 mod framing;
 mod handshake;

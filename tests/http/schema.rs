@@ -87,11 +87,17 @@ impl Described {
                         self.valid(schema, value, at);
                     }
                 }
-                // The description has only these two choices: a schema or null, and a single schema.
+                // The description has only these choices: a schema or null, a single schema, and one of some words.
                 "anyOf" | "oneOf" => match wanted.as_array().expect("schemas").as_slice() {
                     [_, null] if null["type"] == "null" && value.is_null() => {}
                     [schema, null] if null["type"] == "null" => self.valid(schema, value, at),
                     [schema] => self.valid(schema, value, at),
+                    words if words.iter().all(|it| it["const"].is_string()) => {
+                        assert!(
+                            words.iter().any(|it| it["const"] == *value),
+                            "{at}: {value}"
+                        );
+                    }
                     _ => panic!("{at}: the choice {wanted} is not known to the test"),
                 },
                 "const" => assert_eq!(value, wanted, "{at}"),

@@ -19,6 +19,7 @@ mod crowded;
 mod default_admin;
 mod doveadm;
 mod escapes;
+mod fixed_homes;
 mod gentle;
 mod guessers;
 mod half_close;

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::plan::Rings;
 use super::shares::Shares;
+use crate::user_tag::{TagSource, UserTag};
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{DrainRow, Fact, FailureRow, Host, LookupRow, MailSessionRow, UserRow};
 
@@ -252,6 +253,10 @@ pub struct Why {
     pub extra: Vec<(String, String)>,
     /// Its last logins that have failed at this director, under whatever tag.
     pub failures: Vec<FailureRow>,
+    /// Where the tag comes from.
+    pub tag_from: TagSource,
+    /// What `user_map` and the suspensions say of the user; null: the director has neither.
+    pub home: Option<UserTag>,
 }
 
 /// Whom a question is about.
@@ -299,7 +304,39 @@ impl Why {
             reason: reason(row, rings.place(whom.tag, whom.hash), hosts),
             extra: facts,
             failures: Vec::new(),
+            tag_from: match (whom.tag, row.current) {
+                (b"", _) => TagSource::None,
+                (_, Some(_)) => TagSource::AuthService,
+                (_, None) => TagSource::Asked,
+            },
+            home: None,
         }
+    }
+
+    /// Adds what the map and the suspensions say. `has_no_tag`: the user can live nowhere.
+    #[must_use]
+    pub fn with_home(mut self, home: Option<&UserTag>, has_no_tag: bool) -> Why {
+        let Some(home) = home else {
+            return self;
+        };
+        let is_at_home = home.gives(self.tag.as_bytes());
+        if is_at_home {
+            self.tag_from = home.tag_from;
+        } else if !has_no_tag && !home.may_live_at(self.tag.as_bytes(), self.current.is_some()) {
+            self.tag_from = TagSource::Asked;
+        }
+        if home.suspended_since.is_some() {
+            self.reason = "suspended: logins fail temporarily and deliveries are deferred until `homing resume`";
+        } else if has_no_tag && home.map_error.is_some() {
+            self.reason =
+                "user_map does not answer: logins fail temporarily and deliveries are deferred";
+        } else if has_no_tag {
+            self.reason = "user_map has no home for it: logins fail like a wrong password and deliveries are deferred";
+        } else if is_at_home && self.current.is_none() && self.hashed.is_some() {
+            self.reason = "unknown: the next login goes where the hash ring of its home says";
+        }
+        self.home = Some(home.clone());
+        self
     }
 }
 

@@ -10,9 +10,10 @@ use super::conversation::Conversation;
 use super::sessions::{Ended, count, end_sessions, unconfirmed};
 use crate::Response;
 use crate::documents::tags;
+use crate::user_tag::{FindTag, UserTag};
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{
-    Command, Fact, Host, LookupRow, MailSessionRow, Reply, TextArg, User, Whose,
+    Command, Fact, HOMES, Host, LookupRow, MailSessionRow, Reply, TextArg, User, Whose,
 };
 
 /// The tags that are asked about: one, or all that backends have.
@@ -49,6 +50,39 @@ pub async fn places<C: Conversation>(
     Ok(found)
 }
 
+/// What a director's map and suspensions say of a user. `None`: it has neither.
+pub async fn home<C: Conversation>(
+    director: &mut C,
+    user: &str,
+) -> Result<Option<UserTag>, C::Fault> {
+    let facts = director.facts(User::Hash(0)).await?;
+    if !facts.iter().any(|it| it.0 == HOMES) {
+        return Ok(None);
+    }
+    let user = user.to_owned();
+    let found = director.typed(FindTag { user }).await?;
+    found.map(Some).map_err(|error| director.unexpected(&error))
+}
+
+/// As [`places`], under one `tag`, or else under those where the user may live by its `home`.
+pub async fn places_at_home<C: Conversation>(
+    director: &mut C,
+    (user, home): (&User, Option<&UserTag>),
+    (tag, hosts): (Option<&str>, &[Host]),
+    why: bool,
+) -> Result<Vec<Found>, C::Fault> {
+    let mut tags = wanted_tags(tag, hosts);
+    let Some(home) = home.filter(|it| it.has_map && tag.is_none()) else {
+        return places(director, user, tags, why).await;
+    };
+    // First, and also if it has no backend.
+    tags.retain(|it| !home.gives(it) && home.auth_may_override);
+    tags.splice(..0, home.tag.clone().map(String::into_bytes));
+    let mut found = places(director, user, tags, why).await?;
+    found.retain(|(tag, row, _)| home.may_live_at(tag, row.current.is_some()));
+    Ok(found)
+}
+
 /// Where a user goes.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -81,7 +115,7 @@ pub struct Moved {
 }
 
 /// Moves a user, by name and hash, and ends its sessions elsewhere. `host`: the address of the request's backend.
-/// `counts`: as in [`kick`].
+/// `counts`: as in [`kick`]. A backend outside the user's home is refused.
 pub async fn move_user<C: Conversation>(
     director: &mut C,
     (name, hash): (&str, u32),
@@ -94,13 +128,20 @@ pub async fn move_user<C: Conversation>(
     let tag = hosts.iter().find(|it| it.ip == host);
     let tag = tag.map(|it| it.tag.clone()).into_iter().collect();
     let found = places(director, &user, tag, false).await?.pop();
+    let refusal = match (&found, home(director, name).await?) {
+        (Some((tag, row, _)), Some(home)) => home.refuses_move(tag, row.current.is_some()),
+        _ => None,
+    };
     let (tag, from) = found.map_or_else(Default::default, |it| (it.0, it.1.current));
     let whose = counts.then(|| Whose::User {
         user: user.clone(),
         except: Some(host),
     });
     let command = Command::UserMove { user, host };
-    let ended = end_sessions(director, command, request.gentle, whose).await?;
+    let ended = match refusal {
+        Some(refusal) => Ended::of(Response::Text(refusal)),
+        None => end_sessions(director, command, request.gentle, whose).await?,
+    };
     Ok(Moved {
         user: name.to_owned(),
         hash,

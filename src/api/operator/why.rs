@@ -1,13 +1,13 @@
 //! Why a user is where it is, and why logins have failed.
 
 use super::conversation::Conversation;
-use super::users::{places, wanted_tags};
+use super::users::{home, places, places_at_home};
 use crate::documents::{Whom, Why};
 use crate::plan::{ListTooLarge, Rings};
-use homing_wire::admin::{Command, FAILED, FailureRow, User};
+use homing_wire::admin::{Command, FAILED, FailureRow, LookupRow, User};
 
-/// Explains where a user is, by name and hash: under the tags where it is known, or else under all. `tag`: only there.
-/// `stay`: as in [`Why::of`].
+/// Explains where a user is, by name and hash: at its home, or without a map under the tags where it is known, or else
+/// under all. `tag`: only there. `stay`: as in [`Why::of`].
 pub async fn why<C: Conversation>(
     director: &mut C,
     (user, hash): (&str, u32),
@@ -15,7 +15,17 @@ pub async fn why<C: Conversation>(
     stay: Option<u64>,
 ) -> Result<Result<Vec<Why>, ListTooLarge>, C::Fault> {
     let hosts = director.hosts().await?;
-    let found = places(director, &User::Hash(hash), wanted_tags(tag, &hosts), true).await?;
+    let (whom, home) = (User::Hash(hash), home(director, user).await?);
+    let mut found = places_at_home(director, (&whom, home.as_ref()), (tag, &hosts), true).await?;
+    let has_no_tag = found.is_empty() && home.is_some();
+    if has_no_tag {
+        // Only for its failed logins.
+        found = places(director, &whom, vec![Vec::new()], true).await?;
+        for (_, row, facts) in &mut found {
+            *row = LookupRow::default();
+            facts.retain(|it| it.0 == FAILED);
+        }
+    }
     let mut facts = found.iter().flat_map(|(.., facts)| facts);
     // Only a Homing tells how many there are, and can be asked for them.
     let failures = match facts.any(|it| it.0 == FAILED && it.1 != "0") {
@@ -32,9 +42,11 @@ pub async fn why<C: Conversation>(
             failures: failures.clone(),
             ..Why::of(Whom { user, hash, tag }, &row, facts, &hosts, &rings, stay)
         }
+        .with_home(home.as_ref(), has_no_tag)
     };
     let mut all: Vec<Why> = found.into_iter().map(explain).collect();
-    if tag.is_none() && all.iter().any(|why| why.current.is_some()) {
+    let has_map = home.is_some_and(|it| it.has_map);
+    if tag.is_none() && !has_map && all.iter().any(|why| why.current.is_some()) {
         all.retain(|why| why.current.is_some());
     }
     Ok(Ok(all))

@@ -86,7 +86,9 @@ pub fn histograms(total: u64, counted: &Counted, logins: &LoginTimes) -> Vec<His
         let histogram = &sum.latency[socket.index()];
         counts("socket", socket.name().to_owned(), histogram)
     });
-    let delays = DelayReason::ALL.into_iter().map(|reason| {
+    // A site without a map gets the rows that it always got.
+    let is_shown = |it: &DelayReason| *it != DelayReason::Home || !sum.delay[it.index()].is_empty();
+    let delays = DelayReason::ALL.into_iter().filter(is_shown).map(|reason| {
         let histogram = &sum.delay[reason.index()];
         counts("delay", reason.to_string(), histogram)
     });

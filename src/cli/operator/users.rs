@@ -14,6 +14,7 @@ use super::{Done, connect, hosts, sessions, user_names};
 use homing_api::Response;
 use homing_api::documents::{Mapped, UserLocation};
 use homing_api::operator::users::{self, KickRequest, MoveRequest, Moved};
+use homing_api::user_tag::UserTag;
 use homing_core::ip_text::ip_text;
 use homing_core::user_hash::Template;
 use homing_mail::name::{Rules, hashed};
@@ -50,7 +51,16 @@ fn meant(
     Ok(User::Hash(name))
 }
 
-/// Where a user is and would go, under one tag or all.
+/// Says what keeps a user from logging in.
+fn name_obstacles(home: &UserTag) {
+    let suspension = home.suspension.as_ref();
+    let suspension = suspension.map(|why| format!("{} is suspended: {why}", home.user));
+    for line in home.problem().into_iter().chain(suspension) {
+        eprintln!("{}", output::safe(&line));
+    }
+}
+
+/// Where a user is and would go: under one tag, at its home, or without a map under all tags.
 pub(super) fn status(args: &StatusArgs, user: &str, tag: Option<&str>) -> Done {
     let source = Source::new(&args.common);
     let mut client = source.connect()?;
@@ -60,9 +70,17 @@ pub(super) fn status(args: &StatusArgs, user: &str, tag: Option<&str>) -> Done {
         }
         eprintln!("no backend has the address {user}: this is the user of that name");
     }
-    let tags = users::wanted_tags(tag, &client.hosts()?);
-    let whom = meant(&source, &mut client, user, &tags)?;
-    let found = now(users::places(&mut client, &whom, tags, false))?;
+    let hosts = client.hosts()?;
+    let whom = meant(&source, &mut client, user, &users::wanted_tags(tag, &hosts))?;
+    // A hash has no home.
+    let is_name = |it: &UserTag| !matches!(whom, User::Hash(hash) if hash != it.hash);
+    let home = now(users::home(&mut client, user))?.filter(is_name);
+    if let Some(home) = &home {
+        name_obstacles(home);
+    }
+    let whom = home.as_ref().map_or(whom, |it| User::Hash(it.hash));
+    let (whom, tags) = ((&whom, home.as_ref()), (tag, &hosts[..]));
+    let found = now(users::places_at_home(&mut client, whom, tags, false))?;
     let text = |ip: Option<IpAddr>| ip.map(ip_text);
     let rows: Vec<_> = found
         .iter()

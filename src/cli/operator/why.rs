@@ -14,6 +14,7 @@ use homing_api::documents::Why;
 use homing_api::operator::why;
 use homing_api::requests::RingWhy;
 use homing_api::ring_report::RingReport;
+use homing_api::user_tag::TagSource;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{FAILED, FailureRow};
 
@@ -178,6 +179,22 @@ fn line(it: &FailureRow) -> String {
     )
 }
 
+/// Where the tag comes from, and the suspension. Without a map a tag that only was asked about needs no line.
+fn home_lines(why: &Why) -> Vec<(&'static str, String)> {
+    let (home, mut lines) = (why.home.clone().unwrap_or_default(), Vec::new());
+    if home.has_map || why.tag_from == TagSource::AuthService {
+        lines.push(("tag from", why.tag_from.text(home.has_map).to_owned()));
+    }
+    lines.extend(home.map_error.map(|it| ("map error", it)));
+    if let Some((since, reason)) = home.suspended_since.zip(home.suspension) {
+        lines.push((
+            "suspended",
+            format!("since {}: {reason}", output::time(since)),
+        ));
+    }
+    lines
+}
+
 /// Lines of name and value. `room`: columns of the terminal; `None` when it is none.
 fn text(why: &Why, room: Option<usize>) -> String {
     let state = why.current_state.unwrap_or("no longer in the list");
@@ -201,8 +218,9 @@ fn text(why: &Why, room: Option<usize>) -> String {
                 why.tag.clone()
             },
         ),
-        ("current", current),
     ];
+    pairs.extend(home_lines(why));
+    pairs.push(("current", current));
     pairs.extend(
         why.last_refresh
             .map(|it| ("last refresh", output::time(it))),

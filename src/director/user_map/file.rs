@@ -15,6 +15,7 @@ use homing_net::threads::{self, Cpus};
 use homing_settings::Config;
 use homing_settings::user_map::UserMapSource;
 use homing_user_table::homes::{MapResult, UserMap};
+use homing_wire::home::MapLine;
 use homing_wire::text;
 use homing_wire::words::counted;
 
@@ -146,6 +147,10 @@ impl UserMap for MapFile {
 
     fn look_up(&self, mailbox: &[u8]) -> Option<MapResult> {
         Some(Ok(self.table.tag_of(mailbox).map(Box::from)))
+    }
+
+    fn line(&self, mailbox: &[u8]) -> Option<MapLine> {
+        Some(self.table.home_of(mailbox)?.0)
     }
 }
 

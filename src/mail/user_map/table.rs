@@ -1,5 +1,6 @@
 //! The entries of a map file in memory. An entry takes its name and nine bytes.
 
+use homing_wire::home::MapLine;
 use siphasher::sip::SipHasher13;
 
 use super::{EVERYBODY, KnownTags, LineFault, MapFault, domain, written};
@@ -81,15 +82,21 @@ impl MapTable {
     ///
     /// `mailbox` need not be in its one form: Dovecot's auth has rules of its own.
     pub fn tag_of(&self, mailbox: &[u8]) -> Option<&[u8]> {
-        self.find(mailbox).or_else(|| {
+        Some(self.home_of(mailbox)?.1)
+    }
+
+    /// The same, with the kind of the line.
+    pub fn home_of(&self, mailbox: &[u8]) -> Option<(MapLine, &[u8])> {
+        let line = |kind, name: &[u8]| Some((kind, self.find(name)?));
+        line(MapLine::Mailbox, mailbox).or_else(|| {
             let key = key(&self.rules, mailbox);
             let own = if key == mailbox {
                 None
             } else {
-                self.find(&key)
+                line(MapLine::Mailbox, &key)
             };
-            own.or_else(|| self.find(domain(&key)?))
-                .or_else(|| self.find(EVERYBODY))
+            own.or_else(|| line(MapLine::Domain, domain(&key)?))
+                .or_else(|| line(MapLine::Everybody, EVERYBODY))
         })
     }
 

@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::user_tags::AwaitsTag;
 use super::{AdminIo, SessionWatch, Setup};
 use crate::lazy_thread::LazyThread;
 use homing_api::requests::ApiRequest;
+use homing_api::user_tag::UserTag;
 use homing_api::{Response, SessionCount, Uncounted, UserList, Whose, rows};
 use homing_core::availability::Availability;
 use homing_core::ring::Ticket;
@@ -38,6 +40,8 @@ pub enum Message {
     Counted(Ticket, Vec<HistogramRow>),
     /// Whether everybody can log in.
     Availability(Ticket, Availability),
+    /// What `user_map` says of a user, and what has waited for that.
+    Tag(Ticket, Box<(UserTag, AwaitsTag)>),
     /// What was asked for cannot be had.
     Failed(Ticket),
     /// The settings' backends.
@@ -187,6 +191,7 @@ impl AdminIo {
                 Message::Availability(ticket, availability) => {
                     self.complete(ticket, Response::Logins(rows::logins(&availability)));
                 }
+                Message::Tag(ticket, found) => self.tag_found(ticket, &found.0, found.1),
                 Message::Failed(ticket) => self.failed(ticket),
                 Message::Configured(configured) => {
                     for ticket in self.jobs.settings_are_read() {

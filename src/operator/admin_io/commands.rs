@@ -5,6 +5,7 @@
 use std::net::IpAddr;
 
 use super::handlers::Handlers;
+use super::user_tags::{AwaitsTag, name_without_tag};
 use super::{AdminIo, SessionWatch, Setup};
 use homing_api::documents::lossy;
 use homing_api::requests::{ApiRequest, ApiResult};
@@ -18,11 +19,23 @@ use homing_director::messages::{health, ring};
 use homing_mail::name::hashed;
 use homing_net::clock;
 use homing_settings::mail::serves_only_mail;
-use homing_wire::admin::{Command, Fact, MAIL_ONLY, Reply};
+use homing_wire::admin::{Command, Fact, HOMES, MAIL_ONLY, Reply};
 
 impl AdminIo {
     /// `words`: the command as the log shows it.
     pub(super) fn begin(&mut self, id: u32, command: Command, words: &str) {
+        let has_map = || self.setup.daemon.user_table.homes.map().is_some();
+        match name_without_tag(&command)
+            .filter(|_| has_map())
+            .map(Vec::from)
+        {
+            Some(name) => self.find_tag(id, &name, AwaitsTag::Command(command, words.to_owned())),
+            None => self.carry_out(id, command, words),
+        }
+    }
+
+    /// A command that needs nothing more of `user_map`.
+    pub(super) fn carry_out(&mut self, id: u32, command: Command, words: &str) {
         let response = match command {
             Command::HostList => self.hosts(),
             Command::HealthList => self.health(),
@@ -130,6 +143,9 @@ impl AdminIo {
                 refused => self.respond(id, Response::Api(refused)),
             };
         }
+        if let ApiRequest::FindTag(request) = &request {
+            return self.find_tag(id, request.user.as_bytes(), AwaitsTag::Request);
+        }
         match request.is_for_ring() {
             true => self.ask_ring(id, request),
             false => self.respond(id, Response::Api(self.handle(id, request, words))),
@@ -222,6 +238,10 @@ impl AdminIo {
         let mut facts = rows::facts(hash, known, failed);
         if hash.0 == 0 && serves_only_mail(&self.setup.daemon.user_table.config().load()) {
             facts.push((MAIL_ONLY.to_owned(), "yes".to_owned()));
+        }
+        let user_table = &self.setup.daemon.user_table;
+        if hash.0 == 0 && !user_table.homes.is_idle(&user_table.snapshot()) {
+            facts.push((HOMES.to_owned(), "yes".to_owned()));
         }
         self.look_up(hash, tag, facts)
     }

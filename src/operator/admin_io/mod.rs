@@ -10,6 +10,7 @@
 //! | `ring_queries` | requests that go to all directors |
 //! | `suspensions`, `homes_query` | suspended users; what this director says about the homes of some users |
 //! | `sessions` | how many sessions somebody has |
+//! | `user_tags` | commands that need the tag of a user's home |
 //! | [`admin_thread`] | the thread, and what others tell it |
 //!
 //! One thread has a driver, from which everything comes: listeners, connections, and messages
@@ -26,6 +27,7 @@ mod jobs;
 mod ring_queries;
 mod sessions;
 mod suspensions;
+mod user_tags;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;

@@ -84,7 +84,8 @@ fn count_own(
     is_elsewhere: impl Fn(UserHash, IpAddr) -> bool,
 ) {
     let mut own = match whose {
-        Whose::User(hash, _) => proxy.sessions.of_hash(*hash),
+        Whose::User(hash, Some(home)) => proxy.placed_beside(*hash, *home),
+        Whose::User(hash, None) => proxy.sessions.of_hash(*hash),
         // However it was typed.
         Whose::Name(name) => proxy.sessions.of_name(name),
         Whose::Backend(backend) => proxy.sessions.at_backend(*backend),

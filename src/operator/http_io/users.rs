@@ -95,7 +95,7 @@ pub(super) async fn hash(call: Call) -> Answer {
     let hash = hash.map_err(|_| Problem::bad("a user hash is a number of 32 bits"))?;
     let limit = call.limit()?;
     let behind = call.number("cursor")?.unwrap_or(0);
-    let places = places_of(&call, text, UserHash(hash)).await?;
+    let places = places_of(&call, (text, false), UserHash(hash)).await?;
     let names = match call.said("names")?.unwrap_or(true) {
         false => None,
         true => {
@@ -169,12 +169,21 @@ fn hash_of(call: &Call, user: &str) -> UserHash {
     snapshot.username_hash.hash(&name, &mut Vec::new())
 }
 
-/// Where a user is, under each tag that is asked for. `name`: what it was asked for by.
-async fn places_of(call: &Call, name: &str, hash: UserHash) -> Result<Vec<UserLocation>, Problem> {
+/// Where a user is, under each tag that is asked for. `name`: what it was asked for by. Only a login name has a home.
+async fn places_of(
+    call: &Call,
+    (name, is_login): (&str, bool),
+    hash: UserHash,
+) -> Result<Vec<UserLocation>, Problem> {
     let mut director = call.director().await?;
     let hosts = director.hosts().await?;
-    let tags = users::wanted_tags(call.query("tag"), &hosts);
-    let found = users::places(&mut director, &User::Hash(hash.0), tags, false).await?;
+    let home = match is_login {
+        true => users::home(&mut director, name).await?,
+        false => None,
+    };
+    let whom = (&User::Hash(hash.0), home.as_ref());
+    let found =
+        users::places_at_home(&mut director, whom, (call.query("tag"), &hosts), false).await?;
     let place = |(tag, row, _): &users::Found| UserLocation::of(name, tag, row);
     Ok(found.iter().map(place).collect())
 }
@@ -185,7 +194,7 @@ pub(super) async fn places(call: Call) -> Answer {
     json(&doc::UserPlaces {
         user: user.to_owned(),
         hash: hash.0,
-        places: places_of(&call, user, hash).await?,
+        places: places_of(&call, (user, true), hash).await?,
     })
 }
 

@@ -20,6 +20,7 @@ use homing_core::snapshot::Snapshot;
 use homing_core::{Mono, UserHash, UserKey};
 use homing_mail::name::Rules;
 use homing_net::clock;
+use homing_user_table::UserTable;
 use parking_lot::Mutex;
 
 use crate::backend_turns::BackendTurns;
@@ -63,6 +64,7 @@ pub struct Registry {
     next_number: AtomicU64,
     /// By thread.
     threads: OnceLock<Vec<CommandQueue>>,
+    user_table: OnceLock<Arc<UserTable>>,
     /// The state of the certificates for clients.
     pub certificates: ArcSwap<CertificateStatus>,
     /// Users whose sessions were quiet and are about to end, and until when that counts.
@@ -206,15 +208,9 @@ impl Registry {
 
     /// Ends the sessions that the ring means, and returns them. The kick is complete when they are gone.
     pub fn kick(&self, kick: &Kick) -> Vec<Weak<LiveSession>> {
-        // A move does not mean sessions whose backend the ring has not chosen.
-        let placed = |hash, home| {
-            let mut all = self.sessions.of_hash(hash);
-            all.retain(|it| it.about.tag.is_some() && Some(it.about.backend) != home);
-            all
-        };
         let meant = match kick {
-            Kick::Moved(key) => placed(key.hash, None),
-            Kick::Hash(hash, home) => placed(*hash, Some(*home)),
+            Kick::Moved(key) => self.placed(key.hash, |_| Some(key.tag)),
+            Kick::Hash(hash, home) => self.placed_beside(*hash, *home),
             // A cut delivery may come twice, and a cut command goes on unseen at its backend.
             Kick::User(name) => {
                 if !self.knows_all_tasks() {

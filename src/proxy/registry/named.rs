@@ -2,15 +2,52 @@
 //!
 //! The user hash will not do. It collides at a large site, and with `director_username_hash = %d` a domain shares it.
 
+use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
+use homing_core::snapshot::Snapshot;
+use homing_core::{TagId, UserHash};
+use homing_user_table::UserTable;
 use homing_user_table::homes::UserMap;
 
 use super::session::GracefulEnd;
 use super::{LiveSession, Registry};
 
 impl Registry {
+    /// Only the first call counts.
+    pub(crate) fn attach_user_table(&self, user_table: &Arc<UserTable>) {
+        let _ = self.user_table.set(Arc::clone(user_table));
+    }
+
+    /// The sessions that a move of this hash means: not those whose backend the ring has not chosen.
+    ///
+    /// With a `user_map` only those under the move's `tag`, if that is known. The others belong to another name, or to a
+    /// user who has been migrated, and whose entry at the old home has not expired yet.
+    pub(super) fn placed(
+        &self,
+        hash: UserHash,
+        tag: impl FnOnce(&Snapshot) -> Option<TagId>,
+    ) -> Vec<Arc<LiveSession>> {
+        let table = self.user_table.get().filter(|it| it.homes.map().is_some());
+        let snapshot = table.map(|it| it.snapshot());
+        let meant = snapshot.as_deref().and_then(|it| Some((it, tag(it)?)));
+        let is_meant = |own: &[u8]| meant.is_none_or(|(it, tag)| it.tag(own) == Some(tag));
+        let mut all = self.sessions.of_hash(hash);
+        all.retain(|it| it.about.tag.as_deref().is_some_and(is_meant));
+        all
+    }
+
+    /// The sessions that a move of this hash to `home` ends.
+    pub fn placed_beside(&self, hash: UserHash, home: IpAddr) -> Vec<Arc<LiveSession>> {
+        let mut all = self.placed(hash, |snapshot| {
+            let mut backends = snapshot.backends.iter().flatten();
+            Some(backends.find(|it| it.ip == home)?.shown.tag)
+        });
+        all.retain(|it| it.about.backend != home);
+        all
+    }
+
     /// Counts the sessions and tasks of exactly this mailbox. `ends`: the sessions end gracefully; tasks finish by
     /// themselves. A second call ends nothing twice.
     ///

@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use homing_core::user_hash::Template;
@@ -5,6 +6,7 @@ use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
 use homing_mail::scanner::Activity;
 use homing_net::mailbox::Mailbox;
+use homing_user_table::homes::{MapResult, UserMap};
 
 use super::index::SHARDS;
 use super::*;
@@ -284,4 +286,103 @@ fn a_kick_spares_a_task_and_a_move_ends_it_at_once() {
     assert!(registry.is_quiet(ann, true));
     registry.kick(&Kick::Hash(ann, [10, 0, 0, 2].into()));
     assert!(matches!(kicks()[..], [(1, kick)] if kick.key == 4 && !kick.is_graceful));
+}
+
+/// A map of two lines at most: the tag of `ann`, and that of everybody else.
+struct TwoLines(Option<&'static str>, &'static str);
+
+impl UserMap for TwoLines {
+    fn digest(&self) -> u64 {
+        hash(&format!("{:?} {}", self.0, self.1)).into()
+    }
+
+    fn look_up(&self, mailbox: &[u8]) -> Option<MapResult> {
+        let tag = if mailbox == b"ann" {
+            self.0
+        } else {
+            Some(self.1)
+        };
+        Some(Ok(tag.map(|it| it.as_bytes().into())))
+    }
+}
+
+fn at_tag(user: &str, tag: &str) -> SessionInfo {
+    let tag = Some(tag.as_bytes().into());
+    SessionInfo {
+        tag,
+        ..about(user, hash(user), 1)
+    }
+}
+
+#[test]
+fn sessions_end_gracefully_and_once_by_the_full_name_of_their_mailbox() {
+    let (registry, kicks) = with_threads();
+    let named = |user: &str, mailbox: &'static str| {
+        let about = SessionInfo {
+            follows_rules: false,
+            hash: UserHash(hash("ann")),
+            ..at_tag(user, "old")
+        };
+        let (command, mailbox) = (None, Some(mailbox.as_bytes()));
+        (about, Extras { command, mailbox })
+    };
+    let unplaced = |is_relayed| SessionInfo {
+        tag: None,
+        is_relayed,
+        ..at_tag("ann", "")
+    };
+    let usual = [
+        at_tag("ANN", "old"),
+        at_tag("ann", "new"),
+        unplaced(false),
+        unplaced(true),
+    ];
+    let all = usual.map(|it| (it, Extras::default())).into_iter();
+    let all = all.chain([named("alias", "ann"), named("ann", "twin")]);
+    let enter = |(key, it)| registry.enter_with((0, key), it, "SID", Mono(5));
+    let _sessions = Vec::from_iter((0..).zip(all).map(enter));
+    let _task = purge(&registry, "ann").unwrap();
+    let ended = || {
+        let all = kicks().into_iter().inspect(|it| assert!(it.1.is_graceful));
+        BTreeSet::from_iter(all.map(|it| it.1.key))
+    };
+    assert_eq!(
+        (registry.end_named(b"ann", None, false), ended()),
+        (5, [].into())
+    );
+    assert_eq!(
+        (registry.end_named(b"ann", Some(b"new"), true), ended()),
+        (3, [0, 4].into())
+    );
+    assert_eq!(
+        (registry.end_named(b"ann", None, true), ended()),
+        (5, [1, 2].into())
+    );
+    registry.set_misses_tasks(true);
+    assert_eq!(registry.end_named(b"nobody", None, true), 1);
+}
+
+#[test]
+fn a_new_map_ends_in_portions_only_sessions_that_the_old_one_has_placed() {
+    let (registry, kicks) = with_threads();
+    let users = [
+        ("ann", "old"),
+        ("ben", "old"),
+        ("cy", "old"),
+        ("tagged", "gold"),
+    ];
+    let enter = |(key, (user, tag))| registry.enter((0, key), at_tag(user, tag), "SID", Mono(5));
+    let _sessions = Vec::from_iter((0..).zip(users).map(enter));
+    let (first, second) = (TwoLines(Some("old"), "old"), TwoLines(None, "new"));
+    registry.map_changed(Some(&first), Some(&second));
+    // Ann is back before her turn.
+    registry.map_changed(Some(&second), Some(&TwoLines(Some("old"), "new")));
+    let ended = [1, 1, 9].map(|most| {
+        registry.end_rehomed(most);
+        kicks().pop().map(|it| it.1.key)
+    });
+    assert!(
+        matches!(ended, [Some(1), Some(2), None] | [Some(2), Some(1), None]),
+        "{ended:?}"
+    );
 }

@@ -20,8 +20,9 @@ use parking_lot::Mutex;
 use homing_core::homes::MapAgreement;
 use homing_core::records::RecordKind;
 use homing_core::snapshot::Snapshot;
+use homing_wire::home::MapLine;
 use questions::Questions;
-pub use search::{HomeRefusal, HomeSearch, HomeStatus, is_suspended};
+pub use search::{HomeRefusal, HomeSearch, HomeStatus, suspension};
 
 /// Tells a thread that it has work. Any thread may call it.
 pub type Wake = Arc<dyn Fn() + Send + Sync>;
@@ -47,7 +48,12 @@ pub trait UserMap: Send + Sync {
     /// By the mailbox, then its domain, then `*`. `None`: only [`UserMap::ask`] can tell.
     fn look_up(&self, mailbox: &[u8]) -> Option<MapResult>;
 
-    /// The same for any map. It never blocks, and calls `done` within a timeout.
+    /// Which line gives that answer. `None`: there is none, or the map has no lines.
+    fn line(&self, _mailbox: &[u8]) -> Option<MapLine> {
+        None
+    }
+
+    /// As [`UserMap::look_up`], for any map. It never blocks, and calls `done` within a timeout.
     fn ask(&self, mailbox: &[u8], done: Box<dyn FnOnce(MapResult) + Send>) {
         done(self.look_up(mailbox).unwrap_or(Ok(None)));
     }

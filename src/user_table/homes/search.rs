@@ -8,7 +8,7 @@ use super::questions::AnswerSlot;
 use super::{MapFailure, MapResult, UserMap, Wake};
 use crate::{UserTable, keys_of};
 use homing_core::homes::{HomeVerdict, MapAgreement, NO_MAP, Unsupported};
-use homing_core::records::RecordKind;
+use homing_core::records::{Record, RecordKind};
 use homing_core::snapshot::Snapshot;
 use homing_core::users::shard_of;
 use homing_core::{Mono, UserHash};
@@ -72,10 +72,11 @@ impl From<HomeRefusal> for HomeFailure {
     }
 }
 
-/// Whether a mailbox is suspended. An auth service may name it with capitals, which the operator's name has lost.
-pub fn is_suspended(mailbox: &[u8], snapshot: &Snapshot) -> bool {
-    let has = |name: &[u8]| snapshot.records.get(RecordKind::Suspension, name).is_some();
-    has(mailbox) || mailbox.iter().any(u8::is_ascii_uppercase) && has(&mailbox.to_ascii_lowercase())
+/// The suspension of a mailbox. An auth service may name it with capitals, which the operator's name has lost.
+pub fn suspension<'s>(mailbox: &[u8], snapshot: &'s Snapshot) -> Option<&'s Record> {
+    let get = |name: &[u8]| snapshot.records.get(RecordKind::Suspension, name);
+    let has_capitals = mailbox.iter().any(u8::is_ascii_uppercase);
+    get(mailbox).or_else(|| has_capitals.then(|| get(&mailbox.to_ascii_lowercase()))?)
 }
 
 enum SearchStep {
@@ -147,7 +148,7 @@ impl HomeSearch {
         now: Mono,
     ) -> Result<bool, HomeRefusal> {
         let (homes, records) = (&table.homes, &snapshot.records);
-        if is_suspended(&self.mailbox, snapshot) {
+        if suspension(&self.mailbox, snapshot).is_some() {
             return Err(HomeRefusal::Suspended);
         }
         // A whole migration may lie between two polls, so a change of the records counts too.

@@ -50,6 +50,8 @@ pub const CONFIRMS: &str = "confirms";
 pub const REQUESTS: &str = "requests";
 /// A fact of user hash 0: the director serves mail clients, and has no listener for Dovecot's processes.
 pub const MAIL_ONLY: &str = "mail only";
+/// A fact of user hash 0: the director has a `user_map` or a suspension, and answers the request `FindTag`.
+pub const HOMES: &str = "homes";
 
 /// What an operator wants of the mail proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -70,7 +70,7 @@ impl Reply {
 }
 
 /// The answer to USER-LOOKUP.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LookupRow {
     /// Where the user is, and when it will be forgotten; `None`: it is unknown.
     pub current: Option<(IpAddr, u64)>,
