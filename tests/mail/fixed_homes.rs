@@ -462,7 +462,7 @@ fn names_of_an_auth_service_stay_exact_through_an_upgrade_and_with_one_hash_for_
             ("cy@x", String::new()),
             ("gold@y", "director_tag=new".to_owned()),
             ("named@y", format!("host={old}")),
-            ("homeless@y", "pass=other".to_owned()),
+            ("homeless@y", "master=admin pass=other".to_owned()),
         ];
         start_auth(&site, users.into());
         site.set("mail_auth", "\"dovecot\"")

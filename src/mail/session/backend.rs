@@ -46,8 +46,7 @@ impl Session {
         };
         let context = back.context();
         let skips_auth = self.policy.skips_smtp_auth && !self.manner.needs_smtp_auth;
-        let is_final = |grant| skips_auth && self.is_final(grant);
-        quirks.needs_no_login |= login.grant.as_deref().is_some_and(is_final);
+        quirks.needs_no_login |= skips_auth && login.is_proven;
         context.is_auth_kept = skips_auth && !quirks.needs_no_login;
         if self.manner.speaks_as_client {
             context.backend.speak_as_client();

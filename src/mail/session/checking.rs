@@ -65,7 +65,9 @@ impl Session {
 
     /// Whether the service has left no check of the client's password to the backend. An nginx auth server never does.
     /// Dovecot's answer to a proxy hides `nopassword`, so only a master password shows it.
-    pub(super) fn is_final(&self, grant: &Grant) -> bool {
+    ///
+    /// Only while the login still has the client's own credentials.
+    fn is_final(&self, grant: &Grant) -> bool {
         let given = &grant.credentials;
         // After a master login Dovecot repeats the master user and the password that the client has sent.
         let is_repeated = self
@@ -206,7 +208,7 @@ impl Session {
         let Some(login) = &mut self.login else {
             return;
         };
-        login.is_proven = is_final || login.credentials.password() != grant.credentials.password();
+        login.is_proven = is_final;
         login.mailbox = match &grant.mailbox {
             Mailbox::Typed(name) => self.policy.names.mailbox(name),
             Mailbox::Known(name) => self.policy.names.without_master(name),
