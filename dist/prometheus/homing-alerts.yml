@@ -154,6 +154,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: no backend of the tag '{{ $labels.tag }}' takes users"
           description: "All are down or have no weight: new users of that tag wait and fail."
+      - alert: HomingTagFailedOver
+        expr: max by (tag) (homing_tag_failed_over) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tag {{ $labels.tag }} has failed over to its standby"
+          description: "It has no reserve now. Bring the primary's copy up to date, then run homing failback {{ $labels.tag }}."
       - alert: HomingBackendFailsCheck
         expr: max by (backend, tag, check) (homing_backend_check_up) == 0
         for: 1m

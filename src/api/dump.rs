@@ -381,6 +381,7 @@ mod tests {
             tag: tag.as_bytes().to_vec(),
             down,
             last_updown_change: 5,
+            role: None,
         }
     }
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use homing_wire::admin::Host;
+use homing_wire::admin::{Host, PairRole};
 
 /// Whether a backend gets new users.
 pub fn takes_users(host: &Host) -> bool {
-    !host.down && host.vhosts > 0
+    !host.down && host.vhosts > 0 && PairRole::serves(host.role)
 }
 
 /// The tags of which a backend takes new users. The empty one stands for backends without a tag.

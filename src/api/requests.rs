@@ -95,6 +95,8 @@ requests! {
         "Reads the file of user_map again if it has changed. It does not wait: ask until is_loading is false.";
     FindTag -> UserTag: Get "/api/v1/users/{user}/tag",
         "The tag that this director's user_map gives a user, and whether the user is suspended.";
+    Failback -> Completed: Post "/api/v1/tags/{tag}/failback",
+        "Gives a tag that has failed over back to its primaries. Their copy of the mail must be current.";
     RingSessions -> RingReport: Get "/api/v1/ring/sessions" ? [USER, BACKEND, LIMIT_EACH],
         "Sessions of mail clients at all proxies of the ring. Names the directors that have not answered within 3 s.";
     RingWhy -> RingReport: Get "/api/v1/ring/why" ? [USER],
@@ -244,6 +246,14 @@ pub struct UserMapStatus {
     pub is_loading: bool,
     /// Why the last map was refused; null: it is in force.
     pub refusal: Option<String>,
+}
+
+/// Ends a failover. All sessions at the standby end before one begins at a primary.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Failback {
+    /// The tag that has failed over.
+    pub tag: String,
 }
 
 /// The reply to a change that has nothing more to report.

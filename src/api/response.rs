@@ -217,6 +217,9 @@ impl From<&Answer> for Response {
             Answer::Failed(RequestError::Record(error)) => {
                 return Response::Text(error.to_string());
             }
+            Answer::Failed(RequestError::Failback(error)) => {
+                return Response::Text(error.to_string());
+            }
             Answer::Failed(RequestError::Order(error)) => match error {
                 OrderError::Backend(BackendError::Unknown(_))
                 | OrderError::UnknownDirector

@@ -54,6 +54,7 @@ mod tests {
             tag: tag.into(),
             down,
             last_updown_change: 0,
+            role: None,
         }
     }
 

@@ -15,6 +15,7 @@
 //! | [`host_names`] | what becomes of backends whose host name has other addresses |
 //! | [`health`] | which backends do not work, and what is ordered then |
 //! | [`hash_ring`] | which backend a new user gets |
+//! | [`pairs`] | which side of a tag with a standby serves |
 //! | [`admission`] | how many new users are let in |
 //! | [`snapshot`] | what every lookup reads: backends, rings, ring state |
 //! | [`expiry`] | when a user is forgotten |
@@ -52,6 +53,7 @@ pub mod log_limit;
 pub mod lookup;
 pub mod members;
 pub mod moves;
+pub mod pairs;
 pub mod parking;
 pub mod records;
 pub mod ring;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::expiry::Expiry;
 use super::hash_ring::HashRing;
+use super::pairs::PairRole;
 use super::{BackendSlot, TagId, UserKey, Wall};
 use crate::homes::HomesState;
 use crate::records::Records;
@@ -27,7 +28,7 @@ pub struct BackendView {
     pub shown: BackendState,
 }
 
-/// What lookups do not need of a backend, but operators want to see.
+/// The state of a backend. Lookups need only its role, and whether its tag is switching.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BackendState {
     /// Tag whose users it serves.
@@ -42,6 +43,10 @@ pub struct BackendState {
     pub ordered: Wall,
     /// When its users were last forgotten; 0: never.
     pub emptied: Wall,
+    /// `None`: its tag has no standby.
+    pub role: Option<PairRole>,
+    /// Its tag changes between primaries and standby: all logins wait.
+    pub is_switching: bool,
 }
 
 /// Tags by name. The hash is seeded, so that nobody can choose names that collide.
@@ -128,6 +133,16 @@ impl RingState {
         }
     }
 
+    /// That of a director that starts now. `is_ring`: there are others, which it has not met yet.
+    pub fn at_start(is_ring: bool, now: Wall) -> RingState {
+        RingState {
+            handshaked: !is_ring,
+            synced: !is_ring,
+            sync_since: (!is_ring).then_some(now),
+            ..RingState::alone()
+        }
+    }
+
     /// That of a snapshot.
     pub fn of(snapshot: &Snapshot) -> RingState {
         RingState {
@@ -161,6 +176,24 @@ impl Snapshot {
     /// Whether `slot` names a backend.
     pub fn has_backend(&self, slot: BackendSlot) -> bool {
         matches!(self.backends.get(usize::from(slot.0)), Some(Some(_)))
+    }
+
+    /// Whether `slot` names a backend that may have users. Of a tag with a standby only one side may.
+    #[inline]
+    pub fn serves(&self, slot: BackendSlot) -> bool {
+        let backend = self.backend(slot);
+        backend.is_some_and(|it| PairRole::serves(it.shown.role))
+    }
+
+    /// Whether `slot` names a backend of the other side.
+    pub fn is_idle(&self, slot: BackendSlot) -> bool {
+        self.has_backend(slot) && !self.serves(slot)
+    }
+
+    /// See [`BackendState::is_switching`].
+    #[inline]
+    pub fn is_switching(&self, slot: BackendSlot) -> bool {
+        self.backend(slot).is_some_and(|it| it.shown.is_switching)
     }
 
     /// The host name of a backend, if it was configured by one.

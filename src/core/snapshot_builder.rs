@@ -1,14 +1,16 @@
 //! What is decided once for all cores: the backends, and the snapshot that lookups read.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::backends::{BackendError, Backends, NewBackend};
+use super::backends::{Backend, BackendError, Backends, NewBackend};
 use super::expiry::Expiry;
 use super::hash_ring::{HashRing, Usable};
 use super::homes::HomesState;
 use super::ip_text::ip_text;
 use super::lookup::suffix;
+use super::pairs::{PairRole, Pairs, Standbys, pairs};
 use super::records::Records;
 use super::snapshot::{BackendState, BackendView, RingState, Snapshot, TagIds, tag_ids};
 use super::state::SavedBackend;
@@ -55,6 +57,11 @@ pub struct SnapshotBuilder {
     drains: Arc<[Drain]>,
     records: Arc<Records>,
     homes: HomesState,
+    standbys: Standbys,
+    /// What snapshots show of `standbys` and `records`.
+    pairs: Pairs,
+    /// Tags whose logins wait.
+    switching: BTreeSet<Box<[u8]>>,
     /// What snapshots show of `backends`; `None`: they have changed since.
     shown: Option<Shown>,
     /// The hash rings that were made last, and what of.
@@ -98,6 +105,9 @@ impl SnapshotBuilder {
             drains: Arc::default(),
             records: Arc::default(),
             homes: HomesState::default(),
+            standbys: Standbys::new(),
+            pairs: Pairs::new(),
+            switching: BTreeSet::new(),
             shown: None,
             rings: Arc::default(),
             usable: Vec::new(),
@@ -166,6 +176,50 @@ impl SnapshotBuilder {
     pub(super) fn set_homes(&mut self, homes: HomesState) {
         self.homes = homes;
         self.shown = None;
+    }
+
+    /// With the `standby` settings of a start. The records of its file must be there already.
+    #[must_use]
+    pub fn with_standbys(mut self, standbys: Standbys) -> SnapshotBuilder {
+        self.set_standbys(standbys);
+        self.update_pairs();
+        self
+    }
+
+    pub(super) fn standbys(&self) -> &Standbys {
+        &self.standbys
+    }
+
+    /// They count from the next [`SnapshotBuilder::update_pairs`] on.
+    pub(super) fn set_standbys(&mut self, standbys: Standbys) {
+        self.standbys = standbys;
+    }
+
+    pub(super) fn pairs(&self) -> &Pairs {
+        &self.pairs
+    }
+
+    /// Follows the settings and the records. Returns the tags whose sides have changed.
+    pub(super) fn update_pairs(&mut self) -> BTreeSet<Box<[u8]>> {
+        let before = std::mem::replace(&mut self.pairs, pairs(&self.standbys, &self.records));
+        let all = before.keys().chain(self.pairs.keys());
+        let changed = all.filter(|tag| before.get(*tag) != self.pairs.get(*tag));
+        let changed: BTreeSet<_> = changed.cloned().collect();
+        if !changed.is_empty() {
+            self.shown = None;
+        }
+        changed
+    }
+
+    pub(super) fn set_switching(&mut self, tags: BTreeSet<Box<[u8]>>) {
+        self.switching = tags;
+        self.shown = None;
+    }
+
+    /// `None`: its tag has no standby.
+    pub(super) fn role(&self, backend: &Backend) -> Option<PairRole> {
+        let pair = self.pairs.get(self.backends.tag_name(backend.tag))?;
+        Some(pair.role(backend.ip))
     }
 
     /// What it has of the settings.
@@ -238,7 +292,12 @@ impl SnapshotBuilder {
 
     /// The hash rings of all tags. Only the points of backends that have changed are computed.
     fn rings(&mut self) -> Arc<[HashRing]> {
-        let usable = self.backends.all_usable();
+        let mut usable = self.backends.all_usable();
+        for (tag, pair) in &self.pairs {
+            if let Some(tag) = self.backends.tag_id(tag) {
+                usable[usize::from(tag.0)].retain(|it| PairRole::serves(Some(pair.role(it.0))));
+            }
+        }
         if usable != self.usable {
             let none = (HashRing::default(), Vec::new());
             let rings = usable.iter().enumerate().map(|(tag, after)| {
@@ -277,6 +336,8 @@ impl SnapshotBuilder {
                     last_updown_change: backend.last_updown_change,
                     ordered: backend.ordered,
                     emptied: backend.emptied,
+                    role: self.role(backend),
+                    is_switching: self.switching.contains(self.backends.tag_name(backend.tag)),
                 },
             });
         }

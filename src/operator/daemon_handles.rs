@@ -73,6 +73,7 @@ impl DaemonHandles {
             has_left: self.mail.presence.is_open() == Some(false),
             serves_lookups: self.cores.connections() > 0,
             map_refusal: self.user_map.status().refusal,
+            standbys: homing_core::availability::of_standbys(&snapshot, view.as_ref()),
             no_quorum: self.health.no_quorum(),
             unreachable: timed_out.into_iter().map(unreachable).collect(),
             certificates: Vec::from_iter(self.mail.certificates.load().warnings.clone()),

@@ -51,6 +51,7 @@ mod replay;
 mod restarts;
 mod senders;
 mod service;
+mod standby;
 mod submission;
 mod supervised;
 mod tags;

@@ -1260,6 +1260,18 @@ tests:
         eval_time: 25m
         exp_samples:
           - {labels: '{alertname="HomingMailSessionsMisplaced"}', value: 1}
+  - name: HomingTagFailedOver
+    interval: 1m
+    input_series:
+      - {series: 'homing_tag_failed_over{job="homing",instance="d1:8080",tag="pair"}', values: '0x20 1x40'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="HomingTagFailedOver"}', value: 1}
   - name: HomingProxyLeft
     interval: 1m
     input_series:

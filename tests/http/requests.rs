@@ -104,6 +104,34 @@ fn leave_closes_the_mail_listener_and_join_opens_it() {
 }
 
 #[test]
+fn a_failover_shows_in_backends_and_metrics_until_the_failback() {
+    let stage = Stage::with_pair();
+    let post = |path: &str| stage.admin("POST", &format!("/api/v1/{path}"), "");
+    let shows = |role: &str, failed_over: u8| {
+        assert_eq!(stage.get("/api/v1/backends/127.61.0.12")["role"], role);
+        let metrics = stage.admin("GET", "/metrics", "").expect(200).body;
+        let standby = "{backend=\"127.61.0.12\",tag=\"pair\"}";
+        for line in [
+            format!("homing_tag_failed_over{{tag=\"pair\"}} {failed_over}"),
+            format!("homing_backend_in_service{standby} {failed_over}"),
+            format!("homing_backend_standby{standby} 1"),
+        ] {
+            assert!(metrics.contains(&line), "{line}: {metrics}");
+        }
+    };
+    shows("standby", 0);
+    post("tags/other/failback").expect(404);
+    post("tags/pair/failback").expect(409);
+    post("backends/127.61.0.11/down").expect(200);
+    post("tags/pair/failback").expect(409);
+    post("backends/127.61.0.11/up").expect(200);
+    shows("active-standby", 1);
+    let done = post("tags/pair/failback").expect(200).json();
+    assert_eq!(done, json!({ "state": "done" }));
+    shows("standby", 0);
+}
+
+#[test]
 fn a_wrong_request_is_a_problem_with_a_cause() {
     let stage = Stage::start();
     let ban = "/api/v1/bans/192.0.2.7";

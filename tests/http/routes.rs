@@ -10,6 +10,7 @@ pub fn filled(path: &str) -> String {
     path.replace("{address}", "127.61.0.11")
         .replace("{user}", "user1")
         .replace("{hash}", "7")
+        .replace("{tag}", "pair")
         .replace("{network}", "192.0.2.0%2F24")
 }
 
@@ -144,6 +145,10 @@ fn every_answer_is_as_it_is_described() {
     for (method, path, operation) in operations {
         // A director that is not there would have the ring wait for it.
         if path == "/api/v1/ring/{address}" {
+            continue;
+        }
+        // It needs a tag that has failed over: see `requests.rs`.
+        if path == "/api/v1/tags/{tag}/failback" {
             continue;
         }
         let body = match (method.as_str(), path.as_str()) {

@@ -51,6 +51,20 @@ impl Stage {
         Stage::at(|site| as_proxy(site, 1, port, &state(site)))
     }
 
+    /// Tag `pair`: 127.61.0.11, and its standby 127.61.0.12.
+    pub fn with_pair() -> Stage {
+        let site = Site::new();
+        prepare(&site);
+        let settings = format!(
+            "state_path = {:?}\n[[tag]]\nname = \"pair\"\nstandby = \"127.61.0.12\"\n",
+            site.path().join("state")
+        );
+        let mut spec = spec(&site, 1, &settings, None);
+        spec.backends = "127.61.0.11@pair 127.61.0.12@pair".to_owned();
+        let director = Director::start(&site, spec);
+        Stage { director, site }
+    }
+
     /// `settings`: more of them.
     fn at(settings: impl FnOnce(&Site) -> String) -> Stage {
         let site = Site::new();

@@ -51,7 +51,7 @@ impl World {
                     ));
                 }
                 // Gone with its backend, and not swept yet.
-                let is_dead = !process.table.snapshot.has_backend(entry.backend());
+                let is_dead = !process.table.snapshot.serves(entry.backend());
                 if is_dead || !entry.is_weak() && !entry.is_killing() {
                     continue;
                 }

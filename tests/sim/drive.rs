@@ -110,6 +110,7 @@ impl World {
         }
         self.tell_cores(n);
         self.follow_records(n);
+        self.follow_switches(n);
         self.catch_up(n);
         self.set_timer(n);
         self.inspect(n);

@@ -142,16 +142,24 @@ impl World {
         }
     }
 
+    /// The sessions whose bytes may still reach a backend.
+    pub fn writers(&self) -> impl Iterator<Item = &Session> {
+        let is_leased = |it: &Session| self.now < self.lease_end(it.at.node) + RETRANSMIT;
+        let living = self.sessions.values();
+        let living = living.filter(move |it| !self.options.fencing || is_leased(it));
+        let left = self.leftovers.iter().filter(|it| self.now < it.until);
+        living.chain(left.map(|it| &it.session))
+    }
+
     /// A session begins: no other backend may get anything of this user any more.
     pub fn check_promise(&mut self, user: usize, backend: IpAddr) {
         if !self.options.fencing {
             return;
         }
-        let living = self.sessions.values();
-        let living = living.filter(|it| self.now < self.lease_end(it.at.node) + RETRANSMIT);
-        let left = self.leftovers.iter().filter(|it| self.now < it.until);
-        let mut all = living.chain(left.map(|it| &it.session));
-        if let Some(old) = all.find(|it| it.user == user && it.backend != backend) {
+        let old = self
+            .writers()
+            .find(|it| it.user == user && it.backend != backend);
+        if let Some(old) = old {
             let text = format!("user {user} logs in at {backend} beside {old:?}");
             self.fail("S1 fenced", text);
         }

@@ -115,6 +115,8 @@ pub struct SimTable {
     pub beside: Beside,
     /// Users whose sessions late kicks have not ended yet, by the serials of the kicks.
     pub ending: BTreeMap<u64, UserHash>,
+    /// Backends whose sessions the proxy is to end, with their keys in `ending`.
+    pub ended_backends: Vec<(u64, IpAddr)>,
     pub homes: LocalHomes,
     /// Whose sessions the proxy is to end.
     pub ended_mailboxes: BTreeSet<Vec<u8>>,
@@ -213,6 +215,16 @@ impl Table for SimTable {
 
     fn ending(&mut self) -> Vec<UserHash> {
         self.ending.values().copied().collect()
+    }
+
+    fn end_sessions_at(&mut self, backend: IpAddr, _: bool) -> bool {
+        // Kicks count from 0.
+        let serial = (0..=u64::MAX)
+            .rfind(|it| !self.ending.contains_key(it))
+            .unwrap();
+        self.ending.insert(serial, UserHash(1));
+        self.ended_backends.push((serial, backend));
+        false
     }
 
     fn local_homes(&self) -> LocalHomes {
@@ -328,6 +340,7 @@ impl Process {
         if let Some(file) = records_file {
             *director.change_records() = Records::from_file(file).unwrap();
         }
+        let mut director = director.with_standbys(crate::standby::standbys(options));
         if let Some(memory) = memory {
             let (backends, gone) = (&memory.backends, &memory.gone);
             director.recall(backends, gone, now.wall).unwrap();
@@ -359,7 +372,9 @@ impl Process {
                 read: vec![Arc::clone(&snapshot); options.cores],
                 beside: Beside::default(),
                 ending: BTreeMap::new(),
+                ended_backends: Vec::new(),
                 homes: LocalHomes {
+                    is_used: options.has_standby,
                     has_state_path: true,
                     ..LocalHomes::default()
                 },

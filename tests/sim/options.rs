@@ -121,6 +121,8 @@ pub struct Options {
     pub fencing: bool,
     /// Of a hundred kicks this many take up to 45 s, in which their sessions go on.
     pub late_kicks: u64,
+    /// The second tag has a standby.
+    pub has_standby: bool,
 }
 
 impl Options {
@@ -183,6 +185,7 @@ impl Options {
             proxied: 0,
             fencing: false,
             late_kicks: 0,
+            has_standby: false,
         }
     }
 

@@ -95,7 +95,7 @@ fn pass(world: &mut World, time: u64) {
     world.run_until(until);
 }
 
-fn save(world: &World, n: usize) -> Memory {
+pub fn save(world: &World, n: usize) -> Memory {
     Memory::of(world.nodes[n].process.as_ref().unwrap())
 }
 

@@ -28,6 +28,7 @@ mod rng;
 mod sessions;
 mod size;
 mod stale_moves;
+mod standby;
 mod suspensions;
 mod trace;
 mod vanish;

@@ -74,6 +74,8 @@ pub enum Event {
     Ends(LinkId, usize),
     /// These are on the disk.
     RecordsWritten(At, Arc<Records>),
+    /// The proxy's sessions at this backend have ended.
+    BackendLeft(At, IpAddr, u64),
     Login,
     Return(usize),
     KeepAlive(u64),
@@ -134,6 +136,8 @@ pub struct Stats {
     pub notes_lost: u64,
     pub kicks: u64,
     pub doubles: u64,
+    /// How often a tag's logins have changed between primaries and standby.
+    pub switches: u64,
     /// From the end of the last fault until all agreed on the backends, and on the users.
     pub agreed_backends: Option<u64>,
     pub agreed_users: Option<u64>,
@@ -201,6 +205,7 @@ pub struct World {
     pub mended: u64,
     /// Furthest that a wall clock ever was off, if it was too much.
     pub skewed: u64,
+    pub pair: crate::standby::PairHistory,
     pub phase: Phase,
     pub trace: Trace,
     pub violation: Option<Violation>,
@@ -272,6 +277,7 @@ impl World {
             } else {
                 0
             },
+            pair: Default::default(),
             phase: Phase::Run,
             trace: Trace::new(print),
             violation: None,
@@ -476,6 +482,7 @@ impl World {
             Event::Written(id, side) => self.written(id, side),
             Event::Ends(id, side) => self.ends(id, side),
             Event::RecordsWritten(at, records) => self.records_written(at.node, &records),
+            Event::BackendLeft(at, backend, serial) => self.backend_left(at.node, backend, serial),
             Event::Login => self.somebody_logs_in(),
             Event::Return(user) => self.user_logs_in(user),
             Event::KeepAlive(id) => self.keep_alive(id),
@@ -532,6 +539,7 @@ fn process_of(event: &Event) -> Option<At> {
         | Event::Kick(at, _, _)
         | Event::Flushed(at, _, _, _)
         | Event::RecordsWritten(at, _)
+        | Event::BackendLeft(at, ..)
         | Event::Syn(at, ..)
         | Event::Failed(at, _) => Some(*at),
         _ => None,

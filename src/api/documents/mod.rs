@@ -10,7 +10,9 @@ use super::plan::Rings;
 use super::shares::Shares;
 use crate::user_tag::{TagSource, UserTag};
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::{DrainRow, Fact, FailureRow, Host, LookupRow, MailSessionRow, UserRow};
+use homing_wire::admin::{
+    DrainRow, Fact, FailureRow, Host, LookupRow, MailSessionRow, PairRole, UserRow,
+};
 
 pub(crate) mod health;
 
@@ -61,6 +63,9 @@ pub struct Backend {
     pub users: u64,
     /// Users that its weight would give it, of those on the backends of its tag that take new ones; null: it takes none.
     pub users_by_weight: Option<f64>,
+    /// What it is in a tag with a standby; missing in other tags.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role: Option<PairRole>,
     /// The host name that it was configured by; missing where there is none, and over the admin protocol.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
@@ -88,6 +93,7 @@ impl Backend {
             state_changed: stamp(host.last_updown_change),
             users: host.users,
             users_by_weight: shares.users(host).map(tenth),
+            role: host.role,
             name: None,
             health: None,
             login_us: None,
@@ -289,6 +295,16 @@ impl Why {
             let (expires, stay) = (row.current?.1, stay?);
             expires.checked_sub(stay)
         };
+        let is_standby =
+            |it: &&Host| it.tag == whom.tag && it.role.is_some_and(PairRole::is_standby);
+        facts.extend(hosts.iter().find(is_standby).map(|it| {
+            let duty = match PairRole::serves(it.role) {
+                true => "serves the tag since a failover",
+                false => "gets users only when all other backends of the tag are down",
+            };
+            let text = format!("{} ({}), {duty}", ip_text(it.ip), state(it.down));
+            ("standby".to_owned(), text)
+        }));
         let host = host_of(row, hosts);
         Why {
             user: whom.user.to_owned(),
@@ -352,7 +368,12 @@ fn reason(row: &LookupRow, computed: Option<IpAddr>, hosts: &[Host]) -> &'static
         return "the hash ring of the backend list gives another backend than the director says: \
                 the list has just changed, or the director places users in another way";
     }
+    let is_active =
+        |it: &Host| Some(it.ip) == row.hashed && it.role == Some(PairRole::ActiveStandby);
     match (current, row.hashed) {
+        _ if hosts.iter().any(is_active) => {
+            "its tag has failed over: all its users go to the standby until `homing failback`"
+        }
         (None, None) => {
             "unknown, and no backend of the tag is usable: a login would wait, then fail"
         }
@@ -398,6 +419,7 @@ mod tests {
             tag: Vec::new(),
             down,
             last_updown_change: 0,
+            role: None,
         }
     }
 

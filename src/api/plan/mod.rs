@@ -16,7 +16,7 @@ use homing_core::backends::MAX_POINTS;
 use homing_core::hash_ring::HashRing;
 use homing_core::ip_text::{ip_order, ip_text};
 use homing_core::{BackendSlot, UserHash};
-use homing_wire::admin::{Host, UserRow, ip_json};
+use homing_wire::admin::{Host, PairRole, UserRow, ip_json};
 
 /// Weight of a new backend when none is given.
 const NEW_VHOSTS: u32 = 100;
@@ -101,6 +101,8 @@ pub fn changed(now: &[Host], ip: IpAddr, change: &Change) -> Result<Vec<Host>, P
             tag: tag.clone().unwrap_or_default(),
             down: false,
             last_updown_change: 0,
+            role: (now.iter().find(|it| Some(&it.tag) == tag.as_ref()))
+                .and_then(|it| Some(PairRole::of(false, it.role?.has_failed_over()))),
         }),
         (_, None) => return Err(PlanError::UnknownBackend(ip)),
         (Change::Add { tag, vhosts }, Some(at)) => {
@@ -117,7 +119,23 @@ pub fn changed(now: &[Host], ip: IpAddr, change: &Change) -> Result<Vec<Host>, P
             hosts.remove(at);
         }
     }
+    fail_over(&mut hosts);
     Ok(hosts)
+}
+
+/// Gives each standby its tag if all primaries are down, as the directors would.
+fn fail_over(hosts: &mut [Host]) {
+    let is_due = |standby: &&Host| {
+        let of_tag = hosts.iter().filter(|it| it.tag == standby.tag);
+        let mut primaries = of_tag.filter(|it| it.ip != standby.ip).peekable();
+        primaries.peek().is_some() && primaries.all(|it| it.down)
+    };
+    let is_ready = |it: &&Host| it.role == Some(PairRole::Standby) && !it.down && it.vhosts > 0;
+    let due = hosts.iter().filter(is_ready).filter(is_due);
+    let due: Vec<Vec<u8>> = due.map(|it| it.tag.clone()).collect();
+    for host in hosts.iter_mut().filter(|it| due.contains(&it.tag)) {
+        host.role = host.role.map(|it| PairRole::of(it.is_standby(), true));
+    }
 }
 
 /// The hash rings of a list, one for each tag.
@@ -140,7 +158,7 @@ impl<'a> Rings<'a> {
         let mut by_tag: BTreeMap<&[u8], Vec<_>> = BTreeMap::new();
         for (at, host) in (0u16..).zip(hosts) {
             let usable = by_tag.entry(&host.tag).or_default();
-            if !host.down {
+            if !host.down && PairRole::serves(host.role) {
                 usable.push((host.ip, host.vhosts, BackendSlot(at)));
             }
         }
@@ -230,6 +248,10 @@ pub struct Plan {
     /// Active users that the change itself makes the director forget: those of a removed backend.
     /// They are not among `flush`; each goes where the ring sends it at its next login.
     pub forgotten: Vec<Flow>,
+    /// Active users whose tag the change makes fail over. Their sessions end at once. They are not among `flush`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(default)]
+    pub failover: Vec<Flow>,
 }
 
 fn tag_json<S: Serializer>(tag: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
@@ -250,6 +272,9 @@ pub fn plan(now: &[Host], then: &[Host], users: &[UserRow]) -> Result<Plan, List
         .map(|it| it.ip)
         .filter(|ip| !stays(*ip))
         .collect();
+    let idle = then.iter().filter(|it| !PairRole::serves(it.role));
+    let idle: Vec<_> = idle.map(|it| it.ip).collect();
+    let mut failover = Flows::default();
     let mut placement = Flows::default();
     let mut flush = Flows::default();
     let mut forgotten = Flows::default();
@@ -265,6 +290,8 @@ pub fn plan(now: &[Host], then: &[Host], users: &[UserRow]) -> Result<Plan, List
         let here = Some(user.ip);
         if removed.contains(&user.ip) {
             forgotten.count_all(tag, here, will);
+        } else if idle.contains(&user.ip) {
+            failover.count_all(tag, here, will);
         } else {
             flush.count(tag, here, will);
         }
@@ -286,6 +313,7 @@ pub fn plan(now: &[Host], then: &[Host], users: &[UserRow]) -> Result<Plan, List
         flush: flush.list(),
         flush_today,
         forgotten: forgotten.list(),
+        failover: failover.list(),
     })
 }
 

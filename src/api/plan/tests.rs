@@ -15,6 +15,7 @@ fn host(last: u8, vhosts: u32, tag: &str, down: bool) -> Host {
         tag: tag.as_bytes().to_vec(),
         down,
         last_updown_change: 0,
+        role: None,
     }
 }
 

@@ -50,6 +50,7 @@ pub fn hosts(snapshot: &Snapshot, users: &[u64]) -> Vec<Host> {
                 .map_or_else(Vec::new, |it| it.to_vec()),
             down: shown.down,
             last_updown_change: shown.last_updown_change.0,
+            role: shown.role,
         }
     };
     backends.into_iter().map(row).collect()

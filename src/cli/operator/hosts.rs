@@ -18,7 +18,7 @@ use homing_api::operator::backends::{self, NewBackend, NewWeight};
 use homing_api::operator::flush::{self, Flush, FlushRequest, Flushed};
 use homing_api::shares::{Shares, balance};
 use homing_core::ip_text::{ip_order, ip_text};
-use homing_wire::admin::{Command, HealthRow, Host, Reply};
+use homing_wire::admin::{Command, HealthRow, Host, PairRole, Reply};
 
 /// Who has taken backends out of service, where directors check their health.
 fn takers(client: &mut Client, hosts: &[Host]) -> Result<BTreeMap<IpAddr, &'static str>, Failure> {
@@ -74,7 +74,8 @@ fn warn_of_failing_checks(client: &mut Client, hosts: &[Host]) {
     let shown: BTreeSet<IpAddr> = hosts.iter().map(|host| host.ip).collect();
     let rows = client.rows::<HealthRow>(&Command::HealthList);
     for row in rows.unwrap_or_default() {
-        if row.state == "down" && row.decision == "in-service" && shown.contains(&row.ip) {
+        let stays = ["in-service", "floor"].contains(&row.decision.as_str());
+        if row.state == "down" && stays && shown.contains(&row.ip) {
             let (ip, why) = (ip_text(row.ip), row.error.unwrap_or_default());
             let text = format!(
                 "backend {ip} is in service, but fails check {}: {why}",
@@ -127,12 +128,14 @@ fn table(
         "+balance#",
         by,
     ];
-    let mut table = Table::new(&titles)
+    let has_roles = hosts.iter().any(|host| host.role.is_some());
+    let role = has_roles.then_some("role");
+    let mut table = Table::new(&Vec::from_iter(titles.into_iter().chain(role)))
         .leaving(&["tag", "state changed"])
         .wide(args.common.wide);
     for host in hosts {
         let taker = takers.get(&host.ip).filter(|_| host.down);
-        table.row([
+        let cells = [
             ip_text(host.ip),
             lossy(&host.tag),
             host.vhosts.to_string(),
@@ -141,8 +144,11 @@ fn table(
             host.users.to_string(),
             balance(host.users, shares.users(host)).map_or_else(String::new, signed),
             taker.copied().unwrap_or_default().to_owned(),
-        ]);
-        table.problem(args.sort.is_none() && !takes_users(host));
+        ];
+        let role = has_roles.then(|| host.role.map_or("", PairRole::word).to_owned());
+        table.row(cells.into_iter().chain(role));
+        let is_in_reserve = host.role == Some(PairRole::Standby) && !host.down;
+        table.problem(args.sort.is_none() && !takes_users(host) && !is_in_reserve);
     }
     table
 }

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use super::client::Client;
 use super::failure::Failure;
 use super::output;
-use homing_core::availability::{CertificateWarning, HomesFacts, MAP_REFUSED, UnreachableBackend};
+use homing_core::availability::{
+    CertificateWarning, HomesFacts, MAP_REFUSED, UnreachableBackend, is_about_standby,
+};
 use homing_wire::admin::{Command, LoginsRow};
 
 /// What begins every line but the first.
@@ -30,6 +32,7 @@ pub(super) fn warn_of_hidden_faults(client: &mut Client) {
             || UnreachableBackend::is_subject_of(&row.text)
             || row.text.starts_with(MAP_REFUSED)
             || CertificateWarning::is_subject_of(&row.text)
+            || is_about_standby(&row.text)
         {
             eprintln!("homing: {}", output::safe(&row.text));
         }

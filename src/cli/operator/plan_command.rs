@@ -79,6 +79,14 @@ fn text(title: &str, plan: &Plan, room: Option<usize>) -> String {
          change\nwould move {moved}; without the change it would move {today}"
     ));
     out += &flows(&plan.flush, false, room);
+    if !plan.failover.is_empty() {
+        out += "\n";
+        out += &say(format!(
+            "The tag would fail over until `homing failback`. The sessions of {} active users would end at once",
+            total(&plan.failover)
+        ));
+        out += &flows(&plan.failover, false, room);
+    }
     if !plan.forgotten.is_empty() {
         out += "\n";
         out += &say(format!(
@@ -166,6 +174,7 @@ mod tests {
     fn a_plan_says_what_moves_when() {
         let to = Some(IpAddr::from([10, 0, 0, 2]));
         let plan = Plan {
+            failover: Vec::new(),
             active: 9,
             loads: vec![Load {
                 ip: IpAddr::from([10, 0, 0, 1]),

@@ -9,7 +9,9 @@ use super::failure::{Failure, Outcome};
 use super::output::{self, Table};
 use super::source::Common;
 use super::{Done, connect, values};
-use homing_api::requests::{AddBan, ApiError, EndBan, Join, Leave, ListBans, TypedRequest};
+use homing_api::requests::{
+    AddBan, ApiError, EndBan, Failback, Join, Leave, ListBans, TypedRequest,
+};
 use homing_wire::admin::Network;
 
 #[derive(Subcommand, Debug)]
@@ -20,6 +22,8 @@ pub(crate) enum RequestCommand {
     Leave(LeaveArgs),
     /// Put this proxy back into service after `homing leave`.
     Join(Common),
+    /// Give a tag that has failed over back to its primaries. Their copy of the mail must be current.
+    Failback(FailbackArgs),
 }
 
 #[derive(Args, Debug)]
@@ -51,9 +55,18 @@ pub(crate) struct LeaveArgs {
     gentle: Option<NonZeroU32>,
 }
 
+#[derive(Args, Debug)]
+pub(crate) struct FailbackArgs {
+    #[command(flatten)]
+    common: Common,
+    /// The tag. All its sessions at the standby end before one begins at a primary.
+    tag: String,
+}
+
 pub(super) fn run(command: &RequestCommand) -> Done {
     match command {
         RequestCommand::Ban(args) => ban(args),
+        RequestCommand::Failback(args) => failback(args),
         RequestCommand::Leave(args) => {
             let gentle = args.gentle.map(u32::from);
             change_listeners(&args.common, Leave { gentle })
@@ -100,6 +113,18 @@ fn change_listeners(common: &Common, request: impl TypedRequest) -> Result<(), F
             )),
             other => other.into(),
         })
+}
+
+fn failback(args: &FailbackArgs) -> Result<(), Failure> {
+    let tag = args.tag.clone();
+    let done = connect(&args.common)?.call(Failback { tag })??;
+    match args.common.json {
+        true => output::json(&done),
+        false => output::print(&format!(
+            "tag {}: its primaries serve again. Their copy must be current: Homing does not copy mail from the standby\n",
+            output::safe(&args.tag)
+        )),
+    }
 }
 
 /// Bans a network, ends a ban, or lists the bans.

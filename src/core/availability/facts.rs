@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use super::{Ring, SILENT, Tag};
+use crate::pairs::PairRole;
 use crate::ring::{Now, RingView};
 use crate::snapshot::Snapshot;
 use homing_wire::ring::DirectorId;
@@ -13,7 +14,10 @@ impl Tag {
     pub fn all(snapshot: &Snapshot, users: &[u64], failing: &BTreeSet<IpAddr>) -> Vec<Tag> {
         let mut tags: BTreeMap<u16, Tag> = BTreeMap::new();
         for (backend, &users) in snapshot.backends.iter().zip(users) {
-            let Some(backend) = backend else {
+            let Some(backend) = backend
+                .as_ref()
+                .filter(|it| PairRole::serves(it.shown.role))
+            else {
                 continue;
             };
             let (shown, fails) = (backend.shown, failing.contains(&backend.ip));
@@ -161,6 +165,7 @@ mod tests {
         let view = RingView {
             tunnel: None,
             fencing: None,
+            other_standbys: None,
             me: id(1),
             directors: (1..=5).map(id).collect(),
             neighbours: Vec::new(),

@@ -3,6 +3,7 @@
 mod certificate;
 mod facts;
 mod homes;
+mod pairs;
 mod tier;
 mod unreachable;
 
@@ -15,6 +16,7 @@ use crate::Mono;
 use crate::failures::Recent;
 pub use certificate::{CertificateDefect, CertificateWarning};
 pub use homes::HomesFacts;
+pub use pairs::{is_about_standby, of_standbys};
 pub use tier::NoQuorum;
 pub use unreachable::UnreachableBackend;
 
@@ -106,6 +108,8 @@ pub struct Facts {
     pub has_left: bool,
     /// Login processes of Dovecot are connected. `homing leave` does not concern their clients.
     pub serves_lookups: bool,
+    /// From [`of_standbys`].
+    pub standbys: Vec<Objection>,
     /// Failed backends cannot be taken down.
     pub no_quorum: Option<NoQuorum>,
     /// Backends at which logins through this director's own proxy fail at once.
@@ -164,6 +168,7 @@ pub fn judge(facts: &Facts) -> Availability {
     let mut objections: Vec<Objection> = ring
         .chain(unreachable.map(|it| it.objection(facts.ring.directors)))
         .chain(of_tags(&facts.tags))
+        .chain(facts.standbys.iter().cloned())
         .chain(certificate::objections(&facts.certificates))
         .chain(
             facts

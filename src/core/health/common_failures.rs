@@ -9,8 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::decide::needed;
+use super::standby::ready_standby;
 use super::{Backend, Decision, Health, Kind, Probe, Step, Verdict, View, Watch};
 use crate::Mono;
+use crate::pairs::PairRole;
 use crate::ring::Level;
 
 /// A check, by its number, and the backends of a tag.
@@ -97,7 +99,7 @@ impl Capacity {
 
 /// Whether new users can be placed there.
 pub(super) fn takes_users(backend: &Backend) -> bool {
-    !backend.down && backend.vhosts > 0
+    !backend.down && backend.vhosts > 0 && PairRole::serves(backend.role)
 }
 
 fn count(number: usize) -> u32 {
@@ -128,7 +130,9 @@ impl Health {
     pub(super) fn name_tags_left_alone(&mut self, view: &View) {
         let capacities = self.capacities(view);
         let alone = |capacity: &Capacity| capacity.serving == 0 && capacity.by_health > 0;
-        let alone = capacities.iter().filter(|(_, capacity)| alone(capacity));
+        let alone = capacities
+            .iter()
+            .filter(|(tag, it)| alone(it) && ready_standby(tag, view).is_none());
         let alone: BTreeSet<Vec<u8>> = alone.map(|(tag, _)| tag.to_vec()).collect();
         for tag in alone.difference(&self.common_failures.left_alone) {
             let text = format!(
@@ -142,7 +146,8 @@ impl Health {
 
     fn capacities<'v>(&self, view: &'v View) -> Capacities<'v> {
         let mut capacities = Capacities::new();
-        for (&ip, backend) in &view.backends {
+        let serving = view.backends.iter();
+        for (&ip, backend) in serving.filter(|(_, it)| PairRole::serves(it.role)) {
             let capacity = capacities.entry(&backend.tag).or_default();
             if takes_users(backend) {
                 capacity.serving += 1;
@@ -150,8 +155,11 @@ impl Health {
                 capacity.by_health += 1;
             }
         }
-        for capacity in capacities.values_mut() {
-            capacity.needed = needed(capacity.serving + capacity.by_health, self.policy.floor);
+        for (tag, capacity) in &mut capacities {
+            capacity.needed = match self.sees_failover(tag, view) {
+                true => 0,
+                false => needed(capacity.serving + capacity.by_health, self.policy.floor),
+            };
         }
         capacities
     }
@@ -240,7 +248,8 @@ impl Health {
         seen: &BTreeMap<Group, Seen>,
     ) -> BTreeMap<Probe, Excuse> {
         let excuse = |(&probe, watch): (&Probe, &Watch)| {
-            let backend = view.backends.get(&probe.ip)?;
+            let backend = view.backends.get(&probe.ip);
+            let backend = backend.filter(|it| PairRole::serves(it.role))?;
             let group = (probe.check, backend.tag.clone());
             let common = self.common_failures.common.get(&group);
             if common.is_some_and(|common| common.is_now) {

@@ -15,6 +15,7 @@ use super::{Backend, Health, Kind, Mark, Step, Verdict, View};
 use crate::Mono;
 use crate::availability::NoQuorum;
 use crate::ip_text::ip_text;
+use crate::pairs::PairRole;
 use crate::ring::{Level, Order, Request};
 use crate::words::counted;
 use homing_wire::health::STEPS;
@@ -375,7 +376,7 @@ impl Health {
             Some(Obstacle::Other(_)) | None if consensus != Verdict::Failed => Decision::InService,
             Some(_) if !self.looks_bad(ip, consensus) => Decision::InService,
             Some(why) => Decision::Kept(why),
-            None => match self.floor(ip, view) {
+            None => match self.floor(ip, view, now) {
                 Some(kept) => kept,
                 None => self.begin(ip, Kind::Falling, now),
             },
@@ -493,7 +494,7 @@ impl Health {
             // One that is still down takes nobody's place.
             if backend.down {
                 self.begin(ip, Kind::Down, now);
-            } else if self.floor(ip, view).is_none() {
+            } else if self.floor(ip, view, now).is_none() {
                 self.begin(ip, Kind::Falling, now);
             }
             return;
@@ -544,10 +545,14 @@ impl Health {
 
     /// Why a backend must stay in service, if it must: too few of its tag would be left. Counted are those
     /// that no operator has taken out.
-    fn floor(&self, ip: IpAddr, view: &View) -> Option<Decision> {
+    fn floor(&self, ip: IpAddr, view: &View, now: Mono) -> Option<Decision> {
         let backend = view.backends.get(&ip)?;
+        if !PairRole::serves(backend.role) || self.agrees_on_failover(&backend.tag, view, now) {
+            return None;
+        }
+        let is_beside = |it: &Backend| it.tag == backend.tag && PairRole::serves(it.role);
         let (mut serving, mut by_health) = (0u32, 0u32);
-        for (&other, it) in view.backends.iter().filter(|(_, it)| it.tag == backend.tag) {
+        for (&other, it) in view.backends.iter().filter(|(_, it)| is_beside(it)) {
             let mark = self.marks.get(other);
             let is_falling = mark.kind == Kind::Falling;
             if !it.down && it.vhosts > 0 && !is_falling {

@@ -13,6 +13,7 @@
 //! | [`weights`] | the weights of a slow start, and how the operator's comes back |
 //! | `common_failures` | checks that fail at too many backends at once |
 //! | `flush` | when the users of a backend that is down leave it |
+//! | `standby` | when a standby lifts the floor |
 //! | `relapse` | backends that go up and down |
 //! | `recalled` | marks of the state on disk |
 //! | [`rows`] | what an operator is shown |
@@ -21,6 +22,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use super::pairs::PairRole;
 use super::ring::{Level, Order, Request};
 use super::{Mono, Wall};
 pub use homing_wire::health::{Kind, Mark, Verdict};
@@ -36,6 +38,7 @@ pub mod marks;
 mod recalled;
 mod relapse;
 pub mod rows;
+mod standby;
 pub mod votes;
 pub mod weights;
 
@@ -95,6 +98,8 @@ pub struct Backend {
     pub changed: Wall,
     /// Users that it has; may count some that have just expired.
     pub users: u64,
+    /// `None`: its tag has no standby.
+    pub role: Option<PairRole>,
 }
 
 /// How things are.

@@ -117,6 +117,8 @@ pub(super) struct Conn {
     pub peer_minor: u32,
     /// Extensions of Homing that the peer knows.
     pub homing: u32,
+    /// The digest of its `standby` settings, once it has told it.
+    pub standbys: Option<u32>,
     /// The peer was in no complete ring when it said VERSION. It has what it remembers and, if it has served alone, sessions.
     pub joining: bool,
     /// ASK-FIRST has gone one way or the other.
@@ -198,6 +200,7 @@ impl Conn {
             stage: Stage::Version,
             peer_minor: 0,
             homing: 0,
+            standbys: None,
             joining: false,
             asks_first: false,
             securing: false,

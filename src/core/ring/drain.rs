@@ -158,10 +158,11 @@ impl Ring {
         let backend = backends.find(ip).ok_or(BackendError::Unknown(ip))?;
         let (vhosts, tag) = (backend.vhosts, backend.tag);
         let usable = |it: &&Backend| !it.down && it.vhosts > 0;
-        let mut others = backends.iter().filter(usable);
-        if !others.any(|other| other.ip != ip && other.tag == tag) {
-            return Err(OrderError::NobodyElse(ip));
-        }
+        let others = backends.iter().filter(usable);
+        let others = others.filter(|other| other.ip != ip && other.tag == tag);
+        // Any one that serves will do. If none does, its refusal names the command that switches the tag.
+        let takes = others.map(|it| self.must_serve(it)).reduce(Result::or);
+        takes.unwrap_or(Err(OrderError::NobodyElse(ip)))?;
         self.end_void_drains();
         let me = self.members.me();
         let known = self.drains.iter().position(|it| it.shown.ip == ip);

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use super::Staying;
+use super::failover::TagEvent;
 use super::notice::Notice;
 use crate::ip_text::ip_text;
 use crate::words::{Utc, counted};
@@ -33,6 +34,8 @@ pub enum Setting {
     UserExpire(u32, u32),
     /// `auth_master_user_separator`.
     MasterUserSeparator,
+    /// The `standby` of some tag.
+    Standby,
 }
 
 impl fmt::Display for Setting {
@@ -45,6 +48,9 @@ impl fmt::Display for Setting {
                 f,
                 "director_user_expire differs ({theirs} s there, {ours} s here): users are forgotten while \
                  others know them, and sent to different backends"
+            ),
+            Setting::Standby => f.write_str(
+                "the standby of a [[tag]] differs: users are sent to a standby that should have none",
             ),
             Setting::MasterUserSeparator => f.write_str(
                 "auth_master_user_separator differs: master users' sessions are sent to different backends",
@@ -140,6 +146,8 @@ pub enum Event {
     Notice(Notice),
     /// Suspensions and user maps.
     Homes(super::HomesEvent),
+    /// About the tag with this name, which has a standby.
+    Tag(String, TagEvent),
 }
 
 /// The source of an order.
@@ -302,6 +310,7 @@ impl Event {
             Event::Notice(Notice::Stalled(_) | Notice::Unfenced | Notice::Tunnel(_)) => {
                 Level::Warning
             }
+            Event::Tag(_, event) => event.level(),
             Event::Closed { level, .. } => *level,
             Event::Lost { neighbour, .. } => {
                 if *neighbour {
@@ -357,6 +366,7 @@ impl Event {
             Event::OtherSetting(_, Setting::UsernameHash) => "username hash",
             Event::OtherSetting(_, Setting::UserExpire(..)) => "user expire",
             Event::OtherSetting(_, Setting::MasterUserSeparator) => "separator",
+            Event::OtherSetting(_, Setting::Standby) | Event::Tag(..) => "standby",
         }
     }
 }
@@ -458,13 +468,11 @@ impl fmt::Display for Event {
             Event::Lost {
                 director, address, ..
             } => write!(f, "director {}: connection lost", whom(*director, *address)),
-            Event::Quit(director, text) => match director {
-                Some(id) => write!(f, "director {} quits: {text}", name(*id)),
-                None => write!(
-                    f,
-                    "a director quits before it has identified itself: {text}"
-                ),
-            },
+            Event::Quit(Some(id), text) => write!(f, "director {} quits: {text}", name(*id)),
+            Event::Quit(None, text) => write!(
+                f,
+                "a director quits before it has identified itself: {text}"
+            ),
             Event::Unreachable(id) => write!(f, "director {}: cannot connect", name(*id)),
             Event::Refused(ip, why) => write!(f, "connection from {} refused: {why}", ip_text(*ip)),
             Event::Synced(nanos) => write!(f, "ring is synced ({} ms)", milliseconds(*nanos)),
@@ -489,6 +497,7 @@ impl fmt::Display for Event {
             Event::Ordered(change) => change.fmt(f),
             Event::Notice(notice) => notice.fmt(f),
             Event::Homes(event) => event.fmt(f),
+            Event::Tag(tag, event) => write!(f, "tag {tag}: {event}"),
             Event::OrderedAt(id, text) => {
                 write!(f, "at director {}: admin client {text}", name(*id))
             }

@@ -121,6 +121,10 @@ impl HomeRounds {
             .min()
     }
 
+    pub fn has_state_path(&self) -> bool {
+        self.local.has_state_path
+    }
+
     /// Whether logins wait for a round.
     pub fn is_asking(&self) -> bool {
         self.under_way.iter().any(|it| !it.questions.is_empty())

@@ -43,9 +43,10 @@
 //! | `orders`, `ordered` | what they order; how the logs of all directors name them |
 //! | `query` | their questions to all directors |
 //! | `records`, `homes` | suspensions and failovers; the comparison of user maps |
+//! | `failover`, `switching` | when a tag goes to its standby and back; how its sessions end |
 //! | `report` | their list of directors |
 //! | `settings` | those that must be the same everywhere |
-//! | `table` | what the machine needs of the user table |
+//! | `table`, `publish` | what the machine needs of the user table; new snapshots for it |
 //! | `announcements` | users that wait to be announced |
 //! | `timers` | everything that happens because time passes |
 //! | `event`, `notice` | what happened, for the log |
@@ -74,6 +75,7 @@ mod drain;
 mod drain_lines;
 mod ending;
 mod event;
+mod failover;
 mod feed;
 mod fencing;
 mod flood;
@@ -96,6 +98,7 @@ mod orders;
 mod output;
 mod planned;
 mod probing;
+mod publish;
 mod query;
 mod recall;
 mod receipts;
@@ -109,6 +112,7 @@ mod roll_call;
 mod rounds;
 mod search;
 mod settings;
+mod switching;
 mod table;
 mod tally;
 #[cfg(test)]
@@ -121,6 +125,7 @@ mod waitlist;
 pub use drain::{DrainState, Draining, MAX_DRAINS, MAX_RATE};
 pub use ending::{Flush, FlushResult, Kick};
 pub use event::{Asker, Change, Event, Level, Setting};
+pub use failover::{FailbackError, TagEvent};
 pub use fencing::FencingStatus;
 pub use homes::HomesEvent;
 pub use input::Input;
@@ -216,6 +221,8 @@ pub struct Ring {
     queries: query::Queries,
     homes: homes::HomeRounds,
     suspensions: records::Suspensions,
+    failovers: failover::Failovers,
+    switches: switching::Switches,
     recent_lines: RecentLines,
     /// The room of lines that are followed together.
     ahead: UserBatch,
@@ -264,12 +271,7 @@ impl Ring {
         let mut members = Members::new(me, others)?;
         members.set_jitter(limits.jitter);
         let is_ring = members.iter().len() > 1;
-        let standing = RingState {
-            handshaked: !is_ring,
-            synced: !is_ring,
-            sync_since: (!is_ring).then_some(now.wall),
-            ..RingState::alone()
-        };
+        let standing = RingState::at_start(is_ring, now.wall);
         let snapshot = Arc::new(director.snapshot(standing));
         // Others remember numbers of the process before.
         let first = (limits.jitter ^ now.wall.0) as u32;
@@ -306,6 +308,8 @@ impl Ring {
             queries: query::Queries::default(),
             homes: homes::HomeRounds::new(first),
             suspensions: records::Suspensions::default(),
+            failovers: failover::Failovers::default(),
+            switches: switching::Switches::default(),
             recent_lines: RecentLines::default(),
             ahead: UserBatch::default(),
             confirming: Confirming::default(),
@@ -354,6 +358,7 @@ impl Ring {
                 self.started = now.wall;
                 self.members.begin_grace(now.mono);
                 self.look_at_homes(table);
+                self.close_pairs();
             }
             Input::Accepted { conn, source } => self.accepted(conn, source),
             Input::Connected(conn) => self.connected(conn),
@@ -473,6 +478,7 @@ impl Ring {
         self.hold_moves_at_gap(table);
         self.go_on_with_homes(table);
         self.end_suspended_sessions(table);
+        self.go_on_switching(table);
         self.answer_receipts(table);
         self.tell_open();
         self.call_roll(table);
@@ -481,29 +487,6 @@ impl Ring {
         self.write_tunnels();
         self.refresh(table);
         self.check_invariants();
-    }
-
-    /// The snapshot of the present state, published if it is new.
-    fn fresh<T: Table>(&mut self, table: &mut T) -> Arc<Snapshot> {
-        self.refresh(table);
-        Arc::clone(&self.snapshot)
-    }
-
-    /// Has [`Ring::snapshot`] show the present state.
-    fn refresh<T: Table>(&mut self, table: &mut T) {
-        if self.stale {
-            self.stale = false;
-            self.end_void_drains();
-            let standing = self.standing();
-            let same = RingState::of(&self.snapshot) == standing;
-            if !same || self.director.has_changed() {
-                self.snapshot = Arc::new(self.director.snapshot(standing));
-                let mut backends = self.director.backends().iter();
-                self.has_idle_backend = backends.any(|it| it.down || it.vhosts == 0);
-                self.recent_lines.forget();
-                table.publish(&self.snapshot);
-            }
-        }
     }
 
     fn written(&mut self, id: ConnId, unsent: usize) {

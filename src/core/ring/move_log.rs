@@ -174,7 +174,7 @@ impl Ring {
     /// users do not count against them. So everybody is told, and the holds wait for a roll call behind that.
     pub(super) fn repeat_held_moves<T: Table>(&mut self, table: &mut T) {
         for (key, logged) in self.fenced_moves() {
-            let backend = self.director.backends().find(logged.host);
+            let backend = self.serving(logged.host, table);
             match backend.filter(|it| it.tag == key.tag).map(|it| it.slot) {
                 Some(slot) => self.follow_move((key, slot), logged, true, None, table),
                 None => self.move_log.remove(key),
@@ -216,13 +216,13 @@ impl Ring {
     pub(super) fn moved_received<T: Table>(&mut self, id: ConnId, line: Moved, table: &mut T) {
         let Moved { host, stamp, .. } = line;
         let new = LoggedMove { host, stamp };
-        let Some(backend) = self.director.backends().find(host) else {
+        let Some(backend) = self.serving(host, table) else {
             return;
         };
         let (tag, slot) = (backend.tag, backend.slot);
         let hash = UserHash(line.hash.get());
         let key = UserKey { tag, hash };
-        if new.is_void_at(backend) && !line.is_held {
+        if new.is_void_at(&backend) && !line.is_held {
             return self.outbid_move(key, slot, table);
         }
         let is_elsewhere = |entry: Entry| entry.backend() != slot;

@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 
 use super::{Conn, ConnId, Event, Flush, FlushResult, Kick, Output, Ring, Table};
+use crate::backends::Backend;
 use crate::moves::{Begin, Context, Effect, Old};
 use crate::users::{Entry, Started, shard_of};
 use crate::{BackendSlot, Mono, UserHash, UserKey};
@@ -42,6 +43,13 @@ impl Ring {
         }
     }
 
+    /// The backend with this address, if it may have users. A move to any other has crossed a switch, and is void.
+    pub(super) fn serving<T: Table>(&mut self, host: IpAddr, table: &mut T) -> Option<Backend> {
+        self.refresh(table);
+        let backend = self.director.backends().find(host);
+        backend.filter(|it| self.snapshot.serves(it.slot)).cloned()
+    }
+
     /// USER-MOVE.
     pub(super) fn move_received<T: Table>(
         &mut self,
@@ -50,7 +58,7 @@ impl Ring {
         (hash, host, stamp): (Hash, IpAddr, Option<u64>),
         table: &mut T,
     ) {
-        let Some(tag) = self.director.backends().find(host).map(|it| it.tag) else {
+        let Some(tag) = self.serving(host, table).map(|it| it.tag) else {
             return;
         };
         let key = UserKey {

@@ -6,8 +6,9 @@ use std::num::NonZeroU32;
 use thiserror::Error;
 
 use super::{Change, Event, Kick, Ring, Staying, Table};
-use crate::backends::{BackendError, NewBackend};
+use crate::backends::{Backend, BackendError, NewBackend};
 use crate::ip_text::ip_text;
+use crate::pairs::PairRole;
 use crate::users::{Ordered, shard_of};
 use crate::{UserHash, UserKey};
 use homing_wire::admin::MAX_VHOSTS;
@@ -127,6 +128,18 @@ pub enum OrderError {
     /// A backend cannot be drained.
     #[error("no other backend of its tag can take the users of backend {}", ip_text(*.0))]
     NobodyElse(IpAddr),
+    /// A user cannot move to a standby.
+    #[error(
+        "backend {} is a standby, and gets users only when all others of its tag are down: `homing down PRIMARY` \
+         switches the whole tag", ip_text(*.0)
+    )]
+    IsStandby(IpAddr),
+    /// A user cannot move to a primary after a failover.
+    #[error(
+        "the tag of backend {} has failed over to its standby: `homing failback TAG` switches the whole tag back",
+        ip_text(*.0)
+    )]
+    HasFailedOver(IpAddr),
     /// There is no drain of this backend.
     #[error("backend {} is not being drained", ip_text(*.0))]
     NotDraining(IpAddr),
@@ -358,6 +371,15 @@ impl Ring {
         Ok(())
     }
 
+    /// Refuses a backend of the side of its tag that gets no users.
+    pub(super) fn must_serve(&self, backend: &Backend) -> Result<(), OrderError> {
+        match self.director.role(backend) {
+            Some(PairRole::Standby) => Err(OrderError::IsStandby(backend.ip)),
+            Some(PairRole::InactivePrimary) => Err(OrderError::HasFailedOver(backend.ip)),
+            Some(PairRole::Primary | PairRole::ActiveStandby) | None => Ok(()),
+        }
+    }
+
     fn move_user<T: Table>(
         &mut self,
         hash: UserHash,
@@ -369,6 +391,10 @@ impl Ring {
         let backend = self.director.backends().find(host);
         let backend = backend.ok_or(BackendError::Unknown(host))?;
         let (slot, tag) = (backend.slot, backend.tag);
+        self.must_serve(backend)?;
+        if snapshot.is_switching(slot) {
+            return Err(OrderError::Moving);
+        }
         let key = UserKey { tag, hash };
         let now = self.now.wall;
         self.overtake(hash);

@@ -163,7 +163,7 @@ impl Ring {
             let from = backends.by_slot(entry.backend());
             !entry.is_killing() && from.is_some_and(|it| it.ip != host && !it.down)
         });
-        has_tasks && self.require_majority(0, None).is_ok()
+        has_tasks && self.require_majority(0, None).is_ok() && self.must_serve(to).is_ok()
     }
 
     /// How long one user is waited for.

@@ -77,6 +77,7 @@ impl Ring {
         self.members.begin_search();
         let gone = self.director.backends().gone().collect();
         self.recall_backends(self.saved_backends(), gone);
+        self.close_pairs();
         self.release_all_moves(table);
         self.remember_users(table);
     }

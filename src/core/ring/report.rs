@@ -50,6 +50,8 @@ pub struct RingView {
     pub tunnel: Option<DirectorId>,
     /// `None`: fencing is off.
     pub fencing: Option<FencingStatus>,
+    /// A neighbour whose `standby` settings differ.
+    pub other_standbys: Option<DirectorId>,
     /// Host names of backends.
     pub names: BTreeMap<IpAddr, String>,
 }
@@ -100,6 +102,7 @@ impl Ring {
             handshaked: self.standing.handshaked,
             tunnel: self.right().filter(|&right| self.is_tunnelled(right)),
             fencing: self.fencing(),
+            other_standbys: self.other_standbys(),
             names: named.collect(),
         }
     }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use thiserror::Error;
 
-use super::{Asker, Change, Event, Kick, Order, OrderError, Output, Ring, Table};
+use super::{Asker, Change, Event, FailbackError, Kick, Order, OrderError, Output, Ring, Table};
 use crate::records::{RecordChange, RecordError};
 use crate::users::SHARDS;
 use crate::{BackendSlot, Mono, UserHash};
@@ -63,6 +63,8 @@ pub enum Request {
     Confirmations,
     /// Sets or lifts a record. It is answered at once, before the disk and the other directors have it.
     Record(RecordChange),
+    /// Gives a tag that has failed over back to its primaries. It is answered when they serve.
+    Failback(Vec<u8>),
 }
 
 /// An order that waits for quiet sessions.
@@ -103,6 +105,9 @@ pub enum RequestError {
     /// The record was not set.
     #[error(transparent)]
     Record(#[from] RecordError),
+    /// The tag's primaries do not serve.
+    #[error(transparent)]
+    Failback(#[from] FailbackError),
 }
 
 /// What a request waits for.
@@ -123,7 +128,7 @@ impl Request {
             Request::Order(order) | Request::KickNoWait(order) => {
                 !order.is_kick() && !order.removes_director() && !matches!(order, Order::Move(..))
             }
-            Request::ForgetAll => true,
+            Request::ForgetAll | Request::Failback(_) => true,
             Request::ResetUsers { .. } | Request::Confirmations | Request::Record(_) => false,
             Request::Gently(order) => order.request.needs_sync(),
         }
@@ -136,6 +141,7 @@ impl Request {
             | Request::ResetUsers { .. }
             | Request::Gently(_)
             | Request::Confirmations
+            | Request::Failback(_)
             | Request::Record(_) => None,
         }
     }
@@ -153,6 +159,7 @@ impl Request {
             | Request::ResetUsers { .. }
             | Request::Gently(_)
             | Request::Confirmations
+            | Request::Failback(_)
             | Request::Record(_) => false,
         }
     }
@@ -251,7 +258,7 @@ impl Ring {
         (self.standing.synced || self.round.is_ordered && is_free) && self.may_change(ip)
     }
 
-    fn may_kick(&self) -> bool {
+    pub(super) fn may_kick(&self) -> bool {
         self.requests.kicking < self.limits.max_parallel_kicks
     }
 
@@ -278,6 +285,10 @@ impl Ring {
                 }
             }
             Request::Gently(order) => return self.begin_gently(ticket, order, table),
+            Request::Failback(tag) => match self.fail_back(ticket, tag) {
+                Ok(()) => return,
+                Err(error) => Err(error),
+            },
             Request::Confirmations => return self.await_receipt(ticket),
             Request::Record(RecordChange { kind, key, text }) => {
                 let done = self.set_record(*kind, key, text.as_deref());

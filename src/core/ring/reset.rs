@@ -35,7 +35,7 @@ const HEARD_ALL: u64 = 5 * Mono::SECOND;
 const QUIET_PAUSE: u64 = Mono::SECOND;
 
 /// What USER-KICK-HASH spares there: no backend.
-const NOWHERE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+pub(super) const NOWHERE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// One under way.
 #[derive(Debug)]

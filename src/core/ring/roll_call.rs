@@ -143,7 +143,7 @@ impl Ring {
 
     /// When our next roll call is due; `None`: nobody needs one, or there is no way.
     pub(super) fn next_roll_call(&self) -> Option<Mono> {
-        let is_awaited = !self.receipts.is_empty();
+        let is_awaited = !self.receipts.is_empty() || self.switches.awaits_roll_call();
         let pause = match is_awaited && self.rolls.under_way.is_empty() {
             true => SHORT_PAUSE,
             false => PAUSE,
@@ -251,7 +251,7 @@ impl Ring {
     fn sign<T: Table>(&mut self, call: &mut RollCall, table: &mut T) -> bool {
         let (now, me) = (self.now.mono, fingerprint(self.members.me()));
         let (users, has_others) = self.sessions_being_ended(table);
-        let attendance = match users.is_empty() && !has_others {
+        let attendance = match users.is_empty() && !has_others && !self.has_unsaved_switch() {
             true => Attendance::Present,
             false => Attendance::Busy,
         };
@@ -271,6 +271,7 @@ impl Ring {
         call.flags.ending_others |= has_others || call.ending.len() > MAX_ROLL_USERS;
         call.ending.truncate(MAX_ROLL_USERS);
         call.flags.backends_differ |= call.hosts_hash != self.director.backends().hosts_hash();
+        call.flags.switching |= self.switches.is_under_way();
         self.sign_for_lease(&mut call.flags);
         call.directors.len() <= MAX_ROLL_DIRECTORS
     }
@@ -280,7 +281,8 @@ impl Ring {
         let kicked = self.moves.iter().filter(|it| it.state.has_kick());
         let users = kicked.map(|it| it.key.hash).chain(table.ending());
         let users = users.filter_map(|hash| Hash::new(hash.0));
-        (users.collect(), self.requests.is_kicking())
+        let has_others = self.requests.is_kicking() || self.switches.has_sessions();
+        (users.collect(), has_others)
     }
 
     fn roll_call_is_home<T: Table>(&mut self, mut call: RollCall, table: &mut T) {
@@ -295,5 +297,6 @@ impl Ring {
         let is_majority = self.renew_lease(&outcome);
         self.release_moves(&outcome, is_majority, table);
         self.note_receipts(&outcome);
+        self.note_switches(&outcome, is_majority);
     }
 }

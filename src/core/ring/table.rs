@@ -1,5 +1,6 @@
 //! What the machine needs of the user table.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::LocalTask;
@@ -55,6 +56,12 @@ pub trait Table {
 
     /// Ends every session that this process relays.
     fn end_all_sessions(&mut self) {}
+
+    /// Ends the sessions that this process has placed at a backend. `spares_tasks`: deliveries and commands go on. Returns
+    /// whether any did.
+    fn end_sessions_at(&mut self, _backend: IpAddr, _spares_tasks: bool) -> bool {
+        false
+    }
 
     /// The table has forgotten or relocated a user, and no kick follows. `None`: any number of users. Sessions that this
     /// process relays may be at another backend than their users now.

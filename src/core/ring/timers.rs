@@ -64,6 +64,8 @@ impl Ring {
             self.homes.next_deadline(),
             self.suspensions.next_deadline(),
             self.timers.renewal,
+            self.failovers.next_deadline(),
+            self.switches.next_deadline(),
             self.round.resend_at,
             self.round.further_until(),
             self.confirming.next_deadline(),
@@ -80,7 +82,8 @@ impl Ring {
         let weak = self.confirming.newest();
         let weak = weak.is_some_and(|at| self.now.mono.since(at) < SOON);
         let is_moving = self.moves.moving() > 0 || self.planned.is_asking();
-        joining || !self.standing.synced || weak || is_moving || self.homes.is_asking()
+        let is_asking = self.homes.is_asking() || self.switches.awaits_roll_call();
+        joining || !self.standing.synced || weak || is_moving || is_asking
     }
 
     fn due(&self, id: ConnId) -> Option<(Mono, Due)> {

@@ -362,7 +362,8 @@ impl Ring {
     ) -> UpdateResult {
         self.refresh(table);
         let key = placed.key;
-        if !placed.weak && self.overrules(source.conn, (key, placed.slot), source.past, table) {
+        let may_count = !placed.weak && !self.snapshot.is_idle(placed.slot);
+        if may_count && self.overrules(source.conn, (key, placed.slot), source.past, table) {
             return UpdateResult::of(Outcome::Unchanged);
         }
         let mut heard = RemoteUpdate {

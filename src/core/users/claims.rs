@@ -26,7 +26,11 @@ impl Home {
         }
         let slot = known.map(Entry::backend).or_else(|| snapshot.choose(key));
         let backend = slot.and_then(|slot| snapshot.backend(slot));
-        backend.map_or(Home::Nowhere, |backend| Home::At(backend.ip))
+        match backend {
+            Some(backend) if backend.shown.is_switching => Home::Wait(DelayReason::Killing),
+            Some(backend) => Home::At(backend.ip),
+            None => Home::Nowhere,
+        }
     }
 }
 

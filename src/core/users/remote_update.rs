@@ -216,7 +216,7 @@ impl Shard {
             StaleSide::Both | StaleSide::Theirs => stamp <= emptied,
             _ => heard.handed && is_before_flush(stamp, emptied),
         };
-        if forgotten || snapshot.expiry.is_over(stamp, now) {
+        if forgotten || snapshot.is_idle(heard.backend) || snapshot.expiry.is_over(stamp, now) {
             return UpdateResult::of(Outcome::Expired);
         }
         match self.table.get_mut(heard.key) {
@@ -274,8 +274,8 @@ impl Shard {
     ) -> bool {
         // A clock that was set back must not make users immortal.
         let stamp = stamp.min(now);
-        if self.table.get(key).is_some() || snapshot.expiry.is_over(stamp, now) || admit().is_err()
-        {
+        let is_void = snapshot.is_idle(backend) || snapshot.expiry.is_over(stamp, now);
+        if self.table.get(key).is_some() || is_void || admit().is_err() {
             return false;
         }
         let mut entry = Entry::new(key, backend, stamp);

@@ -146,7 +146,7 @@ impl Shard {
         let Some(entry) = entry.filter(|entry| is_live(entry, now, snapshot)) else {
             return Login::of(Decision::Wait(DelayReason::NotHandshaked), Note::Ask);
         };
-        if entry.is_killing() {
+        if entry.is_killing() || snapshot.is_switching(entry.backend()) {
             return Login::wait(DelayReason::Killing);
         }
         if entry.is_weak() {
@@ -174,6 +174,9 @@ impl Shard {
         let Some(backend) = snapshot.choose(key) else {
             return Login::wait(DelayReason::NoBackend);
         };
+        if snapshot.is_switching(backend) {
+            return Login::wait(DelayReason::Killing);
+        }
         if let Err(refusal) = admit() {
             return Login::of(Decision::Refuse(refusal), Note::None);
         }
@@ -257,6 +260,17 @@ impl Shard {
         before - self.table.len()
     }
 
+    /// The users that Dovecot's login processes may relay to a backend that does not serve.
+    pub fn strays(&self, snapshot: &Snapshot) -> impl Iterator<Item = UserKey> {
+        let is_stray = |it: &&Entry| it.has_unseen_sessions() && snapshot.is_idle(it.backend());
+        self.table.iter().filter(is_stray).map(Entry::key)
+    }
+
+    /// Forgets the users of backends that do not serve, so that a failback does not revive them.
+    pub fn forget_idle(&mut self, snapshot: &Snapshot) {
+        self.forget(|entry| snapshot.is_idle(entry.backend()));
+    }
+
     /// Forgets users, whatever becomes of them.
     pub(super) fn forget(&mut self, which: impl Fn(&Entry) -> bool) {
         let users = &mut self.users;
@@ -326,7 +340,7 @@ impl Login {
 
 /// A login of a user that the table knows, in the order of docs/protocol/login.md.
 fn known(entry: &mut Entry, via: Via, now: Wall, snapshot: &Snapshot) -> Login {
-    if entry.is_killing() {
+    if entry.is_killing() || snapshot.is_switching(entry.backend()) {
         return Login::wait(DelayReason::Killing);
     }
     if snapshot.alone && snapshot.synced {
@@ -383,10 +397,10 @@ fn is_overdue(entry: &mut Entry, now: Wall, snapshot: &Snapshot) -> bool {
     true
 }
 
-/// Whether the entry still counts: its backend exists, and its time is not over. A user that is
+/// Whether the entry still counts: its backend serves, and its time is not over. A user that is
 /// being moved does not expire; a weak one does 30 s late.
 pub(super) fn is_live(entry: &Entry, now: Wall, snapshot: &Snapshot) -> bool {
-    if !snapshot.has_backend(entry.backend()) {
+    if !snapshot.serves(entry.backend()) {
         return false;
     }
     if entry.is_killing() {

@@ -11,7 +11,7 @@ use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::state::SavedBackend;
 use homing_core::{Mono, Wall};
 use homing_director::director_tls::Certificates;
-use homing_director::ring_io::limits;
+use homing_director::ring_io::{limits, standbys};
 use homing_net::clock;
 use homing_net::random;
 use homing_wire::ring::{DirectorId, Drain};
@@ -43,6 +43,7 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     };
     let mut director = director(settings)?;
     *director.change_records() = before.records;
+    let mut director = director.with_standbys(standbys(settings));
     let mut gone = None;
     if !saved.is_empty() {
         match director.recall(saved, removed, now.wall) {

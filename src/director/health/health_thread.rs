@@ -402,6 +402,7 @@ impl Worker {
                 vhosts: shown.vhosts,
                 down: shown.down,
                 changed: shown.last_updown_change,
+                role: shown.role,
                 users: users.get(slot).copied().unwrap_or(0),
             };
             Some((backend.ip, it))

@@ -8,6 +8,7 @@ use crate::director_tls::Certificates;
 use crate::sessions::{DovecotSession, User};
 use crate::state::SavedUsers;
 use homing_core::homes::{HomeVerdict, LocalHomes, NO_MAP};
+use homing_core::pairs::Standbys;
 use homing_core::ring::{
     ConnId, Draining, Event, Input, Limits, Now, Output, Permission, Recall, Report, Ring,
     RingState, RingView, Table, Tls, Whereabouts,
@@ -18,7 +19,7 @@ use homing_core::users::Shard;
 use homing_core::{Mono, Refusal, UserHash, UserKey};
 use homing_net::{clock, random};
 use homing_proxy::registry::Registry;
-use homing_settings::{Clients, Config, Listener};
+use homing_settings::{Clients, Config, Listener, TagSettings};
 use homing_user_table::UserTable;
 use homing_wire::carry_over::GracefulCommand;
 use homing_wire::ring::{DirectorId, HomeQuestion};
@@ -40,6 +41,12 @@ pub fn limits(config: &Config) -> Limits {
         tls: tls(config),
         jitter: random::seed(),
     }
+}
+
+/// The `standby` of each tag that has one.
+pub fn standbys(config: &Config) -> Standbys {
+    let standby = |tag: &TagSettings| Some((tag.name.as_bytes().into(), tag.standby?));
+    config.tags.iter().filter_map(standby).collect()
 }
 
 fn tls(config: &Config) -> Tls {
@@ -209,6 +216,10 @@ impl Table for SharedTable {
         self.mail.end_named(mailbox, keep_tag, ends)
     }
 
+    fn end_sessions_at(&mut self, backend: IpAddr, spares_tasks: bool) -> bool {
+        self.mail.end_at_backend(backend, spares_tasks)
+    }
+
     fn room(&self) -> Result<(), Refusal> {
         self.user_table.room()
     }
@@ -371,6 +382,10 @@ impl Machine for Driver {
             };
             let tag = backend.tag;
             let key = UserKey { tag, hash };
+            if snapshot.is_idle(backend.slot) {
+                self.ring.end_stray_session(key);
+                continue;
+            }
             let user_table = &self.table.user_table;
             users += usize::from(user_table.learn(key, backend.slot, now.wall, &snapshot));
         }
@@ -409,6 +424,7 @@ impl Machine for Driver {
 
     fn reloaded(&mut self, config: &Config, certificates: Option<Arc<Certificates>>) {
         self.ring.set_limits(limits(config));
+        self.ring.set_standbys(standbys(config));
         self.certificates = certificates;
     }
 

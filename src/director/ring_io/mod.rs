@@ -37,7 +37,7 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use driver::{Driver, Machine, limits};
+pub use driver::{Driver, Machine, limits, standbys};
 use log::Log;
 use orders::Orders;
 use permit::PermitKeeper;

@@ -8,7 +8,7 @@ use super::handlers::Handlers;
 use super::user_tags::{AwaitsTag, name_without_tag};
 use super::{AdminIo, SessionWatch, Setup};
 use homing_api::documents::lossy;
-use homing_api::requests::{ApiRequest, ApiResult};
+use homing_api::requests::{ApiRequest, ApiResult, Failback};
 use homing_api::session::log_words;
 use homing_api::{Context, Fault, Response, Whose, json_command, released, rows};
 use homing_core::failures::Kept;
@@ -145,6 +145,12 @@ impl AdminIo {
         }
         if let ApiRequest::FindTag(request) = &request {
             return self.find_tag(id, request.user.as_bytes(), AwaitsTag::Request);
+        }
+        if let ApiRequest::Failback(Failback { tag }) = request.clone() {
+            return match self.handle(id, request, words) {
+                Ok(_) => self.ask_for_failback(id, tag),
+                refused => self.respond(id, Response::Api(refused)),
+            };
         }
         match request.is_for_ring() {
             true => self.ask_ring(id, request),

@@ -7,6 +7,7 @@
 //! | `jobs` | what takes long: lists of users, names that must be looked up |
 //! | `commands` | the handler of each released command |
 //! | `handlers` | the handler of each typed request |
+//! | `failback` | a tag returns to its primaries |
 //! | `ring_queries` | requests that go to all directors |
 //! | `suspensions`, `homes_query` | suspended users; what this director says about the homes of some users |
 //! | `sessions` | how many sessions somebody has |
@@ -21,6 +22,7 @@ mod accept;
 pub mod admin_thread;
 mod client;
 mod commands;
+mod failback;
 mod handlers;
 mod homes_query;
 mod jobs;
@@ -112,6 +114,8 @@ pub struct AdminIo {
     queries: BTreeMap<u64, ring_queries::PendingQuery>,
     /// Those that wait for the ring thread.
     suspension_changes: BTreeSet<Ticket>,
+    /// The tags of those that the ring thread has not answered.
+    failbacks: BTreeMap<Ticket, String>,
     left: bool,
     looked: Mono,
     now: Mono,
@@ -145,6 +149,7 @@ impl AdminIo {
             jobs,
             queries: BTreeMap::new(),
             suspension_changes: BTreeSet::new(),
+            failbacks: BTreeMap::new(),
             left: false,
             looked: now,
             now,
@@ -308,7 +313,10 @@ impl AdminIo {
                 ring::Reply::Answer(answer) if self.suspension_changes.remove(&ticket) => {
                     suspensions::response(&answer)
                 }
-                ring::Reply::Answer(answer) => Response::from(&answer),
+                ring::Reply::Answer(answer) => match self.failbacks.remove(&ticket) {
+                    Some(tag) => failback::response(&tag, &answer),
+                    None => Response::from(&answer),
+                },
                 ring::Reply::Report(report) => {
                     Response::Directors(report.iter().map(|row| row.peer()).collect())
                 }

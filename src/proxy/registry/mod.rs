@@ -9,6 +9,7 @@ mod tasks;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -276,6 +277,17 @@ impl Registry {
     /// Ends these sessions. They are gone a moment later.
     pub fn end(&self, sessions: &[Arc<LiveSession>]) {
         self.send_kicks(sessions, false);
+    }
+
+    /// Ends the sessions that the ring has placed at a backend. `spares_tasks`: deliveries and commands go on. Returns
+    /// whether any did.
+    pub fn end_at_backend(&self, backend: IpAddr, spares_tasks: bool) -> bool {
+        let mut placed = self.sessions.at_backend(Some(backend));
+        placed.retain(|it| it.about.tag.is_some() && !it.is_kicked.load(Ordering::SeqCst));
+        let is_spared = |it: &Arc<LiveSession>| spares_tasks && it.about.protocol.is_task();
+        let (spared, others): (Vec<_>, Vec<_>) = placed.into_iter().partition(is_spared);
+        self.end(&others);
+        !spared.is_empty()
     }
 
     pub(crate) fn send_kicks(&self, sessions: &[Arc<LiveSession>], is_graceful: bool) {

@@ -12,6 +12,7 @@ mod error;
 mod field;
 pub mod histograms;
 mod network;
+mod pair_role;
 mod replies;
 mod rows;
 
@@ -21,6 +22,7 @@ pub use directors::{ConnKind, ConnStatus, DirectorRow, Peer, RingStatus, Traffic
 pub use error::{AdminError, Unexpected};
 pub use field::ip_json;
 pub use network::{InvalidNetwork, Network};
+pub use pair_role::PairRole;
 pub use replies::{Astray, Fact, LookupRow, Reply, read_ok, write_ok};
 pub use rows::{
     BanRow, DrainRow, FailureRow, HealthRow, Host, LoginsRow, MailSessionRow, RemovedHost,

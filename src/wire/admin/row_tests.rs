@@ -150,10 +150,11 @@ proptest! {
     fn backends_come_back(
         ip: IpAddr, vhosts: u32, users: u64, tag: Vec<u8>, down: bool, last_updown_change: u64,
     ) {
-        let row = Host { ip, vhosts, users, tag: tag.clone(), down, last_updown_change };
+        let role = (vhosts % 2 == 0).then(|| super::PairRole::of(down, users % 2 == 0));
+        let row = Host { ip, vhosts, users, tag: tag.clone(), down, last_updown_change, role };
         let read = Host::read(&written(|out| row.write(out)));
         let tag = tag.clone();
-        prop_assert_eq!(read, Ok(Host { ip, vhosts, users, tag, down, last_updown_change }));
+        prop_assert_eq!(read, Ok(Host { ip, vhosts, users, tag, down, last_updown_change, role }));
     }
 
     #[test]

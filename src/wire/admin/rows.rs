@@ -6,7 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::field::{FieldCodec, Flag, ZeroIsNone, bytes_json, ip_json, row_codec};
-use super::{Network, Unexpected};
+use super::pair_role::RoleField;
+use super::{Network, PairRole, Unexpected};
 
 /// A backend: a row of HOST-LIST.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,9 +25,12 @@ pub struct Host {
     pub down: bool,
     /// When that last changed, seconds since 1970; 0: never.
     pub last_updown_change: u64,
+    /// `None`: its tag has no standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<PairRole>,
 }
 
-row_codec!(Host, "HOST-LIST": ip, vhosts, users, tag, down = Flag("U", "D"), last_updown_change);
+row_codec!(Host, "HOST-LIST": ip, vhosts, users, tag, down = Flag("U", "D"), last_updown_change; role = RoleField);
 
 /// A backend of the settings that is not in the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

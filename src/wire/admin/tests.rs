@@ -271,6 +271,7 @@ fn the_recorded_list_of_backends() {
         tag: tag.into(),
         down,
         last_updown_change,
+        role: None,
     };
     let rows = [
         row("127.61.0.11", 100, 5, "", false, 0),

@@ -381,6 +381,8 @@ pub struct Settings {
     pub user_expire: u32,
     /// First byte of `auth_master_user_separator`.
     pub master_user_separator: Option<u8>,
+    /// Digest of the tags' `standby` settings; 0: there is none, and the field is left out.
+    pub standbys: u32,
 }
 
 /// Which of two states of a backend is the later one. Seconds since 1970; 0: never.

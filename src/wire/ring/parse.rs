@@ -260,6 +260,7 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
                 user_expire: fields.u32("user expiry")?,
                 master_user_separator: u8::try_from(fields.u32("separator")?.wrapping_sub(256))
                     .ok(),
+                standbys: fields.u32_or("standbys", 0)?,
             })
         }
         b"HOST-GONE" => {

@@ -58,6 +58,8 @@ pub struct RollFlags {
     pub just_fenced: bool,
     /// The caller's proxy refuses mail clients after `homing leave`. Only the caller sets this.
     pub caller_has_left: bool,
+    /// A director waits for the old sessions of a tag that changes between its primaries and its standby.
+    pub switching: bool,
 }
 
 /// A `ROLL` line.
@@ -88,6 +90,7 @@ impl RollFlags {
             self.unfenced,
             self.just_fenced,
             self.caller_has_left,
+            self.switching,
         ];
         flags
             .iter()
@@ -106,6 +109,7 @@ impl RollFlags {
             unfenced: bit(5),
             just_fenced: bit(6),
             caller_has_left: bit(7),
+            switching: bit(8),
         }
     }
 }

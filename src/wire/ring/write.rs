@@ -350,6 +350,9 @@ fn push_settings(settings: &Settings, out: &mut Vec<u8>) {
     number(settings.user_expire.into(), out);
     let separator = settings.master_user_separator;
     number(separator.map_or(0, |byte| 256 + u64::from(byte)), out);
+    if settings.standbys != 0 {
+        number(settings.standbys.into(), out);
+    }
 }
 
 /// Behind the fields that everybody knows. A line with the longest names has no room for them.

@@ -59,11 +59,16 @@ const ELSEWHERE: [(&str, &str); 21] = [
 ];
 
 /// The same for commands whose words stand one by one in a test: what is there.
-const WORD_BY_WORD: [(&str, &str, &str); 11] = [
+const WORD_BY_WORD: [(&str, &str, &str); 12] = [
     (
         "homing migrate ann '' --run COMMAND",
         "tests/mail/migration.rs",
         r#"["migrate", "ann@x", "new", "--run", GOOD]"#,
+    ),
+    (
+        "homing failback ''",
+        "tests/e2e/standby.rs",
+        r#"says(&["failback", "pair"]"#,
     ),
     (
         "doveadm mailbox status -S 10.1.0.2:24245 -u ann messages INBOX",

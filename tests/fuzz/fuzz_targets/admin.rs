@@ -135,6 +135,7 @@ fn rows(data: &[u8]) {
         tag: data.to_vec(),
         down: bytes[20] & 2 == 2,
         last_updown_change: number,
+        role: None,
     };
     one_line(6, |out| host.write(out));
     let lookup = LookupRow {

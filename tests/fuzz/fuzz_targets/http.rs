@@ -82,6 +82,7 @@ fn dump(data: &[u8]) {
         tag: Vec::new(),
         down: last == 2,
         last_updown_change: 0,
+        role: None,
     };
     let now = [host(1), host(2), host(3)];
     let steps = dump.steps(&now, true);

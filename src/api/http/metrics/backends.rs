@@ -1,7 +1,10 @@
 //! The state, weight and users of each backend.
 
+use std::collections::BTreeMap;
+
+use crate::in_service::takes_users;
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::{DrainRow, Host};
+use homing_wire::admin::{DrainRow, Host, PairRole};
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 
 /// Writes the number of backends, and the gauges of the first [`BACKENDS_MAX`].
@@ -17,9 +20,9 @@ pub fn write_metrics(hosts: &[Host], drains: &[DrainRow], out: &mut Exposition) 
     let help =
         "1: the backend is up, 0: down. With a weight of 0 it gets no new users although it is up.";
     each("homing_backend_up", help, &|it| u64::from(!it.down));
-    let help = "1: the backend gets new users: it is up and has a weight.";
+    let help = "1: the backend gets new users: it is up, has a weight, and is not on the idle side of a tag with a standby.";
     each("homing_backend_in_service", help, &|it| {
-        u64::from(!it.down && it.vhosts > 0)
+        takes_users(it).into()
     });
     let help = "The backend's weight.";
     each("homing_backend_vhosts", help, &|it| it.vhosts.into());
@@ -28,6 +31,18 @@ pub fn write_metrics(hosts: &[Host], drains: &[DrainRow], out: &mut Exposition) 
     let help = "1: the backend is being drained.";
     let is_drained = |host: &Host| drains.iter().any(|drain| drain.ip == host.ip).into();
     each("homing_backend_draining", help, &is_drained);
+    let help = "1: the backend is the standby of its tag, active or not.";
+    let is_standby = |host: &Host| host.role.is_some_and(PairRole::is_standby).into();
+    each("homing_backend_standby", help, &is_standby);
+    let help = "1: the tag has failed over to its standby, 0: its primaries serve. Only for tags with a standby.";
+    out.family("homing_tag_failed_over", Kind::Gauge, help);
+    let pairs = hosts.iter().filter_map(|it| Some((&it.tag, it.role?)));
+    for (tag, role) in BTreeMap::from_iter(pairs).into_iter().take(BACKENDS_MAX) {
+        out.sample(
+            &[("tag", &String::from_utf8_lossy(tag))],
+            role.has_failed_over(),
+        );
+    }
 }
 
 #[cfg(test)]

@@ -28,7 +28,8 @@ function showEvents(happened) {
   while (byId("events").childElementCount > EVENTS_MAX) byId("events").lastElementChild.remove();
 }
 
-const isProblem = (item) => item.state !== "up" || !item.vhosts || Boolean(item.health?.failing.length);
+const hasFailedOver = (item) => ["active-standby", "inactive-primary"].includes(item.role);
+const isProblem = (item) => hasFailedOver(item) || item.state !== "up" || !item.vhosts || Boolean(item.health?.failing.length);
 
 function showBackends(list, drains) {
   const backends = [...list.items].sort((a, b) => isProblem(b) - isProblem(a));
@@ -60,6 +61,12 @@ function progressOf(drain) {
   return element("span", { className: "quiet progress", textContent: `${number(drain.rate)} a second, until about ${clock(ends)}` });
 }
 
+// What a backend is in a tag with a standby.
+function roleOf(item) {
+  const texts = { "active-standby": "standby, serves the tag", "inactive-primary": "primary, no users until failback" };
+  return item.role ? element("span", { className: "quiet progress", textContent: texts[item.role] || item.role }) : "";
+}
+
 function backendRow(item) {
   const drain = drainOf(item);
   const state = drain ? (drain.state === "draining" ? "draining" : `drain: ${drain.state}`) : item.state;
@@ -69,7 +76,7 @@ function backendRow(item) {
   const row = element("tr", {},
     element("td", { textContent: item.address }),
     element("td", { className: "tag", textContent: item.tag || "–" }),
-    element("td", {}, element("span", { className: `pill ${kind}`, textContent: state }), progressOf(drain)),
+    element("td", {}, element("span", { className: `pill ${kind}`, textContent: state }), roleOf(item), progressOf(drain)),
     element("td", { className: "health" }, ...healthOf(item.health), loginTook(item)),
     element("td", { className: "number", textContent: number(item.vhosts) }),
     element("td", { className: "number", textContent: number(item.users) }),
@@ -108,6 +115,19 @@ function healthOf(health) {
 
 // ---- commands of a backend
 
+// The commands for a backend whose tag has a standby.
+function pairCommands(item, back) {
+  const commands = item.state === "up" ? [] : [[back, "marks it as up"]];
+  // The tag is any text, and the command is pasted into a shell.
+  const tag = /^\w[\w.-]*$/.test(item.tag) ? item.tag : `-- '${item.tag.replaceAll("'", "'\\''")}'`;
+  if (hasFailedOver(item)) {
+    commands.push([`homing failback ${tag}`, "gives the tag back to its primaries; their copy must be current"]);
+  } else if (item.role === "primary" && item.state === "up") {
+    commands.push([`homing down ${item.address}`, "fails the tag over to its standby, if no other primary is up"]);
+  }
+  return commands;
+}
+
 // Pairs of a command and what it does, for the state that the backend is in.
 function commandsFor(item, drain) {
   const ip = item.address;
@@ -121,6 +141,7 @@ function commandsFor(item, drain) {
       show,
     ];
   }
+  if (item.role) return [...pairCommands(item, back), show];
   if (item.state !== "up") {
     return [
       [back, "gives it new users again"],

@@ -102,10 +102,11 @@ impl Table {
     }
 
     /// One more row, with a cell for every column. An empty cell shows as `-`, so that it is seen.
-    pub(super) fn row<const N: usize>(&mut self, cells: [String; N]) {
-        assert_eq!(N, self.columns.len(), "cells of a row");
+    pub(super) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
+        let cells = Vec::from_iter(cells.into_iter().map(shown));
+        assert_eq!(cells.len(), self.columns.len(), "cells of a row");
         self.rows.push(Row {
-            cells: cells.map(shown).to_vec(),
+            cells,
             is_problem: false,
         });
     }

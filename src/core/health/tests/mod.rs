@@ -19,6 +19,7 @@ use homing_wire::line::Splitter;
 mod alone;
 mod partly;
 mod settings;
+mod standby;
 mod together;
 
 /// How often everybody looks.
@@ -105,6 +106,7 @@ impl World {
                     down: false,
                     changed: Wall(0),
                     users: 10,
+                    role: None,
                 };
                 (ip(n), backend)
             })

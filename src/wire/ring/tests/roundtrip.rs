@@ -153,7 +153,7 @@ fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
         MAX_ROLL_DIRECTORS,
     );
     let ending = prop::collection::vec(any::<Hash>(), MAX_ROLL_USERS);
-    let roll = (an_id(), any::<(u32, u32, [bool; 8])>(), directors, ending).prop_map(
+    let roll = (an_id(), any::<(u32, u32, [bool; 9])>(), directors, ending).prop_map(
         |(caller, (number, hosts_hash, flags), directors, ending)| RollCall {
             caller,
             number,
@@ -167,6 +167,7 @@ fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
                 unfenced: flags[5],
                 just_fenced: flags[6],
                 caller_has_left: flags[7],
+                switching: flags[8],
             },
             directors,
             ending,
@@ -325,6 +326,7 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
                 username_hash: hash,
                 user_expire: expire,
                 master_user_separator: separator,
+                standbys: hash % 2 * expire,
             })
         }),
         a_line_of_level_5(),

@@ -1,0 +1,83 @@
+//! Tags that have failed over, are switching, or cannot fail over.
+
+use std::net::SocketAddr;
+
+use super::{BACKENDS, CanLogIn, Objection, RING};
+use crate::TagId;
+use crate::pairs::PairRole;
+use crate::records::RecordKind;
+use crate::ring::RingView;
+use crate::snapshot::Snapshot;
+use crate::words::Utc;
+
+/// What begins each text of this module.
+const SUBJECT: &str = "standby: ";
+
+/// Whether an objection is about a standby.
+pub fn is_about_standby(text: &str) -> bool {
+    text.starts_with(SUBJECT)
+}
+
+fn objection(everybody: CanLogIn, text: &str, look: &'static str) -> Objection {
+    Objection {
+        everybody,
+        text: format!("{SUBJECT}{text}"),
+        look,
+    }
+}
+
+/// What an operator must know about standbys. `view`: what the ring thread says, if it answers.
+pub fn of_standbys(snapshot: &Snapshot, view: Option<&RingView>) -> Vec<Objection> {
+    let mut tags: Vec<_> = snapshot.tags.iter().collect();
+    tags.sort();
+    let of_tags = tags
+        .into_iter()
+        .filter_map(|(name, id)| of_tag(name, *id, snapshot));
+    let differs = view.and_then(|it| it.other_standbys).map(|id| {
+        let director = SocketAddr::new(id.ip, id.port);
+        let text = format!(
+            "director {director} has other standby settings, so users may go to a standby: make the [[tag]] tables equal"
+        );
+        objection(CanLogIn::Partly, &text, RING)
+    });
+    of_tags.chain(differs).collect()
+}
+
+fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot) -> Option<Objection> {
+    let tag = String::from_utf8_lossy(name);
+    let all = snapshot.backends.iter().flatten().map(|it| it.shown);
+    let backends = all.filter(|it| it.tag == id);
+    if backends.clone().any(|it| it.is_switching) && snapshot.handshaked {
+        let awaited = match snapshot.records.is_saved(RecordKind::Failover, name) {
+            true => "all directors have ended its old sessions",
+            false => "the change is saved beside state_path",
+        };
+        let text = format!("tag {tag} is switching: logins wait until {awaited}");
+        return Some(objection(CanLogIn::Partly, &text, RING));
+    }
+    if let Some(record) = snapshot.records.get(RecordKind::Failover, name) {
+        let (since, why) = (Utc(record.since.0), &record.text);
+        let text = format!(
+            "tag {tag} has failed over at {since}: {why}. Bring the primary's copy up to date, then run `homing \
+             failback {tag}`"
+        );
+        return Some(objection(CanLogIn::Yes, &text, BACKENDS));
+    }
+    let with = |role| backends.clone().filter(move |it| it.role == Some(role));
+    let has_standby = with(PairRole::Standby).any(|it| !it.down && it.vhosts > 0);
+    let has_primary = with(PairRole::Primary).next().is_some();
+    let (everybody, why) = match (has_primary, has_standby) {
+        (false, false) => return None,
+        (false, true) => {
+            let why = "it has no primary. Add one, or remove the standby setting";
+            (CanLogIn::Partly, why.to_owned())
+        }
+        (true, false) => {
+            let why = "its standby is down, missing or without a weight";
+            (CanLogIn::Yes, why.to_owned())
+        }
+        (true, true) => (CanLogIn::Partly, snapshot.homes.unsupported?.to_string()),
+    };
+    let text = format!("tag {tag} cannot fail over: {why}");
+    Some(objection(everybody, &text, BACKENDS))
+}

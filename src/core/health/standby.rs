@@ -1,0 +1,47 @@
+//! The floor of a tag with a standby. Only the side that serves counts, and a healthy standby lets all primaries go.
+
+use std::net::IpAddr;
+
+use super::{Backend, Health, Kind, Verdict, View};
+use crate::Mono;
+use crate::pairs::PairRole;
+
+/// The standby that would take over a tag if its primaries were down.
+pub(super) fn ready_standby(tag: &[u8], view: &View) -> Option<IpAddr> {
+    let is_ready = |it: &Backend| it.role == Some(PairRole::Standby) && !it.down && it.vhosts > 0;
+    let mut backends = view.backends.iter();
+    let found = backends.find(|(_, it)| it.tag == tag && is_ready(it));
+    found.map(|(ip, _)| *ip)
+}
+
+impl Health {
+    /// Whether all primaries of a tag that are up fail a check here, while its standby passes all. Then nothing has
+    /// failed that both sides share.
+    pub(super) fn sees_failover(&self, tag: &[u8], view: &View) -> bool {
+        let fails = |ip| self.watches_of(ip).any(|it| it.1.in_trouble().is_some());
+        let passes = |ip| self.watches_of(ip).all(|it| it.1.says() == Verdict::Good);
+        ready_standby(tag, view).is_some_and(passes) && self.can_all_primaries_go(tag, view, fails)
+    }
+
+    /// Whether a quorum sees the same, so that the floor does not hold. A standby that no check concerns is healthy.
+    pub(super) fn agrees_on_failover(&self, tag: &[u8], view: &View, now: Mono) -> bool {
+        let says = |ip, verdict| self.consensus(ip, view, now) == verdict;
+        let is_healthy = |ip| says(ip, Verdict::Good) || self.watches_of(ip).next().is_none();
+        ready_standby(tag, view).is_some_and(is_healthy)
+            && self.sees_failover(tag, view)
+            && self.can_all_primaries_go(tag, view, |ip| says(ip, Verdict::Failed))
+    }
+
+    /// A primary that an operator holds stays up, and with it the tag stays where it is.
+    fn can_all_primaries_go(
+        &self,
+        tag: &[u8],
+        view: &View,
+        fails: impl Fn(IpAddr) -> bool,
+    ) -> bool {
+        let is_up = |it: &Backend| it.role == Some(PairRole::Primary) && !it.down;
+        let backends = view.backends.iter();
+        let mut up = backends.filter(|(_, it)| it.tag == tag && is_up(it));
+        up.all(|(&ip, _)| fails(ip) && self.marks.get(ip).kind != Kind::Held)
+    }
+}
