@@ -36,7 +36,7 @@ pub enum MapAgreement {
 pub enum Unsupported {
     /// This director would forget it at a restart.
     NoStatePath(DirectorId),
-    /// This director would not hear of it.
+    /// This director would not get the record.
     OldDirector(DirectorId),
 }
 

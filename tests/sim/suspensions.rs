@@ -78,7 +78,7 @@ impl World {
 /// many were.
 fn operate(world: &mut World, rng: &mut Rng, seed: u64) -> usize {
     let directors = world.options.directors;
-    // By user: whether it is to be suspended, and whether that is confirmed.
+    // By user: whether the last command was a suspension, and whether it is confirmed.
     let (mut wanted, mut confirmed) = (BTreeMap::<usize, (bool, bool)>::new(), 0);
     for _ in 0..600 {
         let user = rng.index(6);

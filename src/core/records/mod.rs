@@ -1,7 +1,7 @@
 //! Decisions that every director keeps until they are lifted, also on disk: suspended users, and tags that have failed
 //! over (docs/protocol/ring.md, records).
 //!
-//! Each key has one state, and the later stamp wins. So directors agree in whatever order they hear of changes.
+//! Each key has one state, and the later stamp wins. So directors agree in whatever order the changes arrive.
 //!
 //! | module | what it does |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! `RECORD` and `HOMES` (docs/protocol/ring.md, records and homes).
+//! `RECORD` and `HOMES` (docs/protocol/ring.md, records).
 
 use super::fields::{Fields, u64_of};
 use super::query::{push_director, push_field};
