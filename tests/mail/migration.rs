@@ -31,7 +31,7 @@ const SLOW: &str = "touch begun; for i in $(seq 3000); do [ -e go ] && break; sl
 
 struct Tier {
     proxies: Vec<Homing>,
-    _backends: [Backend; 2],
+    backends: [Backend; 2],
     /// Has the maps. Commands run in it.
     files: Site,
     network: Network,
@@ -68,7 +68,7 @@ impl Tier {
             change(number, site)
         };
         Tier {
-            _backends: [0, 1].map(backend),
+            backends: [0, 1].map(backend),
             proxies: start_ring([0, 1].map(site).into()),
             files,
             network,
@@ -450,4 +450,55 @@ fn a_socketmap_is_asked_again_after_the_command() {
         (tier.read("runs"), tier.suspended()),
         ("ann@x\n".to_owned(), vec![])
     );
+}
+
+#[test]
+fn while_maps_differ_only_changed_users_fail_and_old_sessions_end_before_a_new_one() {
+    let mut tier = Tier::start();
+    let [mut ann, mut ben] = ["ann@x", "ben@x"].map(|it| Client::log_in(tier.imap(1), it));
+    fs::write(tier.path("map0"), "@x old\nann@x new\ndan@y new\n").unwrap();
+    tier.expect(&["user-map", "--reload"], 0, "3 names");
+    let homes = |tier: &Tier| ["ann@x", "dan@y", "cleo@x"].map(|it| tier.home(it));
+    assert_eq!(homes(&tier), [None, None, Some(OLD)]);
+    assert_eq!(ben.say("c NOOP"), "c OK done NOOP");
+
+    // After a restart nobody has both maps.
+    tier.proxies[0].kill();
+    tier.proxies[0].start_again();
+    assert_eq!(homes(&tier), [None, None, Some(OLD)]);
+    assert_eq!(ann.say("c NOOP"), "c OK done NOOP");
+
+    fs::copy(tier.path("map0"), tier.path("map1")).unwrap();
+    give(&tier.proxies[1], &["user-map", "--reload"]);
+    let _new = Client::log_in(tier.imap(0), "ann@x");
+    assert!(list(&tier.proxies[1], &["sessions", "ann@x"]).is_empty());
+    assert_eq!(homes(&tier), [Some(NEW), Some(NEW), Some(OLD)]);
+    tier.wait_metric("homing_user_maps_differ 0.0");
+    assert_eq!(ben.say("d NOOP"), "d OK done NOOP");
+}
+
+#[test]
+fn a_login_that_finds_a_new_tag_in_the_socketmap_waits_for_a_command_at_the_other_proxy() {
+    let server = SocketmapServer::start(&[("*", "old")]);
+    let tier = Tier::with(|_, site| site.set("user_map", &format!("{:?}", server.table())));
+    let mut old = Client::log_in(tier.imap(1), "ann@x");
+    old.send(b"b NOOP\r\nc NOOP");
+    assert_eq!(old.line(), "b OK done NOOP");
+    wait_until("the first proxy knows the user", || {
+        !list(&tier.proxies[0], &["map"]).is_empty()
+    });
+
+    server.set("ann@x", "new");
+    server.take_asked();
+    let mut new = Client::connect(tier.imap(0)).0;
+    new.send(b"a LOGIN ann@x secret\r\n");
+    let mut asked = 0;
+    wait_until("the ring has been asked several times", || {
+        asked += server.take_asked().len();
+        asked >= 4
+    });
+    assert!(!tier.backends[NEW].has_read("ann@x"));
+    assert_eq!(old.say(""), "c OK done NOOP");
+    assert!(new.line().ends_with("Logged in at 1"));
+    assert!(old.is_cut_off());
 }
