@@ -6,8 +6,10 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::ConfigArgs;
+use super::audit::{Finding, audit};
 use super::operator::trust_remarks;
 use super::print::counted;
+use homing_daemon::preflight::Exit;
 use homing_daemon::start::direct::AS_ROOT;
 use homing_daemon::start::faults::{self, Fault, Subject};
 use homing_daemon::start::{refuse, ring};
@@ -30,6 +32,9 @@ pub(super) struct CheckArgs {
     /// For a service of Dovecot's master, which hands over the listeners.
     #[arg(long)]
     dovecot_service: bool,
+    /// Also list what a security audit would object to, and fail if there is anything.
+    #[arg(long, conflicts_with = "can_start")]
+    security: bool,
 }
 
 /// Says everything that is wrong.
@@ -97,10 +102,27 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         return refuse(&problems);
     }
     describe_backends(&settings, file, args.can_start);
+    conclude(&settings, file, args.security)
+}
+
+/// The last lines for a valid configuration.
+fn conclude(settings: &Config, file: &Path, audits: bool) -> ExitCode {
     let backends = counted(settings.director_mail_servers.len(), "backend");
     let listeners = counted(settings.listeners.len(), "listener");
     println!("{}: valid, {backends}, {listeners}", file.display());
-    ExitCode::SUCCESS
+    if !audits {
+        return ExitCode::SUCCESS;
+    }
+    let findings = audit(settings, file);
+    for Finding { what, fix } in &findings {
+        println!("security: {what}\n  fix: {fix}");
+    }
+    if findings.is_empty() {
+        println!("{}: no security findings", file.display());
+        return ExitCode::SUCCESS;
+    }
+    eprintln!("homing: {}", counted(findings.len(), "security finding"));
+    ExitCode::from(Exit::Config.code())
 }
 
 /// Not among the other faults, since a start reads the map itself, and only once.

@@ -7,7 +7,7 @@ use clap::Args;
 use super::USAGE;
 
 /// Name, what it is for, and the text.
-const FILES: [(&str, &str, &str); 13] = [
+const FILES: [(&str, &str, &str); 14] = [
     (
         "homing.toml",
         "configuration of one proxy, with every default",
@@ -17,6 +17,11 @@ const FILES: [(&str, &str, &str); 13] = [
         "tier.toml",
         "one configuration for all proxies of a ring, with health checks and metrics",
         include_str!("../../dist/tier.toml"),
+    ),
+    (
+        "hardened.toml",
+        "configuration of a proxy that passes `homing check --security`",
+        include_str!("../../dist/hardened.toml"),
     ),
     (
         "director.toml",

@@ -2,7 +2,7 @@
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | `check` | `homing check` |
+//! | `check`, `audit` | `homing check`, and its `--security` |
 //! | `state` | `homing state` |
 //! | `operator` | the commands for operators |
 //! | `import`, `example`, `demo` | `homing import-dovecot`, `example` and `demo` |
@@ -13,6 +13,7 @@
 #[macro_use]
 mod print;
 
+mod audit;
 mod check;
 mod demo;
 mod example;

@@ -5,6 +5,7 @@
 
 mod stand;
 
+mod audit;
 mod certificates;
 mod dumps;
 mod errors;

@@ -1,0 +1,313 @@
+//! `homing check --security`: what an auditor would object to in a valid configuration, each with its remedy.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use ipnet::IpNet;
+
+use homing_daemon::start::faults::unprivileged_user;
+use homing_proxy::certificate_files;
+use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
+use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
+use homing_settings::user_map::UserMapSource;
+use homing_settings::{BackendTls, CheckTls, Clients, Config, Listener, ListenerKind, place_text};
+
+/// One objection.
+pub(super) struct Finding {
+    /// The weakness, and what it allows.
+    pub what: String,
+    /// A line for the configuration file, or a command.
+    pub fix: String,
+}
+
+#[derive(Default)]
+struct Findings(Vec<Finding>);
+
+impl Findings {
+    fn add(&mut self, applies: bool, what: impl Into<String>, fix: impl Into<String>) {
+        if applies {
+            let (what, fix) = (what.into(), fix.into());
+            self.0.push(Finding { what, fix });
+        }
+    }
+}
+
+/// All objections to `config`, which was read from `file`.
+pub(super) fn audit(config: &Config, file: &Path) -> Vec<Finding> {
+    let mut findings = Findings::default();
+    of_user(config, &mut findings);
+    of_ring(config, &mut findings);
+    for listener in &config.listeners {
+        of_listener(listener, config, &mut findings);
+    }
+    if serves_mail(config) {
+        of_clients(config, &mut findings);
+        of_backends(config, &mut findings);
+    }
+    of_checks(config, &mut findings);
+    of_files(config, file, &mut findings);
+    findings.0
+}
+
+/// Wider than any one site's network, private ones included.
+fn is_everybody(network: &IpNet) -> bool {
+    network.prefix_len() < if network.addr().is_ipv4() { 8 } else { 7 }
+}
+
+fn is_loopback(network: &IpNet) -> bool {
+    network.network().is_loopback() && network.broadcast().is_loopback()
+}
+
+fn of_user(config: &Config, findings: &mut Findings) {
+    let has_default = serves_only_mail(config) && !asks_dovecot(config);
+    let default = unprivileged_user().filter(|_| has_default);
+    let fix = match has_default {
+        true => "user = \"homing\"  (the packages create that user)",
+        false => "user = \"dovecot\"",
+    };
+    match config.user.as_deref().or(default) {
+        Some("nobody" | "65534") => {
+            let what = "Homing runs as nobody: other programs of that user can read its files and send it commands";
+            findings.add(true, what, fix);
+        }
+        None | Some("root" | "0") => findings.add(
+            true,
+            "Homing keeps the rights of root if root starts it",
+            fix,
+        ),
+        Some(_) => {}
+    }
+}
+
+fn of_ring(config: &Config, findings: &mut Findings) {
+    let (is_ring, has_tls) = (
+        !config.director_servers.is_empty(),
+        config.ring_tls().is_some(),
+    );
+    findings.add(
+        is_ring && !has_tls,
+        "the ring has no TLS: anyone who can forge a director's address can add a backend and collect passwords",
+        "director_ring_tls_ca = \"/etc/homing/ring/ca.pem\", with _cert and _key  (`homing ring certificates` makes them)",
+    );
+    findings.add(
+        is_ring && has_tls && !config.director_ring_tls_required,
+        "the ring accepts directors without TLS: a man in the middle can prevent TLS",
+        "director_ring_tls_required = true",
+    );
+}
+
+fn of_listener(listener: &Listener, config: &Config, findings: &mut Findings) {
+    let (kind, clients) = (listener.kind, listener.kind.clients());
+    let name = format!(
+        "the {} listener at {}",
+        kind.name(),
+        place_text(&listener.place)
+    );
+    let Some(address) = listener.place.tcp() else {
+        // Dovecot keeps its own sockets open to all, in a directory that is not.
+        let is_open =
+            listener.mode & 0o002 != 0 && matches!(clients, Clients::Operators | Clients::Servers);
+        let what = format!("{name} is open to every local user");
+        return findings.add(
+            is_open,
+            what,
+            "mode = \"0660\", with the group of its clients",
+        );
+    };
+    let allow = &listener.allow;
+    let is_remote =
+        !address.ip().is_loopback() && (allow.is_empty() || !allow.iter().all(is_loopback));
+    let is_open = is_remote && (allow.is_empty() || allow.iter().any(is_everybody));
+    findings.add(
+        is_open && !matches!(clients, Clients::Mail | Clients::Directors),
+        format!("{name} is open to all networks"),
+        "allow = [\"10.1.0.0/24\"], with the networks of its clients",
+    );
+    let (exposed, fix) = match kind {
+        ListenerKind::Admin => (
+            "has neither a login nor TLS, and its commands can collect passwords",
+            "path = \"/run/homing/admin\", in place of address",
+        ),
+        ListenerKind::Http if config.http_tls().is_none() => (
+            "takes tokens in clear text",
+            "http_tls_cert = \"/etc/homing/http.pem\"",
+        ),
+        ListenerKind::Login | ListenerKind::Userdb | ListenerKind::Authreply => (
+            "carries passwords in clear text",
+            "path = \"/run/homing/NAME\", in place of address",
+        ),
+        _ if kind.name() == "doveadm" && listener.ssl != Some(true) => {
+            ("takes the doveadm password in clear text", "ssl = true")
+        }
+        _ => return,
+    };
+    findings.add(is_remote, format!("{name} {exposed}"), fix);
+}
+
+fn of_clients(config: &Config, findings: &mut Findings) {
+    let has_logins = config.listeners.iter().any(|it| it.kind.mail().is_some());
+    findings.add(
+        has_logins && config.ssl_server_cert_file.is_empty(),
+        "clients get a self-signed certificate: they cannot tell this proxy from a man in the middle",
+        "ssl_server_cert_file = \"/etc/homing/mail.pem\"",
+    );
+    findings.add(
+        !config.login_plain_networks.iter().all(is_loopback),
+        "clients of login_plain_networks may send passwords in clear text",
+        "login_plain_networks = []",
+    );
+    for (key, networks, right) in [
+        (
+            "haproxy_trusted_networks",
+            &config.haproxy_trusted_networks,
+            "claim any address and TLS",
+        ),
+        (
+            "login_trusted_networks",
+            &config.login_trusted_networks,
+            "claim any address",
+        ),
+        (
+            "mail_unlimited_networks",
+            &config.mail_unlimited_networks,
+            "guess passwords without a limit",
+        ),
+    ] {
+        findings.add(
+            networks.iter().any(is_everybody),
+            format!("{key} lets anyone {right}"),
+            format!("{key} = [\"10.1.0.0/24\"], with your own machines only"),
+        );
+    }
+    if let MailAuth::Server(server) = &config.mail_auth
+        && let AuthServerAddress::Tcp { addresses, tls } = &server.place
+    {
+        findings.add(
+            !tls && !addresses.iter().all(|it| it.ip().is_loopback()),
+            "passwords go to the auth server in clear text",
+            format!("mail_auth = \"https://{}{}\"", server.host, server.path),
+        );
+    }
+}
+
+fn of_backends(config: &Config, findings: &mut Findings) {
+    let tags = Vec::from_iter(config.own_tags());
+    let is_general = |tag: &str| tags.iter().all(|it| it.0.name != tag);
+    let has_general = config
+        .director_mail_servers
+        .iter()
+        .any(|it| is_general(&it.tag))
+        || config.listeners.iter().any(|it| !it.backends.is_empty());
+    let general = has_general.then_some((String::new(), String::new(), config));
+    let tagged = tags.iter().map(|(tag, own)| {
+        let name = &tag.name;
+        (
+            format!(" of the tag {name}"),
+            format!("  (in [[tag]] {name})"),
+            own,
+        )
+    });
+    for (whose, place, own) in general.into_iter().chain(tagged) {
+        findings.add(
+            own.mail_backend_tls == BackendTls::None,
+            format!("passwords go to the backends{whose} in clear text"),
+            format!("mail_backend_tls = \"auto\"{place}"),
+        );
+        findings.add(
+            !own.verifies_backends(),
+            format!("certificates of the backends{whose} are not verified: a man in the middle can read passwords"),
+            format!("ssl_client_ca_file = \"/etc/homing/backend-ca.pem\"{place}"),
+        );
+        findings.add(
+            !own.mail_backends_without_tls
+                .iter()
+                .all(|it| it.is_loopback()),
+            format!("some backends{whose} may get passwords in clear text"),
+            format!("mail_backends_without_tls = []{place}"),
+        );
+    }
+}
+
+fn of_checks(config: &Config, findings: &mut Findings) {
+    for check in config.health_checks.iter().filter(|it| it.user.is_some()) {
+        let (name, has_tls) = (&check.name, check.tls != CheckTls::No);
+        findings.add(
+            !has_tls || !check.tls_verify || check.tls_ca.is_none(),
+            format!("the health check {name} sends its password without verified TLS"),
+            match has_tls {
+                true => "tls_ca = \"/etc/homing/backend-ca.pem\", with tls_verify = true",
+                false => "tls = \"starttls\", with tls_ca",
+            },
+        );
+    }
+}
+
+fn secret_files(config: &Config) -> Vec<PathBuf> {
+    let keys = certificate_files::read(&config.server_certificates());
+    let tags = config
+        .own_tags()
+        .map(|(_, own)| own.doveadm_backend_password_file);
+    let checks = config
+        .health_checks
+        .iter()
+        .map(|it| it.password_file.clone());
+    let single = [
+        config.ring_tls().map(|it| it.key),
+        config.http_tls().map(|it| it.key),
+        config.http_tokens.clone(),
+        config.ssl_ticket_secret_file.clone(),
+        config.mail_auth_header_file.clone(),
+        config.doveadm_password_file.clone(),
+        config.doveadm_backend_password_file.clone(),
+    ];
+    let others = single.into_iter().chain(tags).chain(checks).flatten();
+    let mut files = Vec::from_iter(keys.iter().map(|it| it.pair.key.clone()).chain(others));
+    files.sort();
+    files.dedup();
+    files
+}
+
+/// Whether every local user has one of these permissions. A closed directory above the file protects it.
+fn is_open_to_others(file: &Path, permissions: u32) -> bool {
+    let allows = |path: &Path, bits| fs::metadata(path).is_ok_and(|it| it.mode() & bits != 0);
+    fs::canonicalize(file).is_ok_and(|real| {
+        allows(&real, permissions) && real.ancestors().skip(1).all(|it| allows(it, 0o001))
+    })
+}
+
+/// The path as one word of a shell command.
+fn quoted(file: &Path) -> String {
+    format!("'{}'", file.display().to_string().replace('\'', "'\\''"))
+}
+
+fn of_files(config: &Config, file: &Path, findings: &mut Findings) {
+    for secret in secret_files(config) {
+        findings.add(
+            is_open_to_others(&secret, 0o006),
+            format!(
+                "{} holds a secret, and is open to every local user",
+                secret.display()
+            ),
+            format!("chmod o= {}  (and replace the secret)", quoted(&secret)),
+        );
+    }
+    let map = match &config.user_map {
+        Some(UserMapSource::File(path)) => Some(path),
+        _ => None,
+    };
+    let authorities = [&config.ssl_client_ca_file, &config.director_ring_tls_ca];
+    let named = authorities.into_iter().chain([&config.username_alias_file]);
+    for path in named
+        .flatten()
+        .chain(map)
+        .map(PathBuf::as_path)
+        .chain([file])
+    {
+        findings.add(
+            is_open_to_others(path, 0o002),
+            format!("every local user can change {}", path.display()),
+            format!("chmod o-w {}", quoted(path)),
+        );
+    }
+}

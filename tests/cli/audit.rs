@@ -1,0 +1,168 @@
+//! `homing check --security`, with the hardened example and with one weakness at a time.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::path::PathBuf;
+
+use homing_kit::authority::Authority;
+use tempfile::TempDir;
+
+use crate::stand::{Said, homing, text};
+
+/// The example, with its files and with a user and addresses of this machine.
+struct Hardened {
+    dir: TempDir,
+    text: String,
+}
+
+impl Hardened {
+    fn new() -> Hardened {
+        let dir = tempfile::tempdir().unwrap();
+        let example = homing(&["example", "hardened.toml"], "").ok();
+        let example = example
+            .replace("/etc/homing", &text(dir.path()))
+            .replace("/var/lib/homing", &text(&dir.path().join("var")))
+            .replace("\"homing\"", "\"dovecot\"")
+            .replace("10.1.0.2 10.1.0.3 10.1.0.4", "127.0.0.1");
+        let (site, authority) = (Hardened { dir, text: example }, Authority::new());
+        site.chmod("", 0o755);
+        for name in ["mail", "ring", "http"] {
+            let (cert, key) = authority.give([127, 0, 0, 1].into());
+            site.write(&format!("{name}.pem"), &cert);
+            site.write(&format!("{name}.key"), &key);
+        }
+        site.write("backend-ca.pem", &authority.pem());
+        site.write("ring-ca.pem", &authority.pem());
+        site.write(
+            "tokens",
+            &format!("ann read {}\n", "0123456789abcdef".repeat(3)),
+        );
+        site.write("password", "secret\n");
+        site
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn chmod(&self, name: &str, mode: u32) {
+        fs::set_permissions(self.path(name), PermissionsExt::from_mode(mode)).unwrap();
+    }
+
+    fn write(&self, name: &str, content: &str) {
+        let group = nix::unistd::User::from_name("dovecot")
+            .unwrap()
+            .unwrap()
+            .gid;
+        fs::write(self.path(name), content).unwrap();
+        chown(self.path(name), None, Some(group.as_raw())).unwrap();
+        self.chmod(name, 0o640);
+    }
+
+    fn audit(&self, settings: &str) -> Said {
+        fs::write(self.path("homing.toml"), settings).unwrap();
+        homing(
+            &["check", "--security", &text(&self.path("homing.toml"))],
+            "",
+        )
+    }
+
+    /// There is exactly one objection, with these words, and its remedy begins so.
+    #[track_caller]
+    fn assert_finds(&self, settings: &str, what: &str, fix: &str) {
+        let said = self.audit(settings);
+        let (out, error) = (&said.out, &said.err);
+        let found = Vec::from_iter(out.lines().filter(|it| it.starts_with("security: ")));
+        assert!(
+            matches!(found[..], [one] if one.contains(what))
+                && out.contains(&format!("\n  fix: {fix}")),
+            "{what}: {out}{error}"
+        );
+        assert!(said.failed(78).contains("1 security finding"));
+    }
+
+    fn without(&self, key: &str) -> String {
+        let lines = self.text.split_inclusive('\n');
+        lines.filter(|it| !it.starts_with(key)).collect()
+    }
+}
+
+#[test]
+fn the_hardened_example_passes_and_each_weak_setting_is_named_with_its_remedy() {
+    let site = Hardened::new();
+    assert!(site.audit(&site.text).ok().contains("no security findings"));
+    for (key, what, fix) in [
+        (
+            "director_ring_tls",
+            "the ring has no TLS",
+            "director_ring_tls_ca = ",
+        ),
+        ("ssl_client_ca", "are not verified", "ssl_client_ca_file = "),
+        ("ssl_server", "self-signed", "ssl_server_cert_file = "),
+    ] {
+        site.assert_finds(&site.without(key), what, fix);
+    }
+    for (key, value, what) in [
+        ("user", "\"nobody\"", "runs as nobody"),
+        ("director_ring_tls_required", "false", "without TLS"),
+        ("mail_backend_tls", "\"none\"", "in clear text"),
+        ("mail_backends_without_tls", "\"10.2.0.11\"", "clear text"),
+        ("login_plain_networks", "\"10.0.0.0/8\"", "in clear text"),
+        ("login_trusted_networks", "\"0.0.0.0/1\"", "any address"),
+        ("mail_unlimited_networks", "\"2000::/3\"", "without a limit"),
+    ] {
+        let settings = format!("{key} = {value}\n{}", site.without(&format!("{key} =")));
+        site.assert_finds(&settings, what, &format!("{key} = "));
+    }
+    let plain_http = format!("http_tls_required = false\n{}", site.without("http_tls_"));
+    site.assert_finds(&plain_http, "tokens in clear text", "http_tls_cert = ");
+    let auth = "mail_auth = \"http://192.0.2.1/auth\"\nmail_auth_tls_required = false\n";
+    site.assert_finds(
+        &format!("{auth}{}", site.text),
+        "auth server",
+        "mail_auth = \"https://192.0.2.1/auth\"",
+    );
+    let tagged = site.text.replace("10.2.0.30", "10.2.0.30 10.2.0.31@old");
+    let tag = "[[tag]]\nname = \"old\"\nssl_client_ca_file = \"\"\n";
+    site.assert_finds(
+        &(tagged + tag),
+        "of the tag old are not verified",
+        "ssl_client_ca_file = ",
+    );
+}
+
+#[test]
+fn open_listeners_and_files_are_named_and_closed_ones_are_not() {
+    let site = Hardened::new();
+    let (socket, password) = (site.path("admin"), site.path("password"));
+    let listener =
+        |kind: &str, keys: &str| format!("{}[[listener]]\ntype = \"{kind}\"\n{keys}\n", site.text);
+    let local = listener("admin", "address = \"*:9091\"\nallow = \"127.0.0.1 ::1\"");
+    site.audit(&local).ok();
+    let remote = listener("admin", "address = \"*:9091\"\nallow = \"10.1.0.0/24\"");
+    site.assert_finds(&remote, "neither a login nor TLS", "path = ");
+    let everybody = listener("admin", &format!("path = {socket:?}\nmode = \"0666\""));
+    site.assert_finds(&everybody, "every local user", "mode = ");
+    let lmtp = listener("lmtp", "address = \"*:2424\"\nallow = \"0.0.0.0/0\"");
+    site.assert_finds(&lmtp, "open to all networks", "allow = ");
+    let doveadm = listener("doveadm", "address = \"*:24245\"\nallow = \"10.1.0.0/24\"");
+    let doveadm = format!("doveadm_password_file = {password:?}\n{doveadm}");
+    site.assert_finds(&doveadm, "doveadm password in clear text", "ssl = true");
+    site.audit(&(doveadm + "ssl = true\n")).ok();
+    let check = format!(
+        "[[health_check]]\nprotocol = \"imap\"\nuser = \"probe\"\npassword_file = {password:?}\n"
+    );
+    site.assert_finds(&(site.text.clone() + &check), "health check", "tls = ");
+
+    site.chmod("backend-ca.pem", 0o666);
+    site.assert_finds(&site.text, "can change", "chmod o-w ");
+    site.chmod("backend-ca.pem", 0o644);
+    site.chmod("mail.key", 0o644);
+    site.assert_finds(&site.text, "mail.key holds a secret", "chmod o= ");
+    // As certbot keeps old keys.
+    fs::create_dir(site.path("closed")).unwrap();
+    site.chmod("closed", 0o700);
+    fs::rename(site.path("mail.key"), site.path("closed/mail.key")).unwrap();
+    std::os::unix::fs::symlink("closed/mail.key", site.path("mail.key")).unwrap();
+    site.audit(&site.text).ok();
+}
