@@ -124,7 +124,7 @@ pub struct UserHome {
     pub suspension: Option<String>,
     /// The suspension, or its end, is on this director's disk.
     pub is_saved: bool,
-    /// Sessions, deliveries and doveadm commands at this director's own proxy.
+    /// Sessions, deliveries and doveadm commands at this director's own proxy, and one while Dovecot's are kicked.
     pub sessions: usize,
 }
 

@@ -14,12 +14,16 @@ use homing_core::UserKey;
 use homing_core::records::RecordKind;
 use homing_core::snapshot::Snapshot;
 use homing_core::suspension::reason_and_operator;
-use homing_core::users::Home;
+use homing_core::users::{Home, shard_of};
 use homing_director::messages::ring::Message;
 use homing_director::ring_io::driver::places_users;
 use homing_net::clock;
 use homing_user_table::homes::MapResult;
 use homing_wire::ring::QueryId;
+
+/// For this long after its suspension a user of Dovecot's login processes counts as having a session. Nobody sees those
+/// sessions, and the ring kicks them a second time after 2 s.
+const KICK_SECONDS: u64 = 3;
 
 /// No director answers it alone: see [`answer`].
 impl Handle<RingHomes> for Handlers<'_> {
@@ -118,6 +122,11 @@ impl PendingAnswer {
             _ => None,
         });
         let record = records.get(RecordKind::Suspension, key);
+        let now = clock::wall();
+        let is_being_kicked = record.is_some_and(|it| now.0.abs_diff(it.since.0) <= KICK_SECONDS)
+            && self.daemon.user_table.with_shard(shard_of(hash), |shard| {
+                shard.has_unseen_sessions(hash, now, snapshot)
+            });
         UserHome {
             tag: tag.map(lossy),
             map_error: found.as_ref().err().map(ToString::to_string),
@@ -126,7 +135,7 @@ impl PendingAnswer {
             is_undecided: places.iter().any(|it| matches!(it, Some(Home::Wait(_)))),
             suspension: record.map(|it| reason_and_operator(it).0.to_owned()),
             is_saved: records.is_saved(RecordKind::Suspension, key),
-            sessions: self.daemon.mail.end_named(key, None, false),
+            sessions: self.daemon.mail.end_named(key, None, false) + usize::from(is_being_kicked),
             user,
         }
     }
