@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use homing_wire::tls::TlsPolicy;
 #[cfg(not(fuzzing))]
 use rustls::crypto::aws_lc_rs as handshake;
 #[cfg(fuzzing)]
@@ -34,18 +35,33 @@ static SLOW: Groups = &[
 
 /// A provider with all groups. A client sends key shares for X25519MLKEM768 and X25519, so both take one round trip.
 pub fn all_groups() -> Arc<CryptoProvider> {
-    provider(&[POST_QUANTUM, FAST, SLOW])
+    allowed_by(&TlsPolicy::default())
+}
+
+/// [`all_groups`] without the suites and groups that `policy` excludes.
+pub fn allowed_by(policy: &TlsPolicy) -> Arc<CryptoProvider> {
+    provider(&[POST_QUANTUM, FAST, SLOW], policy)
 }
 
 #[expect(deprecated, reason = "ring's groups are replaced")]
-fn provider(groups: &[Groups]) -> Arc<CryptoProvider> {
+fn provider(groups: &[Groups], policy: &TlsPolicy) -> Arc<CryptoProvider> {
     let signatures = handshake::default_provider();
-    Arc::new(CryptoProvider {
+    let mut provider = CryptoProvider {
         kx_groups: groups.concat(),
         signature_verification_algorithms: signatures.signature_verification_algorithms,
         key_provider: signatures.key_provider,
         ..ring::default_provider()
-    })
+    };
+    let (groups, suites) = (&mut provider.kx_groups, &mut provider.cipher_suites);
+    groups.retain(|it| !policy.excluded_groups.contains(&it.name().into()));
+    suites.retain(|it| !policy.excluded_suites.contains(&it.suite().into()));
+    Arc::new(provider)
+}
+
+/// Whether `provider` has this group, and it is one of [`FAST`].
+fn has_fast(provider: &CryptoProvider, group: u16) -> bool {
+    let is_it = |it: &&dyn SupportedKxGroup| u16::from(it.name()) == group;
+    FAST.iter().any(is_it) && provider.kx_groups.iter().any(is_it)
 }
 
 /// One server's configuration with and without the larger curves.
@@ -63,14 +79,31 @@ impl ServerConfigs {
     pub fn new(
         configure: impl Fn(Arc<CryptoProvider>) -> Result<ServerConfig, Error>,
     ) -> Result<ServerConfigs, Error> {
+        ServerConfigs::with_policy(&TlsPolicy::default(), configure)
+    }
+
+    /// As [`ServerConfigs::new`], without what `policy` excludes.
+    ///
+    /// # Errors
+    /// Those of `configure`.
+    pub fn with_policy(
+        policy: &TlsPolicy,
+        configure: impl Fn(Arc<CryptoProvider>) -> Result<ServerConfig, Error>,
+    ) -> Result<ServerConfigs, Error> {
+        let (fast, all) = (provider(&[POST_QUANTUM, FAST], policy), allowed_by(policy));
+        // A provider needs a group. No client gets this one then.
+        let fast = match fast.kx_groups.is_empty() {
+            true => Arc::clone(&all),
+            false => fast,
+        };
         let for_provider = |provider| {
             let mut config = configure(provider)?;
             (config.enable_secret_extraction, config.key_log) = (true, crate::records::key_log());
             Ok::<_, Error>(Arc::new(config))
         };
         Ok(ServerConfigs {
-            fast: for_provider(provider(&[POST_QUANTUM, FAST]))?,
-            all: for_provider(all_groups())?,
+            fast: for_provider(fast)?,
+            all: for_provider(all)?,
         })
     }
 
@@ -89,8 +122,7 @@ impl ServerConfigs {
 
     /// The configuration for a client that lists these groups, by their IANA numbers.
     pub fn for_groups(&self, mut listed: impl Iterator<Item = u16>) -> Arc<ServerConfig> {
-        let is_fast = |group| FAST.iter().any(|it| u16::from(it.name()) == group);
-        match listed.any(is_fast) {
+        match listed.any(|group| has_fast(self.fast.crypto_provider(), group)) {
             true => Arc::clone(&self.fast),
             false => Arc::clone(&self.all),
         }

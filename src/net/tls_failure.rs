@@ -13,6 +13,11 @@ const MAX_NAME: usize = 100;
 
 const SUITES: &str =
     "enable ECDHE with AES-GCM or ChaCha20-Poly1305 there, and the group X25519 or P-256";
+/// Where the peer does not say which versions it has.
+const NO_VERSION: (&str, &str) = (
+    "speaks neither TLS 1.2 nor 1.3, or lacks the version of ssl_min_protocol",
+    "enable TLS 1.3 there, or update it",
+);
 const NETWORK: &str = "look for a firewall or load balancer that changes the traffic";
 
 /// The other side of a connection. The settings that a remedy names depend on it.
@@ -37,6 +42,37 @@ pub enum TlsPeer {
 impl TlsPeer {
     /// The cause of a failure with this peer, and behind a semicolon the remedy.
     pub fn explain(self, error: &Error) -> String {
+        let text = self.cause_and_remedy(error);
+        match self.limiting_settings(error) {
+            Some(settings) => format!("{text}; if set, check {settings}"),
+            None => text,
+        }
+    }
+
+    /// Whether `ssl_min_protocol` and the lists of suites and groups hold for it.
+    fn has_policy(self) -> bool {
+        !matches!(self, TlsPeer::Director | TlsPeer::LoadTarget)
+    }
+
+    /// The settings that may have excluded what the peer has.
+    fn limiting_settings(self, error: &Error) -> Option<&'static str> {
+        use {AlertDescription as Alert, PeerIncompatible as Why};
+        let settings = match error {
+            Error::PeerIncompatible(
+                Why::NoCipherSuitesInCommon | Why::NoSignatureSchemesInCommon,
+            ) => "ssl_cipher_list and ssl_cipher_suites",
+            Error::PeerIncompatible(Why::NoKxGroupsInCommon) => "ssl_curve_list",
+            Error::AlertReceived(Alert::HandshakeFailure | Alert::InsufficientSecurity)
+                if self != TlsPeer::Client =>
+            {
+                "ssl_min_protocol, ssl_cipher_list, ssl_cipher_suites, ssl_curve_list and ssl_client_cert_file"
+            }
+            _ => return None,
+        };
+        self.has_policy().then_some(settings)
+    }
+
+    fn cause_and_remedy(self, error: &Error) -> String {
         let (what, remedy) = match error {
             Error::InvalidCertificate(why) => {
                 return format!("invalid peer certificate: {}", self.certificate(why));
@@ -124,6 +160,15 @@ impl TlsPeer {
     fn incompatible(self, why: &PeerIncompatible) -> (&'static str, &'static str) {
         use PeerIncompatible as Why;
         match why {
+            Why::ServerTlsVersionIsDisabledByOurConfig | Why::SupportedVersionsExtensionRequired
+                if self.has_policy() =>
+            {
+                (
+                    "does not speak TLS 1.3, which ssl_min_protocol demands",
+                    "enable it there, or set ssl_min_protocol = \"TLSv1.2\"",
+                )
+            }
+            Why::Tls12NotOfferedOrEnabled if self.has_policy() => NO_VERSION,
             Why::ServerDoesNotSupportTls12Or13
             | Why::ServerTlsVersionIsDisabledByOurConfig
             | Why::SupportedVersionsExtensionRequired
@@ -150,6 +195,7 @@ impl TlsPeer {
         use AlertDescription as Alert;
         let is_client = self == TlsPeer::Client;
         let (what, remedy) = match alert {
+            Alert::ProtocolVersion if self.has_policy() => NO_VERSION,
             Alert::ProtocolVersion => self.old_version(),
             Alert::UnknownCA => (
                 "does not know the CA of Homing's certificate",
@@ -168,7 +214,7 @@ impl TlsPeer {
             ),
             Alert::CertificateRequired => (
                 "demands a client certificate, and Homing sends none",
-                "switch that off there",
+                "set ssl_client_cert_file, or switch that off there",
             ),
             Alert::HandshakeFailure | Alert::InsufficientSecurity if !is_client => (
                 "has no cipher suite or group in common with Homing, or demands a client certificate",

@@ -6,8 +6,8 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rustls::ClientConfig;
@@ -16,10 +16,11 @@ use socket2::{SockRef, TcpKeepalive};
 
 use crate::certificate_files::{Mark, mark};
 use crate::config::SetupError;
+use crate::tls;
 use crate::upstream::{InquiryRoute, ProxyHeader, UpstreamTls};
 use homing_core::snapshot::Snapshot;
 use homing_mail::check::Route;
-use homing_net::trust::{certificates, trusting, verifying};
+use homing_net::trust::certificates;
 use homing_settings::mail::serves_mail;
 use homing_settings::{BackendTls, Config};
 
@@ -52,6 +53,8 @@ pub struct BackendLink {
     /// Of the files, before they were read. Those of the tags are among them.
     marks: Vec<Mark>,
     client: Arc<ClientConfig>,
+    /// The same without verification, for the field `any-cert` of Dovecot's auth.
+    unverified: Arc<ClientConfig>,
 }
 
 /// `ssl_client_ca_file` and `ssl_client_ca_dir`.
@@ -60,6 +63,12 @@ type Authorities<'c> = (Option<&'c Path>, Option<&'c Path>);
 fn authorities(config: &Config) -> Authorities<'_> {
     let (file, dir) = (&config.ssl_client_ca_file, &config.ssl_client_ca_dir);
     (file.as_deref(), dir.as_deref())
+}
+
+fn has_same_tls(one: &Config, other: &Config) -> bool {
+    authorities(one) == authorities(other)
+        && one.tls_policy() == other.tls_policy()
+        && one.certificate_for_backends() == other.certificate_for_backends()
 }
 
 impl BackendLink {
@@ -72,7 +81,7 @@ impl BackendLink {
         let marks = marks(tags.iter().map(|(_, own)| own).chain([config]));
         let mut general = BackendLink::new(config.clone(), None, None)?;
         for (tag, own) in tags {
-            let is_twin = |it: &&BackendLink| authorities(&it.config) == authorities(&own);
+            let is_twin = |it: &&BackendLink| has_same_tls(&it.config, &own);
             let mut known = general.tags.values().map(Arc::as_ref);
             let twin = Some(&general).filter(is_twin).or(known.find(is_twin));
             let link = BackendLink::new(own, Some(&tag.name), twin)?;
@@ -83,7 +92,7 @@ impl BackendLink {
         Ok(BackendLink { marks, ..general })
     }
 
-    /// `twin` has read the same authorities.
+    /// `twin` has the same settings of TLS, and has read their files.
     fn new(
         config: Config,
         tag: Option<&str>,
@@ -92,9 +101,12 @@ impl BackendLink {
         let (file, dir) = authorities(&config);
         let client = match twin {
             Some(twin) => twin.client(),
-            None if config.verifies_backends() && serves_mail(&config) => verifying_by(file, dir)?,
-            None => trusting().into(),
+            None if config.verifies_backends() && serves_mail(&config) => {
+                client_of(&config, Some(roots(file, dir)?))?
+            }
+            None => client_of(&config, None)?,
         };
+        let unverified = client_of(&config, None)?;
         Ok(BackendLink {
             config,
             tag: tag.map(Box::from),
@@ -102,6 +114,7 @@ impl BackendLink {
             chosen: AtomicUsize::new(0),
             marks: Vec::new(),
             client,
+            unverified,
         })
     }
 
@@ -235,11 +248,10 @@ impl BackendLink {
         route: Option<&Route>,
         name: impl FnOnce() -> Option<Box<str>>,
     ) -> UpstreamTls {
-        static ANY: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| trusting().into());
         let own = route.and_then(|it| it.name.as_deref()).map(Box::from);
         let mut tls = self.tls(ip, own.or_else(name));
         if route.is_some_and(|it| it.any_cert) {
-            tls.config = Arc::clone(&ANY);
+            tls.config = Arc::clone(&self.unverified);
         }
         tls
     }
@@ -249,8 +261,8 @@ impl BackendLink {
 ///
 /// # Errors
 /// The system has none.
-pub(super) fn public() -> Result<Arc<ClientConfig>, SetupError> {
-    verifying_by(None, Some(PUBLIC.as_ref()))
+pub(super) fn public(config: &Config) -> Result<Arc<ClientConfig>, SetupError> {
+    client_of(config, Some(roots(None, Some(PUBLIC.as_ref()))?))
 }
 
 /// Has the kernel notice an end that is gone. Clients' connections have it from their listener. Those to backends get it
@@ -278,8 +290,20 @@ fn marks<'c>(configs: impl Iterator<Item = &'c Config>) -> Vec<Mark> {
         let files = dir.map(files_in).and_then(Result::ok).unwrap_or_default();
         file.map(Path::to_owned).into_iter().chain(files)
     };
-    let distinct = BTreeSet::from_iter(configs.map(authorities));
-    distinct.into_iter().flat_map(files).map(mark).collect()
+    let configs = Vec::from_iter(configs);
+    let distinct = BTreeSet::from_iter(configs.iter().map(|it| authorities(it)));
+    let own = BTreeSet::from_iter(
+        configs
+            .iter()
+            .filter_map(|it| it.certificate_for_backends()),
+    );
+    let own = own.into_iter().flat_map(|it| [it.cert, it.key]);
+    distinct
+        .into_iter()
+        .flat_map(files)
+        .chain(own)
+        .map(mark)
+        .collect()
 }
 
 fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
@@ -292,9 +316,14 @@ fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn verifying_by(file: Option<&Path>, dir: Option<&Path>) -> Result<Arc<ClientConfig>, SetupError> {
-    let client = verifying(roots(file, dir)?).ok_or(SetupError::NoAuthority)?;
-    Ok(Arc::new(client))
+fn client_of(
+    config: &Config,
+    authorities: Option<Vec<CertificateDer<'static>>>,
+) -> Result<Arc<ClientConfig>, SetupError> {
+    let certificate = config
+        .certificate_for_backends()
+        .filter(|_| serves_mail(config));
+    tls::client(&config.tls_policy(), certificate.as_ref(), authorities).map(Arc::new)
 }
 
 fn roots(

@@ -84,6 +84,11 @@ impl Certificates {
         }
     }
 
+    /// The configured certificates that are in use.
+    pub(super) fn in_use(&self) -> Arc<CertificateSet> {
+        self.configured.load_full()
+    }
+
     /// The configured files.
     pub fn pairs(&self) -> &[Certificate] {
         &self.pairs

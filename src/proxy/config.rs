@@ -53,6 +53,12 @@ pub enum SetupError {
     /// The files have only authorities that are too old to be understood.
     #[error("ssl_client_ca_file: none of the certificates can be used")]
     NoAuthority,
+    /// The list has suites only for the other type of key than this one.
+    #[error(
+        "ssl_cipher_list: it leaves no suite for an {0} certificate, so TLS 1.2 fails: add ECDHE-{0}-AES256-GCM-SHA384, \
+         or set ssl_min_protocol = \"TLSv1.3\""
+    )]
+    NoSuite(&'static str),
     /// An auth server needs the system's authorities.
     #[error("mail_auth: {0}")]
     AuthServer(Box<SetupError>),
@@ -376,11 +382,11 @@ impl ServiceBuilder {
         let limit = mail_sessions(settings);
         let secrets = tickets::read_secrets(settings)?;
         let tickets = Arc::new(TicketKeys::new(secrets, inherited.ticket_secrets));
-        let server = tls::server(Arc::clone(&certificates), &(Arc::clone(&tickets) as _));
+        let server = tls::server(&certificates, &tickets, &settings.tls_policy());
         let penalties = SharedPenalties::new(shared.clone(), limit.most);
         let mut services = ServiceBuilder {
             config: Arc::clone(settings),
-            server: server.map_err(|_| SetupError::ServerTls)?,
+            server,
             certificates,
             own_certificate,
             tickets,
@@ -409,6 +415,14 @@ impl ServiceBuilder {
 
     /// Follows a reload.
     pub(super) fn reloaded(&mut self, config: Arc<Config>, files: ProxyFiles) {
+        let policy = config.tls_policy();
+        // A new one forgets the sessions of clients without tickets.
+        if policy != self.config.tls_policy() {
+            self.server = tls::server(&self.certificates, &self.tickets, &policy);
+        }
+        if let Err(error) = tls::check_suites(&config, &self.certificates.in_use()) {
+            tracing::error!("{error}");
+        }
         self.config = config;
         self.link = files.link;
         self.password_check = files.password_check;

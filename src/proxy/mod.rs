@@ -35,7 +35,7 @@
 //! | `capability_probes`, `common_offer` | what backends offer; what clients are offered of that |
 //! | `secured` | which backends have had TLS |
 //! | `accept_pause` | listening sockets that accept nobody for a while |
-//! | [`tls`], `tickets` | TLS towards clients; the keys of their session tickets |
+//! | [`tls`], `tickets` | TLS towards clients and backends; the keys of session tickets |
 //! | [`certificates`], [`certificate_set`], [`certificate_files`] | renewals; the choice for a client; the files |
 //! | [`upstream`] | one connection to a backend, for logins, health checks and probes |
 //! | `backend_link` | how backends are reached, and which certificates they must have |

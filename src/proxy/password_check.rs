@@ -52,7 +52,7 @@ impl PasswordCheck {
             MailAuth::Server(server) => {
                 let has_tls = matches!(server.place, AuthServerAddress::Tcp { tls: true, .. });
                 let client = (has_tls && !config.verifies_backends())
-                    .then(public)
+                    .then(|| public(config))
                     .transpose();
                 PasswordCheck::Server(Arc::new(Server {
                     address: server.clone(),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fmt;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use homing_mail::Secret;
 use homing_net::clock;
@@ -15,6 +16,7 @@ use homing_net::trust::read_secret;
 use homing_settings::Config;
 use homing_settings::mail::serves_mail;
 use homing_wire::carry_over::{self, TicketSecret};
+use homing_wire::tls::TlsPolicy;
 use parking_lot::RwLock;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce};
 use ring::hkdf::{HKDF_SHA256, Salt};
@@ -166,20 +168,20 @@ impl TicketKeys {
         }
     }
 
-    fn seal(&self, session: &[u8], period: u64) -> Option<Vec<u8>> {
+    fn seal(&self, scope: &[u8], session: &[u8], period: u64) -> Option<Vec<u8>> {
         let key = self.sealing_key(period)?;
         let mut nonce = [0; NONCE_LEN];
         SystemRandom::new().fill(&mut nonce).ok()?;
         let mut ticket = [&period.to_be_bytes()[..], &nonce, session].concat();
         let sealed = &mut ticket[size_of_val(&period) + NONCE_LEN..];
         let nonce = Nonce::assume_unique_for_key(nonce);
-        let tag = key.seal_in_place_separate_tag(nonce, Aad::empty(), sealed);
+        let tag = key.seal_in_place_separate_tag(nonce, Aad::from(scope), sealed);
         ticket.extend(tag.ok()?.as_ref());
         Some(ticket)
     }
 
     /// A changed period gives another key, so it needs no protection of its own.
-    fn open(&self, ticket: &[u8], now: u64) -> Option<Vec<u8>> {
+    fn open(&self, scope: &[u8], ticket: &[u8], now: u64) -> Option<Vec<u8>> {
         let (period, rest) = ticket.split_first_chunk()?;
         let (nonce, sealed) = rest.split_first_chunk()?;
         let period = u64::from_be_bytes(*period);
@@ -190,7 +192,7 @@ impl TicketKeys {
         let mut candidates = secrets.shared.iter().chain(secrets.random.get(&period));
         candidates.find_map(|secret| {
             let (nonce, mut session) = (Nonce::assume_unique_for_key(*nonce), sealed.to_vec());
-            let opened = key(secret, period)?.open_in_place(nonce, Aad::empty(), &mut session);
+            let opened = key(secret, period)?.open_in_place(nonce, Aad::from(scope), &mut session);
             let length = opened.ok()?.len();
             session.truncate(length);
             Some(session)
@@ -198,7 +200,25 @@ impl TicketKeys {
     }
 }
 
-impl ProducesTickets for TicketKeys {
+/// The tickets of one list of groups. TLS 1.2 resumes without a key exchange, so other lists must not accept them.
+#[derive(Debug)]
+pub(super) struct Ticketer {
+    keys: Arc<TicketKeys>,
+    /// Authenticated with each ticket. Empty by default.
+    scope: Vec<u8>,
+}
+
+impl Ticketer {
+    pub(super) fn new(keys: &Arc<TicketKeys>, policy: &TlsPolicy) -> Arc<Ticketer> {
+        let groups = policy.excluded_groups.iter();
+        Arc::new(Ticketer {
+            keys: Arc::clone(keys),
+            scope: groups.flat_map(|it| it.to_be_bytes()).collect(),
+        })
+    }
+}
+
+impl ProducesTickets for Ticketer {
     fn enabled(&self) -> bool {
         true
     }
@@ -208,11 +228,11 @@ impl ProducesTickets for TicketKeys {
     }
 
     fn encrypt(&self, session: &[u8]) -> Option<Vec<u8>> {
-        self.seal(session, current_period())
+        self.keys.seal(&self.scope, session, current_period())
     }
 
     fn decrypt(&self, ticket: &[u8]) -> Option<Vec<u8>> {
-        self.open(ticket, current_period())
+        self.keys.open(&self.scope, ticket, current_period())
     }
 }
 
@@ -231,8 +251,11 @@ mod tests {
     #[test]
     fn a_ticket_is_valid_for_its_lifetime_and_at_a_slow_clock() {
         for keys in [shared(OLD), TicketKeys::default()] {
-            let ticket = keys.seal(b"session", NOW).unwrap();
-            let opens = |now: &u64| keys.open(&ticket, *now).is_some_and(|it| it == b"session");
+            let ticket = keys.seal(b"", b"session", NOW).unwrap();
+            let opens = |now: &u64| {
+                keys.open(b"", &ticket, *now)
+                    .is_some_and(|it| it == b"session")
+            };
             let valid: Vec<u64> = (NOW - 20..NOW + 20).filter(opens).collect();
             assert_eq!(valid, Vec::from_iter(NOW - 1..=NOW + 12));
         }
@@ -241,13 +264,13 @@ mod tests {
     #[test]
     fn a_changed_or_cut_ticket_is_refused() {
         let keys = shared(OLD);
-        let ticket = keys.seal(b"session", NOW).unwrap();
-        assert_ne!(ticket, keys.seal(b"session", NOW).unwrap());
+        let ticket = keys.seal(b"", b"session", NOW).unwrap();
+        assert_ne!(ticket, keys.seal(b"", b"session", NOW).unwrap());
         for at in 0..ticket.len() {
             let mut changed = ticket.clone();
             changed[at] ^= 1;
-            assert_eq!(keys.open(&changed, NOW), None, "byte {at}");
-            assert_eq!(keys.open(&ticket[..at], NOW), None, "{at} bytes");
+            assert_eq!(keys.open(b"", &changed, NOW), None, "byte {at}");
+            assert_eq!(keys.open(b"", &ticket[..at], NOW), None, "{at} bytes");
         }
     }
 
@@ -257,15 +280,15 @@ mod tests {
         let hex = "000000000007a120000102030405060708090a0b9b6f6aa3d1be543a3c01fb70cd45e25c7f77c8449548bc";
         let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
         let ticket: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
-        assert_eq!(shared(OLD).open(&ticket, NOW).unwrap(), b"session");
+        assert_eq!(shared(OLD).open(b"", &ticket, NOW).unwrap(), b"session");
     }
 
     #[test]
     fn the_first_secret_seals_and_all_open() {
         let (old, new, both) = (shared(OLD), shared(NEW), shared(&format!("{NEW}\n{OLD}")));
         let opens = |sealer: &TicketKeys| {
-            let ticket = sealer.seal(b"session", NOW).unwrap();
-            [&old, &new, &both].map(|it| it.open(&ticket, NOW).is_some())
+            let ticket = sealer.seal(b"", b"session", NOW).unwrap();
+            [&old, &new, &both].map(|it| it.open(b"", &ticket, NOW).is_some())
         };
         assert_eq!(opens(&old), [true, false, true]);
         assert_eq!(opens(&both), [false, true, true]);
@@ -275,12 +298,12 @@ mod tests {
     #[test]
     fn a_random_secret_is_forgotten_with_its_tickets() {
         let keys = TicketKeys::default();
-        let [first, second] = [NOW, NOW + 1].map(|now| keys.seal(b"session", now).unwrap());
+        let [first, second] = [NOW, NOW + 1].map(|now| keys.seal(b"", b"session", now).unwrap());
         keys.set_shared(parse_secrets(OLD.as_bytes()).unwrap());
         keys.expire_at(NOW + 13);
         // Not even a clock that is set back opens it.
-        assert_eq!(keys.open(&first, NOW), None);
-        assert!(keys.open(&second, NOW + 13).is_some());
+        assert_eq!(keys.open(b"", &first, NOW), None);
+        assert!(keys.open(b"", &second, NOW + 13).is_some());
     }
 
     #[test]

@@ -23,7 +23,7 @@ use super::mail_auth::MailAuth;
 use super::table::{Reload, Spec, declare_settings};
 use super::user_map::{self, UserMapSource};
 use super::value::{ProtocolPorts, SettingType};
-use super::{BackendTls, TagSettings, TlsRecords};
+use super::{BackendTls, MinProtocol, TagSettings, TlsList, TlsRecords};
 use super::{FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat, MailServer};
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
@@ -142,6 +142,26 @@ declare_settings! {
     /// File with the secrets for TLS session tickets, one a line. The first encrypts new tickets, and all decrypt.
     /// Proxies with the same file resume each other's sessions. None: Homing uses random secrets of its own.
     ssl_ticket_secret_file: Option<PathBuf> = "", Live;
+
+    /// The oldest version of TLS with clients and backends.
+    ssl_min_protocol: MinProtocol = "TLSv1.2", Live, per_tag();
+
+    /// The cipher suites of TLS 1.2 with clients and backends, as OpenSSL's cipher list. Empty: all that Homing has.
+    ssl_cipher_list: TlsList = "", Live, per_tag();
+
+    /// The cipher suites of TLS 1.3 with clients and backends. Empty: all that Homing has.
+    ssl_cipher_suites: TlsList = "", Live, per_tag();
+
+    /// The groups of the key exchange with clients and backends. Empty: all that Homing has.
+    ssl_curve_list: TlsList = "", Live, per_tag();
+
+    /// File with the certificate, and its chain, that Homing shows to backends that ask for one. Changed files are used
+    /// within seconds.
+    ssl_client_cert_file: Option<PathBuf> = "", Live, per_tag();
+
+    /// File with the private key of ssl_client_cert_file, without passphrase. None: that file holds it. Homing's user
+    /// must be able to read it.
+    ssl_client_key_file: Option<PathBuf> = "", Live, per_tag();
 
     /// File with the CAs that the proxy trusts for the certificates of backends. With it a backend gets no
     /// password without TLS and a valid certificate, unless mail_backend_tls is none. Changed files are used within

@@ -123,6 +123,10 @@ fn with_usual(written: Vec<HealthCheck>, config: &Config) -> Vec<HealthCheck> {
         checks.push(lmtp);
     }
     follow_logins(&mut checks, config);
+    for check in checks.iter_mut().filter(|it| it.tls != CheckTls::No) {
+        check.tls_policy = config.tls_policy();
+        check.tls_certificate = config.certificate_for_backends();
+    }
     checks
 }
 
@@ -143,6 +147,8 @@ fn new(protocol: Protocol, port: u16) -> HealthCheck {
         tls_verify: true,
         tls_ca: None,
         tls_name: None,
+        tls_policy: Default::default(),
+        tls_certificate: None,
         user: None,
         password_file: None,
         mechanism: Mechanism::Plain,

@@ -13,7 +13,7 @@ use super::network::Network;
 use super::problem::Problems;
 use super::ranges;
 use super::table::{self, Spec};
-use super::{BackendTls, Clients, Config, health, key};
+use super::{BackendTls, Clients, Config, health, key, tls_policy};
 
 /// Whether there are listeners for mail clients.
 pub fn serves_mail(settings: &Config) -> bool {
@@ -92,6 +92,7 @@ pub(super) fn check_tag(document: &Document, config: &Config, problems: &mut Pro
         problems,
     );
     check_backend_tls(document, config, problems);
+    tls_policy::check(document, config, problems);
     if config.mail_auth == MailAuth::Backend {
         check_senders(document, config, problems);
     }
@@ -127,6 +128,7 @@ pub(super) fn check(document: &Document, config: &Config, problems: &mut Problem
         problems,
     );
     check_name(document, key::hostname, "a host", problems);
+    tls_policy::check(document, config, problems);
     if document
         .text(key::mail_auth)
         .eq_ignore_ascii_case("backend")

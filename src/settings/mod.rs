@@ -27,6 +27,7 @@
 //! | [`health`] | the `[[health_check]]` tables |
 //! | `tags` | the `[[tag]]` tables |
 //! | [`mail`], [`mail_auth`] | what only the mail proxy needs |
+//! | `tls_policy` | versions of TLS, and lists of cipher suites and groups |
 //! | [`user_map`] | where the homes of users are written |
 //! | [`mod@diff`] | what a reload would change, and whether it can |
 //! | [`import`] | a Dovecot 2.3 configuration to a settings file |
@@ -64,6 +65,7 @@ mod syntax;
 pub mod table;
 mod tags;
 pub mod text_file;
+mod tls_policy;
 mod unknown;
 pub mod user_map;
 mod value;
@@ -81,6 +83,7 @@ pub use resolve::Sockets;
 pub use shared::{ConfigCache, SharedConfig};
 pub use table::reference;
 pub use tags::TagSettings;
+pub use tls_policy::{MinProtocol, TlsList};
 pub use written::place_text;
 
 use std::collections::BTreeSet;
@@ -96,6 +99,7 @@ use homing_mail::Protocol as MailProtocol;
 use homing_mail::health_check::Protocol;
 use homing_mail::routed::RoutedProtocol;
 use homing_mail::sasl::Mechanism;
+use homing_wire::tls::TlsPolicy;
 use value::choice;
 
 /// One backend of `director_mail_servers`.
@@ -163,6 +167,10 @@ pub struct HealthCheck {
     pub tls_ca: Option<PathBuf>,
     /// The name that it must have; `None`: the backend's host name, or its address.
     pub tls_name: Option<String>,
+    /// That of logins at the same backends.
+    pub tls_policy: TlsPolicy,
+    /// The certificate that logins show to the same backends.
+    pub tls_certificate: Option<Certificate>,
     /// Whom to log in.
     pub user: Option<String>,
     /// Where the password is; there if `user` is.

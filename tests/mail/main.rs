@@ -50,6 +50,7 @@ mod storms;
 mod tags;
 mod threads;
 mod tickets;
+mod tls_policy;
 mod tls_records;
 mod trust;
 mod upgrade;

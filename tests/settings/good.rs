@@ -131,6 +131,8 @@ fn the_shipped_file_loads_and_shows_the_defaults() {
         "username_alias_file",
         "ssl_client_ca_dir",
         "ssl_client_ca_file",
+        "ssl_client_cert_file",
+        "ssl_client_key_file",
         "ssl_server_cert_file",
         "ssl_server_key_file",
         "user",

@@ -85,7 +85,9 @@ fn certificates(settings: &Config, warnings: &mut Vec<String>) -> Vec<Fault> {
             false => Fault::ending(Refused::config(sentence)),
         }
     };
-    faults.into_iter().map(fault).collect()
+    let unfit = proxy::tls::check_suites(settings, &set).err();
+    let unfit = unfit.map(|it| Fault::ending(Refused::config(it.to_string())));
+    faults.into_iter().map(fault).chain(unfit).collect()
 }
 
 /// All faults, those that end a start first, and the warnings for `homing check`: bad certificates, and aliases without

@@ -6,15 +6,18 @@ use std::sync::Arc;
 
 use homing_mail::health_check::HealthDialogue;
 use homing_mail::sasl::{Credentials, Proof};
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 
 use homing_core::Mono;
 use homing_net::clock;
 use homing_net::driver::Driver;
-use homing_net::trust::{certificates, trusting, verifying};
+use homing_net::trust::certificates;
+use homing_proxy::certificate_files::{Mark, mark};
 use homing_proxy::config::SetupError;
 use homing_proxy::password_file::read_password;
+use homing_proxy::tls;
 use homing_proxy::upstream::{InquiryRoute, ProxyHeader, RunningInquiry, UpstreamTls};
 use homing_settings::{CheckTls, HealthCheck};
 
@@ -23,7 +26,8 @@ use homing_settings::{CheckTls, HealthCheck};
 pub struct Target {
     /// As the settings have it.
     pub check: HealthCheck,
-    client: Option<Arc<ClientConfig>>,
+    /// With the marks that the files of Homing's certificate had before they were read.
+    client: Option<Mutex<(Vec<Mark>, Arc<ClientConfig>)>>,
     login: Option<Credentials>,
 }
 
@@ -35,7 +39,7 @@ impl Target {
     pub fn load(check: &HealthCheck) -> Result<Target, SetupError> {
         let client = match check.tls {
             CheckTls::No => None,
-            CheckTls::Yes | CheckTls::StartTls => Some(client(check)?),
+            CheckTls::Yes | CheckTls::StartTls => Some(Mutex::new((marks(check), client(check)?))),
         };
         let login = match (&check.user, &check.password_file) {
             (Some(user), Some(file)) => Some(Credentials {
@@ -53,6 +57,19 @@ impl Target {
         })
     }
 
+    /// Follows a renewal of Homing's certificate. The old one would expire, and all backends would fail the check.
+    fn renewed_client(&self) -> Option<Arc<ClientConfig>> {
+        let marks = marks(&self.check);
+        let mut known = self.client.as_ref()?.lock();
+        // The proxy logs why changed files cannot be used.
+        if known.0 != marks
+            && let Ok(new) = client(&self.check)
+        {
+            *known = (marks, new);
+        }
+        Some(Arc::clone(&known.1))
+    }
+
     /// Dials a backend. `name`: its host name, if it has one. The events of `owner` belong to the result.
     ///
     /// # Errors
@@ -65,7 +82,7 @@ impl Target {
     ) -> io::Result<RunningInquiry<HealthDialogue>> {
         let check = &self.check;
         let name = check.tls_name.as_deref().or(name).map(Box::from);
-        let config = self.client.clone();
+        let config = self.renewed_client();
         let route = InquiryRoute {
             address: (ip, check.port).into(),
             header: match check.haproxy {
@@ -83,14 +100,26 @@ impl Target {
     }
 }
 
+fn marks(check: &HealthCheck) -> Vec<Mark> {
+    let files = check
+        .tls_certificate
+        .iter()
+        .flat_map(|it| [&it.cert, &it.key]);
+    files.cloned().map(mark).collect()
+}
+
 fn client(check: &HealthCheck) -> Result<Arc<ClientConfig>, SetupError> {
+    let with = |roots| tls::client(&check.tls_policy, check.tls_certificate.as_ref(), roots);
     let mut client = match (&check.tls_ca, check.tls_verify) {
         (Some(file), true) => {
             let fault = |what: &dyn std::fmt::Display| SetupError::file("tls_ca", file, what);
             let authorities = certificates(file).map_err(|error| fault(&error))?;
-            verifying(authorities).ok_or_else(|| fault(&"none of its certificates can be used"))?
+            with(Some(authorities)).map_err(|error| match error {
+                SetupError::NoAuthority => fault(&"none of its certificates can be used"),
+                other => other,
+            })?
         }
-        _ => trusting(),
+        _ => with(None)?,
     };
     // A probe is to find out whether a new client is served.
     client.resumption = Resumption::disabled();

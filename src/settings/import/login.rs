@@ -7,7 +7,7 @@ use super::listeners::{DisabledService, Found};
 use super::{Import, NoteKind, certificates, director, write};
 use crate::kinds::Kind;
 use crate::listener::DEFAULT_MODE;
-use crate::{ListenerKind, table};
+use crate::{Config, ListenerKind, key, table};
 
 /// A setting here, and what it is in Dovecot.
 const SAME: [(&str, &[&str]); 12] = [
@@ -32,16 +32,11 @@ const SAME: [(&str, &[&str]); 12] = [
 ];
 
 /// What is worth a word where it has a certain value.
-const NOTICES: [(&str, &[&str], &str); 7] = [
+const NOTICES: [(&str, &[&str], &str); 6] = [
     (
         "ssl_min_protocol",
         &["ANY", "SSLv3", "TLSv1", "TLSv1.0", "TLSv1.1"],
         "Homing speaks TLS 1.2 and 1.3 only. Clients that know neither cannot connect any more",
-    ),
-    (
-        "ssl_min_protocol",
-        &["TLSv1.3", "LATEST"],
-        "Homing speaks TLS 1.2 too",
     ),
     ("disable_plaintext_auth", &["no"], CLEARTEXT),
     ("auth_allow_cleartext", &["yes"], CLEARTEXT),
@@ -65,7 +60,7 @@ const CLEARTEXT: &str = "Homing refuses passwords without TLS, except from this 
                          any more";
 
 /// What has no counterpart, and why.
-const LEFT: [(&str, &str); 9] = [
+const LEFT: [(&str, &str); 8] = [
     (
         "auth_mechanisms",
         "Homing offers PLAIN and LOGIN, and of XOAUTH2, OAUTHBEARER and SCRAM what all backends offer. With mail_auth = \
@@ -79,10 +74,6 @@ const LEFT: [(&str, &str); 9] = [
     (
         "ssl_server_key_password",
         "Homing needs keys without passphrase",
-    ),
-    (
-        "ssl_cipher_list",
-        "Homing has a fixed list of cipher suites",
     ),
     (
         "ssl_server_request_client_cert",
@@ -117,6 +108,7 @@ pub(super) fn import(import: &mut Import<'_>) {
             import.note(NoteKind::Notice, text);
         }
     }
+    tls_policy(import);
     passdb(import);
     for (key, why) in LEFT {
         let set = import.root.find(key);
@@ -124,6 +116,34 @@ pub(super) fn import(import: &mut Import<'_>) {
             |set: &Set| ["", "no", "plain", "plain login"].contains(&set.value.as_str());
         if let Some(set) = set.filter(|set| !is_default(set)) {
             import.note(NoteKind::Dropped, format!("{}: {key}: {why}", set.at));
+        }
+    }
+}
+
+/// The version of TLS, and the lists of suites and groups.
+fn tls_policy(import: &mut Import<'_>) {
+    let version = import.root.find(key::ssl_min_protocol.name);
+    if version.is_some_and(|set| ["TLSv1.3", "LATEST"].contains(&set.value.as_str())) {
+        import.carry(key::ssl_min_protocol, "TLSv1.3");
+    }
+    for spec in [
+        key::ssl_cipher_list,
+        key::ssl_cipher_suites,
+        key::ssl_curve_list,
+    ] {
+        let Some(set) = import
+            .root
+            .find(spec.name)
+            .filter(|it| !it.value.is_empty())
+        else {
+            continue;
+        };
+        match spec.set(&mut Config::unresolved(), &set.value) {
+            Ok(()) => import.carry(spec, &set.value),
+            Err(why) => {
+                let text = format!("{}: {}: {why}; the default is used", set.at, spec.name);
+                import.note(NoteKind::Dropped, text);
+            }
         }
     }
 }

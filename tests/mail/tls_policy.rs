@@ -1,0 +1,184 @@
+//! Versions, suites and groups as OpenSSL finds them, and Homing's certificate at a backend.
+
+use std::fs::{self, File};
+use std::net::SocketAddr;
+use std::process::Command;
+use std::sync::Arc;
+
+use homing::net::key_exchange::allowed_by;
+use homing::net::pem;
+use homing::wire::tls::TlsPolicy;
+use homing_kit::authority::Authority;
+use nix::sys::signal::Signal;
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig};
+
+use crate::backend::{Backend, OFFER};
+use crate::client::Client;
+use crate::rig::homing::{PROGRAM, run};
+use crate::rig::{Site, wait_until};
+use crate::stage::{Stage, lone, open_to_all, order};
+
+/// What `s_client` prints, with these options in the site's directory. It logs in after STARTTLS.
+pub fn openssl(site: &Site, to: SocketAddr, options: &str) -> String {
+    let commands = site.path("commands");
+    fs::write(&commands, "a LOGIN ann secret\r\nb LOGOUT\r\n").unwrap();
+    let output = Command::new("timeout")
+        .args(["60", "openssl", "s_client", "-starttls", "imap", "-ign_eof"])
+        .args(["-connect", &to.to_string()])
+        .args(options.split_whitespace())
+        .current_dir(site.path(""))
+        .stdin(File::open(&commands).unwrap())
+        .output()
+        .expect("openssl");
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+fn reload(stage: &mut Stage, settings: &[(&str, &str)]) {
+    for (key, value) in settings {
+        stage.homing.site.change(key, &format!("{value:?}"));
+    }
+    stage.homing.site.write();
+    let count = || stage.homing.log().matches("reload: done").count();
+    let before = count();
+    stage.homing.signal(Signal::SIGHUP);
+    wait_until("the reload", || count() > before);
+}
+
+/// Threads get the new policy a moment after the log has the reload.
+fn wait_refused(stage: &Stage, options: &str, reason: &str) {
+    wait_until(options, || {
+        !openssl(&stage.homing.site, stage.imap, options).contains("a OK")
+    });
+    stage.homing.wait_said(reason);
+}
+
+fn assert_served(stage: &Stage, options: &str, expected: &str) {
+    let said = openssl(&stage.homing.site, stage.imap, options);
+    assert!(
+        said.contains("a OK") && said.contains(expected),
+        "{options}: {said}"
+    );
+}
+
+#[test]
+fn openssl_gets_only_what_the_policy_leaves() {
+    let mut stage = Stage::with_offers(&[OFFER], lone);
+    assert_served(&stage, "-tls1_2 -sess_out old", "New, TLSv1.2");
+    assert_served(&stage, "-tls1_2 -sess_in old", "Reused, ");
+    let lists = [
+        (
+            "ssl_cipher_list",
+            "ALL:!kRSA:!AES128:!CHACHA20:!LOW@STRENGTH",
+        ),
+        ("ssl_cipher_suites", "TLS_CHACHA20_POLY1305_SHA256"),
+        ("ssl_curve_list", "secp384r1:prime256v1"),
+    ];
+    reload(&mut stage, &lists);
+    wait_refused(&stage, "-tls1_3 -groups X25519", "check ssl_curve_list");
+    wait_refused(&stage, "-tls1_2 -cipher AES128", "check ssl_cipher_list");
+    wait_refused(
+        &stage,
+        "-tls1_3 -ciphersuites TLS_AES_256_GCM_SHA384",
+        "ssl_cipher_suites",
+    );
+    assert_served(
+        &stage,
+        "-tls1_2 -sess_in old",
+        "New, TLSv1.2, Cipher is ECDHE-ECDSA-AES256-GCM-SHA384",
+    );
+    assert_served(&stage, "-tls1_3", "Cipher is TLS_CHACHA20_POLY1305_SHA256");
+    assert_served(&stage, "-tls1_3 -groups X25519:P-384", "384 bits");
+    assert_served(&stage, "-tls1_2 -sess_out new", "256 bits");
+    assert_served(&stage, "-tls1_2 -sess_in new", "Reused, ");
+
+    reload(&mut stage, &[("ssl_min_protocol", "TLSv1.3")]);
+    wait_refused(
+        &stage,
+        "-tls1_2 -sess_in new",
+        "which ssl_min_protocol demands",
+    );
+    assert_served(&stage, "", "New, TLSv1.3");
+
+    let site = &mut stage.homing.site;
+    site.change("ssl_min_protocol", "'TLSv1.2'");
+    for (key, value, what) in [
+        (
+            "ssl_cipher_list",
+            "'aRSA'",
+            "no suite for an ECDSA certificate",
+        ),
+        ("ssl_curve_list", "'X25519MLKEM768'", "no group for TLS 1.2"),
+        ("ssl_min_protocol", "'TLSv1'", "Homing has no older version"),
+    ] {
+        site.change(key, value);
+        site.write();
+        let mut command = Command::new(PROGRAM);
+        command.arg("check").arg("--config").arg(site.config());
+        let (status, out, error) = run(command, &site.path(""));
+        let said = out + &error;
+        assert!(status != 0 && said.contains(what), "{said}");
+    }
+}
+
+/// A server that demands a certificate of `authority`, and lacks AES-256 in TLS 1.3.
+fn demanding(authority: &Authority, address: SocketAddr) -> Arc<ServerConfig> {
+    let provider = allowed_by(&TlsPolicy {
+        excluded_suites: vec![0x1302],
+        ..TlsPolicy::default()
+    });
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(pem::certificates(authority.pem().as_bytes()).unwrap());
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+    let (cert, key) = authority.give(address.ip());
+    let key = pem::private_keys(key.as_bytes()).unwrap()[0].clone_key();
+    let config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(verifier.build().unwrap())
+        .with_single_cert(pem::certificates(cert.as_bytes()).unwrap(), key);
+    Arc::new(config.unwrap())
+}
+
+#[test]
+fn backends_get_homings_certificate_and_its_policy() {
+    let authority = Authority::new();
+    let write = |site: &Site, authority: &Authority| {
+        let (cert, key) = authority.give([127, 0, 0, 1].into());
+        fs::write(site.path("own.pem"), cert + &key).unwrap();
+    };
+    let backend = |_, address| Backend::with_tls(address, demanding(&authority, address));
+    let mut stage = Stage::with_backends(1, backend, |site| {
+        write(&site, &Authority::new());
+        open_to_all(&site);
+        let file = format!("{:?}", site.path("own.pem"));
+        lone(site).set("ssl_client_cert_file", &file).append(
+            "[[health_check]]\nprotocol = 'imap'\nport = 10143\ntls = 'starttls'\ntls_verify = false\n\
+             interval = '1 s'\ntimeout = '1 s'\nrise = 1\nfall = 1\nfailover = false\n",
+        )
+    });
+    let fails_check = |stage: &Stage| order(&stage.homing.site, &["health"]).1.contains("alert");
+    wait_until("a check with a foreign certificate", || fails_check(&stage));
+    write(&stage.homing.site, &authority);
+    wait_until("a check with the renewed certificate", || {
+        !fails_check(&stage)
+    });
+    stage.homing.wait_said("for backends were reloaded");
+    wait_until("a login", || {
+        Client::connect(stage.imap)
+            .0
+            .ask("a LOGIN ann secret")
+            .starts_with("a OK")
+    });
+
+    reload(
+        &mut stage,
+        &[("ssl_cipher_suites", "TLS_AES_256_GCM_SHA384")],
+    );
+    wait_until("a check without a common suite", || fails_check(&stage));
+    let answer = Client::connect(stage.imap).0.ask("a LOGIN ann secret");
+    assert!(answer.starts_with("a NO"), "{answer}");
+    stage
+        .homing
+        .wait_said("if set, check ssl_min_protocol, ssl_cipher_list");
+}
