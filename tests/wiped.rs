@@ -222,6 +222,7 @@ fn about() -> About {
             tls: false,
             is_private: true,
             suite: None,
+            certificate: Default::default(),
             name: None,
             hello: Hello::default(),
             forward: Vec::new(),

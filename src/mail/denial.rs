@@ -54,6 +54,15 @@ pub(crate) fn master_login(protocol: Protocol) -> Refusal {
     coded(protocol, b"AUTHORIZATIONFAILED", text)
 }
 
+/// For a login without TLS at a listener that requires a certificate.
+pub(crate) fn without_certificate(protocol: Protocol) -> Refusal {
+    coded(
+        protocol,
+        b"PRIVACYREQUIRED",
+        b"This port requires TLS with a client certificate.",
+    )
+}
+
 /// The code is IMAP's: others have one for all, or none.
 fn coded(protocol: Protocol, code: &'static [u8], text: &[u8]) -> Refusal {
     other((protocol.descriptor().refusal_code)(code, text), text)

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use crate::outbound::Word;
 
-pub use homing_wire::tls::Suite;
+pub use homing_wire::tls::{ClientCertificate, Suite};
 
 /// Where a login comes from, as backends that trust the proxy are told.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +27,8 @@ pub struct Origin {
     pub is_private: bool,
     /// `None`: there is no TLS, or it ends before us.
     pub suite: Option<Suite>,
+    /// What it has shown in that TLS.
+    pub certificate: ClientCertificate,
     /// The name that it has asked for in TLS.
     pub name: Option<Word>,
     /// Names in SMTP.
@@ -61,6 +63,7 @@ impl Origin {
             tls: false,
             is_private: true,
             suite: None,
+            certificate: Default::default(),
             name: None,
             hello: Hello::default(),
             forward: Vec::new(),

@@ -15,10 +15,12 @@
 //! | `tls_session`, `records` | the TLS of a stream; the record layer that takes over from rustls after the handshake |
 //! | [`key_exchange`], `p521` | which group and which library a TLS handshake uses |
 //! | [`trust`], `verifier`, `odd_keys` | whose certificates are right |
+//! | `client_identity` | what a client's certificate says |
 //! | [`pem`], [`chain`] | certificates and keys in files; a server's chain |
 
 pub mod acceptor;
 pub mod chain;
+mod client_identity;
 pub mod clock;
 pub mod descriptors;
 pub mod driver;
@@ -45,6 +47,7 @@ mod verifier;
 pub mod wake;
 pub mod wiping_allocator;
 
+pub use client_identity::client_identity;
 pub use records::{ImportError, Plain};
 pub use stream::Stream;
 pub use tls::{Tls, TlsError, TlsErrorKind};

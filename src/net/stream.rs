@@ -160,11 +160,26 @@ impl Stream {
     /// # Errors
     /// Why TLS has failed.
     pub fn open_kept(&mut self, bytes: &[u8], io: &mut dyn Driver) -> Result<Secret, TlsError> {
+        self.open_handshake(bytes, io, |_| {})
+    }
+
+    /// As [`Stream::open_kept`]. `inspect` sees the connection after these bytes, before the record layer takes over.
+    ///
+    /// # Errors
+    /// Why TLS has failed.
+    pub fn open_handshake(
+        &mut self,
+        bytes: &[u8],
+        io: &mut dyn Driver,
+        inspect: impl FnOnce(&Tls),
+    ) -> Result<Secret, TlsError> {
         let Some(tls) = &mut self.tls else {
             return Ok(Secret::default());
         };
         let (mut bytes, mut answer) = (Secret::new(bytes.to_vec()), Secret::default());
-        let opened = tls.open(&mut bytes, &mut answer).map(Plain::into_owned);
+        let opened = tls
+            .open_inspecting(&mut bytes, &mut answer, inspect)
+            .map(Plain::into_owned);
         self.answer(answer, io);
         opened
     }

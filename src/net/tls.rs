@@ -143,6 +143,12 @@ impl Tls {
         Some(Suite { protocol, cipher })
     }
 
+    /// The peer's own certificate, in DER. `None`: it has shown none, or the handshake is not done.
+    pub fn peer_certificate(&self) -> Option<&[u8]> {
+        let chain = self.0.peer_certificates().filter(|_| self.is_ready())?;
+        chain.first().map(|it| &it[..])
+    }
+
     /// The handshake has resumed an earlier session.
     pub fn is_resumed(&self) -> bool {
         self.0.handshake_kind() == Some(rustls::HandshakeKind::Resumed)

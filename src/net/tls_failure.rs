@@ -74,6 +74,13 @@ impl TlsPeer {
 
     fn cause_and_remedy(self, error: &Error) -> String {
         let (what, remedy) = match error {
+            Error::InvalidCertificate(why) if self == TlsPeer::Client => {
+                return format!("invalid client certificate: {}", client_certificate(why));
+            }
+            Error::InvalidCertRevocationList(_) => (
+                "has a CA whose CRL does not verify",
+                "check that this CA has signed the CRL, with SHA-256, and that its key usage has cRLSign",
+            ),
             Error::InvalidCertificate(why) => {
                 return format!("invalid peer certificate: {}", self.certificate(why));
             }
@@ -291,6 +298,31 @@ impl TlsPeer {
             _ => "its chain breaks a rule of X.509; `openssl verify -x509_strict` names the rule".into(),
         }
     }
+}
+
+/// Why a mail client's certificate is refused, and the remedy.
+fn client_certificate(why: &CertificateError) -> String {
+    use CertificateError as Why;
+    match why {
+        Why::ExpiredRevocationListContext { next_update, .. } => {
+            let date = certificate_date(next_update.as_secs());
+            return format!("the CRL of its CA expired at {date}; install the current one");
+        }
+        Why::Revoked => "it is revoked; issue a new one",
+        Why::UnknownRevocationStatus => {
+            "a CA of its chain has no CRL; add it to ssl_server_crl_file, or set ssl_server_require_crl = false"
+        }
+        Why::UnknownIssuer => "its CA is unknown; add that to ssl_server_ca_file",
+        Why::BadSignature => {
+            "a signature is wrong; check that ssl_server_ca_file has its CA, not another of the same name"
+        }
+        Why::InvalidPurpose | Why::InvalidPurposeContext { .. } => {
+            "its extended key usage lacks clientAuth; issue a client certificate"
+        }
+        Why::Other(_) => "it breaks a rule of X.509; it must be of version 3, and not a CA's own",
+        other => return TlsPeer::Client.certificate(other),
+    }
+    .to_owned()
 }
 
 /// A date of a certificate, from seconds since 1970: `2027-01-31 12:00 UTC`.

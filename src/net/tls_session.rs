@@ -85,16 +85,31 @@ impl TlsSession {
         bytes: &'a mut [u8],
         out: &mut Vec<u8>,
     ) -> Result<Plain<'a>, TlsError> {
+        self.open_inspecting(bytes, out, |_| {})
+    }
+
+    /// As [`TlsSession::open`]. `inspect` sees rustls after these bytes, before the record layer may take over.
+    pub(crate) fn open_inspecting<'a>(
+        &mut self,
+        bytes: &'a mut [u8],
+        out: &mut Vec<u8>,
+        inspect: impl FnOnce(&Tls),
+    ) -> Result<Plain<'a>, TlsError> {
         let opened = match &mut *self.0 {
             State::Records(records) => records.open(bytes, out),
             State::Library(..) | State::Broken => {
-                self.open_in_library(bytes, out).map(Plain::Owned)
+                self.open_in_library(bytes, out, inspect).map(Plain::Owned)
             }
         };
         opened.map_err(|error| TlsError::Protocol(error.into()))
     }
 
-    fn open_in_library(&mut self, bytes: &mut [u8], out: &mut Vec<u8>) -> Result<Secret, Error> {
+    fn open_in_library(
+        &mut self,
+        bytes: &mut [u8],
+        out: &mut Vec<u8>,
+        inspect: impl FnOnce(&Tls),
+    ) -> Result<Secret, Error> {
         let State::Library(tls, switch) = &mut *self.0 else {
             return Err(Error::HandshakeNotComplete);
         };
@@ -104,7 +119,9 @@ impl TlsSession {
             None => tls.read(bytes, &mut plain).map(|()| None),
         };
         tls.take(out);
-        if let Some(fed) = fed?
+        let fed = fed?;
+        inspect(tls);
+        if let Some(fed) = fed
             && let State::Library(tls, Some(switch)) =
                 std::mem::replace(&mut *self.0, State::Broken)
         {

@@ -125,8 +125,10 @@ struct Worker {
 impl Worker {
     fn work(mut self, stopped: &Receiver<()>) {
         self.look_first();
+        let mut refused_for_clients = Vec::new();
         loop {
             self.renew_authorities();
+            crate::client_authorities::renew(&self.listeners, &mut refused_for_clients);
             self.listeners.with_services(|it| it.tickets.expire());
             self.offers.look(&self.listeners, PROBE_TIMEOUT);
             self.unreachable.probe(&self.listeners.link());

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use super::backend_link::BackendLink;
 use super::carry_over::InheritedServices;
 use super::certificates::Certificates;
+use super::client_authorities::ClientAuthorities;
 use super::origin::is_in;
 use super::own_certificate::{Pem, own_certificate};
 use super::password_check::PasswordCheck;
@@ -33,7 +34,9 @@ use crate::session_limit::{SessionLimit, mail_sessions};
 use homing_net::io::UnixAddress;
 use homing_net::key_exchange::ServerConfigs;
 use homing_settings::mail::serves_mail;
-use homing_settings::{Config, Haproxy, ListenAddress, Listener, SharedConfig, text_file};
+use homing_settings::{
+    CertificateDemand, Config, Haproxy, ListenAddress, Listener, SharedConfig, text_file,
+};
 
 /// From the connect to the login, as in Dovecot.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(180);
@@ -59,6 +62,9 @@ pub enum SetupError {
          or set ssl_min_protocol = \"TLSv1.3\""
     )]
     NoSuite(&'static str),
+    /// A listener asks for certificates that nothing can verify.
+    #[error("ssl_server_ca_file: it is missing, and a listener has client_certificate")]
+    NoClientAuthority,
     /// An auth server needs the system's authorities.
     #[error("mail_auth: {0}")]
     AuthServer(Box<SetupError>),
@@ -86,6 +92,8 @@ pub struct ServiceBuilder {
     /// The self-signed one, for the next process.
     pub(super) own_certificate: Pem,
     pub(super) tickets: Arc<TicketKeys>,
+    /// `None`: no listener asks for certificates.
+    pub(super) client_authorities: Option<Arc<ClientAuthorities>>,
     /// To backends.
     pub(super) link: Arc<BackendLink>,
     pub(super) password_check: PasswordCheck,
@@ -183,6 +191,7 @@ pub(super) struct Service {
     /// The system's, read at the start: a mail thread reads no file.
     pub time_zone: TimeZone,
     pub haproxy: Haproxy,
+    pub client_certificate: CertificateDemand,
     pub faulty_balancers: Arc<FaultyBalancers>,
 }
 
@@ -209,6 +218,7 @@ pub struct ProxyFiles {
     password_check: PasswordCheck,
     doveadm: Arc<DoveadmPasswords>,
     ticket_secrets: Vec<Secret>,
+    client_authorities: Option<Arc<ClientAuthorities>>,
     pub(super) names: Rules,
 }
 
@@ -225,6 +235,7 @@ impl ProxyFiles {
             password_check: PasswordCheck::of(config)?,
             doveadm: Arc::new(doveadm_passwords(config)?),
             ticket_secrets: tickets::read_secrets(config)?,
+            client_authorities: ClientAuthorities::of(config)?,
             link: Arc::new(link),
         })
     }
@@ -252,6 +263,7 @@ pub fn own_certificate_file(settings: &Config) -> Option<PathBuf> {
 pub fn check_auth(settings: &Config) -> Result<(), SetupError> {
     match serves_mail(settings) {
         true => BackendLink::of(settings)
+            .and(ClientAuthorities::of(settings))
             .and(PasswordCheck::of(settings))
             .and(doveadm_passwords(settings).map(drop)),
         false => Ok(()),
@@ -390,6 +402,7 @@ impl ServiceBuilder {
             certificates,
             own_certificate,
             tickets,
+            client_authorities: ClientAuthorities::of(settings)?,
             password_check: PasswordCheck::of(settings)?,
             doveadm: Arc::new(doveadm_passwords(settings)?),
             passed: Vec::new(),
@@ -425,6 +438,7 @@ impl ServiceBuilder {
         }
         self.config = config;
         self.link = files.link;
+        self.client_authorities = files.client_authorities;
         self.password_check = files.password_check;
         self.doveadm = files.doveadm;
         self.names = files.names;
@@ -441,6 +455,22 @@ impl ServiceBuilder {
     pub(super) fn haproxy(&self, listener: Option<SocketAddr>) -> Haproxy {
         let listener = listener.and_then(|address| self.listener(address));
         listener.map_or(Haproxy::No, |it| it.haproxy)
+    }
+
+    /// Whether clients are asked for a certificate at the listener with this address.
+    pub(super) fn client_certificate(&self, listener: Option<SocketAddr>) -> CertificateDemand {
+        let listener = listener.and_then(|address| self.listener(address));
+        listener.map_or(CertificateDemand::No, |it| it.client_certificate)
+    }
+
+    fn server_of(&self, spec: &ListenerSpec) -> ServerConfigs {
+        let (demand, names) = (spec.client_certificate, spec.protocol.alpn_names());
+        match &self.client_authorities {
+            Some(authorities) if demand != CertificateDemand::No => authorities
+                .server(demand, &self.certificates, &self.config.tls_policy())
+                .with_alpn(names),
+            _ => self.server.with_alpn(names),
+        }
     }
 
     /// Whether TLS begins with the first byte at the listener with this address.
@@ -542,11 +572,12 @@ impl ServiceBuilder {
             local: spec.local,
             implicit_tls: spec.implicit_tls,
             pool: spec.pool.clone(),
-            server: self.server.with_alpn(protocol.alpn_names()),
+            server: self.server_of(spec),
             link: Arc::clone(&self.link),
             config: Arc::clone(&self.config),
             time_zone: self.time_zone.clone(),
             haproxy: spec.haproxy,
+            client_certificate: spec.client_certificate,
             faulty_balancers: Arc::clone(&self.faulty_balancers),
             password_check: self.password_check.clone(),
         }

@@ -114,6 +114,7 @@ impl Listeners {
             implicit_tls: state.services.has_implicit_tls(protocol, address),
             pool: state.services.pool(address),
             haproxy: state.services.haproxy(address),
+            client_certificate: state.services.client_certificate(address),
         };
         self.insert(&mut state, number, fd, Spec::Login(spec))
     }
@@ -318,6 +319,7 @@ impl Listeners {
             implicit_tls: false,
             pool: None,
             haproxy: homing_settings::Haproxy::No,
+            client_certificate: homing_settings::CertificateDemand::No,
         }))
     }
 

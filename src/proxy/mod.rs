@@ -38,6 +38,7 @@
 //! | [`tls`], `tickets` | TLS towards clients and backends; the keys of session tickets |
 //! | [`certificates`], [`certificate_set`], [`certificate_files`] | renewals; the choice for a client; the files |
 //! | [`upstream`] | one connection to a backend, for logins, health checks and probes |
+//! | `client_authorities` | the CAs and CRLs of clients' certificates |
 //! | `backend_link` | how backends are reached, and which certificates they must have |
 //! | `token`, `timers` | what each socket belongs to; when a connection has something to do |
 //! | `worker` | one thread's loop |
@@ -57,6 +58,7 @@ pub mod certificate_files;
 pub mod certificate_set;
 pub mod certificates;
 mod checks;
+mod client_authorities;
 mod common_offer;
 pub mod config;
 mod connection;

@@ -82,6 +82,7 @@ pub(super) fn origin(peer: Peer, config: &Config) -> Origin {
         // As Dovecot's login processes count it.
         is_private: peer.is_private || may_name(config, peer.client.ip()),
         suite: None,
+        certificate: Default::default(),
         name: peer.name,
         hello: Hello::default(),
         forward: Vec::new(),

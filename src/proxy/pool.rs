@@ -33,6 +33,8 @@ pub(super) struct ListenerSpec {
     pub pool: Option<Arc<Pool>>,
     /// Whether load balancers name their clients there.
     pub haproxy: Haproxy,
+    /// Whether clients are asked for a certificate.
+    pub client_certificate: homing_settings::CertificateDemand,
 }
 
 /// Backends that must offer the same: a protocol's, and which ones if they are not the director's.

@@ -23,7 +23,7 @@ use super::mail_auth::MailAuth;
 use super::table::{Reload, Spec, declare_settings};
 use super::user_map::{self, UserMapSource};
 use super::value::{ProtocolPorts, SettingType};
-use super::{BackendTls, MinProtocol, TagSettings, TlsList, TlsRecords};
+use super::{BackendTls, MinProtocol, TagSettings, TlsList, TlsRecords, UsernameField};
 use super::{FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat, MailServer};
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
@@ -142,6 +142,19 @@ declare_settings! {
     /// File with the secrets for TLS session tickets, one a line. The first encrypts new tickets, and all decrypt.
     /// Proxies with the same file resume each other's sessions. None: Homing uses random secrets of its own.
     ssl_ticket_secret_file: Option<PathBuf> = "", Live;
+
+    /// File with the CAs of clients' certificates, for listeners with client_certificate. It may hold their CRLs too.
+    /// Changed files are used within seconds.
+    ssl_server_ca_file: Option<PathBuf> = "", Live;
+
+    /// File with CRLs of these CAs, in PEM or DER. While a CRL is expired, all certificates of its CA are refused.
+    ssl_server_crl_file: Option<PathBuf> = "", Live;
+
+    /// Each CA in the chain of a client's certificate must have a CRL. no: only the CRLs that are there count.
+    ssl_server_require_crl: bool = "yes", Live;
+
+    /// The field in the subject of a client's certificate that Dovecot's auth gets as the user name.
+    ssl_server_cert_username_field: UsernameField = "commonName", Live;
 
     /// The oldest version of TLS with clients and backends.
     ssl_min_protocol: MinProtocol = "TLSv1.2", Live, per_tag();

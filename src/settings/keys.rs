@@ -111,6 +111,12 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
          the port, as address says.",
         ),
         key(
+            "client_certificate",
+            "no, optional or required",
+            "For imap, pop3, managesieve and submission: clients are asked for a certificate of ssl_server_ca_file. \
+         required: nobody logs in without one, from any network. Default no.",
+        ),
+        key(
             "backends",
             "host, host:port, IPv6 or [IPv6]:port; an array of strings, or one string with items separated by spaces",
             "Only for submission: where its logins go instead of director_mail_servers, such as relays without mailboxes. \

@@ -16,7 +16,10 @@ use super::problem::Problems;
 use super::servers::{HEALTH_PORT, RING_PORT};
 use super::value::InvalidValue;
 use super::written::place_text;
-use super::{Clients, Haproxy, ListenAddress, Listener, ListenerKind, address, kinds, ranges};
+use super::{
+    CertificateDemand, Clients, Haproxy, ListenAddress, Listener, ListenerKind, address, kinds,
+    ranges,
+};
 
 /// Longest path of a unix socket in bytes, without the final NUL (`sun_path`).
 pub const MAX_SOCKET_PATH: usize = 107;
@@ -63,6 +66,7 @@ struct Table {
     haproxy: bool,
     haproxy_secured: bool,
     ssl: Option<bool>,
+    client_certificate: CertificateDemand,
     backends: Vec<Written>,
     /// The byte offset of each value.
     places: BTreeMap<&'static str, usize>,
@@ -92,6 +96,10 @@ fn read_table(written: &DeTable<'_>, start: usize, problems: &mut Problems<'_>) 
     if table.kind != Some(ListenerKind::Mail(Protocol::Submission)) {
         let what = "Only a submission listener can have its own backends";
         table.refuse("backends", what, "nothing", problems);
+    }
+    if table.kind.is_some_and(|it| it.mail().is_none()) {
+        let what = "Only clients that log in can be asked for a certificate";
+        table.refuse("client_certificate", what, ONLY_FOR_MAIL, problems);
     }
     let mut listeners = Vec::new();
     let at = table
@@ -169,6 +177,7 @@ impl Table {
             "haproxy" => self.haproxy = yes_or_no(value)?,
             "haproxy_secured" => self.haproxy_secured = yes_or_no(value)?,
             "ssl" => self.ssl = Some(yes_or_no(value)?),
+            "client_certificate" => self.client_certificate = demand(string(value)?)?,
             "allow" => self.allow = keys::list(value, network)?,
             "backends" => self.backends = own_backends::read(value)?,
             _ => unreachable!("every key of the table is read"),
@@ -254,6 +263,7 @@ impl Table {
             allow: self.allow.clone(),
             haproxy: self.haproxy(kind, problems),
             ssl: self.ssl,
+            client_certificate: self.client_certificate,
             ..Listener::new(kind, ListenAddress::Tcp(address), 0)
         }
     }
@@ -284,6 +294,13 @@ fn yes_or_no(value: &DeValue<'_>) -> Result<bool, InvalidValue> {
     let text = value.as_str().and_then(|text| kinds::yes(text).ok());
     let is_yes = value.as_bool().or(text);
     Ok(is_yes.ok_or("It is neither true nor false")?)
+}
+
+fn demand(text: &str) -> Result<CertificateDemand, InvalidValue> {
+    let found = CertificateDemand::ALL
+        .iter()
+        .find(|it| it.1.eq_ignore_ascii_case(text));
+    Ok(found.ok_or_else(|| format!("Unknown value '{text}'"))?.0)
 }
 
 fn path(text: &str) -> Result<PathBuf, InvalidValue> {

@@ -83,7 +83,7 @@ pub use resolve::Sockets;
 pub use shared::{ConfigCache, SharedConfig};
 pub use table::reference;
 pub use tags::TagSettings;
-pub use tls_policy::{MinProtocol, TlsList};
+pub use tls_policy::{CertificateDemand, MinProtocol, TlsList, UsernameField};
 pub use written::place_text;
 
 use std::collections::BTreeSet;
@@ -268,6 +268,8 @@ pub struct Listener {
     pub haproxy: Haproxy,
     /// Whether TLS begins with the first byte of mail clients; `None`: as the port says.
     pub ssl: Option<bool>,
+    /// Whether mail clients are asked for a certificate.
+    pub client_certificate: CertificateDemand,
     /// Backends of this listener alone; empty: those of the director.
     pub backends: Vec<OwnBackend>,
 }
@@ -284,6 +286,7 @@ impl Listener {
             allow: Vec::new(),
             haproxy: Haproxy::No,
             ssl: None,
+            client_certificate: CertificateDemand::No,
             backends: Vec::new(),
         }
     }

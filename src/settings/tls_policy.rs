@@ -21,6 +21,34 @@ value::choice! {
     }
 }
 
+value::choice! {
+    /// Whether a listener asks its clients for a certificate.
+    CertificateDemand, "no, optional or required" {
+        /// It does not.
+        No = "no",
+        /// A client may show none.
+        Optional = "optional",
+        /// No login without one.
+        Required = "required",
+    }
+}
+
+value::choice! {
+    /// The field of a certificate's subject that names the user.
+    UsernameField, "commonName, emailAddress, userId, serialNumber or x500UniqueIdentifier" {
+        /// `CN`.
+        CommonName = "commonName",
+        /// That of PKCS #9.
+        EmailAddress = "emailAddress",
+        /// `UID`.
+        UserId = "userId",
+        /// The subject's, not the certificate's.
+        SerialNumber = "serialNumber",
+        /// The one that Dovecot's manual suggests.
+        UniqueIdentifier = "x500UniqueIdentifier",
+    }
+}
+
 /// An IANA number, and the words that stand for it.
 type Entry = (u16, &'static str);
 

@@ -19,3 +19,32 @@ pub struct TlsPolicy {
     /// Of the key exchange.
     pub excluded_groups: Vec<u16>,
 }
+
+/// What is known of the certificate of a client's connection.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum ClientCertificate {
+    /// The listener asks for none.
+    #[default]
+    NotAsked,
+    /// The client has shown none, and may log in nevertheless.
+    Absent,
+    /// The client has shown none yet, and must not log in.
+    Owed,
+    /// The client has shown a valid one.
+    Verified(Box<ClientIdentity>),
+}
+
+/// What a client's certificate says. No field has a control character.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientIdentity {
+    /// As RFC 4514 writes it, in ASCII.
+    pub subject: String,
+    /// In the same form.
+    pub issuer: String,
+    /// Hexadecimal, in upper case.
+    pub serial: String,
+    /// SHA-1 of the certificate: hexadecimal, in lower case.
+    pub fingerprint: String,
+    /// The subject's field that names the user, if it has one.
+    pub user: Option<String>,
+}

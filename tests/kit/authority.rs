@@ -25,6 +25,37 @@ impl Authority {
         self.0.pem()
     }
 
+    /// Certificate and key of a mail client, in one text.
+    pub fn give_client(&self, name: &str, serial: u64) -> String {
+        let (cert, key) = self.give_with(Ipv4Addr::LOCALHOST.into(), |params| {
+            params.serial_number = Some(serial.into());
+            params.distinguished_name.push(DnType::CommonName, name);
+            params
+                .distinguished_name
+                .push(DnType::OrganizationName, "Example, Inc.");
+        });
+        cert + &key
+    }
+
+    /// A CRL that revokes this serial number, and expires when `year` begins.
+    pub fn crl(&self, revoked: u64, year: i32) -> String {
+        let past = date_time_ymd(2001, 1, 1);
+        let params = rcgen::CertificateRevocationListParams {
+            this_update: past,
+            next_update: date_time_ymd(year, 1, 1),
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: vec![rcgen::RevokedCertParams {
+                serial_number: revoked.into(),
+                revocation_time: past,
+                reason_code: None,
+                invalidity_date: None,
+            }],
+            key_identifier_method: rcgen::KeyIdMethod::Sha256,
+        };
+        params.signed_by(&self.0).unwrap().pem().unwrap()
+    }
+
     /// Certificate and key of the director at this address.
     pub fn give(&self, address: IpAddr) -> (String, String) {
         self.give_with(address, |_| {})

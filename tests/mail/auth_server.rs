@@ -22,8 +22,8 @@ const ROUND: Duration = Duration::from_secs(2);
 
 /// The server. Its threads end with their connections, and with the test program.
 #[derive(Clone, Default)]
-struct Server {
-    asked: Arc<Mutex<Vec<String>>>,
+pub struct Server {
+    pub asked: Arc<Mutex<Vec<String>>>,
     /// The backend of the user `fixed`.
     place: Arc<Mutex<Option<SocketAddr>>>,
 }
@@ -69,7 +69,7 @@ impl Server {
         format!("HTTP/1.0 200 OK\r\n{decision}\r\n")
     }
 
-    fn on_unix(&self, site: &Site) -> String {
+    pub fn on_unix(&self, site: &Site) -> String {
         let path = site.path("http-auth");
         let listener = UnixListener::bind(&path).unwrap();
         open_to_all(site);

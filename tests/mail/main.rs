@@ -14,6 +14,7 @@ mod carry_over;
 mod certificate_files;
 mod certificates;
 mod client;
+mod client_certificates;
 mod crowd;
 mod crowded;
 mod default_admin;

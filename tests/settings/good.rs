@@ -133,6 +133,8 @@ fn the_shipped_file_loads_and_shows_the_defaults() {
         "ssl_client_ca_file",
         "ssl_client_cert_file",
         "ssl_client_key_file",
+        "ssl_server_ca_file",
+        "ssl_server_crl_file",
         "ssl_server_cert_file",
         "ssl_server_key_file",
         "user",

@@ -297,6 +297,13 @@ fn request(id: u32, about: &About, credentials: &Credentials) -> Result<Secret, 
         (false, true) => b"\tsecured",
         (false, false) => b"",
     });
+    if let crate::origin::ClientCertificate::Verified(identity) = &origin.certificate {
+        line.extend_from_slice(b"\tvalid-client-cert");
+        if let Some(user) = &identity.user {
+            line.extend_from_slice(b"\tcert_username=");
+            escape_into(user.as_bytes(), &mut line);
+        }
+    }
     line.extend_from_slice(format!("\tsession={}", origin.session).as_bytes());
     append_addresses(origin, &mut line);
     if let Some(name) = &origin.name {

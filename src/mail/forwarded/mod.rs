@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use homing_wire::line::{escape_into, fields, unescape};
 
 use crate::Secret;
-use crate::origin::Origin;
+use crate::origin::{ClientCertificate, Origin};
 use crate::outbound::Word;
 use crate::sasl::decode;
 
@@ -85,6 +85,9 @@ impl Forwarded {
         origin.tls = self.tls.unwrap_or(origin.tls);
         // Ours is that of the proxy.
         origin.suite = None;
+        if let ClientCertificate::Verified(_) = origin.certificate {
+            origin.certificate = ClientCertificate::Absent;
+        }
         if self.name.is_some() {
             origin.name.clone_from(&self.name);
         }

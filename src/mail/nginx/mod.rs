@@ -10,7 +10,7 @@ use homing_wire::wiping::append;
 use super::check::{About, Denial, Grant, Mailbox, RefusalPolicy, Route, Verdict};
 use super::dialogue::backend::BackendQuirks;
 use super::log::unproven;
-use super::origin::Suite;
+use super::origin::{ClientCertificate, Suite};
 use super::outbound::{LineEnd, UnsafeLine, write_line};
 use super::sasl::{Credentials, Mechanism, Proof};
 use super::text::clean;
@@ -127,6 +127,17 @@ pub fn request(
     if let Some(Suite { protocol, cipher }) = origin.suite {
         header("Auth-SSL-Protocol", protocol.as_bytes())?;
         header("Auth-SSL-Cipher", cipher.as_bytes())?;
+    }
+    match &origin.certificate {
+        ClientCertificate::Verified(identity) => {
+            header("Auth-SSL-Verify", b"SUCCESS")?;
+            header("Auth-SSL-Subject", identity.subject.as_bytes())?;
+            header("Auth-SSL-Issuer", identity.issuer.as_bytes())?;
+            header("Auth-SSL-Serial", identity.serial.as_bytes())?;
+            header("Auth-SSL-Fingerprint", identity.fingerprint.as_bytes())?;
+        }
+        ClientCertificate::Absent if origin.tls => header("Auth-SSL-Verify", b"NONE")?,
+        _ => {}
     }
     append(&mut request, server.headers);
     append(&mut request, b"\r\n");

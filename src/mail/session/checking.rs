@@ -145,6 +145,9 @@ impl Session {
             challenges: 0,
             alerts: Vec::new(),
         });
+        if self.owes_certificate() {
+            return self.refuse_without_certificate(now);
+        }
         if lacks_password {
             return self.refuse_empty(now);
         }

@@ -34,6 +34,7 @@ const MAX_DETOURS: u8 = 3;
 
 mod abandoned;
 mod backend;
+mod certificate;
 mod checking;
 mod home;
 mod penalties;

@@ -6,8 +6,9 @@ use homing_mail::Secret;
 use homing_mail::hello::{HelloProgress, HelloScanner, MAX_HELLO_BYTES, groups, newest_version};
 use homing_mail::log::elements;
 use homing_net::tcp::has_closed;
-use homing_net::{Stream, Tls, TlsError, TlsErrorKind, TlsPeer};
-use homing_settings::{Config, TlsRecords};
+use homing_net::{Stream, Tls, TlsError, TlsErrorKind, TlsPeer, client_identity};
+use homing_settings::{CertificateDemand, Config, TlsRecords};
+use homing_wire::tls::ClientCertificate;
 use homing_wire::wiping::append;
 use rustls::ServerConnection;
 
@@ -69,6 +70,15 @@ impl Handshake {
     /// Nothing can be sent yet.
     pub fn awaits_hello(&self) -> bool {
         self.hello.is_some()
+    }
+}
+
+/// What is known of a client's certificate while it has shown none.
+pub(super) fn before_handshake(demand: CertificateDemand) -> ClientCertificate {
+    match demand {
+        CertificateDemand::No => ClientCertificate::NotAsked,
+        CertificateDemand::Optional => ClientCertificate::Absent,
+        CertificateDemand::Required => ClientCertificate::Owed,
     }
 }
 
@@ -154,7 +164,13 @@ impl Conn {
         // These are known since the ClientHello, and are gone once the record layer has taken over.
         let (name, suite) = (self.client.server_name(), self.client.suite());
         let is_resumed = self.client.is_resumed();
-        let opened = self.client.open_kept(bytes, context.io);
+        let user_field = self.service.config.ssl_server_cert_username_field;
+        let mut identity = None;
+        let opened = self.client.open_handshake(bytes, context.io, |tls| {
+            identity = tls
+                .peer_certificate()
+                .and_then(|it| client_identity(it, user_field.name()));
+        });
         let Stage::Login(login) = &mut self.stage else {
             return;
         };
@@ -163,6 +179,9 @@ impl Conn {
             *handshake = None;
             let counts = context.link.counts();
             counts.secured(self.service.policy.protocol, is_resumed);
+            if let Some(identity) = identity {
+                login.session.client_certified(identity);
+            }
             login
                 .session
                 .client_secured(name, suite, since(context.now));

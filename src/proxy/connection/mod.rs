@@ -175,7 +175,8 @@ impl Conn {
     ) -> io::Result<Conn> {
         let implicit = service.implicit_tls;
         let protection = crate::origin::protection(&service.config, &peer, implicit);
-        let origin = origin(peer, &service.config);
+        let mut origin = origin(peer, &service.config);
+        origin.certificate = handshake::before_handshake(service.client_certificate);
         let policy = Arc::clone(&service.policy);
         let timestamp = context.checks.timestamp(&service);
         let login = Login {

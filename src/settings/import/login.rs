@@ -50,12 +50,9 @@ const NOTICES: [(&str, &[&str], &str); 6] = [
         &["required"],
         "so it is here, but for clients on this machine and behind a haproxy_secured load balancer",
     ),
-    (
-        "ssl_verify_client_cert",
-        &["yes"],
-        "Homing asks clients for no certificate",
-    ),
+    ("ssl_verify_client_cert", &["yes"], CLIENT_CERTIFICATES),
 ];
+const CLIENT_CERTIFICATES: &str = "Homing asks clients for no certificate until you set ssl_server_ca_file, and client_certificate at the listeners";
 const CLEARTEXT: &str = "Homing refuses passwords without TLS, except from this machine. Clients without TLS cannot log in \
                          any more";
 
@@ -75,10 +72,7 @@ const LEFT: [(&str, &str); 8] = [
         "ssl_server_key_password",
         "Homing needs keys without passphrase",
     ),
-    (
-        "ssl_server_request_client_cert",
-        "Homing asks clients for no certificate",
-    ),
+    ("ssl_server_request_client_cert", CLIENT_CERTIFICATES),
     (
         "submission_relay_host",
         "mail clients log in at the user's backend, or at the backends that the listener has",

@@ -209,6 +209,7 @@ fn origin(name: &[u8]) -> Option<Origin> {
         tls: true,
         is_private: true,
         suite: None,
+        certificate: Default::default(),
         name: proxy_protocol::read(&header).ok()??.0.name,
         hello: Hello::default(),
         forward: Vec::new(),

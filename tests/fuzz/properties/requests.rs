@@ -54,6 +54,7 @@ pub(super) fn context() -> Context {
         tls: false,
         is_private: true,
         suite: None,
+        certificate: Default::default(),
         name: None,
         hello: Hello::default(),
         forward: Vec::new(),

@@ -27,6 +27,7 @@ pub fn origin(ttl: u8) -> Origin {
         tls: false,
         is_private: true,
         suite: None,
+        certificate: Default::default(),
         name: None,
         hello: Hello::default(),
         forward: Vec::new(),

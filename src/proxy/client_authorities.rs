@@ -1,0 +1,185 @@
+//! The CAs and CRLs by which the certificates of mail clients are verified.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use homing_net::key_exchange::{ServerConfigs, all_groups};
+use homing_net::pem;
+use homing_net::trust::read_bytes;
+use homing_settings::{CertificateDemand, Config};
+use homing_wire::text;
+use homing_wire::tls::TlsPolicy;
+use rustls::pki_types::CertificateRevocationListDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::{RootCertStore, ServerConfig};
+
+use crate::certificate_files::{Mark, mark};
+use crate::certificates::Certificates;
+use crate::config::SetupError;
+use crate::listeners::Listeners;
+use crate::tls::POLICY_IS_VALID;
+
+const CA_FILE: &str = "ssl_server_ca_file";
+const CRL_FILE: &str = "ssl_server_crl_file";
+/// Longest file. The CRL of a large CA has several megabytes.
+const MAX_FILE: usize = 64 << 20;
+/// With more CAs clients are not told their names: these must fit into one message of the handshake.
+const MAX_HINTS: usize = 64;
+/// The first byte of a CRL in DER.
+const SEQUENCE: u8 = 0x30;
+
+type Crl = CertificateRevocationListDer<'static>;
+
+/// What the files held when they were read.
+#[derive(Debug)]
+pub(super) struct ClientAuthorities {
+    optional: Arc<dyn ClientCertVerifier>,
+    required: Arc<dyn ClientCertVerifier>,
+    /// Of the files, before they were read.
+    marks: Vec<Mark>,
+}
+
+fn marks(config: &Config) -> Vec<Mark> {
+    let files = [&config.ssl_server_ca_file, &config.ssl_server_crl_file];
+    files.into_iter().flatten().cloned().map(mark).collect()
+}
+
+/// The CRLs among the blocks of a file in PEM.
+fn pem_crls(key: &'static str, file: &Path, bytes: &[u8]) -> Result<Vec<Crl>, SetupError> {
+    let fault = |what: &str| SetupError::file(key, file, what);
+    let text = text::utf8_secret(bytes.to_vec().into()).map_err(|it| fault(&it.to_string()))?;
+    let crls: Result<Vec<Crl>, _> = Crl::pem_slice_iter(&text).collect();
+    crls.map_err(|_| fault("a PEM block is truncated or damaged: copy the file again"))
+}
+
+fn usable(key: &'static str, file: &Path, crls: Vec<Crl>) -> Result<Vec<Crl>, SetupError> {
+    let what = "a CRL cannot be used: it must be a complete one of version 2, as `openssl ca -gencrl` makes it with crlnumber";
+    match crls
+        .iter()
+        .all(|it| webpki::OwnedCertRevocationList::from_der(it).is_ok())
+    {
+        true => Ok(crls),
+        false => Err(SetupError::file(key, file, what)),
+    }
+}
+
+fn read_crl_file(file: &Path) -> Result<Vec<Crl>, SetupError> {
+    let bytes = read_bytes(file, MAX_FILE).map_err(|why| SetupError::file(CRL_FILE, file, why))?;
+    let crls = match bytes.first() {
+        Some(&SEQUENCE) => vec![bytes.to_vec().into()],
+        _ => pem_crls(CRL_FILE, file, &bytes)?,
+    };
+    if crls.is_empty() {
+        return Err(SetupError::file(
+            CRL_FILE,
+            file,
+            "it has no CRL in PEM or DER format",
+        ));
+    }
+    usable(CRL_FILE, file, crls)
+}
+
+impl ClientAuthorities {
+    /// Reads the files. `None`: no listener asks for certificates.
+    ///
+    /// # Errors
+    /// A file is not set or cannot be used, or there is no CRL though one is required.
+    pub fn of(config: &Config) -> Result<Option<Arc<ClientAuthorities>>, SetupError> {
+        let mut demands = config.listeners.iter().map(|it| it.client_certificate);
+        if demands.all(|it| it == CertificateDemand::No) {
+            return Ok(None);
+        }
+        let marks = marks(config);
+        let file = config
+            .ssl_server_ca_file
+            .as_deref()
+            .ok_or(SetupError::NoClientAuthority)?;
+        let fault = |what: &dyn std::fmt::Display| SetupError::file(CA_FILE, file, what);
+        let bytes = read_bytes(file, MAX_FILE).map_err(|why| fault(&why))?;
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(pem::certificates(&bytes).map_err(|why| fault(&why))?);
+        // Of two CRLs of one CA the first counts.
+        let crl_file = config.ssl_server_crl_file.as_deref();
+        let mut crls = crl_file.map(read_crl_file).transpose()?.unwrap_or_default();
+        crls.extend(usable(CA_FILE, file, pem_crls(CA_FILE, file, &bytes)?)?);
+        if crls.is_empty() && config.ssl_server_require_crl {
+            return Err(fault(
+                &"it has no CRL: set ssl_server_crl_file, or ssl_server_require_crl = false",
+            ));
+        }
+        let has_hints = roots.len() <= MAX_HINTS;
+        let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), all_groups());
+        let mut builder = builder.with_crls(crls).enforce_revocation_expiration();
+        if !config.ssl_server_require_crl {
+            builder = builder.allow_unknown_revocation_status();
+        }
+        if !has_hints {
+            builder = builder.clear_root_hint_subjects();
+        }
+        let unusable = |_| fault(&"none of its certificates can be used");
+        Ok(Some(Arc::new(ClientAuthorities {
+            optional: builder
+                .clone()
+                .allow_unauthenticated()
+                .build()
+                .map_err(unusable)?,
+            required: builder.build().map_err(unusable)?,
+            marks,
+        })))
+    }
+
+    /// TLS that asks for a certificate. It resumes no session, so each connection meets the CRLs of the moment.
+    pub fn server(
+        &self,
+        demand: CertificateDemand,
+        certificates: &Arc<Certificates>,
+        policy: &TlsPolicy,
+    ) -> ServerConfigs {
+        let verifier = match demand {
+            CertificateDemand::Required => &self.required,
+            CertificateDemand::Optional | CertificateDemand::No => &self.optional,
+        };
+        let configure = |provider| {
+            let mut config = ServerConfig::builder_with_provider(provider)
+                .with_safe_default_protocol_versions()?
+                .with_client_cert_verifier(Arc::clone(verifier))
+                .with_cert_resolver(certificates.clone());
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+            Ok(config)
+        };
+        ServerConfigs::with_policy(policy, configure).expect(POLICY_IS_VALID)
+    }
+}
+
+/// Reads the files again if they have changed. `refused`: the marks of the last files that could not be used.
+pub(super) fn renew(listeners: &Listeners, refused: &mut Vec<Mark>) {
+    let (config, old) =
+        listeners.with_services(|it| (Arc::clone(&it.config), it.client_authorities.clone()));
+    let Some(old) = old else {
+        return;
+    };
+    let marks = marks(&config);
+    if marks == old.marks || marks == *refused {
+        return;
+    }
+    match ClientAuthorities::of(&config) {
+        Ok(new) => {
+            listeners.change(|services| {
+                // A reload may have been faster.
+                let is_current = Arc::ptr_eq(&services.config, &config);
+                if is_current {
+                    services.client_authorities = new;
+                }
+                is_current
+            });
+            tracing::info!("the CAs and CRLs for clients were reloaded");
+        }
+        Err(error) => {
+            tracing::error!("the CAs and CRLs for clients were not reloaded: {error}");
+            *refused = marks;
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! OpenSSL shows certificates at listeners that ask for one, and an auth server of nginx's kind learns of them.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::process::Command;
+
+use homing_kit::authority::Authority;
+
+use crate::auth_server::Server;
+use crate::backend::{Backend, OFFER};
+use crate::client::Client;
+use crate::rig::{Homing, Site, wait_until};
+use crate::stage::{Ground, lone, open_to_all};
+use crate::tls_policy::openssl;
+
+/// A proxy, and its listeners that ask for no certificate, that ask for one, and that require one.
+fn start(
+    ground: Ground,
+    authority: &Authority,
+    server: &Server,
+) -> (Homing, [SocketAddr; 3], impl Sized + use<>) {
+    let [optional, required] = [1144, 1145].map(|port| SocketAddr::new(ground.imap.ip(), port));
+    let mut site = lone(ground.site);
+    for (name, text) in [
+        ("ca.pem", authority.pem() + &authority.crl(2, 2100)),
+        (
+            "ann.pem",
+            authority.give_client("ann\r\nAuth-User: \u{e4}", 0xab01),
+        ),
+        ("revoked.pem", authority.give_client("ann", 2)),
+        ("foreign.pem", Authority::new().give_client("ann", 3)),
+    ] {
+        fs::write(site.path(name), text).unwrap();
+    }
+    open_to_all(&site);
+    for (address, demand) in [(optional, "optional"), (required, "required")] {
+        let table = format!("[[listener]]\ntype = 'imap'\naddress = '{address}'\n");
+        site = site.append(&format!("{table}client_certificate = '{demand}'\n"));
+    }
+    let (url, file) = (server.on_unix(&site), format!("{:?}", site.path("ca.pem")));
+    let homing = site
+        .set("mail_auth", &url)
+        .set("ssl_server_ca_file", &file)
+        .start();
+    (
+        homing,
+        [ground.imap, optional, required],
+        (ground.backends, ground.network),
+    )
+}
+
+/// The headers that nginx would send, from the same functions of OpenSSL.
+fn headers(site: &Site) -> String {
+    let output = Command::new("openssl")
+        .args([
+            "x509", "-noout", "-nameopt", "RFC2253", "-subject", "-issuer", "-serial",
+        ])
+        .args(["-sha1", "-fingerprint", "-in"])
+        .arg(site.path("ann.pem"))
+        .output();
+    let text = String::from_utf8(output.expect("openssl").stdout).unwrap();
+    let values = Vec::from_iter(text.lines().map(|it| it.split_once('=').unwrap().1));
+    let [subject, issuer, serial, fingerprint] = values[..] else {
+        panic!("{text}");
+    };
+    let fingerprint = fingerprint.replace(':', "").to_lowercase();
+    format!(
+        "Auth-SSL-Verify: SUCCESS\r\nAuth-SSL-Subject: {subject}\r\nAuth-SSL-Issuer: {issuer}\r\n\
+         Auth-SSL-Serial: {serial}\r\nAuth-SSL-Fingerprint: {fingerprint}\r\n"
+    )
+}
+
+#[test]
+fn only_a_valid_client_certificate_opens_a_listener_that_requires_one() {
+    let (authority, server) = (Authority::new(), Server::default());
+    let ground = Ground::new(1, |at, address| Backend::start(address, OFFER, at));
+    let (homing, [plain, optional, required], _backends) = start(ground, &authority, &server);
+    let logs_in = |to, options: &str| openssl(&homing.site, to, options).contains("a OK");
+    let asked = || server.asked.lock().pop().unwrap_or_default();
+    let expected = headers(&homing.site);
+    for version in ["-tls1_2", "-tls1_3"] {
+        for to in [optional, required] {
+            assert!(
+                logs_in(to, &format!("{version} -cert ann.pem")),
+                "{}",
+                homing.log()
+            );
+            let request = asked();
+            assert!(request.contains(&expected), "{request} lacks {expected}");
+            assert!(!logs_in(to, &format!("{version} -cert revoked.pem")));
+            assert!(!logs_in(to, &format!("{version} -cert foreign.pem")));
+        }
+        assert!(logs_in(optional, version));
+        assert!(asked().contains("Auth-SSL-Verify: NONE\r\n"));
+        assert!(logs_in(
+            plain,
+            &format!("{version} -cert ann.pem -sess_out session")
+        ));
+        assert!(!asked().contains("Auth-SSL-Verify"));
+        assert!(!logs_in(required, &format!("{version} -sess_in session")));
+    }
+    homing.wait_said("invalid client certificate: it is revoked");
+    homing.wait_said("the client has no certificate");
+    let answer = Client::connect(required).0.ask("a LOGIN ann secret");
+    assert!(answer.starts_with("a NO [PRIVACYREQUIRED] "), "{answer}");
+    assert_eq!(asked(), "");
+
+    let replace = |text: String| fs::write(homing.site.path("ca.pem"), text).unwrap();
+    replace(authority.pem());
+    homing.wait_said("it has no CRL: set ssl_server_crl_file");
+    assert!(logs_in(required, "-cert ann.pem"));
+    replace(authority.pem() + &authority.crl(2, 2002));
+    wait_until("the expired CRL", || !logs_in(required, "-cert ann.pem"));
+    homing.wait_said("the CRL of its CA expired at 2002-01-01");
+}
