@@ -211,6 +211,21 @@ fn ports_993_995_465_and_a_version_1_certificate_serve_logins_probes_and_checks(
 }
 
 #[test]
+fn dovecot_takes_the_addresses_from_an_id_after_starttls() {
+    for version in [Version::V23, Version::V24] {
+        let (site, _relay, backend) = serve(version);
+        let settings = "mail_backend_tls = 'starttls'\nimap_backend_port = 10143";
+        let _homing = proxy(&site, 21, settings, &["imap"]);
+        let answer = imap_login(site.address(21), "ann");
+        assert!(answer.starts_with("a OK"), "{answer}");
+        assert!(had_tls(&backend, "imap", "ann"));
+        // Only ID can have named the address that the client has connected to.
+        let log = backend.log_text();
+        assert!(log.contains(&format!("lip={},", site.address(21))), "{log}");
+    }
+}
+
+#[test]
 fn mail_backend_tls_chooses_and_a_self_signed_certificate_is_trusted_by_its_file() {
     let (site, _relay, backend) = serve(Version::V24);
     self_signed(&site, "other", P256);

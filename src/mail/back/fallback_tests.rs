@@ -201,8 +201,12 @@ fn after_starttls_login_and_a_late_id_wait_for_the_list() {
         back.secured();
         (sent(&mut back), back)
     };
-    let usual = "C CAPABILITY\r\nL AUTHENTICATE PLAIN AGFubgBzZWNyZXQ=\r\n";
-    assert_eq!(secured("ID STARTTLS AUTH=PLAIN").0, usual);
+    let usual = secured("ID STARTTLS AUTH=PLAIN").0;
+    assert!(
+        usual.starts_with("C CAPABILITY\r\nI ID (")
+            && usual.ends_with(")\r\nL AUTHENTICATE PLAIN AGFubgBzZWNyZXQ=\r\n"),
+        "{usual}"
+    );
     let (first, mut back) = secured("STARTTLS AUTH=PLAIN");
     assert_eq!(first, "C CAPABILITY\r\n");
     let then = answer(

@@ -291,6 +291,12 @@ impl BackendDialogue {
         !self.is_secured && self.starttls != StartTls::Never
     }
 
+    /// After [`Step::Listed`]: whether nothing but STARTTLS may follow without TLS.
+    pub(crate) fn expects_starttls(&self) -> bool {
+        let is_offered = self.capabilities.has(split_tag(self.syntax.starttls).1);
+        self.lacks_tls() && (is_offered || self.starttls == StartTls::Required)
+    }
+
     /// Whether the list that is due is the last one before the login.
     pub(crate) fn awaits_last_list(&self) -> bool {
         self.awaited() == Some(Awaited::Capabilities) && !self.lacks_tls()

@@ -20,7 +20,9 @@ pub struct Imap {
     is_logging_in: bool,
     /// The password goes by literals or by AUTHENTICATE. BAD is then about that form, and another one is tried.
     is_form_unusual: bool,
-    /// ID is sent.
+    /// A list has had ID, before or after STARTTLS.
+    offers_id: bool,
+    /// ID is sent. It has the client's address, so it waits for TLS.
     is_identified: bool,
     /// It has sent the list since the last line of the login, so that is the list for this user.
     is_list_final: bool,
@@ -30,9 +32,9 @@ pub struct Imap {
 
 impl LoginDialogue for Imap {
     fn before_starttls(&mut self, login: &mut LoginContext) {
-        let list = &login.backend.capabilities;
+        self.offers_id |= login.backend.capabilities.has("ID");
         let is_due = !self.is_identified && !self.is_logging_in && !login.quirks.is_stranger;
-        if is_due && list.has("ID") {
+        if is_due && self.offers_id && !login.backend.expects_starttls() {
             self.is_identified = true;
             identify(login);
             if login.quirks.is_stepwise {
@@ -44,7 +46,12 @@ impl LoginDialogue for Imap {
     /// Only AUTHENTICATE can go ahead of the list, which may forbid LOGIN. An ID that is still due must come first.
     fn anticipate(&mut self, login: &mut LoginContext) {
         let awaits_id = !self.is_identified && !login.quirks.is_stranger;
-        if login.backend.is_secured() && !awaits_id && !login.quirks.wants_login {
+        let is_id_known = self.offers_id || !awaits_id;
+        if login.backend.is_secured() && is_id_known && !login.quirks.wants_login {
+            if awaits_id {
+                self.is_identified = true;
+                identify(login);
+            }
             let method = LoginMethod::Sasl(login.credentials.backend_mechanism());
             login.tried.push(method);
             self.log_in(login, method);
