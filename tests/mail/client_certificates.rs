@@ -112,4 +112,23 @@ fn only_a_valid_client_certificate_opens_a_listener_that_requires_one() {
     replace(authority.pem() + &authority.crl(2, 2002));
     wait_until("the expired CRL", || !logs_in(required, "-cert ann.pem"));
     homing.wait_said("the CRL of its CA expired at 2002-01-01");
+
+    // The file of CRLs, here in DER, comes before the expired one.
+    fs::write(homing.site.path("crl.pem"), authority.crl(2, 2100)).unwrap();
+    let mut convert = Command::new("openssl");
+    convert.args([
+        "crl", "-in", "crl.pem", "-outform", "der", "-out", "crl.der",
+    ]);
+    assert!(
+        convert
+            .current_dir(homing.site.path(""))
+            .status()
+            .unwrap()
+            .success()
+    );
+    let setting = format!("ssl_server_crl_file = {:?}\n", homing.site.path("crl.der"));
+    fs::write(homing.site.config(), setting + &homing.site.text()).unwrap();
+    homing.signal(nix::sys::signal::Signal::SIGHUP);
+    wait_until("the current CRL", || logs_in(required, "-cert ann.pem"));
+    assert!(!logs_in(required, "-cert revoked.pem"));
 }

@@ -182,3 +182,28 @@ fn backends_get_homings_certificate_and_its_policy() {
         .homing
         .wait_said("if set, check ssl_min_protocol, ssl_cipher_list");
 }
+
+#[test]
+fn a_tag_has_its_own_certificate_and_policy() {
+    let authority = Authority::new();
+    let backend = |_, address| Backend::with_tls(address, demanding(&authority, address));
+    let ground = crate::stage::Ground::new(1, backend);
+    let (site, file) = (&ground.site, ground.site.path("own.pem"));
+    fs::write(&file, authority.give_client("proxy", 1)).unwrap();
+    fs::write(site.path("map"), "ann old\n").unwrap();
+    open_to_all(site);
+    let map = format!("'{}'", site.path("map").display());
+    let _homing = lone(ground.site)
+        .set(
+            "director_mail_servers",
+            &format!("'{}@old'", ground.network.address(11)),
+        )
+        .set("user_map", &map)
+        .set("ssl_cipher_suites", "'TLS_AES_256_GCM_SHA384'")
+        .append(&format!(
+            "[[tag]]\nname = 'old'\nssl_cipher_suites = ''\nssl_client_cert_file = {file:?}\n"
+        ))
+        .start();
+    let answer = Client::connect(ground.imap).0.ask("a LOGIN ann secret");
+    assert!(answer.starts_with("a OK"), "{answer}");
+}
