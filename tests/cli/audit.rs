@@ -13,18 +13,32 @@ use crate::stand::{Said, homing, text};
 struct Hardened {
     dir: TempDir,
     text: String,
+    /// The group of the user, which may read the files.
+    group: u32,
 }
 
 impl Hardened {
-    fn new() -> Hardened {
+    fn run_by(user: &str) -> Hardened {
+        let group = nix::unistd::User::from_name(user)
+            .unwrap()
+            .unwrap()
+            .gid
+            .as_raw();
         let dir = tempfile::tempdir().unwrap();
         let example = homing(&["example", "hardened.toml"], "").ok();
         let example = example
             .replace("/etc/homing", &text(dir.path()))
             .replace("/var/lib/homing", &text(&dir.path().join("var")))
-            .replace("\"homing\"", "\"dovecot\"")
+            .replace("\"homing\"", &format!("{user:?}"))
             .replace("10.1.0.2 10.1.0.3 10.1.0.4", "127.0.0.1");
-        let (site, authority) = (Hardened { dir, text: example }, Authority::new());
+        let (site, authority) = (
+            Hardened {
+                dir,
+                text: example,
+                group,
+            },
+            Authority::new(),
+        );
         site.chmod("", 0o755);
         for name in ["mail", "ring", "http"] {
             let (cert, key) = authority.give([127, 0, 0, 1].into());
@@ -50,12 +64,8 @@ impl Hardened {
     }
 
     fn write(&self, name: &str, content: &str) {
-        let group = nix::unistd::User::from_name("dovecot")
-            .unwrap()
-            .unwrap()
-            .gid;
         fs::write(self.path(name), content).unwrap();
-        chown(self.path(name), None, Some(group.as_raw())).unwrap();
+        chown(self.path(name), None, Some(self.group)).unwrap();
         self.chmod(name, 0o640);
     }
 
@@ -89,7 +99,7 @@ impl Hardened {
 
 #[test]
 fn the_hardened_example_passes_and_each_weak_setting_is_named_with_its_remedy() {
-    let site = Hardened::new();
+    let site = Hardened::run_by("dovecot");
     assert!(site.audit(&site.text).ok().contains("no security findings"));
     for (key, what, fix) in [
         (
@@ -103,7 +113,6 @@ fn the_hardened_example_passes_and_each_weak_setting_is_named_with_its_remedy() 
         site.assert_finds(&site.without(key), what, fix);
     }
     for (key, value, what) in [
-        ("user", "\"nobody\"", "runs as nobody"),
         ("director_ring_tls_required", "false", "without TLS"),
         ("mail_backend_tls", "\"none\"", "in clear text"),
         ("mail_backends_without_tls", "\"10.2.0.11\"", "clear text"),
@@ -114,6 +123,8 @@ fn the_hardened_example_passes_and_each_weak_setting_is_named_with_its_remedy() 
         let settings = format!("{key} = {value}\n{}", site.without(&format!("{key} =")));
         site.assert_finds(&settings, what, &format!("{key} = "));
     }
+    let nobody = Hardened::run_by("nobody");
+    nobody.assert_finds(&nobody.text, "runs as nobody", "user = ");
     let plain_http = format!("http_tls_required = false\n{}", site.without("http_tls_"));
     site.assert_finds(&plain_http, "tokens in clear text", "http_tls_cert = ");
     let auth = "mail_auth = \"http://192.0.2.1/auth\"\nmail_auth_tls_required = false\n";
@@ -133,7 +144,7 @@ fn the_hardened_example_passes_and_each_weak_setting_is_named_with_its_remedy() 
 
 #[test]
 fn open_listeners_and_files_are_named_and_closed_ones_are_not() {
-    let site = Hardened::new();
+    let site = Hardened::run_by("dovecot");
     let (socket, password) = (site.path("admin"), site.path("password"));
     let listener =
         |kind: &str, keys: &str| format!("{}[[listener]]\ntype = \"{kind}\"\n{keys}\n", site.text);
