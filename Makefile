@@ -29,7 +29,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny advisories sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -126,10 +126,18 @@ lint-scripts:
 	sh tests/setup.sh linters
 	PATH="/var/cache/homing/linters/bin:$$PATH" python3 tests/lint/scripts.py
 
-# Licences, duplicate versions and sources. Where GitHub can be reached, cargo deny check also looks for advisories.
+# Licences, duplicate versions and sources.
 deny:
 	sh tests/setup.sh tools
 	$(CARGO) deny check bans licenses sources
+
+# The dependencies against RustSec's advisories. It fails where their database cannot be fetched.
+advisories:
+	sh tests/setup.sh tools
+	@$(CARGO) deny fetch db || { \
+	    echo "make advisories: nothing was checked: RustSec's database cannot be fetched." \
+	        "Allow git to reach GitHub, or name a mirror (SECURITY.md)." >&2; exit 1; }
+	$(CARGO) deny check advisories
 
 # A simulated ring of directors, optimised and with all checks; one seed alone, with everything that
 # happens: HOMING_SIM_SEED=<n> make sim
