@@ -11,7 +11,7 @@ use super::{Event, Kick, Level, Ring, Table};
 use crate::homes::{
     DirectorName, HomeVerdict, HomesState, LocalHomes, MapAgreement, NO_MAP, Unsupported,
 };
-use crate::users::shard_of;
+use crate::users::{Entry, shard_of};
 use crate::{Mono, TagId, UserKey};
 use homing_wire::ring::{
     Command, DirectorId, HOMING_HOMES, HomeQuestion, HomesRound, Objection, ROOM_FOR_QUESTIONS,
@@ -294,32 +294,47 @@ impl Ring {
         };
         let is_busy = table.sessions_of(&question.mailbox, Some(tag), ends) > 0;
         let is_kicking = ends && self.end_unseen_sessions(&question.mailbox, tag, table);
+        // A director outside of the ring keeps its sessions until its lease has expired.
+        let may_be_unreachable = !self.reaches_all_that_serve()
+            && self.is_at_another_tag(&question.mailbox, tag, table, |_| true);
         if is_busy || is_kicking {
             Objection::Busy
-        } else if self.misses_right() || !self.standing.handshaked {
+        } else if may_be_unreachable || self.misses_right() || !self.standing.handshaked {
             Objection::Unsure
         } else {
             Objection::None
         }
     }
 
+    /// Whether the user table has the hash of this mailbox under another tag, with an entry that `counts`.
+    fn is_at_another_tag<T: Table>(
+        &self,
+        mailbox: &[u8],
+        tag: &[u8],
+        table: &mut T,
+        counts: fn(&Entry) -> bool,
+    ) -> bool {
+        let (snapshot, wall) = (&*self.snapshot, self.now.wall);
+        let hash = snapshot.username_hash.hash(mailbox, &mut Vec::new());
+        let tags = (0..=u16::MAX).take(snapshot.tag_count()).map(TagId);
+        let mut others = tags.filter(|it| Some(*it) != snapshot.tag(tag));
+        table.with(shard_of(hash), |shard| {
+            others.any(|tag| {
+                let entry = shard.peek(UserKey { tag, hash }, wall, snapshot);
+                entry.is_some_and(counts)
+            })
+        })
+    }
+
     /// Ends the user's sessions at Dovecot's login processes, once for each new tag, if some may be at another tag. These
     /// processes end all sessions of a name or none. True: that is under way.
     fn end_unseen_sessions<T: Table>(&mut self, mailbox: &[u8], tag: &[u8], table: &mut T) -> bool {
-        let (snapshot, now) = (&*self.snapshot, self.now);
+        let now = self.now;
         if let Some((_, until)) = self.homes.kicked.get(mailbox).filter(|it| it.0 == tag) {
             return now.mono < *until && self.requests.is_kicking();
         }
         self.homes.kicked.remove(mailbox);
-        let hash = snapshot.username_hash.hash(mailbox, &mut Vec::new());
-        let tags = (0..=u16::MAX).take(snapshot.tag_count()).map(TagId);
-        let mut others = tags.filter(|it| Some(*it) != snapshot.tag(tag));
-        let has_unseen = table.with(shard_of(hash), |shard| {
-            others.any(|tag| {
-                let entry = shard.peek(UserKey { tag, hash }, now.wall, snapshot);
-                entry.is_some_and(|it| it.has_unseen_sessions())
-            })
-        });
+        let has_unseen = self.is_at_another_tag(mailbox, tag, table, Entry::has_unseen_sessions);
         if has_unseen {
             if self.homes.kicked.len() >= MAX_KICKED {
                 self.homes.kicked.clear();

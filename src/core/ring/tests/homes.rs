@@ -169,3 +169,33 @@ fn a_suspension_ends_sessions_everywhere_and_a_ring_without_maps_falls_silent() 
             .all(|it| it.2.starts_with("PING") || it.2.starts_with("PONG"))
     );
 }
+
+#[test]
+fn with_fencing_a_changed_home_waits_until_the_lease_of_a_missing_director_has_expired() {
+    let with_missing_director = |is_known: bool| {
+        let mut world = World::new(3, 2);
+        for node in &mut world.nodes {
+            node.ring.enable_fencing();
+        }
+        let mut world = started(world);
+        world.pass(10);
+        if is_known {
+            let hash = &world.nodes[2].ring.snapshot().username_hash;
+            let hash = hash.hash(b"ann@example.org", &mut Vec::new());
+            world.login(2, hash.0);
+            world.pass(1);
+            assert!(world.home(0, hash.0).is_some());
+        }
+        world.kill(2);
+        (0..2).for_each(|node| set_map(&mut world, node, "new"));
+        world.pass(25);
+        world
+    };
+    let mut world = with_missing_director(true);
+    assert_eq!(ask(&mut world, 0, "new", 1), [HomeVerdict::AskAgain]);
+    world.pass(7);
+    assert_eq!(ask(&mut world, 0, "new", 1), [HomeVerdict::Clear]);
+    // A user who is at no other tag has no session there.
+    let mut world = with_missing_director(false);
+    assert_eq!(ask(&mut world, 0, "new", 1), [HomeVerdict::Clear]);
+}
