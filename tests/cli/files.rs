@@ -7,7 +7,7 @@ use std::process::Command;
 
 use crate::e2e::Site;
 use crate::e2e::dovecot::HOMING;
-use crate::stand::text;
+use crate::stand::{homing, text};
 
 /// Runs a program of this build; its exit status, and what it said.
 fn run(program: &str, words: &[&str]) -> (Option<i32>, String) {
@@ -122,4 +122,27 @@ fn the_list_of_examples_has_two_columns() {
         let (status, text) = run("homing", &["example", before.trim_end()]);
         assert!(status == Some(0) && !text.is_empty(), "{before}");
     }
+}
+
+#[test]
+fn check_reports_damaged_records_as_a_start_does() {
+    let dir = tempfile::tempdir().unwrap();
+    let (config, state) = (dir.path().join("homing.toml"), dir.path().join("state"));
+    let admin = dir.path().join("admin");
+    let settings = format!(
+        "director_mail_servers = \"10.2.0.11\"\nstate_path = {state:?}\n\
+         [[listener]]\ntype = \"admin\"\npath = {admin:?}\n"
+    );
+    fs::write(&config, settings).unwrap();
+    let whole = include_bytes!("../golden/state/records-1");
+    let check = |records: &[u8]| {
+        fs::write(dir.path().join("state.records"), records).unwrap();
+        homing(&["check", &text(&config)], "")
+    };
+    check(whole).ok();
+    let said = check(&whole[..whole.len() - 5]).failed(78);
+    assert!(
+        said.contains("state.records: ") && said.contains("Restore it"),
+        "{said}"
+    );
 }

@@ -218,7 +218,12 @@ fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
         .flatten()
         .map(by_whom)
         .map(Refused::config);
-    let mut faults: Vec<Fault> = refusals.map(Fault::ending).collect();
+    let state_path = settings.state_path.as_deref().filter(|_| subject.begins);
+    let records = state_path.and_then(|path| state::read_records(path).err());
+    let records = records
+        .filter(state::UnreadRecords::is_damaged)
+        .map(Refused::config);
+    let mut faults: Vec<Fault> = refusals.chain(records).map(Fault::ending).collect();
     if subject.who.is_none() && other_user(settings).is_some() {
         // Of somebody else nothing more is known.
         return faults;

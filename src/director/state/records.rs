@@ -20,6 +20,13 @@ pub struct UnreadRecords {
     cause: Cause,
 }
 
+impl UnreadRecords {
+    /// Whether the file could be read, and its content is wrong.
+    pub fn is_damaged(&self) -> bool {
+        matches!(self.cause, Cause::Content(_))
+    }
+}
+
 #[derive(Debug, Error)]
 enum Cause {
     #[error(transparent)]
