@@ -27,7 +27,10 @@ pub enum FailbackError {
     #[error("it has not failed over: `homing status` shows the role of each backend")]
     NotFailedOver,
     /// It would fail over again at once, or have no backend.
-    #[error("no primary is up with a weight: run `homing up PRIMARY` first")]
+    #[error(
+        "no primary is up with a weight: repair one, and wait until `homing status` shows it as up. After `homing down` \
+         run `homing up --release`"
+    )]
     NoPrimary,
     /// Not all directors could keep the change.
     #[error("{0}")]
