@@ -59,7 +59,12 @@ const ELSEWHERE: [(&str, &str); 21] = [
 ];
 
 /// The same for commands whose words stand one by one in a test: what is there.
-const WORD_BY_WORD: [(&str, &str, &str); 12] = [
+const WORD_BY_WORD: [(&str, &str, &str); 13] = [
+    (
+        "homing check --security",
+        "tests/cli/audit.rs",
+        r#"["check", "--security", "#,
+    ),
     (
         "homing migrate ann '' --run COMMAND",
         "tests/mail/migration.rs",
