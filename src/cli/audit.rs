@@ -245,9 +245,12 @@ fn of_checks(config: &Config, findings: &mut Findings) {
 
 fn secret_files(config: &Config) -> Vec<PathBuf> {
     let keys = certificate_files::read(&config.server_certificates());
-    let tags = config
-        .own_tags()
-        .map(|(_, own)| own.doveadm_backend_password_file);
+    let for_backends = |config: &Config| {
+        let key = config.certificate_for_backends().map(|it| it.key);
+        [key, config.doveadm_backend_password_file.clone()]
+    };
+    let tags = config.own_tags().flat_map(|(_, own)| for_backends(&own));
+    let backends = tags.chain(for_backends(config));
     let checks = config
         .health_checks
         .iter()
@@ -259,9 +262,8 @@ fn secret_files(config: &Config) -> Vec<PathBuf> {
         config.ssl_ticket_secret_file.clone(),
         config.mail_auth_header_file.clone(),
         config.doveadm_password_file.clone(),
-        config.doveadm_backend_password_file.clone(),
     ];
-    let others = single.into_iter().chain(tags).chain(checks).flatten();
+    let others = single.into_iter().chain(backends).chain(checks).flatten();
     let mut files = Vec::from_iter(keys.iter().map(|it| it.pair.key.clone()).chain(others));
     files.sort();
     files.dedup();
