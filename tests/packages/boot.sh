@@ -1,5 +1,6 @@
 #!/bin/sh
-# boot.sh ROOT WORK: systemd with ROOT as its root directory, whose writes are kept in memory. The caller has made the namespaces.
+# boot.sh ROOT WORK: systemd with ROOT as its root directory, whose writes are kept in memory. The caller has made the namespaces,
+# and a control group for this host alone.
 set -e
 root=$1 work=$2
 mount --make-rprivate /
@@ -8,6 +9,8 @@ mkdir "$work/layers/upper" "$work/layers/work"
 mount -t overlay -o "lowerdir=$root,upperdir=$work/layers/upper,workdir=$work/layers/work" overlay "$work/root"
 cd "$work/root"
 mount -t proc proc proc
+# Most of the kernel's settings have no namespace: systemd would change them for the machine and for all other hosts.
+mount -o bind,ro proc/sys proc/sys
 mount -t sysfs -o ro sysfs sys
 # Some machines mix both kinds of control groups; newer systemds want the second alone.
 mount -t cgroup2 cgroup2 sys/fs/cgroup

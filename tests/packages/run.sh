@@ -7,9 +7,14 @@
 #
 #   HOMING_RELEASED   an older package: upgraded from under load, with sockets elsewhere than the package has them
 #
-# systemd runs in namespaces of its own: processes, mounts, network with a loopback interface alone. All of it ends with
-# its first process, and nothing is written but below a directory in /tmp and the cache of fresh systems.
+# Each systemd runs in a control group and in namespaces of its own: processes, mounts, network with a loopback interface
+# alone. All of it ends with its first process, and nothing is written but below a directory in /tmp and the cache of
+# fresh systems. The releases are tested side by side.
 set -eu
+
+# In these namespaces a mount of cgroup2 shows the group of this script as its root, whatever the machine has mounted.
+[ "${1:-}" = inside ] || exec unshare --mount --cgroup sh "$0" inside "$@"
+shift
 
 cache=/var/cache/homing
 mirror=${HOMING_DEBIAN_MIRROR:-http://deb.debian.org/debian}
@@ -48,15 +53,21 @@ fresh_root() {
 }
 
 boot() {
-    work=$(mktemp -d)
+    work=$(mktemp -d -p "$scratch")
     mkdir "$work/layers" "$work/root"
+    # Two systemds in one group would have the same group for a unit, and each would kill and remove it.
+    group=$(mktemp -d "$groups/$release.XXXXXX")
+    chmod 755 "$group"
     # The root stays as it is: all writes go to memory. $! is unshare; its child is the first process in there.
-    unshare --mount --pid --net --ipc --uts --cgroup --fork --kill-child \
+    # shellcheck disable=SC2016 # for the inner shell
+    unshare --mount --pid --net --ipc --uts --fork --kill-child \
+        sh -c 'echo 0 > "$0/cgroup.procs" && exec unshare --cgroup "$@"' "$group" \
         sh "$here/boot.sh" "$cache/mail-$release" "$work" > "$work/console" 2>&1 &
     unshare_pid=$!
     init_pid=
     wait_for "a first process" find_init
     wait_for "systemd" is_up
+    must grep -qx "$init_pid" "$group/init.scope/cgroup.procs"
     inside=/proc/$init_pid/root
     nsenter -t "$init_pid" -n ip link set lo up
 }
@@ -64,9 +75,10 @@ boot() {
 # One more host. Its first process is $another.
 boot_another() {
     first_pid=$init_pid first_unshare=$unshare_pid first_work=$work
+    # If it fails to boot, halt ends both.
+    others="${others:-} $first_unshare"
     boot
-    another=$init_pid others="${others:-} $unshare_pid"
-    mv "$work" "$first_work/"
+    another=$init_pid others="${others% *} $unshare_pid"
     init_pid=$first_pid unshare_pid=$first_unshare work=$first_work inside=/proc/$first_pid/root
 }
 
@@ -117,14 +129,31 @@ halt() {
     done
     kill -KILL "$unshare_pid" 2> /dev/null || true
     wait "$unshare_pid" 2> /dev/null || true
-    rm -rf --one-file-system "$work"
     work=
+    remove_groups "$groups/$release".*
 }
 
+# remove_groups GROUP...: with all below them. The processes of a host end some time after its unshare.
+remove_groups() {
+    end=$(($(date +%s) + PATIENCE))
+    for group in "$@"; do
+        while [ -e "$group" ] && ! find "$group" -depth -type d -exec rmdir {} + 2> /dev/null; do
+            [ "$(date +%s)" -lt "$end" ] || {
+                say "FAILED: the control group ${group##*/} still has processes"
+                return 1
+            }
+            sleep 0.1
+        done
+    done
+}
+
+# shellcheck disable=SC2086 # a list of processes
 finish() {
-    halt
-    kill "$lint_pid" 2> /dev/null || true
-    rm -f "$lint"
+    kill $running 2> /dev/null || true
+    wait
+    [ -z "$groups" ] || remove_groups "$groups" || true
+    umount "$scratch/cgroup" || true
+    rm -rf --one-file-system "$scratch"
 }
 
 wait_for() {
@@ -555,15 +584,11 @@ remove_it() {
     must active dovecot
 }
 
-work=
-# Beside all that follows.
-lint=$(mktemp)
-lintian --fail-on error,warning --tag-display-limit 0 "$package" > "$lint" 2>&1 &
-lint_pid=$!
-trap finish EXIT
-trap 'exit 130' INT TERM
-
-for release in $releases; do
+# test_release RELEASE: in a process of its own.
+test_release() {
+    release=$1 work=
+    trap halt EXIT
+    trap 'exit 130' TERM HUP
     fresh_root "$release"
     boot
     upgrade_conffile
@@ -586,9 +611,31 @@ for release in $releases; do
         halt
     fi
     say "$release: ok"
+}
+
+scratch=$(mktemp -d) groups='' running=''
+trap finish EXIT
+trap 'exit 130' INT TERM HUP
+mkdir "$scratch/cgroup"
+mount -t cgroup2 cgroup2 "$scratch/cgroup"
+# The groups of all hosts are below this one.
+groups=$(mktemp -d "$scratch/cgroup/homing-test.XXXXXX")
+
+for release in $releases; do
+    test_release "$release" &
+    running="$running $!"
+done
+tests=$running
+lintian --fail-on error,warning --tag-display-limit 0 "$package" > "$scratch/lint" 2>&1 &
+lint_pid=$!
+running="$running $lint_pid"
+for test in $tests; do
+    wait "$test"
+    running=${running#" $test"}
 done
 wait "$lint_pid" || {
-    cat "$lint" >&2
+    cat "$scratch/lint" >&2
     say "lintian finds faults in the package"
     exit 1
 }
+running=
