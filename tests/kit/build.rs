@@ -1,4 +1,6 @@
 //! Finds the place of the program under test. Cargo gives `CARGO_BIN_EXE_homing` to test programs, not to libraries.
+//!
+//! Touch this file after you copy `target/` to another checkout. Until then the tests there run the old place's program.
 
 use std::path::PathBuf;
 
