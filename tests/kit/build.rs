@@ -1,6 +1,4 @@
 //! Finds the place of the program under test. Cargo gives `CARGO_BIN_EXE_homing` to test programs, not to libraries.
-//!
-//! Touch this file after you copy `target/` to another checkout. Until then the tests there run the old place's program.
 
 use std::path::PathBuf;
 
@@ -10,5 +8,7 @@ fn main() {
     let build = out.ancestors().find(|folder| folder.ends_with("build"));
     let program = build.expect("a folder `build`").with_file_name("homing");
     println!("cargo::rustc-env=HOMING_PROGRAM={}", program.display());
-    println!("cargo::rerun-if-changed=build.rs");
+    // By its absolute path: with a relative one the copy of a source tree would test the program of the original.
+    let source = std::env::var("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_MANIFEST_DIR");
+    println!("cargo::rerun-if-changed={source}/build.rs");
 }
