@@ -2,6 +2,8 @@
 # what to install when it is not.
 
 CARGO ?= cargo
+# For the program of packages: it keeps the directories of this machine out.
+PACKAGE_CARGO = CARGO="$(CARGO)" python3 dist/cargo.py
 # Where tests/setup.sh puts cargo-nextest and cargo-deny, if the machine has none.
 export PATH := /var/cache/homing/tools/bin:$(PATH)
 # Proxies of tests and benches leave this machine's /run/homing/admin alone. For cargo, .cargo/config.toml does that.
@@ -29,7 +31,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny advisories sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny advisories sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -48,7 +50,7 @@ test-real-time:
 test-all: lint deny
 	$(MAKE) test TESTS=all
 	$(MAKE) test-epoll test-deliveries test-migration test-upgrades package-test image-test fuzz
-	$(CARGO) run --release -- demo --logins 200000
+	$(PACKAGE_CARGO) run --release -- demo --logins 200000
 
 # Today's program and package beside those of the newest release, which is built from git. Needs root.
 test-released:
@@ -212,10 +214,14 @@ demo:
 screenshots:
 	HOMING_SCREENSHOTS=$(CURDIR)/docs/images $(CARGO) test --test http -- page:: proxies::
 
-# Packages, in target/packages. `deb` needs debhelper, `rpm` needs rpm, `oci` one of podman, buildah and docker.
+# Packages, in target/packages. They need Python; `deb` debhelper, `rpm` rpm, `oci` one of podman, buildah and docker.
 deb rpm:
-	$(CARGO) build --release --locked --bin homing
+	$(PACKAGE_CARGO) build --release --locked --bin homing
 	sh dist/package.sh $@
+
+# The program and both packages, built twice in different directories, must have the same bytes: twelve minutes.
+reproducible:
+	sh tests/packages/reproducible.sh
 
 oci:
 	for tool in podman buildah docker; do \
@@ -225,10 +231,12 @@ oci:
 # Both packages: the deb on fresh Debians under a real systemd, the rpm unpacked. Needs root.
 package-test: deb rpm
 	sh tests/setup.sh
+	/var/cache/homing/cyclonedx/bin/python tests/packages/sbom.py target/packages/homing_*.deb
 	sh tests/packages/run.sh target/packages/homing_*.deb
 	sh tests/packages/rpm.sh target/packages/homing-*.rpm
 
 # The container image, built and started without a container engine. Needs root.
 image-test:
-	$(CARGO) build --release --locked --bin homing
+	$(PACKAGE_CARGO) build --release --locked --bin homing
+	sh tests/setup.sh
 	sh tests/packages/oci.sh

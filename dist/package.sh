@@ -1,9 +1,11 @@
 #!/bin/sh
-# Packs what `cargo build --release` has built: dist/package.sh deb|rpm [DIRECTORY]. The package ends up in
-# DIRECTORY, target/packages without one, and its path is printed. Needs debhelper, or rpm.
+# Packs what `dist/cargo.py build --release` has built: dist/package.sh deb|rpm [DIRECTORY]. The package ends up in
+# DIRECTORY, target/packages without one, and its path is printed. Needs Python, and debhelper or rpm.
 #
-#   HOMING   the program; target/release/homing without it
+#   HOMING              the program; target/release/homing without it
+#   SOURCE_DATE_EPOCH   the time of the package and its files; that of dist/debian/changelog without it
 set -eu
+umask 022
 cd "$(dirname "$0")/.."
 
 kind=${1:-}
@@ -22,6 +24,8 @@ need() {
 
 [ -x "$homing" ] || fail "no program in $homing: cargo build --release"
 version=$("$homing" --version | cut -d' ' -f2)
+SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(date -d "$(sed -n '/^ -- /{s/.*>  //p;q}' dist/debian/changelog)" +%s)}
+export SOURCE_DATE_EPOCH
 
 # What both kinds hold, in one place.
 rm -rf "$work"
@@ -30,6 +34,9 @@ cp "$homing" "$work/homing"
 cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE docs dist/*.toml \
     dist/homing.service dist/homing.sysusers dist/homing-upgrade dist/homing-upgrade.8 dist/dovecot dist/prometheus \
     dist/grafana dist/fail2ban "$work"
+python3 dist/sbom.py "$work/homing" "$work/homing.cdx.json"
+# The modes of a checkout depend on a umask.
+chmod -R u=rwX,go=rX "$work"
 "$homing" man "$work/man"
 "$homing" completions bash > "$work/completions/homing"
 "$homing" completions zsh > "$work/completions/_homing"

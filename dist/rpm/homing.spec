@@ -3,6 +3,10 @@
 # The same paths wherever it is built.
 %global _unitdir /usr/lib/systemd/system
 %global _sysusersdir /usr/lib/sysusers.d
+# The same bytes too: times are SOURCE_DATE_EPOCH.
+%global use_source_date_epoch_as_buildtime 1
+%global clamp_mtime_to_source_date_epoch 1
+%global _buildhost reproducible
 
 Name:           homing
 Version:        %{homing_version}
@@ -34,7 +38,8 @@ for page in man/*.1; do
     install -D -m 0644 "$page" "%{buildroot}/usr/share/man/man1/${page##*/}"
 done
 install -D -m 0644 homing-upgrade.8 %{buildroot}/usr/share/man/man8/homing-upgrade.8
-for file in *.toml dovecot/dovecot-2.3.conf dovecot/dovecot-2.4.conf prometheus/homing-alerts.yml grafana/homing.json; do
+for file in *.toml homing.cdx.json dovecot/dovecot-2.3.conf dovecot/dovecot-2.4.conf prometheus/homing-alerts.yml \
+    grafana/homing.json; do
     install -D -m 0644 "$file" "%{buildroot}/usr/share/homing/${file##*/}"
 done
 for dir in filter.d action.d jail.d; do

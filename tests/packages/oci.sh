@@ -2,7 +2,7 @@
 # The image of dist/oci/Containerfile, built and started. Its base images are fresh Debians, one with the Rust of this
 # machine: no registry is asked. Needs root, debootstrap, and podman and buildah, which it installs.
 #
-# The build begins with what `cargo build --release` has left in target/, and writes elsewhere. Only the fresh Debians
+# The build begins with what `dist/cargo.py build --release` has left in target/, and writes elsewhere. Only the fresh Debians
 # are kept.
 set -eu
 
@@ -112,7 +112,7 @@ if ! { command -v buildah && command -v podman; } > /dev/null; then
 fi
 configure
 base debian passwd docker.io/library/debian:12-slim --cmd bash
-base rust build-essential,ca-certificates docker.io/library/rust:1-bookworm \
+base rust-python build-essential,ca-certificates,python3 docker.io/library/rust:1-bookworm \
     --env PATH=/rust/bin:/usr/sbin:/usr/bin:/sbin:/bin --env CARGO_HOME="$cargo" \
     --env CARGO_NET_OFFLINE=true --env CARGO_BUILD_BUILD_DIR=/built
 timeout --foreground "$BUILD" \
@@ -121,6 +121,7 @@ timeout --foreground "$BUILD" \
 # A container as the comment in the file has it, with a directory for the state, and without Dovecot.
 made=$(images from --pull=never homing)
 root=$(images mount "$made")
+"$cache/cyclonedx/bin/python" tests/packages/sbom.py "$root"
 mkdir -p "$root/var/lib/homing"
 settings=$(images inspect --type image --format \
     '{{range .OCIv1.Config.Env}}{{.}} {{end}}{{range .OCIv1.Config.Entrypoint}}{{.}} {{end}}' homing)

@@ -37,6 +37,7 @@ for file in usr/bin/homing usr/share/homing/tier.toml usr/lib/systemd/system/hom
     ls "$dir/$file" > /dev/null 2>&1 || ls "$dir/$file".gz > /dev/null || fail "no $file in the package"
 done
 "$dir/usr/bin/homing" check -c "$dir/usr/share/homing/homing.toml" || fail "the settings in the package are wrong"
+/var/cache/homing/cyclonedx/bin/python "$(dirname "$0")/sbom.py" "$dir"
 rpm -qp --configfiles "$package" | grep -qx /etc/homing/homing.toml || fail "settings would be overwritten in an upgrade"
 rpm -qp --scripts "$package" > "$dir/scripts"
 grep -q 'disable --now homing.service' "$dir/scripts" || fail "the service would outlive its removal"

@@ -1,0 +1,66 @@
+#!/usr/bin/env python3
+"""dist/cargo.py ARGUMENT...: cargo, with the directories of this machine kept out of the program.
+
+Panics and assertions name their source file. For a dependency that is a path in CARGO_HOME, with the host of the
+registry or its mirror. Here it begins with /crates, so the same source and compilers give the same bytes anywhere.
+
+CARGO names cargo. RUSTFLAGS and CFLAGS are kept; `rustflags` in cargo's configuration is not.
+"""
+
+import json
+import os
+import pathlib
+import shlex
+import subprocess
+import sys
+
+ROOT = pathlib.Path(__file__).resolve().parent.parent
+CARGO = shlex.split(os.environ.get("CARGO", "cargo"))
+
+
+def output(*command: str) -> str:
+    """What a command prints. If it fails, it has said why, and this script ends."""
+    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode != 0:
+        sys.exit(f"{sys.argv[0]}: {shlex.join(command)} failed")
+    return done.stdout
+
+
+def compiler() -> dict[str, str]:
+    """The fields of `rustc -vV`: host, release, commit-hash."""
+    lines = output(os.environ.get("RUSTC", "rustc"), "-vV").splitlines()
+    return dict(line.split(": ", 1) for line in lines[1:])
+
+
+def metadata() -> str:
+    """The JSON of `cargo metadata` for this machine's platform. It downloads missing crates."""
+    return output(*CARGO, "metadata", "--locked", "--format-version=1", "--filter-platform", compiler()["host"])
+
+
+def renamed() -> dict[str, str]:
+    """Directories with sources of others, and their names in the program. Cargo names Homing's own files relatively."""
+    packages = json.loads(metadata())["packages"]
+    names = {str(pathlib.Path(each["manifest_path"]).parents[1]): "/crates" for each in packages if each["source"]}
+    # With the component rust-src, rustc names the files of the standard library by their place here.
+    sysroot = output(os.environ.get("RUSTC", "rustc"), "--print", "sysroot").strip()
+    library = pathlib.Path(sysroot, "lib/rustlib/src/rust")
+    if library.exists():
+        names[str(library)] = f"/rustc/{compiler()['commit-hash']}"
+    return names
+
+
+def main() -> None:
+    encoded = os.environ.get("CARGO_ENCODED_RUSTFLAGS")
+    rust = encoded.split("\x1f") if encoded else os.environ.get("RUSTFLAGS", "").split()
+    c = os.environ.get("CFLAGS", "").split()
+    for directory, name in sorted(renamed().items()):
+        if len(directory.split()) > 1:
+            sys.exit(f"dist/cargo.py: CFLAGS cannot name {directory}: set CARGO_HOME to a path without spaces")
+        rust.append(f"--remap-path-prefix={directory}={name}")
+        c.append(f"-ffile-prefix-map={directory}={name}")
+    os.environ.update(CARGO_ENCODED_RUSTFLAGS="\x1f".join(rust), CFLAGS=" ".join(c))
+    os.execvp(CARGO[0], CARGO + sys.argv[1:])
+
+
+if __name__ == "__main__":
+    main()
