@@ -1,17 +1,21 @@
 //! `homing check --security`: what an auditor would object to in a valid configuration, each with its remedy.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
 
-use homing_daemon::start::faults::unprivileged_user;
-use homing_proxy::certificate_files;
+use homing_daemon::start::faults::{flush_program, unprivileged_user};
+use homing_proxy::certificate_files::{self, Content};
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
-use homing_settings::user_map::UserMapSource;
-use homing_settings::{BackendTls, CheckTls, Clients, Config, Listener, ListenerKind, place_text};
+use homing_settings::user_map::{SocketmapAddress, UserMapSource};
+use homing_settings::{
+    BackendTls, CheckTls, Clients, Config, FlushUri, ListenAddress, Listener, ListenerKind,
+    place_text,
+};
 
 /// One objection.
 pub(super) struct Finding {
@@ -243,14 +247,18 @@ fn of_checks(config: &Config, findings: &mut Findings) {
     }
 }
 
-fn secret_files(config: &Config) -> Vec<PathBuf> {
-    let keys = certificate_files::read(&config.server_certificates());
-    let for_backends = |config: &Config| {
-        let key = config.certificate_for_backends().map(|it| it.key);
-        [key, config.doveadm_backend_password_file.clone()]
-    };
-    let tags = config.own_tags().flat_map(|(_, own)| for_backends(&own));
-    let backends = tags.chain(for_backends(config));
+/// The general configuration, and that of each tag with settings of its own.
+fn with_tags(config: &Config) -> impl Iterator<Item = Config> {
+    let tags = config.own_tags().map(|(_, own)| own);
+    tags.chain([config.clone()])
+}
+
+/// `pairs`: the certificates for clients.
+fn secret_files(config: &Config, pairs: &[Content]) -> BTreeSet<PathBuf> {
+    let backends = with_tags(config).flat_map(|own| {
+        let key = own.certificate_for_backends().map(|it| it.key);
+        [key, own.doveadm_backend_password_file]
+    });
     let checks = config
         .health_checks
         .iter()
@@ -264,10 +272,65 @@ fn secret_files(config: &Config) -> Vec<PathBuf> {
         config.doveadm_password_file.clone(),
     ];
     let others = single.into_iter().chain(backends).chain(checks).flatten();
-    let mut files = Vec::from_iter(keys.iter().map(|it| it.pair.key.clone()).chain(others));
-    files.sort();
-    files.dedup();
-    files
+    let keys = pairs.iter().map(|it| it.pair.key.clone());
+    keys.chain(others).collect()
+}
+
+/// Files and programs that anyone may read, and on whose content Homing relies.
+fn trusted_files(config: &Config, pairs: &[Content]) -> BTreeSet<PathBuf> {
+    let backends = with_tags(config).flat_map(|own| {
+        let dir = own.ssl_client_ca_dir;
+        let entries = dir.iter().flat_map(fs::read_dir).flatten().flatten();
+        let in_dir = Vec::from_iter(entries.map(|it| Some(it.path())));
+        let named = [own.ssl_client_cert_file, own.ssl_client_ca_file, dir];
+        named.into_iter().chain(in_dir)
+    });
+    let checks = config.health_checks.iter().map(|it| it.tls_ca.clone());
+    let map = match &config.user_map {
+        Some(UserMapSource::File(path)) => Some(path.clone()),
+        _ => None,
+    };
+    let single = [
+        config.ssl_server_ca_file.clone(),
+        config.ssl_server_crl_file.clone(),
+        config.director_ring_tls_cert.clone(),
+        config.director_ring_tls_ca.clone(),
+        config.http_tls_cert.clone(),
+        config.username_alias_file.clone(),
+        config.state_path.clone(),
+        flush_program(config).map(|(_, program)| program.to_owned()),
+        map,
+    ];
+    let others = single.into_iter().chain(backends).chain(checks).flatten();
+    let certificates = pairs.iter().map(|it| it.pair.cert.clone());
+    certificates.chain(others).collect()
+}
+
+/// Unix sockets of Homing, and of the services that it asks. Their own modes say who may connect, not who serves.
+fn sockets(config: &Config) -> Vec<PathBuf> {
+    let mut all = vec![
+        config.auth_login_path.clone(),
+        config.auth_userdb_path.clone(),
+    ];
+    for listener in &config.listeners {
+        if let ListenAddress::Unix(path) | ListenAddress::Fifo(path) = &listener.place {
+            all.push(path.clone());
+        }
+    }
+    if let MailAuth::Server(server) = &config.mail_auth
+        && let AuthServerAddress::Unix(path) = &server.place
+    {
+        all.push(path.clone());
+    }
+    if let Some(UserMapSource::Socketmap(server)) = &config.user_map
+        && let SocketmapAddress::Unix(path) = &server.address
+    {
+        all.push(path.clone());
+    }
+    if let Some(FlushUri::Unix(path)) = &config.director_flush_socket {
+        all.push(path.into());
+    }
+    all
 }
 
 /// Whether every local user has one of these permissions. A closed directory above the file protects it.
@@ -283,33 +346,39 @@ fn quoted(file: &Path) -> String {
     format!("'{}'", file.display().to_string().replace('\'', "'\\''"))
 }
 
+/// The directories in which every local user can replace `file`, or a directory or link on the way to it.
+fn open_directories(file: &Path) -> Vec<PathBuf> {
+    let is_sticky = |dir: &Path| fs::metadata(dir).is_ok_and(|it| it.mode() & 0o1000 != 0);
+    let ways = [std::path::absolute(file), fs::canonicalize(file)];
+    let above = ways.iter().flatten().flat_map(|it| it.ancestors().skip(1));
+    let open = above.filter(|dir| is_open_to_others(dir, 0o002) && !is_sticky(dir));
+    open.flat_map(fs::canonicalize).collect()
+}
+
 fn of_files(config: &Config, file: &Path, findings: &mut Findings) {
-    for secret in secret_files(config) {
+    let pairs = certificate_files::read(&config.server_certificates());
+    let (secrets, mut trusted) = (secret_files(config, &pairs), trusted_files(config, &pairs));
+    trusted.insert(file.to_owned());
+    for secret in &secrets {
         findings.add(
-            is_open_to_others(&secret, 0o006),
+            is_open_to_others(secret, 0o006),
             format!(
                 "{} holds a secret, and is open to every local user",
                 secret.display()
             ),
-            format!("chmod o= {}  (and replace the secret)", quoted(&secret)),
+            format!("chmod o= {}  (and replace the secret)", quoted(secret)),
         );
     }
-    let map = match &config.user_map {
-        Some(UserMapSource::File(path)) => Some(path),
-        _ => None,
-    };
-    let authorities = [&config.ssl_client_ca_file, &config.director_ring_tls_ca];
-    let named = authorities.into_iter().chain([&config.username_alias_file]);
-    for path in named
-        .flatten()
-        .chain(map)
-        .map(PathBuf::as_path)
-        .chain([file])
-    {
+    let sockets = sockets(config);
+    let named = secrets.iter().chain(&trusted).chain(&sockets);
+    let directories = named.flat_map(|it| open_directories(it));
+    let files = trusted.difference(&secrets).cloned();
+    let files = files.filter(|it| is_open_to_others(it, 0o002));
+    for path in BTreeSet::from_iter(files.chain(directories)) {
         findings.add(
-            is_open_to_others(path, 0o002),
+            true,
             format!("every local user can change {}", path.display()),
-            format!("chmod o-w {}", quoted(path)),
+            format!("chmod o-w {}", quoted(&path)),
         );
     }
 }

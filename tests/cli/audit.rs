@@ -182,3 +182,50 @@ fn open_listeners_and_files_are_named_and_closed_ones_are_not() {
     std::os::unix::fs::symlink("closed/mail.key", site.path("mail.key")).unwrap();
     site.audit(&site.text).ok();
 }
+
+#[test]
+fn whatever_a_setting_names_must_not_be_open_to_changes() {
+    let (site, authority) = (Hardened::run_by("dovecot"), Authority::new());
+    for dir in ["cas", "bin", "sockets", "real", "var"] {
+        fs::create_dir(site.path(dir)).unwrap();
+        site.chmod(dir, 0o755);
+    }
+    let user = nix::unistd::User::from_name("dovecot").unwrap().unwrap();
+    chown(site.path("var"), Some(user.uid.as_raw()), None).unwrap();
+    for name in ["clients.pem", "tag.pem", "cas/one.pem", "real/check.pem"] {
+        site.write(name, &authority.pem());
+    }
+    std::os::unix::fs::symlink("real/check.pem", site.path("check.pem")).unwrap();
+    let (cert, key) = authority.give([127, 0, 0, 1].into());
+    site.write("proxy.pem", &cert);
+    site.write("proxy.key", &key);
+    site.write("clients.crl", &authority.crl(2, 2100));
+    site.write("aliases", "");
+    site.write("bin/flush", "#!/bin/sh\n");
+    site.chmod("bin/flush", 0o755);
+    let settings = format!(
+        "ssl_server_ca_file = '@/clients.pem'\nssl_server_crl_file = '@/clients.crl'\nssl_client_ca_dir = '@/cas'\n\
+         username_alias_file = '@/aliases'\ndirector_flush_command = '@/bin/flush'\n\
+         mail_auth = 'unix:@/sockets/auth:/mail'\n{}\
+         [[tag]]\nname = 'old'\nssl_client_ca_file = '@/tag.pem'\n\
+         ssl_client_cert_file = '@/proxy.pem'\nssl_client_key_file = '@/proxy.key'\n\
+         [[health_check]]\nname = 'tls'\nprotocol = 'imap'\ntls = 'starttls'\ntls_ca = '@/check.pem'\n",
+        site.text.replace("10.2.0.30", "10.2.0.30 10.2.0.31@old")
+    );
+    let settings = settings.replace("@/", &text(&site.path("")));
+    site.audit(&settings).ok();
+    let names = "homing.toml mail.pem ring.pem ring-ca.pem http.pem clients.pem clients.crl backend-ca.pem cas \
+                 cas/one.pem tag.pem proxy.pem check.pem real aliases bin bin/flush sockets var";
+    for name in names.split(' ') {
+        let (path, before) = (site.path(name), fs::metadata(site.path(name)).unwrap());
+        site.chmod(name, before.permissions().mode() | 0o002);
+        let fix = format!("chmod o-w '{}'", path.display());
+        site.assert_finds(&settings, "every local user can change", &fix);
+        site.chmod(name, before.permissions().mode());
+    }
+    // The sticky bit keeps others from replacing a file, but not from adding a CA.
+    site.chmod("bin", 0o1777);
+    site.audit(&settings).ok();
+    site.chmod("cas", 0o1777);
+    site.assert_finds(&settings, "every local user can change", "chmod o-w ");
+}

@@ -281,8 +281,8 @@ pub fn other_user(settings: &Config) -> Option<&str> {
     (!is_own).then_some(user)
 }
 
-/// The program that is run when a user has been moved, if its path is known before.
-fn flush_program(settings: &Config) -> Option<(&'static str, &Path)> {
+/// The program that is run when a user has been moved, with its setting, if its path is known before.
+pub fn flush_program(settings: &Config) -> Option<(&'static str, &Path)> {
     if let Some(program) = &settings.director_flush_command {
         return Some(("director_flush_command", program));
     }
