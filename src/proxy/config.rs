@@ -433,9 +433,6 @@ impl ServiceBuilder {
         if policy != self.config.tls_policy() {
             self.server = tls::server(&self.certificates, &self.tickets, &policy);
         }
-        if let Err(error) = tls::check_suites(&config, &self.certificates.in_use()) {
-            tracing::error!("{error}");
-        }
         self.config = config;
         self.link = files.link;
         self.client_authorities = files.client_authorities;

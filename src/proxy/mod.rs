@@ -114,7 +114,7 @@ use crate::session_limit::SessionLimit;
 use balance::Balance;
 use capability_probes::CapabilityProbes;
 use certificates::Certificates;
-use config::{ProxyFiles, Service, ServiceBuilder};
+use config::{ProxyFiles, Service, ServiceBuilder, SetupError};
 use counts::ThreadLoad;
 use handover::InheritedSessions;
 pub use handover::{Handover, Predecessor};
@@ -344,6 +344,15 @@ impl MailThreads {
         {
             shown.store(Arc::new(status));
         }
+    }
+
+    /// Whether a reload may put `config` in force, as far as the certificates in use decide that.
+    ///
+    /// # Errors
+    /// As [`tls::check_suites`].
+    pub fn check_suites(&self, config: &Config) -> Result<(), SetupError> {
+        let check = |it: &Arc<Certificates>| tls::check_suites(config, &it.in_use());
+        self.certificates.as_ref().map_or(Ok(()), check)
     }
 
     /// Serves new connections by `config`, which a reload has put in force, and by the files that it names.

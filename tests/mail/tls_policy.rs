@@ -121,8 +121,23 @@ fn openssl_gets_only_what_the_policy_leaves() {
     }
 }
 
+#[test]
+fn a_reload_with_suites_that_fit_no_certificate_is_refused() {
+    let mut stage = Stage::with_offers(&[OFFER], lone);
+    stage.homing.site.change("ssl_cipher_list", "'aRSA'");
+    stage.homing.site.change("ssl_curve_list", "'P-384'");
+    stage.homing.site.write();
+    stage.homing.signal(Signal::SIGHUP);
+    let refusal = "reload: ssl_cipher_list: it leaves no suite for an ECDSA certificate";
+    stage.homing.wait_said(refusal);
+    assert_served(&stage, "-tls1_2 -groups X25519:P-256", "ECDHE-ECDSA");
+    assert!(!stage.homing.log().contains("reload: done"));
+    reload(&mut stage, &[("ssl_cipher_list", "aECDSA")]);
+    wait_refused(&stage, "-tls1_3 -groups X25519", "check ssl_curve_list");
+}
+
 /// A server that demands a certificate of `authority`, and lacks AES-256 in TLS 1.3.
-fn demanding(authority: &Authority, address: SocketAddr) -> Arc<ServerConfig> {
+pub fn demanding(authority: &Authority, address: SocketAddr) -> Arc<ServerConfig> {
     let provider = allowed_by(&TlsPolicy {
         excluded_suites: vec![0x1302],
         ..TlsPolicy::default()

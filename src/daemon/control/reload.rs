@@ -44,10 +44,19 @@ impl Shared {
             Err(why) => return tracing::error!("the configuration was not read: {why}"),
         };
         let config = self.lookups.user_table().config();
-        let is_done = match map {
-            Ok(map) => (reload.apply)(read, &config.current()).map(|it| self.publish(it, map)),
-            Err(_) => {
+        let current = config.current();
+        let suites = read.as_ref().map_or(Ok(()), |it| {
+            let new = it.settings.clone().in_place_of(&current);
+            self.mail.check_suites(&new)
+        });
+        let is_done = match (map, suites) {
+            (Ok(map), Ok(())) => (reload.apply)(read, &current).map(|it| self.publish(it, map)),
+            (Err(_), _) => {
                 tracing::error!("reload: user_map is refused, nothing was changed");
+                None
+            }
+            (_, Err(error)) => {
+                tracing::error!("reload: {error}; nothing was changed");
                 None
             }
         };
