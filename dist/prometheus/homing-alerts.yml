@@ -140,6 +140,13 @@ groups:
         annotations:
           summary: "A certificate for mail clients at {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Then clients refuse it. Does certbot renew it? Homing reads changed files by itself."
+      - alert: HomingCrlExpires
+        expr: homing_mail_crl_expiry_seconds - time() < 12 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A CRL for client certificates at {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Then Homing refuses all certificates of its CA. Install the current CRL; Homing reads changed files by itself."
       - alert: HomingBackendDown
         expr: max by (backend, tag) (homing_backend_up == bool 0) == 1
         for: 15m

@@ -16,12 +16,13 @@
 //! | [`key_exchange`], `p521` | which group and which library a TLS handshake uses |
 //! | [`trust`], `verifier`, `odd_keys` | whose certificates are right |
 //! | `client_identity` | what a client's certificate says |
-//! | [`pem`], [`chain`] | certificates and keys in files; a server's chain |
+//! | [`pem`], [`chain`], [`crl`] | certificates and keys in files; a server's chain; when a CRL expires |
 
 pub mod acceptor;
 pub mod chain;
 mod client_identity;
 pub mod clock;
+pub mod crl;
 pub mod descriptors;
 pub mod driver;
 pub mod io;

@@ -69,6 +69,7 @@ impl DaemonHandles {
                 timed_out.remove(&backend.ip);
             }
         }
+        let (certificates, crls) = (self.mail.certificates.load(), self.mail.crls.load());
         let facts = Facts {
             has_left: self.mail.presence.is_open() == Some(false),
             serves_lookups: self.cores.connections() > 0,
@@ -76,7 +77,7 @@ impl DaemonHandles {
             standbys: homing_core::availability::of_standbys(&snapshot, view.as_ref()),
             no_quorum: self.health.no_quorum(),
             unreachable: timed_out.into_iter().map(unreachable).collect(),
-            certificates: Vec::from_iter(self.mail.certificates.load().warnings.clone()),
+            certificates: Vec::from_iter(&certificates.warnings | &crls.warnings),
             tags: Tag::all(&snapshot, &users, &failing.map(|row| row.ip).collect()),
             ring: Ring::of(view.as_ref(), &self.health.silent(), &snapshot, now),
             failures: self.user_table.failures.lock().recent(now.mono),

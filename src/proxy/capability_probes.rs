@@ -129,6 +129,7 @@ impl Worker {
         loop {
             self.renew_authorities();
             crate::client_authorities::renew(&self.listeners, &mut refused_for_clients);
+            crate::client_authorities::check_crls(&self.listeners, &self.registry.crls);
             self.listeners.with_services(|it| it.tickets.expire());
             self.offers.look(&self.listeners, PROBE_TIMEOUT);
             self.unreachable.probe(&self.listeners.link());

@@ -1,11 +1,16 @@
 //! The CAs and CRLs by which the certificates of mail clients are verified.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
+use homing_core::Wall;
+use homing_core::availability::{CertificateDefect, CertificateWarning};
+use homing_net::crl::CrlFacts;
 use homing_net::key_exchange::{ServerConfigs, all_groups};
-use homing_net::pem;
 use homing_net::trust::read_bytes;
+use homing_net::{clock, pem};
 use homing_settings::{CertificateDemand, Config};
 use homing_wire::text;
 use homing_wire::tls::TlsPolicy;
@@ -16,6 +21,7 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{RootCertStore, ServerConfig};
 
 use crate::certificate_files::{Mark, mark};
+use crate::certificate_set::date;
 use crate::certificates::Certificates;
 use crate::config::SetupError;
 use crate::listeners::Listeners;
@@ -39,6 +45,47 @@ pub(super) struct ClientAuthorities {
     required: Arc<dyn ClientCertVerifier>,
     /// Of the files, before they were read.
     marks: Vec<Mark>,
+    /// The CRLs that count, each with its file.
+    crls: Vec<(PathBuf, CrlFacts)>,
+}
+
+/// What the status and the metrics show of the CRLs.
+#[derive(Debug, Default)]
+pub struct CrlStatus {
+    /// When the first of them expires. `None`: none is in use.
+    pub expires: Option<Wall>,
+    /// Those that have expired.
+    pub warnings: BTreeSet<CertificateWarning>,
+}
+
+impl CrlStatus {
+    pub(super) fn of(authorities: Option<&ClientAuthorities>, now: Wall) -> CrlStatus {
+        let crls = authorities.iter().flat_map(|it| &it.crls);
+        let warning = |(file, crl): &(PathBuf, CrlFacts)| CertificateWarning {
+            file: file.display().to_string(),
+            defect: CertificateDefect::ExpiredCrl {
+                on: date(Wall(crl.expires)),
+                issuer: crl.issuer.clone(),
+            },
+        };
+        let expired = crls.clone().filter(|(_, crl)| Wall(crl.expires) <= now);
+        CrlStatus {
+            expires: crls.map(|(_, crl)| Wall(crl.expires)).min(),
+            warnings: expired.map(warning).collect(),
+        }
+    }
+}
+
+/// Those of `crls` that no earlier one hides.
+fn counting(crls: &[(&Path, Crl)]) -> Vec<(PathBuf, CrlFacts)> {
+    let mut found: Vec<(PathBuf, CrlFacts)> = Vec::new();
+    for (file, crl) in crls {
+        let is_hidden = |new: &CrlFacts| found.iter().any(|(_, old)| old.hides(new));
+        if let Some(facts) = CrlFacts::of(crl).filter(|it| !is_hidden(it)) {
+            found.push((file.to_path_buf(), facts));
+        }
+    }
+    found
 }
 
 fn marks(config: &Config) -> Vec<Mark> {
@@ -101,9 +148,12 @@ impl ClientAuthorities {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(pem::certificates(&bytes).map_err(|why| fault(&why))?);
         // Of two CRLs of one CA the first counts.
-        let crl_file = config.ssl_server_crl_file.as_deref();
-        let mut crls = crl_file.map(read_crl_file).transpose()?.unwrap_or_default();
-        crls.extend(usable(CA_FILE, file, pem_crls(CA_FILE, file, &bytes)?)?);
+        let mut crls = Vec::new();
+        if let Some(file) = config.ssl_server_crl_file.as_deref() {
+            crls.extend(read_crl_file(file)?.into_iter().map(|it| (file, it)));
+        }
+        let beside = usable(CA_FILE, file, pem_crls(CA_FILE, file, &bytes)?)?;
+        crls.extend(beside.into_iter().map(|it| (file, it)));
         if crls.is_empty() && config.ssl_server_require_crl {
             return Err(fault(
                 &"it has no CRL: set ssl_server_crl_file, or ssl_server_require_crl = false",
@@ -111,6 +161,8 @@ impl ClientAuthorities {
         }
         let has_hints = roots.len() <= MAX_HINTS;
         let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), all_groups());
+        let facts = counting(&crls);
+        let crls = crls.into_iter().map(|(_, crl)| crl);
         let mut builder = builder.with_crls(crls).enforce_revocation_expiration();
         if !config.ssl_server_require_crl {
             builder = builder.allow_unknown_revocation_status();
@@ -127,6 +179,7 @@ impl ClientAuthorities {
                 .map_err(unusable)?,
             required: builder.build().map_err(unusable)?,
             marks,
+            crls: facts,
         })))
     }
 
@@ -151,6 +204,16 @@ impl ClientAuthorities {
             Ok(config)
         };
         ServerConfigs::with_policy(policy, configure).expect(POLICY_IS_VALID)
+    }
+}
+
+/// Brings `shown` up to date, and logs new warnings.
+pub(super) fn check_crls(listeners: &Listeners, shown: &ArcSwap<CrlStatus>) {
+    let authorities = listeners.with_services(|it| it.client_authorities.clone());
+    let status = Arc::new(CrlStatus::of(authorities.as_deref(), clock::wall()));
+    let before = shown.swap(Arc::clone(&status));
+    for warning in status.warnings.difference(&before.warnings) {
+        tracing::warn!("{warning}");
     }
 }
 

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use super::backend_link::BackendLink;
 use super::carry_over::InheritedServices;
 use super::certificates::Certificates;
-use super::client_authorities::ClientAuthorities;
+use super::client_authorities::{ClientAuthorities, CrlStatus};
 use super::origin::is_in;
 use super::own_certificate::{Pem, own_certificate};
 use super::password_check::PasswordCheck;
@@ -31,6 +31,7 @@ use super::secured::{self, Secured};
 use super::tickets::{self, TicketKeys};
 use super::tls;
 use crate::session_limit::{SessionLimit, mail_sessions};
+use homing_net::clock;
 use homing_net::io::UnixAddress;
 use homing_net::key_exchange::ServerConfigs;
 use homing_settings::mail::serves_mail;
@@ -256,18 +257,20 @@ pub fn own_certificate_file(settings: &Config) -> Option<PathBuf> {
         .map(|list| list.with_extension("pem"))
 }
 
-/// Whether backends and the service that checks passwords can be asked, as far as files decide that.
+/// Whether backends and the service that checks passwords can be asked, as far as files decide that. Returns warnings
+/// of expired CRLs.
 ///
 /// # Errors
 /// One cannot be used: which, and why.
-pub fn check_auth(settings: &Config) -> Result<(), SetupError> {
-    match serves_mail(settings) {
-        true => BackendLink::of(settings)
-            .and(ClientAuthorities::of(settings))
-            .and(PasswordCheck::of(settings))
-            .and(doveadm_passwords(settings).map(drop)),
-        false => Ok(()),
+pub fn check_auth(settings: &Config) -> Result<Vec<String>, SetupError> {
+    if !serves_mail(settings) {
+        return Ok(Vec::new());
     }
+    BackendLink::of(settings)?;
+    let crls = CrlStatus::of(ClientAuthorities::of(settings)?.as_deref(), clock::wall());
+    PasswordCheck::of(settings)?;
+    doveadm_passwords(settings)?;
+    Ok(crls.warnings.iter().map(ToString::to_string).collect())
 }
 
 /// Whether `ssl_ticket_secret_file` can be used.

@@ -278,6 +278,9 @@ impl Registry {
         let end = self.certificates.load().expires.map(|end| end.0);
         let help = "When the first certificate for mail clients expires, seconds since 1970.";
         out.gauge("homing_mail_certificate_expiry_seconds", help, end);
+        let end = self.crls.load().expires.map(|end| end.0);
+        let help = "When the first CRL for client certificates expires, seconds since 1970.";
+        out.gauge("homing_mail_crl_expiry_seconds", help, end);
         let sessions = Protocol::ALL.map(|it| (it.name(), self.sessions.count_of(it)));
         let help = "Mail clients that are logged in through this proxy, and deliveries and commands in progress.";
         out.family("homing_mail_sessions", Kind::Gauge, help);

@@ -198,6 +198,16 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HomingMailCertificateEnds"}', value: 1}
+  - name: HomingCrlExpires
+    interval: 1m
+    input_series:
+      - {series: 'homing_mail_crl_expiry_seconds{job="homing",instance="d1:8080"}', values: '36000x60'}
+      - {series: 'homing_mail_crl_expiry_seconds{job="homing",instance="d2:8080"}', values: '86400x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HomingCrlExpires"}', value: 1}
   - name: HomingRestarted
     interval: 1m
     input_series:

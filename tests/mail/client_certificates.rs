@@ -9,9 +9,11 @@ use homing_kit::authority::Authority;
 use crate::auth_server::Server;
 use crate::backend::{Backend, OFFER};
 use crate::client::Client;
+use crate::rig::homing::{PROGRAM, run};
 use crate::rig::{Homing, Site, wait_until};
-use crate::stage::{Ground, lone, open_to_all};
-use crate::tls_policy::openssl;
+use crate::services::{ALL, Service};
+use crate::stage::{Ground, http, lone, open_to_all, order};
+use crate::tls_policy::{openssl, s_client};
 
 /// A proxy, and its listeners that ask for no certificate, that ask for one, and that require one.
 fn start(
@@ -112,6 +114,7 @@ fn only_a_valid_client_certificate_opens_a_listener_that_requires_one() {
     replace(authority.pem() + &authority.crl(2, 2002));
     wait_until("the expired CRL", || !logs_in(required, "-cert ann.pem"));
     homing.wait_said("the CRL of its CA expired at 2002-01-01");
+    assert_warns_of_the_crl(&homing);
 
     // The file of CRLs, here in DER, comes before the expired one.
     fs::write(homing.site.path("crl.pem"), authority.crl(2, 2100)).unwrap();
@@ -131,4 +134,80 @@ fn only_a_valid_client_certificate_opens_a_listener_that_requires_one() {
     homing.signal(nix::sys::signal::Signal::SIGHUP);
     wait_until("the current CRL", || logs_in(required, "-cert ann.pem"));
     assert!(!logs_in(required, "-cert revoked.pem"));
+    wait_crl_expires(&homing, 4_102_444_800.0);
+    assert!(!order(&homing.site, &["status"]).1.contains("CRL"));
+}
+
+fn wait_crl_expires(homing: &Homing, at: f64) {
+    wait_until("the expiry of the CRL", || {
+        let metrics = http(&homing.site, "/metrics");
+        let mut lines = metrics.lines();
+        let value = lines.find_map(|it| it.strip_prefix("homing_mail_crl_expiry_seconds "));
+        value.is_some_and(|it| it.parse() == Ok(at))
+    });
+}
+
+/// The CRL in `ca.pem` has expired when 2002 began.
+fn assert_warns_of_the_crl(homing: &Homing) {
+    let warning = format!(
+        "certificate revocation list {}: the CRL of \"CN=authority of a test\" expired on 2002-01-01",
+        homing.site.path("ca.pem").display()
+    );
+    homing.wait_said(&format!("WARN {warning}"));
+    wait_crl_expires(homing, 1_009_843_200.0);
+    let (_, status) = order(&homing.site, &["status"]);
+    assert!(status.contains(&warning), "{status}");
+    let json = http(&homing.site, "/api/v1/status");
+    assert!(json.contains("Partly: certificate revocation"), "{json}");
+    let mut check = Command::new(PROGRAM);
+    check.arg("check").arg(homing.site.config());
+    let (_, out, error) = run(check, &homing.site.path(""));
+    assert!(out.contains(&warning), "{out}{error}");
+}
+
+#[test]
+fn the_other_protocols_require_a_certificate_too() {
+    let (authority, server) = (Authority::new(), Server::default());
+    let mut ground = Ground::new(1, |at, address| Backend::start(address, OFFER, at));
+    let [front, back] = [1, 11].map(|host| ground.network.address(host));
+    let mut served = Vec::new();
+    for (spoken, port) in ALL.into_iter().zip(10_001..) {
+        let name = spoken.name;
+        Service::start(spoken, (back, port).into());
+        let site = ground
+            .site
+            .set(&format!("{name}_backend_port"), &port.to_string());
+        ground.site = site.append(&format!(
+            "[[listener]]\ntype = '{name}'\naddress = '{front}:{port}'\nclient_certificate = 'required'\n"
+        ));
+        served.push((spoken, SocketAddr::from((front, port))));
+    }
+    let (homing, _, _backends) = start(ground, &authority, &server);
+    let expected = headers(&homing.site);
+    for (spoken, to) in served {
+        let (protocol, hello) = match spoken.name {
+            "submission" => ("smtp", "EHLO client.example.org\r\n"),
+            "managesieve" => ("sieve", ""),
+            name => (name, ""),
+        };
+        let (login, (command, done)) = (spoken.login("ann", "secret"), spoken.command);
+        let input = format!("{hello}{login}\r\n{command}\r\n{}\r\n", spoken.quit);
+        let said = |options: &str| {
+            let options = format!("-starttls {protocol} {options}");
+            s_client(&homing.site, to, &options, &input)
+        };
+        let valid = said("-cert ann.pem");
+        assert!(valid.contains(done), "{valid}{}", homing.log());
+        let request = server.asked.lock().pop().unwrap();
+        assert!(request.contains(&expected), "{request} lacks {expected}");
+        for options in ["", "-cert revoked.pem", "-cert foreign.pem"] {
+            let refused = said(options);
+            assert!(refused.contains("alert"), "{protocol} {options}: {refused}");
+        }
+        // Loopback needs no TLS at other listeners.
+        let (mut plain, _) = spoken.connect(to);
+        let answer = plain.say(&login);
+        assert!(answer.contains("TLS"), "{protocol}: {answer}");
+        assert_eq!(server.asked.lock().pop(), None);
+    }
 }

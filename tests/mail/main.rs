@@ -42,6 +42,7 @@ mod protocols;
 mod proxies;
 mod ring_wide;
 mod rings;
+mod routed_tls;
 mod services;
 mod sessions;
 mod socketmap;

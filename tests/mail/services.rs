@@ -38,6 +38,8 @@ pub struct Spoken {
     pub starttls: &'static str,
     /// How a login begins that a backend reads.
     pub passed: &'static str,
+    /// The command after which a backend closes.
+    pub quit: &'static str,
 }
 
 pub const ALL: [Spoken; 3] = [POP3, MANAGESIEVE, SUBMISSION];
@@ -59,6 +61,7 @@ pub const POP3: Spoken = Spoken {
     endless: "AUTH PLAIN ",
     starttls: "STLS",
     passed: "USER",
+    quit: "QUIT",
 };
 
 pub const SUBMISSION: Spoken = Spoken {
@@ -81,6 +84,7 @@ pub const SUBMISSION: Spoken = Spoken {
     endless: "AUTH PLAIN ",
     starttls: "STARTTLS",
     passed: "AUTH",
+    quit: "QUIT",
 };
 
 pub const MANAGESIEVE: Spoken = Spoken {
@@ -102,6 +106,7 @@ pub const MANAGESIEVE: Spoken = Spoken {
     endless: "AUTHENTICATE \"PLAIN\" \"",
     starttls: "STARTTLS",
     passed: "AUTH",
+    quit: "LOGOUT",
 };
 
 /// The message of PLAIN.
@@ -155,8 +160,12 @@ fn serve(spoken: Spoken, mut socket: TcpStream, said: &Mutex<Vec<String>>) -> st
     for line in BufReader::new(socket.try_clone()?).lines() {
         let line = line?;
         let answer = (spoken.answer)(&line);
+        let is_last = line == spoken.quit;
         said.lock().push(line);
         write!(socket, "{answer}\r\n")?;
+        if is_last {
+            break;
+        }
     }
     Ok(())
 }

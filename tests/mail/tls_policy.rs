@@ -21,10 +21,16 @@ use crate::stage::{Stage, lone, open_to_all, order};
 
 /// What `s_client` prints, with these options in the site's directory. It logs in after STARTTLS.
 pub fn openssl(site: &Site, to: SocketAddr, options: &str) -> String {
+    let options = format!("-starttls imap {options}");
+    s_client(site, to, &options, "a LOGIN ann secret\r\nb LOGOUT\r\n")
+}
+
+/// What `s_client` prints if it sends `input`, which must end the session.
+pub fn s_client(site: &Site, to: SocketAddr, options: &str, input: &str) -> String {
     let commands = site.path("commands");
-    fs::write(&commands, "a LOGIN ann secret\r\nb LOGOUT\r\n").unwrap();
+    fs::write(&commands, input).unwrap();
     let output = Command::new("timeout")
-        .args(["60", "openssl", "s_client", "-starttls", "imap", "-ign_eof"])
+        .args(["60", "openssl", "s_client", "-ign_eof"])
         .args(["-connect", &to.to_string()])
         .args(options.split_whitespace())
         .current_dir(site.path(""))

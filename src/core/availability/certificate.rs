@@ -1,4 +1,5 @@
-//! What is wrong with a certificate for mail clients. `homing check`, the log and the status use the same words.
+//! What is wrong with a certificate for mail clients, or a CRL. `homing check`, the log and the status use the same
+//! words.
 
 use std::fmt;
 
@@ -23,6 +24,16 @@ pub enum CertificateDefect {
     NotYetValid {
         /// When it begins.
         from: String,
+    },
+    /// The file has a CRL for clients' certificates whose validity is over.
+    #[error(
+        "the CRL of \"{issuer}\" expired on {on}, so clients of that CA are refused: install the current one"
+    )]
+    ExpiredCrl {
+        /// When.
+        on: String,
+        /// The distinguished name of its CA.
+        issuer: String,
     },
     /// Neither its file nor this system has the issuer.
     #[error(
@@ -56,10 +67,12 @@ fn remedy(is_of_issuer: bool) -> &'static str {
 }
 
 impl CertificateDefect {
-    /// Whether clients that verify certificates refuse it.
+    /// Whether handshakes fail: with clients that verify certificates, or with those that show one.
     pub fn is_refused(&self) -> bool {
         match self {
-            CertificateDefect::Expired { .. } | CertificateDefect::NotYetValid { .. } => true,
+            CertificateDefect::Expired { .. }
+            | CertificateDefect::NotYetValid { .. }
+            | CertificateDefect::ExpiredCrl { .. } => true,
             CertificateDefect::MissingIssuer { is_certain, .. } => *is_certain,
             CertificateDefect::Renewal { .. } => false,
         }
@@ -71,13 +84,17 @@ impl CertificateDefect {
 pub struct CertificateWarning {
     /// What is wrong.
     pub defect: CertificateDefect,
-    /// The certificate's file.
+    /// The file of the certificate or CRL.
     pub file: String,
 }
 
 impl fmt::Display for CertificateWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{SUBJECT}{}: {}", self.file, self.defect)
+        let kind = match self.defect {
+            CertificateDefect::ExpiredCrl { .. } => "revocation list ",
+            _ => "",
+        };
+        write!(f, "{SUBJECT}{kind}{}: {}", self.file, self.defect)
     }
 }
 

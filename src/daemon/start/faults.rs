@@ -54,8 +54,8 @@ pub fn account(settings: &Config) -> Result<Option<Account>, PrivilegeError> {
     Ok(Some(who).filter(|who| !who.uid.is_root()))
 }
 
-/// Whom a process becomes that was started as root, serves mail clients and needs nothing of Dovecot's, where the settings
-/// name nobody. `None`: nobody else.
+/// Whom a process becomes that was started as root, serves mail clients and needs nothing of Dovecot's, where the
+/// settings name nobody. `None`: nobody else.
 pub fn default_user(settings: &Config) -> Option<String> {
     let is_needed = privileges::is_root() && settings.user.is_none();
     if !is_needed || !serves_only_mail(settings) || asks_dovecot(settings) {
@@ -90,8 +90,8 @@ fn certificates(settings: &Config, warnings: &mut Vec<String>) -> Vec<Fault> {
     faults.into_iter().map(fault).chain(unfit).collect()
 }
 
-/// All faults, those that end a start first, and the warnings for `homing check`: bad certificates, and aliases without
-/// effect. A running process logs those itself.
+/// All faults, those that end a start first, and the warnings for `homing check`: bad certificates and CRLs, and
+/// aliases without effect. A running process logs those itself.
 pub fn find(subject: &Subject<'_>) -> (Vec<Fault>, Vec<String>) {
     let mut warnings = Vec::new();
     let mut faults = Vec::new();
@@ -210,6 +210,7 @@ fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
             .err()
             .map(|it| it.to_string()),
         proxy::config::check_auth(settings)
+            .map(|crls| warnings.extend(crls))
             .err()
             .map(|it| it.to_string()),
     ];

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use crate::certificates::CertificateStatus;
+use crate::client_authorities::CrlStatus;
 use arc_swap::ArcSwap;
 use homing_core::kick_cause::RecentCommands;
 use homing_core::ring::Kick;
@@ -68,6 +69,8 @@ pub struct Registry {
     user_table: OnceLock<Arc<UserTable>>,
     /// The state of the certificates for clients.
     pub certificates: ArcSwap<CertificateStatus>,
+    /// That of the CRLs for their certificates.
+    pub crls: ArcSwap<CrlStatus>,
     /// Users whose sessions were quiet and are about to end, and until when that counts.
     marked_quiet: Mutex<BTreeMap<UserHash, Mono>>,
     /// Users whose commands were held lately.
