@@ -99,14 +99,14 @@ impl BackendLink {
         twin: Option<&BackendLink>,
     ) -> Result<BackendLink, SetupError> {
         let (file, dir) = authorities(&config);
-        let client = match twin {
-            Some(twin) => twin.client(),
-            None if config.verifies_backends() && serves_mail(&config) => {
-                client_of(&config, Some(roots(file, dir)?))?
+        let (client, unverified) = match twin {
+            Some(twin) => (twin.client(), Arc::clone(&twin.unverified)),
+            None => {
+                let verifies = config.verifies_backends() && serves_mail(&config);
+                let roots = verifies.then(|| roots(file, dir)).transpose()?;
+                clients_of(&config, roots)?
             }
-            None => client_of(&config, None)?,
         };
-        let unverified = client_of(&config, None)?;
         Ok(BackendLink {
             config,
             tag: tag.map(Box::from),
@@ -324,6 +324,20 @@ fn client_of(
         .certificate_for_backends()
         .filter(|_| serves_mail(config));
     tls::client(&config.tls_policy(), certificate.as_ref(), authorities).map(Arc::new)
+}
+
+/// TLS that verifies by `authorities`, and the same without verification. Homing's key is read once.
+fn clients_of(
+    config: &Config,
+    authorities: Option<Vec<CertificateDer<'static>>>,
+) -> Result<(Arc<ClientConfig>, Arc<ClientConfig>), SetupError> {
+    let unverified = client_of(config, None)?;
+    if authorities.is_none() {
+        return Ok((Arc::clone(&unverified), unverified));
+    }
+    let mut client = tls::client(&config.tls_policy(), None, authorities)?;
+    client.client_auth_cert_resolver = Arc::clone(&unverified.client_auth_cert_resolver);
+    Ok((Arc::new(client), unverified))
 }
 
 fn roots(
