@@ -18,7 +18,7 @@ use homing::net::driver::{self, Event};
 use homing::net::key_exchange::ServerConfigs;
 use homing::net::wake::Wake;
 use homing::net::wiping_allocator::{Wiping, wipe_freed_memory};
-use homing::net::{Tls, TlsSession, trust};
+use homing::net::{Tls, TlsSession};
 use homing::relay::login_process::{Greeting, Role};
 use homing::relay::waits::Waits;
 use homing::relay::{Relay, Setup};
@@ -27,6 +27,7 @@ use homing::user_table::UserTable;
 use homing::wire::auth::parse_reply;
 use homing::wire::line::Splitter;
 use homing::wire::wiping::append;
+use homing_kit::tls_client::trusting;
 use homing_mail::Secret;
 use homing_mail::check::{About, Verdict};
 use homing_mail::dialogue::backend::StartTls;
@@ -308,7 +309,7 @@ fn through_tls(has_own_records: bool) {
         .expect("they belong together")
         .for_groups(std::iter::empty());
     let server = Tls::new(ServerConnection::new(config).expect("random numbers"));
-    let client = Tls::client(trust::trusting().into(), [127, 0, 0, 1].into(), None);
+    let client = Tls::client(trusting().into(), [127, 0, 0, 1].into(), None);
     let [mut server, mut client] = [server, client.expect("a name")].map(TlsSession::new);
     if has_own_records {
         server.use_own_records();

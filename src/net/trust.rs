@@ -10,7 +10,6 @@ use rustls::ClientConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 
-use crate::key_exchange::all_groups;
 use crate::pem::{self, FormatError};
 use crate::verifier::{Authorities, ServerVerifier};
 use homing_wire::text;
@@ -72,18 +71,8 @@ pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TrustFi
     Ok(pem::certificates(&read_bytes(file, MAX_PEM)?)?)
 }
 
-/// For TLS with servers whose certificates nobody has been told to check.
-pub fn trusting() -> ClientConfig {
-    client(all_groups(), None).expect("no CA is needed")
-}
-
-/// For TLS with servers whose certificates come from these CAs, or are self-signed and among them.
-/// `None`: none of them can be used.
-pub fn verifying(authorities: Vec<CertificateDer<'static>>) -> Option<ClientConfig> {
-    client(all_groups(), Some(authorities))
-}
-
-/// [`verifying`] or, without CAs, [`trusting`], with the groups and suites of `provider`.
+/// For TLS with servers whose certificates come from these CAs, or are self-signed and among them. Without CAs any
+/// certificate will do. `None`: none of them can be used.
 pub fn client(
     provider: Arc<CryptoProvider>,
     authorities: Option<Vec<CertificateDer<'static>>>,

@@ -9,7 +9,8 @@ use std::thread;
 
 use homing::net::TlsPeer;
 use homing::net::key_exchange::all_groups;
-use homing::net::trust::{certificates, trusting, verifying};
+use homing::net::trust::certificates;
+use homing_kit::tls_client::{trusting, verifying};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};

@@ -8,6 +8,7 @@
 //! | [`socketmap`] | a socketmap server, for `user_map` |
 //! | [`http_client`] | single HTTP requests, byte by byte |
 //! | [`authority`] | a certificate authority |
+//! | [`tls_client`] | TLS as a client, with and without verification |
 //! | [`nonce_ledger`] | finds a TLS nonce that has sealed twice |
 //! | [`networks`] | loopback addresses that no other test has |
 //! | [`clock`], [`heartbeat`] | bounded waits, and whether the machine stood still |
@@ -35,6 +36,7 @@ pub mod nonce_ledger;
 pub mod released;
 pub mod socketmap;
 pub mod standalone;
+pub mod tls_client;
 pub mod user_table;
 
 /// The program under test. Cargo builds it for the suites below `tests/`, but not for unit tests.

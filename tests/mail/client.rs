@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 
-use homing::net::trust::trusting;
+use homing_kit::tls_client::trusting;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use homing::net::trust::trusting;
+use homing_kit::tls_client::trusting;
 use rustls::ClientConnection;
 use rustls::pki_types::ServerName;
 use serde_json::Value;

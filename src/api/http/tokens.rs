@@ -236,10 +236,8 @@ mod tests {
 
     #[test]
     fn a_token_is_found_by_itself_or_by_its_digest() {
-        let hex: String = Sha256::digest(b"another-long-enough-token")
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        // printf another-long-enough-token | sha256sum
+        let hex = "2c1fbe391a7866f89dc7437ca75237447318ba9e4841c498d3d7da295b962c22";
         let file = format!("# who\n\n scraper\tread \"{SECRET}\"\r\nann@x admin sha256:{hex}\n");
         let tokens = Tokens::parse(file.as_bytes()).expect("a file");
         assert_eq!(

@@ -5,11 +5,11 @@ use std::net::TcpListener;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use homing_kit::tls_client::verifying;
 use homing_mail::Protocol;
 use homing_mail::capability_probe::{CapabilityProbe, Offered};
 use homing_mail::sasl::Mechanism;
 use homing_net::TlsErrorKind;
-use homing_net::trust::verifying;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
