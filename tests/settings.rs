@@ -1,4 +1,4 @@
-//! Settings files as an operator writes them: what loads, and every message about what does not.
+//! Configuration files as an operator writes them: what loads, and every message about what does not.
 
 mod support {
     use std::io;

@@ -1,4 +1,4 @@
-//! `homing check`: what is wrong with a settings file, as the director would find it.
+//! `homing check`: what is wrong with a configuration file, as the director would find it.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! The keys of the tables in a settings file: `[[listener]]`, `[[health_check]]` and `[[tag]]`.
+//! The keys of the tables in a configuration file: `[[listener]]`, `[[health_check]]` and `[[tag]]`.
 
 use std::sync::LazyLock;
 

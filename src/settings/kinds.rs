@@ -204,7 +204,7 @@ fn split_number(text: &str) -> (&str, &str) {
     (&text[..end], text[end..].trim_start_matches(' '))
 }
 
-/// A number of seconds as it would be written in a settings file.
+/// A number of seconds as it would be written in a configuration file.
 pub fn show_time(seconds: u64) -> String {
     match seconds {
         0 => "0".to_owned(),
@@ -214,7 +214,7 @@ pub fn show_time(seconds: u64) -> String {
     }
 }
 
-/// A number of bytes as it would be written in a settings file.
+/// A number of bytes as it would be written in a configuration file.
 pub fn show_size(bytes: u64) -> String {
     for (shift, unit) in [(40, "T"), (30, "G"), (20, "M"), (10, "K")] {
         if bytes > 0 && bytes.is_multiple_of(1 << shift) {

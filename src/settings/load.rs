@@ -8,10 +8,10 @@ use super::resolve::{self, Sockets};
 use super::text_file::{self, TextFault};
 use super::{Certificate, Config, Listener, document, mail, own_address, syntax, table};
 
-/// Longest settings file in bytes: room for some ten thousand backends written out one by one.
+/// Longest configuration file in bytes: room for some ten thousand backends written out one by one.
 const MAX_FILE: u64 = 4 << 20;
 
-/// What came out of a settings file without errors.
+/// What came out of a configuration file without errors.
 #[derive(Clone, Debug)]
 pub struct Loaded {
     /// The settings.
@@ -20,7 +20,7 @@ pub struct Loaded {
     pub warnings: Vec<Problem>,
 }
 
-/// Reads and checks a settings file. Names are looked up and own addresses recognised by the
+/// Reads and checks a configuration file. Names are looked up and own addresses recognised by the
 /// system. Errors: all problems, in order of the file; never an empty list.
 pub fn load(path: &Path) -> Result<Loaded, Vec<Problem>> {
     load_with(path, &SystemNetwork, &Sockets::FromSettings)
@@ -40,8 +40,8 @@ pub fn load_with(
     parse(path, &text, network, sockets)
 }
 
-/// The certificates for mail clients that a settings file names. No other machine is asked for anything. `None`: the file
-/// is not right.
+/// The certificates for mail clients that a configuration file names. No other machine is asked for anything. `None`:
+/// the file is not right.
 pub fn certificates(path: &Path) -> Option<Vec<Certificate>> {
     let text = read(path).ok()?;
     let mut problems = Problems::new(path, &text);
@@ -53,9 +53,9 @@ pub fn certificates(path: &Path) -> Option<Vec<Certificate>> {
         .then(|| config.server_certificates())
 }
 
-/// The valid `[[listener]]` tables of a configuration file. Other errors do not count: the file may be written for a later
-/// version. Host names are looked up only for a ring or health listener without an address. `None`: the file cannot be
-/// read, or is no TOML.
+/// The valid `[[listener]]` tables of a configuration file. Other errors do not count: the file may be written for a
+/// later version. Host names are looked up only for a ring or health listener without an address. `None`: the file
+/// cannot be read, or is no TOML.
 pub fn listeners(path: &Path) -> Option<Vec<Listener>> {
     let text = read(path).ok()?;
     let mut problems = Problems::new(path, &text);
@@ -65,7 +65,8 @@ pub fn listeners(path: &Path) -> Option<Vec<Listener>> {
     Some(listed.map(|it| it.listener).collect())
 }
 
-/// The text of a settings file. Blanks that do not break, as web pages have them, look like others and become such.
+/// The text of a configuration file. Blanks that do not break, as web pages have them, look like others and become
+/// such.
 ///
 /// # Errors
 /// It cannot be read, is too long, or is no text.

@@ -47,7 +47,7 @@ pub struct AuthServer {
 pub enum AuthServerAddress {
     /// A unix socket; absolute.
     Unix(PathBuf),
-    /// All its addresses, as they were when the settings were read; empty: its name was not found.
+    /// All its addresses, as they were when the configuration was read; empty: its name was not found.
     Tcp {
         /// In the order of the resolver.
         addresses: Vec<SocketAddr>,

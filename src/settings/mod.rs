@@ -30,7 +30,7 @@
 //! | `tls_policy` | versions of TLS, and lists of cipher suites and groups |
 //! | [`user_map`] | where the homes of users are written |
 //! | [`mod@diff`] | what a reload would change, and whether it can |
-//! | [`import`] | a Dovecot 2.3 configuration to a settings file |
+//! | [`import`] | a Dovecot 2.3 configuration to a configuration file |
 //!
 //! The grammar is in docs/protocol/configuration.md. Only [`network`] asks the system anything
 //! (names, own addresses), and a caller can put something else in its place.

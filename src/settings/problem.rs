@@ -1,4 +1,4 @@
-//! What is wrong with a settings file, and where.
+//! What is wrong with a configuration file, and where.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 /// Problems that are told in full; a file that is something else altogether has thousands.
 const MAX_SENTENCES: usize = 100;
 
-/// One fault (or, among the warnings, one oddity) of a settings file.
+/// One fault (or, among the warnings, one oddity) of a configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// The settings file, as it was named to the loader.
+    /// The configuration file, as it was named to the loader.
     pub file: PathBuf,
     /// Line, counted from 1; 0 when it concerns no line (a missing setting, an unreadable file).
     pub line: usize,

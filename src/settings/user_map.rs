@@ -41,7 +41,7 @@ pub struct SocketmapServer {
 pub enum SocketmapAddress {
     /// A unix socket; absolute.
     Unix(PathBuf),
-    /// Its addresses when the settings were read, in the order of the resolver. Empty: its name was not found.
+    /// Its addresses when the configuration was read, in the order of the resolver. Empty: its name was not found.
     Tcp(Vec<SocketAddr>),
 }
 

@@ -1,8 +1,8 @@
-//! How places and backends are written in a settings file.
+//! How places and backends are written in a configuration file.
 
 use super::{FlushUri, ListenAddress, MailServer};
 
-/// A place as it is written in a settings file.
+/// A place as it is written in a configuration file.
 pub fn place_text(place: &ListenAddress) -> String {
     match place {
         ListenAddress::Unix(path) | ListenAddress::Fifo(path) => path.display().to_string(),
@@ -10,7 +10,7 @@ pub fn place_text(place: &ListenAddress) -> String {
     }
 }
 
-/// A backend as it is written in a settings file, by its address.
+/// A backend as it is written in a configuration file, by its address.
 pub fn mail_server(server: &MailServer) -> String {
     match server.tag.as_str() {
         "" => server.ip.to_string(),
@@ -18,7 +18,7 @@ pub fn mail_server(server: &MailServer) -> String {
     }
 }
 
-/// The target of flush requests as it is written in a settings file.
+/// The target of flush requests as it is written in a configuration file.
 pub fn flush_uri(uri: &FlushUri) -> String {
     match uri {
         FlushUri::Unix(path) => format!("unix:{path}"),

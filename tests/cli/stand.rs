@@ -129,7 +129,7 @@ impl Stand {
         });
         let homing = (plan.kind == DirectorKind::Homing).then(|| {
             let homing = homing_beside(&site, &dovecot, backends, seat);
-            // Where doveadm, and a settings file with this base_dir, ask for users.
+            // Where doveadm, and a configuration file with this base_dir, ask for users.
             let own = homing.base().join("auth-userdb");
             symlink(dovecot.base().join("auth-userdb"), own).expect("a link to auth");
             homing
@@ -247,7 +247,7 @@ impl Stand {
         users
     }
 
-    /// A settings file for Homing that names this director's sockets.
+    /// A configuration file for Homing that names this director's sockets.
     pub fn settings(&self, further: &str) -> String {
         let file = self.site.path().join("homing.toml");
         let base = self.base().display().to_string();

@@ -1,4 +1,4 @@
-//! Settings files that a director is started with.
+//! Configuration files that a director is started with.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -16,7 +16,7 @@ use crate::rig::wait_for;
 /// A token that may do everything, for `http_tokens`.
 const TOKENS: &str = "ann admin a-token-that-may-do-everything-0123456789\n";
 
-/// The text of a settings file, for this directory and network. The directory gets what the settings name.
+/// The text of a configuration file, for this directory and network. The directory gets what the settings name.
 pub fn settings(name: &str, dir: &Path, network: &Network) -> String {
     let tokens = dir.join("tokens");
     fs::write(&tokens, TOKENS).expect("a file of tokens");
@@ -33,7 +33,7 @@ fn place() -> PathBuf {
 
 /// The names of all files with which the program serves logins.
 pub fn all_that_start() -> Vec<String> {
-    let files = fs::read_dir(place()).expect("settings files");
+    let files = fs::read_dir(place()).expect("configuration files");
     let names = files.map(|it| it.expect("a file").file_name().into_string().expect("text"));
     // All at a time: a start mostly waits.
     let threads: Vec<_> = names

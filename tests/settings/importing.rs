@@ -236,7 +236,7 @@ fn numbers_lose_their_leading_zeros() {
     assert!(imported.toml.parse::<toml::Table>().is_ok());
 }
 
-/// What the settings file says of one key; empty when nothing.
+/// What the configuration file says of one key; empty when nothing.
 fn value(imported: &Imported, key: &str) -> String {
     let table: toml::Table = imported.toml.parse().unwrap();
     table.get(key).map(|it| it.to_string()).unwrap_or_default()

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::support::Lab;
 
-/// Parts of settings files, to be put together at random.
+/// Parts of configuration files, to be put together at random.
 const TOML: &[&str] = &[
     "director_servers",
     "director_mail_servers",

@@ -15,7 +15,7 @@ pub(super) enum Code {
     Temporary = 75,
     /// The other side speaks something else: EX_PROTOCOL.
     Protocol = 76,
-    /// The settings file is wrong: EX_CONFIG.
+    /// The configuration file is wrong: EX_CONFIG.
     Settings = 78,
 }
 

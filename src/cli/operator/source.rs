@@ -1,5 +1,5 @@
-//! What the options of every command and the settings say of the director. The settings are read only when something of
-//! them is needed.
+//! What the options of every command and the settings say of the director. The configuration is read only when
+//! something of them is needed.
 
 use std::cell::OnceCell;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -12,7 +12,7 @@
 //! | `listening` | gives listeners to the threads that accept from them |
 //! | `default_admin` | the admin socket of a proxy without an admin listener |
 //! | `elsewhere` | work that blocks, on a thread of its own |
-//! | `reload` | the settings are read again |
+//! | `reload` | the configuration is read again |
 //! | `periodic` | expiry, the state for Dovecot's master, the watchdog |
 //! | `predecessor` | logins wait for a process that is still stopping |
 //! | `mail_clients` | mail clients are let go at an orderly end |
@@ -165,7 +165,7 @@ pub struct Control {
     pub reload: Reload,
 }
 
-/// What a reload read from the settings file.
+/// What a reload read from the configuration file.
 pub type Read = Result<Loaded, Vec<Problem>>;
 
 /// See [`Reload::read`].
@@ -174,7 +174,7 @@ pub type ReadAgain = Arc<dyn Fn() -> Read + Send + Sync>;
 /// See [`Reload::apply`].
 pub type Apply = Box<dyn FnMut(Read, &Config) -> Option<Reloaded>>;
 
-/// How the settings are read again.
+/// How the configuration is read again.
 pub struct Reload {
     /// Reads the file. Names of servers are looked up, which may take seconds: called on a thread of
     /// its own.
@@ -201,7 +201,7 @@ struct Shared {
     kept: Vec<Listener>,
     default_admin: Option<DefaultAdmin>,
     stop: Cell<bool>,
-    /// How often the settings were read again.
+    /// How often the configuration was read again.
     reloads: Cell<u64>,
     /// What this process was told while it could do nothing about it.
     put_off: RefCell<VecDeque<Notice>>,

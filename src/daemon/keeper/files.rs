@@ -1,6 +1,6 @@
-//! Files that the main process may ask for: certificates and keys, which the user who runs often may not read. Which ones
-//! is said at the start, and later by the settings file if root alone can change that. So nobody who has become that user
-//! can ask for others.
+//! Files that the main process may ask for: certificates and keys, which the user who runs often may not read. Which
+//! ones is said at the start, and later by the configuration file if root alone can change that. So nobody who has
+//! become that user can ask for others.
 
 use std::fs::File;
 use std::io::{self, Seek as _, Write as _};

@@ -1,16 +1,16 @@
 //! What the two processes say to each other: one packet each.
 //!
-//! To the keeper, once: the listeners as TOML; then, if systemd has kept sockets, their names with a blank between them,
-//! and their descriptors; then the files of certificates and the settings file as TOML. From it: `made INDEX` with a
-//! descriptor, `problem INDEX CLASS TEXT`, `done`.
+//! To the keeper, once: the listeners as TOML; then, if systemd has kept sockets, their names with a blank between
+//! them, and their descriptors; then the files of certificates and the configuration file as TOML. From it: `made
+//! INDEX` with a descriptor, `problem INDEX CLASS TEXT`, `done`.
 //!
-//! Later `files` or `new files` asks for what is in the files, and the answer is `files` with a descriptor. `settings` has the
-//! keeper look which files the settings name by then. A keeper that does not know a word is silent, and none says anything
-//! unasked: either process may be older than the other.
+//! Later `files` or `new files` asks for what is in the files, and the answer is `files` with a descriptor. `settings`
+//! has the keeper look which files the settings name by then. A keeper that does not know a word is silent, and none
+//! says anything unasked: either process may be older than the other.
 //!
-//! `change`, LF and the listeners as TOML, with a socket, asks for another list. The answer comes at that socket: `done`,
-//! with a `problem` before it if the keeper refuses. `commit` there puts the list in force, and is answered as the first
-//! list was. A keeper that does not know `change` closes the socket.
+//! `change`, LF and the listeners as TOML, with a socket, asks for another list. The answer comes at that socket:
+//! `done`, with a `problem` before it if the keeper refuses. `commit` there puts the list in force, and is answered as
+//! the first list was. A keeper that does not know `change` closes the socket.
 //!
 //! The codec is public only for tests/fuzz, which is a crate of its own: anyone who may become the main
 //! process's user can speak to the keeper, so that no bytes at all may make either side panic.

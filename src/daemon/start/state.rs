@@ -18,7 +18,7 @@ use homing_proxy::config::{own_certificate_file, tls_list};
 use homing_settings::Config;
 use homing_wire::health::MarkLine;
 
-/// Differences from the settings file that are logged one by one.
+/// Differences from the configuration file that are logged one by one.
 const DIFFERENCES: usize = 20;
 
 /// What the file had at the start.
@@ -186,7 +186,7 @@ fn tell(settings: &Config, saved: &Saved) {
     }
 }
 
-/// Says in what the backends are not those of the settings file; removed ones are returned, and when that was,
+/// Says in what the backends are not those of the configuration file; removed ones are returned, and when that was,
 /// if it is known.
 pub(super) fn differences(
     settings: &Config,

@@ -170,7 +170,7 @@ impl Jobs {
         self.begin_reading();
     }
 
-    /// The settings were read; returns for whom.
+    /// The configuration was read; returns for whom.
     pub(super) fn settings_are_read(&mut self) -> Vec<Ticket> {
         let done = std::mem::take(&mut self.reading);
         self.begin_reading();

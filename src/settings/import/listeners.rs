@@ -10,7 +10,7 @@ use crate::address::parse_address;
 use crate::listener::DEFAULT_MODE;
 use crate::{ListenerKind, Transport};
 
-/// A listener of the new settings file.
+/// A listener of the new configuration file.
 pub(super) struct Found {
     pub(super) kind: ListenerKind,
     /// What it was in Dovecot, e.g. `unix_listener login/director`.

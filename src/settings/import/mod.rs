@@ -1,4 +1,4 @@
-//! From a configuration of Dovecot, with a director or with login processes, to a settings file
+//! From a configuration of Dovecot, with a director or with login processes, to a configuration file
 //! (docs/protocol/configuration.md, import).
 //!
 //! | module | what it is about |
@@ -8,7 +8,7 @@
 //! | `login`, `ports` | Dovecot's login processes, and their ports |
 //! | `routed` | its services lmtp, doveadm and quota-status |
 //! | `certificates` | which certificates they show |
-//! | `write` | writes the settings file |
+//! | `write` | writes the configuration file |
 
 mod certificates;
 mod conf;
@@ -31,10 +31,10 @@ use super::table::Spec;
 use super::text_file;
 use conf::{Conf, Section, Set};
 
-/// A settings file made from Dovecot's configuration.
+/// A configuration file made from Dovecot's configuration.
 #[derive(Clone, Debug)]
 pub struct Imported {
-    /// The settings file, with the notes as comments on top.
+    /// The configuration file, with the notes as comments on top.
     pub toml: String,
     /// What the operator should know, in the order of reading.
     pub notes: Vec<Note>,
@@ -270,7 +270,7 @@ impl Import<'_> {
         wrong.is_none()
     }
 
-    /// Writes a valid value into the settings file.
+    /// Writes a valid value into the configuration file.
     fn carry(&mut self, spec: &Spec, value: &str) {
         let written = match (spec.kind, kinds::parse_number(spec.kind, value)) {
             (Kind::List, _) => write::list(value),

@@ -1,4 +1,4 @@
-//! Writes the settings file of an import.
+//! Writes the configuration file of an import.
 
 use std::fmt::Write;
 

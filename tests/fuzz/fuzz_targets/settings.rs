@@ -1,4 +1,4 @@
-//! Any text as a settings file: settings, or at least one problem that can be printed.
+//! Any text as a configuration file: settings, or at least one problem that can be printed.
 
 #![no_main]
 

@@ -202,7 +202,7 @@ impl Director {
         matches!(self.running, Running::Service(..))
     }
 
-    /// Homing's settings file.
+    /// Homing's configuration file.
     pub fn settings(&self) -> PathBuf {
         self.site.join(format!("{}.toml", self.spec.name))
     }

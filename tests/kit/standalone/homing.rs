@@ -64,7 +64,7 @@ impl Site {
         self
     }
 
-    /// Adds to the end of the settings file.
+    /// Adds to the end of the configuration file.
     pub fn append(mut self, text: &str) -> Site {
         self.more.push_str(text);
         self
@@ -78,7 +78,7 @@ impl Site {
         self.path("homing.toml")
     }
 
-    /// The settings file's text, with each listener that is for Dovecot.
+    /// The configuration file's text, with each listener that is for Dovecot.
     pub fn text(&self) -> String {
         let mut text = String::new();
         for (key, value) in &self.settings {
