@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd, RawFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -266,6 +266,10 @@ impl Driver for MemoryDriver {
 
     fn buffered(&self, _: Sock) -> usize {
         0
+    }
+
+    fn ring(&self) -> Option<RawFd> {
+        None
     }
 
     fn is_write_closed(&self, _: Sock) -> bool {

@@ -13,6 +13,7 @@
 //! | [`response`] | what a director answers, as a value and as lines |
 //! | [`ring_report`] | what all directors say to one question |
 //! | [`homes`] | suspensions, and what all directors say about the homes of users |
+//! | [`sandbox`] | which layers of the sandbox are in force |
 //! | [`rows`] | the rows of lists |
 //! | [`session_count`] | sessions that a command is about to end |
 //! | [`last_order`] | who changed a backend last |
@@ -44,6 +45,7 @@ pub mod requests;
 pub mod response;
 pub mod ring_report;
 pub mod rows;
+pub mod sandbox;
 pub mod session;
 pub mod session_count;
 pub mod shares;

@@ -13,6 +13,7 @@ use serde_json::Value;
 use crate::homes::{ChangeSuspension, HomesReport, ListSuspensions, RingHomes, Suspensions};
 use crate::http::routes::{CURSOR, LIMIT, Method, Route};
 use crate::ring_report::RingReport;
+use crate::sandbox::{Sandbox, ShowSandbox};
 use crate::user_tag::{FindTag, UserTag};
 use homing_wire::admin::{BanRow, Network};
 
@@ -89,6 +90,8 @@ requests! {
         "Closes the mail listeners of this proxy. Lookups and the ring go on.";
     Join -> Completed: Post "/api/v1/join",
         "Opens the mail listeners of this proxy again.";
+    ShowSandbox -> Sandbox: Get "/api/v1/sandbox",
+        "The layers of the sandbox that are in force in this process, and why the others are not.";
     ShowUserMap -> UserMapStatus: Get "/api/v1/user-map",
         "The user map that is in force at this director, and why a newer one was refused.";
     ReloadUserMap -> UserMapStatus: Post "/api/v1/user-map/reload",

@@ -41,6 +41,11 @@ impl Findings {
 pub(super) fn audit(config: &Config, file: &Path) -> Vec<Finding> {
     let mut findings = Findings::default();
     of_user(config, &mut findings);
+    findings.add(
+        !config.sandbox,
+        "the sandbox is off: threads that read from the network may open files and run programs",
+        "sandbox = true",
+    );
     of_ring(config, &mut findings);
     for listener in &config.listeners {
         of_listener(listener, config, &mut findings);

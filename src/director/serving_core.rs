@@ -18,6 +18,7 @@ use homing_net::acceptor::Early;
 use homing_net::driver::{Event, quiesce, take_turns};
 use homing_net::io::wait;
 use homing_net::refusal;
+use homing_net::sandbox::{self, Files};
 use homing_relay::Relay;
 use homing_relay::login_process::Role;
 
@@ -43,7 +44,8 @@ struct Server {
 }
 
 /// Serves until told to stop.
-pub fn serve(core: usize, cores: Arc<Cores>, relay: Relay) {
+pub fn serve(core: usize, cores: Arc<Cores>, mut relay: Relay) {
+    sandbox::confine(Files::None, relay.io().ring());
     let mut server = Server {
         core,
         cores,

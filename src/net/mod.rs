@@ -5,6 +5,7 @@
 //! | [`clock`], [`wake`], [`mailbox`] | time, and messages between threads |
 //! | [`process_channel`], [`descriptors`] | frames and descriptors between processes |
 //! | [`threads`], [`spread`] | starts threads on their CPUs; spreads connections over them |
+//! | [`sandbox`] | confines threads |
 //! | [`random`], [`wiping_allocator`], `say` | single calls of the system, and the log |
 //! | [`io`], [`tcp`] | single calls on descriptors; the kernel's side of a TCP connection |
 //! | [`driver`] | tells a state machine what happens to its sockets, by io_uring or epoll |
@@ -36,6 +37,7 @@ pub mod pem;
 pub mod process_channel;
 pub mod random;
 mod records;
+pub mod sandbox;
 pub mod spread;
 mod stream;
 pub mod tcp;

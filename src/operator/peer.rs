@@ -3,11 +3,18 @@
 use std::fs::{File, read_to_string};
 use std::io::Read;
 
+use homing_net::sandbox;
+
 /// So much of the list of users is read, in bytes.
 const PASSWD_MAX: u64 = 1 << 20;
 
 /// A process and its user in words. Names are those of /etc/passwd: a directory service that hangs must hold nothing up.
 pub fn on_path(pid: i32, uid: u32) -> String {
+    let named = sandbox::run_unconfined(move || with_names(pid, uid));
+    named.unwrap_or_else(|_| describe(pid, uid, None, ""))
+}
+
+fn with_names(pid: i32, uid: u32) -> String {
     // Whom `sudo` and `su` hide: the user of the login; the highest number says that there was none.
     let login = read_to_string(format!("/proc/{pid}/loginuid")).ok();
     let login = login.and_then(|text| text.trim().parse().ok());

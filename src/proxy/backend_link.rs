@@ -176,7 +176,8 @@ impl BackendLink {
     /// # Errors
     /// As [`BackendLink::of`].
     pub(super) fn again(&self) -> Result<BackendLink, SetupError> {
-        BackendLink::of(&self.config)
+        let config = self.config.clone();
+        SetupError::unconfined(move || BackendLink::of(&config))
     }
 
     /// `header` if backends expect one.

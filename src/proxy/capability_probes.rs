@@ -30,6 +30,7 @@ use super::upstream::{InquiryResult, ProxyHeader, UpstreamError, inquire_all};
 use crate::certificate_files::Mark;
 use homing_core::Mono;
 use homing_core::snapshot::BackendView;
+use homing_net::sandbox::{self, Files};
 use homing_net::threads::{self, Cpus};
 use homing_net::{TlsPeer, clock};
 use homing_user_table::{SnapshotCache, UserTable};
@@ -124,6 +125,8 @@ struct Worker {
 
 impl Worker {
     fn work(mut self, stopped: &Receiver<()>) {
+        // It looks for changes in directories of CA certificates.
+        sandbox::confine(Files::Listings, None);
         self.look_first();
         let mut refused_for_clients = Vec::new();
         loop {
@@ -136,7 +139,7 @@ impl Worker {
             self.look(stopped);
             self.utf8
                 .look(&self.listeners, self.snapshot.load(), FIRST_TIMEOUTS[0]);
-            self.secured.save(clock::mono());
+            self.secured.save_unconfined(clock::mono());
             if stopped.recv_timeout(BACKEND_SCAN_INTERVAL) != Err(RecvTimeoutError::Timeout) {
                 return;
             }

@@ -228,7 +228,8 @@ pub(super) fn renew(listeners: &Listeners, refused: &mut Vec<Mark>) {
     if marks == old.marks || marks == *refused {
         return;
     }
-    match ClientAuthorities::of(&config) {
+    let own = Arc::clone(&config);
+    match SetupError::unconfined(move || ClientAuthorities::of(&own)) {
         Ok(new) => {
             listeners.change(|services| {
                 // A reload may have been faster.

@@ -15,6 +15,7 @@ use arc_swap::ArcSwap;
 use crossbeam::channel::bounded;
 use homing_core::Mono;
 use homing_mail::dialogue::backend::StartTls;
+use homing_net::sandbox;
 use homing_net::threads::{self, Cpus};
 use homing_settings::{Config, SharedConfig};
 use parking_lot::Mutex;
@@ -121,6 +122,14 @@ impl Secured {
             *retry = now.after(PAUSE).0;
             let file = file.display();
             tracing::warn!("{file}: {error}: after a restart a backend may do without TLS");
+        }
+    }
+
+    /// [`Secured::save`] for a confined thread. Without a thread the list stays unsaved until the next call.
+    pub fn save_unconfined(self: &Arc<Self>, now: Mono) {
+        if self.file.is_some() && self.is_unsaved.load(Ordering::Relaxed) {
+            let this = Arc::clone(self);
+            let _ = sandbox::run_unconfined(move || this.save(now));
         }
     }
 

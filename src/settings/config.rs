@@ -409,6 +409,10 @@ declare_settings! {
     /// has no io_uring at all. io_uring: it does not start without.
     io_driver: IoDriver = "auto", Restart;
 
+    /// Confine the threads that read from the network by Landlock, seccomp and io_uring restrictions, where the kernel
+    /// has them. `homing status --sandbox` shows what is in force.
+    sandbox: bool = "yes", Restart;
+
     /// What is logged: error, warning, info, debug or trace, another level of syslog or Dovecot, or a filter such as
     /// info,homing::wire=debug. An unknown level counts as info.
     log_level: String = "info", Live;

@@ -6,6 +6,8 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use homing_kit::seccomp;
+
 use crate::rig::homing::run;
 use crate::rig::peer::host;
 use crate::rig::{EchoAuth, Homing, Peer, Site, many_descriptors};
@@ -188,44 +190,12 @@ fn a_user_that_is_only_a_number_needs_no_account() {
 
 /// Makes all calls of io_uring fail with `errno` in the process to be started, as containers' default profiles do.
 fn without_io_uring(command: &mut Command, errno: i32) {
-    const LOAD: u16 = (libc::BPF_LD | libc::BPF_W | libc::BPF_ABS) as u16;
-    const EQUAL: u16 = (libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K) as u16;
-    const RETURN: u16 = (libc::BPF_RET | libc::BPF_K) as u16;
-    let op = |code, jt, jf, k| libc::sock_filter { code, jt, jf, k };
-    let filter = [
-        op(LOAD, 0, 0, 0), // the number of the system call
-        op(EQUAL, 2, 0, libc::SYS_io_uring_setup as u32),
-        op(EQUAL, 1, 0, libc::SYS_io_uring_enter as u32),
-        op(EQUAL, 0, 1, libc::SYS_io_uring_register as u32),
-        op(
-            RETURN,
-            0,
-            0,
-            libc::SECCOMP_RET_ERRNO | errno.cast_unsigned(),
-        ),
-        op(RETURN, 0, 0, libc::SECCOMP_RET_ALLOW),
+    let calls = [
+        libc::SYS_io_uring_setup,
+        libc::SYS_io_uring_enter,
+        libc::SYS_io_uring_register,
     ];
-    let install = move || {
-        let program = libc::sock_fprog {
-            len: filter.len() as u16,
-            filter: filter.as_ptr().cast_mut(),
-        };
-        // SAFETY: prctl is async-signal-safe; the program and its filter live until it returns.
-        let done = unsafe {
-            libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
-            libc::prctl(
-                libc::PR_SET_SECCOMP,
-                libc::SECCOMP_MODE_FILTER,
-                &raw const program,
-            )
-        };
-        match done {
-            0 => Ok(()),
-            _ => Err(std::io::Error::last_os_error()),
-        }
-    };
-    // SAFETY: the closure only makes system calls.
-    unsafe { command.pre_exec(install) };
+    seccomp::forbid(command, &calls, seccomp::errno(errno));
 }
 
 #[test]

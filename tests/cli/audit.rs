@@ -114,6 +114,7 @@ fn the_hardened_example_passes_and_each_weak_setting_is_named_with_its_remedy() 
     }
     for (key, value, what) in [
         ("director_ring_tls_required", "false", "without TLS"),
+        ("sandbox", "false", "the sandbox is off"),
         ("mail_backend_tls", "\"none\"", "in clear text"),
         ("mail_backends_without_tls", "\"10.2.0.11\"", "clear text"),
         ("login_plain_networks", "\"10.0.0.0/8\"", "in clear text"),

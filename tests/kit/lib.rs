@@ -15,6 +15,7 @@
 //! | [`child`] | a test that runs itself again, as a child process |
 //! | [`released`] | the records of releases, and the facts that are compared with them |
 //! | [`user_table`] | user tables for unit tests |
+//! | [`seccomp`] | forbids system calls to a process |
 //! | [`base64`] | base64 that does not come from the code under test |
 
 #![allow(
@@ -34,6 +35,7 @@ pub mod imap_backend;
 pub mod networks;
 pub mod nonce_ledger;
 pub mod released;
+pub mod seccomp;
 pub mod socketmap;
 pub mod standalone;
 pub mod tls_client;

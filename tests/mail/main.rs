@@ -43,6 +43,7 @@ mod proxies;
 mod ring_wide;
 mod rings;
 mod routed_tls;
+mod sandbox;
 mod services;
 mod sessions;
 mod socketmap;

@@ -334,7 +334,11 @@ fn m2_m3_a_partial_record_counts_as_a_buffer_and_ends_its_session_after_seven_mi
         ("FAKETIME_TIMESTAMP_FILE", clock.to_str().unwrap()),
         ("FAKETIME_NO_CACHE", "1"),
     ];
-    let rig = Rig::start(|site, _| site.set("cores", "1"), &environment);
+    // Each thread opens that file whenever it reads the clock.
+    let rig = Rig::start(
+        |site, _| site.set("cores", "1").set("sandbox", "false"),
+        &environment,
+    );
     let wait_buffers = |bytes: u32| {
         let line = format!("homing_mail_buffer_bytes {bytes}");
         let is_shown = |it: &str| it.trim_end_matches(".0") == line;

@@ -89,6 +89,9 @@ pub(crate) struct StatusArgs {
     /// director's].
     #[arg(long, value_name = "BY")]
     pub(super) sort: Option<SortBy>,
+    /// Show which layers of the sandbox are in force, in place of the backends.
+    #[arg(long, conflicts_with_all = ["user", "sort"])]
+    pub(super) sandbox: bool,
 }
 
 /// What `status --sort` goes by.

@@ -10,7 +10,7 @@ use super::failure::{Code, Failure, Outcome};
 use super::output::{self, Table, cell, lossy};
 use super::place::addresses;
 use super::source::Common;
-use super::{Done, connect, logins, sessions};
+use super::{Done, connect, logins, sandbox, sessions};
 use homing_api::Response;
 use homing_api::documents::{Backend, state};
 use homing_api::in_service::takes_users;
@@ -61,6 +61,9 @@ pub(super) fn status(args: &StatusArgs, only: Option<IpAddr>) -> Done {
     logins::warn_of_hidden_faults(&mut client);
     if !args.common.json {
         warn_of_failing_checks(&mut client, &hosts);
+    }
+    if only.is_none() && !args.common.json {
+        sandbox::tell(&mut client)?;
     }
     Ok(Outcome::default())
 }

@@ -42,6 +42,7 @@ mod requests;
 mod restore;
 mod ring;
 mod ring_report;
+mod sandbox;
 mod sessions;
 mod source;
 mod suspensions;
@@ -68,6 +69,7 @@ use homing_wire::admin::Command;
 /// Runs one command; its exit status.
 pub(super) fn run(command: &OperatorCommand) -> ExitCode {
     let done = match command {
+        OperatorCommand::Status(args) if args.sandbox => sandbox::status(&args.common),
         OperatorCommand::Status(args) => match args.user() {
             Ok(None) => hosts::status(args, None),
             Ok(Some((user, tag))) => users::status(args, user, tag),

@@ -18,7 +18,7 @@ use homing_director::privileges;
 use homing_director::ring_io::Driver;
 use homing_director::sessions;
 use homing_director::user_map::UserMapLoader;
-use homing_net::random;
+use homing_net::{random, sandbox};
 use homing_operator::http_io;
 use homing_proxy::config::{ProxyFiles, ServiceBuilder};
 use homing_proxy::registry::Registry;
@@ -80,6 +80,10 @@ pub(super) fn direct(
 ) -> Result<(), Refused> {
     // The change of user has reset this to what `fs.suid_dumpable` says.
     privileges::forbid_dumps();
+    if settings.sandbox {
+        let failed = |error| Refused::environment(format!("the sandbox has no thread: {error}"));
+        sandbox::enable().map_err(failed)?;
+    }
     let shared = SharedConfig::new(settings);
     let settings = shared.current();
     let own = Arc::new(Registry::new(shared.clone()));

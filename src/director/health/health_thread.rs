@@ -30,8 +30,10 @@ use homing_net::clock;
 use homing_net::driver::{self, Event, take_turns};
 use homing_net::mailbox::Mailbox;
 use homing_net::random;
+use homing_net::sandbox::{self, Files};
 use homing_net::threads::{self, Cpus};
 use homing_net::wiping_allocator::wipe_freed_memory;
+use homing_proxy::config::SetupError;
 use homing_proxy::upstream::UpstreamError;
 use homing_settings::{Config, HealthCheck};
 use homing_user_table::UserTable;
@@ -175,7 +177,10 @@ impl Worker {
     }
 
     fn load_targets(&mut self) {
-        let load = |check| Target::load(check).map(Arc::new);
+        let load = |check: &HealthCheck| {
+            let check = check.clone();
+            SetupError::unconfined(move || Target::load(&check).map(Arc::new))
+        };
         self.targets = self.config.health_checks.iter().map(load).collect();
         for (check, target) in self.config.health_checks.iter().zip(&self.targets) {
             if let Err(why) = target {
@@ -187,6 +192,7 @@ impl Worker {
     fn work(mut self) {
         // Some checks log in.
         wipe_freed_memory();
+        sandbox::confine(Files::None, self.io.ring());
         let turn = || self.turn().map(|()| !self.left);
         take_turns("check the health of backends", turn);
     }

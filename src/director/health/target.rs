@@ -63,7 +63,8 @@ impl Target {
         let mut known = self.client.as_ref()?.lock();
         // The proxy logs why changed files cannot be used.
         if known.0 != marks
-            && let Ok(new) = client(&self.check)
+            && let check = self.check.clone()
+            && let Ok(new) = SetupError::unconfined(move || client(&check))
         {
             *known = (marks, new);
         }

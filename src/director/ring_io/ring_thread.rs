@@ -31,6 +31,7 @@ use homing_core::users::SHARDS;
 use homing_net::clock;
 use homing_net::driver::{self, Event, take_turns};
 use homing_net::mailbox::Mailbox;
+use homing_net::sandbox::{self, Files};
 use homing_net::threads::cpu_of_ring;
 use homing_proxy::registry::Registry;
 use homing_user_table::notes::Notes;
@@ -175,6 +176,7 @@ impl Service for RingThread {
 }
 
 fn serve(mut ring: RingIo<Driver>) {
+    sandbox::confine(Files::None, ring.io.ring());
     take_turns("serve the director ring", || {
         ring.pause();
         ring.turn(IDLE).map(|_| !ring.left)

@@ -18,7 +18,7 @@ use homing_core::ip_text::ip_text;
 use homing_core::ring::{Flush, FlushResult};
 use homing_net::clock;
 use homing_net::io::read_until;
-use homing_net::threads::{self, Cpus};
+use homing_net::sandbox;
 use homing_settings::FlushUri;
 use homing_wire::script::{Arguments, UnsafeBackendName, arguments, expand, request};
 
@@ -109,7 +109,10 @@ impl Flushes {
             return;
         };
         drop(queue);
-        handle.lock().end();
+        // The caller may send no signal. Without a thread the script ends at its own limit.
+        if let Err(error) = sandbox::run_unconfined(move || handle.lock().end()) {
+            tracing::error!("cannot end a flush script: {error}");
+        }
     }
 }
 
@@ -123,7 +126,7 @@ fn start(queue: &Arc<Mutex<FlushQueue>>, answers: &Answers) {
         let (ticket, key) = (job.ticket, job.flush.key);
         locked.running.insert(ticket, Arc::clone(&handle));
         let (theirs, answer) = (Arc::clone(queue), Arc::clone(answers));
-        let spawned = threads::spawn("flush", Cpus::All, move || {
+        let spawned = sandbox::spawn_unconfined("flush", move || {
             let result = run(job, &handle);
             theirs.lock().running.remove(&ticket);
             answer(Answer::Flush(ticket, key, result));

@@ -23,6 +23,7 @@ use homing_net::clock;
 use homing_net::driver::{self, Event, Sock};
 use homing_net::io::UnixAddress;
 use homing_net::mailbox::Mailbox;
+use homing_net::sandbox::{self, Files};
 use homing_proxy::registry::{LiveSession, Registry};
 use homing_settings::{KickService, SharedConfig};
 
@@ -112,6 +113,7 @@ impl Thread {
         ) {
             tracing::warn!("sessions of users that are moved or kicked cannot be ended: {what}");
         }
+        sandbox::confine(Files::None, self.io.ring());
         while !self.stopped {
             if let Err(error) = self.io.wait(self.longest()) {
                 tracing::error!("cannot wait for kicks: {error}");

@@ -14,6 +14,7 @@ use homing_core::records::RecordKind;
 use homing_mail::name::Rules;
 use homing_mail::user_map::{MapChanges, MovedUser};
 use homing_net::clock;
+use homing_net::sandbox;
 use homing_net::threads::{self, Cpus};
 use homing_proxy::registry::Registry;
 use homing_settings::Config;
@@ -166,7 +167,7 @@ impl UserMapLoader {
                 .install();
             }
         };
-        if let Err(error) = threads::spawn("user-map", Cpus::All, work) {
+        if let Err(error) = sandbox::spawn_unconfined("user-map", work) {
             let _ = self.attempt(None, || {
                 Err(UserMapError::new("reload", RefusalCause::NoThread(error)))
             });

@@ -11,6 +11,7 @@ use super::connection::{SocketmapConnection, SocketmapError, deadline};
 use homing_core::Mono;
 use homing_mail::user_map::{TagFault, socketmap};
 use homing_net::metrics::Counter;
+use homing_net::sandbox::{self, Files};
 use homing_net::threads::{self, Cpus};
 use homing_settings::user_map::SocketmapServer;
 use homing_user_table::homes::{MapFailure, MapResult, UserMap};
@@ -106,6 +107,7 @@ impl UserMap for SocketmapClient {
 impl Shared {
     /// Lookups are taken in order, and none outlasts its deadline. So none waits in the queue beyond its own.
     fn serve(&self, lookups: &Receiver<Lookup>) {
+        sandbox::confine(Files::None, None);
         let mut connection = SocketmapConnection::new(&self.server);
         loop {
             let next = match connection.is_open() {

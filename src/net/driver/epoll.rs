@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd, RawFd};
 use std::time::Duration;
 
 use homing_wire::wiping::Secret;
@@ -487,6 +487,10 @@ impl Driver for EpollDriver {
     fn buffered(&self, sock: Sock) -> usize {
         let out = self.slots[sock.at()].out.as_deref();
         out.map_or(0, Outbox::capacity)
+    }
+
+    fn ring(&self) -> Option<RawFd> {
+        None
     }
 
     fn is_write_closed(&self, sock: Sock) -> bool {

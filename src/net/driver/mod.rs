@@ -17,7 +17,7 @@ mod windowed;
 use std::collections::HashMap;
 use std::io;
 use std::net::{Shutdown, SocketAddr};
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd, RawFd};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -183,6 +183,9 @@ pub trait Driver {
     fn has_room(&self, sock: Sock, most: usize) -> bool {
         self.waiting(sock) < most
     }
+
+    /// The descriptor of its io_uring, which is the only one that a confined thread may enter.
+    fn ring(&self) -> Option<RawFd>;
 
     /// Whether it takes nothing more: the other side is gone.
     fn is_write_closed(&self, sock: Sock) -> bool;

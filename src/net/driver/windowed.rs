@@ -7,7 +7,7 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{BorrowedFd, OwnedFd, RawFd};
 use std::time::Duration;
 
 use homing_wire::time::Mono;
@@ -296,6 +296,10 @@ impl Driver for WindowedDriver {
 
     fn bound(&mut self, most: usize) {
         self.inner.bound(most);
+    }
+
+    fn ring(&self) -> Option<RawFd> {
+        self.inner.ring()
     }
 
     fn is_write_closed(&self, sock: Sock) -> bool {

@@ -16,7 +16,7 @@ mod keys;
 mod rules;
 mod switch;
 #[cfg(debug_assertions)]
-mod test_builds;
+pub(crate) mod test_builds;
 
 use std::ops::{Deref, DerefMut};
 

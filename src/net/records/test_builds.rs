@@ -23,6 +23,11 @@ pub(super) static RECORDS_PER_KEY: LazyLock<u64> = LazyLock::new(|| {
     given.map_or(u64::MAX, |it| it.parse::<u64>().expect("a number").max(2))
 });
 
+/// Opens the ledger, which a confined thread cannot do.
+pub(crate) fn open_ledger() {
+    LazyLock::force(&LEDGER);
+}
+
 /// Appends the SHA-256 of both with one write, so entries of several processes do not mix.
 pub(super) fn note(key: &[u8], nonce: &[u8]) {
     if let Some(mut file) = LEDGER.as_ref() {

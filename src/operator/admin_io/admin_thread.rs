@@ -20,6 +20,7 @@ use homing_director::listener::{BoundListener, Gate, Service};
 use homing_director::pause::{PauseRequest, Paused, pause};
 use homing_net::driver::{Event, quiesce, take_turns};
 use homing_net::mailbox::Mailbox;
+use homing_net::sandbox::{self, Files};
 use homing_net::threads::{self, Cpus};
 use homing_wire::admin::Command;
 use homing_wire::admin::histograms::HistogramRow;
@@ -92,6 +93,7 @@ impl AdminThread {
         let spawn = move || {
             let mut admin = AdminIo::new(setup, own)?;
             threads::spawn("admin", Cpus::All, move || {
+                sandbox::confine(Files::None, admin.io.ring());
                 let turn = || admin.turn().map(|()| !admin.left);
                 take_turns("serve the admin listeners", turn);
             })

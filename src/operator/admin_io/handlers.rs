@@ -9,8 +9,10 @@ use homing_api::requests::{
 };
 use homing_api::ring_report::{MAX_SESSIONS, RingReport};
 use homing_api::rows;
+use homing_api::sandbox::{Sandbox, SandboxLayer, ShowSandbox};
 use homing_core::ring::Input;
 use homing_director::messages::ring;
+use homing_net::sandbox;
 use homing_proxy::registry::ListPosition;
 use homing_wire::admin::{MailSessionRow, Presence, Reply, User};
 use homing_wire::ring::DirectorId;
@@ -67,6 +69,18 @@ impl Handle<Leave> for Handlers<'_> {
 impl Handle<Join> for Handlers<'_> {
     fn handle(&self, _: Join) -> Result<Completed, ApiError> {
         self.change_listeners(Presence::Join)
+    }
+}
+
+impl Handle<ShowSandbox> for Handlers<'_> {
+    fn handle(&self, _: ShowSandbox) -> Result<Sandbox, ApiError> {
+        let layers = sandbox::layers().map(|(layer, failure)| SandboxLayer {
+            layer: layer.name().to_owned(),
+            in_force: failure.is_none(),
+            why: failure.map(ToString::to_string),
+        });
+        let layers = layers.collect();
+        Ok(Sandbox { layers })
     }
 }
 

@@ -13,6 +13,7 @@ use homing_api::{SessionCount, Uncounted, UserList, Whose, rows};
 use homing_core::ring::Ticket;
 use homing_net::clock;
 use homing_net::mailbox::Mailbox;
+use homing_net::sandbox;
 use homing_net::threads::{self, Cpus};
 use homing_user_table::UserTable;
 
@@ -184,7 +185,7 @@ impl Jobs {
         self.reading = std::mem::take(&mut self.readers_waiting);
         let configured = Arc::clone(&self.configured);
         self.begin("admin-names", Message::Configured(None), move || {
-            Message::Configured(configured())
+            Message::Configured(sandbox::run_unconfined(move || configured()).ok().flatten())
         });
     }
 

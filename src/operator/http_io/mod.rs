@@ -62,6 +62,7 @@ use homing_core::log_limit::LogLimit;
 use homing_core::stats::Stats;
 use homing_director::listener::{BoundListener, Gate, Service};
 use homing_net::clock;
+use homing_net::sandbox::{self, Files};
 use homing_net::threads::{self, Cpus};
 
 /// Threads for what waits or takes long: counts of cores, walks through the user table.
@@ -143,6 +144,8 @@ impl HttpThread {
                 .thread_name("http-work")
                 .build()?;
             threads::spawn("http", Cpus::All, move || {
+                // For the metrics of the process.
+                sandbox::confine(Files::Read("/proc".as_ref()), None);
                 runtime.block_on(serve(app, receiver));
                 // Requests that still wait for a core or a client are cut off.
                 runtime.shutdown_background();

@@ -7,7 +7,7 @@ use nix::unistd::{SysconfVar, sysconf};
 use parking_lot::Mutex;
 
 use homing_core::{Mono, Wall};
-use homing_net::{clock, driver};
+use homing_net::{clock, driver, sandbox};
 use homing_wire::metrics::{Exposition, Kind};
 
 const FD_DIRECTORY: &str = "/proc/self/fd";
@@ -89,6 +89,10 @@ pub(super) fn write_metrics(
     out.samples("core", cores.map(|core| (core, cpu_of(core, &threads))));
     let help = "1: the process has io_uring; 0: the kernel, a container or io_driver denies it, and epoll serves.";
     out.gauge("homing_io_uring", help, driver::serves_by_io_uring());
+    let help = "1: this layer of the sandbox confines the threads that read from the network.";
+    out.family("homing_sandbox", Kind::Gauge, help);
+    let layers = sandbox::layers().map(|(layer, failure)| (layer.name(), failure.is_none()));
+    out.samples("layer", layers);
     let help = "Start time of the process, in seconds since 1970.";
     out.gauge("process_start_time_seconds", help, started.0);
     let help = "Memory in use.";

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use homing_mail::Secret;
 use homing_net::mailbox::Mailbox;
+use homing_net::sandbox;
 use homing_wire::takeover::MailboxQuestion;
 
 use crate::config::Service;
@@ -120,7 +121,9 @@ pub(crate) fn crash_point(step: &str) {
     {
         let mut passed = PASSED.lock();
         *passed += 1;
-        if count.parse() == Ok(*passed) && std::fs::remove_file(file).is_ok() {
+        let file = file.to_owned();
+        let remove = move || std::fs::remove_file(file).is_ok();
+        if count.parse() == Ok(*passed) && sandbox::run_unconfined(remove).unwrap_or(false) {
             let _ = nix::sys::signal::raise(nix::sys::signal::SIGKILL);
         }
     }

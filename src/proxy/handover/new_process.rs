@@ -11,6 +11,7 @@ use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
 use homing_net::clock;
 use homing_net::process_channel::{Channel, ChannelError, Frame};
+use homing_net::sandbox::{self, Files};
 use homing_wire::takeover::{
     self, Fault, Kind, MailSession, MailboxAnswer, MailboxQuestion, MovedPortion, PlaceAnswer,
     decode, encode,
@@ -100,6 +101,7 @@ impl InheritedSessions {
 
     /// Until the old process has none, or `stop`.
     pub fn look_after(mut self, stop: &AtomicBool) {
+        sandbox::confine(Files::None, None);
         while !stop.load(Ordering::Relaxed) {
             match self.turn() {
                 Ok(()) => {}

@@ -2,20 +2,22 @@
 //!
 //! The files have no name, so nothing is left of them after a crash. They are never synced: the client keeps its copy
 //! until a backend has answered.
+//!
+//! The thread is confined to one directory for good. When `lmtp_spool_dir` names another, a new thread takes over.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crossbeam::channel::{Receiver, Sender, unbounded};
+use crossbeam::channel::{Receiver, Sender, bounded, unbounded};
 use homing_mail::routed::{RoutedProtocol, SpoolError, UpstreamId};
-use homing_net::threads::{self, Cpus};
+use homing_net::sandbox::{self, Files};
 use homing_settings::Config;
 
 use crate::link::{CommandQueue, ThreadCommand, ThreadLink};
@@ -78,10 +80,13 @@ impl SpoolFiles {
             Some(jobs) => jobs,
             none => {
                 let ((jobs, queue), results) = (unbounded(), Arc::clone(&link.commands));
-                let abandoned = Arc::clone(&self.abandoned);
-                let spawned = threads::spawn("mail-spool", Cpus::All, move || {
-                    work(&queue, &results, &abandoned)
-                });
+                let spooler = Spooler {
+                    queue,
+                    results,
+                    abandoned: Arc::clone(&self.abandoned),
+                    files: HashMap::new(),
+                };
+                let spawned = sandbox::spawn_unconfined("mail-spool", move || spooler.work(None));
                 spawned.map_err(|error| failed(&error))?;
                 none.insert(jobs)
             }
@@ -112,13 +117,66 @@ pub(crate) fn check_spool_dir(config: &Config) {
     }
 }
 
-fn work(queue: &Receiver<(Owner, Job)>, results: &CommandQueue, abandoned: &AtomicUsize) {
-    let mut files: HashMap<u64, File> = HashMap::new();
-    for ((client, message), job) in queue {
+/// What a spool thread leaves to the next one.
+struct Spooler {
+    queue: Receiver<(Owner, Job)>,
+    results: CommandQueue,
+    abandoned: Arc<AtomicUsize>,
+    files: HashMap<u64, File>,
+}
+
+/// Device and inode, by which Landlock knows a directory. `None`: it is not there.
+fn identity(directory: &Path) -> Option<(u64, u64)> {
+    let about = directory.metadata().ok()?;
+    Some((about.dev(), about.ino()))
+}
+
+impl Spooler {
+    /// Confines the thread to the directory of the first job, and does jobs until one needs another directory.
+    fn work(mut self, first: Option<(Owner, Job)>) {
+        let mut own = None;
+        for (owner, job) in first.into_iter().chain(self.queue.clone()) {
+            if let Job::Write(config, _) = &job
+                && !self.files.contains_key(&owner.1)
+            {
+                let needed = identity(&config.lmtp_spool_dir);
+                if own.is_none() {
+                    sandbox::confine(Files::Spool(&config.lmtp_spool_dir), None);
+                }
+                if *own.get_or_insert(needed) != needed {
+                    match self.hand_over((owner, job)) {
+                        Some(kept) => self = kept,
+                        None => return,
+                    }
+                    continue;
+                }
+            }
+            self.carry_out(owner, job);
+        }
+    }
+
+    /// Leaves this job and all later ones to a new thread. Without one the job fails, and the spooler comes back.
+    fn hand_over(mut self, (owner, job): (Owner, Job)) -> Option<Spooler> {
+        let (sender, handed) = bounded(1);
+        let take_over = move || {
+            handed
+                .recv()
+                .map(|(spooler, job)| Spooler::work(spooler, job))
+        };
+        if sandbox::spawn_unconfined("mail-spool", take_over).is_err() {
+            self.carry_out(owner, job);
+            return Some(self);
+        }
+        // The new thread waits for it.
+        let _ = sender.send((self, Some((owner, job))));
+        None
+    }
+
+    fn carry_out(&mut self, (client, message): Owner, job: Job) {
         let done = match job {
             Job::Write(config, pieces) => {
                 let directory = &config.lmtp_spool_dir;
-                let written = append(files.entry(message), directory, &pieces);
+                let written = append(self.files.entry(message), directory, &pieces);
                 Done::Written(written.map_err(|error| {
                     SpoolError::File(format!(
                         "cannot write to lmtp_spool_dir {}: {error}",
@@ -128,19 +186,22 @@ fn work(queue: &Receiver<(Owner, Job)>, results: &CommandQueue, abandoned: &Atom
             }
             Job::Read(id, offset, length) => {
                 let mut piece = vec![0; length];
-                let file = files.get(&message).ok_or(io::ErrorKind::NotFound.into());
+                let file = self
+                    .files
+                    .get(&message)
+                    .ok_or(io::ErrorKind::NotFound.into());
                 let read = file.and_then(|file| file.read_exact_at(&mut piece, offset));
                 let failed =
                     |error| SpoolError::File(format!("cannot read from lmtp_spool_dir: {error}"));
                 Done::Read(id, read.map(|()| piece).map_err(failed))
             }
             Job::Close(unwritten) => {
-                abandoned.fetch_sub(unwritten, Relaxed);
-                files.remove(&message);
-                continue;
+                self.abandoned.fetch_sub(unwritten, Relaxed);
+                self.files.remove(&message);
+                return;
             }
         };
-        results.send(ThreadCommand::Spooled(Spooled {
+        self.results.send(ThreadCommand::Spooled(Spooled {
             client,
             message,
             done,

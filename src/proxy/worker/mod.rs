@@ -47,6 +47,7 @@ use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
 use homing_net::clock;
 use homing_net::driver::{self, Event, WindowedDriver};
+use homing_net::sandbox::{self, Files};
 use homing_net::wiping_allocator::wipe_freed_memory;
 use moving::Departures;
 use sweep::Sweep;
@@ -165,6 +166,7 @@ impl Worker {
 
     pub fn work(mut self) {
         wipe_freed_memory();
+        sandbox::confine(Files::None, self.thread.io.ring());
         self.resize_budget();
         while !self.left {
             if let Err(error) = self.turn() {

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
 use std::mem::take;
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::time::Duration;
 
 use homing_wire::wiping::Secret;
@@ -32,8 +32,8 @@ use super::outbox::Outbox;
 use super::pipe::Pipe;
 use super::slot::{Listener, Operation, Sending, Slot};
 use super::{Detached, Dials, Driver, Event, MOST_WAITING, Sock, hang_up, too_late, unread};
-use crate::clock;
 use crate::wiping_allocator::make_slot;
+use crate::{clock, sandbox};
 use homing_wire::time::Mono;
 use receives::Early;
 
@@ -106,6 +106,7 @@ impl UringDriver {
             .setup_cqsize(COMPLETIONS)
             .build(ENTRIES)?;
         let buffers = Buffers::new(&ring)?;
+        sandbox::restrict_ring(&ring);
         Ok(UringDriver {
             ring,
             buffers,
@@ -521,10 +522,16 @@ impl Driver for UringDriver {
         }
     }
 
+    fn ring(&self) -> Option<RawFd> {
+        Some(self.ring.as_raw_fd())
+    }
+
     fn wait(&mut self, longest: Duration) -> io::Result<()> {
         if !self.enabled {
             self.ring.submitter().register_enable_rings()?;
             self.enabled = true;
+            #[cfg(debug_assertions)]
+            sandbox::test_builds::try_operation(&mut self.ring);
         }
         self.buffers.publish();
         self.receive_all();

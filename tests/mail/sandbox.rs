@@ -1,0 +1,195 @@
+//! The sandbox of a real process: what its threads can no longer do, and what the status says. Needs a kernel with
+//! Landlock.
+
+use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use homing_kit::seccomp;
+use nix::sys::signal::Signal;
+
+use crate::line::Line;
+use crate::lmtp_backend::{Tier, deliver};
+use crate::rig::{Homing, Site, wait_until};
+use crate::stage::{http, order};
+
+const MESSAGE: &[u8] = b"Subject: hello\r\n\r\nhello\r\n";
+
+/// A proxy that writes every message to the spool, and has threads for Dovecot's login processes.
+fn site() -> (Tier, Site) {
+    let (tier, site) = Tier::new(1);
+    let login = site.path("login-socket");
+    let listener = format!("[[listener]]\ntype = \"login\"\npath = {login:?}\n");
+    (tier, site.set("lmtp_spool_memory", "0").append(&listener))
+}
+
+/// The command of a test build whose threads try what the sandbox forbids.
+fn probing(site: &Site) -> Command {
+    site.write();
+    let mut command = site.command();
+    command.env("HOMING_SANDBOX_PROBE", "1");
+    command
+}
+
+fn has_io_uring() -> bool {
+    homing::daemon::preflight::io_uring().is_ok()
+}
+
+/// Waits for this try of a thread, and returns the name of its error, or `ok`.
+fn result(log: &impl Fn() -> String, thread: &str, what: &str) -> String {
+    let find = || {
+        let log = log();
+        let mut probes = log
+            .lines()
+            .filter_map(|it| it.split_once("sandbox probe: "));
+        probes.find_map(|(_, probe)| {
+            let (name, result) = probe.split_once(&format!(" {what}: "))?;
+            name.starts_with(thread).then(|| result.to_owned())
+        })
+    };
+    wait_until(&format!("{thread} has tried {what}"), || find().is_some());
+    find().unwrap()
+}
+
+/// Each kind of thread that reads from the network; whether it may call `open` at all; whether it has a ring.
+const THREADS: [(&str, bool, bool); 10] = [
+    ("mail-0", false, true),
+    ("mail-1", false, true),
+    ("serve-0", false, true),
+    ("ring-", false, true),
+    ("health", false, true),
+    ("admin", false, true),
+    ("sessions", false, true),
+    ("http", true, false),
+    ("mail-probe", true, false),
+    ("mail-spool", true, false),
+];
+
+/// Whether each layer is in force. The command and the metric must agree.
+fn layers(site: &Site) -> BTreeMap<String, bool> {
+    let (status, said) = order(site, &["status", "--sandbox", "--json"]);
+    assert_eq!(status, 0, "{said}");
+    let (metrics, mut layers) = (http(site, "/metrics"), BTreeMap::new());
+    for row in serde_json::from_str::<Vec<serde_json::Value>>(&said).unwrap() {
+        let (name, in_force) = (row["layer"].as_str().unwrap(), row["in_force"] == true);
+        let sample = format!(
+            "homing_sandbox{{layer=\"{name}\"}} {}.0\n",
+            u8::from(in_force)
+        );
+        assert!(metrics.contains(&sample), "no {sample} in {metrics}");
+        assert_eq!(row["why"].is_null(), in_force, "{said}");
+        layers.insert(name.to_owned(), in_force);
+    }
+    layers
+}
+
+/// The layers of a process in which these are not in force.
+fn all_but(missing: &[&str]) -> BTreeMap<String, bool> {
+    let all = ["no_new_privs", "landlock", "seccomp"].into_iter();
+    let all = all.chain(has_io_uring().then_some("io_uring"));
+    all.map(|it| (it.to_owned(), !missing.contains(&it)))
+        .collect()
+}
+
+#[test]
+fn serving_threads_open_no_file_run_no_program_and_use_no_other_operation() {
+    let (tier, site) = site();
+    let command = probing(&site);
+    let mut line = Line::start_with(site, command);
+    // The second process was started by a confined one.
+    for _ in 0..2 {
+        assert!(deliver(&mut tier.connect(), "ann", MESSAGE).starts_with("250 "));
+        assert_eq!(layers(&line.site), all_but(&[]));
+        let log = || line.log();
+        for (thread, may_open, has_ring) in THREADS {
+            // Landlock says EACCES, and seccomp ENOSYS.
+            let denied = if may_open { "EACCES" } else { "ENOSYS" };
+            assert_eq!(result(&log, thread, "open"), denied, "{thread}");
+            assert_eq!(result(&log, thread, "run"), "ENOSYS", "{thread}");
+            assert_eq!(result(&log, thread, "new-ring"), "ENOSYS", "{thread}");
+            if has_ring && has_io_uring() {
+                assert_eq!(result(&log, thread, "operation"), "EACCES", "{thread}");
+            }
+        }
+        line.upgrade();
+    }
+    let log = line.stop();
+    let is_success = |it: &&str| it.contains("sandbox probe: ") && it.ends_with(": ok");
+    assert_eq!(log.lines().find(is_success), None);
+}
+
+#[test]
+fn without_the_sandbox_the_same_tries_succeed() {
+    let (tier, site) = site();
+    let site = site.set("sandbox", "false");
+    let command = probing(&site);
+    let proxy = Homing::start(site, command);
+    assert!(deliver(&mut tier.connect(), "ann", MESSAGE).starts_with("250 "));
+    for (thread, _, has_ring) in THREADS {
+        let mut tries = vec!["open", "run"];
+        tries.extend(has_io_uring().then_some("new-ring"));
+        tries.extend((has_ring && has_io_uring()).then_some("operation"));
+        for what in tries {
+            assert_eq!(
+                result(&|| proxy.log(), thread, what),
+                "ok",
+                "{thread} {what}"
+            );
+        }
+    }
+    assert!(layers(&proxy.site).values().all(|in_force| !in_force));
+    let (_, table) = order(&proxy.site, &["status", "--sandbox"]);
+    assert!(table.contains("sandbox = false"), "{table}");
+}
+
+#[test]
+fn a_layer_that_an_outer_filter_forbids_is_left_out_and_the_other_holds() {
+    let landlock = [
+        libc::SYS_landlock_create_ruleset,
+        libc::SYS_landlock_add_rule,
+        libc::SYS_landlock_restrict_self,
+    ];
+    for action in [seccomp::errno(libc::EPERM), libc::SECCOMP_RET_KILL_PROCESS] {
+        for (layer, calls, open) in [
+            ("landlock", &landlock[..], "ENOSYS"),
+            ("seccomp", &[libc::SYS_seccomp], "EACCES"),
+        ] {
+            let (tier, site) = site();
+            let mut command = probing(&site);
+            seccomp::forbid(&mut command, calls, action);
+            let mut proxy = Homing::start(site, command);
+            proxy.wait_log(&format!("sandbox: {layer} is not in force: "));
+            assert!(deliver(&mut tier.connect(), "ann", MESSAGE).starts_with("250 "));
+            assert_eq!(layers(&proxy.site), all_but(&[layer]));
+            let log = || proxy.log();
+            assert_eq!(result(&log, "mail-0", "open"), open);
+            assert_ne!(result(&log, "mail-0", "run"), "ok");
+        }
+    }
+}
+
+#[test]
+fn the_spool_follows_a_reload_and_a_directory_that_was_made_anew() {
+    let (tier, site) = site();
+    let make = |path: &std::path::Path| {
+        fs::create_dir(path).unwrap();
+        fs::set_permissions(path, Permissions::from_mode(0o777)).unwrap();
+    };
+    let (first, second) = (site.path("first"), site.path("second"));
+    make(&first);
+    let site = site.set("cores", "1");
+    let mut proxy = site.set("lmtp_spool_dir", &format!("{first:?}")).start();
+    let code = || deliver(&mut tier.connect(), "ann", MESSAGE)[..3].to_owned();
+    assert_eq!(code(), "250");
+    proxy.site.change("lmtp_spool_dir", &format!("{second:?}"));
+    proxy.site.write();
+    proxy.signal(Signal::SIGHUP);
+    proxy.wait_log("reload: done");
+    wait_until("the missing directory is in force", || code() == "452");
+    make(&second);
+    assert_eq!(code(), "250");
+    fs::rename(&second, proxy.site.path("old")).unwrap();
+    make(&second);
+    assert_eq!(code(), "250");
+}
