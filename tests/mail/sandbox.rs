@@ -12,13 +12,13 @@ use nix::sys::signal::Signal;
 use crate::line::Line;
 use crate::lmtp_backend::{Tier, deliver};
 use crate::rig::{Homing, Site, wait_until};
-use crate::stage::{http, order};
+use crate::stage::{give, http, order};
 
 const MESSAGE: &[u8] = b"Subject: hello\r\n\r\nhello\r\n";
 
 /// A proxy that writes every message to the spool, and has threads for Dovecot's login processes.
 fn site() -> (Tier, Site) {
-    let (tier, site) = Tier::new(1);
+    let (tier, site) = Tier::new(2);
     let login = site.path("login-socket");
     let listener = format!("[[listener]]\ntype = \"login\"\npath = {login:?}\n");
     (tier, site.set("lmtp_spool_memory", "0").append(&listener))
@@ -192,4 +192,31 @@ fn the_spool_follows_a_reload_and_a_directory_that_was_made_anew() {
     fs::rename(&second, proxy.site.path("old")).unwrap();
     make(&second);
     assert_eq!(code(), "250");
+}
+
+/// sudo does not work with `no_new_privs`.
+#[test]
+fn a_flush_script_is_as_free_as_the_process_was() {
+    let (tier, site) = site();
+    let (script, told) = (site.path("flush"), site.path("told"));
+    let ask = "/bin/grep -E '^(NoNewPrivs|Seccomp):' /proc/self/status";
+    fs::write(&script, format!("#!/bin/sh\n{ask} > {told:?}\n")).unwrap();
+    fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
+    let site = site.set("director_flush_script", &format!("{script:?}"));
+    let proxy = site.set("director_user_kick_delay", "\"0 s\"").start();
+    assert!(deliver(&mut tier.connect(), "ann", MESSAGE).starts_with("250 "));
+    let other = tier.backends.iter().find(|it| it.saved("ann").is_empty());
+    give(
+        &proxy,
+        &["move", "ann", &other.unwrap().address.ip().to_string()],
+    );
+    let own = Command::new("sh")
+        .args(["-c", ask])
+        .output()
+        .unwrap()
+        .stdout;
+    wait_until("the script has run", || {
+        fs::read(&told).is_ok_and(|it| !it.is_empty())
+    });
+    assert_eq!(fs::read_to_string(&told).unwrap().as_bytes(), own);
 }

@@ -301,6 +301,14 @@ ports() {
     nsenter -t "$init_pid" -n ss -Hltn | awk '{ print $4 }' | sort
 }
 
+# The unit's filter lets all layers through. Needs a kernel with Landlock.
+is_sandboxed() {
+    must in_it homing status --sandbox > "$work/sandbox"
+    for layer in no_new_privs landlock seccomp io_uring; do
+        grep -q "^$layer  *yes" "$work/sandbox" || fail "$layer is not in force: $(cat "$work/sandbox")"
+    done
+}
+
 use_it() {
     must in_it sh -c "$(page -n 's/.*`\(homing example director.toml [^`]*\)`.*/\1/p')"
     configure
@@ -340,6 +348,7 @@ use_it() {
     must in_it grep -q "^CapEff:	0000000000000000" "/proc/$main/status"
     must in_it grep -q "^Seccomp:	2" "/proc/$main/status"
     must in_it grep -q "^NoNewPrivs:	1" "/proc/$main/status"
+    is_sandboxed
     must in_it sh -c "kill -USR1 $main"
     wait_logged homing "users: total="
     exposure=$(in_it systemd-analyze security --no-pager homing.service | sed -n 's/.*exposure level for homing.service: \([0-9.]*\).*/\1/p')
@@ -511,6 +520,7 @@ upgrade_it() {
     before=$(in_it systemctl show -P MainPID homing)
     must in_it systemctl kill --kill-whom=main -s USR2 homing
     wait_for "a takeover" is_another "$before"
+    is_sandboxed
 }
 
 upgrade_released() {
