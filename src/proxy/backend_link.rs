@@ -20,6 +20,7 @@ use crate::tls;
 use crate::upstream::{InquiryRoute, ProxyHeader, UpstreamTls};
 use homing_core::snapshot::Snapshot;
 use homing_mail::check::Route;
+use homing_net::sandbox::run_unconfined;
 use homing_net::trust::certificates;
 use homing_settings::mail::serves_mail;
 use homing_settings::{BackendTls, Config};
@@ -177,7 +178,7 @@ impl BackendLink {
     /// As [`BackendLink::of`].
     pub(super) fn again(&self) -> Result<BackendLink, SetupError> {
         let config = self.config.clone();
-        SetupError::unconfined(move || BackendLink::of(&config))
+        run_unconfined(move || BackendLink::of(&config)).map_err(SetupError::NoThread)?
     }
 
     /// `header` if backends expect one.

@@ -9,6 +9,7 @@ use homing_core::Wall;
 use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_net::crl::CrlFacts;
 use homing_net::key_exchange::{ServerConfigs, all_groups};
+use homing_net::sandbox::run_unconfined;
 use homing_net::trust::read_bytes;
 use homing_net::{clock, pem};
 use homing_settings::{CertificateDemand, Config};
@@ -229,7 +230,8 @@ pub(super) fn renew(listeners: &Listeners, refused: &mut Vec<Mark>) {
         return;
     }
     let own = Arc::clone(&config);
-    match SetupError::unconfined(move || ClientAuthorities::of(&own)) {
+    let read = run_unconfined(move || ClientAuthorities::of(&own));
+    match read.map_err(SetupError::NoThread).flatten() {
         Ok(new) => {
             listeners.change(|services| {
                 // A reload may have been faster.

@@ -34,7 +34,6 @@ use crate::session_limit::{SessionLimit, mail_sessions};
 use homing_net::clock;
 use homing_net::io::UnixAddress;
 use homing_net::key_exchange::ServerConfigs;
-use homing_net::sandbox;
 use homing_settings::mail::serves_mail;
 use homing_settings::{
     CertificateDemand, Config, Haproxy, ListenAddress, Listener, SharedConfig, text_file,
@@ -79,18 +78,6 @@ pub enum SetupError {
     /// There is no thread outside the sandbox.
     #[error("cannot create a thread to read the files: {0}")]
     NoThread(std::io::Error),
-}
-
-impl SetupError {
-    /// Has `read` read its files outside the sandbox, and waits for it.
-    ///
-    /// # Errors
-    /// Those of `read`; out of threads.
-    pub fn unconfined<T: Send + 'static>(
-        read: impl FnOnce() -> Result<T, SetupError> + Send + 'static,
-    ) -> Result<T, SetupError> {
-        sandbox::run_unconfined(read).map_err(SetupError::NoThread)?
-    }
 }
 
 impl SetupError {

@@ -207,6 +207,9 @@ fn no_line_wraps_on_a_terminal(kind: DirectorKind) {
     assert!(lines[1].starts_with(&format!("{last}  ")), "{status}");
     assert!(lines[1].contains("down"), "{status}");
     let wide = terminal("status --wide --sort address");
-    let row = wide.lines().last().expect("a row");
+    let [.., row, "", sandbox] = Vec::from_iter(wide.lines())[..] else {
+        panic!("{wide}");
+    };
     assert!(row.contains(tag) && row.contains(" +00:00"), "{wide}");
+    assert!(sandbox.starts_with("Sandbox: no_new_privs"), "{wide}");
 }

@@ -12,6 +12,7 @@
 //! | `drain` | a backend is emptied gradually |
 //! | `health` | what checks of backends say |
 //! | `logins` | whether everybody can log in |
+//! | `sandbox` | which layers of the sandbox are in force |
 //! | `mail` | sessions of mail clients |
 //! | `ring_report` | `--ring`: a question to all directors |
 //! | `histogram` | how long lookups took |

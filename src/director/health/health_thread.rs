@@ -179,7 +179,8 @@ impl Worker {
     fn load_targets(&mut self) {
         let load = |check: &HealthCheck| {
             let check = check.clone();
-            SetupError::unconfined(move || Target::load(&check).map(Arc::new))
+            let load = move || Target::load(&check).map(Arc::new);
+            sandbox::run_unconfined(load).map_err(SetupError::NoThread)?
         };
         self.targets = self.config.health_checks.iter().map(load).collect();
         for (check, target) in self.config.health_checks.iter().zip(&self.targets) {

@@ -13,6 +13,7 @@ use rustls::client::Resumption;
 use homing_core::Mono;
 use homing_net::clock;
 use homing_net::driver::Driver;
+use homing_net::sandbox::run_unconfined;
 use homing_net::trust::certificates;
 use homing_proxy::certificate_files::{Mark, mark};
 use homing_proxy::config::SetupError;
@@ -64,7 +65,7 @@ impl Target {
         // The proxy logs why changed files cannot be used.
         if known.0 != marks
             && let check = self.check.clone()
-            && let Ok(new) = SetupError::unconfined(move || client(&check))
+            && let Ok(Ok(new)) = run_unconfined(move || client(&check))
         {
             *known = (marks, new);
         }

@@ -9,6 +9,7 @@
 //! | `calls` | seccomp: which system calls it may make |
 //! | `ring` | which operations its io_uring accepts |
 //! | `starter` | starts threads that are not confined |
+//! | `test_builds` | tries what the sandbox forbids, for tests |
 //! | `trial` | finds out whether an outer filter would kill the process for a layer's system calls |
 //!
 //! A layer that the kernel or a container refuses is left out, and [`layers`] says so.
