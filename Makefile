@@ -31,7 +31,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny advisories sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny advisories sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -79,6 +79,12 @@ test-upgrades:
 # A user map of 10 million users: its memory, and logins while it is read.
 test-user-map:
 	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- --nocapture user_map::a_large_map
+
+# Wrong passwords from a million addresses: the memory of the release build. Needs root.
+# With another program: make test-brute-force HOMING=PROGRAM
+test-brute-force:
+	$(if $(HOMING),,$(CARGO) build --release --bin homing)
+	HOMING=$(abspath $(or $(HOMING),target/release/homing)) $(CARGO) test --workspace --test mail -- --nocapture a_million::
 
 # The mail proxy before Cyrus IMAP and Courier, and behind Exim. Needs root.
 # With another program: make test-other-servers HOMING=PROGRAM

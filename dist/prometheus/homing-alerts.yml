@@ -243,6 +243,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no room for new clients: {{ $labels.reason }}"
           description: "limit: too many connections; memory: the buffer budget is used up; wait: the CPU is overloaded."
+      - alert: HomingAccountUnderAttack
+        expr: max by (job) (homing_mail_accounts_under_attack) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Accounts under a brute force attack: {{ $value }}"
+          description: "homing why --attacks lists them. brute_force = slow limits the guesses, and homing ban keeps an address out."
       - alert: HomingMailSessionsMisplaced
         expr: increase(homing_mail_sweep_found_total[10m]) > 0
         labels: {severity: warning}

@@ -14,6 +14,7 @@
 //! | [`ring_report`] | what all directors say to one question |
 //! | [`homes`] | suspensions, and what all directors say about the homes of users |
 //! | [`sandbox`] | which layers of the sandbox are in force |
+//! | [`attacks`] | accounts under a brute force attack |
 //! | [`rows`] | the rows of lists |
 //! | [`session_count`] | sessions that a command is about to end |
 //! | [`last_order`] | who changed a backend last |
@@ -30,6 +31,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod attacks;
 pub mod context;
 pub mod documents;
 pub mod dump;

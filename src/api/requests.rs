@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::attacks::{Attacks, ListAttacks};
 use crate::homes::{ChangeSuspension, HomesReport, ListSuspensions, RingHomes, Suspensions};
 use crate::http::routes::{CURSOR, LIMIT, Method, Route};
 use crate::ring_report::RingReport;
@@ -81,11 +82,13 @@ macro_rules! requests {
 
 requests! {
     ListBans -> Bans: Get "/api/v1/bans" ? [LIMIT, CURSOR],
-        "The networks that are banned at this proxy.";
+        "The networks that are banned in this ring.";
     AddBan -> Completed: Put "/api/v1/bans/{network}",
-        "Bans an address or a network at this proxy, or changes the duration of a ban.";
+        "Bans an address or a network at all proxies of the ring, or changes the duration of a ban.";
     EndBan -> Completed: Delete "/api/v1/bans/{network}",
-        "Ends a ban.";
+        "Ends a ban at all proxies of the ring.";
+    ListAttacks -> Attacks: Get "/api/v1/attacks" ? [USER, LIMIT, CURSOR],
+        "The accounts under a brute force attack, at any proxy of the ring.";
     Leave -> Completed: Post "/api/v1/leave",
         "Closes the mail listeners of this proxy. Lookups and the ring go on.";
     Join -> Completed: Post "/api/v1/join",

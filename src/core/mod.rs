@@ -23,7 +23,8 @@
 //! | [`lookup`] | what an auth reply asks for, and how the answer is written |
 //! | [`parking`] | lookups that must wait |
 //! | [`ring`] | the machine of the director ring |
-//! | [`records`] | suspensions and failovers, which all directors keep |
+//! | [`records`] | suspensions, failovers and bans, which all directors keep |
+//! | [`bans`] | which networks are banned |
 //! | [`suspension`] | the reason of a suspension, and who has given it |
 //! | [`homes`] | what the ring knows of the user maps of its directors |
 //! | [`sessions`] | how sessions are ended |
@@ -42,6 +43,7 @@ use std::fmt;
 pub mod admission;
 pub mod availability;
 pub mod backends;
+pub mod bans;
 pub mod expiry;
 pub mod failures;
 pub mod hash_ring;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::expiry::Expiry;
 use super::hash_ring::HashRing;
 use super::pairs::PairRole;
-use super::{BackendSlot, TagId, UserKey, Wall};
+use super::{BackendSlot, TagId, UserHash, UserKey, Wall};
 use crate::homes::HomesState;
 use crate::records::Records;
 use crate::user_hash::Template;
@@ -227,6 +227,12 @@ impl Snapshot {
     /// How many tags there are, the empty one included.
     pub fn tag_count(&self) -> usize {
         self.tags.len() + 1
+    }
+
+    /// Everything that a user with this hash may be known as: it may have any tag.
+    pub fn keys_of(&self, hash: UserHash) -> impl Iterator<Item = UserKey> + use<> {
+        let tags = u16::try_from(self.tag_count()).unwrap_or(u16::MAX);
+        (0..tags).map(TagId).map(move |tag| UserKey { tag, hash })
     }
 
     /// All directors agree, and the ring is closed.

@@ -11,6 +11,9 @@ pub fn record_text(why: &str, operator: &str) -> String {
 
 /// The parts of [`record_text`].
 pub fn reason_and_operator(record: &Record) -> (&str, &str) {
-    let text = &*record.text;
+    split_text(&record.text)
+}
+
+pub(crate) fn split_text(text: &str) -> (&str, &str) {
     text.rsplit_once(SEPARATOR).unwrap_or((text, ""))
 }

@@ -32,16 +32,16 @@
 //! | [`hello`] | which versions of TLS a client knows |
 //! | [`unnamed_proxy`] | a load balancer that hides all clients |
 //! | [`login_slots`] | who has to go when there are too many connections before their login |
-//! | [`bans`] | whom operators have had turned away |
 //! | [`penalty`] | how late wrong passwords are answered |
+//! | [`attacks`] | which accounts are under a brute force attack |
 //! | [`proxy_protocol`] | how a load balancer names its client |
 //! | [`log`] | the lines that Dovecot's login processes would log |
 
 #![forbid(unsafe_code)]
 
+pub mod attacks;
 pub mod back;
 pub mod backend_dialogue;
-pub mod bans;
 pub mod capability_probe;
 pub mod check;
 mod denial;
@@ -80,6 +80,7 @@ mod text;
 
 pub use homing_wire::wiping::Secret;
 pub use protocol::Protocol;
+pub use text::shown;
 
 /// How a login was answered. The text has no line end.
 #[derive(Clone, Debug, PartialEq, Eq)]

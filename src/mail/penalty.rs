@@ -7,6 +7,9 @@
 //! * a wrong password that comes again, as from a phone that has the old one. Its check tells nobody anything new.
 //!
 //! The lane never depends on whether a password is right: a guess that skipped the queue would be known to be right.
+//!
+//! Wrong passwords at other proxies count too. All proxies may begin a check when a delay ends, so the delays of such
+//! checks add up. The rate of the whole tier is then that of one proxy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -19,8 +22,10 @@ use homing_wire::carry_over::{Bytes, Failure, Generations};
 const DELAYS: [u64; 4] = [2, 4, 8, 15];
 /// A failure counts for this long after its delay.
 const FORGET: Duration = Duration::from_mins(10);
-/// A successful login is remembered for one to two times this: a session in IDLE may last for hours.
-const REMEMBER: Duration = Duration::from_hours(24);
+/// A successful login is remembered for one to two times this: an office is empty for a long weekend.
+const REMEMBER: Duration = Duration::from_hours(4 * 24);
+/// Delays add up to this at most: the turns of 20 proxies.
+const MAX_SUM: Duration = Duration::from_mins(5);
 /// Failures kept for one address: enough for the phones with an old password behind one router.
 const MAX_PER_ADDRESS: usize = 32;
 /// Logins of one lane that are under way at a time: half of the 100 login processes that Dovecot has by default.
@@ -63,8 +68,18 @@ pub struct CheckLimit {
     pub is_penalty: bool,
 }
 
+/// The end of a delay for a check that began at `asked`, behind an earlier delay that ends at `earlier`.
+pub(crate) fn add_delay(earlier: Duration, asked: Duration, delay: Duration) -> Duration {
+    earlier.clamp(asked, asked + MAX_SUM) + delay
+}
+
 /// Makes the young generation the old one when it is full, or its time is over.
-fn age<T: Default>(table: &mut Generations<T>, lifetime: Duration, capacity: usize, now: Duration) {
+pub(crate) fn age<T: Default>(
+    table: &mut Generations<T>,
+    lifetime: Duration,
+    capacity: usize,
+    now: Duration,
+) {
     if now < table.next && table.added < capacity {
         return;
     }
@@ -73,6 +88,19 @@ fn age<T: Default>(table: &mut Generations<T>, lifetime: Duration, capacity: usi
         table.old = T::default();
     }
     (table.added, table.next) = (0, now + lifetime);
+}
+
+/// The list of a key, moved to the young generation, and the count of that generation's additions.
+pub(crate) fn renew<K: Ord + Copy, T>(
+    table: &mut Generations<BTreeMap<K, Vec<T>>>,
+    key: K,
+) -> (&mut Vec<T>, &mut usize) {
+    let list = table.young.entry(key).or_insert_with(|| {
+        let kept = table.old.remove(&key).unwrap_or_default();
+        table.added += kept.len();
+        kept
+    });
+    (list, &mut table.added)
 }
 
 fn convert<T, U>(table: &Generations<T>, convert: impl Fn(&T) -> U) -> Generations<U> {
@@ -140,23 +168,29 @@ impl Penalties {
         Duration::from_secs(DELAYS[0])
     }
 
+    /// Whether this [`Attempt::user`] has lately logged in.
+    pub fn is_known(&self, user: u64) -> bool {
+        self.known.young.contains(&user) || self.known.old.contains(&user)
+    }
+
+    /// Whether an address has a wrong password that still counts.
+    pub fn is_penalised(&self, network: IpAddr, now: Duration) -> bool {
+        self.delays(network, Lane::Address, now).next().is_some()
+    }
+
     /// Where this login waits for its check.
     pub fn lane(&self, attempt: &Attempt) -> Lane {
-        let is_known =
-            |user: &u64| self.known.young.contains(user) || self.known.old.contains(user);
         let mut failures = self.of(attempt.network).iter();
         if attempt.password.is_some() && failures.any(|it| it.password == attempt.password) {
             return Lane::Repeated;
         }
-        attempt
-            .user
-            .filter(is_known)
-            .map_or(Lane::Address, Lane::User)
+        let known = attempt.user.filter(|it| self.is_known(*it));
+        known.map_or(Lane::Address, Lane::User)
     }
 
     /// What applies to a lane now.
     pub fn limit(&self, network: IpAddr, lane: Lane, now: Duration) -> CheckLimit {
-        let is_penalty = self.delays(network, Lane::Address, now).next().is_some();
+        let is_penalty = self.is_penalised(network, now);
         let checks = match lane {
             Lane::Repeated => MAX_REPEATED,
             _ if self.delays(network, lane, now).any(|until| now < until) => 0,
@@ -169,23 +203,48 @@ impl Penalties {
         }
     }
 
-    /// Notes a wrong password whose check began at `asked`. Returns how long after that its answer is due.
-    pub fn refused(&mut self, attempt: &Attempt, asked: Duration) -> Duration {
+    /// Notes a wrong password whose check began at `asked`. `had_turn`: its address was penalised then. Returns how long
+    /// after `asked` its answer is due. `None`: it has come before, and adds no penalty.
+    pub fn refused(
+        &mut self,
+        attempt: &Attempt,
+        asked: Duration,
+        had_turn: bool,
+    ) -> Option<Duration> {
         age(&mut self.failures, FORGET, self.max_failures, asked);
         let lane = self.lane(attempt);
-        let before = self.delays(attempt.network, lane, asked).count();
-        let Generations {
-            young, old, added, ..
-        } = &mut self.failures;
-        let failures = young.entry(attempt.network).or_insert_with(|| {
-            let kept = old.remove(&attempt.network).unwrap_or_default();
-            *added += kept.len();
-            kept
-        });
         if lane == Lane::Repeated {
-            return Penalties::least();
+            renew(&mut self.failures, attempt.network);
+            return None;
         }
+        let before = self.delays(attempt.network, lane, asked).count();
         let delay = Duration::from_secs(DELAYS[before.min(DELAYS.len() - 1)]);
+        self.add_failure(attempt, (asked, delay), had_turn);
+        Some(delay)
+    }
+
+    /// Notes the result of [`Penalties::refused`] at another proxy.
+    pub fn refused_elsewhere(
+        &mut self,
+        attempt: &Attempt,
+        (asked, delay): (Duration, Duration),
+        had_turn: bool,
+    ) {
+        age(&mut self.failures, FORGET, self.max_failures, asked);
+        self.add_failure(attempt, (asked, delay.min(MAX_DELAY)), had_turn);
+    }
+
+    fn add_failure(
+        &mut self,
+        attempt: &Attempt,
+        (asked, delay): (Duration, Duration),
+        had_turn: bool,
+    ) {
+        let earlier = self
+            .delays(attempt.network, self.lane(attempt), asked)
+            .max();
+        let until = add_delay(earlier.filter(|_| had_turn).unwrap_or(asked), asked, delay);
+        let (failures, added) = renew(&mut self.failures, attempt.network);
         // A forgiven failure goes first. Else typing errors at one's own account would push out the guesses at another.
         let forgiven = failures.iter().position(|it| it.until.is_none());
         match failures.len() {
@@ -196,26 +255,32 @@ impl Penalties {
         failures.push(Failure {
             user: attempt.user,
             password: attempt.password,
-            until: Some(asked + delay),
+            until: Some(until),
         });
-        delay
     }
 
-    /// A user has logged in. That forgives the failures of this user, and of no other.
-    pub fn accepted(&mut self, attempt: &Attempt, now: Duration) {
-        let Some(user) = attempt.user else {
-            return;
-        };
+    /// This [`Attempt::user`] has logged in, here or at another proxy.
+    pub fn remember(&mut self, user: u64, now: Duration) {
         age(&mut self.known, REMEMBER, self.max_known, now);
         self.known.added += usize::from(self.known.young.insert(user));
+    }
+
+    /// A user has logged in. That forgives the failures of this user, and of no other. True: there were some.
+    pub fn accepted(&mut self, attempt: &Attempt, now: Duration) -> bool {
+        let Some(user) = attempt.user else {
+            return false;
+        };
+        self.remember(user, now);
         let Generations { young, old, .. } = &mut self.failures;
         let failures = young.get_mut(&attempt.network);
-        if let Some(failures) = failures.or_else(|| old.get_mut(&attempt.network)) {
-            // The password was wrong before it was set.
-            failures.retain(|it| it.password.is_none() || it.password != attempt.password);
-            let own = failures.iter_mut().filter(|it| it.user == attempt.user);
-            own.for_each(|it| it.until = None);
-        }
+        let Some(failures) = failures.or_else(|| old.get_mut(&attempt.network)) else {
+            return false;
+        };
+        let own = failures.iter_mut().filter(|it| it.user == attempt.user);
+        let forgiven = own.filter_map(|it| it.until.take()).count();
+        // The password was wrong before it was set.
+        failures.retain(|it| it.password.is_none() || it.password != attempt.password);
+        forgiven > 0
     }
 
     /// Forgets what is too old. Without this call the hashes would stay until the next login.
@@ -273,6 +338,13 @@ mod tests {
         }
     }
 
+    impl Penalties {
+        fn wrong(&mut self, attempt: &Attempt, asked: Duration) -> Duration {
+            self.refused(attempt, asked, false)
+                .unwrap_or(Penalties::least())
+        }
+    }
+
     fn checks(penalties: &Penalties, attempt: Attempt, now: u64) -> usize {
         let lane = penalties.lane(&attempt);
         penalties.limit(attempt.network, lane, at(now)).checks
@@ -289,7 +361,7 @@ mod tests {
                 network,
                 ..attempt(ANN, password)
             };
-            penalties.refused(&attempt, at(now)).as_secs()
+            penalties.wrong(&attempt, at(now)).as_secs()
         };
         let delays: Vec<u64> = (0..6).map(|now| refused("192.0.2.7", now)).collect();
         assert_eq!(delays, [2, 4, 8, 15, 15, 15]);
@@ -305,7 +377,7 @@ mod tests {
     fn a_penalised_address_gets_one_check_at_a_time() {
         let mut penalties = Penalties::new(100, 100);
         assert_eq!(checks(&penalties, attempt(BEN, 2), 9), MAX_OPEN);
-        penalties.refused(&attempt(ANN, 1), at(10));
+        penalties.wrong(&attempt(ANN, 1), at(10));
         let limits = [11, 12, 611, 612].map(|now| checks(&penalties, attempt(BEN, 2), now));
         assert_eq!(limits, [0, 1, 1, MAX_OPEN]);
     }
@@ -313,10 +385,10 @@ mod tests {
     #[test]
     fn a_login_forgives_only_its_own_user() {
         let mut penalties = Penalties::new(100, 100);
-        penalties.refused(&attempt(ANN, 1), at(0));
-        penalties.refused(&attempt(BEN, 2), at(2));
+        penalties.wrong(&attempt(ANN, 1), at(0));
+        penalties.wrong(&attempt(BEN, 2), at(2));
         penalties.accepted(&attempt(BEN, 3), at(3));
-        assert_eq!(penalties.refused(&attempt(ANN, 4), at(3)), at(4));
+        assert_eq!(penalties.wrong(&attempt(ANN, 4), at(3)), at(4));
         penalties.accepted(&attempt(ANN, 5), at(4));
         assert_eq!(checks(&penalties, attempt(3, 6), 4), MAX_OPEN);
     }
@@ -324,9 +396,9 @@ mod tests {
     #[test]
     fn forgiven_failures_do_not_push_out_those_of_another_user() {
         let mut penalties = Penalties::new(1000, 100);
-        penalties.refused(&attempt(ANN, 1), at(0));
+        penalties.wrong(&attempt(ANN, 1), at(0));
         for typo in 0..2 * MAX_PER_ADDRESS as u32 {
-            penalties.refused(&attempt(BEN, 100 + typo), at(3));
+            penalties.wrong(&attempt(BEN, 100 + typo), at(3));
             penalties.accepted(&attempt(BEN, 2), at(3));
         }
         assert_eq!(checks(&penalties, attempt(ANN, 3), 4), 1);
@@ -336,8 +408,8 @@ mod tests {
     fn hashes_expire_on_a_quiet_proxy() {
         let mut penalties = Penalties::new(100, 100);
         penalties.accepted(&attempt(BEN, 2), at(0));
-        penalties.refused(&attempt(ANN, 1), at(0));
-        let lanes = [599, 600, 1200, 2 * 86_400].map(|now| {
+        penalties.wrong(&attempt(ANN, 1), at(0));
+        let lanes = [599, 600, 1200, 8 * 86_400].map(|now| {
             penalties.expire(at(now));
             [attempt(ANN, 1), attempt(BEN, 2)].map(|it| penalties.lane(&it))
         });
@@ -355,7 +427,7 @@ mod tests {
     fn a_phone_with_the_old_password_adds_no_penalty() {
         let mut penalties = Penalties::new(100, 100);
         for minute in 0..60 {
-            assert_eq!(penalties.refused(&attempt(ANN, 1), at(minute * 60)), at(2));
+            assert_eq!(penalties.wrong(&attempt(ANN, 1), at(minute * 60)), at(2));
             let expected = if minute < 10 { 1 } else { MAX_OPEN };
             assert_eq!(
                 checks(&penalties, attempt(BEN, 2), minute * 60 + 2),
@@ -370,7 +442,7 @@ mod tests {
             password: None,
             ..attempt(BEN, 0)
         };
-        let delays = [3600, 3602].map(|now| penalties.refused(&hidden, at(now)));
+        let delays = [3600, 3602].map(|now| penalties.wrong(&hidden, at(now)));
         assert_eq!(delays, [at(2), at(4)]);
     }
 
@@ -378,14 +450,39 @@ mod tests {
     fn a_known_user_waits_only_for_own_failures() {
         let mut penalties = Penalties::new(100, 100);
         penalties.accepted(&attempt(BEN, 2), at(0));
-        (10..15).for_each(|guess| _ = penalties.refused(&attempt(ANN, guess), at(1)));
+        (10..15).for_each(|guess| _ = penalties.wrong(&attempt(ANN, guess), at(1)));
         assert_eq!(checks(&penalties, attempt(ANN, 1), 2), 0);
         assert_eq!(checks(&penalties, attempt(BEN, 2), 2), 1);
         // Brute force on the known user is limited as any other, and the right password is not told apart.
-        assert_eq!(penalties.refused(&attempt(BEN, 20), at(2)), at(2));
+        assert_eq!(penalties.wrong(&attempt(BEN, 20), at(2)), at(2));
         assert_eq!(checks(&penalties, attempt(BEN, 21), 3), 0);
         assert_eq!(checks(&penalties, attempt(BEN, 2), 3), 0);
-        assert_eq!(penalties.refused(&attempt(BEN, 21), at(4)), at(4));
+        assert_eq!(penalties.wrong(&attempt(BEN, 21), at(4)), at(4));
+    }
+
+    #[test]
+    fn the_delays_of_checks_that_proxies_began_together_add_up() {
+        let mut penalties = Penalties::new(100, 100);
+        let elsewhere = Attempt {
+            password: None,
+            ..attempt(BEN, 0)
+        };
+        // These began before anybody knew.
+        (0..5).for_each(|_| penalties.refused_elsewhere(&elsewhere, (at(0), at(2)), false));
+        assert_eq!(
+            [1, 2].map(|now| checks(&penalties, attempt(ANN, 1), now)),
+            [0, 1]
+        );
+        penalties.refused_elsewhere(&elsewhere, (at(2), at(15)), true);
+        assert_eq!(
+            penalties.refused(&attempt(ANN, 1), at(2), true),
+            Some(at(15))
+        );
+        penalties.refused_elsewhere(&elsewhere, (at(2), at(9999)), true);
+        assert_eq!(
+            [46, 47].map(|now| checks(&penalties, attempt(ANN, 2), now)),
+            [0, 1]
+        );
     }
 
     #[test]
@@ -393,14 +490,14 @@ mod tests {
         let mut penalties = Penalties::new(100, 50);
         for number in 0..10_000_u32 {
             let network = Ipv4Addr::from_bits(number % 700).into();
-            penalties.refused(
+            penalties.wrong(
                 &Attempt {
                     network,
                     ..attempt(ANN, number)
                 },
                 at(0),
             );
-            penalties.refused(&attempt(ANN, number), at(0));
+            penalties.wrong(&attempt(ANN, number), at(0));
             penalties.accepted(&attempt(u64::from(number) + 9, 0), at(0));
             let Generations { young, old, .. } = &penalties.failures;
             let kept: usize = young.values().chain(old.values()).map(Vec::len).sum();

@@ -104,7 +104,7 @@ pub(crate) fn reason_and_text(words: &[u8]) -> (&[u8], &[u8]) {
 }
 
 /// For a line of the log: printable, and short.
-pub(crate) fn shown(line: &[u8]) -> String {
+pub fn shown(line: &[u8]) -> String {
     let line = &line[..line.len().min(200)];
     let is_plain = |byte: &u8| matches!(byte, b' '..=b'~');
     if line.iter().all(is_plain) {

@@ -35,7 +35,7 @@ pub struct InheritedServices {
 pub struct InheritedProxy {
     /// For [`ServiceBuilder::inheriting`].
     pub services: InheritedServices,
-    /// For [`crate::banned::Banned::restore`].
+    /// For [`homing_core::ring::Ring::inherit_bans`].
     pub bans: Vec<StoredBan>,
     /// For [`crate::maintenance::Maintenance::stay_out`].
     pub leave: Option<Leave>,
@@ -47,6 +47,8 @@ impl InheritedProxy {
         let services = &mut self.services;
         if let Some(shard) = section.read() {
             return services.penalties.add(&shard);
+        } else if let Some(attacks) = section.read() {
+            services.penalties.attacks = attacks;
         } else if let Some(bans) = section.read() {
             self.bans = bans;
         } else if let Some(leave) = section.read() {
@@ -85,7 +87,6 @@ impl MailThreads {
                 write(&services.capabilities(), payload);
             });
         }
-        write(&self.registry.banned.stored(), payload);
     }
 }
 

@@ -287,6 +287,7 @@ impl Registry {
         let tasks = RoutedProtocol::ALL.map(|it| (it.name(), self.sessions.count_of(it)));
         out.samples("protocol", sessions.into_iter().chain(tasks));
         self.routed.write_metrics(out);
+        self.write_attack_metrics(out);
         self.counts.write_logins(out);
         self.counts.write_load(out);
         self.counts.write_backends(out);

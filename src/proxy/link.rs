@@ -109,8 +109,8 @@ impl ThreadLink {
         &self.registry.counts
     }
 
-    pub fn is_banned(&self, client: IpAddr, now: Mono) -> bool {
-        self.registry.banned.has(client, now)
+    pub fn is_banned(&self, client: IpAddr) -> bool {
+        self.registry.banned.has(client)
     }
 
     /// What sends [`ThreadCommand::Wake`] with this key to this thread.

@@ -4,7 +4,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | [`maintenance`] | an operator takes the proxy out of its tier |
-//! | [`banned`] | whom operators have had turned away |
+//! | [`banned`] | the ring's bans |
 //! | [`config`] | from the configuration to what each listener serves |
 //! | `proxy_headers` | load balancers, until they have named their client |
 //! | `password_check`, `checks` | who checks passwords if not the backend, and how they are asked |
@@ -23,7 +23,7 @@
 //! | `offers` | what Dovecot's auth offers clients |
 //! | `origin` | where a client comes from |
 //! | `own_certificate` | that of a proxy whose settings have none |
-//! | `penalties` | when a login has its password checked, and how long a wrong one delays it |
+//! | `penalties` | when a login has its password checked, how long a wrong one delays it, and which accounts are under attack |
 //! | `home_gate`, `placement` | which tag a mailbox has, and whether it is suspended; where it lives |
 //! | `pool` | backends of one listener alone |
 //! | `routed` | clients of LMTP, doveadm and quota-status, who name users without a login |
@@ -220,6 +220,7 @@ impl MailThreads {
             registry
                 .sessions
                 .set_name_rules(services.names.clone(), &template);
+            registry.attach_penalties(&services.penalties);
             connection::FOUND_BY_SWEEP.publish();
         }
         let limit = services.as_ref().map(|it| it.limit);

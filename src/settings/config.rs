@@ -23,7 +23,7 @@ use super::mail_auth::MailAuth;
 use super::table::{Reload, Spec, declare_settings};
 use super::user_map::{self, UserMapSource};
 use super::value::{ProtocolPorts, SettingType};
-use super::{BackendTls, MinProtocol, TagSettings, TlsList, TlsRecords, UsernameField};
+use super::{BackendTls, BruteForce, MinProtocol, TagSettings, TlsList, TlsRecords, UsernameField};
 use super::{FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat, MailServer};
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
@@ -281,6 +281,11 @@ declare_settings! {
     /// Networks in which many people share an address: webmail, a campus, a carrier. They are exempt from bans,
     /// from limits per address, and from the growing delay against brute force.
     mail_unlimited_networks: Vec<IpNet> = "", Live;
+
+    /// What the proxy does about an account with 10 different wrong passwords in 10 minutes, at all proxies together.
+    /// report: the log, the metrics and `homing why` show the attack. slow: logins from addresses that the account has
+    /// not lately used also wait, so that the tier checks 4 of their wrong passwords a minute.
+    brute_force: BruteForce = "report", Live;
 
     /// Maximum number of sessions of a user from one address, at this proxy. Those in mail_unlimited_networks may have
     /// more. 0: there is no limit but the backends' own.

@@ -126,6 +126,16 @@ value::choice! {
 }
 
 value::choice! {
+    /// What a brute force attack on an account leads to.
+    BruteForce, "report or slow" {
+        /// The log, the metrics and `homing why` show it.
+        Report = "report",
+        /// Logins from new addresses also wait for their turn.
+        Slow = "slow",
+    }
+}
+
+value::choice! {
     /// When TLS with a backend begins.
     BackendTls, "auto, starttls, implicit or none" {
         /// By the port, then by the backend's offer.

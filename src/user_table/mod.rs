@@ -55,12 +55,6 @@ pub struct UserTable {
 /// A core's own view of the snapshot; a load costs about a nanosecond while nothing has changed.
 pub type SnapshotCache = arc_swap::Cache<Arc<ArcSwap<Snapshot>>, Arc<Snapshot>>;
 
-/// Everything that a user with this hash may be known as: it may have any tag.
-fn keys_of(hash: UserHash, snapshot: &Snapshot) -> impl Iterator<Item = UserKey> + use<> {
-    let tags = u16::try_from(snapshot.tag_count()).unwrap_or(u16::MAX);
-    (0..tags).map(TagId).map(move |tag| UserKey { tag, hash })
-}
-
 impl UserTable {
     /// An empty table. `seed` scatters users inside shards and should be random.
     ///
@@ -191,7 +185,7 @@ impl UserTable {
     /// A session of a user with this hash is alive; the line names no tag, so the hash is
     /// refreshed under every tag where it exists. Returns how many identities that were.
     pub fn keep_alive(&self, via: Via, hash: UserHash, now: Wall, snapshot: &Snapshot) -> usize {
-        self.refresh(via, (hash, keys_of(hash, snapshot)), now, snapshot)
+        self.refresh(via, (hash, snapshot.keys_of(hash)), now, snapshot)
     }
 
     /// The same for a session whose tag is known. The user's entry at an earlier home expires.
@@ -300,7 +294,7 @@ impl UserTable {
     pub fn home_of(&self, hash: UserHash, now: Wall) -> Option<IpAddr> {
         let snapshot = self.snapshot();
         let shard = self.shards[shard_of(hash)].lock();
-        let keys = keys_of(hash, &snapshot);
+        let keys = snapshot.keys_of(hash);
         let mut known = keys.filter_map(|key| shard.peek(key, now, &snapshot));
         let slot = known.next()?.backend();
         let backend = snapshot.backend(slot).map(|backend| backend.ip);
@@ -317,7 +311,7 @@ impl UserTable {
     ) -> bool {
         let shard = self.shards[shard_of(hash)].lock();
         let mut is_known = false;
-        for key in keys_of(hash, snapshot) {
+        for key in snapshot.keys_of(hash) {
             if let Some(entry) = shard.peek(key, now, snapshot) {
                 let home = snapshot.backend(entry.backend());
                 if home.is_some_and(|home| home.ip == backend) {

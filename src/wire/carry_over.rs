@@ -70,6 +70,7 @@ macro_rules! names {
 names! {
     Vec<StoredBan>: "bans",
     PenaltyShard<'_>: "penalties",
+    Vec<Attack>: "attacks",
     Leave: "leave",
     Vec<GracefulCommand>: "graceful commands",
     Vec<TicketSecret<'_>>: "ticket secrets",
@@ -132,6 +133,23 @@ pub struct Failure {
     pub password: Option<u32>,
     /// The end of its delay, on the monotonic clock. `None`: the user has logged in since.
     pub until: Option<Duration>,
+}
+
+/// An account under a brute force attack. Its times are on the monotonic clock.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attack {
+    /// The account's name.
+    pub account: Vec<u8>,
+    /// When it was noticed.
+    pub since: Duration,
+    /// Different wrong passwords at all proxies, with those by which it was noticed.
+    pub guesses: u64,
+    /// When the last one came.
+    pub last: Duration,
+    /// The address that it came from.
+    pub client: IpAddr,
+    /// The next login from a new address may be checked then.
+    pub next_turn: Duration,
 }
 
 /// The proxy is out of its tier.

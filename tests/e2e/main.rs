@@ -12,6 +12,7 @@ mod after_login;
 mod backend_haproxy;
 mod backend_tls;
 mod behind_dovecot;
+mod brute_force;
 mod client_certificates;
 mod counts;
 mod differential;

@@ -1258,6 +1258,18 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="HomingMailClientsTurnedAway"}', value: 1}
+  - name: HomingAccountUnderAttack
+    interval: 1m
+    input_series:
+      - {series: 'homing_mail_accounts_under_attack{job="homing",instance="d1:8080"}', values: '1x10 0x10 2x40'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 10m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HomingAccountUnderAttack"}', value: 1}
   - name: HomingMailSessionsMisplaced
     interval: 1m
     input_series:

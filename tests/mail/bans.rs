@@ -5,8 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use crate::client::Client;
 use crate::crowded::connect_from;
-use crate::rig::SOON;
-use crate::stage::{Stage, lone, order};
+use crate::networks::Network;
+use crate::rig::{Homing, SOON, Site, wait_until};
+use crate::stage::{Stage, give, list, lone, open_to_all, order, ring_member, start_ring};
 
 /// Whether Homing closes the connection without a word.
 pub fn is_turned_away(from: Ipv4Addr, to: SocketAddr) -> bool {
@@ -69,4 +70,52 @@ fn clients_are_turned_away_until_their_ban_ends() {
     for wrong in [&["ban", "127.0.0.5"][..], &["ban", "ann", "--for", "60"]] {
         assert_ne!(order(site, wrong).0, 0, "{wrong:?}");
     }
+}
+
+#[test]
+fn a_ban_holds_at_all_proxies_survives_a_restart_and_ends_everywhere() {
+    let network = Network::claim();
+    let site = |number| {
+        let site = ring_member(&network, number, 3);
+        open_to_all(&site);
+        let state = format!("{:?}", site.path("state"));
+        site.set("state_path", &state)
+    };
+    let mut proxies = start_ring((0..3).map(site).collect());
+    let client = Ipv4Addr::new(127, 0, 0, 5);
+    let refuses = |proxy: u8| is_turned_away(client, (network.address(1 + proxy), 1143).into());
+    let is_saved = |site: &Site| {
+        let records = std::fs::read_to_string(site.path("state.records"));
+        records.is_ok_and(|it| it.contains("127.0.0.5/32"))
+    };
+    give(
+        &proxies[0],
+        &["ban", "127.0.0.5", "--for", "1 hour", "--why", "guesses"],
+    );
+    wait_until("all have the ban", || {
+        proxies.iter().all(|it| is_saved(&it.site))
+    });
+    assert_eq!([0, 1, 2].map(refuses), [true; 3]);
+    assert_eq!(list(&proxies[2], &["ban"])[0]["why"], "guesses");
+
+    // A power cut. The first to return has only its own disk.
+    proxies.iter_mut().for_each(Homing::kill);
+    proxies[1].start_again();
+    assert!(refuses(1));
+    proxies[2].start_again();
+    give(&proxies[2], &["ban", "127.0.0.5", "--end"]);
+    wait_until("the ban has ended at the other one", || !refuses(1));
+    // This one has missed the end.
+    proxies[0].start_again();
+    wait_until("it has ended there too", || !refuses(0));
+    assert!(proxies.iter().all(|it| list(it, &["ban"]).is_empty()));
+}
+
+#[test]
+fn a_ban_expires() {
+    let stage = Stage::start(lone);
+    give(&stage.homing, &["ban", "127.0.0.5", "--for", "1"]);
+    let client = Ipv4Addr::new(127, 0, 0, 5);
+    wait_until("it has expired", || !is_turned_away(client, stage.imap));
+    assert!(list(&stage.homing, &["ban"]).is_empty());
 }

@@ -18,7 +18,7 @@ use crate::stage::{Stage, lone, open_to_all};
 use crate::storms::address;
 
 /// Sends a login from one of the addresses. When it returns, the proxy has read it.
-fn send(imap: SocketAddr, from: usize, user: &str, password: &str) -> Client {
+pub fn send(imap: SocketAddr, from: usize, user: &str, password: &str) -> Client {
     let (mut client, _) = Client::over(connect_from(address(from), imap));
     client.send_raw(format!("n NOOP\r\na LOGIN {user} {password}\r\n").as_bytes());
     assert!(client.line().starts_with("n OK"));
@@ -45,7 +45,7 @@ fn assert_one_check_at_a_time(stage: &Stage, checked: impl Fn() -> usize) {
 }
 
 /// A service on a Unix socket that refuses every password at once. `answer` counts them.
-fn refusing(
+pub fn refusing(
     path: &Path,
     answer: fn(UnixStream, &AtomicUsize) -> std::io::Result<()>,
 ) -> Arc<AtomicUsize> {
@@ -64,6 +64,13 @@ fn refusing(
     count
 }
 
+pub fn refuse_as_nginx(mut stream: UnixStream, count: &AtomicUsize) -> std::io::Result<()> {
+    let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
+    lines.find(String::is_empty);
+    count.fetch_add(1, Ordering::Relaxed);
+    stream.write_all(b"HTTP/1.0 200 OK\r\nAuth-Status: Invalid login\r\nAuth-Wait: 1\r\n\r\n")
+}
+
 #[test]
 fn a_penalised_address_gets_one_check_at_a_time_at_the_backend() {
     let stage = Stage::with_offers(&[OFFER], lone);
@@ -76,15 +83,7 @@ fn the_same_holds_if_an_auth_server_asks_for_a_shorter_delay() {
     let stage = Stage::with_offers(&[OFFER], |site| {
         open_to_all(&site);
         let path = site.path("http-auth");
-        count = refusing(&path, |mut stream, count| {
-            BufReader::new(&stream)
-                .lines()
-                .map_while(Result::ok)
-                .find(String::is_empty);
-            count.fetch_add(1, Ordering::Relaxed);
-            stream
-                .write_all(b"HTTP/1.0 200 OK\r\nAuth-Status: Invalid login\r\nAuth-Wait: 1\r\n\r\n")
-        });
+        count = refusing(&path, refuse_as_nginx);
         lone(site).set("mail_auth", &format!("\"unix:{}:/mail\"", path.display()))
     });
     assert_one_check_at_a_time(&stage, || count.load(Ordering::Relaxed));

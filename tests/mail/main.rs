@@ -3,6 +3,7 @@
 mod absence;
 mod abuse;
 mod after_login;
+mod attacks;
 mod auth;
 mod auth_server;
 mod authorities;

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::plan::Rings;
 use super::shares::Shares;
+use crate::attacks::AttackRow;
 use crate::user_tag::{TagSource, UserTag};
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{
@@ -263,6 +264,8 @@ pub struct Why {
     pub tag_from: TagSource,
     /// What `user_map` and the suspensions say of the user; null: the director has neither.
     pub home: Option<UserTag>,
+    /// A brute force attack on the account; null: this director knows of none.
+    pub attack: Option<AttackRow>,
 }
 
 /// Whom a question is about.
@@ -326,6 +329,7 @@ impl Why {
                 (_, None) => TagSource::Asked,
             },
             home: None,
+            attack: None,
         }
     }
 

@@ -56,6 +56,15 @@ pub async fn home<C: Conversation>(
     user: &str,
 ) -> Result<Option<UserTag>, C::Fault> {
     let facts = director.facts(User::Hash(0)).await?;
+    home_by(director, &facts, user).await
+}
+
+/// The same, if the director's facts of hash 0 are known.
+pub(super) async fn home_by<C: Conversation>(
+    director: &mut C,
+    facts: &[Fact],
+    user: &str,
+) -> Result<Option<UserTag>, C::Fault> {
     if !facts.iter().any(|it| it.0 == HOMES) {
         return Ok(None);
     }

@@ -1,10 +1,11 @@
 //! Why a user is where it is, and why logins have failed.
 
 use super::conversation::Conversation;
-use super::users::{home, places, places_at_home};
+use super::users::{home_by, places, places_at_home};
+use crate::attacks::{AttackRow, ListAttacks};
 use crate::documents::{Whom, Why};
 use crate::plan::{ListTooLarge, Rings};
-use homing_wire::admin::{Command, FAILED, FailureRow, LookupRow, User};
+use homing_wire::admin::{ATTACKS, Command, FAILED, Fact, FailureRow, LookupRow, User};
 
 /// Explains where a user is, by name and hash: at its home, or without a map under the tags where it is known, or else
 /// under all. `tag`: only there. `stay`: as in [`Why::of`].
@@ -15,7 +16,8 @@ pub async fn why<C: Conversation>(
     stay: Option<u64>,
 ) -> Result<Result<Vec<Why>, ListTooLarge>, C::Fault> {
     let hosts = director.hosts().await?;
-    let (whom, home) = (User::Hash(hash), home(director, user).await?);
+    let (whom, general) = (User::Hash(hash), director.facts(User::Hash(0)).await?);
+    let home = home_by(director, &general, user).await?;
     let mut found = places_at_home(director, (&whom, home.as_ref()), (tag, &hosts), true).await?;
     let has_no_tag = found.is_empty() && home.is_some();
     if has_no_tag {
@@ -32,6 +34,7 @@ pub async fn why<C: Conversation>(
         true => failures(director, Some(hash)).await?,
         false => Vec::new(),
     };
+    let attack = attacks_by(director, &general, Some(user)).await?.pop();
     let rings = match Rings::new(&hosts) {
         Ok(rings) => rings,
         Err(what) => return Ok(Err(what)),
@@ -40,6 +43,7 @@ pub async fn why<C: Conversation>(
         let tag = &tag;
         Why {
             failures: failures.clone(),
+            attack: attack.clone(),
             ..Why::of(Whom { user, hash, tag }, &row, facts, &hosts, &rings, stay)
         }
         .with_home(home.as_ref(), has_no_tag)
@@ -59,4 +63,29 @@ pub async fn failures<C: Conversation>(
 ) -> Result<Vec<FailureRow>, C::Fault> {
     let question = Command::Failures(hash.map(User::Hash));
     director.rows(&question).await
+}
+
+/// The accounts under attack.
+pub async fn attacks<C: Conversation>(director: &mut C) -> Result<Vec<AttackRow>, C::Fault> {
+    let facts = director.facts(User::Hash(0)).await?;
+    attacks_by(director, &facts, None).await
+}
+
+/// Only a director whose facts of hash 0 show attacks is asked: older ones know no such request.
+async fn attacks_by<C: Conversation>(
+    director: &mut C,
+    facts: &[Fact],
+    user: Option<&str>,
+) -> Result<Vec<AttackRow>, C::Fault> {
+    if !facts.iter().any(|it| it.0 == ATTACKS) {
+        return Ok(Vec::new());
+    }
+    let request = ListAttacks {
+        user: user.map(str::to_owned),
+        ..ListAttacks::default()
+    };
+    let found = director.typed(request).await?;
+    found
+        .map(|it| it.items)
+        .map_err(|error| director.unexpected(&error))
 }

@@ -393,6 +393,9 @@ pub(crate) struct WhyArgs {
     /// Show the failed logins of all directors of the ring, and the user's sessions at all proxies.
     #[arg(long)]
     pub(super) ring: bool,
+    /// List the accounts under a brute force attack, at any proxy of the ring.
+    #[arg(long, conflicts_with_all = ["user", "ring"])]
+    pub(super) attacks: bool,
 }
 
 #[derive(Args, Debug)]

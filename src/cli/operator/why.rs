@@ -10,18 +10,21 @@ use super::failure::{Failure, Outcome};
 use super::output::{self, Table};
 use super::source::Source;
 use super::{Done, connect, mail, ring_report};
+use homing_api::attacks::AttackRow;
 use homing_api::documents::Why;
 use homing_api::operator::why;
 use homing_api::requests::RingWhy;
 use homing_api::ring_report::RingReport;
 use homing_api::user_tag::TagSource;
 use homing_core::ip_text::ip_text;
+use homing_core::words::counted;
 use homing_wire::admin::{FAILED, FailureRow};
 
 /// Tells it.
 pub(super) fn run(args: &WhyArgs) -> Done {
     match &args.user {
         Some(user) => of_user(args, user),
+        None if args.attacks => attacks(args),
         None if args.ring => failures_of_ring(args),
         None => failures(args),
     }
@@ -40,7 +43,45 @@ fn failures(args: &WhyArgs) -> Done {
     output::list(args.common.json, &all, || {
         failure_table(all.iter().map(|it| (it, "")))
     })?;
+    let attacked = now(why::attacks(&mut client))?.len();
+    if attacked > 0 && !args.common.json {
+        let accounts = counted(attacked, "account");
+        eprintln!("{accounts} under a brute force attack: see `homing why --attacks`");
+    }
     Ok(Outcome::default())
+}
+
+/// The accounts under attack.
+fn attacks(args: &WhyArgs) -> Done {
+    let all = now(why::attacks(&mut connect(&args.common)?))?;
+    output::list(args.common.json, &all, || {
+        let mut table = Table::new(&["user", "since", "guesses#", "last", "client", "slowed"]);
+        for it in &all {
+            table.row([
+                it.user.clone(),
+                output::time(it.since),
+                it.guesses.to_string(),
+                output::time(it.last),
+                ip_text(it.client),
+                if it.is_slowed { "yes" } else { "no" }.to_owned(),
+            ]);
+        }
+        table
+    })?;
+    Ok(Outcome::default())
+}
+
+fn attack_text(attack: &AttackRow) -> String {
+    let consequence = match attack.is_slowed {
+        true => "logins from new addresses are slowed",
+        false => "logins are not slowed",
+    };
+    format!(
+        "since {}: {} wrong passwords, the last from {}; {consequence}",
+        output::time(attack.since),
+        attack.guesses,
+        ip_text(attack.client)
+    )
 }
 
 /// Each row with its director, which is empty where only one was asked.
@@ -220,6 +261,11 @@ fn text(why: &Why, room: Option<usize>) -> String {
         ),
     ];
     pairs.extend(home_lines(why));
+    pairs.extend(
+        why.attack
+            .as_ref()
+            .map(|it| ("under attack", attack_text(it))),
+    );
     pairs.push(("current", current));
     pairs.extend(
         why.last_refresh

@@ -1,5 +1,5 @@
-//! Decisions that every director keeps until they are lifted, also on disk: suspended users, and tags that have failed
-//! over (docs/protocol/ring.md, records).
+//! Decisions that every director keeps until they are lifted, also on disk: suspended users, tags that have failed over,
+//! and bans (docs/protocol/ring.md, records).
 //!
 //! Each key has one state, and the later stamp wins. So directors agree in whatever order the changes arrive.
 //!
@@ -15,12 +15,14 @@ use std::collections::BTreeMap;
 
 use thiserror::Error;
 
-use crate::Wall;
+use crate::{Wall, bans};
 pub use file::RecordFileError;
 use homing_wire::ring::{MAX_RECORD_KEY, RecordLine};
 
 /// Most records of a kind that an operator can set. Each is in every handshake, and in every write of the file.
 pub const MAX_RECORDS: usize = 10_000;
+/// Most records of bans, lifted ones included. The ban that expires first makes room.
+pub const MAX_BANS: usize = 20_000;
 /// Lifted records of a kind that are remembered, for a director that was away and still has them. A migration does not
 /// go on while a director is away, so few are lifted meanwhile.
 const MAX_LIFTED: usize = 4096;
@@ -34,11 +36,17 @@ pub enum RecordKind {
     Suspension = 0,
     /// A tag is served by its standby. The key is the tag.
     Failover = 1,
+    /// A network is banned, or was. See [`crate::bans`].
+    Ban = 2,
 }
 
 impl RecordKind {
     /// All of them, by their numbers.
-    pub const ALL: [RecordKind; 2] = [RecordKind::Suspension, RecordKind::Failover];
+    pub const ALL: [RecordKind; 3] = [
+        RecordKind::Suspension,
+        RecordKind::Failover,
+        RecordKind::Ban,
+    ];
 
     /// `None`: a later release has added it.
     pub fn of(number: u32) -> Option<RecordKind> {
@@ -51,7 +59,7 @@ impl RecordKind {
 pub struct Record {
     /// Tells it from earlier and later records of its key.
     pub stamp: u64,
-    /// When it was set. A new text does not change that.
+    /// When it was set. A new text does not change that, unless it is a ban's.
     pub since: Wall,
     /// Who has set it, and why.
     pub text: Box<str>,
@@ -62,7 +70,7 @@ pub struct Record {
 pub struct RecordChange {
     /// What it is about.
     pub kind: RecordKind,
-    /// The mailbox or the tag.
+    /// The mailbox, the tag or the network.
     pub key: Vec<u8>,
     /// [`Record::text`]; a long one is shortened. `None` lifts the record.
     pub text: Option<String>,
@@ -77,6 +85,9 @@ pub enum RecordError {
     /// [`MAX_RECORDS`] are in force.
     #[error("{MAX_RECORDS} of this kind are in force already: lift some first")]
     TooMany,
+    /// [`MAX_BANS`] last longer than the new one.
+    #[error("{MAX_BANS} longer bans are in force already: end some first")]
+    TooManyBans,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,6 +103,8 @@ struct KeyState {
 struct RecordsOfKind {
     keys: BTreeMap<Box<[u8]>, KeyState>,
     in_force: usize,
+    /// The [`Records::version`] of the last change.
+    version: u64,
 }
 
 /// All records of one director.
@@ -131,6 +144,11 @@ impl Records {
         self.version
     }
 
+    /// The [`Records::version`] that has last changed this kind.
+    pub fn version_of(&self, kind: RecordKind) -> u64 {
+        self.kinds[kind as usize].version
+    }
+
     /// Whether a change is not on disk yet.
     pub fn has_unsaved(&self) -> bool {
         self.saved < self.version
@@ -168,17 +186,22 @@ impl Records {
         if key.len() > MAX_RECORD_KEY || key.contains(&0) {
             return Err(RecordError::BadKey);
         }
-        let known = self.get(*kind, key);
-        if text.is_some() && known.is_none() && self.count(*kind) >= MAX_RECORDS {
+        let is_ban = *kind == RecordKind::Ban;
+        let known = self.get(*kind, key).filter(|_| !is_ban);
+        if text.is_some() && known.is_none() && !is_ban && self.count(*kind) >= MAX_RECORDS {
             return Err(RecordError::TooMany);
         }
         let since = known.map_or(now, |it| it.since).0;
-        Ok(RecordLine {
+        let line = RecordLine {
             kind: *kind as u32,
             key: key.clone(),
             stamp: (now.0 << STAMP_SHIFT).max(self.highest_stamp.saturating_add(1)),
-            value: (text.as_ref()).map(|it| (since, RecordLine::text(it.as_bytes()))),
-        })
+            value: (text.as_ref()).map(|it| (since, RecordLine::text(key, it.as_bytes()))),
+        };
+        match is_ban && !self.is_news(&line) {
+            true => Err(RecordError::TooManyBans),
+            false => Ok(line),
+        }
     }
 
     /// Whether [`Records::take`] would change something. Then the line goes on to the other directors.
@@ -190,6 +213,10 @@ impl Records {
         match of_kind.keys.get(&*line.key) {
             // With equal stamps a record in force wins, which is the safe side.
             Some(known) => (line.stamp, &record) > (known.stamp, &known.record),
+            None if kind == RecordKind::Ban => record.is_some_and(|new| {
+                let new = (bans::parts(&new.text).0, &*line.key);
+                of_kind.ban_to_drop(1).is_none_or(|first| first < new)
+            }),
             // Twice the limit, for two parts of a ring that meet.
             None if record.is_some() => of_kind.in_force < 2 * MAX_RECORDS,
             // One that would be forgotten at once must not go round for ever.
@@ -213,13 +240,47 @@ impl Records {
         of_kind.in_force += usize::from(state.record.is_some());
         let before = of_kind.keys.insert(line.key.as_slice().into(), state);
         of_kind.in_force -= usize::from(before.is_some_and(|it| it.record.is_some()));
-        if let Some(key) = of_kind.next_to_forget(0).map(|it| it.1.to_vec()) {
-            of_kind.keys.remove(&*key);
+        of_kind.version = self.version;
+        let surplus = match kind {
+            RecordKind::Ban => of_kind.ban_to_drop(0).map(|it| it.1),
+            _ => of_kind.next_to_forget(0).map(|it| it.1),
+        };
+        if let Some(key) = surplus.map(<[u8]>::to_vec) {
+            let dropped = of_kind.keys.remove(&*key).and_then(|it| it.record);
+            of_kind.in_force -= usize::from(dropped.is_some());
         }
+    }
+
+    /// Whether [`Records::forget_expired`] would change something.
+    pub fn has_expired(&self, now: Wall) -> bool {
+        let mut states = self.kinds[RecordKind::Ban as usize].keys.values();
+        states.any(|it| it.ban_times().1 < now)
+    }
+
+    /// Removes the records of bans that are of no use any more. Each director does that by its own clock.
+    pub fn forget_expired(&mut self, now: Wall) {
+        self.version += 1;
+        let of_kind = &mut self.kinds[RecordKind::Ban as usize];
+        of_kind.keys.retain(|_, it| now <= it.ban_times().1);
+        (of_kind.in_force, of_kind.version) = (of_kind.keys.len(), self.version);
+    }
+}
+
+impl KeyState {
+    /// When a ban expires, and until when its record is kept.
+    fn ban_times(&self) -> (Wall, Wall) {
+        let (expires, kept, _) = bans::parts(self.record.as_ref().map_or("", |it| &it.text));
+        (expires, kept)
     }
 }
 
 impl RecordsOfKind {
+    /// The ban that expires first, if there are too many with this many `more`.
+    fn ban_to_drop(&self, more: usize) -> Option<(Wall, &[u8])> {
+        let all = (self.keys.len() + more > MAX_BANS).then(|| self.keys.iter())?;
+        all.map(|(key, it)| (it.ban_times().0, &**key)).min()
+    }
+
     /// The oldest lifted record, if there are too many with this many `more`.
     fn next_to_forget(&self, more: usize) -> Option<(u64, &[u8])> {
         if self.keys.len() - self.in_force + more <= MAX_LIFTED {

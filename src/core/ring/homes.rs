@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use super::{Event, Kick, Level, Ring, Table};
+use crate::Mono;
 use crate::homes::{
     DirectorName, HomeVerdict, HomesState, LocalHomes, MapAgreement, NO_MAP, Unsupported,
 };
 use crate::users::{Entry, shard_of};
-use crate::{Mono, TagId, UserKey};
 use homing_wire::ring::{
     Command, DirectorId, HOMING_HOMES, HomeQuestion, HomesRound, Objection, ROOM_FOR_QUESTIONS,
 };
@@ -316,13 +316,11 @@ impl Ring {
     ) -> bool {
         let (snapshot, wall) = (&*self.snapshot, self.now.wall);
         let hash = snapshot.username_hash.hash(mailbox, &mut Vec::new());
-        let tags = (0..=u16::MAX).take(snapshot.tag_count()).map(TagId);
-        let mut others = tags.filter(|it| Some(*it) != snapshot.tag(tag));
+        let mut others = snapshot
+            .keys_of(hash)
+            .filter(|it| Some(it.tag) != snapshot.tag(tag));
         table.with(shard_of(hash), |shard| {
-            others.any(|tag| {
-                let entry = shard.peek(UserKey { tag, hash }, wall, snapshot);
-                entry.is_some_and(counts)
-            })
+            others.any(|key| shard.peek(key, wall, snapshot).is_some_and(counts))
         })
     }
 

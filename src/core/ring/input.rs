@@ -55,6 +55,8 @@ pub enum Input<'a> {
     Query(QueryInput<'a>),
     /// The user map or the settings have changed, or logins have left [`super::Table::take_home_questions`].
     Homes,
+    /// The proxy has left [`super::Table::take_login_news`].
+    LoginNews,
     /// The records of this [`crate::records::Records::version`] are on disk.
     RecordsSaved(u64),
     /// This director's proxy refuses mail clients after `homing leave`, or accepts them again.

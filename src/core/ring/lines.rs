@@ -163,6 +163,7 @@ impl Ring {
             Command::MayMove(question) => self.may_move_received(question, table),
             Command::Record(line) => self.record_received(Some(id), line),
             Command::Homes(round) => self.homes_received(round, table),
+            Command::Login(line) => self.login_received(id, line, table),
             Command::DirectorRemove(named) => self.removal_received(id, *named),
             Command::Sync(sync) => self.sync_received(*sync, table),
             Command::UserKilled(hash) => self.killed_received(UserHash(hash.get()), table),

@@ -42,7 +42,8 @@
 //! | `requests` | what operators ask for, and what they must wait for |
 //! | `orders`, `ordered` | what they order; how the logs of all directors name them |
 //! | `query` | their questions to all directors |
-//! | `records`, `homes` | suspensions and failovers; the comparison of user maps |
+//! | `records`, `homes` | suspensions, failovers and bans; the comparison of user maps |
+//! | `login_news` | wrong passwords at other proxies |
 //! | `failover`, `switching` | when a tag goes to its standby and back; how its sessions end |
 //! | `report` | their list of directors |
 //! | `settings` | those that must be the same everywhere |
@@ -89,6 +90,7 @@ mod input;
 mod joined;
 mod limits;
 mod lines;
+mod login_news;
 mod move_log;
 mod moving;
 mod neighbours;
@@ -221,6 +223,7 @@ pub struct Ring {
     queries: query::Queries,
     homes: homes::HomeRounds,
     suspensions: records::Suspensions,
+    login_numbers: login_news::LoginNumbers,
     failovers: failover::Failovers,
     switches: switching::Switches,
     recent_lines: RecentLines,
@@ -273,8 +276,7 @@ impl Ring {
         let is_ring = members.iter().len() > 1;
         let standing = RingState::at_start(is_ring, now.wall);
         let snapshot = Arc::new(director.snapshot(standing));
-        // Others remember numbers of the process before.
-        let first = (limits.jitter ^ now.wall.0) as u32;
+        let first = (limits.jitter ^ now.wall.0) as u32; // Others remember the last process's numbers.
         Ok(Ring {
             director,
             members,
@@ -308,6 +310,7 @@ impl Ring {
             queries: query::Queries::default(),
             homes: homes::HomeRounds::new(first),
             suspensions: records::Suspensions::default(),
+            login_numbers: login_news::LoginNumbers::default(),
             failovers: failover::Failovers::default(),
             switches: switching::Switches::default(),
             recent_lines: RecentLines::default(),
@@ -388,6 +391,7 @@ impl Ring {
             Input::Ordered(text) => self.tell_ordered(text),
             Input::Query(input) => self.query_input(input),
             Input::Homes => self.look_at_homes(table),
+            Input::LoginNews => self.tell_login_news(table.take_login_news()),
             Input::RecordsSaved(version) => self.records_saved(version),
             Input::HasLeft(has_left) => self.set_has_left(has_left),
             Input::Stalled(time) => self.stalled(time, table),
@@ -478,6 +482,7 @@ impl Ring {
         self.hold_moves_at_gap(table);
         self.go_on_with_homes(table);
         self.end_suspended_sessions(table);
+        self.forget_expired_bans();
         self.go_on_switching(table);
         self.answer_receipts(table);
         self.tell_open();

@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 
 use super::homes::HomesEvent;
 use super::{ConnId, Event, Kick, Ring, Table};
-use crate::Mono;
 use crate::records::{RecordChange, RecordError, RecordKind, Records};
+use crate::{Mono, bans};
+use homing_wire::carry_over::StoredBan;
 use homing_wire::ring::{Command, RecordLine};
 
 /// Sessions of suspended users are looked for again this often. An upgrade may bring some later.
@@ -13,6 +14,9 @@ const SEARCH_INTERVAL: u64 = Mono::SECOND;
 /// Sessions at Dovecot's login processes are ended once more after this time. A lookup that was answered just before
 /// the suspension has its session by then.
 const SECOND_KICK: u64 = 2 * Mono::SECOND;
+
+/// Records of bans that have expired are removed this often. A ban ends in time without that.
+const BAN_SWEEP_INTERVAL: u64 = 60 * Mono::SECOND;
 
 /// What is still to be done for suspended users.
 #[derive(Debug, Default)]
@@ -71,6 +75,29 @@ impl Ring {
             }));
             let new = line.value.as_ref().map(|_| line.key.clone());
             self.suspensions.new.extend(new);
+        }
+    }
+
+    /// Takes the bans of the process before, which may have had neither `state_path` nor a ring. Returns all records.
+    pub fn inherit_bans(&mut self, stored: &[StoredBan]) -> &Records {
+        for line in stored.iter().filter_map(bans::carried_over) {
+            self.record_received(None, &line);
+        }
+        self.director.records()
+    }
+
+    /// The end of every input.
+    pub(super) fn forget_expired_bans(&mut self) {
+        let now = self.now;
+        if self.timers.bans.take_if(|at| *at <= now.mono).is_some()
+            && self.director.records().has_expired(now.wall)
+        {
+            self.director.change_records().forget_expired(now.wall);
+            self.stale = true;
+        }
+        if self.director.records().count(RecordKind::Ban) > 0 {
+            let next = now.mono.after(BAN_SWEEP_INTERVAL);
+            self.timers.bans.get_or_insert(next);
         }
     }
 

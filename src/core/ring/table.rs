@@ -8,7 +8,7 @@ use crate::homes::{HomeVerdict, LocalHomes};
 use crate::snapshot::Snapshot;
 use crate::users::Shard;
 use crate::{Refusal, UserHash, UserKey};
-use homing_wire::ring::HomeQuestion;
+use homing_wire::ring::{DirectorId, HomeQuestion, LoginNews};
 
 /// The user table, as the machine sees it.
 pub trait Table {
@@ -90,6 +90,14 @@ pub trait Table {
     fn sessions_of(&mut self, _mailbox: &[u8], _keep_tag: Option<&[u8]>, _ends: bool) -> usize {
         0
     }
+
+    /// What this director's proxy has to tell the others against brute force.
+    fn take_login_news(&mut self) -> Vec<LoginNews> {
+        Vec::new()
+    }
+
+    /// Another proxy has told this.
+    fn login_news(&mut self, _origin: DirectorId, _news: &LoginNews) {}
 
     /// Whether a user that others tell of may be taken in.
     ///

@@ -38,6 +38,8 @@ pub(super) struct Timers {
     pub renewal: Option<Mono>,
     /// Forget removed directors.
     pub purge: Option<Mono>,
+    /// Forget expired bans.
+    pub bans: Option<Mono>,
 }
 
 impl Ring {
@@ -57,6 +59,7 @@ impl Ring {
             self.lease_deadline(),
             self.hold_deadline(),
             self.timers.purge,
+            self.timers.bans,
             self.timers.reset,
             self.timers.drain,
             self.gentle.next_deadline(),

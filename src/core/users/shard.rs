@@ -3,7 +3,7 @@
 
 use super::{Entry, Table};
 use crate::snapshot::Snapshot;
-use crate::{BackendSlot, DelayReason, Refusal, TagId, UserHash, UserKey, Via, Wall};
+use crate::{BackendSlot, DelayReason, Refusal, UserHash, UserKey, Via, Wall};
 
 /// A part of the user table with the users per backend counted.
 #[derive(Debug)]
@@ -229,11 +229,7 @@ impl Shard {
 
     /// Whether they may have one, under any tag.
     pub fn has_unseen_sessions(&self, user: UserHash, now: Wall, snapshot: &Snapshot) -> bool {
-        let tags = u16::try_from(snapshot.tag_count()).unwrap_or(u16::MAX);
-        let keys = (0..tags).map(|tag| UserKey {
-            tag: TagId(tag),
-            hash: user,
-        });
+        let keys = snapshot.keys_of(user);
         let mut entries = keys.filter_map(|key| self.peek(key, now, snapshot));
         entries.any(Entry::has_unseen_sessions)
     }

@@ -4,17 +4,19 @@ use std::mem::take;
 
 use super::{Control, Shared};
 use crate::takeover::give::{HandoverError, NewProcess};
+use homing_core::bans;
 use homing_core::ring::Input;
 use homing_mail::Secret;
+use homing_net::clock;
 use homing_wire::carry_over::write;
 
-/// The new process, before its threads start: gives the bans to the proxy, and the graceful commands to the ring.
+/// The new process, before its threads start: gives the bans and the graceful commands to the ring.
 pub(super) fn inherit(control: &mut Control) {
     let Some(before) = &mut control.origin.before else {
         return;
     };
     let carried = &mut before.carried;
-    control.own.banned.restore(take(&mut carried.proxy.bans));
+    control.driver.inherit_bans(&take(&mut carried.proxy.bans));
     let has_left = carried.proxy.leave.is_some() && control.mail.is_some();
     let commands = take(&mut carried.commands);
     control.driver.inherit_commands(commands, has_left);
@@ -48,6 +50,11 @@ impl Shared {
         let mut payload = Secret::default();
         write(&*self.graceful_commands.borrow(), &mut payload);
         self.mail.write_carry_over(&mut payload);
+        let bans = bans::list(&self.lookups.user_table().snapshot().records, clock::wall());
+        write(
+            &Vec::from_iter(bans.into_iter().map(|it| it.1)),
+            &mut payload,
+        );
         payload
     }
 }

@@ -21,8 +21,8 @@ use homing_net::{clock, random};
 use homing_proxy::registry::Registry;
 use homing_settings::{Clients, Config, Listener, TagSettings};
 use homing_user_table::UserTable;
-use homing_wire::carry_over::GracefulCommand;
-use homing_wire::ring::{DirectorId, HomeQuestion};
+use homing_wire::carry_over::{GracefulCommand, StoredBan};
+use homing_wire::ring::{DirectorId, HomeQuestion, LoginNews};
 use homing_wire::words::counted;
 
 /// The configuration in the units of the ring's state machine, which cannot read [`Config`] itself.
@@ -139,6 +139,7 @@ struct SharedTable {
 
 impl Table for SharedTable {
     fn publish(&mut self, snapshot: &Arc<Snapshot>) {
+        self.mail.banned.follow(&snapshot.records);
         self.user_table.publish(Arc::clone(snapshot));
         self.published = true;
         self.behind = true;
@@ -216,6 +217,14 @@ impl Table for SharedTable {
         self.mail.end_named(mailbox, keep_tag, ends)
     }
 
+    fn take_login_news(&mut self) -> Vec<LoginNews> {
+        self.mail.news.take()
+    }
+
+    fn login_news(&mut self, origin: DirectorId, news: &LoginNews) {
+        self.mail.hear(origin, news);
+    }
+
     fn end_sessions_at(&mut self, backend: IpAddr, spares_tasks: bool) -> bool {
         self.mail.end_at_backend(backend, spares_tasks)
     }
@@ -255,6 +264,7 @@ impl Driver {
         certificates: Option<Arc<Certificates>>,
         mail: Arc<Registry>,
     ) -> Driver {
+        mail.banned.follow(&ring.snapshot().records);
         Driver {
             ring,
             certificates,
@@ -275,6 +285,14 @@ impl Driver {
     /// See [`Ring::inherit_commands`].
     pub fn inherit_commands(&mut self, commands: Vec<GracefulCommand>, has_left: bool) {
         self.ring.inherit_commands(commands, has_left);
+    }
+
+    /// See [`Ring::inherit_bans`]. They are in force before the first client is accepted.
+    pub fn inherit_bans(&mut self, stored: &[StoredBan]) {
+        self.table
+            .mail
+            .banned
+            .follow(self.ring.inherit_bans(stored));
     }
 
     /// This process takes over from one whose lease ends at this moment of the boot clock.

@@ -101,6 +101,9 @@ impl RingThread {
         let own_mailbox = Arc::clone(&mailbox);
         let wake = move || own_mailbox.send(Message::Input(Input::Homes));
         user_table.homes.attach_ring(Arc::new(wake));
+        let own_mailbox = Arc::clone(&mailbox);
+        let wake = move || own_mailbox.send(Message::Input(Input::LoginNews));
+        setup.own.news.attach_ring(Arc::new(wake));
         let permission = ring.machine.permission();
         ring.permit = Some(PermitKeeper::new(Arc::clone(&user_table), permission));
         ring.health = Some(setup.health);

@@ -63,6 +63,16 @@ impl Rules {
         self.aliases.resolve(self.plain(typed))
     }
 
+    /// Whose password a login with this name has, and whether that is a master user's.
+    pub fn account(&self, typed: &[u8]) -> (Vec<u8>, bool) {
+        let separator = self.master_separator.map_or(0, char::len_utf8);
+        let own = self.cut_master(typed).len();
+        match own < typed.len() {
+            true => (self.mailbox(&typed[own + separator..]), true),
+            false => (self.mailbox(typed), false),
+        }
+    }
+
     /// Whether placement and backends agree on whose mailbox this login opens.
     pub fn admits(&self, credentials: &Credentials) -> bool {
         !self.refuses_master_logins || credentials.mailbox.is_empty()
@@ -137,6 +147,14 @@ mod tests {
             assert_eq!(String::from_utf8_lossy(&name), "ann@example.org", "{typed}");
         }
         assert_eq!(rules.mailbox("JÜRGEN@x".as_bytes()), "jÜrgen@x".as_bytes());
+        assert_eq!(
+            rules.account(b"Ann+x"),
+            (b"ann@example.org".to_vec(), false)
+        );
+        assert_eq!(
+            rules.account(b"ann*Admin"),
+            (b"admin@example.org".to_vec(), true)
+        );
         assert_eq!(rules.mailbox(b"+x@y"), b"+x@y");
         assert_eq!(rules.mailbox(b"J\xdcRGEN@x"), b"j\xdcrgen@x");
     }

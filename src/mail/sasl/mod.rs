@@ -113,6 +113,15 @@ impl Mechanism {
         matches!(self, Mechanism::ScramSha1 | Mechanism::ScramSha256)
     }
 
+    /// The user whom a message for the auth service names. `None`: it names none, or Homing cannot read the mechanism.
+    pub fn user_in(self, message: &[u8]) -> Option<Vec<u8>> {
+        match self.name() {
+            "CRAM-MD5" => Some(message[..memchr::memrchr(b' ', message)?].to_vec()),
+            name if name.starts_with("SCRAM-") => scram::user_in(message),
+            _ => None,
+        }
+    }
+
     /// The mechanism of this name, in any letter case.
     pub fn of(name: &[u8]) -> Option<Mechanism> {
         Mechanism::ALL

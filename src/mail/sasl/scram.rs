@@ -19,6 +19,12 @@ pub(crate) fn begin(mechanism: Mechanism, message: &[u8]) -> Step {
     })
 }
 
+/// The user of a first message, whatever else it has. An auth service may accept more than [`begin`] does.
+pub(super) fn user_in(message: &[u8]) -> Option<Vec<u8>> {
+    let user = message.split(|&byte| byte == b',').nth(2)?;
+    name(user.strip_prefix(b"n=")?)
+}
+
 /// Whose mailbox it is, if not the user's own; and the user.
 fn named(message: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
     let mut parts = message.splitn(4, |&byte| byte == b',');

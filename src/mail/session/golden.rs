@@ -145,7 +145,8 @@ impl<'a> Replay<'a> {
                         user: None,
                         password: None,
                     };
-                    let delay = self.penalties.refused(&attempt, self.now);
+                    let delay = self.penalties.refused(&attempt, self.now, false);
+                    let delay = delay.unwrap_or(Penalties::least());
                     self.session.delayed(delay, self.now);
                 }
                 Action::Relay(behind) => {

@@ -6,6 +6,7 @@ use super::{Session, Stage};
 use crate::Refusal;
 use crate::log::BackendFailureKind;
 use crate::login_slots::WaitsFor;
+use crate::name::Rules;
 
 /// Codes of refusals that follow a right password, or that say nothing about it.
 const NO_GUESS: [&[u8]; 12] = [
@@ -65,6 +66,11 @@ impl Session {
             self.hang_up();
             self.give_up(why.to_owned(), trouble, Refusal::Temporary(None), now);
         }
+    }
+
+    /// Which names are one account.
+    pub fn names(&self) -> &Rules {
+        &self.policy.names
     }
 
     /// How many logins were begun on this connection.

@@ -8,18 +8,21 @@ use super::handlers::Handlers;
 use super::user_tags::{AwaitsTag, name_without_tag};
 use super::{AdminIo, SessionWatch, Setup};
 use homing_api::documents::lossy;
-use homing_api::requests::{ApiRequest, ApiResult, Failback};
+use homing_api::requests::{ApiError, ApiRequest, ApiResult, Completed, Failback};
 use homing_api::session::log_words;
 use homing_api::{Context, Fault, Response, Whose, json_command, released, rows};
 use homing_core::failures::Kept;
-use homing_core::records::RecordKind;
-use homing_core::ring::{Request, Ticket, Whereabouts};
+use homing_core::records::{RecordError, RecordKind};
+use homing_core::ring::{Answer, Request, RequestError, Ticket, Whereabouts};
 use homing_core::{UserHash, Via};
 use homing_director::messages::{health, ring};
 use homing_mail::name::hashed;
 use homing_net::clock;
 use homing_settings::mail::serves_only_mail;
-use homing_wire::admin::{Command, Fact, HOMES, MAIL_ONLY, Reply};
+use homing_wire::admin::{ATTACKS, Command, Fact, HOMES, MAIL_ONLY, Reply};
+
+/// Gives a result the form of the line that has asked for it.
+pub(super) type Responder = fn(ApiResult) -> Response;
 
 impl AdminIo {
     /// `words`: the command as the log shows it.
@@ -68,8 +71,11 @@ impl AdminIo {
             | Command::BanList
             | Command::Leave(_)
             | Command::Join => {
-                let request = ApiRequest::of_command(&command);
-                released::response(&request.and_then(|it| self.handle(id, it, words)))
+                let reply: Responder = |it| released::response(&it);
+                match ApiRequest::of_command(&command) {
+                    Ok(request) => return self.begin_local(id, request, words, reply),
+                    Err(error) => reply(Err(error)),
+                }
             }
             Command::MailSessions { user, host } => {
                 return self.list_sessions(id, user.as_deref().filter(|it| !it.is_empty()), host);
@@ -137,12 +143,6 @@ impl AdminIo {
 
     /// Responds with the result of this director's handler, or asks those of all directors.
     pub(super) fn begin_typed(&mut self, id: u32, request: ApiRequest, words: &str) {
-        if let ApiRequest::ChangeSuspension(change) = request.clone() {
-            return match self.handle(id, request, words) {
-                Ok(_) => self.change_suspension(id, &change),
-                refused => self.respond(id, Response::Api(refused)),
-            };
-        }
         if let ApiRequest::FindTag(request) = &request {
             return self.find_tag(id, request.user.as_bytes(), AwaitsTag::Request);
         }
@@ -154,7 +154,22 @@ impl AdminIo {
         }
         match request.is_for_ring() {
             true => self.ask_ring(id, request),
-            false => self.respond(id, Response::Api(self.handle(id, request, words))),
+            false => self.begin_local(id, request, words, Response::Api),
+        }
+    }
+
+    /// A request for this director. The response to the change of a record follows when that is in force here.
+    fn begin_local(&mut self, id: u32, request: ApiRequest, words: &str, reply: Responder) {
+        let change = self.suspension_change(id, &request);
+        let change = change.or_else(|| self.ban_change(id, &request));
+        match (self.handle(id, request, words), change) {
+            (Ok(_), Some(change)) => {
+                let ticket = self.ticket(id);
+                self.record_changes.insert(ticket, reply);
+                let message = ring::Message::Request(ticket, Request::Record(change));
+                self.setup.daemon.ring.send(message);
+            }
+            (result, _) => self.respond(id, reply(result)),
         }
     }
 
@@ -163,10 +178,8 @@ impl AdminIo {
         if request.is_change() {
             self.log_change(id, words);
         }
-        let (setup, operator) = (&self.setup, self.operator(id));
         request.dispatch(&Handlers {
-            setup,
-            operator,
+            setup: &self.setup,
             asked_as: None,
         })
     }
@@ -249,7 +262,22 @@ impl AdminIo {
         if hash.0 == 0 && !user_table.homes.is_idle(&user_table.snapshot()) {
             facts.push((HOMES.to_owned(), "yes".to_owned()));
         }
+        let attacks = (hash.0 == 0).then(|| self.setup.daemon.mail.count_attacks());
+        let attacks = attacks.flatten().filter(|it| *it > 0);
+        facts.extend(attacks.map(|it| (ATTACKS.to_owned(), it.to_string())));
         self.look_up(hash, tag, facts)
+    }
+}
+
+/// The ring's answer to the change of a record.
+pub(super) fn record_result(answer: &Answer) -> ApiResult {
+    match answer {
+        // `Refused` has another meaning in the released line of a ban.
+        Answer::Failed(RequestError::Record(error)) if *error != RecordError::TooManyBans => {
+            Err(ApiError::Refused(format!("suspension: {error}")))
+        }
+        Answer::Failed(error) => Err(ApiError::TryAgain(error.to_string())),
+        _ => Ok(serde_json::json!(Completed::Done)),
     }
 }
 

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use super::Setup;
 use homing_api::requests::{
-    AddBan, ApiError, Bans, Completed, EndBan, Handle, Join, Leave, ListBans, ReloadUserMap,
-    RingSessions, RingWhy, ShowUserMap, UserMapStatus,
+    ApiError, Completed, Handle, Join, Leave, ReloadUserMap, RingSessions, RingWhy, ShowUserMap,
+    UserMapStatus,
 };
 use homing_api::ring_report::{MAX_SESSIONS, RingReport};
 use homing_api::rows;
@@ -20,44 +20,19 @@ use homing_wire::ring::DirectorId;
 /// What a handler can reach.
 pub(super) struct Handlers<'a> {
     pub(super) setup: &'a Setup,
-    /// Who has sent the request, in the words of the log.
-    pub(super) operator: &'a str,
     /// This director's name, if the request has come through the ring.
     pub(super) asked_as: Option<DirectorId>,
 }
 
-impl Handle<ListBans> for Handlers<'_> {
-    fn handle(&self, request: ListBans) -> Result<Bans, ApiError> {
-        let all = self.setup.daemon.mail.banned.rows().into_iter();
-        let mut rest = all.filter(|ban| Some(ban.network) > request.cursor);
-        let limit = request.limit.unwrap_or(usize::MAX);
-        let items: Vec<_> = rest.by_ref().take(limit).collect();
-        let next = rest.next().and(items.last()).map(|ban| ban.network);
-        Ok(Bans { items, next })
-    }
-}
-
-impl Handle<AddBan> for Handlers<'_> {
-    fn handle(&self, ban: AddBan) -> Result<Completed, ApiError> {
-        let (banned, network) = (&self.setup.daemon.mail.banned, ban.network.0);
-        match banned.add(network, ban.seconds, &ban.why, self.operator) {
-            Reply::Ok => Ok(Completed::Done),
-            _ => Err(ApiError::Refused(format!(
-                "{network} has addresses of haproxy_trusted_networks, login_trusted_networks or \
-                 mail_unlimited_networks, which are never banned"
-            ))),
-        }
-    }
-}
-
-impl Handle<EndBan> for Handlers<'_> {
-    fn handle(&self, ban: EndBan) -> Result<Completed, ApiError> {
-        let network = ban.network.0;
-        match self.setup.daemon.mail.banned.end(network) {
-            Reply::Ok => Ok(Completed::Done),
-            _ => Err(ApiError::NotFound(format!("{network} is not banned"))),
-        }
-    }
+/// The first `limit` rows, and the cursor for the rest if there is any.
+pub(super) fn page<T, K>(
+    mut rows: impl Iterator<Item = T>,
+    limit: Option<usize>,
+    cursor: impl Fn(&T) -> K,
+) -> (Vec<T>, Option<K>) {
+    let items: Vec<T> = rows.by_ref().take(limit.unwrap_or(usize::MAX)).collect();
+    let next = rows.next().and(items.last()).map(cursor);
+    (items, next)
 }
 
 impl Handle<Leave> for Handlers<'_> {

@@ -7,6 +7,7 @@
 //! | `jobs` | what takes long: lists of users, names that must be looked up |
 //! | `commands` | the handler of each released command |
 //! | `handlers` | the handler of each typed request |
+//! | `brute_force` | accounts under attack, and bans |
 //! | `failback` | a tag returns to its primaries |
 //! | `ring_queries` | requests that go to all directors |
 //! | `suspensions`, `homes_query` | suspended users; what this director says about the homes of some users |
@@ -20,6 +21,7 @@
 
 mod accept;
 pub mod admin_thread;
+mod brute_force;
 mod client;
 mod commands;
 mod failback;
@@ -31,7 +33,7 @@ mod sessions;
 mod suspensions;
 mod user_tags;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -112,8 +114,8 @@ pub struct AdminIo {
     jobs: Jobs,
     /// By their numbers.
     queries: BTreeMap<u64, ring_queries::PendingQuery>,
-    /// Those that wait for the ring thread.
-    suspension_changes: BTreeSet<Ticket>,
+    /// Changes of suspensions and bans that wait for the ring thread.
+    record_changes: BTreeMap<Ticket, commands::Responder>,
     /// The tags of those that the ring thread has not answered.
     failbacks: BTreeMap<Ticket, String>,
     left: bool,
@@ -148,7 +150,7 @@ impl AdminIo {
             again: VecDeque::new(),
             jobs,
             queries: BTreeMap::new(),
-            suspension_changes: BTreeSet::new(),
+            record_changes: BTreeMap::new(),
             failbacks: BTreeMap::new(),
             left: false,
             looked: now,
@@ -310,13 +312,14 @@ impl AdminIo {
     fn read_replies(&mut self) {
         for (ticket, reply) in self.setup.replies.take() {
             let response = match reply {
-                ring::Reply::Answer(answer) if self.suspension_changes.remove(&ticket) => {
-                    suspensions::response(&answer)
+                ring::Reply::Answer(answer) => {
+                    let record = self.record_changes.remove(&ticket);
+                    match (record, self.failbacks.remove(&ticket)) {
+                        (Some(reply), _) => reply(commands::record_result(&answer)),
+                        (_, Some(tag)) => failback::response(&tag, &answer),
+                        _ => Response::from(&answer),
+                    }
                 }
-                ring::Reply::Answer(answer) => match self.failbacks.remove(&ticket) {
-                    Some(tag) => failback::response(&tag, &answer),
-                    None => Response::from(&answer),
-                },
                 ring::Reply::Report(report) => {
                     Response::Directors(report.iter().map(|row| row.peer()).collect())
                 }

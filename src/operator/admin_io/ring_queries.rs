@@ -89,7 +89,6 @@ impl AdminIo {
         }
         let handlers = Handlers {
             setup: &self.setup,
-            operator: "",
             asked_as: Some(me),
         };
         let report = request.filter(ApiRequest::is_for_ring);

@@ -1,15 +1,12 @@
 //! The list of suspensions, and their changes, which the ring thread makes.
 
 use super::AdminIo;
-use super::handlers::Handlers;
-use homing_api::Response;
+use super::handlers::{Handlers, page};
 use homing_api::documents::lossy;
 use homing_api::homes::{ChangeSuspension, ListSuspensions, MAX_WHY, Suspensions};
-use homing_api::requests::{ApiError, Completed, Handle};
+use homing_api::requests::{ApiError, ApiRequest, Completed, Handle};
 use homing_core::records::{Record, RecordChange, RecordKind};
-use homing_core::ring::{Answer, Request, RequestError};
 use homing_core::suspension::{reason_and_operator, record_text};
-use homing_director::messages::ring::Message;
 
 impl Handle<ListSuspensions> for Handlers<'_> {
     fn handle(&self, request: ListSuspensions) -> Result<Suspensions, ApiError> {
@@ -20,7 +17,7 @@ impl Handle<ListSuspensions> for Handlers<'_> {
                 && request.cursor.as_ref().is_none_or(|it| it.as_bytes() < key)
         };
         let all = snapshot.records.all(RecordKind::Suspension);
-        let mut rest = all.filter(|it| is_wanted(it.0));
+        let rest = all.filter(|it| is_wanted(it.0));
         let row = |(key, record): (&[u8], &Record)| {
             let (why, by) = reason_and_operator(record);
             homing_api::homes::Suspension {
@@ -30,14 +27,12 @@ impl Handle<ListSuspensions> for Handlers<'_> {
                 by: by.to_owned(),
             }
         };
-        let limit = request.limit.unwrap_or(usize::MAX);
-        let items: Vec<_> = rest.by_ref().take(limit).map(row).collect();
-        let next = rest.next().and(items.last()).map(|it| it.user.clone());
+        let (items, next) = page(rest.map(row), request.limit, |it| it.user.clone());
         Ok(Suspensions { items, next })
     }
 }
 
-/// It only checks the change. [`AdminIo::change_suspension`] does the rest.
+/// It only checks the change. [`AdminIo::suspension_change`] has the rest.
 impl Handle<ChangeSuspension> for Handlers<'_> {
     fn handle(&self, change: ChangeSuspension) -> Result<Completed, ApiError> {
         let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
@@ -88,27 +83,15 @@ impl Handle<ChangeSuspension> for Handlers<'_> {
 }
 
 impl AdminIo {
-    /// The response follows when the change is in force at this director.
-    pub(super) fn change_suspension(&mut self, id: u32, change: &ChangeSuspension) {
-        let change = RecordChange {
+    /// The record that a request about a suspension asks for. `None`: it is another request.
+    pub(super) fn suspension_change(&self, id: u32, request: &ApiRequest) -> Option<RecordChange> {
+        let ApiRequest::ChangeSuspension(change) = request else {
+            return None;
+        };
+        Some(RecordChange {
             kind: RecordKind::Suspension,
             key: self.setup.mailbox(&change.user).into_bytes(),
             text: (change.why.as_ref()).map(|why| record_text(why, self.operator(id))),
-        };
-        let ticket = self.ticket(id);
-        self.suspension_changes.insert(ticket);
-        let message = Message::Request(ticket, Request::Record(change));
-        self.setup.daemon.ring.send(message);
+        })
     }
-}
-
-/// The ring's answer to such a change.
-pub(super) fn response(answer: &Answer) -> Response {
-    Response::Api(match answer {
-        Answer::Failed(RequestError::Record(error)) => {
-            Err(ApiError::Refused(format!("suspension: {error}")))
-        }
-        Answer::Failed(error) => Err(ApiError::TryAgain(error.to_string())),
-        _ => Ok(serde_json::json!(Completed::Done)),
-    })
 }

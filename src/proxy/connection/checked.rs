@@ -26,6 +26,8 @@ impl Conn {
         if login.ticket != Some(ticket) {
             return;
         }
+        // The service has lost its patience.
+        login.held_request = None;
         if !matches!(verdict, Verdict::Challenge(_)) {
             login.ticket = None;
         }
@@ -33,11 +35,12 @@ impl Conn {
         if let (Verdict::Refused(denial), Some((_, turn))) = (&verdict, &mut login.password)
             && may_be_guess(&denial.refusal)
         {
-            turn.name(&denial.user);
-            turn.refused(login.session.asked().unwrap_or(since(context.now)));
+            turn.name(&denial.user, login.session.names());
+            let now = since(context.now);
+            turn.refused(login.session.asked().unwrap_or(now), now);
         }
         if let (Verdict::Accepted(grant), Some((_, turn))) = (&verdict, &mut login.password) {
-            turn.name(&grant.user);
+            turn.name(&grant.user, login.session.names());
         }
         let stamp = match &verdict {
             Verdict::Failed(_) => stamp(&self.service),

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_mail::Secret;
+use homing_mail::check::Request;
 use homing_net::TlsError;
 
 use super::handshake::{Handshake, HandshakeFailure};
 use super::{Conn, Login, SessionContext, Side, Stage, since};
 use crate::link::ThreadCommand;
-use crate::penalties::TurnAnswer;
+use crate::penalties::{PasswordTurn, TurnAnswer};
 
 impl Conn {
     /// The client has sent something, and this is what TLS has made of it.
@@ -44,19 +45,23 @@ impl Conn {
         login.session.from_client(plain, since(context.now));
         let client = login.session.origin().client.ip();
         // A proxy has named its client, who is turned away as if nobody stood between.
-        if client != proxy && context.link.is_banned(client, context.now) {
+        if client != proxy && context.link.is_banned(client) {
             self.stage = Stage::Over;
         }
     }
 
     /// Lets a login go on that has waited for its turn, if that has come.
-    pub(super) fn ask_for_turn(&mut self, context: &SessionContext<'_>) {
+    pub(super) fn ask_for_turn(&mut self, context: &mut SessionContext<'_>) {
         let key = self.key();
         let Stage::Login(login) = &mut self.stage else {
             return;
         };
         if !login.waits_for_turn() || !login.has_turn(key, context) {
             return;
+        }
+        if let Some(request) = login.held_request.take() {
+            login.session.leave_queue(since(context.now));
+            return self.authenticate(request, context);
         }
         match login.answer.take() {
             Some(answer) => self.feed_session(&answer, context),
@@ -100,17 +105,36 @@ impl Login {
             let client = session.origin().client.ip();
             (
                 session.attempts(),
-                context.link.penalties.check(client, credentials),
+                context
+                    .link
+                    .penalties
+                    .check(client, credentials, session.names()),
             )
         });
-        let answer = turn.ask(since(context.now), || {
-            let mailbox = Arc::clone(&context.link.commands);
-            Box::new(move || mailbox.send(ThreadCommand::Wake(key)))
-        });
-        if let TurnAnswer::Waits { is_penalty } = answer {
+        let answer = ask(turn, key, context);
+        if let TurnAnswer::Waits { is_penalty } = answer
+            && self.held_request.is_none()
+        {
             session.hold(is_penalty, since(context.now));
         }
         answer == TurnAnswer::Granted
+    }
+
+    /// Whether a request may go to the auth service now. An answer may name its user and prove the password at once.
+    pub(super) fn may_answer(
+        &mut self,
+        request: &Request,
+        key: usize,
+        context: &SessionContext<'_>,
+    ) -> bool {
+        let (Request::Answer(message), Some(credentials), Some((_, turn))) =
+            (request, self.session.credentials(), &mut self.password)
+        else {
+            return true;
+        };
+        let names = self.session.names();
+        turn.read_name(credentials.mechanism, message, names, since(context.now));
+        ask(turn, key, context) == TurnAnswer::Granted
     }
 
     /// The password stays here for now, so other logins of the address go first.
@@ -142,4 +166,12 @@ impl Login {
             None => {}
         }
     }
+}
+
+/// Connection `key` is woken for its turn.
+fn ask(turn: &mut PasswordTurn, key: usize, context: &SessionContext<'_>) -> TurnAnswer {
+    turn.ask(since(context.now), || {
+        let mailbox = Arc::clone(&context.link.commands);
+        Box::new(move || mailbox.send(ThreadCommand::Wake(key)))
+    })
 }

@@ -86,6 +86,8 @@ struct Login {
     password: Option<(u32, PasswordTurn)>,
     /// The answer to a challenge, until it has that turn.
     answer: Option<Secret>,
+    /// An answer for the auth service that has named an account under attack, until it has that turn.
+    held_request: Option<Request>,
     /// Bytes that have come from the client.
     received: usize,
     /// The search for the user's home, and for which of [`Session::attempts`].
@@ -184,6 +186,7 @@ impl Conn {
             handshakes: [implicit.then(Handshake::of_client), None],
             password: None,
             answer: None,
+            held_request: None,
             received: 0,
             home: Default::default(),
             claim: None,
@@ -231,6 +234,7 @@ impl Conn {
     pub fn waits_for(&self) -> Option<WaitsFor> {
         match &self.stage {
             Stage::Login(login) if login.are_queued() != [false; 2] => Some(WaitsFor::Server),
+            Stage::Login(login) if login.held_request.is_some() => Some(WaitsFor::Penalty),
             Stage::Login(login) => Some(login.session.waits_for()),
             // It takes no last words.
             Stage::Closing(_) if self.was_login() => Some(WaitsFor::Client),
@@ -413,6 +417,9 @@ impl Conn {
             Action::ClientTls(_) => {
                 login.handshakes[Side::Client as usize] = Some(Handshake::of_client())
             }
+            Action::Authenticate(request) if !login.may_answer(&request, key, context) => {
+                login.held_request = Some(request);
+            }
             Action::Authenticate(request) => self.authenticate(request, context),
             Action::Place(_) => self.place(context),
             Action::Dial(place) => self.dial(place, context),
@@ -422,7 +429,8 @@ impl Conn {
             Action::Delay(_) => {
                 let asked = login.session.asked().unwrap_or(since(now));
                 let turn = login.password.as_mut();
-                let delay = turn.map_or(Penalties::least(), |(_, it)| it.refused(asked));
+                let delay =
+                    turn.map_or(Penalties::least(), |(_, it)| it.refused(asked, since(now)));
                 login.session.delayed(delay, since(now));
             }
             Action::Relay(behind) => {

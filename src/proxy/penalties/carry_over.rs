@@ -1,10 +1,11 @@
-//! Penalties and known users in an upgrade.
+//! Penalties, known users and attacks in an upgrade.
 
 use std::collections::BTreeMap;
 
 use homing_mail::Secret;
 use homing_mail::penalty::Penalties;
-use homing_wire::carry_over::{self, Bytes, Generations, PenaltyShard};
+use homing_wire::carry_over::{self, Attack, Bytes, Generations, PenaltyShard, Section};
+use serde::Serialize;
 
 use super::{SHARDS, SharedPenalties};
 
@@ -14,6 +15,7 @@ pub struct InheritedPenalties {
     /// `None`: it has sent none.
     key: Option<[u64; 2]>,
     shards: BTreeMap<usize, Penalties>,
+    pub(crate) attacks: Vec<Attack>,
 }
 
 impl InheritedPenalties {
@@ -30,7 +32,7 @@ impl InheritedPenalties {
 }
 
 impl SharedPenalties {
-    /// Goes on with the tables and the key of the process before. It takes no time, however large they are.
+    /// Goes on with the tables and the key of the process before. Those of addresses take no time, however large they are.
     pub fn inheriting(mut self, mut inherited: InheritedPenalties) -> SharedPenalties {
         self.key = inherited.key.unwrap_or(self.key);
         for (at, shard) in self.shards.iter_mut().enumerate() {
@@ -38,12 +40,17 @@ impl SharedPenalties {
                 shard.get_mut().penalties.take_tables(tables);
             }
         }
+        for attack in inherited.attacks {
+            let key = self.account_key(&attack.account);
+            self.lock_account(key).accounts.insert(key, attack);
+        }
         self
     }
 
-    /// A payload with one section for each shard.
+    /// A payload with one section for each shard, and one for the attacks.
     pub fn payloads(&self) -> impl Iterator<Item = Secret> {
-        self.shards.iter().zip(0..).map(|(shard, number)| {
+        let attacks = std::iter::once_with(|| payload_of(&self.attacks()));
+        let shards = self.shards.iter().zip(0..).map(|(shard, number)| {
             let (failures, known) = shard.lock().penalties.tables();
             let section = PenaltyShard {
                 key: self.key,
@@ -57,9 +64,14 @@ impl SharedPenalties {
                     next: known.next,
                 },
             };
-            let mut payload = Secret::default();
-            carry_over::write(&section, &mut payload);
-            payload
-        })
+            payload_of(&section)
+        });
+        shards.chain(attacks)
     }
+}
+
+fn payload_of(section: &(impl Section + Serialize)) -> Secret {
+    let mut payload = Secret::default();
+    carry_over::write(section, &mut payload);
+    payload
 }

@@ -9,7 +9,8 @@ pub(crate) type Waker = Box<dyn Fn() + Send>;
 /// A place in the queue. Answers to a challenge come first: their logins are open at a backend already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct QueueNumber {
-    is_new: bool,
+    pub is_new: bool,
+    is_suspect: bool,
     number: u64,
 }
 
@@ -18,6 +19,8 @@ pub(super) struct QueueNumber {
 pub(super) enum Position {
     /// It has not asked yet.
     New,
+    /// The same, and it lets all others pass.
+    Suspect,
     Waiting(QueueNumber),
     Running,
     /// It is open at a backend or an auth service, and waits for its client or for an overdue answer.
@@ -51,10 +54,11 @@ impl Queue {
         let own = match position {
             Position::Running => return position,
             Position::Waiting(own) => own,
-            Position::New | Position::Challenged => {
+            Position::New | Position::Suspect | Position::Challenged => {
                 self.last += 1;
                 QueueNumber {
-                    is_new: position == Position::New,
+                    is_new: position != Position::Challenged,
+                    is_suspect: position == Position::Suspect,
                     number: self.last,
                 }
             }
@@ -83,7 +87,7 @@ impl Queue {
     /// A login needs no check any more.
     pub fn leave(&mut self, position: Position) {
         match position {
-            Position::New => {}
+            Position::New | Position::Suspect => {}
             Position::Waiting(own) => {
                 self.waiting.remove(&own);
                 self.open -= usize::from(!own.is_new);

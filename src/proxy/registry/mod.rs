@@ -31,6 +31,7 @@ use crate::counts::Counts;
 use crate::handover::Predecessor;
 use crate::link::{CommandQueue, KickCommand, ThreadCommand};
 use crate::maintenance::Maintenance;
+use crate::penalties::{NewsOutbox, SharedPenalties};
 use crate::routed::RoutedCounts;
 use crate::unreachable::Unreachable;
 pub(crate) use holds::HOLD;
@@ -53,6 +54,9 @@ pub struct Registry {
     pub counts: Counts,
     /// Networks that operators have banned.
     pub banned: Banned,
+    /// What the other proxies are to learn of wrong passwords.
+    pub news: Arc<NewsOutbox>,
+    pub(crate) penalties: OnceLock<Arc<SharedPenalties>>,
     /// Whether clients are accepted.
     pub presence: Maintenance,
     /// Backends that this proxy cannot connect to.

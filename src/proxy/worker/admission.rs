@@ -102,8 +102,7 @@ impl Worker {
         if let Some(limit) = self.balance.is_full() {
             // Nobody has to go for a client that is not served anyway.
             let link = &self.thread.link;
-            if addresses(&fd, &service).is_some_and(|(client, _)| link.is_banned(client.ip(), now))
-            {
+            if addresses(&fd, &service).is_some_and(|(client, _)| link.is_banned(client.ip())) {
                 return;
             }
             match self.balance.make_room() {
@@ -198,7 +197,7 @@ impl Worker {
     pub(super) fn enqueue(&mut self, client: Known, arrived: Mono) {
         let (fd, service, peer) = &client;
         let (ip, link) = (peer.client.ip(), &self.thread.link);
-        if link.is_banned(ip, arrived) {
+        if link.is_banned(ip) {
             return;
         }
         let is_unlimited =
@@ -269,7 +268,7 @@ impl Worker {
             is_narrow,
         } = newcomer;
         let client = peer.client.ip();
-        let is_banned = || self.thread.link.is_banned(client, now);
+        let is_banned = || self.thread.link.is_banned(client);
         if now.since(arrived) >= STALE && (has_gone(&fd) || is_banned()) {
             return;
         }

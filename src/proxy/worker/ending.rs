@@ -86,14 +86,14 @@ impl Worker {
     /// A ban also ends connections that were there before it, unless somebody has logged in.
     pub(super) fn turn_away_banned(&mut self, now: Mono) {
         let banned = &self.thread.link.registry.banned;
-        if std::mem::replace(&mut self.last_ban, banned.last()) == self.last_ban {
+        if std::mem::replace(&mut self.last_ban, banned.version()) == self.last_ban {
             return;
         }
         let mut keys = self.logins();
         keys.retain(|&key| {
             self.conns[key]
                 .login_client()
-                .is_some_and(|it| banned.has(it, now))
+                .is_some_and(|it| banned.has(it))
         });
         for key in keys {
             self.with_conn(key, now, Conn::turn_away);

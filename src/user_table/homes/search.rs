@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use super::questions::AnswerSlot;
 use super::{MapFailure, MapResult, UserMap, Wake};
-use crate::{UserTable, keys_of};
+use crate::UserTable;
 use homing_core::homes::{HomeVerdict, MapAgreement, NO_MAP, Unsupported};
 use homing_core::records::{Record, RecordKind};
 use homing_core::snapshot::Snapshot;
@@ -253,7 +253,7 @@ impl HomeSearch {
         };
         // The table knows only hashes. So this may be another name, which the ring finds out.
         let (own, wall) = (snapshot.tag(tag), clock::wall());
-        let mut others = keys_of(self.hash, snapshot).filter(|it| Some(it.tag) != own);
+        let mut others = snapshot.keys_of(self.hash).filter(|it| Some(it.tag) != own);
         let shard = table.shards[shard_of(self.hash)].lock();
         let is_elsewhere = others.any(|key| shard.peek(key, wall, snapshot).is_some());
         drop(shard);

@@ -54,6 +54,8 @@ pub const REQUESTS: &str = "requests";
 pub const MAIL_ONLY: &str = "mail only";
 /// A fact of user hash 0: the director has a `user_map` or a suspension, and answers the request `FindTag`.
 pub const HOMES: &str = "homes";
+/// A fact of hash 0: how many accounts are under a brute force attack, if any.
+pub const ATTACKS: &str = "attacks";
 
 /// What an operator wants of the mail proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use crate::line::escape_into;
 
 /// Most bytes of a record's key: the longest mail address.
 pub const MAX_RECORD_KEY: usize = 320;
-/// Most bytes of a record's text. With the longest key, escaped, the line still fits.
-pub const MAX_RECORD_TEXT: usize = 200;
+/// The room in a line for a record's key, with every byte escaped, and its text.
+const ROOM_FOR_RECORD: usize = 940;
 /// The room for the questions of one `HOMES` line, behind the longest addresses and numbers.
 pub const ROOM_FOR_QUESTIONS: usize = 780;
 
@@ -26,10 +26,10 @@ pub struct RecordLine {
 }
 
 impl RecordLine {
-    /// An operator's words as a text that is short, and harmless in lines and logs.
-    pub fn text(bytes: &[u8]) -> String {
+    /// An operator's words as a text that fits a line with this key, and is harmless in lines and logs.
+    pub fn text(key: &[u8], bytes: &[u8]) -> String {
         let mut text = String::from_utf8_lossy(bytes).replace(char::is_control, " ");
-        text.truncate(text.floor_char_boundary(MAX_RECORD_TEXT));
+        text.truncate(text.floor_char_boundary(ROOM_FOR_RECORD.saturating_sub(2 * key.len())));
         text
     }
 
@@ -42,7 +42,10 @@ impl RecordLine {
         let stamp = fields.u64("stamp")?;
         let value = match fields.is_over() {
             true => None,
-            false => Some((fields.u64("since")?, RecordLine::text(&fields.string()))),
+            false => Some((
+                fields.u64("since")?,
+                RecordLine::text(&key, &fields.string()),
+            )),
         };
         Ok(RecordLine {
             kind,

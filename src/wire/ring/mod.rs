@@ -16,6 +16,7 @@ mod dense;
 mod error;
 mod fields;
 mod homes;
+mod login_news;
 mod may_move;
 mod parse;
 mod query;
@@ -28,9 +29,9 @@ mod write;
 pub use dense::{HandUsers, MAX_AGE};
 pub use error::{RingError, Verdict};
 pub use homes::{
-    HomeQuestion, HomesRound, MAX_RECORD_KEY, MAX_RECORD_TEXT, Objection, ROOM_FOR_QUESTIONS,
-    RecordLine,
+    HomeQuestion, HomesRound, MAX_RECORD_KEY, Objection, ROOM_FOR_QUESTIONS, RecordLine,
 };
+pub use login_news::{LoginLine, LoginNews, MAX_ACCOUNT, NewsKind, WrongPassword};
 pub use may_move::{MAX_MAY_MOVE, MayMove, Task};
 pub use parse::{Line, Received, parse};
 pub use query::{AnswerPart, Query, QueryId};
@@ -53,7 +54,7 @@ pub const MAX_LINE: usize = 1023;
 /// its hash ring at once; its administrators can set 1000.
 pub const MAX_VHOSTS: u32 = 1_000_000;
 /// Extensions of Homing that this codec knows.
-pub const HOMING: u32 = 7;
+pub const HOMING: u32 = 8;
 /// Level from which on [`Command::Users`] is understood.
 pub const HOMING_USERS: u32 = 2;
 /// Level from which on HOST lines have [`Stamps`], and [`Command::HostGone`], [`Command::Settings`],
@@ -70,6 +71,8 @@ pub const HOMING_QUERY: u32 = 6;
 pub const HOMING_TASKS: u32 = 6;
 /// Level from which on [`Command::Record`] and [`Command::Homes`] are understood.
 pub const HOMING_HOMES: u32 = 7;
+/// Level from which on [`Command::Login`] and records of bans are understood.
+pub const HOMING_LOGINS: u32 = 8;
 /// Most users of a [`Command::Quiet`]: with the longest address and hashes the line still fits.
 pub const MAX_QUIET: usize = 80;
 /// What a dialler writes in place of VERSION when the other side has offered TLS. It is answered with
@@ -244,10 +247,12 @@ pub enum Command<'a> {
     AskFirst,
     /// `MAY-MOVE`: is none under way for these users?
     MayMove(MayMove),
-    /// `RECORD`: a suspension or a failover is set or lifted.
+    /// `RECORD`: a suspension, a failover or a ban is set or lifted.
     Record(RecordLine),
     /// `HOMES`: do all directors have the same user map, and may these users begin at their tags?
     Homes(HomesRound),
+    /// `LOGIN`: a password was wrong, or an account has logged in from an address.
+    Login(LoginLine),
     /// This director must be forgotten.
     DirectorRemove(DirectorId),
     /// A round of synchronisation.

@@ -59,6 +59,7 @@ impl Command<'_> {
             Command::Query(_) | Command::Answer(_) => HOMING_QUERY,
             Command::AskFirst | Command::MayMove(_) => HOMING_TASKS,
             Command::Record(_) | Command::Homes(_) => super::HOMING_HOMES,
+            Command::Login(_) => super::HOMING_LOGINS,
             _ => 0,
         }
     }
@@ -135,12 +136,10 @@ impl Command<'_> {
             Command::MayMove(question) => question.push(out),
             Command::Record(line) => line.push(out),
             Command::Homes(round) => round.push(out),
+            Command::Login(line) => line.push(out),
             Command::DirectorRemove(id) => named(b"DIRECTOR-REMOVE", *id, out),
             Command::Sync(sync) => push_sync(sync, versions.peer, out),
-            Command::User { hash, host, time } => {
-                let time = time.filter(|_| versions.peer >= MINOR_USER_TIME);
-                push_user(*hash, *host, time, out);
-            }
+            Command::User { hash, host, time } => push_user(*hash, *host, *time, versions, out),
             Command::UserKilled(hash) => push_killed(*hash, out),
             Command::Order(origin, order) => {
                 order.push(*origin, versions.ring, out);
@@ -320,7 +319,14 @@ fn push_options(out: &mut Vec<u8>) {
     raw(CONSISTENT_HASHING, out);
 }
 
-fn push_user(hash: super::Hash, host: IpAddr, time: Option<u64>, out: &mut Vec<u8>) {
+fn push_user(
+    hash: super::Hash,
+    host: IpAddr,
+    time: Option<u64>,
+    versions: Versions,
+    out: &mut Vec<u8>,
+) {
+    let time = time.filter(|_| versions.peer >= MINOR_USER_TIME);
     word(b"USER", out);
     number(hash.get().into(), out);
     address(host, out);

@@ -491,6 +491,11 @@ function whyOf(why) {
     ["tag", why.tag || "none"],
     ...why.extra,
   ];
+  if (why.attack) {
+    const { since, guesses, client, is_slowed: isSlowed } = why.attack;
+    const slowed = isSlowed ? "; logins from new addresses are slowed" : "";
+    pairs.unshift(["under attack", `since ${when(since)}: ${guesses} wrong passwords, the last from ${client}${slowed}`]);
+  }
   const list = element("dl", {});
   for (const [name, value] of pairs) {
     list.append(element("dt", { textContent: name }), element("dd", { textContent: value }));

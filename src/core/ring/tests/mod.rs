@@ -20,6 +20,7 @@ mod gentle;
 mod history;
 mod homes;
 mod leases;
+mod login_news;
 mod news;
 mod planned;
 mod queries;
@@ -389,10 +390,10 @@ impl World {
             };
             let mut text = String::from_utf8(bytes).unwrap();
             if self.plain {
-                text = text.replace("\thoming=7", "");
+                text = text.replace("\thoming=8", "");
             }
             if self.older == Some(node) || self.older == Some(other) {
-                text = text.replace("\thoming=7", "\thoming=3");
+                text = text.replace("\thoming=8", "\thoming=3");
             }
             if let Some((held, words)) = self.held_back
                 && (held == other || held == node)

@@ -132,6 +132,7 @@ impl Machine for Script {
             | Input::Swept
             | Input::Query(_)
             | Input::Homes
+            | Input::LoginNews
             | Input::RecordsSaved(_)
             | Input::Ordered(_) => Recorded::Other,
         };

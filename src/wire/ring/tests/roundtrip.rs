@@ -252,10 +252,10 @@ fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {
     use crate::ring::{
         HomeQuestion, HomesRound, MAX_RECORD_KEY, Objection, ROOM_FOR_QUESTIONS, RecordLine,
     };
-    let value = prop::option::of((any::<u64>(), bytes(400)));
+    let value = prop::option::of((any::<u64>(), bytes(1000)));
     let record = (any::<(u32, u64)>(), bytes(MAX_RECORD_KEY), value).prop_map(
         |((kind, stamp), key, value)| {
-            let value = value.map(|(since, text)| (since, RecordLine::text(&text)));
+            let value = value.map(|(since, text)| (since, RecordLine::text(&key, &text)));
             Command::Record(RecordLine {
                 kind,
                 key: key.into_owned(),
@@ -310,7 +310,45 @@ fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {
             })
         },
     );
-    prop_oneof![record, round].boxed()
+    prop_oneof![record, round, a_login_line()].boxed()
+}
+
+fn a_login_line() -> BoxedStrategy<Command<'static>> {
+    use crate::ring::{LoginLine, LoginNews, MAX_ACCOUNT, NewsKind, WrongPassword};
+    let wrong = any::<(u32, u32, Option<u8>, [bool; 4])>();
+    let wrong = wrong.prop_map(|(age, delay, fingerprint, flags)| {
+        NewsKind::Wrong(WrongPassword {
+            age,
+            delay,
+            fingerprint,
+            is_repeated: flags[0],
+            is_known: flags[1],
+            had_address_turn: flags[2],
+            had_account_turn: flags[3],
+        })
+    });
+    let others = prop::sample::select(&[NewsKind::Ask, NewsKind::Known, NewsKind::Accepted]);
+    let head = any::<(u64, IpAddr, bool)>();
+    let fields = (
+        an_id(),
+        head,
+        bytes(MAX_ACCOUNT),
+        prop_oneof![wrong, others],
+    );
+    let line = fields.prop_map(|(origin, (number, network, is_master), account, kind)| {
+        let news = LoginNews {
+            network,
+            account: account.into_owned(),
+            is_master,
+            kind,
+        };
+        Command::Login(LoginLine {
+            origin,
+            number,
+            news,
+        })
+    });
+    line.boxed()
 }
 
 fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {

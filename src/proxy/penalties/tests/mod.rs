@@ -1,9 +1,13 @@
 use std::sync::mpsc::{Sender, channel};
 
 use homing_mail::Secret;
-use homing_mail::sasl::Mechanism;
+use homing_mail::name::Rules;
+use homing_mail::sasl::{Credentials, Mechanism, Proof};
 
+use super::turn::CHALLENGE_TIMEOUT;
 use super::*;
+
+mod tier;
 
 const HELD: TurnAnswer = TurnAnswer::Waits { is_penalty: true };
 const OFFICE: &str = "192.0.2.7";
@@ -15,7 +19,12 @@ fn turn(shared: &Arc<SharedPenalties>, client: &str, user: &str, password: &str)
         proof: Proof::Password(Secret::new(password.into())),
         mechanism: Mechanism::Plain,
     };
-    shared.check(client.parse().unwrap(), &credentials)
+    let names = Rules {
+        master_separator: Some('*'),
+        detail_delimiters: "+".into(),
+        ..Rules::default()
+    };
+    shared.check(client.parse().unwrap(), &credentials, &names)
 }
 
 fn ask(turn: &mut PasswordTurn, seconds: u64) -> TurnAnswer {
@@ -25,7 +34,7 @@ fn ask(turn: &mut PasswordTurn, seconds: u64) -> TurnAnswer {
 /// With one wrong password from [`OFFICE`] at second 0.
 fn penalised() -> Arc<SharedPenalties> {
     let shared = Arc::default();
-    turn(&shared, OFFICE, "ann", "first").refused(Duration::ZERO);
+    turn(&shared, OFFICE, "ann", "first").refused(Duration::ZERO, Duration::ZERO);
     shared
 }
 
@@ -42,6 +51,7 @@ fn all_that_may_be_open(shared: &Arc<SharedPenalties>) -> Vec<PasswordTurn> {
 fn is_idle(shared: &SharedPenalties) -> bool {
     let mut shards = shared.shards.iter().map(|it| it.lock());
     shards.all(|it| it.queues.is_empty() && it.open_known.is_empty())
+        && shared.accounts.iter().all(|it| it.lock().is_idle())
 }
 
 #[test]
@@ -49,18 +59,14 @@ fn held_logins_go_one_by_one_in_their_order() {
     let shared = penalised();
     let mut turns = ["a", "b", "c"].map(|guess| turn(&shared, OFFICE, "ann", guess));
     assert_eq!(turns.each_mut().map(|it| ask(it, 1)), [HELD; 3]);
-    let [mut a, mut b, mut c] = turns;
+    let ([mut a, mut b, mut c], minute) = (turns, Duration::from_secs(60));
     assert_eq!(
         [ask(&mut b, 2), ask(&mut a, 2)],
         [HELD, TurnAnswer::Granted]
     );
     assert_eq!(ask(&mut b, 60), HELD, "the first is still being checked");
-    assert_eq!(a.refused(Duration::from_secs(60)).as_secs(), 4);
-    assert_eq!(
-        a.refused(Duration::from_secs(60)).as_secs(),
-        4,
-        "it counts once"
-    );
+    assert_eq!(a.refused(minute, minute).as_secs(), 4);
+    assert_eq!(a.refused(minute, minute).as_secs(), 4, "it counts once");
     assert_eq!(ask(&mut b, 63), HELD);
     drop(b);
     assert_eq!(ask(&mut c, 64), TurnAnswer::Granted);
@@ -76,7 +82,7 @@ fn one_address_has_a_limit_of_open_logins_and_the_next_is_woken() {
     let (sender, woken) = channel();
     let waker = |sender: Sender<()>| Box::new(move || _ = sender.send(())) as Waker;
     let mut next = turn(&shared, OFFICE, "ben", "secret");
-    let answer = next.ask(Duration::ZERO, || waker(sender));
+    let answer = next.ask(Duration::ZERO, || waker(sender.clone()));
     assert_eq!(answer, TurnAnswer::Waits { is_penalty: false });
     assert_eq!(
         ask(&mut turn(&shared, "192.0.2.8", "ben", "x"), 0),
@@ -112,13 +118,13 @@ fn answers_to_challenges_go_one_by_one_too() {
 }
 
 #[test]
-fn a_login_to_the_mailbox_does_not_forgive_guesses_at_its_master() {
-    let shared = SharedPenalties::default();
-    let network = OFFICE.parse().unwrap();
-    let own = shared.user(network, b"ann", b"");
-    assert_eq!(own, shared.user(network, b"Ann", b""));
-    assert_ne!(own, shared.user(network, b"admin", b"ann"));
-    assert_ne!(own, shared.user(network, b"ann*admin", b""));
+fn a_login_to_a_mailbox_does_not_forgive_guesses_at_a_master() {
+    let shared = Arc::default();
+    let user = |name| turn(&shared, OFFICE, name, "x").attempt.user;
+    assert_eq!(user("ann"), user("Ann+lists"));
+    assert_eq!(user("ann*admin"), user("ben*admin"));
+    assert_ne!(user("ann"), user("ann*admin"));
+    assert_ne!(user("admin"), user("ann*admin"));
 }
 
 #[test]
@@ -131,7 +137,10 @@ fn unlimited_networks_are_exempt_at_once() {
         ..Default::default()
     });
     assert_eq!(ask(&mut held, 0), TurnAnswer::Granted);
-    assert_eq!(held.refused(Duration::ZERO), Penalties::least());
+    assert_eq!(
+        held.refused(Duration::ZERO, Duration::ZERO),
+        Penalties::least()
+    );
     assert!(is_idle(&shared));
 }
 
