@@ -97,21 +97,29 @@ fn serving_threads_open_no_file_run_no_program_and_use_no_other_operation() {
     let (tier, site) = site();
     let command = probing(&site);
     let mut line = Line::start_with(site, command);
-    // The second process was started by a confined one.
+    // The log goes on through an upgrade. Each process gets its own part.
+    let mut start = 0;
     for _ in 0..2 {
         assert!(deliver(&mut tier.connect(), "ann", MESSAGE).starts_with("250 "));
         assert_eq!(layers(&line.site), all_but(&[]));
-        let log = || line.log();
+        let log = || line.log().split_off(start);
         for (thread, may_open, has_ring) in THREADS {
             // Landlock says EACCES, and seccomp ENOSYS.
             let denied = if may_open { "EACCES" } else { "ENOSYS" };
             assert_eq!(result(&log, thread, "open"), denied, "{thread}");
+            let denied = if thread == "mail-spool" {
+                "EACCES"
+            } else {
+                "ENOSYS"
+            };
+            assert_eq!(result(&log, thread, "write"), denied, "{thread}");
             assert_eq!(result(&log, thread, "run"), "ENOSYS", "{thread}");
             assert_eq!(result(&log, thread, "new-ring"), "ENOSYS", "{thread}");
             if has_ring && has_io_uring() {
                 assert_eq!(result(&log, thread, "operation"), "EACCES", "{thread}");
             }
         }
+        start = line.log().len();
         line.upgrade();
     }
     let log = line.stop();
@@ -127,7 +135,7 @@ fn without_the_sandbox_the_same_tries_succeed() {
     let proxy = Homing::start(site, command);
     assert!(deliver(&mut tier.connect(), "ann", MESSAGE).starts_with("250 "));
     for (thread, _, has_ring) in THREADS {
-        let mut tries = vec!["open", "run"];
+        let mut tries = vec!["open", "write", "run"];
         tries.extend(has_io_uring().then_some("new-ring"));
         tries.extend((has_ring && has_io_uring()).then_some("operation"));
         for what in tries {

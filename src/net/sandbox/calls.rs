@@ -25,7 +25,6 @@ const DESCRIPTORS: &[c_long] = &[
     libc::SYS_epoll_pwait,
     libc::SYS_epoll_pwait2,
     libc::SYS_eventfd2,
-    libc::SYS_fcntl,
     libc::SYS_getpeername,
     libc::SYS_getsockname,
     libc::SYS_getsockopt,
@@ -100,13 +99,8 @@ const LEGACY: &[c_long] = &[
     libc::SYS_stat,
 ];
 
-const READING: &[c_long] = &[
-    #[cfg(target_arch = "x86_64")]
-    libc::SYS_open,
-    libc::SYS_openat,
-    libc::SYS_getdents64,
-    libc::SYS_lseek,
-];
+/// With the calls that open a file for reading, which [`with_arguments`] has.
+const READING: &[c_long] = &[libc::SYS_getdents64, libc::SYS_lseek];
 
 const SPOOLING: &[c_long] = &[
     #[cfg(target_arch = "x86_64")]
@@ -130,7 +124,7 @@ fn program(files: Files<'_>, ring: Option<RawFd>) -> Result<BpfProgram, BackendE
         Files::Spool(_) => SPOOLING,
     };
     let always = [DESCRIPTORS, RUNTIME, METADATA, LEGACY, of_files].concat();
-    let mut rules = with_arguments(ring)?;
+    let mut rules = with_arguments(files, ring)?;
     rules.extend(always.into_iter().map(|call| (call, Vec::new())));
     let denied = SeccompAction::Errno(libc::ENOSYS.cast_unsigned());
     let architecture = std::env::consts::ARCH.try_into()?;
@@ -138,7 +132,10 @@ fn program(files: Files<'_>, ring: Option<RawFd>) -> Result<BpfProgram, BackendE
 }
 
 /// Calls that are allowed only with certain arguments. One rule of a call must hold.
-fn with_arguments(ring: Option<RawFd>) -> Result<BTreeMap<c_long, Vec<SeccompRule>>, BackendError> {
+fn with_arguments(
+    files: Files<'_>,
+    ring: Option<RawFd>,
+) -> Result<BTreeMap<c_long, Vec<SeccompRule>>, BackendError> {
     let rule = |index, length, comparison, value: libc::c_int| {
         let value = value.cast_unsigned().into();
         SeccompCondition::new(index, length, comparison, value)
@@ -154,6 +151,15 @@ fn with_arguments(ring: Option<RawFd>) -> Result<BTreeMap<c_long, Vec<SeccompRul
     };
     let families = [libc::AF_INET, libc::AF_INET6, libc::AF_UNIX];
     let requests = [libc::FIONBIO, libc::FIONREAD, libc::TIOCOUTQ].map(|it| it as libc::c_int);
+    // Not F_SETOWN, which sends signals to any process.
+    let commands = [
+        libc::F_DUPFD_CLOEXEC,
+        libc::F_GETFD,
+        libc::F_SETFD,
+        libc::F_GETFL,
+        libc::F_SETFL,
+        libc::F_SETPIPE_SZ,
+    ];
     let names = [libc::PR_GET_NAME, libc::PR_SET_NAME];
     let process = std::process::id().cast_signed();
     // The limits may be read: the pointer to new ones is null.
@@ -164,6 +170,7 @@ fn with_arguments(ring: Option<RawFd>) -> Result<BTreeMap<c_long, Vec<SeccompRul
             libc::SYS_clone,
             masked(0, libc::CLONE_THREAD, libc::CLONE_THREAD)?,
         ),
+        (libc::SYS_fcntl, one_of(1, &commands)?),
         (libc::SYS_ioctl, one_of(1, &requests)?),
         (libc::SYS_mmap, masked(2, libc::PROT_EXEC, 0)?),
         (libc::SYS_mprotect, masked(2, libc::PROT_EXEC, 0)?),
@@ -174,6 +181,13 @@ fn with_arguments(ring: Option<RawFd>) -> Result<BTreeMap<c_long, Vec<SeccompRul
         // For abort.
         (libc::SYS_tgkill, one_of(0, &[process])?),
     ]);
+    // This holds on kernels without Landlock too.
+    if matches!(files, Files::Listings | Files::Read(_)) {
+        let writing = libc::O_WRONLY | libc::O_RDWR | libc::O_CREAT | libc::O_TRUNC;
+        rules.insert(libc::SYS_openat, masked(2, writing, 0)?);
+        #[cfg(target_arch = "x86_64")]
+        rules.insert(libc::SYS_open, masked(1, writing, 0)?);
+    }
     // glommio's rings cannot be restricted, so a thread must not enter them.
     if let Some(ring) = ring {
         rules.insert(libc::SYS_io_uring_enter, one_of(0, &[ring])?);

@@ -23,10 +23,11 @@ fn report<T>(what: &str, result: io::Result<T>) {
     tracing::warn!("sandbox probe: {name} {what}: {result}");
 }
 
-/// Opens a file, runs a program, and makes an io_uring.
+/// Opens a file to read and one to write, runs a program, and makes an io_uring.
 pub(super) fn try_calls() {
     if is_wanted() {
         report("open", File::open("/etc/passwd"));
+        report("write", File::options().write(true).open("/dev/null"));
         report("run", Command::new("/bin/true").status());
         report("new-ring", IoUring::new(1));
     }
