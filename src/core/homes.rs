@@ -41,7 +41,7 @@ pub enum Unsupported {
 }
 
 /// A director in a message. One without a ring has no address.
-pub(crate) struct DirectorName(pub DirectorId);
+pub struct DirectorName(pub DirectorId);
 
 impl fmt::Display for DirectorName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -3,7 +3,8 @@
 //! An address with a recent wrong password gets one check at a time, and each further wrong password delays the next
 //! check longer. Two kinds of login have a lane of their own, so that honest users behind that address do not wait:
 //!
-//! * a user who has lately logged in from there. Only that user's own failures delay this lane;
+//! * a user who has lately logged in from there. Only that user's own failures delay this lane, and four of them close
+//!   it. Else an address would get the guesses of all its users;
 //! * a wrong password that comes again, as from a phone that has the old one. Its check tells nobody anything new.
 //!
 //! The lane never depends on whether a password is right: a guess that skipped the queue would be known to be right.
@@ -120,6 +121,8 @@ pub type FailureLists = Generations<Vec<(IpAddr, Vec<Failure>)>>;
 pub struct Penalties {
     failures: Generations<BTreeMap<IpAddr, Vec<Failure>>>,
     known: Generations<BTreeSet<u64>>,
+    /// One for each failure of a known user since its last login. Failures of others cannot push them out.
+    strikes: Generations<BTreeMap<u64, Vec<()>>>,
     max_failures: usize,
     max_known: usize,
 }
@@ -130,6 +133,7 @@ impl Penalties {
         Penalties {
             failures: Generations::default(),
             known: Generations::default(),
+            strikes: Generations::default(),
             max_failures,
             max_known,
         }
@@ -184,7 +188,16 @@ impl Penalties {
         if attempt.password.is_some() && failures.any(|it| it.password == attempt.password) {
             return Lane::Repeated;
         }
-        let known = attempt.user.filter(|it| self.is_known(*it));
+        let Generations { young, old, .. } = &self.strikes;
+        let strikes = |user| {
+            young
+                .get(&user)
+                .or_else(|| old.get(&user))
+                .map_or(0, Vec::len)
+        };
+        let known = attempt
+            .user
+            .filter(|it| self.is_known(*it) && strikes(*it) < DELAYS.len());
         known.map_or(Lane::Address, Lane::User)
     }
 
@@ -244,6 +257,12 @@ impl Penalties {
             .delays(attempt.network, self.lane(attempt), asked)
             .max();
         let until = add_delay(earlier.filter(|_| had_turn).unwrap_or(asked), asked, delay);
+        if let Some(user) = attempt.user.filter(|it| self.is_known(*it)) {
+            age(&mut self.strikes, FORGET, self.max_failures, asked);
+            let (strikes, added) = renew(&mut self.strikes, user);
+            strikes.push(());
+            *added += 1;
+        }
         let (failures, added) = renew(&mut self.failures, attempt.network);
         // A forgiven failure goes first. Else typing errors at one's own account would push out the guesses at another.
         let forgiven = failures.iter().position(|it| it.until.is_none());
@@ -259,8 +278,14 @@ impl Penalties {
         });
     }
 
-    /// This [`Attempt::user`] has logged in, here or at another proxy.
-    pub fn remember(&mut self, user: u64, now: Duration) {
+    /// Another proxy knows this [`Attempt::user`]. That is no login, so it prolongs nothing.
+    pub fn learn(&mut self, user: u64, now: Duration) {
+        if !self.is_known(user) {
+            self.remember(user, now);
+        }
+    }
+
+    fn remember(&mut self, user: u64, now: Duration) {
         age(&mut self.known, REMEMBER, self.max_known, now);
         self.known.added += usize::from(self.known.young.insert(user));
     }
@@ -271,21 +296,24 @@ impl Penalties {
             return false;
         };
         self.remember(user, now);
+        let had_strikes =
+            [&mut self.strikes.young, &mut self.strikes.old].map(|it| it.remove(&user).is_some());
         let Generations { young, old, .. } = &mut self.failures;
         let failures = young.get_mut(&attempt.network);
         let Some(failures) = failures.or_else(|| old.get_mut(&attempt.network)) else {
-            return false;
+            return had_strikes.contains(&true);
         };
         let own = failures.iter_mut().filter(|it| it.user == attempt.user);
         let forgiven = own.filter_map(|it| it.until.take()).count();
         // The password was wrong before it was set.
         failures.retain(|it| it.password.is_none() || it.password != attempt.password);
-        forgiven > 0
+        forgiven > 0 || had_strikes.contains(&true)
     }
 
     /// Forgets what is too old. Without this call the hashes would stay until the next login.
     pub fn expire(&mut self, now: Duration) {
         age(&mut self.failures, FORGET, self.max_failures, now);
+        age(&mut self.strikes, FORGET, self.max_failures, now);
         age(&mut self.known, REMEMBER, self.max_known, now);
     }
 

@@ -27,12 +27,20 @@ fn metric(proxy: &crate::rig::Site, name: &str) -> f64 {
 }
 
 #[test]
-fn every_proxy_shows_an_attack_and_by_default_none_slows_it() {
+fn every_proxy_shows_an_attack_and_by_default_does_not_slow_it() {
     let network = Network::claim();
     let backend =
         |it: u8| Backend::start((network.address(11 + it), 10_143).into(), OFFER, it.into());
     let _backends = [0, 1, 2].map(backend);
-    let site = |number| ring_member(&network, number, 3).set("log_level", "\"info\"");
+    // Only the proxy without clients would slow it.
+    let site = |number| {
+        let site = ring_member(&network, number, 3).set("log_level", "\"info\"");
+        if number == 2 {
+            site.set("brute_force", "\"slow\"")
+        } else {
+            site
+        }
+    };
     let proxies = start_ring((0..3).map(site).collect());
     wait_until("each has both neighbours", || {
         let has_both = |it: &Homing| !it.state().concat().contains("=none");
@@ -64,7 +72,7 @@ fn every_proxy_shows_an_attack_and_by_default_none_slows_it() {
         panic!("ben's phone is no attack");
     };
     assert!(
-        attack["user"] == "ann" && attack["is_slowed"] == false,
+        attack["user"] == "ann" && attack["is_slowed"] == true,
         "{attack}"
     );
     assert_eq!(
@@ -72,6 +80,7 @@ fn every_proxy_shows_an_attack_and_by_default_none_slows_it() {
         "ann"
     );
     assert!(list(&proxies[2], &["why", "ben"])[0]["attack"].is_null());
+    proxies[2].wait_said("does not slow attacks, and this proxy does");
     let said = |words| order(&proxies[2].site, words).1;
     assert!(said(&["why", "ann"]).contains("\nunder attack:   since "));
     assert!(said(&["why"]).contains("1 account under a brute force attack"));

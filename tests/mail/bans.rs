@@ -58,6 +58,11 @@ fn clients_are_turned_away_until_their_ban_ends() {
     let by = bans[0]["by"].as_str().unwrap_or_default();
     assert!(by.contains("uid "), "{text}");
 
+    let (status, text) = order(site, &["ban", "127.0.0.5", "--end"]);
+    assert!(
+        status == 68 && text.contains("end that of 127.0.0.4/31"),
+        "{text}"
+    );
     assert_eq!(order(site, &["ban", "127.0.0.4/31", "--end"]).0, 0);
     assert!(!is_turned_away(bad, stage.imap));
     assert_eq!(order(site, &["ban", "127.0.0.4/31", "--end"]).0, 68);

@@ -270,3 +270,21 @@ fn fail2ban_bans_again_what_homing_has_forgotten() {
         is_banned(&stage)
     });
 }
+
+#[test]
+fn fail2ban_ends_its_own_bans_and_not_those_of_an_operator() {
+    let stage = Stage::start(lone);
+    let (site, fail2ban) = (&stage.homing.site, Fail2ban::start(&stage.homing.site));
+    let is_banned = |client: &str| order(site, &["ban"]).1.contains(&format!("{client}/32"));
+    let clients = ["127.0.7.9", "127.0.7.10"];
+    for client in clients {
+        assert!(fail2ban.ask(&["set", "homing", "banip", client]));
+        wait_until("the ban", || is_banned(client));
+    }
+    assert_eq!(order(site, &["ban", clients[0], "--for", "52 weeks"]).0, 0);
+    for client in clients {
+        assert!(fail2ban.ask(&["set", "homing", "unbanip", client]));
+    }
+    wait_until("its own ban has ended", || !is_banned(clients[1]));
+    assert!(is_banned(clients[0]));
+}

@@ -142,10 +142,18 @@ fn ban(args: &BanArgs) -> Result<(), Failure> {
         })?,
         None => client.call(EndBan { network })?,
     };
-    result.map(drop).map_err(|error| match error {
-        ApiError::NotFound(_) => Failure::not_found(format!("{network} is not banned")),
-        other => other.into(),
-    })
+    if !matches!(result, Err(ApiError::NotFound(_))) {
+        return Ok(result.map(drop)?);
+    }
+    let bans = client.call(ListBans::default())??.items;
+    let wider = bans.iter().find(|it| it.network.0.contains(&network.0));
+    Err(Failure::not_found(match wider {
+        Some(ban) => format!(
+            "{network} has no ban of its own: end that of {}",
+            ban.network
+        ),
+        None => format!("{network} is not banned"),
+    }))
 }
 
 fn list_bans(common: &Common, client: &mut Client) -> Result<(), Failure> {

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use crossbeam::utils::CachePadded;
 use homing_core::UserHash;
+use homing_core::log_limit::LogLimit;
 use homing_mail::penalty::{Lane, MAX_OPEN, MAX_OPEN_KNOWN, Penalties};
 use homing_mail::unnamed_proxy::ProxyDetector;
 use homing_settings::SharedConfig;
@@ -82,6 +83,8 @@ pub(super) struct SharedPenalties {
     shards: Box<[CachePadded<Mutex<Shard>>]>,
     accounts: Box<[CachePadded<Mutex<AccountShard>>]>,
     outbox: OnceLock<Arc<NewsOutbox>>,
+    /// For the warning that another proxy does not slow attacks.
+    mismatches: Mutex<LogLimit>,
     /// Random. An upgrade carries it over with the hashes.
     key: [u64; 2],
     config: SharedConfig,
@@ -108,6 +111,7 @@ impl SharedPenalties {
             shards: (0..SHARDS).map(shard).collect(),
             accounts: (0..SHARDS).map(|_| CachePadded::default()).collect(),
             outbox: OnceLock::new(),
+            mismatches: Mutex::new(LogLimit::rare()),
             key: [0, 1].map(|half| RandomState::new().hash_one(half)),
             config,
             hidden: Mutex::default(),

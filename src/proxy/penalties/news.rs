@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_core::admission::Rate;
+use homing_core::homes::DirectorName;
 use homing_mail::attacks::{Checked, Guess};
 use homing_mail::penalty::{Attempt, MAX_DELAY};
 use homing_net::clock;
@@ -122,7 +123,7 @@ impl SharedPenalties {
                     );
                 }
             }
-            (NewsKind::Known, Some(user)) => self.lock(shard).penalties.remember(user, now),
+            (NewsKind::Known, Some(user)) => self.lock(shard).penalties.learn(user, now),
             (NewsKind::Accepted, _) => _ = self.lock(shard).penalties.accepted(&attempt, now),
             (_, None) => {}
         }
@@ -138,11 +139,8 @@ impl SharedPenalties {
         let asked = now.saturating_sub(age + HEAD_START);
         if wrong.delay > 0 && !self.is_unlimited(news.network) {
             let penalties = &mut self.lock(self.shard_of(news.network)).penalties;
-            if let Some(user) = attempt
-                .user
-                .filter(|it| wrong.is_known && !penalties.is_known(*it))
-            {
-                penalties.remember(user, now);
+            if let Some(user) = attempt.user.filter(|_| wrong.is_known) {
+                penalties.learn(user, now);
             }
             let delay = Duration::from_secs(wrong.delay.into());
             penalties.refused_elsewhere(attempt, (asked, delay), wrong.had_address_turn);
@@ -172,9 +170,20 @@ impl Registry {
 
     /// Takes the news of another proxy. A director without mail listeners only passes it on.
     pub fn hear(&self, origin: DirectorId, news: &LoginNews) {
-        if let Some(penalties) = self.penalties.get() {
-            let origin = penalties.hash(&[&super::octets(origin.ip), &origin.port.to_le_bytes()]);
-            penalties.hear(origin as u32, news, since(clock::mono()));
+        let (Some(penalties), now) = (self.penalties.get(), clock::mono()) else {
+            return;
+        };
+        if let NewsKind::Wrong(wrong) = news.kind
+            && !wrong.origin_slows
+            && penalties.slows()
+            && penalties.mismatches.lock().allow(now).is_some()
+        {
+            tracing::warn!(
+                "brute force: {} does not slow attacks, and this proxy does: set brute_force = \"slow\" there too",
+                DirectorName(origin)
+            );
         }
+        let origin = penalties.hash(&[&super::octets(origin.ip), &origin.port.to_le_bytes()]);
+        penalties.hear(origin as u32, news, since(now));
     }
 }

@@ -10,7 +10,7 @@ pub(crate) type Waker = Box<dyn Fn() + Send>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct QueueNumber {
     pub is_new: bool,
-    is_suspect: bool,
+    pub is_suspect: bool,
     number: u64,
 }
 

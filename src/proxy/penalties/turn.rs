@@ -21,6 +21,8 @@ use super::{Shard, SharedPenalties, hash};
 pub(super) const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// By then another proxy has said that it knows the address. Until then the login may be the owner's.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
+/// A question to the other proxies is repeated after this time.
+const FIRST_REPEAT: Duration = Duration::from_millis(500);
 
 /// Whether a login may have its password checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,8 +82,8 @@ pub(crate) struct PasswordTurn {
     since: Duration,
     /// It has got a turn while its address was penalised.
     had_turn: bool,
-    /// The other proxies were asked whether they know its address.
-    has_asked_ring: bool,
+    /// When the other proxies were last asked whether they know its address, and the pause after that.
+    asked_ring: Option<(Duration, Duration)>,
     /// The password was wrong, and has this delay.
     delay: Option<Duration>,
 }
@@ -95,7 +97,8 @@ impl SharedPenalties {
         names: &Rules,
     ) -> PasswordTurn {
         let (network, mut account) = (network(client), Account::of(&credentials.user, names));
-        account.is_master |= !credentials.mailbox.is_empty();
+        let other = &credentials.mailbox;
+        account.is_master |= !other.is_empty() && names.mailbox(other) != account.name;
         let user = self.user(network, &account.name, account.is_master);
         let password = match &credentials.proof {
             Proof::Password(secret) | Proof::Token(_, secret) => Some(&secret[..]),
@@ -106,8 +109,9 @@ impl SharedPenalties {
             (self.hash(&parts) as u32, hash([0; 2], &parts) as u8)
         });
         // A backend may tell names apart that are one account here. A repetition must be no new guess there.
-        let is_as_typed =
-            credentials.user.eq_ignore_ascii_case(&account.name) && !account.is_master;
+        let is_as_typed = credentials.user.eq_ignore_ascii_case(&account.name)
+            && other.is_empty()
+            && !account.is_master;
         let typed = user.unwrap_or(0).to_le_bytes();
         let password = password.map(|it| match is_as_typed {
             true => self.hash(&[&typed, it]) as u32,
@@ -126,7 +130,7 @@ impl SharedPenalties {
             place: None,
             since: Duration::ZERO,
             had_turn: false,
-            has_asked_ring: false,
+            asked_ring: None,
             delay: None,
         };
         if let Proof::Message(Some(message)) = &credentials.proof {
@@ -171,12 +175,12 @@ impl PasswordTurn {
     fn ask_at_address(&mut self, now: Duration, waker: impl Fn() -> Waker) -> TurnAnswer {
         let network = self.attempt.network;
         let shard = &mut *self.shared.lock(self.shard);
-        // Its user has become known meanwhile.
-        if let Some((Lane::Address, position @ Position::Waiting(number))) = self.place
+        // Meanwhile its user may have become known, or have lost that lane.
+        if let Some((lane, position @ Position::Waiting(number))) = self.place
             && number.is_new
-            && matches!(shard.penalties.lane(&self.attempt), Lane::User(_))
+            && shard.penalties.lane(&self.attempt) != lane
         {
-            shard.change((network, Lane::Address), |it| it.leave(position));
+            shard.change((network, lane), |it| it.leave(position));
             self.place = None;
         }
         let first = || (shard.penalties.lane(&self.attempt), Position::New);
@@ -220,6 +224,13 @@ impl PasswordTurn {
             self.leave_account();
             return true;
         }
+        // Else one address could queue many guesses while it is clean, and all would go before the owner.
+        if let Some((_, Position::Waiting(number))) = self.account.place
+            && number.is_new
+            && number.is_suspect != (first == Position::Suspect)
+        {
+            self.leave_account();
+        }
         let before = self.account.place.map_or(first, |it| it.1);
         let room = (usize::from(now >= next_turn), true);
         let ask = |queue: &mut Queue| queue.ask(before, room, waker);
@@ -256,10 +267,13 @@ impl PasswordTurn {
         self.shared.tell(kind, about, now)
     }
 
-    /// Another proxy may know the user at this address.
+    /// Another proxy may know the user at this address. A question is lost while the ring changes, as in an upgrade. So
+    /// it is repeated, at growing intervals.
     fn ask_ring(&mut self, now: Duration) {
-        if !self.has_asked_ring && self.attempt.user.is_some() {
-            self.has_asked_ring = self.tell(NewsKind::Ask, now);
+        let is_due = self.asked_ring.is_none_or(|(at, pause)| now >= at + pause);
+        if is_due && self.attempt.user.is_some() && self.tell(NewsKind::Ask, now) {
+            let pause = self.asked_ring.map_or(FIRST_REPEAT, |it| 2 * it.1);
+            self.asked_ring = Some((now, pause));
         }
     }
 
@@ -362,6 +376,7 @@ impl PasswordTurn {
                 is_known,
                 had_address_turn: self.had_turn,
                 had_account_turn: account.had_turn,
+                origin_slows: self.shared.slows(),
             };
             self.tell(NewsKind::Wrong(wrong), now);
         }

@@ -22,6 +22,15 @@ impl FromStr for Network {
     fn from_str(text: &str) -> Result<Network, InvalidNetwork> {
         let address = |_| text.parse().map(|ip: IpAddr| ip.to_canonical().into());
         let network: IpNet = text.parse().or_else(address).map_err(|_| InvalidNetwork)?;
+        // Clients have their IPv4 addresses, also at an IPv6 socket.
+        let mapped = (
+            network.addr().to_canonical(),
+            network.prefix_len().checked_sub(96),
+        );
+        let network = match (network, mapped) {
+            (IpNet::V6(_), (ip @ IpAddr::V4(_), Some(prefix))) => IpNet::new_assert(ip, prefix),
+            _ => network,
+        };
         Ok(Network(network.trunc()))
     }
 }
@@ -49,5 +58,6 @@ impl<'de> Deserialize<'de> for Network {
 fn an_address_is_a_network_and_a_name_is_none() {
     let read = |text: &str| text.parse().map(|it: Network| it.to_string());
     assert_eq!(read("::ffff:192.0.2.7").as_deref(), Ok("192.0.2.7/32"));
+    assert_eq!(read("::ffff:192.0.2.7/120").as_deref(), Ok("192.0.2.0/24"));
     assert_eq!(read("mail.example"), Err(InvalidNetwork));
 }

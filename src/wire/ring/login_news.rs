@@ -65,6 +65,8 @@ pub struct WrongPassword {
     pub had_address_turn: bool,
     /// The check has used a turn of its account, which is under attack.
     pub had_account_turn: bool,
+    /// The origin has `brute_force = "slow"`.
+    pub origin_slows: bool,
 }
 
 /// In place of a fingerprint.
@@ -94,6 +96,7 @@ impl WrongPassword {
             is_known: flags & 2 != 0,
             had_address_turn: flags & 4 != 0,
             had_account_turn: flags & 8 != 0,
+            origin_slows: flags & 16 != 0,
         })
     }
 
@@ -101,7 +104,8 @@ impl WrongPassword {
         let flags = u32::from(self.is_repeated)
             | (u32::from(self.is_known) << 1)
             | (u32::from(self.had_address_turn) << 2)
-            | (u32::from(self.had_account_turn) << 3);
+            | (u32::from(self.had_account_turn) << 3)
+            | (u32::from(self.origin_slows) << 4);
         let fingerprint = self.fingerprint.map_or(NO_FINGERPRINT, u32::from);
         for number in [self.age, self.delay, fingerprint, flags] {
             push_field(number.into(), out);

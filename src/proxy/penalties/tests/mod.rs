@@ -125,6 +125,16 @@ fn a_login_to_a_mailbox_does_not_forgive_guesses_at_a_master() {
     assert_eq!(user("ann*admin"), user("ben*admin"));
     assert_ne!(user("ann"), user("ann*admin"));
     assert_ne!(user("admin"), user("ann*admin"));
+    let authorized = |mailbox: &[u8]| {
+        let credentials = Credentials::of_password(Mechanism::Plain, mailbox, b"ann", b"x");
+        let client = OFFICE.parse().unwrap();
+        shared
+            .check(client, &credentials.unwrap(), &Rules::default())
+            .attempt
+            .user
+    };
+    assert_eq!(authorized(b"Ann"), user("ann"));
+    assert_eq!(authorized(b"ben"), user("ben*ann"));
 }
 
 #[test]

@@ -197,6 +197,46 @@ fn the_owner_at_a_new_address_waits_but_goes_before_the_bots() {
 }
 
 #[test]
+fn guesses_that_a_clean_address_has_queued_do_not_all_go_before_the_owner() {
+    let mut tier = Tier::new(1, BruteForce::Slow, 2);
+    tier.attack_ann(1);
+    tier.attack(14, |n| (0, OFFICE.into(), format!("ann+{n}")));
+    tier.step();
+    let wait = tier.log_in(0, HOME, "ann");
+    assert!(wait <= MINUTE / 2, "{wait:?}");
+}
+
+#[test]
+fn a_lost_question_is_repeated() {
+    let mut tier = Tier::new(2, BruteForce::Slow, 2);
+    tier.log_in(0, HOME, "ann");
+    tier.attack_ann(2);
+    let mut login = turn(&tier.proxies[1], HOME, "ann", "secret");
+    let answers = [0, 1, 1].map(|seconds| {
+        let answer = ask(&mut login, tier.now.as_secs() + seconds);
+        match seconds {
+            0 => drop(tier.proxies[1].outbox.get().unwrap().take()),
+            _ => (0..2).for_each(|_| tier.spread()),
+        }
+        answer == TurnAnswer::Granted
+    });
+    assert_eq!(answers, [false, false, true]);
+}
+
+#[test]
+fn an_address_does_not_get_the_guesses_of_all_users_that_it_knows() {
+    let mut tier = Tier::new(3, BruteForce::Report, 2);
+    for n in 0..=40 {
+        tier.log_in(n % 3, OFFICE, &format!("user{n}"));
+    }
+    tier.attack(40, |n| (n % 3, OFFICE.into(), format!("user{n}")));
+    tier.pass(2 * MINUTE);
+    let (most, _) = tier.rate();
+    assert!((1..=10).contains(&most), "{most}");
+    assert!(tier.log_in(0, OFFICE, "user40") <= STEP);
+}
+
+#[test]
 fn a_login_forgives_a_typing_error_at_all_proxies() {
     let mut tier = Tier::new(2, BruteForce::Report, 0);
     turn(&tier.proxies[0], OFFICE, "ann", "secrte").refused(tier.now, tier.now);

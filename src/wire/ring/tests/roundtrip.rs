@@ -315,7 +315,7 @@ fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {
 
 fn a_login_line() -> BoxedStrategy<Command<'static>> {
     use crate::ring::{LoginLine, LoginNews, MAX_ACCOUNT, NewsKind, WrongPassword};
-    let wrong = any::<(u32, u32, Option<u8>, [bool; 4])>();
+    let wrong = any::<(u32, u32, Option<u8>, [bool; 5])>();
     let wrong = wrong.prop_map(|(age, delay, fingerprint, flags)| {
         NewsKind::Wrong(WrongPassword {
             age,
@@ -325,6 +325,7 @@ fn a_login_line() -> BoxedStrategy<Command<'static>> {
             is_known: flags[1],
             had_address_turn: flags[2],
             had_account_turn: flags[3],
+            origin_slows: flags[4],
         })
     });
     let others = prop::sample::select(&[NewsKind::Ask, NewsKind::Known, NewsKind::Accepted]);
