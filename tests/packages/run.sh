@@ -29,7 +29,10 @@ say() {
     echo "tests/packages: $*" >&2
 }
 
+# Callers send the output of `must` to files, which end with the test. A failure goes to the real standard error.
+exec 9>&2
 fail() {
+    exec 2>&9
     in_it journalctl --no-pager -q -b -n 100 -u homing -u dovecot -u dovecot-backends >&2 2> /dev/null || true
     say "FAILED: $release: $*"
     exit 1
