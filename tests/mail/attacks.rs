@@ -195,7 +195,9 @@ mod a_million {
         open_to_all(&site);
         let checked = refusing(&site.path("auth"), refuse_as_nginx);
         let auth = format!("\"unix:{}:/mail\"", site.path("auth").display());
-        let site = site.set("mail_auth", &auth).set("log_level", "\"error\"");
+        let site = site
+            .set("mail_auth", &auth)
+            .set("log_level", "\"error,homing_daemon=info\"");
         site.write();
         let mut command = Command::new(std::env::var("HOMING").unwrap_or(PROGRAM.to_owned()));
         command.args(site.command().get_args());
@@ -213,7 +215,7 @@ mod a_million {
         for first in (0..ADDRESSES).step_by(BATCH as usize) {
             let _open = Vec::from_iter((first..first + BATCH).map(guess));
             let end = first + BATCH;
-            wait_until("they are checked", || {
+            wait_until(&format!("{end} are checked"), || {
                 checked.load(Ordering::Relaxed) >= end as usize
             });
             memory.extend(
