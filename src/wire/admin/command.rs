@@ -284,11 +284,11 @@ mod tests {
         let add = (any::<IpAddr>(), any::<u32>(), why);
         prop_oneof![
             add.prop_map(|(ip, seconds, why)| Command::Ban {
-                network: Network(ip.into()),
+                network: Network(ip.to_canonical().into()),
                 seconds,
                 why,
             }),
-            any::<IpAddr>().prop_map(|ip| Command::BanEnd(Network(ip.into()))),
+            any::<IpAddr>().prop_map(|ip| Command::BanEnd(Network(ip.to_canonical().into()))),
             Just(Command::BanList),
         ]
     }
