@@ -104,6 +104,12 @@ pub(crate) fn renew<K: Ord + Copy, T>(
     (list, &mut table.added)
 }
 
+/// The list of a key, in whichever generation it is.
+fn listed<'a, K: Ord, T>(table: &'a Generations<BTreeMap<K, Vec<T>>>, key: &K) -> &'a [T] {
+    let found = table.young.get(key).or_else(|| table.old.get(key));
+    found.map_or(&[], Vec::as_slice)
+}
+
 fn convert<T, U>(table: &Generations<T>, convert: impl Fn(&T) -> U) -> Generations<U> {
     Generations {
         young: convert(&table.young),
@@ -177,6 +183,11 @@ impl Penalties {
         self.known.young.contains(&user) || self.known.old.contains(&user)
     }
 
+    /// The user of an attempt, if that [`Penalties::is_known`].
+    pub fn known_user(&self, attempt: &Attempt) -> Option<u64> {
+        attempt.user.filter(|it| self.is_known(*it))
+    }
+
     /// Whether an address has a wrong password that still counts.
     pub fn is_penalised(&self, network: IpAddr, now: Duration) -> bool {
         self.delays(network, Lane::Address, now).next().is_some()
@@ -184,20 +195,12 @@ impl Penalties {
 
     /// Where this login waits for its check.
     pub fn lane(&self, attempt: &Attempt) -> Lane {
-        let mut failures = self.of(attempt.network).iter();
+        let mut failures = listed(&self.failures, &attempt.network).iter();
         if attempt.password.is_some() && failures.any(|it| it.password == attempt.password) {
             return Lane::Repeated;
         }
-        let Generations { young, old, .. } = &self.strikes;
-        let strikes = |user| {
-            young
-                .get(&user)
-                .or_else(|| old.get(&user))
-                .map_or(0, Vec::len)
-        };
-        let known = attempt
-            .user
-            .filter(|it| self.is_known(*it) && strikes(*it) < DELAYS.len());
+        let has_room = |user: &u64| listed(&self.strikes, user).len() < DELAYS.len();
+        let known = self.known_user(attempt).filter(has_room);
         known.map_or(Lane::Address, Lane::User)
     }
 
@@ -257,7 +260,7 @@ impl Penalties {
             .delays(attempt.network, self.lane(attempt), asked)
             .max();
         let until = add_delay(earlier.filter(|_| had_turn).unwrap_or(asked), asked, delay);
-        if let Some(user) = attempt.user.filter(|it| self.is_known(*it)) {
+        if let Some(user) = self.known_user(attempt) {
             age(&mut self.strikes, FORGET, self.max_failures, asked);
             let (strikes, added) = renew(&mut self.strikes, user);
             strikes.push(());
@@ -317,18 +320,11 @@ impl Penalties {
         age(&mut self.known, REMEMBER, self.max_known, now);
     }
 
-    fn of(&self, network: IpAddr) -> &[Failure] {
-        let Generations { young, old, .. } = &self.failures;
-        let found = young.get(&network).or_else(|| old.get(&network));
-        found.map_or(&[], Vec::as_slice)
-    }
-
     /// The ends of the delays of those failures that count for a lane.
     fn delays(&self, network: IpAddr, lane: Lane, now: Duration) -> impl Iterator<Item = Duration> {
         let counts =
             move |it: &&Failure| lane == Lane::Address || it.user.map(Lane::User) == Some(lane);
-        let ends = self
-            .of(network)
+        let ends = listed(&self.failures, &network)
             .iter()
             .filter(counts)
             .filter_map(|it| it.until);

@@ -15,16 +15,10 @@ use crate::crowded::connect_from;
 use crate::line::Line;
 use crate::networks::Network;
 use crate::rig::{Homing, wait_until};
-use crate::stage::{Ground, Stage, http, list, lone, open_to_all, order, ring_member, start_ring};
+use crate::stage::{
+    Ground, Stage, list, lone, metric, open_to_all, order, ring_member, start_ring,
+};
 use crate::storms::address;
-
-fn metric(proxy: &crate::rig::Site, name: &str) -> f64 {
-    let text = http(proxy, "/metrics");
-    let value = text
-        .lines()
-        .find_map(|it| it.strip_prefix(name)?.strip_prefix(' '));
-    value.expect(name).parse().unwrap()
-}
 
 #[test]
 fn every_proxy_shows_an_attack_and_by_default_does_not_slow_it() {

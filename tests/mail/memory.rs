@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::networks::Network;
 use crate::rig::homing::PROGRAM;
 use crate::rig::{Homing, SOON, Site, many_descriptors, wait_until};
-use crate::stage::{http, lone, lone_site, open_to_all};
+use crate::stage::{lone, lone_site, metric, open_to_all};
 use crate::storms::address;
 
 const CAP: u64 = 128 << 20;
@@ -188,14 +188,6 @@ fn unfinished_handshakes(to: SocketAddr) -> Vec<TcpStream> {
     (0..CLIENTS).map(begin).collect()
 }
 
-fn metric(homing: &Homing, name: &str) -> f64 {
-    let text = http(&homing.site, "/metrics");
-    let lines = text.lines().filter(|it| it.starts_with(name));
-    lines
-        .map(|it| it.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap())
-        .sum()
-}
-
 #[test]
 fn slow_clients_and_unfinished_handshakes_end_no_session_under_a_cap_of_128_mib() {
     many_descriptors();
@@ -228,19 +220,19 @@ fn slow_clients_and_unfinished_handshakes_end_no_session_under_a_cap_of_128_mib(
     let mut sessions: Vec<Session> = (0..CLIENTS).map(log_in).collect();
     let early = unfinished_handshakes(imaps);
     wait_until("hundreds of handshakes are held", || {
-        metric(&homing, "homing_mail_buffer_bytes") > f64::from(200 * (15 << 10))
+        metric(&homing.site, "homing_mail_buffer_bytes") > f64::from(200 * (15 << 10))
     });
     flood(&mut sessions);
-    let before = metric(&homing, "homing_mail_turned_away_total");
+    let before = metric(&homing.site, "homing_mail_turned_away_total");
     drop(early);
     let handshakes = unfinished_handshakes(imaps);
     wait_until("new clients are turned away", || {
-        metric(&homing, "homing_mail_turned_away_total") > before
+        metric(&homing.site, "homing_mail_turned_away_total") > before
     });
     let used = group
         .as_ref()
         .map_or_else(|| homing.memory() << 10, Group::used);
-    let buffers = metric(&homing, "homing_mail_buffer_bytes");
+    let buffers = metric(&homing.site, "homing_mail_buffer_bytes");
     eprintln!(
         "{} MiB are in use, {:.0} MiB of them count as buffers",
         used >> 20,
@@ -255,10 +247,10 @@ fn slow_clients_and_unfinished_handshakes_end_no_session_under_a_cap_of_128_mib(
             .for_each(|it| it.due -= moved(it.client.read(&mut buffer)));
         sessions.iter().all(|it| it.due == 0)
     });
-    assert_eq!(metric(&homing, "homing_mail_sessions{"), CLIENTS as f64);
+    assert_eq!(metric(&homing.site, "homing_mail_sessions"), CLIENTS as f64);
     drop(handshakes);
     wait_until("the budget is free again", || {
-        metric(&homing, "homing_mail_buffer_bytes") == 0.0
+        metric(&homing.site, "homing_mail_buffer_bytes") == 0.0
     });
     log_in(CLIENTS);
 }

@@ -155,6 +155,15 @@ pub fn http(site: &Site, path: &str) -> String {
     body.to_owned()
 }
 
+/// The sum of a metric's samples, over all their labels.
+pub fn metric(site: &Site, name: &str) -> f64 {
+    let text = http(site, "/metrics");
+    let samples = text.lines().filter_map(|it| it.strip_prefix(name));
+    let values = samples.filter(|it| it.starts_with([' ', '{']));
+    let value = |it: &str| it.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap();
+    values.map(value).reduce(|a, b| a + b).expect(name)
+}
+
 pub struct Stage {
     pub homing: Homing,
     pub backends: Vec<Backend>,

@@ -71,6 +71,13 @@ pub async fn attacks<C: Conversation>(director: &mut C) -> Result<Vec<AttackRow>
     attacks_by(director, &facts, None).await
 }
 
+/// How many [`attacks`] there are.
+pub async fn count_attacks<C: Conversation>(director: &mut C) -> Result<usize, C::Fault> {
+    let facts = director.facts(User::Hash(0)).await?;
+    let count = facts.iter().find(|it| it.0 == ATTACKS);
+    Ok(count.and_then(|it| it.1.parse().ok()).unwrap_or(0))
+}
+
 /// Only a director whose facts of hash 0 show attacks is asked: older ones know no such request.
 async fn attacks_by<C: Conversation>(
     director: &mut C,

@@ -43,7 +43,7 @@ fn failures(args: &WhyArgs) -> Done {
     output::list(args.common.json, &all, || {
         failure_table(all.iter().map(|it| (it, "")))
     })?;
-    let attacked = now(why::attacks(&mut client))?.len();
+    let attacked = now(why::count_attacks(&mut client))?;
     if attacked > 0 && !args.common.json {
         let accounts = counted(attacked, "account");
         eprintln!("{accounts} under a brute force attack: see `homing why --attacks`");

@@ -26,8 +26,6 @@ pub const MAX_BANS: usize = 20_000;
 /// Lifted records of a kind that are remembered, for a director that was away and still has them. A migration does not
 /// go on while a director is away, so few are lifted meanwhile.
 const MAX_LIFTED: usize = 4096;
-/// A stamp is the clock's seconds shifted by this, or one more than the highest stamp known.
-const STAMP_SHIFT: u32 = 20;
 
 /// What a record is about. The numbers are those of the ring and of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -195,7 +193,7 @@ impl Records {
         let line = RecordLine {
             kind: *kind as u32,
             key: key.clone(),
-            stamp: (now.0 << STAMP_SHIFT).max(self.highest_stamp.saturating_add(1)),
+            stamp: now.stamp_after(self.highest_stamp),
             value: (text.as_ref()).map(|it| (since, RecordLine::text(key, it.as_bytes()))),
         };
         match is_ban && !self.is_news(&line) {

@@ -8,8 +8,6 @@ use super::{Conn, ConnId, Ring, Table};
 use crate::Mono;
 use homing_wire::ring::{Command, DirectorId, LoginLine, LoginNews};
 
-/// A number is the clock's seconds shifted by this, or one more than the last one. So the next process goes on above it.
-const NUMBER_SHIFT: u32 = 20;
 /// After this long without news of a director any number counts. It may have started again with its clock set back.
 const NUMBER_LIFETIME: u64 = 10 * Mono::SECOND;
 
@@ -28,7 +26,7 @@ impl Ring {
                 .entry(origin)
                 .or_insert((0, now.mono))
                 .0;
-            *last = (now.wall.0 << NUMBER_SHIFT).max(*last + 1);
+            *last = now.wall.stamp_after(*last);
             let line = LoginLine {
                 origin,
                 number: *last,

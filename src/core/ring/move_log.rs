@@ -19,8 +19,6 @@ use homing_wire::ring::{Command, DirectorId, HOMING_ROLL, Hash, Moved};
 const MAX_MOVES: usize = 1 << 18;
 /// Moves are kept for this many seconds, and for as long as a neighbour is missing.
 const KEPT_SECS: u64 = 3600;
-/// A stamp has the clock's seconds above these bits, and a counter in them.
-const COUNTER_BITS: u32 = 20;
 
 /// A user, ordered so that those of one shard are together.
 type LogKey = (UserHash, TagId);
@@ -36,7 +34,7 @@ impl LoggedMove {
     /// Whether the backend's users were forgotten since. Sender and receiver of MOVED must agree on this, or the sender
     /// insists for ever.
     fn is_void_at(self, backend: &Backend) -> bool {
-        backend.emptied.0 > self.stamp >> COUNTER_BITS
+        backend.emptied > Wall::of_stamp(self.stamp)
     }
 
     /// `Greater`: this one counts. Of two with one stamp the lower address does.
@@ -57,8 +55,7 @@ pub(super) struct MoveLog {
 impl MoveLog {
     /// A stamp above all that were seen here, whatever the clocks say.
     pub fn next_stamp(&mut self, now: Wall) -> u64 {
-        let next = (self.clock + 1).max(now.0 << COUNTER_BITS);
-        self.clock = next.min(i64::MAX.cast_unsigned());
+        self.clock = now.stamp_after(self.clock).min(i64::MAX.cast_unsigned());
         self.clock
     }
 
@@ -94,7 +91,7 @@ impl MoveLog {
     }
 
     pub fn expire(&mut self, now: Wall) {
-        let is_old = |(stamp, _): &(u64, LogKey)| (stamp >> COUNTER_BITS) + KEPT_SECS < now.0;
+        let is_old = |(stamp, _): &(u64, LogKey)| Wall::of_stamp(*stamp).0 + KEPT_SECS < now.0;
         while self.by_age.first().is_some_and(is_old) {
             self.remove_oldest();
         }

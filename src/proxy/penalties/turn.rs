@@ -211,10 +211,7 @@ impl PasswordTurn {
             return true;
         };
         let shard = self.lock();
-        let is_known = self
-            .attempt
-            .user
-            .is_some_and(|it| shard.penalties.is_known(it));
+        let is_known = shard.penalties.known_user(&self.attempt).is_some();
         let first = match shard.penalties.is_penalised(self.attempt.network, now) {
             true => Position::Suspect,
             false => Position::New,
@@ -354,7 +351,7 @@ impl PasswordTurn {
         let is_limited = !self.shared.is_unlimited(self.client);
         let mut shard = self.lock();
         let penalties = &mut shard.penalties;
-        let is_known = self.attempt.user.is_some_and(|it| penalties.is_known(it));
+        let is_known = penalties.known_user(&self.attempt).is_some();
         let delay = is_limited.then(|| penalties.refused(&self.attempt, asked, self.had_turn));
         drop(shard);
         let (delay, account) = (delay.flatten(), &self.account);

@@ -1,9 +1,8 @@
 //! `RECORD` and `HOMES` (docs/protocol/ring.md, records).
 
 use super::fields::{Fields, u64_of};
-use super::query::{push_director, push_field};
+use super::query::{push_director, push_field, push_text};
 use super::{DirectorId, RingError};
-use crate::line::escape_into;
 
 /// Most bytes of a record's key: the longest mail address.
 pub const MAX_RECORD_KEY: usize = 320;
@@ -214,9 +213,4 @@ impl HomesRound {
             question.push(out);
         }
     }
-}
-
-fn push_text(text: &[u8], out: &mut Vec<u8>) {
-    out.push(b'\t');
-    escape_into(text, out);
 }

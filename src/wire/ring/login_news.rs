@@ -3,10 +3,9 @@
 use std::net::IpAddr;
 
 use super::fields::Fields;
-use super::query::{push_director, push_field};
+use super::query::{push_director, push_field, push_text};
 use super::{DirectorId, RingError};
 use crate::ip_text::ip_text;
-use crate::line::escape_into;
 
 /// Most bytes of an account's name. With every byte escaped the line still fits.
 pub const MAX_ACCOUNT: usize = 320;
@@ -147,10 +146,8 @@ impl LoginLine {
         out.extend_from_slice(b"LOGIN");
         push_director(self.origin, out);
         push_field(self.number, out);
-        for text in [ip_text(news.network).as_bytes(), &news.account] {
-            out.push(b'\t');
-            escape_into(text, out);
-        }
+        push_text(ip_text(news.network).as_bytes(), out);
+        push_text(&news.account, out);
         push_field(news.is_master.into(), out);
         push_field(news.kind.number() as u64, out);
         if let NewsKind::Wrong(wrong) = news.kind {

@@ -1,7 +1,7 @@
 //! `MAY-MOVE`: is a delivery or command under way for these users? (docs/protocol/ring.md, deliveries and commands)
 
 use super::fields::Fields;
-use super::query::{push_director, push_field};
+use super::query::{push_director, push_field, push_text};
 use super::{DirectorId, Hash, RingError};
 
 /// Most users of a line. With the longest addresses, numbers and texts it still fits.
@@ -96,10 +96,8 @@ impl MayMove {
             push_director(task.proxy, out);
             push_field(task.hash.get().into(), out);
             push_field(task.seconds.into(), out);
-            for text in [&task.activity, &task.user] {
-                out.push(b'\t');
-                crate::line::escape_into(text.as_bytes(), out);
-            }
+            push_text(task.activity.as_bytes(), out);
+            push_text(task.user.as_bytes(), out);
         }
     }
 }

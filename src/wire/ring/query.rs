@@ -67,8 +67,7 @@ impl Query {
     pub(super) fn push(&self, out: &mut Vec<u8>) {
         self.id.push(b"QUERY", out);
         push_field(self.hops.into(), out);
-        out.push(b'\t');
-        escape_into(&self.question, out);
+        push_text(&self.question, out);
     }
 }
 
@@ -89,8 +88,7 @@ impl AnswerPart {
         push_director(self.from, out);
         push_field(self.index.into(), out);
         push_field(self.is_last.into(), out);
-        out.push(b'\t');
-        escape_into(&self.bytes, out);
+        push_text(&self.bytes, out);
     }
 }
 
@@ -106,6 +104,11 @@ fn read_payload(fields: &mut Fields<'_>) -> Result<Vec<u8>, RingError> {
 pub(super) fn push_field(number: u64, out: &mut Vec<u8>) {
     out.push(b'\t');
     push_number(number, out);
+}
+
+pub(super) fn push_text(text: &[u8], out: &mut Vec<u8>) {
+    out.push(b'\t');
+    escape_into(text, out);
 }
 
 pub(super) fn push_director(director: DirectorId, out: &mut Vec<u8>) {

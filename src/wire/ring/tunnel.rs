@@ -4,9 +4,10 @@
 use std::borrow::Cow;
 
 use super::fields::Fields;
+use super::query::push_text;
 use super::{DirectorId, RingError};
 use crate::ip_text::ip_text;
-use crate::line::{escape_into, push_number};
+use crate::line::push_number;
 
 /// Most bytes of a segment's data after escaping. With the longest addresses and numbers the line still fits.
 const MAX_ESCAPED: usize = 860;
@@ -118,8 +119,7 @@ impl<'a> Segment<'a> {
         match &self.content {
             SegmentContent::Data(offset, bytes) => {
                 field(b"\tdata\t", *offset, out);
-                out.push(b'\t');
-                escape_into(bytes, out);
+                push_text(bytes, out);
             }
             SegmentContent::Ack(count) => field(b"\tack\t", *count, out),
             SegmentContent::End => out.extend_from_slice(b"\tend"),

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use thiserror::Error;
 
+use super::query::push_text;
 use super::{
     CONSISTENT_HASHING, Command, DirectorId, Drain, HOMING_FIELD, HOMING_QUERY, HOMING_QUIET,
     HOMING_ROLL, HOMING_STAMPS, HOMING_TASKS, HOMING_USERS, HandUser, HandUsers, Host,
@@ -11,7 +12,7 @@ use super::{
     Moved, Order, Origin, PROTOCOL, RECALLS_FIELD, Settings, Sync, TLS_FIELD,
 };
 use crate::ip_text::{Quad, ip_text};
-use crate::line::{escape_into, push_number};
+use crate::line::push_number;
 
 /// The two versions that the form of a line depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -209,12 +210,12 @@ impl Order<'_> {
             Order::UserMove { hash, host, .. } => user_at(b"USER-MOVE", hash, host, out),
             Order::UserKick(name) => {
                 begin(b"USER-KICK", out);
-                escaped(name, out);
+                push_text(name, out);
             }
             Order::UserKickAlt { field, value } => {
                 begin(b"USER-KICK-ALT", out);
-                escaped(field, out);
-                escaped(value, out);
+                push_text(field, out);
+                push_text(value, out);
             }
             Order::UserKickHash { hash, except } => user_at(b"USER-KICK-HASH", hash, except, out),
             Order::UserKilledEverywhere(hash) => {
@@ -237,10 +238,10 @@ fn push_host(host: &Host<'_>, whole: bool, out: &mut Vec<u8>) {
     if !whole {
         return;
     }
-    escaped(&host.tag, out);
+    push_text(&host.tag, out);
     raw(if host.down { b"D" } else { b"U" }, out);
     push_number(host.changed.min(i64::MAX as u64), out);
-    escaped(host.name.as_deref().unwrap_or_default(), out);
+    push_text(host.name.as_deref().unwrap_or_default(), out);
 }
 
 fn push_version((minor, homing): (u32, u32), flags: [bool; 3], out: &mut Vec<u8>) {
@@ -271,13 +272,13 @@ fn push_joined(director: super::DirectorId, count: u32, out: &mut Vec<u8>) {
 fn push_ask(hash: super::Hash, tag: &[u8], out: &mut Vec<u8>) {
     word(b"ASK", out);
     number(hash.get().into(), out);
-    escaped(tag, out);
+    push_text(tag, out);
 }
 
 fn push_ordered(director: super::DirectorId, count: u32, text: &[u8], out: &mut Vec<u8>) {
     named(b"ORDERED", director, out);
     number(count.into(), out);
-    escaped(text, out);
+    push_text(text, out);
 }
 
 fn push_killed(hash: super::Hash, out: &mut Vec<u8>) {
@@ -382,7 +383,7 @@ fn push_stamps(host: &Host<'_>, start: usize, versions: Versions, out: &mut Vec<
 fn push_hand_host(host: &Host<'_>, peer_minor: u32, out: &mut Vec<u8>) {
     push_host(host, peer_minor >= MINOR_STATE, out);
     if peer_minor < MINOR_STATE && !host.tag.is_empty() {
-        escaped(&host.tag, out);
+        push_text(&host.tag, out);
     }
 }
 
@@ -454,11 +455,6 @@ fn flagged(name: &[u8], flag: bool, out: &mut Vec<u8>) {
 fn raw(field: &[u8], out: &mut Vec<u8>) {
     out.push(b'\t');
     out.extend_from_slice(field);
-}
-
-fn escaped(field: &[u8], out: &mut Vec<u8>) {
-    out.push(b'\t');
-    escape_into(field, out);
 }
 
 fn number(value: u64, out: &mut Vec<u8>) {
