@@ -209,6 +209,8 @@ impl Records {
         };
         let (of_kind, record) = (&self.kinds[kind as usize], record_of(line));
         match of_kind.keys.get(&*line.key) {
+            // A lifted ban has a text too, which says how long it is remembered.
+            _ if kind == RecordKind::Ban && record.is_none() => false,
             // With equal stamps a record in force wins, which is the safe side.
             Some(known) => (line.stamp, &record) > (known.stamp, &known.record),
             None if kind == RecordKind::Ban => record.is_some_and(|new| {
