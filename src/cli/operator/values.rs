@@ -7,7 +7,7 @@ use homing_settings::kinds;
 
 /// A duration is 0, too long, or no time.
 #[derive(Debug, thiserror::Error)]
-#[error("a time is needed, as \"1 hour\"; a number alone is seconds")]
+#[error("a time is needed, as \"1 hour\", from 1 second to 7101 weeks; a number alone is seconds")]
 pub(super) struct InvalidDuration;
 
 /// Why a time of day is refused.
@@ -71,6 +71,15 @@ pub(super) fn parallel(text: &str) -> Result<NonZeroU32, BadUserCount> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_error_of_a_duration_names_its_limits() {
+        assert!(seconds("1 second").is_ok() && seconds("7101 weeks").is_ok());
+        for beyond in ["0", "7102 weeks"] {
+            let error = seconds(beyond).unwrap_err().to_string();
+            assert!(error.contains("from 1 second to 7101 weeks"), "{error}");
+        }
+    }
 
     #[test]
     fn a_time_of_day_is_today_or_tomorrow() {
