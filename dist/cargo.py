@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
-"""dist/cargo.py ARGUMENT...: cargo, with the directories of this machine kept out of the program.
+"""dist/cargo.py ARGUMENT...: `cargo auditable`, with the directories of this machine kept out of the program.
 
 Panics and assertions name their source file. For a dependency that is a path in CARGO_HOME, with the host of the
 registry or its mirror. Here it begins with /crates, so the same source and compilers give the same bytes anywhere.
+
+cargo-auditable puts the list of crates into the program. If it is not in PATH, it is built below the target directory.
 
 CARGO names cargo. RUSTFLAGS and CFLAGS are kept; `rustflags` in cargo's configuration is not.
 """
@@ -11,11 +13,14 @@ import json
 import os
 import pathlib
 import shlex
+import shutil
 import subprocess
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 CARGO = shlex.split(os.environ.get("CARGO", "cargo"))
+AUDITABLE = "cargo-auditable"
+AUDITABLE_VERSION = "0.7.7"
 
 
 def output(*command: str) -> str:
@@ -49,7 +54,19 @@ def renamed() -> dict[str, str]:
     return names
 
 
+def provide_auditable() -> None:
+    """Makes sure that PATH has cargo-auditable."""
+    if shutil.which(AUDITABLE):
+        return
+    root = pathlib.Path(json.loads(metadata())["target_directory"], f"{AUDITABLE}-{AUDITABLE_VERSION}")
+    if not (root / "bin" / AUDITABLE).exists():
+        options = ["--quiet", "--locked", "--debug", f"--root={root}", f"--version={AUDITABLE_VERSION}"]
+        output(*CARGO, "install", *options, AUDITABLE)
+    os.environ["PATH"] += f"{os.pathsep}{root / 'bin'}"
+
+
 def main() -> None:
+    provide_auditable()
     encoded = os.environ.get("CARGO_ENCODED_RUSTFLAGS")
     rust = encoded.split("\x1f") if encoded else os.environ.get("RUSTFLAGS", "").split()
     c = os.environ.get("CFLAGS", "").split()
@@ -59,7 +76,11 @@ def main() -> None:
         rust.append(f"--remap-path-prefix={directory}={name}")
         c.append(f"-ffile-prefix-map={directory}={name}")
     os.environ.update(CARGO_ENCODED_RUSTFLAGS="\x1f".join(rust), CFLAGS=" ".join(c))
-    os.execvp(CARGO[0], CARGO + sys.argv[1:])
+    # cargo-auditable runs $CARGO with itself as a wrapper of rustc, and cargo hashes the wrapper's path into the
+    # program. So `env` stands between them, and replaces that path with the bare name.
+    os.environ["CARGO"] = "env"
+    between = ["-u", "CARGO", f"RUSTC_WORKSPACE_WRAPPER={AUDITABLE}"]
+    os.execvp(AUDITABLE, [AUDITABLE, "auditable", *between, *CARGO, *sys.argv[1:]])
 
 
 if __name__ == "__main__":

@@ -34,7 +34,7 @@ cp "$homing" "$work/homing"
 cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE docs dist/*.toml \
     dist/homing.service dist/homing.sysusers dist/homing-upgrade dist/homing-upgrade.8 dist/dovecot dist/prometheus \
     dist/grafana dist/fail2ban "$work"
-python3 dist/sbom.py "$work/homing" "$work/homing.cdx.json"
+python3 dist/sbom.py > "$work/homing.cdx.json"
 # The modes of a checkout depend on a umask.
 chmod -R u=rwX,go=rX "$work"
 "$homing" man "$work/man"

@@ -1,28 +1,21 @@
 #!/usr/bin/env python3
-"""dist/sbom.py PROGRAM SBOM: writes the list of crates into PROGRAM, and to the file SBOM as CycloneDX 1.5.
+"""dist/sbom.py: prints the crates of the program as an SBOM in CycloneDX 1.5.
 
-PROGRAM must be built from this source tree. Its list has the format of `cargo auditable`: JSON, compressed by zlib, in
-the ELF section .dep-v0. That tool itself is a wrapper of rustc, whose path cargo hashes into the program.
-
-SOURCE_DATE_EPOCH is the time in the SBOM; without it there is none. Needs objcopy.
+SOURCE_DATE_EPOCH is the time in the SBOM; without it there is none.
 """
 
 import dataclasses
 import json
 import os
-import pathlib
 import re
 import sys
-import tempfile
 import time
 import urllib.parse
 import uuid
-import zlib
 
 from cargo import CARGO, ROOT, compiler, metadata, output
 
 CRATES_IO = "registry+https://github.com/rust-lang/crates.io-index"
-SECTION = ".dep-v0"
 # Name and version.
 Id = tuple[str, str]
 
@@ -83,23 +76,6 @@ def crates() -> dict[Id, Crate]:
     return found
 
 
-def auditable(listed: dict[Id, Crate]) -> bytes:
-    """The content of the section. Format 1 says that procedural macros count as build dependencies."""
-    places = {crate: place for place, crate in enumerate(listed)}
-    packages = [
-        {
-            "name": crate.name,
-            "version": crate.version,
-            "source": "crates.io" if crate.sha256 else "local",
-            "kind": "runtime" if crate.is_linked else "build",
-            "dependencies": [places[each] for each in crate.needs],
-            "root": crate.is_root,
-        }
-        for crate in listed.values()
-    ]
-    return zlib.compress(json.dumps({"packages": packages, "format": 1}).encode())
-
-
 def component(crate: Crate) -> dict[str, object]:
     """Homing's own crates have no package URL: it would name a stranger's crate at crates.io."""
     fields: dict[str, object] = {
@@ -135,20 +111,8 @@ def cyclonedx(listed: dict[Id, Crate]) -> str:
     }
     serial = uuid.uuid5(uuid.NAMESPACE_OID, json.dumps(content)).urn
     head = {"bomFormat": "CycloneDX", "specVersion": "1.5", "serialNumber": serial, "version": 1}
-    return json.dumps({**head, **content}, indent=2) + "\n"
-
-
-def main() -> None:
-    if len(sys.argv) != 3:
-        sys.exit("usage: dist/sbom.py PROGRAM SBOM")
-    program, sbom = (pathlib.Path(each).resolve() for each in sys.argv[1:])
-    listed = crates()
-    with tempfile.NamedTemporaryFile() as section:
-        section.write(auditable(listed))
-        section.flush()
-        output("objcopy", f"--remove-section={SECTION}", f"--add-section={SECTION}={section.name}", str(program))
-    sbom.write_text(cyclonedx(listed))
+    return json.dumps({**head, **content}, indent=2)
 
 
 if __name__ == "__main__":
-    main()
+    print(cyclonedx(crates()))

@@ -35,19 +35,17 @@ def list_in(program):
 
 
 def check_agreement(sbom, packages):
-    """The same crates, of the same kinds, with the same dependencies and the same root."""
-    names = [(each["name"], each["version"]) for each in packages]
-    in_program = {
-        name: (each["kind"] == "runtime", {names[place] for place in each["dependencies"]})
-        for name, each in zip(names, packages, strict=True)
-    }
+    """The program's list has every crate of the SBOM, and the same root. It may have more (SECURITY.md)."""
+    kinds = {(each["name"], each["version"]): each.get("kind", "runtime") for each in packages}
     components = [sbom["metadata"]["component"], *sbom["components"]]
-    refs = {each["bom-ref"]: (each["name"], each["version"]) for each in components}
-    needs = {each["ref"]: {refs[ref] for ref in each["dependsOn"]} for each in sbom["dependencies"]}
-    in_sbom = {refs[each["bom-ref"]]: (each["scope"] == "required", needs[each["bom-ref"]]) for each in components}
-    differing = [name for name in in_program | in_sbom if in_program.get(name) != in_sbom.get(name)]
-    expect(not differing, f"the SBOM and the program disagree about {differing}")
-    roots = [each["name"] for each in packages if each["root"]]
+    for each in components:
+        kind = kinds.get((each["name"], each["version"]))
+        allowed = ["runtime"] if each["scope"] == "required" else ["runtime", "build"]
+        expect(kind in allowed, f"{each['bom-ref']} is {each['scope']} in the SBOM, and {kind} in the program")
+    refs = {each["bom-ref"] for each in components}
+    needed = {ref for each in sbom["dependencies"] for ref in each["dependsOn"]}
+    expect(needed == refs - {components[0]["bom-ref"]}, f"the SBOM's graph and list differ in {needed ^ refs}")
+    roots = [each["name"] for each in packages if each.get("root")]
     expect(roots == [components[0]["name"]] == ["homing"], f"the roots are {roots} and {components[0]['name']}")
 
 
