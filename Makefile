@@ -134,10 +134,10 @@ lint-scripts:
 	sh tests/setup.sh linters
 	PATH="/var/cache/homing/linters/bin:$$PATH" python3 tests/lint/scripts.py
 
-# Licences, duplicate versions and sources.
+# Licences, duplicate versions and sources, of all crates of the workspace.
 deny:
 	sh tests/setup.sh tools
-	$(CARGO) deny check bans licenses sources
+	$(CARGO) deny --workspace check bans licenses sources
 
 # The dependencies against RustSec's advisories. It fails where their database cannot be fetched.
 advisories:
@@ -145,7 +145,7 @@ advisories:
 	@$(CARGO) deny fetch db || { \
 	    echo "make advisories: nothing was checked: RustSec's database cannot be fetched." \
 	        "Allow git to reach GitHub, or name a mirror (SECURITY.md)." >&2; exit 1; }
-	$(CARGO) deny check advisories
+	$(CARGO) deny --workspace check advisories
 
 # A simulated ring of directors, optimised and with all checks; one seed alone, with everything that
 # happens: HOMING_SIM_SEED=<n> make sim

@@ -1,5 +1,6 @@
 //! The conventions of this repository that a machine can check.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -157,6 +158,46 @@ fn no_module_is_included_from_another_folder() {
     for path in all.filter(|path| !path.ends_with("fuzz/shared/lib.rs")) {
         if fs::read_to_string(&path).unwrap().contains("#[path = \"..") {
             faults.push(path.display().to_string());
+        }
+    }
+    say(&faults);
+}
+
+/// `make deny` sees only a dependency that no manifest names.
+#[test]
+fn every_dependency_is_used_by_its_crate() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let folders = ["src", "loadgen", "tests"];
+    let mut manifests = Vec::from_iter(folders.iter().flat_map(|it| files(it, "toml")));
+    manifests.retain(|it| it.ends_with("Cargo.toml"));
+    manifests.push(root.join("Cargo.toml"));
+    let (mut code, mut faults) = (BTreeMap::<_, String>::new(), Vec::new());
+    for path in folders
+        .iter()
+        .chain(&["benches"])
+        .flat_map(|it| files(it, "rs"))
+    {
+        let mut above = path.ancestors().map(|it| it.join("Cargo.toml"));
+        let manifest = above.find(|it| manifests.contains(it)).unwrap();
+        *code.entry(manifest).or_default() += &fs::read_to_string(&path).unwrap();
+    }
+    // The fuzz targets also have files of other folders.
+    for manifest in manifests
+        .iter()
+        .filter(|it| !it.ends_with("fuzz/Cargo.toml"))
+    {
+        let mut is_dependency = false;
+        for line in fs::read_to_string(manifest).unwrap().lines() {
+            if line.starts_with('[') {
+                is_dependency = line.ends_with("dependencies]") && !line.starts_with("[workspace");
+            } else if is_dependency && line.starts_with(char::is_alphabetic) {
+                let name = line.split(['.', ' ']).next().unwrap().replace('-', "_");
+                let name = name.replace("md_5", "md5");
+                let uses = [format!("{name}::"), format!("use {name}")];
+                if !uses.iter().any(|it| code[manifest].contains(it)) {
+                    faults.push(format!("{}: {name}", manifest.display()));
+                }
+            }
         }
     }
     say(&faults);

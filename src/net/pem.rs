@@ -1,7 +1,9 @@
 //! Finds certificates and private keys in a file, as people have it: PEM or DER, in any order, joined by `cat`.
+//! Writes them as PEM.
 //!
 //! No error quotes the file, since it may hold a key.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use homing_wire::text;
 use homing_wire::wiping::Secret;
 use memchr::memchr;
@@ -13,6 +15,8 @@ use zeroize::Zeroizing;
 
 const BEGIN: &[u8] = b"-----BEGIN ";
 const DASHES: &[u8] = b"-----";
+/// Bytes in a line of PEM, which has 64 characters (RFC 7468).
+const LINE: usize = 48;
 /// Tags of DER.
 const INTEGER: u8 = 0x02;
 const OBJECT_ID: u8 = 0x06;
@@ -97,6 +101,29 @@ pub fn private_keys(file: &[u8]) -> Result<Vec<Zeroizing<PrivateKeyDer<'static>>
         return Err(error);
     }
     Ok(found)
+}
+
+/// A certificate as PEM.
+pub fn of_certificate(der: &[u8]) -> String {
+    block("CERTIFICATE", der)
+}
+
+/// A private key of PKCS #8 as PEM.
+pub fn of_key(der: &[u8]) -> Zeroizing<String> {
+    Zeroizing::new(block("PRIVATE KEY", der))
+}
+
+/// One block of PEM. The text is allocated once, so no part of a key stays in freed memory.
+pub fn block(label: &str, der: &[u8]) -> String {
+    let [begin, end] = ["BEGIN", "END"].map(|word| format!("-----{word} {label}-----\n"));
+    let body = der.len().div_ceil(LINE) * (LINE / 3 * 4 + 1);
+    let mut text = String::with_capacity(begin.len() + body + end.len());
+    text += &begin;
+    for line in der.chunks(LINE) {
+        BASE64_STANDARD.encode_string(line, &mut text);
+        text.push('\n');
+    }
+    text + &end
 }
 
 fn items(file: &[u8]) -> Result<Vec<Item>, FormatError> {
@@ -200,5 +227,27 @@ fn content(value: &[u8]) -> &[u8] {
         [SEQUENCE, ..0x80, rest @ ..] => rest,
         [SEQUENCE, long, rest @ ..] => rest.get(usize::from(long & 0x7f)..).unwrap_or_default(),
         _ => &[],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_block_has_lines_of_64_characters_and_is_never_moved() {
+        let line = "/".repeat(64);
+        assert_eq!(
+            of_certificate(&[0xff; 49]),
+            format!("-----BEGIN CERTIFICATE-----\n{line}\n/w==\n-----END CERTIFICATE-----\n")
+        );
+        for length in 1..=200 {
+            let der = vec![7; length];
+            let text = of_key(&der);
+            let read = PrivateKeyDer::from_pem_slice(text.as_bytes()).unwrap();
+            assert_eq!(read.secret_der(), der);
+            // A String that grows doubles its capacity.
+            assert!(text.capacity() - text.len() <= 60, "{length}");
+        }
     }
 }

@@ -374,6 +374,7 @@ fn roots(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use homing_kit::authority::Pem;
     use homing_settings::{ListenAddress, Listener, ListenerKind};
 
     fn write(dir: &Path, name: &str) -> PathBuf {

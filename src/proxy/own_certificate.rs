@@ -5,7 +5,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use homing_net::clock;
+use homing_net::{clock, pem};
 use homing_settings::Certificate;
 use rustls::pki_types::ServerName;
 use zeroize::Zeroizing;
@@ -42,8 +42,8 @@ pub(super) fn own_certificate(
         Some(pem) => pem,
         None => {
             let made = rcgen::generate_simple_self_signed([name.to_owned()])?;
-            let key = Zeroizing::new(made.signing_key.serialize_pem());
-            Zeroizing::new(made.cert.pem() + &key)
+            let key = pem::of_key(made.signing_key.serialized_der());
+            Zeroizing::new(pem::of_certificate(made.cert.der()) + &key)
         }
     };
     if let Some(file) = file

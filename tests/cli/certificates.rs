@@ -189,6 +189,16 @@ fn one_certificate_is_renewed_at_a_time() {
     certificates(&[]).ok();
     assert_ne!(read()[2], second[2]);
 
+    // As Notepad saves it.
+    let key = format!("{dir}/ca.key");
+    let made = fs::read_to_string(&key).expect("a key");
+    fs::write(&key, format!("\u{feff}{}", made.replace('\n', "\r\n"))).expect("a key");
+    certificates(&renew).ok();
+    fs::write(&key, &made[..100]).expect("a key");
+    let said = certificates(&renew).failed(64);
+    assert!(said.contains("ca.key: a PEM block is truncated"), "{said}");
+    fs::write(&key, made).expect("a key");
+
     certificates(&["director1"]).failed(64);
     let other = text(&site.path().join("other"));
     homing(&["ring", "certificates", &other, "10.1.0.2"], "").ok();

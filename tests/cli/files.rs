@@ -5,6 +5,8 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
 use std::process::Command;
 
+use homing_kit::authority::Pem;
+
 use crate::e2e::Site;
 use crate::e2e::dovecot::HOMING;
 use crate::stand::{homing, text};

@@ -8,6 +8,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+use homing_kit::authority::Pem;
 use loadgen::{Amount, Connections, Load, Phase, Plan, Report, Session, Target, Users};
 use serde_json::Value;
 
@@ -65,7 +66,7 @@ fn offer_tls(tier: &Tier) {
     let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]);
     let made = made.expect("a certificate");
     fs::write(&certificate, made.cert.pem()).expect("a file");
-    fs::write(&key, made.signing_key.serialize_pem()).expect("a file");
+    fs::write(&key, made.signing_key.pem()).expect("a file");
     let (certificate, key) = (certificate.display(), key.display());
     let more = match tier.proxy.version() {
         Version::V23 => format!("ssl = yes\nssl_cert = <{certificate}\nssl_key = <{key}\n"),

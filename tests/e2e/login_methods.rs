@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener};
 
+use homing_kit::authority::Pem;
 use homing_kit::base64::base64;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 
@@ -89,7 +90,7 @@ fn tls_settings(site: &Site, version: Version) -> String {
     let CertifiedKey { cert, signing_key } =
         generate_simple_self_signed(["backend.example.org".to_owned()]).expect("a certificate");
     let file = site.path().join("backend.pem");
-    fs::write(&file, cert.pem() + &signing_key.serialize_pem()).expect("a file");
+    fs::write(&file, cert.pem() + &signing_key.pem()).expect("a file");
     let file = file.display();
     match version {
         Version::V23 => format!("ssl = required\nssl_cert = <{file}\nssl_key = <{file}\n"),

@@ -10,6 +10,7 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
+use homing_kit::authority::Pem;
 use homing_kit::standalone::{self, line::Line};
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 use serde_json::Value;
@@ -68,7 +69,7 @@ fn write_shared_files(site: &Site) {
     write("password", format!("\u{feff}{}\r\n", site.password));
     let CertifiedKey { cert, signing_key } =
         generate_simple_self_signed(["backend.example.org".to_owned()]).expect("a certificate");
-    write("backend.pem", signing_key.serialize_pem() + &cert.pem());
+    write("backend.pem", signing_key.pem() + &cert.pem());
 }
 
 impl MixedBackends {

@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
 
+use homing_kit::authority::Pem;
 use homing_kit::base64::base64;
 use parking_lot::Mutex;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
@@ -147,7 +148,7 @@ fn start_nginx(site: &Site, address: IpAddr, server: SocketAddr) -> Proc {
     let CertifiedKey { cert, signing_key } =
         generate_simple_self_signed(["nginx.example.org".to_owned()]).expect("a certificate");
     let path = |name: &str| site.path().join(name).display().to_string();
-    fs::write(path("nginx.pem"), signing_key.serialize_pem() + &cert.pem()).expect("a file");
+    fs::write(path("nginx.pem"), signing_key.pem() + &cert.pem()).expect("a file");
     let servers = PROTOCOLS.map(|Protocol { name, port, .. }| {
         format!(
             "  server {{ listen {address}:{port}; protocol {name}; {name}_auth plain login; }}\n"

@@ -4,6 +4,7 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
+use homing_kit::authority::Pem;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 
 use crate::rig::{Dovecot, PostfixInstance, Site, Version};
@@ -29,7 +30,7 @@ impl Postfix {
         let CertifiedKey { cert, signing_key } =
             generate_simple_self_signed(["postfix.example.org".to_owned()]).expect("a certificate");
         let certificate = site.path().join("postfix.pem");
-        fs::write(&certificate, signing_key.serialize_pem() + &cert.pem()).expect("a file");
+        fs::write(&certificate, signing_key.pem() + &cert.pem()).expect("a file");
         let settings = format!(
             "relayhost = [{}]:{}
 smtpd_tls_security_level = may

@@ -3,10 +3,34 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
+use homing_net::pem;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, SanType, date_time_ymd,
+    BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, DnType,
+    ExtendedKeyUsagePurpose, IsCa, KeyPair, SanType, date_time_ymd,
 };
+
+/// The text of a file with this.
+pub trait Pem {
+    fn pem(&self) -> String;
+}
+
+impl Pem for Certificate {
+    fn pem(&self) -> String {
+        pem::of_certificate(self.der())
+    }
+}
+
+impl Pem for CertifiedIssuer<'_, KeyPair> {
+    fn pem(&self) -> String {
+        pem::of_certificate(self.der())
+    }
+}
+
+impl Pem for KeyPair {
+    fn pem(&self) -> String {
+        pem::of_key(self.serialized_der()).to_string()
+    }
+}
 
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
@@ -53,7 +77,7 @@ impl Authority {
             }],
             key_identifier_method: rcgen::KeyIdMethod::Sha256,
         };
-        params.signed_by(&self.0).unwrap().pem().unwrap()
+        pem::block("X509 CRL", params.signed_by(&self.0).unwrap().der())
     }
 
     /// Certificate and key of the director at this address.
@@ -80,7 +104,7 @@ impl Authority {
         adjust(&mut params);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.0).unwrap();
-        (certificate.pem(), key.serialize_pem())
+        (certificate.pem(), key.pem())
     }
 }
 

@@ -6,6 +6,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use homing_kit::authority::Pem;
+
 use crate::backend::{Backend, OFFER};
 use crate::client::Client;
 use crate::crowded::connect_from;
@@ -202,7 +204,7 @@ fn haproxy(stage: &Stage) -> (Haproxy, [SocketAddr; 4]) {
     let site = &stage.homing.site;
     let pem = site.path("haproxy.pem");
     let made = rcgen::generate_simple_self_signed(vec!["mail.example".to_owned()]).unwrap();
-    fs::write(&pem, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
+    fs::write(&pem, made.cert.pem() + &made.signing_key.pem()).unwrap();
     let ways = [1, 2, 3, 4].map(|at| SocketAddr::from((stage.network.address(100 + at), 1143)));
     let ssl = format!(" ssl crt {}", pem.display());
     let sends = [

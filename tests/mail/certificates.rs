@@ -6,6 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use homing_kit::authority::Pem;
+
 use crate::authorities::Authority;
 use crate::backend::{Backend, OFFER};
 use crate::client::Client;
@@ -21,7 +23,7 @@ pub fn make(live: &Path, name: &str) -> Vec<u8> {
     fs::create_dir_all(&dir).unwrap();
     fs::write(dir.join("fullchain.pem"), made.cert.pem()).unwrap();
     let key = dir.join("privkey.pem");
-    fs::write(&key, made.signing_key.serialize_pem()).unwrap();
+    fs::write(&key, made.signing_key.pem()).unwrap();
     fs::set_permissions(key, Permissions::from_mode(0o600)).unwrap();
     fs::set_permissions(live, Permissions::from_mode(0o700)).unwrap();
     made.cert.der().to_vec()

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
 use crate::mailserver::{Verdict, backend, ca, plan, right, start};
+use homing_kit::authority::Pem;
 use parking_lot::Mutex;
 
 use loadgen::{Errors, Load, MailProtocol, Plan, Report, Security, Users};

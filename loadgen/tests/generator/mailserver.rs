@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use homing_kit::authority::Pem;
 use loadgen::{Amount, Connections, MailProtocol, MailTarget, Plan, Security, Target, Users};
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

@@ -20,7 +20,7 @@ use super::output::{self, Table, time};
 use homing_core::Wall;
 use homing_core::ip_text::ip_text;
 use homing_director::director_tls::Certificates;
-use homing_net::clock;
+use homing_net::{clock, pem};
 use homing_settings::RingTls;
 
 /// The authority's name. It signs by its key; the name is only for people who look into a certificate.
@@ -104,15 +104,15 @@ impl Authority {
         let (cert, key_file) = (dir.join("ca.pem"), dir.join("ca.key"));
         let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
         made.map_err(|error| failed(dir, &error))?;
-        let key = match fs::read_to_string(&key_file).map(Zeroizing::new) {
-            Ok(pem) => KeyPair::from_pem(&pem)
-                .map_err(|_| Failure::usage(format!("{}: no private key", key_file.display())))?,
+        let key = match fs::read(&key_file).map(Zeroizing::new) {
+            Ok(file) => signing_key(&file)
+                .map_err(|why| Failure::usage(format!("{}: {why}", key_file.display())))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound && !cert.exists() => {
                 let key = KeyPair::generate().map_err(|error| unsigned(&error))?;
                 let signed = params_of_authority(now).self_signed(&key);
-                let pem = signed.map_err(|error| unsigned(&error))?.pem();
-                write(&key_file, &Zeroizing::new(key.serialize_pem()), 0o600)?;
-                write(&cert, &pem, 0o644)?;
+                let signed = signed.map_err(|error| unsigned(&error))?;
+                write(&key_file, &pem::of_key(key.serialized_der()), 0o600)?;
+                write(&cert, &pem::of_certificate(signed.der()), 0o644)?;
                 key
             }
             Err(error) => return Err(failed(&key_file, &error)),
@@ -153,10 +153,18 @@ impl Authority {
         let of = params_of_authority(now);
         let key = KeyPair::generate().map_err(|error| unsigned(&error))?;
         let signed = params.signed_by(&key, &Issuer::from_params(&of, &self.key));
-        let pem = signed.map_err(|error| unsigned(&error))?.pem();
-        write(&files.key, &Zeroizing::new(key.serialize_pem()), 0o600)?;
-        write(&files.cert, &pem, 0o644)
+        let signed = signed.map_err(|error| unsigned(&error))?;
+        write(&files.key, &pem::of_key(key.serialized_der()), 0o600)?;
+        write(&files.cert, &pem::of_certificate(signed.der()), 0o644)
     }
+}
+
+/// The first key of a file, or why it cannot sign.
+fn signing_key(file: &[u8]) -> Result<KeyPair, String> {
+    let keys = pem::private_keys(file).map_err(|why| why.to_string())?;
+    KeyPair::try_from(&*keys[0]).map_err(|_| {
+        "this command did not make the key: sign with the tool that made it, or give another directory".to_owned()
+    })
 }
 
 /// Of the authority, whenever it was made: signatures need its name and its key.

@@ -4,6 +4,7 @@ use rcgen::{
 };
 
 use super::*;
+use homing_kit::authority::Pem;
 use homing_settings::Certificate;
 
 /// 2020-01-01, 2025-01-01 and 2030-01-01.
@@ -43,7 +44,7 @@ fn issued(file: &str, params: &CertificateParams, by: Option<&Issuer>, more: &st
             key: format!("{file}.key").into(),
         },
         found: false,
-        files: Ok((cert.into_bytes(), key.serialize_pem().into_bytes())),
+        files: Ok((cert.into_bytes(), key.pem().into_bytes())),
     }
 }
 
@@ -172,7 +173,7 @@ fn an_unusable_renewal_never_replaces_a_good_certificate() {
     let whole = |years| file(years, &middle.pem());
     let good = set(&[whole((2020, 2030))]);
     let mut other_key = whole((2020, 2031));
-    other_key.files.as_mut().unwrap().1 = KeyPair::generate().unwrap().serialize_pem().into();
+    other_key.files.as_mut().unwrap().1 = KeyPair::generate().unwrap().pem().into();
     for (renewal, why) in [
         (other_key, "a.key: it is not the key of a"),
         (whole((2010, 2020)), "it expired on 2020-01-01"),
@@ -228,7 +229,7 @@ fn an_expired_one_is_named_beside_a_valid_one_with_another_type_of_key() {
     params.serial_number = Some(vec![1; 23].into());
     other.files = Ok((
         params.self_signed(&key).unwrap().pem().into(),
-        key.serialize_pem().into(),
+        key.pem().into(),
     ));
     let both = set(&[content("valid", "a.example", (2020, 2030)), other]);
     let expired = "certificate other: it expired on 2020-01-01 00:00 UTC: renew it";
