@@ -22,7 +22,9 @@ need() {
     command -v "$1" > /dev/null || fail "$1 is missing: apt-get install $2"
 }
 
-[ -x "$homing" ] || fail "no program in $homing: cargo build --release"
+[ -x "$homing" ] || fail "no program in $homing: dist/cargo.py build --release"
+grep -qF .dep-v0 "$homing" ||
+    echo "dist/package.sh: warning: $homing has no list of its crates: build it with dist/cargo.py build --release" >&2
 version=$("$homing" --version | cut -d' ' -f2)
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(date -d "$(sed -n '/^ -- /{s/.*>  //p;q}' dist/debian/changelog)" +%s)}
 export SOURCE_DATE_EPOCH
