@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::browser::Browser;
-use crate::e2e::{PATIENCE, wait_until};
+use crate::e2e::{PATIENCE, StubAuth, wait_until};
 use crate::stage::{ADMIN, READ, Stage, WRONG, imap_backends};
 
 pub const DESK: (u32, u32) = (1280, 900);
@@ -146,6 +146,29 @@ fn a_user_is_searched_and_names_are_never_markup() {
         0
     );
     no_complaints(&browser);
+}
+
+#[test]
+fn the_reason_of_a_failed_login_is_readable_at_any_width() {
+    let stage = Stage::start();
+    let browser = open(&stage, READ);
+    let user = "first.second.surname@faculty.department.university.example.org";
+    let login = &stage.director.sockets().login;
+    let hosts = StubAuth::ask(login, &[(user.as_bytes(), "nowhere")]);
+    assert_eq!(hosts, [None]);
+    browser.wait_text("#failed-logins", user);
+    browser.type_into("#user", user);
+    browser.click("#why-form button");
+    browser.wait_text("#why .rows", user);
+    let narrowest = "const reasons = document.querySelectorAll('#why .grow, #failed-logins .grow');
+                     return Math.min(...[...reasons].map((it) => it.clientWidth))";
+    for width in (PHONE.0..=DESK.0).step_by(50) {
+        browser.look((width, DESK.1), false);
+        let pixels = browser.script(narrowest);
+        assert!(pixels.as_u64() >= Some(160), "{pixels} of {width} pixels");
+        let too_wide = browser.script("return document.documentElement.scrollWidth - innerWidth");
+        assert!(too_wide.as_i64() <= Some(0), "{too_wide} beyond {width}");
+    }
 }
 
 #[test]
