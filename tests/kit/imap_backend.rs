@@ -127,6 +127,11 @@ impl Backend {
         self.door.lock.lock()
     }
 
+    /// Until this is dropped, new connections get no greeting.
+    pub fn hold_greetings(&self) -> MutexGuard<'_, ()> {
+        self.door.greeting.lock()
+    }
+
     /// Each LOGIN takes so long from now on.
     pub fn delay_logins(&self, delay: Duration) {
         *self.door.delay.lock() = delay;
@@ -162,6 +167,8 @@ impl Backend {
 #[derive(Default)]
 struct Door {
     lock: Mutex<()>,
+    /// The same for the greeting.
+    greeting: Mutex<()>,
     delay: Mutex<Duration>,
     inside: AtomicUsize,
     most: AtomicUsize,
@@ -192,6 +199,7 @@ impl Talk {
         socket.set_nodelay(true)?;
         let plain: Box<dyn Stream> = Box::new(socket.try_clone()?);
         let mut stream = BufReader::new(plain);
+        drop(self.door.greeting.lock());
         let greeting = format!("* OK [CAPABILITY {}] ready\r\n", self.offer);
         stream.get_mut().write_all(greeting.as_bytes())?;
         loop {

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::client::Client;
 use crate::rig::wait_until;
-use crate::stage::{Stage, lone, order};
+use crate::stage::{Stage, give, lone, order};
 
 /// Readers are all that there is: no Dovecot has sessions that would have to be ended.
 fn stage() -> Stage {
@@ -281,4 +281,24 @@ fn a_session_keeps_the_place_of_its_user() {
     thread::sleep(Duration::from_secs(15));
     assert_eq!(ann.ask("b NOOP"), "b OK done NOOP");
     assert_eq!(home(&sessions(&stage, &["ann"])), Some(target));
+}
+
+#[test]
+fn a_greeting_that_comes_after_a_move_gets_no_login() {
+    let stage = Stage::start(lone);
+    let old = stage.home("ann");
+    let new = (old + 1) % stage.backends.len();
+    let target = stage.network.address(11 + u8::try_from(new).unwrap());
+    let held = stage.backends[old].hold_greetings();
+    let (mut ann, _) = Client::connect(stage.imap);
+    ann.send(b"a LOGIN ann secret\r\n");
+    give(&stage.homing, &["move", "ann", &target.to_string()]);
+    drop(held);
+    let answer = ann.line();
+    assert!(answer.starts_with("a OK"), "{answer}");
+    assert!(
+        answer.trim_end().ends_with(&format!(" at {new}")),
+        "{answer}"
+    );
+    assert_eq!(stage.backends[old].count_read("LOGIN \"ann\" "), 1);
 }

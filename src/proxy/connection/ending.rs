@@ -147,21 +147,25 @@ impl Conn {
     /// Drops the connection of a login whose user is moving or has moved, so that the old backend gets no more of it. The
     /// login tries again after a pause.
     pub fn leave_old_backend(&mut self, context: &mut SessionContext<'_>) {
-        let (Stage::Login(login), Some(_)) = (&self.stage, &self.backend) else {
-            return;
-        };
-        let session = &login.session;
-        // A login that is accepted sends nothing more before its claim is decided.
-        if login.claim.is_none()
-            && !checked::is_fixed(session, &self.service)
-            && let Some(backend) = session.backend()
-            && let Some(key) = checked::key(session, context.placement)
-            && context.placement.has_left(key, backend.ip())
-        {
+        if self.logs_in_at_old_backend(context) {
             let why = "no answer yet, and the user is being moved".to_owned();
             self.backend_lost(why, BackendFailureKind::Placement, context);
             self.drive(context);
         }
+    }
+
+    /// Whether this is a login at a backend that its user is leaving or has left.
+    pub fn logs_in_at_old_backend(&self, context: &mut SessionContext<'_>) -> bool {
+        let (Stage::Login(login), Some(_)) = (&self.stage, &self.backend) else {
+            return false;
+        };
+        let session = &login.session;
+        // A login that is accepted sends nothing more before its claim is decided.
+        login.claim.is_none()
+            && !checked::is_fixed(session, &self.service)
+            && (session.backend())
+                .zip(checked::key(session, context.placement))
+                .is_some_and(|(backend, key)| context.placement.has_left(key, backend.ip()))
     }
 
     /// The lease has lapsed: nothing more may reach a backend.
