@@ -132,6 +132,11 @@ impl Backend {
         self.door.greeting.lock()
     }
 
+    /// How many connections wait for their greeting.
+    pub fn ungreeted(&self) -> usize {
+        self.door.ungreeted.load(Ordering::SeqCst)
+    }
+
     /// Each LOGIN takes so long from now on.
     pub fn delay_logins(&self, delay: Duration) {
         *self.door.delay.lock() = delay;
@@ -169,6 +174,7 @@ struct Door {
     lock: Mutex<()>,
     /// The same for the greeting.
     greeting: Mutex<()>,
+    ungreeted: AtomicUsize,
     delay: Mutex<Duration>,
     inside: AtomicUsize,
     most: AtomicUsize,
@@ -199,7 +205,9 @@ impl Talk {
         socket.set_nodelay(true)?;
         let plain: Box<dyn Stream> = Box::new(socket.try_clone()?);
         let mut stream = BufReader::new(plain);
+        self.door.ungreeted.fetch_add(1, Ordering::SeqCst);
         drop(self.door.greeting.lock());
+        self.door.ungreeted.fetch_sub(1, Ordering::SeqCst);
         let greeting = format!("* OK [CAPABILITY {}] ready\r\n", self.offer);
         stream.get_mut().write_all(greeting.as_bytes())?;
         loop {

@@ -6,7 +6,7 @@ use crate::backend::{Backend, OFFER};
 use crate::client::Client;
 use crate::line::Line;
 use crate::rig::wait_until;
-use crate::stage::{Ground, Stage, lone, open_to_all, order};
+use crate::stage::{Ground, Stage, give, lone, open_to_all, order};
 
 const TOKEN: &str = "dXNlcj1hbm4BYXV0aD1CZWFyZXIgVE9LRU4BAQ==";
 
@@ -36,14 +36,20 @@ fn a_mechanism_is_offered_if_all_backends_have_it() {
     assert!(backends.any(|backend| backend.has_read(&login)));
 }
 
+/// A client whose backend waits for its proof.
+fn begin_scram(stage: &Stage, user: &str) -> Client {
+    let (mut client, _) = Client::connect(stage.imap);
+    let first = base64(format!("n,,n={user},r=fyko"));
+    let asked = client.ask(&format!("a AUTHENTICATE SCRAM-SHA-256 {first}"));
+    assert_eq!(asked, "+ YXNrZWQ=");
+    client
+}
+
 /// Logs a user in by SCRAM with this proof; the last answer.
 fn prove(stage: &Stage, user: &str, proof: &str) -> String {
-    let (mut reader, _) = Client::connect(stage.imap);
-    let first = base64(format!("n,,n={user},r=fyko"));
-    let asked = reader.ask(&format!("a AUTHENTICATE SCRAM-SHA-256 {first}"));
-    assert_eq!(asked, "+ YXNrZWQ=");
-    match reader.say(proof).as_str() {
-        "+ bGFzdA==" => reader.say(""),
+    let mut client = begin_scram(stage, user);
+    match client.say(proof).as_str() {
+        "+ bGFzdA==" => client.say(""),
         refused => refused.to_owned(),
     }
 }
@@ -70,6 +76,24 @@ fn scram_leads_to_the_users_backend_and_no_password_is_heard() {
     let answer = prove(&stage, "ann", "Z29uZQ==");
     let expected = "a NO [UNAVAILABLE] Account is temporarily unavailable.";
     assert_eq!(answer, expected);
+}
+
+#[test]
+fn a_proof_that_comes_after_a_move_does_not_reach_the_old_backend() {
+    let offer = format!("{OFFER} AUTH=SCRAM-SHA-256");
+    let stage = Stage::with_offers(&[offer.as_str(); 2], lone);
+    stage
+        .homing
+        .wait_said("the 2 backends in service can use: SCRAM-SHA-256");
+    let old = stage.home("ann");
+    let target = stage.network.address([12, 11][old]);
+    let mut client = begin_scram(&stage, "ann");
+    give(&stage.homing, &["move", "ann", &target.to_string()]);
+    let answer = client.say("cHJvb2Y=");
+    assert!(answer.starts_with("a NO [UNAVAILABLE]"), "{answer}");
+    let answer = prove(&stage, "ann", "cHJvb2Y=");
+    assert!(answer.ends_with(&format!(" at {}", 1 - old)), "{answer}");
+    assert!(!stage.backends[old].has_read("cHJvb2Y="));
 }
 
 #[test]

@@ -292,6 +292,9 @@ fn a_greeting_that_comes_after_a_move_gets_no_login() {
     let held = stage.backends[old].hold_greetings();
     let (mut ann, _) = Client::connect(stage.imap);
     ann.send(b"a LOGIN ann secret\r\n");
+    wait_until("a connection to the old backend", || {
+        stage.backends[old].ungreeted() > 0
+    });
     give(&stage.homing, &["move", "ann", &target.to_string()]);
     drop(held);
     let answer = ann.line();

@@ -145,27 +145,25 @@ impl Conn {
     }
 
     /// Drops the connection of a login whose user is moving or has moved, so that the old backend gets no more of it. The
-    /// login tries again after a pause.
-    pub fn leave_old_backend(&mut self, context: &mut SessionContext<'_>) {
-        if self.logs_in_at_old_backend(context) {
-            let why = "no answer yet, and the user is being moved".to_owned();
-            self.backend_lost(why, BackendFailureKind::Placement, context);
-            self.drive(context);
-        }
-    }
-
-    /// Whether this is a login at a backend that its user is leaving or has left.
-    pub fn logs_in_at_old_backend(&self, context: &mut SessionContext<'_>) -> bool {
+    /// login tries again after a pause. True: it was dropped, and [`Conn::drive`] must follow.
+    pub fn leave_old_backend(&mut self, context: &mut SessionContext<'_>) -> bool {
         let (Stage::Login(login), Some(_)) = (&self.stage, &self.backend) else {
             return false;
         };
         let session = &login.session;
-        // A login that is accepted sends nothing more before its claim is decided.
-        login.claim.is_none()
+        // A login that is accepted sends nothing more before its claim is decided. After an upgrade this process's user
+        // table is out of date, and the new process decides the claim.
+        let has_left = login.claim.is_none()
+            && context.link.successor.get().is_none()
             && !checked::is_fixed(session, &self.service)
             && (session.backend())
                 .zip(checked::key(session, context.placement))
-                .is_some_and(|(backend, key)| context.placement.has_left(key, backend.ip()))
+                .is_some_and(|(backend, key)| context.placement.has_left(key, backend.ip()));
+        if has_left {
+            let why = "no answer yet, and the user is being moved".to_owned();
+            self.backend_lost(why, BackendFailureKind::Placement, context);
+        }
+        has_left
     }
 
     /// The lease has lapsed: nothing more may reach a backend.

@@ -385,13 +385,23 @@ impl Conn {
             if !handshake.is_some_and(Handshake::awaits_hello) {
                 say(&mut self.client, session.client_out(), context.io);
             }
-            if let (Some(out), Some(backend)) = (session.backend_out(), &mut self.backend) {
-                say(backend, out, context.io);
-            }
-            let Some(action) = session.next_action() else {
+            if self.backend.is_some() && session.backend_out().is_some_and(|it| !it.is_empty()) {
+                self.send_to_backend(context);
+            } else if let Some(action) = session.next_action() {
+                self.act(action, context);
+            } else {
                 break;
-            };
-            self.act(action, context);
+            }
+        }
+    }
+
+    /// Sends the next part of a login, or drops the backend. The timer alone would see a move up to a second late.
+    fn send_to_backend(&mut self, context: &mut SessionContext<'_>) {
+        self.leave_old_backend(context);
+        if let (Stage::Login(login), Some(backend)) = (&mut self.stage, &mut self.backend)
+            && let Some(out) = login.session.backend_out()
+        {
+            say(backend, out, context.io);
         }
     }
 

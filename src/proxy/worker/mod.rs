@@ -313,12 +313,7 @@ impl Worker {
                 return;
             }
         };
-        let may_be_old = side == Side::Backend && self.knows_homes();
         self.with_conn(key, now, |conn, context| match event {
-            // A late greeting would be answered with the login, before the timer sees the move.
-            Event::Received(_) if may_be_old && conn.logs_in_at_old_backend(context) => {
-                conn.leave_old_backend(context);
-            }
             Event::Received(_) => conn.received(side, context),
             Event::Readable(_) => conn.splice(side, context),
             Event::Connected(_) => conn.connected(context),

@@ -57,7 +57,11 @@ impl Worker {
             .check_places(None, &mut self.thread, clock::mono());
         if self.knows_homes() {
             self.for_each(clock::mono(), Conn::is_relay, Conn::end_if_misplaced);
-            self.for_each(clock::mono(), Conn::is_login, Conn::leave_old_backend);
+            self.for_each(clock::mono(), Conn::is_login, |conn, context| {
+                if conn.leave_old_backend(context) {
+                    conn.drive(context);
+                }
+            });
         }
     }
 }
