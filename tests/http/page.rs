@@ -6,6 +6,8 @@ use crate::browser::Browser;
 use crate::e2e::{PATIENCE, StubAuth, wait_until};
 use crate::stage::{ADMIN, READ, Stage, WRONG, imap_backends};
 
+/// By how many pixels the page is wider than the window.
+const EXCESS_WIDTH: &str = "return document.documentElement.scrollWidth - innerWidth";
 pub const DESK: (u32, u32) = (1280, 900);
 pub const PHONE: (u32, u32) = (390, 844);
 
@@ -166,7 +168,7 @@ fn the_reason_of_a_failed_login_is_readable_at_any_width() {
         browser.look((width, DESK.1), false);
         let pixels = browser.script(narrowest);
         assert!(pixels.as_u64() >= Some(160), "{pixels} of {width} pixels");
-        let too_wide = browser.script("return document.documentElement.scrollWidth - innerWidth");
+        let too_wide = browser.script(EXCESS_WIDTH);
         assert!(too_wide.as_i64() <= Some(0), "{too_wide} beyond {width}");
     }
 }
@@ -243,7 +245,7 @@ fn it_is_usable_on_a_phone_by_day_and_by_night() {
         ("page-phone-dark", PHONE, true),
     ] {
         browser.look(size, dark);
-        let too_wide = browser.script("return document.documentElement.scrollWidth - innerWidth");
+        let too_wide = browser.script(EXCESS_WIDTH);
         assert!(
             too_wide.as_i64() <= Some(0),
             "{name}: {too_wide} pixels too wide"
