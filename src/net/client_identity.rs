@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use homing_wire::tls::ClientIdentity;
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::certificate::{CertificateInner, Raw};
 use x509_cert::der::{Decode as _, Tag, Tagged as _};

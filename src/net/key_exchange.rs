@@ -1,7 +1,4 @@
-//! Chooses the group of the TLS key exchange, and the library for each job.
-//!
-//! AWS-LC exchanges keys, signs and verifies: it has X25519MLKEM768 and P-521, and uses AVX-512 for RSA. `ring` hashes
-//! and protects the records, where it is up to twice as fast.
+//! Chooses the group of the TLS key exchange.
 //!
 //! A rustls server prefers P-384 to X25519 and P-256, whatever the configured order. Common clients list P-384 but send
 //! no key share for it. That would cost a second round trip, and more than twice the CPU time. So a server offers the
@@ -10,28 +7,18 @@
 use std::sync::Arc;
 
 use homing_wire::tls::TlsPolicy;
-#[cfg(not(fuzzing))]
-use rustls::crypto::aws_lc_rs as handshake;
-#[cfg(fuzzing)]
-use rustls::crypto::ring as handshake;
-use rustls::crypto::{CryptoProvider, SupportedKxGroup, ring};
+use rustls::crypto::aws_lc_rs::{default_provider, kx_group};
+use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::{Error, ServerConfig};
 
 type Groups = &'static [&'static dyn SupportedKxGroup];
 
 /// Preferred to all others. TLS 1.2 does not have it.
-static POST_QUANTUM: Groups = &[
-    #[cfg(not(fuzzing))]
-    handshake::kx_group::X25519MLKEM768,
-];
+static POST_QUANTUM: Groups = &[kx_group::X25519MLKEM768];
 /// The classical groups that are cheap to compute.
-static FAST: Groups = &[handshake::kx_group::X25519, handshake::kx_group::SECP256R1];
+static FAST: Groups = &[kx_group::X25519, kx_group::SECP256R1];
 /// For peers that have no other.
-static SLOW: Groups = &[
-    handshake::kx_group::SECP384R1,
-    #[cfg(not(fuzzing))]
-    &crate::p521::P521,
-];
+static SLOW: Groups = &[kx_group::SECP384R1, &crate::p521::P521];
 
 /// A provider with all groups. A client sends key shares for X25519MLKEM768 and X25519, so both take one round trip.
 pub fn all_groups() -> Arc<CryptoProvider> {
@@ -43,14 +30,10 @@ pub fn allowed_by(policy: &TlsPolicy) -> Arc<CryptoProvider> {
     provider(&[POST_QUANTUM, FAST, SLOW], policy)
 }
 
-#[expect(deprecated, reason = "ring's groups are replaced")]
 fn provider(groups: &[Groups], policy: &TlsPolicy) -> Arc<CryptoProvider> {
-    let signatures = handshake::default_provider();
     let mut provider = CryptoProvider {
         kx_groups: groups.concat(),
-        signature_verification_algorithms: signatures.signature_verification_algorithms,
-        key_provider: signatures.key_provider,
-        ..ring::default_provider()
+        ..default_provider()
     };
     let (groups, suites) = (&mut provider.kx_groups, &mut provider.cipher_suites);
     groups.retain(|it| !policy.excluded_groups.contains(&it.name().into()));

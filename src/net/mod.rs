@@ -31,7 +31,6 @@ pub mod key_exchange;
 pub mod mailbox;
 pub mod metrics;
 mod odd_keys;
-#[cfg(not(fuzzing))]
 mod p521;
 pub mod pem;
 pub mod process_channel;

@@ -35,7 +35,7 @@ impl SupportedKxGroup for KeyCurve {
 /// `provider` with these curves, and with Ed448 in its suites for ECDSA.
 pub(crate) fn allow(provider: &CryptoProvider) -> CryptoProvider {
     static WITH_ED448: LazyLock<Vec<Tls12CipherSuite>> = LazyLock::new(|| {
-        let all = rustls::crypto::ring::ALL_CIPHER_SUITES.iter();
+        let all = rustls::crypto::aws_lc_rs::ALL_CIPHER_SUITES.iter();
         all.filter_map(with_ed448).collect()
     });
     let mut provider = provider.clone();

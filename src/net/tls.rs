@@ -231,7 +231,7 @@ fn openssl_name(cipher: CipherSuite) -> Option<&'static str> {
 
 #[test]
 fn every_suite_has_openssls_name() {
-    for suite in rustls::crypto::ring::ALL_CIPHER_SUITES {
+    for suite in rustls::crypto::aws_lc_rs::ALL_CIPHER_SUITES {
         assert!(openssl_name(suite.suite()).is_some(), "{suite:?}");
     }
 }

@@ -10,6 +10,9 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce};
+use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
+use aws_lc_rs::rand;
 use homing_mail::Secret;
 use homing_net::clock;
 use homing_net::trust::read_secret;
@@ -18,9 +21,6 @@ use homing_settings::mail::serves_mail;
 use homing_wire::carry_over::{self, TicketSecret};
 use homing_wire::tls::TlsPolicy;
 use parking_lot::RwLock;
-use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce};
-use ring::hkdf::{HKDF_SHA256, Salt};
-use ring::rand::{SecureRandom, SystemRandom};
 use rustls::server::ProducesTickets;
 
 use crate::config::SetupError;
@@ -162,7 +162,7 @@ impl TicketKeys {
             Entry::Occupied(by_another_thread) => key(by_another_thread.get(), period),
             Entry::Vacant(place) => {
                 let mut secret = Secret::new(vec![0; SECRET_LENGTH]);
-                SystemRandom::new().fill(&mut secret).ok()?;
+                rand::fill(&mut secret).ok()?;
                 key(place.insert(secret), period)
             }
         }
@@ -171,7 +171,7 @@ impl TicketKeys {
     fn seal(&self, scope: &[u8], session: &[u8], period: u64) -> Option<Vec<u8>> {
         let key = self.sealing_key(period)?;
         let mut nonce = [0; NONCE_LEN];
-        SystemRandom::new().fill(&mut nonce).ok()?;
+        rand::fill(&mut nonce).ok()?;
         let mut ticket = [&period.to_be_bytes()[..], &nonce, session].concat();
         let sealed = &mut ticket[size_of_val(&period) + NONCE_LEN..];
         let nonce = Nonce::assume_unique_for_key(nonce);

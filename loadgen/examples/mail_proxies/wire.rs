@@ -9,7 +9,7 @@ use homing_net::trust;
 use mio::net::TcpStream;
 use mio::{Events, Poll};
 use rustls::client::Resumption;
-use rustls::crypto::{SupportedKxGroup, aws_lc_rs, ring};
+use rustls::crypto::{SupportedKxGroup, aws_lc_rs};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, HandshakeKind, NamedGroup};
 use socket2::{Domain, Socket, Type};
@@ -47,7 +47,7 @@ pub fn fetched() -> usize {
 
 /// TLS 1.3 with the same key exchange and cipher for all proxies.
 pub fn tls(resume: bool) -> Arc<ClientConfig> {
-    tls_with(ring::kx_group::SECP256R1, resume)
+    tls_with(aws_lc_rs::kx_group::SECP256R1, resume)
 }
 
 /// The same with X25519MLKEM768 as the only group. A proxy that negotiates another one serves no login.
@@ -58,19 +58,18 @@ pub fn post_quantum_tls() -> Arc<ClientConfig> {
 /// A ClientHello with an X25519 share, as its record.
 pub fn client_hello() -> io::Result<Vec<u8>> {
     let name = ServerName::try_from("mail.example").map_err(io::Error::other)?;
-    let config = tls_with(ring::kx_group::X25519, false);
+    let config = tls_with(aws_lc_rs::kx_group::X25519, false);
     let mut client = ClientConnection::new(config, name).map_err(io::Error::other)?;
     let mut hello = Vec::new();
     client.write_tls(&mut hello)?;
     Ok(hello)
 }
 
-#[expect(deprecated, reason = "ring's groups are replaced")]
 fn tls_with(group: &'static dyn SupportedKxGroup, resume: bool) -> Arc<ClientConfig> {
     let provider = Arc::new(rustls::crypto::CryptoProvider {
         kx_groups: vec![group],
-        cipher_suites: vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256],
-        ..ring::default_provider()
+        cipher_suites: vec![aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256],
+        ..aws_lc_rs::default_provider()
     });
     let mut config = trust::client(provider, None).expect("no CA is needed");
     config.resumption = match resume {

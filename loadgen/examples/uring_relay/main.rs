@@ -19,8 +19,8 @@ use std::sync::Arc;
 use buffers::{Buffers, GROUP};
 use io_uring::types::Fd;
 use io_uring::{IoUring, cqueue, opcode, squeue};
+use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, X25519, X25519MLKEM768};
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection};
@@ -259,7 +259,7 @@ fn tls(certificate: &str, key: &str) -> Result<ServerConfig, Box<dyn Error>> {
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_single_cert(chain, PrivateKeyDer::from_pem_file(key)?)?;
-    config.ticketer = ring::Ticketer::new()?;
+    config.ticketer = Ticketer::new()?;
     config.send_tls13_tickets = 1;
     Ok(config)
 }

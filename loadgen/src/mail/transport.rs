@@ -9,7 +9,7 @@ use homing_net::{TlsPeer, trust};
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 use rustls::client::Resumption;
-use rustls::crypto::ring;
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, HandshakeKind};
 
@@ -173,15 +173,14 @@ pub(super) fn tls_config(
     session: &Session,
     tickets: &Arc<Tickets>,
 ) -> Result<Arc<ClientConfig>, Error> {
-    #[expect(deprecated, reason = "ring has no post-quantum group")]
     let provider = Arc::new(rustls::crypto::CryptoProvider {
         // As usual clients list them. The key share is for the first.
         kx_groups: vec![
-            ring::kx_group::X25519,
-            ring::kx_group::SECP256R1,
-            ring::kx_group::SECP384R1,
+            aws_lc_rs::kx_group::X25519,
+            aws_lc_rs::kx_group::SECP256R1,
+            aws_lc_rs::kx_group::SECP384R1,
         ],
-        ..ring::default_provider()
+        ..aws_lc_rs::default_provider()
     });
     let path = session.tls_ca.as_deref();
     let wrong = |problem: String| Error::Plan {

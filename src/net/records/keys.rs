@@ -1,8 +1,8 @@
 //! The keys of one direction, and the protection of one record: RFC 8446 (5.2 to 5.4, 7.2, 7.3), RFC 5288 and RFC 7905.
 
+use aws_lc_rs::aead::{self, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::hkdf::{self, KeyType, Prk};
 use homing_wire::wiping::wipe;
-use ring::aead::{self, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::hkdf::{self, KeyType, Prk};
 use rustls::{AlertDescription as Alert, Error, InvalidMessage, PeerMisbehaved};
 
 use super::rules::Fault;
@@ -215,27 +215,21 @@ impl Expanded<'_> {
         let [high, low] = (body as u16).to_be_bytes();
         let outer = if suite.is_tls13 { DATA } else { kind };
         let header = [outer, VERSION[0], VERSION[1], high, low];
-        // Before the content goes in: a vector that grows leaves a copy behind.
         out.reserve(HEADER + body);
         out.extend_from_slice(&header);
         out.extend_from_slice(&nonce[NONCE_LEN - suite.explicit_nonce()..]);
-        let start = out.len();
-        out.extend_from_slice(content);
-        let aad: &[u8] = if suite.is_tls13 {
-            out.push(kind);
-            &header
-        } else {
-            &tls12_aad(number, kind, content.len())
+        let (aad, inner_kind): (&[u8], &[u8]) = match suite.is_tls13 {
+            true => (&header, &[kind]),
+            false => (&tls12_aad(number, kind, content.len()), &[]),
         };
-        let (nonce, text) = (Nonce::assume_unique_for_key(nonce), &mut out[start..]);
-        let tag = self
-            .key
-            .seal_in_place_separate_tag(nonce, Aad::from(aad), text);
-        out.extend_from_slice(tag.expect("a record is short enough").as_ref());
+        let nonce = Nonce::assume_unique_for_key(nonce);
+        self.key
+            .seal_out_of_place_append(nonce, Aad::from(aad), content, inner_kind, out)
+            .expect("a record is short enough, and its room is reserved");
     }
 
     /// Opens the record `window[start..]`, which has passed [`Suite::length`]. Returns its type, and its content at the
-    /// start of `window`: the cipher moves it there at no cost.
+    /// start of `window`. The rest of `window` may keep a copy of the content.
     pub fn open<'w>(
         &mut self,
         window: &'w mut [u8],

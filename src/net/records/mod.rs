@@ -1,6 +1,6 @@
 //! The TLS record layer of a mail session after its handshake. Its state is a plain value that another process can take.
 //!
-//! Framing and counting are done here. Ciphers and key derivation are `ring`'s, and the handshake is rustls's.
+//! Framing and counting are done here. Ciphers and key derivation are AWS-LC's, and the handshake is rustls's.
 //! `docs/protocol/tls-records.md` has the rules. A mistake in this module is a security hole.
 //!
 //! | module | what it does |

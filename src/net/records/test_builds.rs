@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io::Write as _;
 use std::sync::LazyLock;
 
-use ring::digest::{Context, SHA256};
+use aws_lc_rs::digest::{Context, SHA256};
 
 static LEDGER: LazyLock<Option<File>> = LazyLock::new(|| {
     let path = std::env::var_os("HOMING_NONCE_LEDGER")?;

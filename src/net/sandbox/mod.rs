@@ -154,7 +154,6 @@ pub fn enable() -> io::Result<()> {
 /// Libraries open some files at their first use, which a confined thread would make.
 fn open_lazy_files() {
     // AWS-LC maps /dev/sysgenid where there is one. A failure shows again at the first handshake.
-    #[cfg(not(fuzzing))]
     let _ = aws_lc_rs::rand::fill(&mut [0]);
     #[cfg(debug_assertions)]
     crate::records::test_builds::open_ledger();

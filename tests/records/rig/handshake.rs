@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use homing::net::key_exchange::{ServerConfigs, all_groups};
 use homing::net::{Tls, TlsSession, trust};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::ALL_CIPHER_SUITES;
+use rustls::crypto::aws_lc_rs::ALL_CIPHER_SUITES;
 use rustls::crypto::{
     ActiveKeyExchange, CryptoProvider, GetRandomFailed, SecureRandom, SharedSecret,
     SupportedKxGroup,

@@ -1,7 +1,7 @@
 //! One direction of a peer that has the keys, so that any content gets past the tag. It shares no code with Homing.
 
-use ring::aead::{self, Aad, LessSafeKey, Nonce, UnboundKey};
-use ring::hmac;
+use aws_lc_rs::aead::{self, Aad, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::hmac;
 use rustls::ConnectionTrafficSecrets as Extracted;
 
 /// The type of a record with an alert.
