@@ -203,6 +203,28 @@ fn every_dependency_is_used_by_its_crate() {
     say(&faults);
 }
 
+/// With another version the fuzzers would test other code, and `make lint` would build all its dependents twice.
+#[test]
+fn the_fuzz_targets_lock_the_versions_of_the_program() {
+    let [program, fuzz] = [
+        include_str!("../Cargo.lock"),
+        include_str!("fuzz/Cargo.lock"),
+    ]
+    .map(|text| {
+        let lock: toml::Table = text.parse().expect("TOML");
+        let packages = lock["package"].as_array().expect("a list").iter();
+        Vec::from_iter(packages.map(|it| (it["name"].to_string(), it["version"].to_string())))
+    });
+    let faults: Vec<String> = fuzz
+        .iter()
+        .filter(|it| !program.contains(it) && program.iter().any(|(name, _)| *name == it.0))
+        .map(|(name, version)| {
+            format!("tests/fuzz/Cargo.lock has {name} {version}: take the version of Cargo.lock")
+        })
+        .collect();
+    say(&faults);
+}
+
 /// The tables of traps and lessons, where each row has a test by its name.
 #[test]
 fn tests_that_the_ring_page_names_exist() {
