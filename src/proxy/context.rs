@@ -17,6 +17,8 @@ pub(super) struct ThreadResources {
     pub budget: Budget,
     pub handshakes: HandshakeQueue,
     pub link: ThreadLink,
+    /// False after an upgrade: the user table is out of date, and the new process looks after places.
+    pub knows_homes: bool,
 }
 
 impl ThreadResources {
@@ -28,6 +30,7 @@ impl ThreadResources {
             budget: &mut self.budget,
             handshakes: &mut self.handshakes,
             link: &self.link,
+            knows_homes: self.knows_homes,
             now,
         }
     }
@@ -41,6 +44,7 @@ pub(super) struct SessionContext<'w> {
     pub budget: &'w mut Budget,
     pub handshakes: &'w mut HandshakeQueue,
     pub link: &'w ThreadLink,
+    pub knows_homes: bool,
     pub now: Mono,
 }
 

@@ -79,10 +79,6 @@ impl Retiring {
         self.is_under_way.then(|| self.pass.next())?
     }
 
-    pub fn can_reconnect(&self) -> bool {
-        self.how.can_reconnect
-    }
-
     /// Whether there is time to be sure that nothing is under way in a session, as graceful kicks are.
     pub fn is_graceful(&self) -> bool {
         self.how.until.since(self.how.since) >= MIN_GENTLE_TIME

@@ -154,7 +154,7 @@ impl Conn {
         // A login that is accepted sends nothing more before its claim is decided. After an upgrade this process's user
         // table is out of date, and the new process decides the claim.
         let has_left = login.claim.is_none()
-            && context.link.successor.get().is_none()
+            && context.knows_homes
             && !checked::is_fixed(session, &self.service)
             && (session.backend())
                 .zip(checked::key(session, context.placement))

@@ -59,9 +59,9 @@ impl Conn {
         }
     }
 
-    /// Its timer has expired. `knows_homes`: false after an upgrade, when the new process looks after places.
-    pub fn tick(&mut self, knows_homes: bool, context: &mut SessionContext<'_>) {
-        let now = context.now;
+    /// Its timer has expired.
+    pub fn tick(&mut self, context: &mut SessionContext<'_>) {
+        let (now, knows_homes) = (context.now, context.knows_homes);
         self.measure(context.io, context.budget);
         self.watch_records(context);
         self.watch_delivery(context);

@@ -101,7 +101,7 @@ impl Held {
     /// Whether the user still lives here. It refreshes a user who is entered.
     fn is_in_place(&mut self, env: &mut Env<'_>) -> bool {
         self.checked = env.now;
-        let (Some(key), true) = (self.key, env.common.knows_homes) else {
+        let (Some(key), true) = (self.key, env.knows_homes) else {
             return true;
         };
         let backend = self.session.backend();
@@ -206,7 +206,7 @@ impl Client {
             false => nanos(hold.wanted.patience),
         };
         let (state, result) = match entered {
-            Err(Unplaced::Moving) if waited < patience && env.common.knows_homes => {
+            Err(Unplaced::Moving) if waited < patience && env.knows_homes => {
                 self.holds.entry(id).and_modify(|it| it.gate = gate);
                 return;
             }
@@ -372,14 +372,14 @@ impl Client {
             return;
         };
         let backend = held.session.backend();
-        let claimed = match held.key.filter(|_| env.common.knows_homes) {
+        let claimed = match held.key.filter(|_| env.knows_homes) {
             Some(key) => env.placement.claim(key, backend, 0, env.now),
             None => Claimed::Now(Claim::Granted),
         };
         // A command cannot be cancelled, so it begins only with an entry that no move has touched.
         let is_command = self.service.spec.protocol == RoutedProtocol::Doveadm;
         let why = match (claimed, held.entry) {
-            _ if is_command && !env.common.knows_homes => "another process has taken over",
+            _ if is_command && !env.knows_homes => "another process has taken over",
             (Claimed::Now(Claim::Moving), _) if is_command => MOVED,
             // A move that has begun since finds the session, and ends it if it does not wait.
             (Claimed::Now(Claim::Granted | Claim::Moving), _) => {

@@ -65,8 +65,6 @@ struct Common {
     passdb: Passdb,
     files: SpoolFiles,
     balance: Arc<Balance>,
-    /// False after an upgrade: the new process looks after places.
-    knows_homes: bool,
 }
 
 /// All that a client needs of its thread, for one event.
@@ -75,6 +73,7 @@ struct Env<'a> {
     placement: &'a mut Placement,
     budget: &'a mut Budget,
     link: &'a ThreadLink,
+    knows_homes: bool,
     common: &'a mut Common,
     now: Mono,
 }
@@ -99,7 +98,6 @@ impl RoutedClients {
                 passdb: Passdb::default(),
                 files: SpoolFiles::default(),
                 balance: Arc::clone(balance),
-                knows_homes: true,
             },
             timers: TimerQueue::new(now),
             spooled: VecDeque::new(),
@@ -216,16 +214,9 @@ impl RoutedClients {
         self.with_each(thread, now, Client::fence);
     }
 
-    /// Clients finish their request by `until`, and begin no other. `is_succeeded`: another process has taken over.
-    pub fn retire(
-        &mut self,
-        until: Mono,
-        is_succeeded: bool,
-        thread: &mut ThreadResources,
-        now: Mono,
-    ) {
+    /// Clients finish their request by `until`, and begin no other.
+    pub fn retire(&mut self, until: Mono, thread: &mut ThreadResources, now: Mono) {
         self.last_moment = Some(until);
-        self.common.knows_homes &= !is_succeeded;
         self.with_each(thread, now, |client, env| client.tell(Event::Retire, env));
     }
 
@@ -277,6 +268,7 @@ impl RoutedClients {
             placement: &mut thread.placement,
             budget: &mut thread.budget,
             link: &thread.link,
+            knows_homes: thread.knows_homes,
             common: &mut self.common,
             now,
         };

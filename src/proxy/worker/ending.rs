@@ -113,12 +113,9 @@ impl Worker {
                 self.with_conn(key, clock::mono(), Conn::end_of_service);
             }
         }
-        self.routed.retire(
-            how.until,
-            how.can_reconnect,
-            &mut self.thread,
-            clock::mono(),
-        );
+        self.thread.knows_homes &= !how.can_reconnect;
+        self.routed
+            .retire(how.until, &mut self.thread, clock::mono());
         self.retiring = Some(Retiring::new(how, self.conns.len()));
         self.next_tick = clock::mono();
     }
@@ -153,8 +150,7 @@ impl Worker {
         self.is_closed = true;
         // Each request is a new session, so none begins even if sessions go on.
         let until = ending.map_or(Mono(u64::MAX), |how| how.until);
-        self.routed
-            .retire(until, false, &mut self.thread, clock::mono());
+        self.routed.retire(until, &mut self.thread, clock::mono());
     }
 
     /// The proxy is back in its tier.

@@ -132,6 +132,7 @@ impl Worker {
                 budget: Budget::new(balance.limit().is_strict),
                 handshakes: HandshakeQueue::default(),
                 link,
+                knows_homes: true,
             },
             balance: Arc::clone(balance),
             listeners: BTreeMap::new(),
@@ -277,11 +278,6 @@ impl Worker {
         self.thread.budget.resize(self.connections(), limit);
     }
 
-    /// False after an upgrade: the new process knows better where users live.
-    fn knows_homes(&self) -> bool {
-        !self.retiring.as_ref().is_some_and(Retiring::can_reconnect)
-    }
-
     fn handle(&mut self, event: Event, now: Mono) {
         let token = match event {
             Event::Woken => return self.read_commands(),
@@ -357,8 +353,7 @@ impl Worker {
         if let Some(conn) = self.conns.get_mut(key).filter(|it| it.timer == timer) {
             conn.timer = Timer::OFF;
             self.heed_permit();
-            let knows_homes = self.knows_homes();
-            self.with_conn(key, now, |conn, context| conn.tick(knows_homes, context));
+            self.with_conn(key, now, Conn::tick);
         }
         true
     }
@@ -368,7 +363,7 @@ impl Worker {
         let thread = &mut self.thread;
         thread.checks.tick(&mut *thread.io, now);
         self.arrivals.tick(now, &mut *thread.io);
-        if self.knows_homes() {
+        if self.thread.knows_homes {
             if now >= self.next_round {
                 self.begin_round(now);
             }

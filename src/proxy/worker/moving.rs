@@ -136,7 +136,7 @@ impl Worker {
                     is_graceful,
                 });
             }
-            match self.knows_homes() {
+            match self.thread.knows_homes {
                 true => self.with_conn(key, now, Conn::check_for_event),
                 false => self.settle(key, now),
             }

@@ -55,7 +55,7 @@ impl Worker {
         self.kick_all();
         self.routed
             .check_places(None, &mut self.thread, clock::mono());
-        if self.knows_homes() {
+        if self.thread.knows_homes {
             self.for_each(clock::mono(), Conn::is_relay, Conn::end_if_misplaced);
             self.for_each(clock::mono(), Conn::is_login, |conn, context| {
                 if conn.leave_old_backend(context) {

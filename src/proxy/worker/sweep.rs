@@ -123,7 +123,7 @@ impl Worker {
     /// Plans the check of one session, or of all.
     pub(super) fn plan_check(&mut self, key: Option<usize>) {
         match key {
-            _ if !self.knows_homes() => {}
+            _ if !self.thread.knows_homes => {}
             Some(key) => self.sweep.touched.push(key),
             None => self.sweep.all_below = self.keys_used,
         }
@@ -137,7 +137,7 @@ impl Worker {
         let sweep = &self.sweep;
         let has_some = !sweep.touched.is_empty() || !sweep.forgotten.is_empty();
         let has_pass = sweep.all_below > 0 || sweep.next < sweep.end || self.may_rename();
-        self.knows_homes() && (has_some || has_pass)
+        self.thread.knows_homes && (has_some || has_pass)
     }
 
     /// Does the next planned check. False: there is none.
