@@ -30,7 +30,7 @@ const GREETING_LIMIT: Duration = Duration::from_secs(5);
 const REPLY_LIMIT: Duration = Duration::from_secs(70);
 /// Longest line of a director; its longest rows have a tag or the words of an error.
 const MAX_ROW: u64 = 8192;
-/// Longest reply to a typed request: room for 10,000 bans, each with the longest reason.
+/// Longest reply to a typed request: room for 20,000 bans, each with the longest reason.
 const MAX_JSON: u64 = 128 << 20;
 
 /// A director that has greeted.

@@ -16,7 +16,7 @@ use homing_wire::admin::Network;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum RequestCommand {
-    /// Ban an address or a network at this proxy; or list the bans.
+    /// Ban an address or a network at all proxies of the ring; or list the bans.
     Ban(BanArgs),
     /// Take this proxy out of service: it accepts no mail clients until `homing join`. Lookups and the ring go on.
     Leave(LeaveArgs),
