@@ -590,7 +590,7 @@ remove_it() {
     must_not exists /run/dovecot/login/director/auth
     must_not exists /run/dovecot/director-admin
     must exists /etc/homing/homing.toml
-    must_not in_it sh -c 'grep -lx homing /proc/[0-9]*/comm'
+    must_not in_it sh -c 'grep -qsx homing /proc/[0-9]*/comm'
     must in_it dpkg -P homing > "$work/dpkg" 2>&1
     must_not exists /etc/homing
     must_not exists /var/lib/homing

@@ -136,7 +136,7 @@ walk_it() {
         wait_for "ring with Homing at host $host" at_host "$host" is_synced
         [ "$host" = 2 ] || by_dovecots_unit
         all_at_home "with Homing at host $host"
-        must at_host "$host" in_it sh -c 'grep -lx homing /proc/[0-9]*/comm'
+        must at_host "$host" in_it sh -c 'grep -qsx homing /proc/[0-9]*/comm'
         # What the page has compared.
         known=$(at_host "$host" backend_of dora)
         case $known in
