@@ -100,6 +100,7 @@ impl Ring {
         let started = table.with(shard_of(key.hash), |shard| {
             shard.start_move(key, slot, now, &snapshot, from, || room)
         });
+        table.allow_new_tasks(key.hash);
         let order = Order::UserMove { hash, host, stamp };
         self.broadcast(&Command::Order(origin, order), sender);
         if self.has_serving_joiner() {

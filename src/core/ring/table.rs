@@ -44,6 +44,9 @@ pub trait Table {
         None
     }
 
+    /// The user's move has begun: from now on its entry decides whether tasks wait. Not every move has a kick.
+    fn allow_new_tasks(&mut self, _user: UserHash) {}
+
     /// False: the process before or after this one may have tasks that are not known here.
     fn knows_all_tasks(&self) -> bool {
         true

@@ -174,6 +174,10 @@ impl Table for SharedTable {
         self.mail.close_gate(user)
     }
 
+    fn allow_new_tasks(&mut self, user: UserHash) {
+        self.mail.open_gate(user);
+    }
+
     fn knows_all_tasks(&self) -> bool {
         self.mail.knows_all_tasks()
     }

@@ -254,7 +254,7 @@ impl Registry {
         let mut marked = self.marked_quiet.lock();
         if let Kick::Moved(UserKey { hash, .. }) | Kick::Hash(hash, _) = kick {
             marked.remove(hash);
-            self.gates.lock().open(*hash);
+            self.open_gate(*hash);
         }
         for live in graceful {
             marked.remove(&live.about.hash);

@@ -41,10 +41,6 @@ impl Gates {
         }
         self.closed_until.insert(user, now.after(CLOSED_FOR));
     }
-
-    pub fn open(&mut self, user: UserHash) {
-        self.closed_until.remove(&user);
-    }
 }
 
 impl Registry {
@@ -86,6 +82,11 @@ impl Registry {
             activity: task.activity(),
             seconds: u32::try_from(now.since(task.since) / Mono::SECOND).unwrap_or(u32::MAX),
         })
+    }
+
+    /// The move that [`Registry::close_gate`] has announced is in the user table.
+    pub fn open_gate(&self, user: UserHash) {
+        self.gates.lock().closed_until.remove(&user);
     }
 
     /// Whether a listener serves tasks, or the process before has left one.

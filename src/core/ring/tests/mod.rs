@@ -48,6 +48,8 @@ pub(super) struct Users {
     pub(super) misses_tasks: bool,
     /// The arguments of [`Table::stop_new_tasks`].
     pub(super) stopped: Vec<UserHash>,
+    /// Those of them that [`Table::allow_new_tasks`] has not named since.
+    pub(super) still_stopped: BTreeSet<UserHash>,
     /// How often all sessions were ended.
     pub(super) fenced: u32,
     /// The arguments of [`Table::displaced`].
@@ -65,6 +67,7 @@ impl Users {
             tasks: None,
             misses_tasks: false,
             stopped: Vec::new(),
+            still_stopped: BTreeSet::new(),
             fenced: 0,
             displaced: Vec::new(),
             homes: homes::FakeHomes::default(),
@@ -100,11 +103,16 @@ impl Table for Users {
 
     fn stop_new_tasks(&mut self, user: UserHash) -> Option<LocalTask> {
         self.stopped.push(user);
+        self.still_stopped.insert(user);
         self.tasks.as_ref()?.get(&user).map(|user| LocalTask {
             user: format!("u{}\t", user.0).into(),
             activity: "doveadm purge".to_owned(),
             seconds: 7,
         })
+    }
+
+    fn allow_new_tasks(&mut self, user: UserHash) {
+        self.still_stopped.remove(&user);
     }
 
     fn displaced(&mut self, user: Option<UserHash>) {

@@ -106,6 +106,20 @@ fn a_move_at_any_director_waits_for_a_task_at_any_other() {
 }
 
 #[test]
+fn a_move_without_a_kick_lets_new_tasks_begin_at_every_director() {
+    let unknown = UserHash(7);
+    for nodes in [1, 3] {
+        let mut world = ring(nodes);
+        world.request(0, 1, &move_away(&world, unknown.0));
+        assert_eq!(answers(&mut world, 0), ["Done"]);
+        for Node { users, kicks, .. } in &world.nodes {
+            assert!(kicks.is_empty() && users.stopped.contains(&unknown));
+            assert_eq!(users.still_stopped, BTreeSet::new());
+        }
+    }
+}
+
+#[test]
 fn a_user_without_a_task_moves_at_once_also_with_fencing() {
     let mut world = World::new(3, 3);
     world
