@@ -16,6 +16,11 @@ use crate::stage::{give, list, order};
 
 const DUPLICATES: &str = "homing_lmtp_possible_duplicates_total";
 
+/// Recipients for each of two backends. The hash follows the backends' addresses, which differ in each run.
+fn names_for_both_backends() -> Vec<String> {
+    (0..40).map(|at| format!("user{at}")).collect()
+}
+
 /// Numbered lines that begin with a dot: as they are sent behind DATA, and as they are meant.
 fn dotted(lines: usize) -> (Vec<u8>, Vec<u8>) {
     let text = |dots: &str| String::from_iter((0..lines).map(|at| format!("{dots}{at:097}\r\n")));
@@ -133,8 +138,8 @@ fn large_messages_go_through_a_file_and_limits_follow_a_reload() {
     let (tier, site) = Tier::new(2);
     let mut proxy = site.set("lmtp_spool_memory", "\"64 k\"").start();
     let mut client = tier.connect();
-    let names: Vec<String> = (0..8).map(|at| format!("user{at}")).collect();
-    assert_eq!(envelope(&mut client, &names), ["250"; 8]);
+    let names = names_for_both_backends();
+    assert_eq!(envelope(&mut client, &names), ["250"; 40]);
     assert!(tier.backends.iter().all(|it| it.has_read("RCPT")));
     tier.backends[0].set(Fault::HangsAfterData);
     let (sent, meant) = dotted(20_000);
@@ -149,7 +154,7 @@ fn large_messages_go_through_a_file_and_limits_follow_a_reload() {
         saved.len() as u64,
     );
     tier.backends[0].set(Fault::None);
-    assert_eq!(codes(&mut client, 8), ["250"; 8]);
+    assert_eq!(codes(&mut client, 40), ["250"; 40]);
     assert!(
         saved.ends_with(&meant)
             && names
@@ -215,13 +220,10 @@ fn a_hanging_backend_occupies_no_more_than_its_cap_and_a_failover_resets_it() {
     let mut hanging = [tier.hang("ann"), tier.hang("ann")];
     let home = tier.home("ann");
     let mut client = tier.connect();
-    let names: Vec<String> = (0..8)
-        .map(|at| format!("user{at}"))
-        .chain(["ann".into()])
-        .collect();
+    let names = [names_for_both_backends(), vec!["ann".into()]].concat();
     let answers = envelope(&mut client, &names);
     assert!(
-        answers[8] == "451" && answers.contains(&"250".to_owned()),
+        answers[40] == "451" && answers.contains(&"250".to_owned()),
         "{answers:?}"
     );
     assert!(!home.has_read("RCPT TO:<user"));
@@ -289,8 +291,7 @@ fn only_allowed_networks_and_the_unix_socket_are_served_and_leave_lets_a_deliver
     );
     assert!(!hello(&mut client).contains(&"STARTTLS".to_owned()));
     // The hash gives some of them to backend 0, which alone has XCLIENT.
-    let users: Vec<String> = (0..40).map(|it| format!("user{it}")).collect();
-    let users: Vec<&str> = users.iter().map(String::as_str).collect();
+    let users = names_for_both_backends();
     assert_eq!(envelope(&mut client, &users), ["250"; 40]);
     let xclient = "XCLIENT HELO=mta.example TTL=2 PORT=4711 ADDR=192.0.2.9";
     assert!(tier.backends[0].has_read(xclient));
