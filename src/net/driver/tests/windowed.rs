@@ -38,6 +38,11 @@ fn stalled(rig: Rig) -> (Rig, Sock, TcpStream, Vec<u8>) {
 fn a_peer_that_stalls_for_longer_than_the_send_limit_gets_all_bytes_in_order() {
     both(|rig| {
         let (mut rig, sock, mut peer, bytes) = stalled(rig);
+        // A peer may round its window up at each acknowledgement, so the last few bytes can still be in flight.
+        let end = clock::mono().after(PATIENCE);
+        while unconfirmed(rig.io.fd(sock)) > 0 && clock::mono() < end {
+            std::thread::sleep(Duration::from_millis(10));
+        }
         assert_eq!(unconfirmed(rig.io.fd(sock)), 0, "{}", rig.name);
         assert!(!rig.io.has_room(sock, LARGE / 2), "{}", rig.name);
         let peer = std::thread::spawn(move || {
