@@ -1,5 +1,7 @@
 //! Bytes beyond a peer's window wait in the process, over each driver.
 
+use socket2::TcpKeepalive;
+
 use super::*;
 use crate::io::unconfirmed;
 use crate::tcp;
@@ -16,6 +18,10 @@ fn stalled(rig: Rig) -> (Rig, Sock, TcpStream, Vec<u8>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let socket = Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), None).unwrap();
     tcp::set_send_limit(socket.as_fd(), SEND_LIMIT);
+    // As for a stalled session: the kernel has no bytes that wait, so only keepalives find a lost window update.
+    let second = Duration::from_secs(1);
+    let probes = TcpKeepalive::new().with_time(second).with_interval(second);
+    socket.set_tcp_keepalive(&probes).unwrap();
     let (to, until) = (
         listener.local_addr().unwrap(),
         clock::mono().after(PATIENCE),
