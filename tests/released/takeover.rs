@@ -6,8 +6,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use homing::core::state::Decoder;
+use homing::wire::carry_over::sections;
 use homing::wire::takeover::{
-    End, HEAD, Head, Kind, Listeners, Offer, Parked, Relay, check_hello, decode,
+    End, HEAD, Head, Kind, Listeners, Offer, Parked, Permit, Relay, check_hello, decode,
 };
 
 use crate::record::{Facts, Release, is_recording};
@@ -116,6 +117,13 @@ fn understood(mut bytes: &[u8]) -> Facts {
             Kind::Parked => {
                 let parked: Parked<'_> = decode(head.kind, payload).expect("a lookup");
                 add(format!("is {:?}", String::from_utf8_lossy(parked.line)));
+            }
+            Kind::CarryOver => {
+                sections(payload).for_each(|section| add(format!("has {:?}", section.name)));
+            }
+            Kind::Permit => {
+                let permit: Permit = decode(head.kind, payload).expect("a permit");
+                add(format!("is a lease: {}", permit.is_lease));
             }
             Kind::End => {
                 let end: End = decode(head.kind, payload).expect("the end");
