@@ -22,7 +22,7 @@ use homing_core::snapshot::Snapshot;
 use homing_mail::check::Route;
 use homing_net::sandbox::run_unconfined;
 use homing_net::trust::certificates;
-use homing_settings::mail::serves_mail;
+use homing_settings::mail::{serves_mail, uses_backend_doveadm};
 use homing_settings::{BackendTls, Config};
 
 /// Most files of a directory that are read. Debian's has some three hundred.
@@ -66,6 +66,11 @@ fn authorities(config: &Config) -> Authorities<'_> {
     (file.as_deref(), dir.as_deref())
 }
 
+/// Whether a link is used at all. If not, its files are not read.
+fn dials_backends(config: &Config) -> bool {
+    serves_mail(config) || uses_backend_doveadm(config)
+}
+
 fn has_same_tls(one: &Config, other: &Config) -> bool {
     authorities(one) == authorities(other)
         && one.tls_policy() == other.tls_policy()
@@ -73,7 +78,7 @@ fn has_same_tls(one: &Config, other: &Config) -> bool {
 }
 
 impl BackendLink {
-    /// Reads the files of authorities, if there are clients to be served.
+    /// Reads the files of authorities, if any backend is dialled.
     ///
     /// # Errors
     /// One cannot be used.
@@ -103,7 +108,7 @@ impl BackendLink {
         let (client, unverified) = match twin {
             Some(twin) => (twin.client(), Arc::clone(&twin.unverified)),
             None => {
-                let verifies = config.verifies_backends() && serves_mail(&config);
+                let verifies = config.verifies_backends() && dials_backends(&config);
                 let roots = verifies.then(|| roots(file, dir)).transpose()?;
                 clients_of(&config, roots)?
             }
@@ -324,7 +329,7 @@ fn client_of(
 ) -> Result<Arc<ClientConfig>, SetupError> {
     let certificate = config
         .certificate_for_backends()
-        .filter(|_| serves_mail(config));
+        .filter(|_| dials_backends(config));
     tls::client(&config.tls_policy(), certificate.as_ref(), authorities).map(Arc::new)
 }
 

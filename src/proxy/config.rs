@@ -23,7 +23,7 @@ use super::client_authorities::{ClientAuthorities, CrlStatus};
 use super::origin::is_in;
 use super::own_certificate::{Pem, own_certificate};
 use super::password_check::PasswordCheck;
-use super::password_file::doveadm_passwords;
+use super::password_file::{doveadm_passwords, doveadm_warning};
 use super::penalties::SharedPenalties;
 use super::pool::{Group, ListenerSpec, Pool, group_of};
 use super::routed::{RoutedService, check_spool_dir};
@@ -34,7 +34,7 @@ use crate::session_limit::{SessionLimit, mail_sessions};
 use homing_net::clock;
 use homing_net::io::UnixAddress;
 use homing_net::key_exchange::ServerConfigs;
-use homing_settings::mail::serves_mail;
+use homing_settings::mail::{serves_doveadm, serves_mail};
 use homing_settings::{
     CertificateDemand, Config, Haproxy, ListenAddress, Listener, SharedConfig, text_file,
 };
@@ -218,9 +218,9 @@ impl Service {
 
 /// What the proxy has read from the files that a configuration names: authorities, aliases, auth headers and passwords.
 pub struct ProxyFiles {
-    link: Arc<BackendLink>,
+    pub(super) link: Arc<BackendLink>,
     password_check: PasswordCheck,
-    doveadm: Arc<DoveadmPasswords>,
+    pub(super) doveadm: Arc<DoveadmPasswords>,
     ticket_secrets: Vec<Secret>,
     client_authorities: Option<Arc<ClientAuthorities>>,
     pub(super) names: Rules,
@@ -261,19 +261,23 @@ pub fn own_certificate_file(settings: &Config) -> Option<PathBuf> {
 }
 
 /// Whether backends and the service that checks passwords can be asked, as far as files decide that. Returns warnings
-/// of expired CRLs.
+/// of expired CRLs, and of a doveadm port that cannot be used.
 ///
 /// # Errors
 /// One cannot be used: which, and why.
 pub fn check_auth(settings: &Config) -> Result<Vec<String>, SetupError> {
+    let mut warnings = Vec::from_iter(doveadm_warning(settings));
     if !serves_mail(settings) {
-        return Ok(Vec::new());
+        return Ok(warnings);
     }
     BackendLink::of(settings)?;
     let crls = CrlStatus::of(ClientAuthorities::of(settings)?.as_deref(), clock::wall());
     PasswordCheck::of(settings)?;
-    doveadm_passwords(settings)?;
-    Ok(crls.warnings.iter().map(ToString::to_string).collect())
+    if serves_doveadm(settings) {
+        doveadm_passwords(settings)?;
+    }
+    warnings.extend(crls.warnings.iter().map(ToString::to_string));
+    Ok(warnings)
 }
 
 /// Whether `ssl_ticket_secret_file` can be used.

@@ -39,6 +39,7 @@
 //! | [`certificates`], [`certificate_set`], [`certificate_files`] | renewals; the choice for a client; the files |
 //! | [`upstream`] | one connection to a backend, for logins, health checks and probes |
 //! | `client_authorities` | the CAs and CRLs of clients' certificates |
+//! | [`backend_kicks`] | ends the processes that users have left at a backend, through its doveadm port |
 //! | `backend_link` | how backends are reached, and which certificates they must have |
 //! | `token`, `timers` | what each socket belongs to; when a connection has something to do |
 //! | `worker` | one thread's loop |
@@ -47,6 +48,7 @@
 //! thread that has more connections than another one gives it new ones.
 
 mod accept_pause;
+pub mod backend_kicks;
 mod backend_link;
 mod backend_turns;
 mod balance;
@@ -111,6 +113,7 @@ use socket2::SockRef;
 
 use crate::certificate_files::Content;
 use crate::session_limit::SessionLimit;
+use backend_kicks::DoveadmAccess;
 use balance::Balance;
 use capability_probes::CapabilityProbes;
 use certificates::Certificates;
@@ -225,6 +228,11 @@ impl MailThreads {
         }
         let limit = services.as_ref().map(|it| it.limit);
         let (mailboxes, threads) = start_workers(&link, limit, user_table, spawn)?;
+        let access = match &services {
+            Some(services) => DoveadmAccess::of_services(services),
+            None => DoveadmAccess::read(&user_table.config().current()),
+        };
+        registry.configure_backend_kicks(access);
         let certificates = services.as_ref().map(|it| Arc::clone(&it.certificates));
         let listeners = services.map(|it| Arc::new(Listeners::new(it, mailboxes)));
         if let Some(listeners) = &listeners {
@@ -360,6 +368,8 @@ impl MailThreads {
     pub fn reloaded(&self, config: Arc<Config>, files: ProxyFiles) {
         let turns = &self.registry.backend_turns;
         turns.set_limit(config.mail_backend_max_logins);
+        let access = DoveadmAccess::new(&files.link, &files.doveadm, &self.link.secured);
+        self.registry.configure_backend_kicks(access);
         self.registry
             .sessions
             .set_name_rules(files.names.clone(), &self.template);
@@ -393,6 +403,10 @@ impl MailThreads {
     /// that takes at most, and never more than `most`; `None`: there are none.
     pub fn retire(&self, can_reconnect: bool, most: Duration) -> Option<Duration> {
         self.is_succeeded.store(can_reconnect, Ordering::Relaxed);
+        if can_reconnect {
+            // Only the new process knows where users live from now on.
+            self.registry.configure_backend_kicks(None);
+        }
         self.probes.lock().take();
         let listeners = self.listeners.as_ref()?;
         let limit = self.shutdown_timeout().min(most);

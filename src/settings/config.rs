@@ -217,7 +217,8 @@ declare_settings! {
     /// Where backends listen for the deliveries of listeners of type lmtp.
     lmtp_backend_port: u16 = "24", Restart, range(1, 65_535), per_tag();
 
-    /// Where backends listen for the commands of listeners of type doveadm. 0: at the listener's port.
+    /// Where backends listen for doveadm: for the commands of listeners of type doveadm, and for Homing's own kicks of
+    /// users who have left a backend. 0: at the listener's port. Without a listener there are no such kicks then.
     doveadm_backend_port: u16 = "0", Restart, per_tag();
 
     /// File whose first line is the password of doveadm clients. A listener of type doveadm requires it. It is read

@@ -21,6 +21,14 @@ pub fn serves_mail(settings: &Config) -> bool {
     listeners.any(|listener| listener.kind.is_proxied())
 }
 
+/// Whether the doveadm port of any backend is configured, by `doveadm_backend_port` or by a doveadm listener.
+pub fn uses_backend_doveadm(settings: &Config) -> bool {
+    let mut tags = settings.own_tags();
+    serves_doveadm(settings)
+        || settings.doveadm_backend_port > 0
+        || tags.any(|(_, own)| own.doveadm_backend_port > 0)
+}
+
 /// Whether there is a listener of type doveadm.
 pub fn serves_doveadm(settings: &Config) -> bool {
     let mut listeners = settings.listeners.iter();

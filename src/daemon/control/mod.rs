@@ -251,6 +251,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         port: control.health_port,
         certificates: control.certificates,
         marks: control.marks,
+        registry: Arc::clone(&handles.own),
         user_table: Arc::clone(lookups.user_table()),
         ring: ring.mailbox(),
         handle: Arc::clone(&handles.health),

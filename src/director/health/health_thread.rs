@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use super::Worker;
 use super::links::Links;
 use super::probe::{Probing, without_errno};
+use super::returns::PendingReturns;
 use super::target::Target;
 use crate::director_tls::Certificates;
 use crate::listener::{BoundListener, Service};
@@ -34,6 +35,7 @@ use homing_net::sandbox::{self, Files};
 use homing_net::threads::{self, Cpus};
 use homing_net::wiping_allocator::wipe_freed_memory;
 use homing_proxy::config::SetupError;
+use homing_proxy::registry::Registry;
 use homing_proxy::upstream::UpstreamError;
 use homing_settings::{Config, HealthCheck};
 use homing_user_table::UserTable;
@@ -61,6 +63,8 @@ pub struct Setup {
     pub marks: Vec<MarkLine>,
     /// The snapshot and the user table.
     pub user_table: Arc<UserTable>,
+    /// Kicks users at a backend before it returns.
+    pub registry: Arc<Registry>,
     /// Of the ring thread, which carries requests out.
     pub ring: Arc<Mailbox<ring::Message>>,
     /// Where others leave messages.
@@ -160,6 +164,7 @@ impl Worker {
             last_news: 0,
             ticket: FIRST_TICKET,
             flushes: BTreeMap::new(),
+            returns: PendingReturns::default(),
             seed: random::seed() | 1,
             now,
             log: LogLimit::default(),
@@ -304,7 +309,7 @@ impl Worker {
         let steps = self
             .health
             .look(view, || next_random(&mut self.seed), now, wall);
-        for step in steps {
+        for step in self.returns.delay(steps, &self.health, &self.setup, now) {
             match step {
                 Step::Say(level, text) => {
                     // What concerns all backends is not lost among what is said of each.

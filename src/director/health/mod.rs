@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `links` | connections between Homing directors |
 //! | `probe` | one probe of a backend |
+//! | `returns` | delays the return of a backend until its old processes are kicked |
 //! | [`health_thread`] | the thread |
 //! | [`target`] | what a check needs of the machine: authorities, the password |
 //!
@@ -17,6 +18,7 @@
 pub mod health_thread;
 mod links;
 mod probe;
+mod returns;
 pub mod target;
 
 use std::collections::BTreeMap;
@@ -34,6 +36,7 @@ use homing_proxy::config::SetupError;
 use homing_settings::Config;
 use links::Links;
 use probe::Probing;
+use returns::PendingReturns;
 use target::Target;
 
 pub use health_thread::{HealthThread, Setup};
@@ -65,6 +68,7 @@ struct Worker {
     ticket: u64,
     /// Backends whose users are being moved away, by the tickets of these requests.
     flushes: BTreeMap<Ticket, IpAddr>,
+    returns: PendingReturns,
     seed: u64,
     pub now: Mono,
     log: LogLimit,

@@ -140,7 +140,9 @@ struct SharedTable {
 impl Table for SharedTable {
     fn publish(&mut self, snapshot: &Arc<Snapshot>) {
         self.mail.banned.follow(&snapshot.records);
+        let previous = self.user_table.snapshot();
         self.user_table.publish(Arc::clone(snapshot));
+        self.mail.kick_after_returns(&previous, snapshot);
         self.published = true;
         self.behind = true;
     }

@@ -69,7 +69,7 @@ pub enum DialogueError {
     UnsafeLine(#[from] UnsafeLine),
 }
 
-/// A dialogue that asks a backend something and then logs out: a health check or a capability probe.
+/// A dialogue that asks a backend something and then ends: a health check, a capability probe or doveadm's `who`.
 pub trait Inquiry {
     /// What it finds out.
     type Answer;
@@ -80,7 +80,7 @@ pub trait Inquiry {
     /// The backend does not speak as it should. The inquiry is over.
     fn receive(&mut self, bytes: &[u8]) -> Result<Progress<Self::Answer>, DialogueError>;
 
-    /// `None`: it says nothing, since a connection is enough.
+    /// `None`: it needs no greeting and no capabilities.
     fn dialogue(&mut self) -> Option<&mut BackendDialogue>;
 
     /// The TLS handshake is done.
@@ -104,7 +104,7 @@ pub enum Progress<T> {
     Pending,
     /// Begin TLS.
     StartTls,
-    /// Close the connection.
+    /// Close the connection, or give the inquiry its next question.
     Done(T),
 }
 

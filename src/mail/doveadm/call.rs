@@ -44,7 +44,7 @@ pub(super) struct Call {
 
 impl Call {
     pub fn new(id: UpstreamId, target: &Target, now: Duration) -> Call {
-        let login = BackendLogin::new(Peer::Upstream(id), target);
+        let login = BackendLogin::new(target.starttls, target.tag.clone());
         Call {
             id,
             address: target.address,

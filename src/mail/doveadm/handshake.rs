@@ -9,18 +9,20 @@ use subtle::ConstantTimeEq;
 use crate::Secret;
 use crate::dialogue::backend::StartTls;
 use crate::input::Input;
-use crate::routed::{Action, Context, Peer, Target};
 use crate::sasl;
 
 /// Longest line of a handshake: a password of 1 KB in base64 fits twice.
 pub(super) const MAX_HANDSHAKE_LINE: usize = 4096;
+
+/// Asks a server for TLS. It has no answer.
+pub(super) const STARTTLS: &[u8] = b"STARTTLS\n";
 
 /// What stands before the password in PLAIN.
 const LOGIN_NAME: &[u8] = b"\0doveadm\0";
 /// The first minor version with STARTTLS.
 const MINOR_WITH_STARTTLS: u32 = 2;
 
-/// The passwords of a doveadm listener.
+/// The passwords of doveadm clients and of backends.
 #[derive(Default)]
 pub struct DoveadmPasswords {
     /// What clients must say. Empty: nobody is admitted.
@@ -60,10 +62,15 @@ impl DoveadmPasswords {
         bool::from(same) && !given.is_empty()
     }
 
+    /// The password of the backends of a tag. Empty: none is configured.
+    pub fn of_backend(&self, tag: Option<&str>) -> &Secret {
+        let own = tag.and_then(|tag| self.tags.get(tag));
+        own.unwrap_or(&self.backend)
+    }
+
     /// The line for a backend. It is made at its full size, so that no copy stays behind.
     fn login(&self, tag: Option<&str>) -> Vec<u8> {
-        let password = tag.and_then(|it| self.tags.get(it));
-        let plain = Secret::new([LOGIN_NAME, password.unwrap_or(&self.backend)].concat());
+        let plain = Secret::new([LOGIN_NAME, self.of_backend(tag)].concat());
         [b"PLAIN\t", &sasl::encode(&plain)[..], b"\n"].concat()
     }
 }
@@ -79,11 +86,14 @@ pub(super) fn minor_version(line: &[u8], role: &[u8]) -> Option<u32> {
 
 /// Why a backend cannot be given a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum BackendLoginError {
+pub enum BackendLoginError {
+    /// Its lines are not those of the handshake.
     #[error("it does not speak doveadm's protocol; check doveadm_backend_port")]
     NoDoveadm,
+    /// The password is wrong.
     #[error("it refuses the password; compare its doveadm_password with Homing's password files")]
     Password,
+    /// TLS is required, and its version has no STARTTLS.
     #[error("it is too old for STARTTLS, which mail_backend_tls requires")]
     NoStartTls,
 }
@@ -99,10 +109,9 @@ enum Awaited {
 /// The login at a backend. The password goes only to a server that has asked for it.
 #[derive(Debug)]
 pub(super) struct BackendLogin {
-    peer: Peer,
     /// The protocol has no way to offer STARTTLS, so it is used only where it is required.
     needs_starttls: bool,
-    /// [`Target::tag`].
+    /// The backend's tag, if that has settings of its own.
     tag: Option<Box<str>>,
     awaited: Awaited,
     input: Input,
@@ -111,42 +120,35 @@ pub(super) struct BackendLogin {
 }
 
 impl BackendLogin {
-    pub fn new(peer: Peer, target: &Target) -> BackendLogin {
+    /// The first line for a backend. With minor 2 every backend sends its log lines unasked, in frames.
+    pub const VERSION: &[u8] = b"VERSION\tdoveadm-server\t1\t2\n";
+
+    pub fn new(starttls: StartTls, tag: Option<Box<str>>) -> BackendLogin {
         BackendLogin {
-            peer,
-            needs_starttls: target.starttls == StartTls::Required,
-            tag: target.tag.clone(),
+            needs_starttls: starttls == StartTls::Required,
+            tag,
             awaited: Awaited::Version,
             input: Input::default(),
             minor: 0,
         }
     }
 
-    /// With minor 2 every backend sends its log lines unasked, in frames.
-    pub fn connected(&self, context: &mut Context) {
-        context.send(self.peer, b"VERSION\tdoveadm-server\t1\t2\n");
-    }
-
-    /// The connection is as secure as it will be.
-    pub fn send_password(&mut self, passwords: &DoveadmPasswords, context: &mut Context) {
-        context.act(Action::Send(
-            self.peer,
-            passwords.login(self.tag.as_deref()),
-        ));
+    /// The line with the password. Send it when the connection is as secure as it will be.
+    pub fn password_line(&mut self, passwords: &DoveadmPasswords) -> Vec<u8> {
         self.awaited = Awaited::Verdict;
+        passwords.login(self.tag.as_deref())
     }
 
-    /// At the end of the login it returns the bytes behind it.
+    /// Takes the backend's bytes. After [`LoginStep::Send`] call it again without bytes, for the lines that it has kept.
     pub fn receive(
         &mut self,
         bytes: &[u8],
         passwords: &DoveadmPasswords,
-        context: &mut Context,
-    ) -> Result<Option<Secret>, BackendLoginError> {
+    ) -> Result<LoginStep, BackendLoginError> {
         self.input.push(bytes);
         while !self.input.exceeds(0, MAX_HANDSHAKE_LINE) {
             let Some(line) = self.input.take_line() else {
-                return Ok(None);
+                return Ok(LoginStep::Pending);
             };
             match (self.awaited, line.as_slice()) {
                 (Awaited::Version, line) => {
@@ -158,16 +160,29 @@ impl BackendLogin {
                     if self.minor < MINOR_WITH_STARTTLS {
                         return Err(BackendLoginError::NoStartTls);
                     }
-                    context.send(self.peer, b"STARTTLS\n");
-                    context.act(Action::StartTls(self.peer, self.input.take_all().to_vec()));
                     self.awaited = Awaited::Tls;
+                    return Ok(LoginStep::StartTls(self.input.take_all()));
                 }
-                (Awaited::Prompt, b"-") => self.send_password(passwords, context),
-                (Awaited::Verdict, b"+") => return Ok(Some(self.input.take_all())),
+                (Awaited::Prompt, b"-") => {
+                    return Ok(LoginStep::Send(self.password_line(passwords)));
+                }
+                (Awaited::Verdict, b"+") => return Ok(LoginStep::Done(self.input.take_all())),
                 (Awaited::Verdict, b"-") => return Err(BackendLoginError::Password),
                 _ => break,
             }
         }
         Err(BackendLoginError::NoDoveadm)
     }
+}
+
+/// What the owner of a [`BackendLogin`] does next.
+pub(super) enum LoginStep {
+    /// Wait for more bytes.
+    Pending,
+    /// Send this line, which holds the password.
+    Send(Vec<u8>),
+    /// Send [`STARTTLS`] and begin TLS. These bytes came behind the prompt.
+    StartTls(Secret),
+    /// The backend has accepted the password. These bytes came behind its answer.
+    Done(Secret),
 }

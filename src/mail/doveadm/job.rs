@@ -8,7 +8,7 @@ use super::call::{Call, CallStage};
 use super::catalog::Scope;
 use super::command::{Command, CommandRefusal};
 use super::frames::{AnswerReader, DotScanner, begins_like_command};
-use super::handshake::DoveadmPasswords;
+use super::handshake::{BackendLogin, DoveadmPasswords, LoginStep, STARTTLS};
 use super::output::ClientOutput;
 use crate::input::Input;
 use crate::log::Level;
@@ -206,13 +206,13 @@ impl Job {
                 self.ask_next(shared, context);
             }
             Event::Connected(id) if is_ours(id) => {
-                if let Some(CallStage::LoggingIn(login, _)) = self.stage() {
-                    login.connected(context);
+                if let Some(CallStage::LoggingIn(..)) = self.stage() {
+                    context.send(Peer::Upstream(id), BackendLogin::VERSION);
                 }
             }
             Event::Secured(from) if peer == Some(from) => {
                 if let Some(CallStage::LoggingIn(login, _)) = self.stage() {
-                    login.send_password(&shared.passwords, context);
+                    context.act(Action::Send(from, login.password_line(&shared.passwords)));
                 }
             }
             Event::Received(from, bytes) if peer == Some(from) => {
@@ -299,10 +299,19 @@ impl Job {
         let Some(call) = &mut self.call else {
             return;
         };
+        let peer = call.peer();
         if let CallStage::LoggingIn(login, until) = &mut call.stage {
-            let behind = match login.receive(bytes, &shared.passwords, context) {
-                Ok(Some(behind)) => behind,
-                Ok(None) => return,
+            let behind = match login.receive(bytes, &shared.passwords) {
+                Ok(LoginStep::Done(behind)) => behind,
+                Ok(LoginStep::Pending) => return,
+                Ok(LoginStep::Send(line)) => {
+                    context.act(Action::Send(peer, line));
+                    return self.receive(&[], shared, context);
+                }
+                Ok(LoginStep::StartTls(behind)) => {
+                    context.send(peer, STARTTLS);
+                    return context.act(Action::StartTls(peer, behind.to_vec()));
+                }
                 Err(error) => return self.fail(&error, shared, context),
             };
             let (line, answer) = (self.command.line(login.minor), AnswerReader::default());
@@ -315,7 +324,7 @@ impl Job {
                 (Ok(line), None) => (line, CallStage::Answering(answer)),
             };
             call.stage = stage;
-            context.act(Action::Send(call.peer(), line));
+            context.act(Action::Send(peer, line));
             return self.receive(&behind, shared, context);
         }
         let status = call.relay(bytes, self.command.is_dsync(), &mut shared.client, context);

@@ -13,17 +13,23 @@
 //! | `call` | one connection to a backend |
 //! | `frames` | frames, answers, and the data behind a command |
 //! | `output` | what the client is sent |
+//! | `client` | Homing's own `who` and `kick` at a backend |
+//! | `who` | the users that a backend lists, and which of them a kick would hit |
+//! | `mask` | which names `kick` reads as the name of one user |
 
 mod call;
 mod catalog;
+mod client;
 mod command;
 mod frames;
 mod handshake;
 mod job;
+mod mask;
 mod options;
 mod output;
 #[cfg(test)]
 mod tests;
+mod who;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,11 +37,14 @@ use std::time::Duration;
 use crate::input::Input;
 use crate::log::Level;
 use crate::routed::{Action, Context, Dialogue, Event, Peer, Reading};
+pub use client::{DoveadmClient, DoveadmError, DoveadmReply};
 use command::Command;
-pub use handshake::DoveadmPasswords;
+pub use handshake::{BackendLoginError, DoveadmPasswords};
 use handshake::{MAX_HANDSHAKE_LINE, minor_version};
 use job::{Job, Shared};
+pub use mask::{UnsafeKick, UserMask};
 use output::ClientOutput;
+pub use who::{Bystanders, UserList};
 
 /// From the connect to the right password. Programs log in at once.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);

@@ -25,6 +25,7 @@ use homing_net::clock;
 use homing_user_table::UserTable;
 use parking_lot::Mutex;
 
+use crate::backend_kicks::BackendKicks;
 use crate::backend_turns::BackendTurns;
 use crate::banned::Banned;
 use crate::counts::Counts;
@@ -67,10 +68,12 @@ pub struct Registry {
     pub predecessor: Predecessor,
     /// Logins in progress at each backend, and those that wait.
     pub(crate) backend_turns: Arc<BackendTurns>,
+    /// The way to the thread that kicks users at backends.
+    pub(crate) backend_kicks: BackendKicks,
     next_number: AtomicU64,
     /// By thread.
     threads: OnceLock<Vec<CommandQueue>>,
-    user_table: OnceLock<Arc<UserTable>>,
+    pub(crate) user_table: OnceLock<Arc<UserTable>>,
     /// The state of the certificates for clients.
     pub certificates: ArcSwap<CertificateStatus>,
     /// That of the CRLs for their certificates.

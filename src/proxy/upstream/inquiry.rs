@@ -120,6 +120,12 @@ impl<T: Inquiry> RunningInquiry<T> {
         result.transpose()
     }
 
+    /// After an answer: sends the next question, which the owner has given the inquiry.
+    pub fn resume(&mut self, io: &mut dyn Driver) {
+        self.upstream.send(self.inquiry.take_output(), io);
+        io.read(self.upstream.sock);
+    }
+
     fn connected(&mut self, io: &mut dyn Driver) -> Result<Option<T::Answer>, UpstreamError> {
         self.upstream.connected(self.route.header, io);
         match self.route.has_implicit_tls {

@@ -16,7 +16,9 @@ const MARKS: [&str; 7] = [
     "panicked at",
 ];
 /// What is said in any test.
-const ALWAYS: [&str; 5] = [
+const ALWAYS: [&str; 6] = [
+    // The backends have no doveadm port.
+    "returns unchecked, and old processes there",
     // A member that inserts itself has the two beside it let go of each other. Dovecot warns.
     "disconnected us with reason: CONNECT requested",
     "disconnected us with reason: Replacing with ",

@@ -1,0 +1,277 @@
+//! Homing as the client of a backend's doveadm port: one `who`, then any number of `kick`s.
+//!
+//! A connection never has a second `who`. Dovecot 2.4 may send the value of a kick behind its status, where it would
+//! shift the columns of the next answer.
+
+use std::sync::Arc;
+
+use homing_wire::line::escape_into;
+use homing_wire::wiping::append;
+
+use super::command::MINOR_OF_24;
+use super::frames::{AnswerReader, Channel, FrameReader};
+use super::handshake::{BackendLogin, BackendLoginError, DoveadmPasswords, LoginStep, STARTTLS};
+use super::mask::UserMask;
+use super::who::{UserList, WhoReader};
+use crate::Secret;
+use crate::backend_dialogue::{BackendDialogue, DialogueError, Inquiry, Progress};
+use crate::dialogue::backend::StartTls;
+use crate::text::shown;
+
+/// Most bytes that a backend may send in one connection. `who` needs about 60 a user, so half a million users fit.
+const MAX_RECEIVED: usize = 32 << 20;
+
+/// Why a backend's doveadm is of no use. The connection must end.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DoveadmError {
+    /// The login has failed.
+    #[error(transparent)]
+    Login(#[from] BackendLoginError),
+    /// The frames or the rows are not those of Dovecot.
+    #[error("its answer is not in doveadm's format")]
+    Garbled,
+    /// The answers exceed the limit.
+    #[error("it sent more than {} MiB", MAX_RECEIVED >> 20)]
+    TooLong,
+    /// The command has ended with this status.
+    #[error("the command has failed with {0}; see the backend's log")]
+    Failed(String),
+}
+
+/// A command has succeeded. [`DoveadmClient::kick`] may follow.
+#[derive(Debug, PartialEq, Eq)]
+pub enum DoveadmReply {
+    /// The answer to `who`.
+    Users(UserList),
+    /// The user's processes have been told to end, or there were none. Only a later `who` shows that they are gone.
+    Kicked,
+}
+
+#[derive(Debug)]
+enum ClientStage {
+    Connecting,
+    LoggingIn,
+    Listing(WhoReader),
+    Kicking,
+    /// No command is under way.
+    Idle,
+}
+
+/// One connection to a backend's doveadm port. It logs in and sends `who` by itself.
+pub struct DoveadmClient {
+    stage: ClientStage,
+    login: BackendLogin,
+    passwords: Arc<DoveadmPasswords>,
+    frames: FrameReader,
+    answer: AnswerReader,
+    received: usize,
+    output: Secret,
+}
+
+impl DoveadmClient {
+    /// `tag`: that of the backend, if it has settings of its own. STARTTLS is used only if it is required.
+    pub fn new(
+        passwords: Arc<DoveadmPasswords>,
+        tag: Option<&str>,
+        starttls: StartTls,
+    ) -> DoveadmClient {
+        DoveadmClient {
+            stage: ClientStage::Connecting,
+            login: BackendLogin::new(starttls, tag.map(Box::from)),
+            passwords,
+            frames: FrameReader::default(),
+            answer: AnswerReader::default(),
+            received: 0,
+            output: Secret::default(),
+        }
+    }
+
+    /// Kicks a user. Call it only after a [`DoveadmReply`].
+    pub fn kick(&mut self, user: &UserMask) {
+        // Behind `--` a leading dash is no option.
+        let mut line = b"\t\tkick\t--\t".to_vec();
+        escape_into(user.name(), &mut line);
+        line.push(b'\n');
+        self.send(&line);
+        self.answer = AnswerReader::default();
+        self.stage = ClientStage::Kicking;
+    }
+
+    /// Whether the answer to a kick is awaited.
+    pub fn is_kicking(&self) -> bool {
+        matches!(self.stage, ClientStage::Kicking)
+    }
+
+    fn send(&mut self, bytes: &[u8]) {
+        append(&mut self.output, bytes);
+    }
+
+    fn advance(&mut self, bytes: &[u8]) -> Result<Progress<DoveadmReply>, DoveadmError> {
+        self.received += bytes.len();
+        if self.received > MAX_RECEIVED {
+            return Err(DoveadmError::TooLong);
+        }
+        match self.stage {
+            ClientStage::Connecting => {
+                self.send(BackendLogin::VERSION);
+                self.stage = ClientStage::LoggingIn;
+                self.log_in(bytes)
+            }
+            ClientStage::LoggingIn => self.log_in(bytes),
+            _ => self.read_answer(bytes),
+        }
+    }
+
+    fn log_in(&mut self, bytes: &[u8]) -> Result<Progress<DoveadmReply>, DoveadmError> {
+        match self.login.receive(bytes, &self.passwords)? {
+            LoginStep::Pending => Ok(Progress::Pending),
+            LoginStep::Send(line) => {
+                self.send(&Secret::new(line));
+                self.log_in(&[])
+            }
+            LoginStep::StartTls(behind) if behind.is_empty() => {
+                self.send(STARTTLS);
+                Ok(Progress::StartTls)
+            }
+            LoginStep::StartTls(_) => Err(DoveadmError::Garbled),
+            LoginStep::Done(behind) => {
+                self.send(b"\t\twho\n");
+                self.stage = ClientStage::Listing(WhoReader::default());
+                self.read_answer(&behind)
+            }
+        }
+    }
+
+    /// Reads all of `bytes`, also behind a status, so that the next answer begins at the right place in its frame.
+    fn read_answer(&mut self, mut bytes: &[u8]) -> Result<Progress<DoveadmReply>, DoveadmError> {
+        let mut progress = Progress::Pending;
+        loop {
+            let frame = self.frames.next(&mut bytes);
+            let Some((channel, data)) = frame.map_err(|_| DoveadmError::Garbled)? else {
+                return Ok(progress);
+            };
+            if channel == Channel::Log || matches!(self.stage, ClientStage::Idle) {
+                continue;
+            }
+            let piece = self.answer.read(data).map_err(|_| DoveadmError::Garbled)?;
+            if let ClientStage::Listing(reader) = &mut self.stage {
+                reader.read(piece.values)?;
+            }
+            if let Some((status, _)) = piece.end {
+                progress = Progress::Done(self.end_command(&status)?);
+            }
+        }
+    }
+
+    fn end_command(&mut self, status: &[u8]) -> Result<DoveadmReply, DoveadmError> {
+        let stage = std::mem::replace(&mut self.stage, ClientStage::Idle);
+        match (stage, status) {
+            (ClientStage::Listing(reader), b"+") => {
+                let is_dovecot_23 = self.login.minor < MINOR_OF_24;
+                reader.finish(is_dovecot_23).map(DoveadmReply::Users)
+            }
+            (ClientStage::Kicking, b"+" | b"-NOTFOUND") => Ok(DoveadmReply::Kicked),
+            _ => Err(DoveadmError::Failed(shown(status))),
+        }
+    }
+}
+
+impl Inquiry for DoveadmClient {
+    type Answer = Result<DoveadmReply, DoveadmError>;
+
+    fn receive(&mut self, bytes: &[u8]) -> Result<Progress<Self::Answer>, DialogueError> {
+        Ok(match self.advance(bytes) {
+            Ok(Progress::Pending) => Progress::Pending,
+            Ok(Progress::StartTls) => Progress::StartTls,
+            Ok(Progress::Done(reply)) => Progress::Done(Ok(reply)),
+            Err(error) => Progress::Done(Err(error)),
+        })
+    }
+
+    fn dialogue(&mut self) -> Option<&mut BackendDialogue> {
+        None
+    }
+
+    fn secured(&mut self) {
+        // With TLS from the first byte the login has not begun yet.
+        if matches!(self.stage, ClientStage::LoggingIn) {
+            let line = Secret::new(self.login.password_line(&self.passwords));
+            self.send(&line);
+        }
+    }
+
+    fn take_output(&mut self) -> Secret {
+        std::mem::take(&mut self.output)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::frames::write_frames;
+    use super::*;
+
+    const GREETING: &[u8] = b"VERSION\tdoveadm-client\t1\t3\n-\n";
+    const PASSWORD_LINE: &[u8] = b"PLAIN\tAGRvdmVhZG0Ac2VjcmV0\n";
+
+    fn connected(starttls: StartTls) -> DoveadmClient {
+        let passwords = DoveadmPasswords {
+            backend: Secret::new(b"secret".to_vec()),
+            ..DoveadmPasswords::default()
+        };
+        let mut client = DoveadmClient::new(Arc::new(passwords), None, starttls);
+        assert_eq!(client.advance(&[]), Ok(Progress::Pending));
+        assert_eq!(&client.take_output()[..], BackendLogin::VERSION);
+        client
+    }
+
+    fn logged_in() -> DoveadmClient {
+        let mut client = connected(StartTls::IfOffered);
+        assert_eq!(client.advance(GREETING), Ok(Progress::Pending));
+        assert_eq!(&client.take_output()[..], PASSWORD_LINE);
+        assert_eq!(client.advance(b"+\n"), Ok(Progress::Pending));
+        assert_eq!(&client.take_output()[..], b"\t\twho\n");
+        client
+    }
+
+    fn framed(channel: Channel, data: &[u8]) -> Vec<u8> {
+        let mut frames = Vec::new();
+        write_frames(channel, data, &mut frames);
+        frames
+    }
+
+    #[test]
+    fn kicks_follow_the_list_whatever_stands_behind_a_status() {
+        let mut client = logged_in();
+        let log = framed(Channel::Log, b"\x02a log line\n");
+        let rows = framed(Channel::Answers, b"-a\x01tb\t1\timap\t(7)\t()\t\n+\n");
+        let Ok(Progress::Done(DoveadmReply::Users(list))) = client.advance(&[log, rows].concat())
+        else {
+            panic!("no list");
+        };
+        let mask = list.bystanders(|_| false).mask(b"-a\tb").unwrap();
+        for answer in [&b"\n+\n0\t"[..], b"\n-NOTFOUND\n", b"0\t1\t\n+\n"] {
+            client.kick(&mask);
+            assert_eq!(&client.take_output()[..], b"\t\tkick\t--\t-a\x01tb\n");
+            let progress = client.advance(&framed(Channel::Answers, answer));
+            assert_eq!(progress, Ok(Progress::Done(DoveadmReply::Kicked)));
+        }
+    }
+
+    #[test]
+    fn the_password_waits_for_required_tls() {
+        let mut client = connected(StartTls::Required);
+        assert_eq!(client.advance(GREETING), Ok(Progress::StartTls));
+        assert_eq!(&client.take_output()[..], STARTTLS);
+        client.secured();
+        assert_eq!(&client.take_output()[..], PASSWORD_LINE);
+    }
+
+    #[test]
+    fn a_failed_or_endless_who_is_no_empty_list() {
+        let failure = logged_in().advance(&framed(Channel::Answers, b"\n-TEMPFAIL\n"));
+        assert_eq!(failure, Err(DoveadmError::Failed("-TEMPFAIL".to_owned())));
+        assert_eq!(logged_in().advance(b"* OK"), Err(DoveadmError::Garbled));
+        let flood = logged_in().advance(&vec![0; MAX_RECEIVED]);
+        assert_eq!(flood, Err(DoveadmError::TooLong));
+    }
+}
