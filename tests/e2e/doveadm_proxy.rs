@@ -118,6 +118,7 @@ fn commands(version: Version, backend_tls: &str) {
         assert!(stored.expect("the message has come").contains(&body));
         tier.wait_log(&["doveadm", user, "dsync-server: done"]);
     }
+    copies_of_all(&tier, &doveadm);
     assert_eq!(RESIDENTS.map(|user| tier.holders(user)), [[0], [1]]);
     tier.wait_counted(&["doveadm", "result=\"ok\""]);
     starttls(&tier, doveadm.dovecot);
@@ -175,6 +176,21 @@ fn purge_of_all(tier: &MixedBackends, doveadm: &Doveadm) {
     doveadm.ok("purge", &["-A"]);
     assert_eq!(unpurged(), [1; 3]);
     assert_eq!(RESIDENTS.map(|user| tier.holders(user)), [[0], [1]]);
+}
+
+/// Each user's backend copies a new mailbox to the client's Dovecot. These commands print no rows.
+fn copies_of_all(tier: &MixedBackends, doveadm: &Doveadm) {
+    let destination = format!("tcp:{}:{DOVEADM_PORT}", tier.site.address(CLIENT));
+    for command in ["backup", "sync"] {
+        for user in RESIDENTS {
+            doveadm.ok("mailbox create", &["-u", user, command]);
+        }
+        doveadm.ok(command, &["-A", &destination]);
+        for user in RESIDENTS {
+            let mailboxes = mail_dir(&tier.site, CLIENT).join(user).join("mailboxes");
+            assert!(mailboxes.join(command).exists(), "{command} {user}");
+        }
+    }
 }
 
 /// The column with the user's name is right, or the command is refused.

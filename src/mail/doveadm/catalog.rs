@@ -22,8 +22,16 @@ pub(super) struct Entry {
     pub scope: Scope,
     /// Its own short options, as getopt writes them. A leading `+` says that the first operand ends the options.
     pub options: &'static str,
-    /// It prints no rows, so no client misses a column with the user's name.
-    pub is_silent: bool,
+    pub rows: Rows,
+}
+
+/// Whether a command prints rows. Without rows no client misses a column with the user's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rows {
+    Always,
+    Never,
+    /// Only with this short option, or its long form.
+    WithOption(u8),
 }
 
 const fn prints(name: &'static str, options: &'static str) -> Entry {
@@ -31,13 +39,13 @@ const fn prints(name: &'static str, options: &'static str) -> Entry {
         name,
         scope: Scope::User,
         options,
-        is_silent: false,
+        rows: Rows::Always,
     }
 }
 
 const fn silent(name: &'static str, options: &'static str) -> Entry {
     Entry {
-        is_silent: true,
+        rows: Rows::Never,
         ..prints(name, options)
     }
 }
@@ -56,19 +64,26 @@ const fn machine(name: &'static str) -> Entry {
 /// A command that is not listed, as one of a plugin. It needs a user.
 const UNLISTED: Entry = prints("", "");
 
-const SYNC_OPTIONS: &str = "+1dEfNPRUa:e:g:I:l:m:n:O:p:r:s:t:T:x:";
+/// `sync` or `backup`. They print only the state that `-s` asks for.
+const fn dsync(name: &'static str) -> Entry {
+    Entry {
+        rows: Rows::WithOption(b's'),
+        ..prints(name, "+1dEfNPRUa:e:g:I:l:m:n:O:p:r:s:t:T:x:")
+    }
+}
 
 /// The first match counts. An option that one version lacks makes that version refuse the whole command, so one list
 /// serves both.
 const COMMANDS: &[Entry] = &[
     silent("acl add", ""),
+    silent("acl debug", ""),
     silent("acl delete", ""),
     prints("acl get", "m"),
     silent("acl recalc", ""),
     silent("acl remove", ""),
     silent("acl set", ""),
     silent("altmove", "r"),
-    prints("backup", SYNC_OPTIONS),
+    dsync("backup"),
     prints("batch", "+"),
     silent("copy", ""),
     silent("deduplicate", "m"),
@@ -78,6 +93,8 @@ const COMMANDS: &[Entry] = &[
     silent("flags remove", ""),
     silent("flags replace", ""),
     silent("force-resync", "f"),
+    silent("fts expand", ""),
+    silent("fts lookup", ""),
     silent("fts optimize", ""),
     silent("fts rescan", ""),
     silent("import", "sp:U:"),
@@ -107,7 +124,7 @@ const COMMANDS: &[Entry] = &[
     silent("sieve delete", "a"),
     silent("sieve put", "a"),
     silent("sieve rename", ""),
-    prints("sync", SYNC_OPTIONS),
+    dsync("sync"),
     without_user("auth cache flush", Scope::AllBackends),
     without_user("kick", Scope::AllBackends),
     without_user("who", Scope::AllBackends),

@@ -150,7 +150,7 @@ impl Command {
         }
         let arguments: Vec<&[u8]> = self.words[1..].iter().map(Vec::as_slice).collect();
         let cleaned = options::clean(self.entry, &arguments)?;
-        let wants_column = client_minor < MINOR_OF_24 && !self.entry.is_silent;
+        let wants_column = client_minor < MINOR_OF_24 && cleaned.may_print(self.entry);
         self.column_at = cleaned
             .many_users_at
             .filter(|_| wants_column)

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use super::catalog::Entry;
+use super::catalog::{Entry, Rows};
 
 /// Why the options of a command cannot be passed on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,6 +31,10 @@ pub(super) struct Cleaned<'a> {
     pub arguments: Vec<Cow<'a, [u8]>>,
     /// Where `-A`, `-F`, or `-u` with a wildcard stood among the arguments. `None`: there was none.
     pub many_users_at: Option<usize>,
+    /// The short options that stay.
+    letters: Vec<u8>,
+    /// A long option or an unknown one stays too. It may mean anything.
+    has_other_options: bool,
 }
 
 pub(super) fn has_wildcard(name: &[u8]) -> bool {
@@ -102,6 +106,15 @@ pub(super) fn clean<'a>(entry: &Entry, arguments: &[&'a [u8]]) -> Result<Cleaned
 }
 
 impl<'a> Cleaned<'a> {
+    /// Whether the command may print rows with these arguments.
+    pub fn may_print(&self, entry: &Entry) -> bool {
+        match entry.rows {
+            Rows::Always => true,
+            Rows::Never => false,
+            Rows::WithOption(letter) => self.has_other_options || self.letters.contains(&letter),
+        }
+    }
+
     fn selected(&mut self, is_many: bool) {
         if is_many {
             self.many_users_at.get_or_insert(self.arguments.len());
@@ -124,6 +137,7 @@ impl<'a> Cleaned<'a> {
             return Err(error);
         }
         self.arguments.push(argument.into());
+        self.has_other_options = true;
         Ok(value.map_or(Next::Unknown, |_| Next::Known))
     }
 
@@ -150,6 +164,7 @@ impl<'a> Cleaned<'a> {
                 }
                 (_, Some(at)) => {
                     self.arguments.push(vec![b'-', *letter].into());
+                    self.letters.push(*letter);
                     if known.get(at + 1) == Some(&b':') {
                         self.arguments.push(value()?.into());
                         break;
@@ -162,6 +177,7 @@ impl<'a> Cleaned<'a> {
                         return Err(OptionError::Ambiguous);
                     }
                     self.arguments.push(unknown.into());
+                    self.has_other_options = true;
                     return Ok(Next::Unknown);
                 }
             }

@@ -126,7 +126,25 @@ fn only_a_backend_of_23_prints_the_column_for_a_client_of_23() {
         assert_eq!(rewritten(&line, [3, 2]), plain);
         assert_eq!(rewritten(&line, [3, 3]), plain);
     }
-    assert_eq!(rewritten("|ann|purge|-A", [2, 3]).unwrap(), "|ann|purge");
+}
+
+#[test]
+fn commands_without_rows_need_no_column() {
+    for (name, rest) in [
+        ("purge", "--"),
+        ("backup", "--|maildir:~/copy"),
+        ("sync", "-1|-m|-s|--|ssh|-s"),
+        ("acl debug", "--|INBOX"),
+        ("fts lookup", "--|all"),
+        ("fts expand", "--|all"),
+    ] {
+        let line = rewritten(&format!("|ann|{name}|-A|{rest}"), [2, 3]);
+        assert_eq!(line, Ok(format!("|ann|{name}|{rest}")));
+    }
+    for asks_for_state in ["-s|", "-1sAQ==", "--state=", "--sta|"] {
+        let line = format!("|ann|sync|-A|{asks_for_state}|--|maildir:~/copy");
+        assert_eq!(rewritten(&line, [2, 3]), Err(NoUserColumn), "{line}");
+    }
 }
 
 #[test]
