@@ -81,6 +81,46 @@ fn proxies_are_golden_and_load_without_a_warning() {
 }
 
 #[test]
+fn no_setting_of_a_proxy_is_dropped_in_silence() {
+    let text = "protocols = imap\nlogin_proxy_timeout = 5s\nhostname = mail.example.org\n\
+                protocol imap {\n  mail_max_userip_connections = 20\n}\n\
+                remote 10.0.0.0/8 {\n  protocol imap {\n    hostname = sesame\n  }\n}\n\
+                service imap-login {\n  executable = imap-login -R sesame\n  \
+                inet_listener imap {\n    port = 1143\n    reuse_port = yes\n  }\n}\n\
+                service pop3-login {\n  inet_listener pop3 {\n    port = 1110\n  }\n}\n\
+                passdb {\n  driver = static\n  args = proxy=y pass=sesame\n}\n\
+                doveadm_password = sesame\n";
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("dovecot.conf");
+    fs::write(&file, text).unwrap();
+    // doveconf omits a value that is Dovecot's default.
+    let said = text.replace("login_proxy_timeout = 5s\n", "");
+    let asked = import_with(&file, Way::Proxy, &|_| Some(Ok(said.clone())));
+    for imported in [import(&file).unwrap(), asked.unwrap()] {
+        let start = format!("{}:", file.display());
+        let notes = imported.notes.iter();
+        let dropped = notes.filter(|note| note.kind == NoteKind::Dropped);
+        let named: Vec<_> = dropped
+            .filter_map(|note| note.text.strip_prefix(&start)?.rsplit_once(": "))
+            .map(|(setting, _reason)| setting)
+            .collect();
+        let expected = [
+            "28: doveadm_password",
+            "2: login_proxy_timeout",
+            "5: protocol imap: mail_max_userip_connections",
+            "9: remote 10.0.0.0/8: protocol imap: hostname",
+            "13: service imap-login: executable",
+            "16: service imap-login: inet_listener imap: reuse_port",
+            "21: service pop3-login: inet_listener pop3: port",
+            "26: passdb: args",
+            "25: passdb: driver",
+        ];
+        assert_eq!(named, expected);
+        assert!(!imported.toml.contains("sesame"), "{}", imported.toml);
+    }
+}
+
+#[test]
 fn listeners_exist_without_being_written() {
     let ports = |text: &str| -> Vec<_> {
         let toml = import_text(text).unwrap().toml;

@@ -1,8 +1,10 @@
 //! Reads the configuration of Dovecot, with all that it includes, into a tree of sections. What the values mean is
 //! not known here (docs/protocol/configuration.md, Dovecot's files).
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::rc::Rc;
 
 use super::ImportError;
 use super::files;
@@ -22,10 +24,35 @@ pub(super) struct Set {
     pub(super) value: String,
     /// `file:line`.
     pub(super) at: String,
+    /// The import has read it. Copies of a section share the mark.
+    is_read: Rc<Cell<bool>>,
+}
+
+impl Set {
+    pub(super) fn new(value: String, at: String) -> Set {
+        Set {
+            value,
+            at,
+            is_read: Rc::default(),
+        }
+    }
+
+    /// The caller carries it over, finds that Homing behaves the same way, or names it in a note.
+    pub(super) fn read(&self) -> &Set {
+        self.is_read.set(true);
+        self
+    }
+
+    /// See [`Set::read`].
+    pub(super) fn was_read(&self) -> bool {
+        self.is_read.get()
+    }
 }
 
 /// A section with all its settings. Sections of one kind and name are one, whatever their case; one without a name
 /// is always another one.
+///
+/// Each method that returns a setting marks it as [read](Set::read), except [`Section::peek`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Section {
     pub(super) kind: String,
@@ -37,31 +64,49 @@ pub(super) struct Section {
 impl Section {
     /// Value of a setting.
     pub(super) fn get(&self, key: &str) -> Option<&str> {
-        self.settings.get(key).map(|s| s.value.as_str())
+        self.setting(key).map(|set| set.value.as_str())
+    }
+
+    /// The same for a caller that does not carry it over.
+    pub(super) fn peek(&self, key: &str) -> Option<&str> {
+        self.settings.get(key).map(|set| set.value.as_str())
+    }
+
+    /// A setting, with its place.
+    pub(super) fn setting(&self, key: &str) -> Option<&Set> {
+        self.settings.get(key).map(Set::read)
+    }
+
+    /// Takes the marks of [`Set::read`] away, at every depth.
+    pub(super) fn mark_unread(&self) {
+        for set in self.settings.values() {
+            set.is_read.set(false);
+        }
+        self.sections.iter().for_each(Section::mark_unread);
     }
 
     /// A setting that has a value.
     pub(super) fn nonempty(&self, key: &str) -> Option<&Set> {
-        self.settings.get(key).filter(|set| !set.value.is_empty())
+        self.setting(key).filter(|set| !set.value.is_empty())
     }
 
     /// A setting in any of the forms that Dovecot 2.4 has: also `ssl_server { cert_file = … }` for
     /// `ssl_server_cert_file`, and a list as `protocols { imap = yes }`.
     pub(super) fn find(&self, key: &str) -> Option<Set> {
-        if let Some(set) = self.settings.get(key) {
+        if let Some(set) = self.setting(key) {
             return Some(set.clone());
         }
         let groups = || self.sections.iter().filter(|s| s.name.is_empty());
         let lists = groups().filter(|s| s.kind == key);
         let mut items = lists
             .flat_map(|list| &list.settings)
-            .filter(|(_, set)| set.value == "yes")
+            .filter(|(_, set)| set.read().value == "yes")
             .peekable();
         if let Some((_, first)) = items.peek() {
             let at = first.at.clone();
             let names: Vec<_> = items.map(|(name, _)| name.as_str()).collect();
             let value = names.join(" ");
-            return Some(Set { value, at });
+            return Some(Set::new(value, at));
         }
         groups().find_map(|group| {
             let rest = key.strip_prefix(group.kind.as_str())?;
@@ -273,7 +318,7 @@ impl Reader {
                 Line::Set { key, value } => {
                     let value = self.value(file, key, value);
                     let settings = &mut self.root.at_path(&self.path).settings;
-                    settings.insert(key.to_owned(), Set { value, at: place });
+                    settings.insert(key.to_owned(), Set::new(value, place));
                 }
                 Line::Open { kind, name } => {
                     if self.path.len() >= MAX_DEPTH {

@@ -48,7 +48,7 @@ fn consistent_hashing(
     name: &str,
     version: Option<&str>,
 ) -> Result<(), ImportError> {
-    let Some(set) = import.root.settings.get("director_consistent_hashing") else {
+    let Some(set) = import.root.setting("director_consistent_hashing") else {
         let old = |version: &&str| {
             ["2.0", "2.1", "2.2"]
                 .iter()
@@ -146,7 +146,7 @@ pub(super) fn user(import: &mut Import<'_>) {
     let own = import
         .root
         .service("director")
-        .and_then(|s| s.settings.get("user"));
+        .and_then(|s| s.setting("user"));
     let internal = import
         .root
         .get("default_internal_user")
@@ -171,7 +171,7 @@ fn client_limit(import: &mut Import<'_>) {
     let own = director
         .and_then(|s| s.get("client_limit"))
         .filter(|v| *v != "0");
-    let Some(value) = own.or(import.root.get("default_client_limit")) else {
+    let Some(value) = own.or_else(|| import.root.get("default_client_limit")) else {
         return;
     };
     match key::client_limit.number(value) {
@@ -194,7 +194,7 @@ fn leftovers(import: &mut Import<'_>) {
             key if key.starts_with("director_") && table::find(key).is_none() => "unknown setting",
             _ => continue,
         };
-        let text = format!("{}: {key} = {}: {reason}", set.at, set.value);
+        let text = format!("{}: {key} = {}: {reason}", set.at, set.read().value);
         import.note(NoteKind::Dropped, text);
     }
     for filter in root.sections.iter().filter(|it| it.is_filter()) {
@@ -211,7 +211,7 @@ fn leftovers(import: &mut Import<'_>) {
                 }
                 _ => "it has no counterpart",
             };
-            let (at, value) = (&set.at, &set.value);
+            let (at, value) = (&set.at, &set.read().value);
             let text = format!("{at}: service director: {key} = {value}: {reason}");
             import.note(NoteKind::Dropped, text);
         }
@@ -226,7 +226,10 @@ fn filtered(import: &mut Import<'_>, filter: &Section) {
     {
         let text = format!(
             "{}: {key} = {} inside {} {}: the director reads global settings only",
-            set.at, set.value, filter.kind, filter.name
+            set.at,
+            set.read().value,
+            filter.kind,
+            filter.name
         );
         import.note(NoteKind::Dropped, text);
     }

@@ -8,6 +8,7 @@
 //! | `login`, `ports` | Dovecot's login processes, and their ports |
 //! | `routed` | its services lmtp, doveadm and quota-status |
 //! | `certificates` | which certificates they show |
+//! | `unread` | names the settings of a proxy that are left |
 //! | `write` | writes the configuration file |
 
 mod certificates;
@@ -19,6 +20,7 @@ mod listeners;
 mod login;
 mod ports;
 mod routed;
+mod unread;
 mod write;
 
 use std::fmt;
@@ -30,6 +32,7 @@ use super::resolve::Sockets;
 use super::table::Spec;
 use super::text_file;
 use conf::{Conf, Section, Set};
+use listeners::Found;
 
 /// A configuration file made from Dovecot's configuration.
 #[derive(Clone, Debug)]
@@ -204,11 +207,11 @@ pub fn import_with(path: &Path, way: Way, doveconf: Doveconf<'_>) -> Result<Impo
     let read = conf::read_file(path);
     let is_output = read.as_ref().is_ok_and(|conf| conf.version.is_some());
     match doveconf(path).filter(|_| !is_output) {
-        None => import(&name, &read?, way, None),
-        Some(Err(reason)) => import(&name, &read?, way, Some(&reason.to_string())),
+        None => import(&name, &read?, way, Source::Alone),
+        Some(Err(reason)) => import(&name, &read?, way, Source::Refused(&reason)),
         Some(Ok(said)) => {
             let Ok(read) = read else {
-                return import(&name, &conf::read_text(path, &said)?, way, None);
+                return import(&name, &conf::read_text(path, &said)?, way, Source::Alone);
             };
             let mut conf = conf::read_doveconf(path, &said, &read.root)?;
             // Dovecot 2.3 leaves it out, whatever it is.
@@ -216,7 +219,7 @@ pub fn import_with(path: &Path, way: Way, doveconf: Doveconf<'_>) -> Result<Impo
             if let Some(set) = read.root.settings.get(hashing) {
                 conf.root.settings.insert(hashing.to_owned(), set.clone());
             }
-            import(&name, &conf, way, None)
+            import(&name, &conf, way, Source::Doveconf(&read))
         }
     }
 }
@@ -227,13 +230,24 @@ pub fn import_text(name: &str, text: &str) -> Result<Imported, ImportError> {
         name,
         &conf::read_text(Path::new(name), text)?,
         Way::Alone,
-        None,
+        Source::Alone,
     )
 }
 
 /// All that changes in Dovecot's configuration where its master starts Homing.
 const SERVICE: &str = "Homing takes the place of Dovecot's director, and every socket stays where it is:\n\
                        service director {\n  executable = /usr/bin/homing dovecot-service\n  vsz_limit = 0\n}";
+
+/// Where a configuration has come from.
+#[derive(Clone, Copy)]
+enum Source<'s> {
+    /// Nothing else is known of it.
+    Alone,
+    /// From files that doveconf refuses.
+    Refused(&'s DoveconfError),
+    /// From doveconf, for these files.
+    Doveconf(&'s Conf),
+}
 
 /// Collects what the parts of an import find.
 struct Import<'c> {
@@ -302,14 +316,17 @@ fn check(name: &str, root: &Section, way: Way) -> Result<(), ImportError> {
     is_there.then_some(()).ok_or_else(nothing)
 }
 
-fn import(
+/// Reads all that Homing has a use for. Returns the listeners too.
+fn translate<'c>(
     name: &str,
-    conf: &Conf,
+    conf: &'c Conf,
     way: Way,
-    refused: Option<&str>,
-) -> Result<Imported, ImportError> {
+) -> Result<(Import<'c>, Vec<Found>), ImportError> {
     let root = &conf.root;
     check(name, root, way)?;
+    root.mark_unread();
+    // It only says how the other settings are written.
+    root.setting(VERSION_24);
     let base_dir = root
         .get("base_dir")
         .unwrap_or("/run/dovecot")
@@ -322,10 +339,6 @@ fn import(
         settings: Vec::new(),
         notes: Vec::new(),
     };
-    if let Some(reason) = refused {
-        let text = format!("{name}: doveconf refuses it, so Homing has read it without: {reason}");
-        import.note(NoteKind::Notice, text);
-    }
     // Debian's files have an empty service director on every machine.
     let has_director = way != Way::Proxy || root.get("director_mail_servers").is_some();
     if has_director {
@@ -349,6 +362,32 @@ fn import(
         login::import(&mut import);
         listeners.extend(ports::import(&mut import));
         listeners.extend(routed::import(&mut import));
+    }
+    Ok((import, listeners))
+}
+
+/// The notes on the settings that [`translate`] has left of `conf`. They come from the files where those are known:
+/// doveconf omits default values, renames some settings, and adds others.
+fn unread_notes(name: &str, conf: &Conf, source: Source<'_>) -> Vec<Note> {
+    let of_conf = unread::notes(&conf.root);
+    match source {
+        Source::Doveconf(files) if translate(name, files, Way::Proxy).is_ok() => {
+            unread::notes(&files.root)
+        }
+        _ => of_conf,
+    }
+}
+
+fn import(name: &str, conf: &Conf, way: Way, source: Source<'_>) -> Result<Imported, ImportError> {
+    let (mut import, listeners) = translate(name, conf, way)?;
+    if let Source::Refused(reason) = source {
+        let kind = NoteKind::Notice;
+        let text = format!("{name}: doveconf refuses it, so Homing has read it without: {reason}");
+        import.notes.insert(0, Note { kind, text });
+    }
+    // In the other ways Dovecot's login processes go on, with their settings.
+    if way == Way::Proxy {
+        import.notes.extend(unread_notes(name, conf, source));
     }
     // Dovecot's director has no such file. The package's settings do.
     let state = write::string("/var/lib/homing/state");

@@ -31,7 +31,7 @@ pub(super) fn import(import: &mut Import<'_>) -> Vec<Found> {
 
 /// Whether a service runs such processes.
 pub(super) fn runs(service: &Section, process: &str) -> bool {
-    let program = service.get("executable").unwrap_or_default().split(' ');
+    let program = service.peek("executable").unwrap_or_default().split(' ');
     let program = program.map(|path| path.rsplit('/').next()).next();
     service.name == process || program.flatten() == Some(process)
 }
@@ -97,9 +97,10 @@ fn inet_listeners(
             n
         });
         for (key, value) in [("port", port.to_string()), ("ssl", ssl.to_owned())] {
-            let at = String::new();
             let settings = &mut all[n].settings;
-            settings.entry(key.to_owned()).or_insert(Set { value, at });
+            settings
+                .entry(key.to_owned())
+                .or_insert(Set::new(value, String::new()));
         }
     }
     all
