@@ -228,6 +228,12 @@ impl Driver for MemoryDriver {
         Ok(sock)
     }
 
+    /// Only a backend whose session has ended gets another owner, and it closes at once.
+    fn reassign(&mut self, sock: Sock, owner: u32) {
+        self.peer(sock).owner = owner;
+        self.events.push_back(Event::Ended(owner, None));
+    }
+
     fn read(&mut self, sock: Sock) {
         self.peer(sock).is_read = true;
         if self.unread.contains_key(&sock.0) {

@@ -9,7 +9,8 @@ use homing_wire::home::HomeFailure;
 use super::Refusal;
 use super::origin::Origin;
 use super::sasl::{Credentials, Mechanism};
-use super::text::{Ip, shown};
+use super::text::Ip;
+pub use super::text::shown;
 
 /// Bytes that a line usually has at most.
 const USUAL: usize = 256;

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use super::budget::Budget;
 use super::checks::Checks;
+use super::closing_backends::{ClosingBackends, ClosingContext, EndedConnection};
 use super::link::ThreadLink;
 use super::placement::Placement;
 use homing_core::Mono;
@@ -16,6 +17,7 @@ pub(super) struct ThreadResources {
     pub checks: Checks,
     pub budget: Budget,
     pub handshakes: HandshakeQueue,
+    pub closing: ClosingBackends,
     pub link: ThreadLink,
     /// False after an upgrade: the user table is out of date, and the new process looks after places.
     pub knows_homes: bool,
@@ -29,10 +31,23 @@ impl ThreadResources {
             checks: &mut self.checks,
             budget: &mut self.budget,
             handshakes: &mut self.handshakes,
+            closing: &mut self.closing,
             link: &self.link,
             knows_homes: self.knows_homes,
             now,
         }
+    }
+
+    /// The closing connections, and what they need of the thread.
+    pub fn closing_context(&mut self, now: Mono) -> (&mut ClosingBackends, ClosingContext<'_>) {
+        let context = ClosingContext {
+            io: &mut *self.io,
+            placement: &mut self.placement,
+            registry: &self.link.registry,
+            knows_homes: self.knows_homes,
+            now,
+        };
+        (&mut self.closing, context)
     }
 }
 
@@ -43,9 +58,24 @@ pub(super) struct SessionContext<'w> {
     pub checks: &'w mut Checks,
     pub budget: &'w mut Budget,
     pub handshakes: &'w mut HandshakeQueue,
+    pub closing: &'w mut ClosingBackends,
     pub link: &'w ThreadLink,
     pub knows_homes: bool,
     pub now: Mono,
+}
+
+impl SessionContext<'_> {
+    /// See [`ClosingBackends::close`].
+    pub fn close_backend(&mut self, ended: EndedConnection) {
+        let mut context = ClosingContext {
+            io: self.io,
+            placement: self.placement,
+            registry: &self.link.registry,
+            knows_homes: self.knows_homes,
+            now: self.now,
+        };
+        self.closing.close(ended, &mut context);
+    }
 }
 
 /// Connections whose TLS handshake waits for the CPU. Those that have begun come first: their work would be lost.

@@ -11,6 +11,7 @@ use homing_mail::log::{BackendFailureKind, Cause, Event};
 use homing_mail::routed::RoutedProtocol;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::closing_backends::write_reset_metrics;
 use super::login_times::LoginTimer;
 use super::registry::Registry;
 use homing_core::ip_text::ip_text;
@@ -291,6 +292,7 @@ impl Registry {
         self.counts.write_logins(out);
         self.counts.write_load(out);
         self.counts.write_backends(out);
+        write_reset_metrics(out);
         let known = self.counts.trust().into_keys().map(|ip| (ip, 0));
         let waiting: BTreeMap<_, _> = known.chain(self.backend_turns.waiting()).collect();
         let help =

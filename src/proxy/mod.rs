@@ -9,6 +9,7 @@
 //! | `proxy_headers` | load balancers, until they have named their client |
 //! | `password_check`, `checks` | who checks passwords if not the backend, and how they are asked |
 //! | `connection`, `context` | one client, its backend, and the relay between them; what they need of their thread |
+//! | `closing_backends` | connections to backends whose session has ended, until the backend closes them too |
 //! | [`counts`], `report` | what has become of logins; how the log and operators learn it |
 //! | `handover` | sessions and logins in an upgrade |
 //! | [`password_file`] | the passwords of doveadm and of health checks |
@@ -61,6 +62,7 @@ pub mod certificate_set;
 pub mod certificates;
 mod checks;
 mod client_authorities;
+mod closing_backends;
 mod common_offer;
 pub mod config;
 mod connection;

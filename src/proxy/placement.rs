@@ -118,6 +118,17 @@ impl Placement {
         Some(UserKey { tag, hash })
     }
 
+    /// The user of a session. `None`: the ring has not placed it.
+    pub fn user_of(&mut self, session: &SessionInfo) -> Option<UserKey> {
+        self.identity(session.tag.as_deref()?, session.hash)
+    }
+
+    /// Whether an operator or the health checks have marked a backend as down.
+    pub fn is_down(&mut self, backend: IpAddr) -> bool {
+        let mut backends = self.snapshot.load().backends.iter().flatten();
+        backends.any(|known| known.ip == backend && known.shown.down)
+    }
+
     /// A backend that was not chosen here.
     pub fn at(&self, address: SocketAddr) -> Destination {
         let starttls = self.secured.starttls(address);

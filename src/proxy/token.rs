@@ -20,6 +20,8 @@ pub(crate) enum Token {
     RoutedBackend(usize),
     /// The connection on which their users are looked up.
     Passdb,
+    /// A backend whose session has ended, and that has not closed yet.
+    ClosingBackend(usize),
 }
 
 impl From<Token> for u32 {
@@ -32,6 +34,7 @@ impl From<Token> for u32 {
             Token::RoutedClient(key) => (4, key),
             Token::RoutedBackend(key) => (5, key),
             Token::Passdb => (6, 0),
+            Token::ClosingBackend(key) => (7, key),
         };
         (key as u32) << KIND_BITS | kind
     }
@@ -47,17 +50,28 @@ impl From<u32> for Token {
             3 => Token::Auth(key),
             4 => Token::RoutedClient(key),
             5 => Token::RoutedBackend(key),
-            _ => Token::Passdb,
+            6 => Token::Passdb,
+            _ => Token::ClosingBackend(key),
         }
     }
 }
 
 #[test]
 fn a_token_comes_back_from_the_driver_as_it_went() {
-    use Token::{Auth, Backend, Balancer, Client, Passdb, RoutedBackend, RoutedClient};
+    use Token::{
+        Auth, Backend, Balancer, Client, ClosingBackend, Passdb, RoutedBackend, RoutedClient,
+    };
     for key in [0, 1, 500_000_000] {
-        let keyed =
-            [Client, Backend, Balancer, Auth, RoutedClient, RoutedBackend].map(|kind| kind(key));
+        let keyed = [
+            Client,
+            Backend,
+            Balancer,
+            Auth,
+            RoutedClient,
+            RoutedBackend,
+            ClosingBackend,
+        ]
+        .map(|kind| kind(key));
         for token in keyed.into_iter().chain([Passdb]) {
             assert_eq!(Token::from(u32::from(token)), token);
         }

@@ -22,7 +22,7 @@ use crate::rig::dovecot::{Dovecot, HOMING, Version, root_24};
 use crate::rig::{PATIENCE, Relay, Site, Supervised, wait_until};
 
 const NAME: &str = "mail.example.org";
-const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
+pub const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 const P521: &str = "ec -pkeyopt ec_paramgen_curve:P-521";
 
 /// Runs this machine's openssl in the site's directory.
@@ -38,7 +38,7 @@ fn openssl(site: &Site, words: &str) -> String {
 }
 
 /// Makes `file.crt` and `file.key`, self-signed and marked as an authority.
-fn self_signed(site: &Site, file: &str, key: &str) {
+pub fn self_signed(site: &Site, file: &str, key: &str) {
     let files = format!("-keyout {file}.key -out {file}.crt");
     openssl(
         site,

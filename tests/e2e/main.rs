@@ -42,6 +42,7 @@ mod mixed_backends;
 mod mixed_ring;
 mod names;
 mod nginx;
+mod orderly_close;
 mod placement;
 mod plain_client;
 mod postfix;

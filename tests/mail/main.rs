@@ -38,6 +38,7 @@ mod memory;
 mod migration;
 mod names;
 mod noon;
+mod orderly_close;
 mod planned_moves;
 mod protocols;
 mod proxies;

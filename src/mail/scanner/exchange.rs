@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Activity;
 use super::responses::{Response, ResponseScanner, hash_tag};
+use super::{Activity, Outstanding};
 use crate::Protocol;
 
 /// Any untagged line makes Thunderbird refresh its folder, and repeat a refresh that fails. BYE does not.
@@ -117,6 +117,17 @@ impl Exchange {
             (false, _) => Activity::Busy,
             (true, Pending::Quit) => Activity::Answered,
             (true, _) => Activity::Quiet,
+        }
+    }
+
+    pub fn outstanding(&self) -> Outstanding {
+        let is_incomplete = self.sending == Sending::Rest;
+        let is_idling = self.sending == Sending::Nothing && self.pending == Pending::Idle;
+        match self.open {
+            _ if !self.is_exact() => Outstanding::Unknown,
+            1 if is_idling && self.continuations == 0 => Outstanding::Idle,
+            open if open > u16::from(is_incomplete) => Outstanding::Response,
+            _ => Outstanding::Nothing,
         }
     }
 

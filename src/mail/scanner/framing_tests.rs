@@ -327,3 +327,28 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_backend_owes_responses_only_to_complete_commands() {
+    for (dialogue, expected) in [
+        ("a NOOP\r\n|a OK\r\n", Outstanding::Nothing),
+        ("a NOOP\r\n", Outstanding::Response),
+        ("a NO", Outstanding::Nothing),
+        ("a NOOP\r\nb", Outstanding::Response),
+        ("a APPEND x {5}\r\n|+ go\r\n|ab", Outstanding::Nothing),
+        ("a NOOP\r\nb APPEND x {5+}\r\nab", Outstanding::Response),
+        ("a IDLE\r\n", Outstanding::Response),
+        ("a IDLE\r\n|+ idling\r\n* 1 EXI", Outstanding::Idle),
+        ("a IDLE\r\n|+ idling\r\n|DO", Outstanding::Nothing),
+        ("a IDLE\r\n|+ idling\r\n|DONE\r\n", Outstanding::Response),
+        (
+            "a IDLE\r\n|+ idling\r\n|DONE\r\n|a OK\r\n",
+            Outstanding::Nothing,
+        ),
+        ("a IDLE\r\n|a BAD\r\n", Outstanding::Nothing),
+        ("a COMPRESS DEFLATE\r\n|a OK\r\n", Outstanding::Unknown),
+    ] {
+        let (scanner, _) = play(Imap, dialogue);
+        assert_eq!(scanner.outstanding(), expected, "{dialogue:?}");
+    }
+}

@@ -61,6 +61,22 @@ pub enum Activity {
     Unknown,
 }
 
+/// What the backend still owes a client that sends nothing more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outstanding {
+    /// No response. A command that the client has not completed never gets one.
+    Nothing,
+    /// The response to a complete command.
+    Response,
+    /// The response to IDLE, which comes after [`END_OF_IDLE`].
+    Idle,
+    /// The session cannot be followed, as under COMPRESS.
+    Unknown,
+}
+
+/// The line with which an IMAP client ends IDLE.
+pub const END_OF_IDLE: &[u8] = b"DONE\r\n";
+
 /// New commands wait, so that the open ones can finish.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Hold {
@@ -172,6 +188,14 @@ impl Scanner {
         match &self.framing {
             Framing::Commands(scanner) => scanner.exchange.wake_up_line(silence),
             Framing::Smtp(_) => None,
+        }
+    }
+
+    /// What the backend still owes. Submission has no mailbox open, so its replies do not count.
+    pub fn outstanding(&self) -> Outstanding {
+        match &self.framing {
+            Framing::Commands(scanner) => scanner.exchange.outstanding(),
+            Framing::Smtp(_) => Outstanding::Nothing,
         }
     }
 

@@ -427,6 +427,10 @@ impl Driver for EpollDriver {
         Ok(sock)
     }
 
+    fn reassign(&mut self, sock: Sock, owner: u32) {
+        self.slots[sock.at()].owner = owner;
+    }
+
     fn fd(&self, sock: Sock) -> BorrowedFd<'_> {
         self.slots[sock.at()].fd.as_fd()
     }

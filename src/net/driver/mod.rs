@@ -81,6 +81,21 @@ pub enum Event {
     Ended(u32, Option<io::Error>),
 }
 
+impl Event {
+    /// The owner of the socket that it is about. `None`: it is about no socket.
+    pub fn owner(&self) -> Option<u32> {
+        match *self {
+            Event::Connected(owner)
+            | Event::Received(owner)
+            | Event::Readable(owner)
+            | Event::Sent(owner)
+            | Event::WriteClosed(owner)
+            | Event::Ended(owner, _) => Some(owner),
+            Event::Woken | Event::Accepted(..) | Event::Refused(_) | Event::Unlistened(_) => None,
+        }
+    }
+}
+
 /// A socket that has left its driver, with the bytes that the driver still held for it.
 #[derive(Debug)]
 pub struct Detached {
@@ -136,6 +151,10 @@ pub trait Driver {
     /// # Errors
     /// It cannot be tried.
     fn dial(&mut self, fd: OwnedFd, to: SocketAddr, until: Mono, owner: u32) -> io::Result<Sock>;
+
+    /// Reports all further events of a connected socket to `owner`. A wait for a splice no longer depends on the other
+    /// socket, and may end with [`Event::Readable`].
+    fn reassign(&mut self, sock: Sock, owner: u32);
 
     /// The descriptor, for its options.
     fn fd(&self, sock: Sock) -> BorrowedFd<'_>;

@@ -144,6 +144,13 @@ impl Driver for WindowedDriver {
         Ok(sock)
     }
 
+    fn reassign(&mut self, sock: Sock, owner: u32) {
+        if let Some(window) = self.windows.get_mut(&sock) {
+            window.owner = owner;
+        }
+        self.inner.reassign(sock, owner);
+    }
+
     fn pass(&mut self, to: Sock) {
         let count = self.inner.received().len();
         if self.reserve(to, count) {

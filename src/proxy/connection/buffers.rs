@@ -244,7 +244,7 @@ impl Conn {
         };
         let age = age(&mut self.client, backend.sock).max(age(backend, self.client.sock));
         if age >= clock::nanos(PARTIAL_RECORD_LIMIT) {
-            self.abort(
+            self.end_and_wake(
                 "Disconnected by proxy: Timeout within a TLS record",
                 context,
             );

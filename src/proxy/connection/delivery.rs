@@ -8,6 +8,7 @@ use homing_net::tcp;
 use super::closing::untaken;
 use super::{Conn, SessionContext, Stage};
 use crate::backend_link::{SEND_LIMIT, keep_alive, probe_window};
+use crate::closing_backends::ResetReason;
 
 /// From this age on the kernel looks whether a session's backend is still there. Short sessions are spared the calls.
 pub(super) const LASTING: u64 = 10 * Mono::SECOND;
@@ -88,6 +89,7 @@ impl Conn {
         } else if silence >= SILENCE_LIMIT {
             self.abort(
                 "Disconnected by proxy: Connection to the backend timed out",
+                ResetReason::Timeout,
                 context,
             );
         } else if silence >= Duration::from_secs(LOOK_EVERY.into()) / 2 {

@@ -2,15 +2,18 @@
 
 use std::fmt::Display;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::Mono;
 use homing_mail::Secret;
 use homing_mail::log::BackendFailureKind;
+use homing_mail::scanner::{Activity, Outstanding};
 use homing_net::{Stream, tcp};
 
 use super::closing::{Closing, LINGER_TIMEOUT, untaken};
 use super::{Conn, FENCED, GONE, SessionContext, Side, Stage, checked, since};
+use crate::closing_backends::{EndedConnection, ResetReason, reset};
 use crate::unreachable::is_silence;
 
 const BY_CLIENT: &str = "Disconnected by client";
@@ -71,17 +74,34 @@ impl Conn {
                 self.backend_lost(why, BackendFailureKind::Connection, context);
             }
             (Stage::Relay(_), Side::Client) => self.pass_half_close(context),
-            (Stage::Relay(_), _) if self.has_finished => self.end(BY_CLIENT, context),
-            (Stage::Relay(_), _) => self.end_and_wake("Disconnected by server", context),
+            (Stage::Relay(_), Side::Backend) => self.backend_ended(error.is_some(), context),
             (Stage::Closing(_), Side::Client) if !may_read => self.stage = Stage::Over,
             (Stage::Closing(_) | Stage::Over, _) => {}
         }
         self.drive(context);
     }
 
+    /// The backend of a session has closed, or its connection has failed. After a failure of TLS it is still open.
+    fn backend_ended(&mut self, has_failed: bool, context: &mut SessionContext<'_>) {
+        let how = match self.has_finished {
+            true => BY_CLIENT,
+            false => "Disconnected by server",
+        };
+        self.log_end(how, None::<&str>, context.now);
+        self.wake_client(context);
+        let is_open =
+            |backend: &Stream| has_failed && !tcp::has_closed(context.io.fd(backend.sock));
+        if !self.backend.as_deref().is_some_and(is_open) {
+            self.hang_up(context.io);
+        }
+        self.finish(context);
+    }
+
     /// If the client of a session has finished, its backend still gets all commands, and may answer them. Once the
     /// backend has acknowledged all, the session ends if the client is gone, or if no byte moves for long. Until then it
     /// stays a session, so that a move can abort it. [`Conn::watch_delivery`] ends it if the backend is dead.
+    ///
+    /// With TLS a backend sees the half-close only after it has answered, since Dovecot would end the session abruptly.
     ///
     /// Held commands whose time has come go first.
     pub(super) fn pass_half_close(&mut self, context: &mut SessionContext<'_>) {
@@ -93,9 +113,16 @@ impl Conn {
         };
         let is_gone = self.is_gone || context.io.is_write_closed(self.client.sock);
         let is_delivered = || untaken(backend, context.io) == 0;
-        if relay.client_flow == ClientFlow::Unused || is_gone && is_delivered() {
+        let outstanding = match backend.has_tls() {
+            true => relay.scanner.outstanding(),
+            false => Outstanding::Nothing,
+        };
+        if relay.client_flow == ClientFlow::Unused
+            || outstanding == Outstanding::Idle
+            || is_gone && is_delivered()
+        {
             self.end(BY_CLIENT, context);
-        } else if relay.client_flow == ClientFlow::Open {
+        } else if relay.client_flow == ClientFlow::Open && outstanding != Outstanding::Response {
             relay.client_flow = ClientFlow::Finishing;
             if !is_cut(&self.client) {
                 backend.finish(context.io);
@@ -127,7 +154,6 @@ impl Conn {
     }
 
     fn kick_for(&mut self, cause: Option<impl Display>, context: &mut SessionContext<'_>) {
-        self.reset_backend(context);
         self.log_end(KICKED, cause, context.now);
         self.wake_client(context);
         self.finish(context);
@@ -139,7 +165,7 @@ impl Conn {
             && let Some(key) = relay.key
             && context.placement.has_left(key, relay.entered.backend())
         {
-            return self.abort(MOVED_IN_STALL, context);
+            return self.end_superseded(MOVED_IN_STALL, context);
         }
         self.kick(context);
     }
@@ -171,6 +197,7 @@ impl Conn {
         match &mut self.stage {
             Stage::Relay(_) => self.abort(
                 "Disconnected by proxy: Fenced, no majority grants the lease",
+                ResetReason::Lease,
                 context,
             ),
             Stage::Login(login) => {
@@ -191,16 +218,27 @@ impl Conn {
         }
     }
 
-    /// Ends a relay by resetting the backend's side. Nothing reaches the backend once the session has left the registry.
-    pub(super) fn abort(&mut self, how: &str, context: &mut SessionContext<'_>) {
-        self.reset_backend(context);
-        self.end_and_wake(how, context);
+    /// Ends a relay by resetting the backend's side, where an orderly close is forbidden or hopeless.
+    pub(super) fn abort(
+        &mut self,
+        how: &str,
+        reason: ResetReason,
+        context: &mut SessionContext<'_>,
+    ) {
+        self.log_end(how, None::<&str>, context.now);
+        if let Some(backend) = &self.backend {
+            reset(context.io.fd(backend.sock), reason);
+        }
+        self.hang_up(context.io);
+        self.wake_client(context);
+        self.finish(context);
     }
 
-    fn reset_backend(&self, context: &mut SessionContext<'_>) {
-        if let Some(backend) = &self.backend {
-            tcp::abort(context.io.fd(backend.sock));
-        }
+    /// Ends a relay whose user may be logged in at another backend already. No further command reaches this one.
+    pub(super) fn end_superseded(&mut self, how: &str, context: &mut SessionContext<'_>) {
+        self.log_end(how, None::<&str>, context.now);
+        self.wake_client(context);
+        self.close_both_sides(true, context);
     }
 
     /// The process ends.
@@ -224,7 +262,7 @@ impl Conn {
     }
 
     /// The same for a client that should come back.
-    fn end_and_wake(&mut self, how: &str, context: &mut SessionContext<'_>) {
+    pub(super) fn end_and_wake(&mut self, how: &str, context: &mut SessionContext<'_>) {
         self.log_end(how, None::<&str>, context.now);
         self.wake_client(context);
         self.finish(context);
@@ -262,13 +300,49 @@ impl Conn {
         }
     }
 
+    /// Ends a login or a session. The client still gets what was sent to it.
     pub(super) fn finish(&mut self, context: &mut SessionContext<'_>) {
+        self.close_both_sides(false, context);
+    }
+
+    fn close_both_sides(&mut self, is_superseded: bool, context: &mut SessionContext<'_>) {
         self.withdraw(context);
-        self.hang_up(context.io);
+        if self.is_login() {
+            self.hang_up(context.io);
+        }
         if !self.is_truncated {
             self.client.finish(context.io);
         }
-        let was_session = matches!(self.stage, Stage::Relay(_));
-        self.stage = Stage::Closing(Box::new(Closing::new(was_session, context.now)));
+        let closing = Box::new(Closing::new(self.is_relay(), context.now));
+        self.leave_stage(Stage::Closing(closing), is_superseded, context);
+    }
+
+    /// Goes on to the `next` stage. A session's backend is closed in order, and the session stays registered until then.
+    pub(super) fn leave_stage(
+        &mut self,
+        next: Stage,
+        is_superseded: bool,
+        context: &mut SessionContext<'_>,
+    ) {
+        let Stage::Relay(relay) = std::mem::replace(&mut self.stage, next) else {
+            return;
+        };
+        let Some(backend) = self.backend.take() else {
+            return;
+        };
+        let is_open = matches!(relay.client_flow, ClientFlow::Unused | ClientFlow::Open);
+        let is_client_cut = self.has_finished && is_cut(&self.client);
+        let mut scanner = relay.scanner;
+        // Held commands are dropped. A graceful command need not wait for this session.
+        drop(Secret::new(scanner.release()));
+        relay.entered.set_activity(Activity::Quiet);
+        context.close_backend(EndedConnection {
+            stream: backend.into_stream(),
+            backend: relay.entered.live().about.address(),
+            sessions: vec![Arc::new(relay.entered)],
+            scanner: is_open.then_some(scanner),
+            sends_close_notify: is_open && !is_client_cut,
+            is_superseded,
+        });
     }
 }

@@ -278,8 +278,8 @@ impl Conn {
         context.io.close(self.client.sock);
     }
 
-    /// Closes the backend's side. What it has not acknowledged is dropped: the kernel would retransmit that for minutes,
-    /// and the user may have another backend by then.
+    /// Closes the backend's side of a login, or of a session whose backend has closed or is reset. What it has not
+    /// acknowledged is dropped: the kernel would retransmit that for minutes, and the user may have another backend by then.
     fn hang_up(&mut self, io: &mut dyn Driver) {
         if let Some(backend) = self.backend.take() {
             if untaken(&backend, io) > 0 {

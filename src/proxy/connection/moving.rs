@@ -89,6 +89,17 @@ impl Conn {
         }
     }
 
+    /// Ends a session that has lost a connection on its way out. A backend that is still there is closed in order.
+    fn close_detached_backend(mut self, detached: Detached, context: &mut SessionContext<'_>) {
+        let token = Token::Backend(self.key());
+        if let Some(backend) = self.backend.as_mut().filter(|_| !detached.is_broken)
+            && let Ok(sock) = context.io.attach(detached, token.into(), true)
+        {
+            backend.sock = sock;
+            self.leave_stage(Stage::Over, false, context);
+        }
+    }
+
     /// Goes on with a session of the process before this one, under `key`. Its place is still to be checked.
     pub fn arrive(
         parcel: Parcel,
@@ -110,10 +121,7 @@ impl Conn {
         let backend = backend.inspect_err(|_| context.io.close(client.sock))?;
         let about = &entered.live().about;
         let relay = Relay {
-            key: about
-                .tag
-                .as_ref()
-                .and_then(|tag| context.placement.identity(tag, about.hash)),
+            key: context.placement.user_of(about),
             typed: moved.typed.map(|name| Box::new(name.into())),
             mechanism: mechanism(moved.mechanism),
             local: moved.local,
@@ -189,17 +197,15 @@ impl Departing {
     }
 
     /// After [`Departing::detach`]. `None`: a connection has failed meanwhile, and the session is over.
-    pub fn pack(self) -> Option<Parcel> {
+    pub fn pack(self, context: &mut SessionContext<'_>) -> Option<Parcel> {
         let (conn, [Some(client), Some(backend)]) = (self.conn, self.ends) else {
             return None;
         };
         if client.is_broken || backend.is_broken {
             let side = if client.is_broken { "client" } else { "server" };
-            conn.log_end(
-                &format!("Disconnected by {side}"),
-                None::<&str>,
-                homing_net::clock::mono(),
-            );
+            let how = format!("Disconnected by {side}");
+            conn.log_end(&how, None::<&str>, context.now);
+            conn.close_detached_backend(backend, context);
             return None;
         }
         let width = conn.buffers.width();

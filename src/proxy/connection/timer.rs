@@ -159,7 +159,7 @@ impl Conn {
             match relay.find_place(context) {
                 PlaceCheck::Here => {}
                 PlaceCheck::Undecided => relay.place = PlaceState::Open,
-                PlaceCheck::Elsewhere => self.abort(MOVED_IN_STALL, context),
+                PlaceCheck::Elsewhere => self.end_superseded(MOVED_IN_STALL, context),
             }
         }
     }
@@ -173,7 +173,7 @@ impl Conn {
         let is_renamed = context.placement.is_renamed(about, &mut relay.names_seen);
         if is_renamed {
             let why = "Disconnected by proxy: Its mailbox has another name since a reload";
-            self.abort(why, context);
+            self.end_superseded(why, context);
         }
         is_renamed
     }

@@ -271,8 +271,7 @@ impl Client {
             Action::StartTls(Peer::Upstream(id), behind) => self.start_link_tls(id, &behind, env),
             Action::Finish(Peer::Upstream(id)) => self.with_link(id, |it| it.finish(env.io)),
             Action::Part(id) => self.part(id, env),
-            Action::Close(Peer::Upstream(id)) => self.close_link(id, false, env),
-            Action::Abort(id) => self.close_link(id, true, env),
+            Action::Close(Peer::Upstream(id)) | Action::Abort(id) => self.close_link(id, env),
             Action::Dial(id, hold) => self.dial(id, hold, env),
             Action::DialBackend(id, target) => self.dial_backend(id, Ok(target), env),
             Action::ListBackends => self.list_backends(env),
@@ -309,7 +308,7 @@ impl Client {
         self.carry_out(env);
         self.close(env);
         for id in Vec::from_iter(self.links.keys().copied()) {
-            self.close_link(id, false, env);
+            self.close_link(id, env);
         }
     }
 

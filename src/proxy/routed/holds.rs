@@ -87,6 +87,12 @@ impl Hold {
         self.held().map(|it| &it.target)
     }
 
+    /// Its session, if that is at this backend.
+    pub fn session_at(&self, backend: SocketAddr) -> Option<Arc<SessionGuard>> {
+        let held = self.held().filter(|held| held.target.address == backend)?;
+        Some(Arc::clone(&held.session))
+    }
+
     pub fn next_due(&self, now: Mono) -> Option<Mono> {
         match &self.state {
             State::Waiting(_) => Some(now.after(1)),
@@ -465,7 +471,7 @@ impl Client {
         }
     }
 
-    /// Resets the client's connections to a backend, and only then ends its sessions there.
+    /// Closes the client's connections to a backend. Its sessions there end when the backend has closed them too.
     fn revoke(&mut self, backend: IpAddr, why: &'static str, env: &mut Env<'_>) {
         let failures = self.abort_links(backend, why, env);
         let mut revoked = Vec::new();

@@ -19,6 +19,7 @@ use super::Env;
 use super::client::Client;
 use super::counts::BackendSlot;
 use crate::backend_link::keep_alive;
+use crate::closing_backends::EndedConnection;
 use crate::connection::{CONNECT_TIMEOUT, FENCED, backend_tls, untaken};
 use crate::token::Token;
 use crate::unreachable::is_silence;
@@ -272,7 +273,7 @@ impl Client {
             return;
         };
         match event {
-            driver::Event::Ended(..) if link.is_parting() => self.close_link(id, false, env),
+            driver::Event::Ended(..) if link.is_parting() => self.drop_link(id, env),
             _ if link.is_parting() => {}
             driver::Event::Connected(_) => self.link_connected(id, env),
             driver::Event::Received(_) => self.link_received(id, None, env),
@@ -359,7 +360,7 @@ impl Client {
             true => UpstreamFailure::Lost(why),
             false => UpstreamFailure::Connect(why),
         };
-        self.close_link(id, true, env);
+        self.drop_link(id, env);
         self.tell(Event::Failed(id, failure), env);
     }
 
@@ -379,19 +380,47 @@ impl Client {
         }
     }
 
-    /// What the backend has not acknowledged is dropped in any case: its user may have another backend soon.
-    pub fn close_link(&mut self, id: UpstreamId, resets: bool, env: &mut Env<'_>) {
-        let Some(link) = self.links.remove(&id) else {
+    /// Closes a connection in order. The sessions at its backend stay registered until the backend has closed it too.
+    /// What the driver has not been given yet is dropped.
+    pub fn close_link(&mut self, id: UpstreamId, env: &mut Env<'_>) {
+        let is_open = |link: &Link| link.upstream.is_connected() && !link.has_finished;
+        if !self.links.get(&id).is_some_and(is_open) {
+            return self.drop_link(id, env);
+        }
+        let Some(link) = self.take_link(id, env) else {
             return;
         };
-        if resets || !link.out.is_empty() || untaken(&link.upstream, env.io) > 0 {
-            tcp::abort(env.io.fd(link.sock()));
-        }
-        env.io.close(link.sock());
-        env.common.links.remove(link.token);
+        let backend = link.address();
+        let holds = self.holds.values();
+        let sessions = holds.filter_map(|hold| hold.session_at(backend)).collect();
+        env.close_backend(EndedConnection {
+            stream: link.upstream.into_stream(),
+            backend,
+            sessions,
+            scanner: None,
+            sends_close_notify: true,
+            is_superseded: false,
+        });
     }
 
-    /// Resets all connections to a backend. Returns what the dialogue is to learn of that.
+    /// Closes a connection that has failed, or that the backend has had its time to close. What the backend has not
+    /// acknowledged is dropped: its user may have another backend soon.
+    fn drop_link(&mut self, id: UpstreamId, env: &mut Env<'_>) {
+        if let Some(link) = self.take_link(id, env) {
+            if untaken(&link.upstream, env.io) > 0 {
+                tcp::abort(env.io.fd(link.sock()));
+            }
+            env.io.close(link.sock());
+        }
+    }
+
+    fn take_link(&mut self, id: UpstreamId, env: &mut Env<'_>) -> Option<Link> {
+        let link = self.links.remove(&id)?;
+        env.common.links.remove(link.token);
+        Some(link)
+    }
+
+    /// Closes all connections to a backend. Returns what the dialogue is to learn of that.
     pub fn abort_links(
         &mut self,
         backend: IpAddr,
@@ -404,7 +433,7 @@ impl Client {
             .filter(|(_, it)| it.address().ip() == backend);
         let mut events = Vec::new();
         for (id, is_parting) in Vec::from_iter(meant.map(|(id, it)| (*id, it.is_parting()))) {
-            self.close_link(id, true, env);
+            self.close_link(id, env);
             events
                 .extend((!is_parting).then_some(Event::Failed(id, UpstreamFailure::Aborted(why))));
         }
@@ -420,7 +449,7 @@ impl Client {
             .iter()
             .filter(|(_, it)| it.parts_by.is_some_and(|at| at <= env.now));
         for id in Vec::from_iter(late.map(|(id, _)| *id)) {
-            self.close_link(id, false, env);
+            self.drop_link(id, env);
         }
     }
 }

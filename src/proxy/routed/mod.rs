@@ -36,6 +36,7 @@ use slab::Slab;
 
 use crate::balance::Balance;
 use crate::budget::Budget;
+use crate::closing_backends::{ClosingBackends, ClosingContext, EndedConnection};
 use crate::context::ThreadResources;
 use crate::link::ThreadLink;
 use crate::origin::Peer;
@@ -72,10 +73,25 @@ struct Env<'a> {
     io: &'a mut dyn Driver,
     placement: &'a mut Placement,
     budget: &'a mut Budget,
+    closing: &'a mut ClosingBackends,
     link: &'a ThreadLink,
     knows_homes: bool,
     common: &'a mut Common,
     now: Mono,
+}
+
+impl Env<'_> {
+    /// See [`ClosingBackends::close`].
+    fn close_backend(&mut self, ended: EndedConnection) {
+        let mut context = ClosingContext {
+            io: self.io,
+            placement: self.placement,
+            registry: &self.link.registry,
+            knows_homes: self.knows_homes,
+            now: self.now,
+        };
+        self.closing.close(ended, &mut context);
+    }
 }
 
 /// The routed clients of one thread.
@@ -267,6 +283,7 @@ impl RoutedClients {
             io: &mut *thread.io,
             placement: &mut thread.placement,
             budget: &mut thread.budget,
+            closing: &mut thread.closing,
             link: &thread.link,
             knows_homes: thread.knows_homes,
             common: &mut self.common,

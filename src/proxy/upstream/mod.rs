@@ -96,7 +96,7 @@ impl Upstream {
         Upstream { stream, phase }
     }
 
-    /// For [`Upstream::resumed`] in another process.
+    /// For [`Upstream::resumed`] in another process, or for its close.
     pub(crate) fn into_stream(self) -> Stream {
         self.stream
     }

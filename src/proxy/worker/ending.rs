@@ -164,7 +164,7 @@ impl Worker {
         self.pausing = (!self.listeners.is_empty()).then_some(pausing);
     }
 
-    fn unlisten_all(&mut self) {
+    pub(super) fn unlisten_all(&mut self) {
         for &number in self.listeners.keys() {
             self.thread.io.unlisten(number);
         }

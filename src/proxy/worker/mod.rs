@@ -3,12 +3,14 @@
 //! | module | what it does |
 //! |---|---|
 //! | `admission` | new clients, their slots and their TLS handshakes |
+//! | `closing` | connections to backends whose session has ended |
 //! | `ending` | kicks, `homing leave`, the end of the process |
 //! | `moving` | sessions that go to the next process, or come from the last |
 //! | `permit` | pauses and fencing |
 //! | `sweep` | sessions that are not where their user lives |
 
 mod admission;
+mod closing;
 mod ending;
 mod moving;
 mod permit;
@@ -30,6 +32,7 @@ use super::accept_pause::AcceptPause;
 use super::balance::Balance;
 use super::budget::Budget;
 use super::checks::Checks;
+use super::closing_backends::ClosingBackends;
 use super::connection::{Conn, Side, since};
 use super::context::{HandshakeQueue, SessionContext, ThreadResources};
 use super::counts::ThreadLoad;
@@ -131,6 +134,7 @@ impl Worker {
                 checks: Checks::default(),
                 budget: Budget::new(balance.limit().is_strict),
                 handshakes: HandshakeQueue::default(),
+                closing: ClosingBackends::new(now),
                 link,
                 knows_homes: true,
             },
@@ -180,12 +184,14 @@ impl Worker {
             // io_uring sends their last answers only now.
             let _ = self.thread.io.wait(Duration::ZERO);
         }
+        self.unlisten_all();
         self.dismiss_newcomers();
         let context = &mut self.thread.context(clock::mono());
         for mut conn in self.conns.drain() {
             conn.end_of_service(context);
             conn.close(context);
         }
+        self.await_last_backends();
     }
 
     fn turn(&mut self) -> io::Result<()> {
@@ -203,6 +209,7 @@ impl Worker {
                 .any(Retiring::is_under_way)
             || self.timers.is_due(start)
             || self.routed.has_work(start)
+            || self.thread.closing.has_work(start)
             || self.next_queue().is_some();
         let longest = match self.connections() == 0 && self.arrivals.is_empty() {
             _ if has_work || self.left => 0,
@@ -256,9 +263,10 @@ impl Worker {
         Ok((now, had_events))
     }
 
-    /// With the clients that wait for their greeting.
+    /// With the clients that wait for their greeting. Two closing backends have as many descriptors as one client.
     fn connections(&self) -> usize {
-        self.conns.len() + self.newcomers.len() + self.routed.connections()
+        let closing = self.thread.closing.len().div_ceil(2);
+        self.conns.len() + self.newcomers.len() + self.routed.connections() + closing
     }
 
     fn count(&self) {
@@ -301,6 +309,10 @@ impl Worker {
             token @ (Token::RoutedClient(_) | Token::RoutedBackend(_) | Token::Passdb) => {
                 return self.routed.happened(token, event, &mut self.thread, now);
             }
+            Token::ClosingBackend(key) => {
+                let (closing, mut context) = self.thread.closing_context(now);
+                return closing.happened(key, event, &mut context);
+            }
             Token::Auth(key) => return self.thread.checks.happened(key, event, io, now),
             Token::Balancer(key) => {
                 if let Some(known) = self.arrivals.readable(key, io) {
@@ -326,6 +338,7 @@ impl Worker {
         while self.kick_next(Conn::kick, now)
             | self.expire_next(now)
             | self.routed_chore(now)
+            | self.closing_chore(now)
             | self.check_next(now)
             | self.retire_next(now)
             | self.empty_next(now)

@@ -4,10 +4,10 @@ use std::ops::Range;
 use std::os::fd::AsFd;
 
 use homing_core::Mono;
-use homing_net::tcp;
 use homing_net::wiping_allocator::make_slot;
 
 use super::Worker;
+use crate::closing_backends::{ResetReason, reset};
 use crate::connection::{Conn, Departing};
 use crate::handover::{Outgoing, PORTION, Parcel, Portion, crash_point};
 use crate::link::{KickCommand, ThreadCommand};
@@ -88,7 +88,8 @@ impl Worker {
         if detaching.fold(false, |any, it| !it.detach(context.io) | any) {
             return;
         }
-        let parcels = Vec::from_iter(departures.detaching.drain(..).filter_map(Departing::pack));
+        let detached = departures.detaching.drain(..);
+        let parcels = Vec::from_iter(detached.filter_map(|session| session.pack(context)));
         if !parcels.is_empty() {
             crash_point("packed");
             departures.is_waiting = true;
@@ -112,7 +113,7 @@ impl Worker {
                     sockets: [_, backend],
                     ..
                 } = &parcel;
-                tcp::abort(backend.as_fd());
+                reset(backend.as_fd(), ResetReason::Lease);
                 continue;
             }
             make_slot(&mut self.conns);

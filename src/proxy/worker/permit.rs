@@ -32,6 +32,8 @@ impl Worker {
         if !std::mem::replace(&mut self.is_fenced, is_fenced) && is_fenced {
             self.for_each(clock::mono(), |_| true, Conn::fence);
             self.routed.fence(&mut self.thread, clock::mono());
+            let (closing, mut context) = self.thread.closing_context(clock::mono());
+            closing.fence(&mut context);
         }
     }
 
@@ -63,5 +65,7 @@ impl Worker {
                 }
             });
         }
+        let (closing, mut context) = self.thread.closing_context(clock::mono());
+        closing.after_stall(&mut context);
     }
 }

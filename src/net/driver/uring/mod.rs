@@ -396,6 +396,14 @@ impl Driver for UringDriver {
         Ok(sock)
     }
 
+    fn reassign(&mut self, sock: Sock, owner: u32) {
+        let slot = &mut self.slots[sock.at()];
+        slot.owner = owner;
+        if slot.is_polled {
+            self.cancel(CancelBuilder::user_data(Operation::Receive.on(sock.0)));
+        }
+    }
+
     fn fd(&self, sock: Sock) -> BorrowedFd<'_> {
         self.slots[sock.at()].fd.as_fd()
     }
