@@ -189,6 +189,13 @@ groups:
         annotations:
           summary: "Backend {{ $labels.backend }} fails, and stays in service"
           description: "Too few others of its tag would be left, or too few directors agree: homing health has the reason."
+      - alert: HomingFenceCommandFails
+        expr: max by (backend, tag) (homing_backend_fence_failed) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Backend {{ $labels.backend }} has failed, and the fence command does not succeed"
+          description: "Its users fail temporarily. homing health has the reason. Stop the backend by hand, then run homing health overrule {{ $labels.backend }}."
       - alert: HomingBackendSeenDifferently
         expr: max by (backend, tag, check) (homing_backend_check_up) > min by (backend, tag, check) (homing_backend_check_up)
         for: 10m

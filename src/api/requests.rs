@@ -103,6 +103,8 @@ requests! {
         "The tag that this director's user_map gives a user, and whether the user is suspended.";
     Failback -> Completed: Post "/api/v1/tags/{tag}/failback",
         "Gives a tag that has failed over back to its primaries. Their copy of the mail must be current.";
+    OverruleFence -> Completed: Post "/api/v1/backends/{address}/overrule",
+        "Lets health move the users of a failed backend without the fence command. The backend must be unable to write.";
     RingSessions -> RingReport: Get "/api/v1/ring/sessions" ? [USER, BACKEND, LIMIT_EACH],
         "Sessions of mail clients at all proxies of the ring. Names the directors that have not answered within 3 s.";
     RingWhy -> RingReport: Get "/api/v1/ring/why" ? [USER],
@@ -260,6 +262,14 @@ pub struct UserMapStatus {
 pub struct Failback {
     /// The tag that has failed over.
     pub tag: String,
+}
+
+/// Counts a failed backend as fenced, for its present failure only.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct OverruleFence {
+    /// The backend that waits for `health_fence_command`.
+    pub address: IpAddr,
 }
 
 /// The reply to a change that has nothing more to report.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
 
-use homing_daemon::start::faults::{flush_program, unprivileged_user};
+use homing_daemon::start::faults::{programs, unprivileged_user};
 use homing_proxy::certificate_files::{self, Content};
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
@@ -303,12 +303,12 @@ fn trusted_files(config: &Config, pairs: &[Content]) -> BTreeSet<PathBuf> {
         config.http_tls_cert.clone(),
         config.username_alias_file.clone(),
         config.state_path.clone(),
-        flush_program(config).map(|(_, program)| program.to_owned()),
         map,
     ];
     let others = single.into_iter().chain(backends).chain(checks).flatten();
     let certificates = pairs.iter().map(|it| it.pair.cert.clone());
-    certificates.chain(others).collect()
+    let programs = programs(config).map(|(_, program)| program.to_owned());
+    certificates.chain(others).chain(programs).collect()
 }
 
 /// Unix sockets of Homing, and of the services that it asks. Their own modes say who may connect, not who serves.

@@ -6,6 +6,7 @@
 //! | [`ring_io`], [`director_tls`], [`ring_history`] | the ring thread, and what it did |
 //! | [`health`], [`host_names`], [`messages`] | backends are checked, and their names looked up |
 //! | [`sessions`], [`privileges`] | sessions at Dovecot's login processes; the user that ends them |
+//! | `program` | runs an operator's program: a flush script, or the fence command |
 //! | [`user_map`] | the homes of users, from a file or a socketmap |
 //! | [`state`] | backends and users for the next start |
 //! | [`executor`], [`listener`], [`pause`] | how a thread is pinned, gets its listeners, and pauses for an upgrade |
@@ -20,6 +21,7 @@ pub mod lookup_service;
 pub mod messages;
 pub mod pause;
 pub mod privileges;
+mod program;
 pub mod ring_history;
 pub mod ring_io;
 mod serving_core;

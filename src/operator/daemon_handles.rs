@@ -6,7 +6,7 @@ use std::time::Duration;
 use crossbeam::channel::bounded;
 
 use homing_core::availability::{
-    Availability, Facts, HomesFacts, Ring, Tag, UnreachableBackend, judge,
+    Availability, Facts, FenceCommandFacts, HomesFacts, Ring, Tag, UnreachableBackend, judge,
 };
 use homing_core::ring::Now;
 use homing_director::messages::health::HealthHandle;
@@ -70,11 +70,13 @@ impl DaemonHandles {
             }
         }
         let (certificates, crls) = (self.mail.certificates.load(), self.mail.crls.load());
+        let without_fence_command = self.health.directors_without_fence_command();
         let facts = Facts {
             has_left: self.mail.presence.is_open() == Some(false),
             serves_lookups: self.cores.connections() > 0,
             map_refusal: self.user_map.status().refusal,
             standbys: homing_core::availability::of_standbys(&snapshot, view.as_ref()),
+            fence_command: FenceCommandFacts::of(&checks, without_fence_command),
             no_quorum: self.health.no_quorum(),
             unreachable: timed_out.into_iter().map(unreachable).collect(),
             certificates: Vec::from_iter(&certificates.warnings | &crls.warnings),

@@ -367,6 +367,13 @@ declare_settings! {
     /// health.
     health_act: bool = "yes", Live;
 
+    /// Program that stops a failed backend from writing, for example by switching it off. Its argument is the backend's
+    /// address. It must succeed before health moves the backend's users. See docs/health.md.
+    health_fence_command: Option<PathBuf> = "", Live;
+
+    /// health_fence_command is killed after this time, and counts as failed.
+    health_fence_timeout: Duration = "1 min", Live, range(1, 600);
+
     /// Dovecot's run directory.
     base_dir: PathBuf = "/run/dovecot", Restart, kind(Kind::AbsolutePath);
 

@@ -158,6 +158,7 @@ fn of_two_tags_the_last_one_counts_where_nobody_is_left_without_backend() {
 fn what_will_not_work_is_an_error_of_the_settings() {
     let site = Site::new()
         .set("director_flush_command", "\"/nowhere/flush\"")
+        .set("health_fence_command", "\"/usr/bin\"")
         .set("state_path", "\"/proc/version/state\"");
     let secret = site.path("password");
     let health = format!(
@@ -169,6 +170,7 @@ fn what_will_not_work_is_an_error_of_the_settings() {
     assert_eq!(status, 78);
     for key in [
         "director_flush_command: ",
+        "health_fence_command: /usr/bin cannot be run",
         "state_path: ",
         "health_check imap-143: ",
     ] {

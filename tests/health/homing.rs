@@ -9,6 +9,7 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use crate::e2e::clock::wait_for;
 use crate::e2e::dovecot::HOMING;
 use crate::e2e::process::{self, Proc};
 use crate::e2e::{PATIENCE, Site, admin, wait_until};
@@ -109,6 +110,22 @@ impl Homing {
 
     pub fn kill(&mut self) {
         drop(self.process.take());
+    }
+
+    /// Another process takes over. Orphans must be ours ([`process::adopt_orphans`]).
+    pub fn upgrade(&mut self) {
+        self.signal(libc::SIGUSR2);
+        let heir = wait_for("a new process takes over", PATIENCE, || {
+            let log = self.log_text();
+            let (_, rest) = log.split_once("upgrade: process ")?;
+            rest.split_once(" has taken over")?.0.parse().ok()
+        });
+        self.process.as_mut().unwrap().taken_over_by(heir);
+    }
+
+    /// A file in its `base_dir`.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.dir.join(name)
     }
 
     pub fn signal(&self, number: i32) {

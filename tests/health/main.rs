@@ -16,6 +16,7 @@
 
 mod backends;
 mod checks;
+mod fence;
 mod homing;
 mod hung;
 mod links;

@@ -855,6 +855,19 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HomingBackendKept"}', value: 1}
+  - name: HomingFenceCommandFails
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'homing_backend_fence_failed{job="homing",instance="d1:8080",backend="10.0.0.1",tag=""}', values: '0x10 1x50'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 10m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HomingFenceCommandFails"}', value: 1}
   - name: HomingBackendSeenDifferently
     interval: 1m
     input_series:

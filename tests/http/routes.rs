@@ -151,6 +151,10 @@ fn every_answer_is_as_it_is_described() {
         if path == "/api/v1/tags/{tag}/failback" {
             continue;
         }
+        // It needs a fence command that fails: see `health.rs`.
+        if path == "/api/v1/backends/{address}/overrule" {
+            continue;
+        }
         let body = match (method.as_str(), path.as_str()) {
             (_, "/api/v1/backends/{address}") if method != "DELETE" => r#"{"vhosts": 50}"#,
             (_, "/api/v1/backends/{address}/drain") => r#"{"rate": 2}"#,

@@ -49,7 +49,7 @@ pub(crate) enum OperatorCommand {
     Flush(FlushArgs),
     /// Drain a backend: set its weight to 0, and move its users away gradually.
     Drain(DrainArgs),
-    /// Show the health checks of the backends; or hold or release a backend.
+    /// Show the health checks of the backends; hold or release a backend; or overrule the fence command.
     Health(HealthArgs),
     /// Show the sessions of mail clients at the proxy.
     Sessions(SessionsArgs),
@@ -278,6 +278,8 @@ pub(super) enum HealthCommand {
     Hold(HostArgs),
     /// Return a backend to its health checks. One that is down comes back when they pass.
     Release(HostArgs),
+    /// Move the users of a failed backend although its fence command has not succeeded. Stop the backend first.
+    Overrule(HostArgs),
 }
 
 #[derive(Args, Debug)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::args::{HealthArgs, HealthCommand};
+use super::args::{HealthArgs, HealthCommand, HostArgs};
 use super::client::Client;
 use super::failure::{Code, Failure, Outcome};
 use super::hosts::Changes;
@@ -11,6 +11,7 @@ use super::output::{self, Table};
 use super::place::addresses;
 use super::source::Common;
 use super::{Done, connect};
+use homing_api::requests::OverruleFence;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, HealthRow};
 
@@ -19,6 +20,7 @@ pub(super) fn run(args: &HealthArgs) -> Done {
     let (args, done, command): (_, _, fn(IpAddr) -> Command) = match &args.command {
         Some(HealthCommand::Hold(args)) => (args, "held", Command::HealthHold),
         Some(HealthCommand::Release(args)) => (args, "released", Command::HealthRelease),
+        Some(HealthCommand::Overrule(args)) => return overrule(args),
         None => {
             let rows = connect_to_homing(&args.common)?.rows(&Command::HealthList)?;
             return show(&args.common, &rows).map(|()| Outcome::default());
@@ -31,6 +33,29 @@ pub(super) fn run(args: &HealthArgs) -> Done {
         Code::NotFound,
         &args.common,
     )
+}
+
+/// Has failed backends count as fenced.
+fn overrule(args: &HostArgs) -> Done {
+    let mut client = connect_to_homing(&args.common)?;
+    let mut outcome = Outcome::default();
+    let mut overruled = Vec::new();
+    for address in addresses(&args.host)? {
+        match client.call(OverruleFence { address })? {
+            Ok(_) => overruled.push(ip_text(address)),
+            Err(error) => outcome.report(&error.into()),
+        }
+    }
+    if args.common.json {
+        output::json(&overruled)?;
+    } else {
+        for backend in overruled {
+            output::print(&format!(
+                "{backend}: it counts as fenced, and health moves its users\n"
+            ))?;
+        }
+    }
+    Ok(outcome)
 }
 
 fn connect_to_homing(common: &Common) -> Result<Client, Failure> {

@@ -6,7 +6,8 @@ use super::client::Client;
 use super::failure::Failure;
 use super::output;
 use homing_core::availability::{
-    CertificateWarning, HomesFacts, MAP_REFUSED, UnreachableBackend, is_about_standby,
+    CertificateWarning, FenceCommandFacts, HomesFacts, MAP_REFUSED, UnreachableBackend,
+    is_about_standby,
 };
 use homing_wire::admin::{Command, LoginsRow};
 
@@ -32,6 +33,7 @@ pub(super) fn warn_of_hidden_faults(client: &mut Client) {
             || UnreachableBackend::is_subject_of(&row.text)
             || row.text.starts_with(MAP_REFUSED)
             || CertificateWarning::is_subject_of(&row.text)
+            || FenceCommandFacts::is_subject_of(&row.text)
             || is_about_standby(&row.text)
         {
             eprintln!("homing: {}", output::safe(&row.text));

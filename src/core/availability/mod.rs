@@ -2,6 +2,7 @@
 
 mod certificate;
 mod facts;
+mod fence_command;
 mod homes;
 mod pairs;
 mod tier;
@@ -15,6 +16,7 @@ use crate::ring::FencingStatus;
 use crate::Mono;
 use crate::failures::Recent;
 pub use certificate::{CertificateDefect, CertificateWarning};
+pub use fence_command::FenceCommandFacts;
 pub use homes::HomesFacts;
 pub use pairs::{is_about_standby, of_standbys};
 pub use tier::NoQuorum;
@@ -110,6 +112,8 @@ pub struct Facts {
     pub serves_lookups: bool,
     /// From [`of_standbys`].
     pub standbys: Vec<Objection>,
+    /// Backends that are not fenced yet.
+    pub fence_command: FenceCommandFacts,
     /// Failed backends cannot be taken down.
     pub no_quorum: Option<NoQuorum>,
     /// Backends at which logins through this director's own proxy fail at once.
@@ -166,6 +170,7 @@ pub fn judge(facts: &Facts) -> Availability {
     let ring = tier::own_absence(facts).into_iter().chain(ring);
     let unreachable = facts.unreachable.iter();
     let mut objections: Vec<Objection> = ring
+        .chain(facts.fence_command.objections())
         .chain(unreachable.map(|it| it.objection(facts.ring.directors)))
         .chain(of_tags(&facts.tags))
         .chain(facts.standbys.iter().cloned())

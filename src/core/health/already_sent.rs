@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::{Health, Verdict};
 use crate::Wall;
-use homing_wire::health::{KNOWS_ACTS, Line, MINOR};
+use homing_wire::health::{FenceLock, FenceResult, KNOWS_ACTS, KNOWS_FENCE, Line, MINOR};
 
 /// One connection to another director.
 #[derive(Debug, Default)]
@@ -16,6 +16,9 @@ pub struct AlreadySent {
     greeted: bool,
     votes: BTreeMap<IpAddr, (Verdict, Wall)>,
     marks: BTreeMap<IpAddr, (u64, homing_wire::ring::DirectorId)>,
+    has_fence_command: Option<bool>,
+    fence_lock: Option<FenceLock>,
+    fence_results: Vec<FenceResult>,
     ring: Option<Line>,
     beat: u64,
 }
@@ -74,10 +77,17 @@ impl AlreadySent {
             Line::Acts(acts).write(out);
             self.acts = Some(acts);
         }
+        let mut neighbours = view.neighbours.clone();
+        if self.minor >= KNOWS_FENCE {
+            self.say_of_fence(health, out);
+        } else if health.tier_has_fence_command() {
+            // It would move users without the command. In a ring that it takes for mixed, it only votes and reports.
+            neighbours = vec![(view.me, false)];
+        }
         let ring = Line::Ring {
             // A director that does not know the other line leaves decisions to one that has its place in the ring.
             joined: view.joined && (knows || acts),
-            neighbours: view.neighbours.clone(),
+            neighbours,
         };
         if self.ring.as_ref() != Some(&ring) {
             ring.write(out);
@@ -85,6 +95,26 @@ impl AlreadySent {
         }
         self.beat += 1;
         Line::Beat(self.beat).write(out);
+    }
+
+    /// Results go before the lock: a director that sees the lock free must know how the last attempt has ended.
+    fn say_of_fence(&mut self, health: &Health, out: &mut Vec<u8>) {
+        let has_command = health.has_fence_command();
+        if self.has_fence_command.replace(has_command) != Some(has_command) {
+            Line::HasFenceCommand(has_command).write(out);
+        }
+        let results: Vec<FenceResult> = health.fence.results().cloned().collect();
+        for result in &results {
+            if !self.fence_results.contains(result) {
+                Line::FenceResult(result.clone()).write(out);
+            }
+        }
+        self.fence_results = results;
+        if let Some(lock) = health.fence.lock()
+            && self.fence_lock.replace(lock) != Some(lock)
+        {
+            Line::FenceLock(lock).write(out);
+        }
     }
 
     /// The number of the last beat.

@@ -6,162 +6,23 @@
 //! the list of backends, and asked for again when it does not show: whether an order was lost, timed out or its
 //! director died makes no difference.
 
-use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use super::votes::{Tally, Voter};
 use super::weights::{is_step, share, update};
-use super::{Backend, Health, Kind, Mark, Step, Verdict, View};
+use super::{Backend, Decision, FenceStatus, Health, Kind, Mark, Obstacle, Step, Verdict, View};
 use crate::Mono;
 use crate::availability::NoQuorum;
 use crate::ip_text::ip_text;
 use crate::pairs::PairRole;
 use crate::ring::{Level, Order, Request};
-use crate::words::counted;
 use homing_wire::health::STEPS;
-use homing_wire::ring::DirectorId;
 
 /// How long an order waits after its mark was sent, so that all directors have the mark first: many network delays.
 pub(super) const TELL: u64 = Mono::SECOND / 2;
 /// An order is given again if the list does not show it after this: it has waited for a synced ring for up to
 /// 30 s before it ran.
 pub(super) const AGAIN: u64 = 35 * Mono::SECOND;
-
-/// Why nothing is ordered.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Obstacle {
-    /// `health_act` is off.
-    OnlyReports,
-    /// There are no checks.
-    Unchecked,
-    /// The ring was not complete yet.
-    NotJoined,
-    /// A director of the ring is no Homing, or has no vote.
-    Mixed(DirectorId),
-    /// This many directors' votes count here, and this many are needed.
-    NoQuorum(u32, u32),
-    /// Another director decides.
-    Other(DirectorId),
-}
-
-/// What was decided about a backend.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Decision {
-    /// There is nothing to do: it is in service.
-    #[default]
-    InService,
-    /// It should be taken down, but for this.
-    Kept(Obstacle),
-    /// It should be taken down, but too few of its tag would be left.
-    Floor {
-        /// Backends of the tag that are in service.
-        serving: u32,
-        /// This many must be.
-        needed: u32,
-    },
-    /// It should be taken down, but too many of its tag fail at about the same time.
-    Together {
-        /// Backends in service that fail.
-        failing: u32,
-        /// Backends of the tag that are in service.
-        serving: u32,
-        /// This many must be.
-        needed: u32,
-    },
-    /// It is being taken down.
-    Falling,
-    /// Health has taken it down.
-    Down,
-    /// Health has taken it down, and does not bring it back though it is good, or nobody knows any more.
-    Stays(Obstacle),
-    /// Health has taken it down too often. It is good, and comes back if it stays so for this many seconds.
-    Waits(u64),
-    /// It comes back: this many of a hundred of its weight.
-    Rising(u32),
-    /// An operator has set its state, and has not released it.
-    Held,
-    /// It was taken down, and not by health.
-    DownByHand,
-}
-
-impl fmt::Display for Obstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = |id: &DirectorId| SocketAddr::new(id.ip, id.port);
-        match self {
-            Obstacle::OnlyReports => f.write_str("health_act is off"),
-            Obstacle::Unchecked => f.write_str("there are no checks"),
-            Obstacle::NotJoined => f.write_str("the ring is not complete yet"),
-            Obstacle::Mixed(id) => write!(f, "director {} has no vote", name(id)),
-            Obstacle::NoQuorum(have, need) => {
-                write!(
-                    f,
-                    "only {have} heard, {need} must agree",
-                    have = counted(have, "director")
-                )
-            }
-            Obstacle::Other(id) => write!(f, "director {} decides", name(id)),
-        }
-    }
-}
-
-impl fmt::Display for Decision {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Decision::InService => f.write_str("in service"),
-            Decision::Kept(why) => write!(f, "should be down: {why}"),
-            Decision::Floor { serving, needed } => write!(
-                f,
-                "should be down: {serving} serve, {needed} must (health_floor)"
-            ),
-            Decision::Together {
-                failing,
-                serving,
-                needed,
-            } => write!(
-                f,
-                "should be down: {failing} of {serving} fail together, {needed} must serve (health_floor)"
-            ),
-            Decision::Falling => f.write_str("being taken down"),
-            Decision::Down => f.write_str("down by health"),
-            Decision::Stays(Obstacle::Unchecked) => f.write_str(
-                "down by health, and no check concerns it any more: homing up brings it back",
-            ),
-            Decision::Stays(Obstacle::OnlyReports) => {
-                f.write_str("down by health, and good: health_act is off, homing up brings it back")
-            }
-            Decision::Stays(why) => write!(f, "down by health, and good: {why}"),
-            Decision::Waits(seconds) => write!(
-                f,
-                "down by health, and good: it has failed again and again, and waits {seconds} s"
-            ),
-            Decision::Rising(percent) => write!(f, "slow start at {percent} %"),
-            Decision::Held => f.write_str("held by hand"),
-            Decision::DownByHand => f.write_str("down by hand"),
-        }
-    }
-}
-
-impl Decision {
-    /// Whether the log is to say it after the other.
-    fn is_news_after(&self, before: Option<&Decision>) -> bool {
-        let stays = |it: &Decision| matches!(it, Decision::Stays(_));
-        before.is_none_or(|before| before.word() != self.word() || stays(self) != stays(before))
-    }
-
-    /// In one word, for metrics and scripts.
-    pub fn word(&self) -> &'static str {
-        match self {
-            Decision::InService => "in-service",
-            Decision::Kept(_) => "kept",
-            Decision::Floor { .. } | Decision::Together { .. } => "floor",
-            Decision::Falling => "falling",
-            Decision::Down | Decision::Stays(_) | Decision::Waits(_) => "down",
-            Decision::Rising(_) => "rising",
-            Decision::Held => "held",
-            Decision::DownByHand => "down-by-hand",
-        }
-    }
-}
 
 /// This many backends of a tag must be in service, of `total`. Never none.
 pub(super) fn needed(total: u32, floor: u32) -> u32 {
@@ -211,14 +72,28 @@ impl Health {
         self.policy.act && self.policy.checks.iter().any(|check| check.failover)
     }
 
-    /// Why this director orders nothing; and whether it would if it acted, as nobody does.
-    fn find_obstacle(&self, view: &View, now: Mono) -> (Option<Obstacle>, bool) {
+    /// The directors whose votes count, this one included.
+    pub(super) fn all_voters(&self, view: &View, now: Mono) -> Vec<Voter> {
         let mut voters: Vec<Voter> = self.votes.voters(now).collect();
         voters.push(Voter {
             id: view.me,
             acts: self.acts(),
             joined: view.joined,
+            knows_fence: true,
+            has_fence_command: self.has_fence_command(),
         });
+        voters
+    }
+
+    /// Why this director orders nothing; and whether it would if it acted, as nobody does.
+    fn find_obstacle(&self, view: &View, now: Mono) -> (Option<Obstacle>, bool) {
+        let mut voters = self.all_voters(view, now);
+        if self.tier_has_fence_command() {
+            // An older version would not wait for the command. `AlreadySent` makes it stand back.
+            for voter in &mut voters {
+                voter.acts &= voter.knows_fence;
+            }
+        }
         let obstacle = self.find_hindrance(view, &voters, now);
         if voters.iter().any(|it| it.acts) {
             return (obstacle, false);
@@ -283,9 +158,11 @@ impl Health {
 
     fn tell_decision(&mut self, ip: IpAddr, decision: &Decision) {
         let level = match decision {
-            Decision::Floor { .. } | Decision::Kept(_) | Decision::Falling | Decision::Stays(_) => {
-                Level::Warning
-            }
+            Decision::Floor { .. }
+            | Decision::Kept(_)
+            | Decision::Unfenced(_)
+            | Decision::Falling
+            | Decision::Stays(_) => Level::Warning,
             Decision::Down | Decision::Waits(_) | Decision::Rising(_) | Decision::Held => {
                 Level::Info
             }
@@ -303,6 +180,9 @@ impl Health {
         let mark = self.marks.get(ip);
         let consensus = self.consensus(ip, view, now);
         let mine = self.obstacle.is_none();
+        if let Some(status) = self.fence_status(ip, backend, now) {
+            return self.await_fence(ip, backend, status, consensus, now);
+        }
         match (mark.kind, backend.down) {
             (Kind::Held, _) => {
                 if mine {
@@ -311,14 +191,14 @@ impl Health {
                 Decision::Held
             }
             (Kind::Auto, true) if is_old_news(backend, mark) => match mine {
-                true => self.begin(ip, Kind::Down, now),
+                true => self.begin(ip, self.mark_when_down(backend), now),
                 false => Decision::Down,
             },
             // Right after a start.
             (Kind::Auto, true) if self.known_mark(ip).is_down_by_health() => Decision::Down,
             (Kind::Auto, true) => Decision::DownByHand,
             (Kind::Auto, false) => self.judge(ip, backend, consensus, view, now),
-            (Kind::Falling, false) => self.fall(ip, consensus, mine, now),
+            (Kind::Falling, false) => self.fall(ip, backend, consensus, now),
             (Kind::Falling, true) if mine => {
                 let mark = Mark {
                     kind: Kind::Down,
@@ -438,21 +318,46 @@ impl Health {
         }
     }
 
-    /// It is about to be taken down, and is still up.
-    fn fall(&mut self, ip: IpAddr, consensus: Verdict, mine: bool, now: Mono) -> Decision {
-        if !mine {
+    /// It has failed, and is not fenced. If it recovers it keeps its users, unless the command is running: that may
+    /// still switch it off.
+    fn await_fence(
+        &mut self,
+        ip: IpAddr,
+        backend: &Backend,
+        status: FenceStatus,
+        consensus: Verdict,
+        now: Mono,
+    ) -> Decision {
+        if self.obstacle.is_some() || self.fence_runs_at(ip, now).is_some() {
+            return Decision::Unfenced(status);
+        }
+        match consensus {
+            Verdict::Good if backend.down => self.begin(ip, Kind::Down, now),
+            Verdict::Good | Verdict::Unknown if !backend.down => self.keep_in_service(ip, now),
+            _ => Decision::Unfenced(status),
+        }
+    }
+
+    /// It is about to be taken down, and is still up. A fenced one goes down even if its last checks were good.
+    fn fall(&mut self, ip: IpAddr, backend: &Backend, consensus: Verdict, now: Mono) -> Decision {
+        if self.obstacle.is_some() {
             return Decision::Falling;
         }
-        if consensus != Verdict::Failed && !self.asked.contains_key(&ip) {
-            let weight = self.marks.get(ip).weight;
-            let kind = match weight {
-                Some(_) => Kind::Rising(0),
-                None => Kind::Auto,
-            };
-            return self.begin(ip, kind, now);
+        let is_too_late = self.asked.contains_key(&ip) || self.is_fenced(ip, backend, now);
+        if consensus != Verdict::Failed && !is_too_late {
+            return self.keep_in_service(ip, now);
         }
         self.ask(ip, Order::Down(ip), now);
         Decision::Falling
+    }
+
+    /// It has recovered before it was taken down.
+    fn keep_in_service(&mut self, ip: IpAddr, now: Mono) -> Decision {
+        let kind = match self.marks.get(ip).weight {
+            Some(_) => Kind::Rising(0),
+            None => Kind::Auto,
+        };
+        self.begin(ip, kind, now)
     }
 
     /// It is down. Users that it still has leave, and it comes back when it is good.
@@ -493,7 +398,7 @@ impl Health {
         if consensus == Verdict::Failed {
             // One that is still down takes nobody's place.
             if backend.down {
-                self.begin(ip, Kind::Down, now);
+                self.begin(ip, self.mark_when_down(backend), now);
             } else if self.floor(ip, view, now).is_none() {
                 self.begin(ip, Kind::Falling, now);
             }

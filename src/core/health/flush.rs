@@ -53,11 +53,16 @@ impl Health {
     }
 
     /// Whether users that leave a backend get to one that works. They wait until those are down that are about to be,
-    /// and until it is known of each other one whether it fails too.
+    /// and until it is known of each other one whether it fails too. They do not wait for one whose fence command has
+    /// failed: that may last, and most of them go elsewhere.
     fn has_room_elsewhere(&self, ip: IpAddr, backend: &Backend, view: &View, now: Mono) -> bool {
         let others = view.backends.iter();
         let mut others = others
             .filter(|(other, it)| **other != ip && it.tag == backend.tag && takes_users(it))
+            .filter(|(other, backend)| {
+                let status = self.fence_status(**other, backend, now);
+                !status.is_some_and(|status| status.is_failure())
+            })
             .peekable();
         others.peek().is_some()
             && others.all(|(&other, _)| !self.may_fail_too(other, ip, view, now))

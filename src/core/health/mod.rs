@@ -9,7 +9,8 @@
 //! | [`check`] | one check of one backend: rise, fall, when it is made again |
 //! | [`votes`] | what the other directors say |
 //! | [`marks`] | who has set a backend's state, and its weight |
-//! | `decide` | what is ordered |
+//! | `decide`, `decision` | what is ordered, and its words |
+//! | `fence` | the fence command, which must succeed before a backend goes down |
 //! | [`weights`] | the weights of a slow start, and how the operator's comes back |
 //! | `common_failures` | checks that fail at too many backends at once |
 //! | `flush` | when the users of a backend that is down leave it |
@@ -21,6 +22,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use super::pairs::PairRole;
 use super::ring::{Level, Order, Request};
@@ -33,6 +35,8 @@ pub mod already_sent;
 pub mod check;
 mod common_failures;
 mod decide;
+mod decision;
+mod fence;
 mod flush;
 pub mod marks;
 mod recalled;
@@ -46,7 +50,8 @@ pub mod weights;
 mod tests;
 
 pub use check::{Rhythm, State, Watch};
-pub use decide::{Decision, Obstacle};
+pub use decision::{Decision, Obstacle};
+pub use fence::FenceStatus;
 pub use marks::Marks;
 pub use rows::Row;
 pub use votes::Votes;
@@ -83,6 +88,8 @@ pub struct Policy {
     pub relapse_wait: u64,
     /// Whether anything is ordered. Else it is only told.
     pub act: bool,
+    /// The time limit of the fence command; `None`: this director has no such command.
+    pub fence_limit: Option<Duration>,
 }
 
 /// A backend in the list.
@@ -126,6 +133,15 @@ pub enum Step {
     Ask(Request),
     /// For the log.
     Say(Level, String),
+    /// Start the fence command. [`Health::fence_ended`] must follow, and no second one starts before that.
+    RunFence {
+        /// The backend to fence.
+        backend: IpAddr,
+        /// When the command must be killed.
+        until: Mono,
+    },
+    /// Kill the fence command. [`Health::fence_ended`] must still follow.
+    KillFence,
 }
 
 /// A probe that must be made.
@@ -158,6 +174,7 @@ pub struct Health {
     left: BTreeMap<IpAddr, flush::FlushState>,
     common_failures: common_failures::CommonFailures,
     relapses: BTreeMap<IpAddr, relapse::Relapses>,
+    fence: fence::Fence,
     /// What operators want held or released, until the next look at how things are.
     wishes: Vec<(IpAddr, Kind)>,
     /// Weights that operators want backends to have during their slow start.
@@ -184,6 +201,7 @@ impl Health {
             left: BTreeMap::new(),
             common_failures: common_failures::CommonFailures::default(),
             relapses: BTreeMap::new(),
+            fence: fence::Fence::default(),
             wishes: Vec::new(),
             weighed: BTreeMap::new(),
             decisions: BTreeMap::new(),
@@ -330,10 +348,11 @@ impl Health {
 
     /// A director has said something on a connection whose first line told that it is `from`.
     pub fn heard(&mut self, from: DirectorId, line: &Line, now: Mono) {
-        if let Line::Mark(line) = line {
-            self.merge_mark(line, now);
-        } else {
-            self.votes.heard(from, line, now);
+        match line {
+            Line::Mark(line) => self.merge_mark(line, now),
+            Line::FenceLock(lock) => self.merge_fence_lock(from, *lock, now),
+            Line::FenceResult(result) => self.merge_fence_result(result.clone(), now),
+            line => self.votes.heard(from, line, now),
         }
     }
 
@@ -382,7 +401,7 @@ impl Health {
             let mark = self.marks.get(ip);
             let kind = match (wish, mark.kind, backend.down) {
                 (Kind::Held, ..) => Kind::Held,
-                (_, Kind::Held | Kind::Auto, true) => Kind::Down,
+                (_, Kind::Held | Kind::Auto, true) => self.mark_when_down(backend),
                 // The slow start goes on with its last step.
                 (_, Kind::Held, false) if mark.weight.is_some() => Kind::Rising(STEPS - 1),
                 (_, Kind::Held, false) => Kind::Auto,
@@ -434,6 +453,7 @@ impl Health {
         self.name_tags_left_alone(&view);
         self.count_relapses(&view, now);
         self.decide(&view, now);
+        self.tend_fence(&view, now);
         self.view = Some(view);
         std::mem::take(&mut self.steps)
     }

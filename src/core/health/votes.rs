@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::{MAX_BACKENDS, Verdict};
 use crate::Mono;
-use homing_wire::health::Line;
+use homing_wire::health::{KNOWS_FENCE, Line};
 use homing_wire::ring::DirectorId;
 
 /// Directors say something every second ([`Line::Beat`]). After this silence a director does not count any more: its
@@ -24,6 +24,8 @@ struct Peer {
     minor: u32,
     /// Whether it checks and acts; `None`: it has not said.
     acts: Option<bool>,
+    /// What it has said last, on whichever connection.
+    has_fence_command: bool,
 }
 
 /// A director whose votes count.
@@ -35,6 +37,10 @@ pub struct Voter {
     pub acts: bool,
     /// It has both neighbours.
     pub joined: bool,
+    /// Its version knows the fence command.
+    pub knows_fence: bool,
+    /// It acts, and has a fence command.
+    pub has_fence_command: bool,
 }
 
 impl Peer {
@@ -69,6 +75,7 @@ impl Votes {
             Line::Hello { minor, .. } => {
                 *peer = Peer {
                     minor: *minor,
+                    has_fence_command: peer.has_fence_command && *minor >= KNOWS_FENCE,
                     ..Peer::default()
                 }
             }
@@ -83,15 +90,19 @@ impl Votes {
                 peer.neighbours.clone_from(neighbours);
             }
             Line::Acts(acts) => peer.acts = Some(*acts),
+            Line::HasFenceCommand(has_command) => peer.has_fence_command = *has_command,
             Line::Beat(_) => peer.beat = Some(now),
-            Line::Mark(_) | Line::Heard(_) => {}
+            Line::Mark(_) | Line::FenceLock(_) | Line::FenceResult(_) | Line::Heard(_) => {}
         }
     }
 
     /// A director's connection has ended. It stays known as a voter.
     pub fn lost(&mut self, from: DirectorId) {
         if let Some(peer) = self.peers.get_mut(&from) {
-            *peer = Peer::default();
+            *peer = Peer {
+                has_fence_command: peer.has_fence_command,
+                ..Peer::default()
+            };
         }
     }
 
@@ -114,7 +125,14 @@ impl Votes {
             id,
             acts: peer.acts(),
             joined: peer.joined,
+            knows_fence: peer.minor >= KNOWS_FENCE,
+            has_fence_command: peer.has_fence_command,
         })
+    }
+
+    /// Whether another director of the ring has a fence command, or had one when it was last heard.
+    pub fn any_has_fence_command(&self) -> bool {
+        self.peers.values().any(|peer| peer.has_fence_command)
     }
 
     /// Directors that have voted, and have said nothing for `limit` nanoseconds or are no longer connected.

@@ -255,11 +255,11 @@ fn permission_warnings(subject: &Subject<'_>) -> Vec<String> {
     if let Some(what) = settings.state_path.as_deref().and_then(state::look) {
         said.push(format!("state_path: {what}"));
     }
-    if let Some((key, program)) = flush_program(settings)
-        && let Err(error) = may(program, AccessFlags::X_OK)
-    {
-        let program = program.display();
-        said.push(format!("{key}: {program} cannot be run: {error}"));
+    for (key, program) in programs(settings) {
+        if let Err(error) = may_run(program) {
+            let program = program.display();
+            said.push(format!("{key}: {program} cannot be run: {error}"));
+        }
     }
     for (key, socket) in preflight::auth_sockets(settings) {
         // One that is not there yet may come with Dovecot.
@@ -282,8 +282,15 @@ pub fn other_user(settings: &Config) -> Option<&str> {
     (!is_own).then_some(user)
 }
 
+/// The operator's programs that Homing runs, each with its setting.
+pub fn programs(settings: &Config) -> impl Iterator<Item = (&'static str, &Path)> {
+    let fence = settings.health_fence_command.as_deref();
+    let fence = fence.map(|program| ("health_fence_command", program));
+    flush_program(settings).into_iter().chain(fence)
+}
+
 /// The program that is run when a user has been moved, with its setting, if its path is known before.
-pub fn flush_program(settings: &Config) -> Option<(&'static str, &Path)> {
+fn flush_program(settings: &Config) -> Option<(&'static str, &Path)> {
     if let Some(program) = &settings.director_flush_command {
         return Some(("director_flush_command", program));
     }
@@ -292,6 +299,14 @@ pub fn flush_program(settings: &Config) -> Option<(&'static str, &Path)> {
             Some(("director_flush_socket", Path::new(program)))
         }
         _ => None,
+    }
+}
+
+/// The permission to execute a directory only allows a search in it.
+fn may_run(program: &Path) -> Result<(), nix::errno::Errno> {
+    match program.is_dir() {
+        true => Err(nix::errno::Errno::EISDIR),
+        false => may(program, AccessFlags::X_OK),
     }
 }
 

@@ -15,6 +15,7 @@ use super::links::Links;
 use super::probe::{Probing, without_errno};
 use super::returns::PendingReturns;
 use super::target::Target;
+use super::unfenced_users::UnfencedUsers;
 use crate::director_tls::Certificates;
 use crate::listener::{BoundListener, Service};
 use crate::messages::health::{FIRST_TICKET, HealthHandle, Message};
@@ -22,11 +23,8 @@ use crate::messages::ring;
 use crate::ring_history::RingHistory;
 use homing_core::Mono;
 use homing_core::availability::SILENT;
-use homing_core::health::{Backend, Health, Plan, Policy, Probe, Rhythm, Step, View};
-use homing_core::ip_text::ip_text;
+use homing_core::health::{Backend, Health, Plan, Policy, Probe, Rhythm, View};
 use homing_core::log_limit::{LogLimit, left_out};
-use homing_core::ring::{Level, Order, Request, Ticket};
-use homing_core::say;
 use homing_net::clock;
 use homing_net::driver::{self, Event, take_turns};
 use homing_net::mailbox::Mailbox;
@@ -131,6 +129,7 @@ fn policy(config: &Config) -> Policy {
         backends: check.backends.clone(),
         failover: check.failover,
     };
+    let has_fence_command = config.health_fence_command.is_some();
     Policy {
         checks: config.health_checks.iter().map(plan).collect(),
         quorum: config.health_quorum,
@@ -138,6 +137,7 @@ fn policy(config: &Config) -> Policy {
         slow_start: nanos(config.health_slow_start),
         relapse_wait: nanos(config.health_relapse_wait),
         act: config.health_act,
+        fence_limit: has_fence_command.then_some(config.health_fence_timeout),
     }
 }
 
@@ -165,6 +165,8 @@ impl Worker {
             ticket: FIRST_TICKET,
             flushes: BTreeMap::new(),
             returns: PendingReturns::default(),
+            fence_command: None,
+            unfenced_users: UnfencedUsers::default(),
             seed: random::seed() | 1,
             now,
             log: LogLimit::default(),
@@ -201,6 +203,8 @@ impl Worker {
         sandbox::confine(Files::None, self.io.ring());
         let turn = || self.turn().map(|()| !self.left);
         take_turns("check the health of backends", turn);
+        // After an upgrade the next process runs it again.
+        self.kill_fence_command();
     }
 
     fn turn(&mut self) -> io::Result<()> {
@@ -275,6 +279,11 @@ impl Worker {
                         self.health.flushed(ip, self.now);
                     }
                 }
+                Message::OverruleFence(ip) => self.health.overrule_fence(ip, self.now),
+                Message::FenceEnded(result) => {
+                    self.fence_command = None;
+                    self.health.fence_ended(result, self.now);
+                }
                 Message::Leave => self.left = true,
             }
         }
@@ -310,34 +319,11 @@ impl Worker {
             .health
             .look(view, || next_random(&mut self.seed), now, wall);
         for step in self.returns.delay(steps, &self.health, &self.setup, now) {
-            match step {
-                Step::Say(level, text) => {
-                    // What concerns all backends is not lost among what is said of each.
-                    let (limit, cause) = match level {
-                        Level::Error => (&mut self.log_of_all, "outage"),
-                        _ => (&mut self.log, "health"),
-                    };
-                    self.setup
-                        .ring_history
-                        .lock()
-                        .say(level, cause, &text, wall, now);
-                    if let Some(more) = limit.allow(now) {
-                        say!(level, text, more);
-                    }
-                }
-                Step::Ask(request) => {
-                    let ticket = Ticket(self.ticket);
-                    self.ticket += 1;
-                    tracing::info!("health orders {}", in_words(&request));
-                    if let Request::ResetUsers { host: Some(ip), .. } = request {
-                        self.flushes.insert(ticket, ip);
-                    }
-                    self.setup
-                        .ring
-                        .send(ring::Message::Request(ticket, request));
-                }
-            }
+            self.carry_out(step, wall);
         }
+        let unfenced = self.health.unfenced_backends(now);
+        self.unfenced_users
+            .refresh(unfenced, &self.setup.user_table, now);
         self.begin_probes();
         self.tend_links();
         let news = self.health.news();
@@ -356,6 +342,8 @@ impl Worker {
             .store(Arc::new(self.health.all_marks()));
         let silent = self.health.votes().silent(SILENT, now);
         self.setup.handle.silent.store(Arc::new(silent.collect()));
+        let lacking = Arc::new(self.health.directors_without_fence_command(now));
+        self.setup.handle.without_fence_command.store(lacking);
         self.show_quorum();
     }
 
@@ -392,12 +380,8 @@ impl Worker {
             }
         }
         // Only of those that are down it matters, and counting millions costs.
-        let count = self
-            .health
-            .marks()
-            .iter()
-            .any(|line| line.mark.is_down_by_health());
-        let users = match count {
+        let mut listed = snapshot.backends.iter().flatten();
+        let users = match listed.any(|backend| backend.shown.down) {
             true => self
                 .setup
                 .user_table
@@ -537,21 +521,6 @@ impl Worker {
         if let Some(more) = self.log.allow(self.now) {
             tracing::warn!("{}{}", text(), left_out(more));
         }
-    }
-}
-
-/// As an operator would type it.
-fn in_words(request: &Request) -> String {
-    match request {
-        Request::Order(Order::Down(ip)) => format!("down {}", ip_text(*ip)),
-        Request::Order(Order::Up(ip)) => format!("up {}", ip_text(*ip)),
-        Request::Order(Order::UpdateBackend {
-            ip,
-            vhosts: Some(vhosts),
-            ..
-        }) => format!("update {} {vhosts}", ip_text(*ip)),
-        Request::ResetUsers { host: Some(ip), .. } => format!("flush {}", ip_text(*ip)),
-        other => format!("{other:?}"),
     }
 }
 

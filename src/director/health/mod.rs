@@ -3,11 +3,14 @@
 //!
 //! | module | what it does |
 //! |---|---|
+//! | `fence_command` | runs the fence command |
 //! | `links` | connections between Homing directors |
 //! | `probe` | one probe of a backend |
 //! | `returns` | delays the return of a backend until its old processes are kicked |
 //! | [`health_thread`] | the thread |
+//! | `steps` | carries out what was decided |
 //! | [`target`] | what a check needs of the machine: authorities, the password |
+//! | `unfenced_users` | keeps the users of a failed backend from expiring until it is fenced |
 //!
 //! One thread has a driver, from which everything comes. It shares no CPU by right: like control it
 //! is mostly asleep. A probe that hangs costs a descriptor until its time is over, and nobody waits for it.
@@ -15,11 +18,14 @@
 //! Its orders go to the ring thread like those of an operator, with tickets of their own. The ring thread reports every
 //! `up` and `down` of others, and health leaves those backends alone.
 
+mod fence_command;
 pub mod health_thread;
 mod links;
 mod probe;
 mod returns;
+mod steps;
 pub mod target;
+mod unfenced_users;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -27,6 +33,7 @@ use std::sync::Arc;
 
 use crossbeam::channel::Receiver;
 
+use crate::program::running::Handle;
 use homing_core::Mono;
 use homing_core::health::Health;
 use homing_core::log_limit::LogLimit;
@@ -38,6 +45,7 @@ use links::Links;
 use probe::Probing;
 use returns::PendingReturns;
 use target::Target;
+use unfenced_users::UnfencedUsers;
 
 pub use health_thread::{HealthThread, Setup};
 
@@ -69,6 +77,9 @@ struct Worker {
     /// Backends whose users are being moved away, by the tickets of these requests.
     flushes: BTreeMap<Ticket, IpAddr>,
     returns: PendingReturns,
+    /// The fence command, while it runs.
+    fence_command: Option<Handle>,
+    unfenced_users: UnfencedUsers,
     seed: u64,
     pub now: Mono,
     log: LogLimit,

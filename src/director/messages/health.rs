@@ -35,6 +35,10 @@ pub enum Message {
     Weighed(IpAddr, u32),
     /// An operator leaves a backend to health again.
     Release(IpAddr),
+    /// An operator says that a failed backend cannot write any more.
+    OverruleFence(IpAddr),
+    /// The fence command has ended. The error says why it has failed.
+    FenceEnded(Result<(), String>),
     /// The ring is done with one of our requests, whatever came of it.
     Answered(Ticket),
     /// The process ends.
@@ -47,6 +51,7 @@ pub struct HealthHandle {
     pub(crate) rows: ArcSwap<Vec<Row>>,
     pub(crate) marks: ArcSwap<Vec<MarkLine>>,
     pub(crate) silent: ArcSwap<Vec<DirectorId>>,
+    pub(crate) without_fence_command: ArcSwap<Vec<DirectorId>>,
     pub(crate) no_quorum: ArcSwapOption<NoQuorum>,
 }
 
@@ -61,6 +66,7 @@ impl HealthHandle {
             rows: ArcSwap::default(),
             marks: ArcSwap::default(),
             silent: ArcSwap::default(),
+            without_fence_command: ArcSwap::default(),
             no_quorum: ArcSwapOption::default(),
         })
     }
@@ -78,6 +84,11 @@ impl HealthHandle {
     /// Other directors that have voted and say nothing any more, as of a moment ago.
     pub fn silent(&self) -> Arc<Vec<DirectorId>> {
         self.silent.load_full()
+    }
+
+    /// Directors that lack the fence command although others have it, as of a moment ago.
+    pub fn directors_without_fence_command(&self) -> Vec<DirectorId> {
+        self.without_fence_command.load().to_vec()
     }
 
     /// The votes, if they have been too few for a failover for some seconds.

@@ -4,15 +4,15 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Write};
 use std::net::{Shutdown, TcpStream, ToSocketAddrs};
-use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use socket2::{Domain, SockAddr, Socket, Type};
 
-use super::running::{Handle, Running, register};
 use super::{Answer, Answers, Ticket};
+use crate::program::running::{Handle, Running, register};
+use crate::program::{Invocation, ProgramError};
 use homing_core::Mono;
 use homing_core::ip_text::ip_text;
 use homing_core::ring::{Flush, FlushResult};
@@ -42,18 +42,10 @@ pub(super) enum FlushError {
     Failed { output: String },
     #[error("it did not say whether it succeeded: {output}")]
     NoResult { output: String },
-    #[error("cannot run {0}: {1}")]
-    Spawn(String, io::Error),
-    #[error("{path}: {status}: {output}")]
-    Exited {
-        path: String,
-        status: ExitStatus,
-        output: String,
-    },
     #[error("{path}: ended, the move has taken too long: {output}")]
     TimedOut { path: String, output: String },
-    #[error("aborted")]
-    Aborted,
+    #[error(transparent)]
+    Program(#[from] ProgramError),
 }
 
 struct Job {
@@ -169,7 +161,7 @@ fn carry_out(
     until: Mono,
 ) -> Result<(), FlushError> {
     let (name, stream) = match place {
-        FlushUri::Exec(path) => return super::program::run(path, arguments, handle, until),
+        FlushUri::Exec(path) => return run_program(path, arguments, handle, until),
         FlushUri::Unix(path) => (path.clone(), connect_unix(path)),
         FlushUri::Tcp(host, port) => (format!("{host}:{port}"), connect_tcp(host, *port)),
     };
@@ -184,6 +176,27 @@ fn carry_out(
         Some(false) => Err(FlushError::Failed { output }),
         None => Err(FlushError::NoResult { output }),
     }
+}
+
+fn run_program(
+    path: &str,
+    arguments: &Arguments,
+    handle: &Handle,
+    until: Mono,
+) -> Result<(), FlushError> {
+    let invocation = Invocation {
+        path: path.into(),
+        arguments: arguments.to_vec(),
+        environment: Vec::new(),
+        until,
+    };
+    invocation.run(handle).map_err(|error| match error {
+        ProgramError::TimedOut { output, .. } => FlushError::TimedOut {
+            path: path.to_owned(),
+            output,
+        },
+        other => other.into(),
+    })
 }
 
 fn connect_unix(path: &str) -> io::Result<Socket> {

@@ -7,7 +7,6 @@
 //! | `listing` | which sessions there are |
 //! | `permissions` | whether this process may end sessions |
 //! | `flush` | flush scripts, each on a thread of its own |
-//! | `program`, `running` | a program and its children; how a script is ended early |
 
 use std::io;
 use std::net::IpAddr;
@@ -25,8 +24,6 @@ use homing_settings::{Config, FlushUri, KickService, SharedConfig};
 mod flush;
 mod listing;
 mod permissions;
-mod program;
-mod running;
 mod sessions_thread;
 #[cfg(test)]
 mod tests;

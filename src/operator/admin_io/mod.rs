@@ -9,6 +9,7 @@
 //! | `handlers` | the handler of each typed request |
 //! | `brute_force` | accounts under attack, and bans |
 //! | `failback` | a tag returns to its primaries |
+//! | `fence_command` | an operator overrules the fence command |
 //! | `ring_queries` | requests that go to all directors |
 //! | `suspensions`, `homes_query` | suspended users; what this director says about the homes of some users |
 //! | `sessions` | how many sessions somebody has |
@@ -25,6 +26,7 @@ mod brute_force;
 mod client;
 mod commands;
 mod failback;
+mod fence_command;
 mod handlers;
 mod homes_query;
 mod jobs;

@@ -21,6 +21,7 @@ fuzz_target!(|data: &[u8]| {
         slow_start: 0,
         relapse_wait: 0,
         act: true,
+        fence_limit: None,
     });
     let from = DirectorId {
         ip: [10, 0, 0, 1].into(),

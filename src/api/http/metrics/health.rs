@@ -78,6 +78,10 @@ fn decisions(rows: &[HealthRow], out: &mut Exposition) {
     each("homing_backend_kept", help, |it| {
         matches!(it.decision.as_str(), "kept" | "floor").into()
     });
+    let help = "1: the backend has failed and keeps its users, because the fence command fails or cannot run.";
+    each("homing_backend_fence_failed", help, |row| {
+        (row.decision == "fence-failed").into()
+    });
     let help = "1: an operator has set the backend's state, and health leaves it alone.";
     each("homing_backend_held", help, |it| {
         (it.set_by == "hand").into()

@@ -29,7 +29,9 @@ function showEvents(happened) {
 }
 
 const hasFailedOver = (item) => ["active-standby", "inactive-primary"].includes(item.role);
-const isProblem = (item) => hasFailedOver(item) || item.state !== "up" || !item.vhosts || Boolean(item.health?.failing.length);
+const isUnfenced = (item) => ["fence-pending", "fence-failed"].includes(item.health?.decision);
+const isProblem = (item) =>
+  hasFailedOver(item) || isUnfenced(item) || item.state !== "up" || !item.vhosts || Boolean(item.health?.failing.length);
 
 function showBackends(list, drains) {
   const backends = [...list.items].sort((a, b) => isProblem(b) - isProblem(a));
@@ -138,6 +140,13 @@ function commandsFor(item, drain) {
     return [
       [`homing drain ${ip} --rate ${faster}`, `has ${faster} users leave in a second, instead of ${drain.rate}`],
       [`homing drain ${ip} --cancel`, "ends the drain, and gives it the former weight"],
+      show,
+    ];
+  }
+  if (isUnfenced(item)) {
+    return [
+      ["homing health", "shows why it is not fenced"],
+      [`homing health overrule ${ip}`, "moves its users without the fence command; stop the backend first"],
       show,
     ];
   }

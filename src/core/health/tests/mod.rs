@@ -17,6 +17,7 @@ use homing_wire::health::{MINOR, STEPS};
 use homing_wire::line::Splitter;
 
 mod alone;
+mod fence;
 mod partly;
 mod settings;
 mod standby;
@@ -49,6 +50,7 @@ fn policy() -> Policy {
         slow_start: 0,
         relapse_wait: 0,
         act: true,
+        fence_limit: None,
     }
 }
 
@@ -74,6 +76,8 @@ struct Node {
     no_login: bool,
     /// Its version of the protocol is 1.0.
     is_old: bool,
+    /// Its fence command does not end when it is killed.
+    ignores_kills: bool,
     already_sent: BTreeMap<usize, AlreadySent>,
     news: u64,
     alive: bool,
@@ -94,6 +98,9 @@ struct World {
     random: u64,
     /// Backends from which users were moved while one that could take them had failed.
     misled: Vec<IpAddr>,
+    /// Links that carry no votes, from one director to another.
+    cut_links: BTreeSet<(usize, usize)>,
+    commands: fence::Commands,
 }
 
 impl World {
@@ -118,6 +125,7 @@ impl World {
             partly: BTreeMap::new(),
             no_login: false,
             is_old: false,
+            ignores_kills: false,
             already_sent: BTreeMap::new(),
             news: 0,
             alive: true,
@@ -132,6 +140,8 @@ impl World {
             dovecot: false,
             random: 1,
             misled: Vec::new(),
+            cut_links: BTreeSet::new(),
+            commands: fence::Commands::default(),
         }
     }
 
@@ -194,6 +204,9 @@ impl World {
         };
         self.random = self.random.wrapping_add(0x9e37_79b9);
         let node = &mut self.nodes[at];
+        if let Some(result) = self.commands.result(at, now) {
+            node.health.fence_ended(result, now);
+        }
         let steps = node.health.look(view, &mut next, now, wall);
         for probe in node.health.due(100, &mut next, now) {
             let part = node.partly.get(&probe.ip).copied().unwrap_or(0);
@@ -210,6 +223,13 @@ impl World {
             match step {
                 Step::Say(level, text) => self.nodes[at].said.push((level, text)),
                 Step::Ask(request) => self.carry_out(at, request),
+                Step::RunFence { backend, until } => self.commands.start(at, backend, until, now),
+                Step::KillFence if self.nodes[at].ignores_kills => {}
+                Step::KillFence => {
+                    self.commands.kill(at);
+                    let killed = Err("killed".to_owned());
+                    self.nodes[at].health.fence_ended(killed, now);
+                }
             }
         }
         let news = self.nodes[at].health.news();
@@ -258,7 +278,7 @@ impl World {
                 continue;
             }
             let reaches = self.nodes[to].alive && self.nodes[to].net == self.nodes[from].net;
-            if !reaches {
+            if !reaches || self.cut_links.contains(&(from, to)) {
                 self.nodes[from].already_sent.remove(&to);
                 self.nodes[to].health.lost(director(from));
                 continue;

@@ -1,4 +1,4 @@
-//! A flush script that runs, and how it is ended when nobody waits for it any more.
+//! A program or flush script that runs, and how it is ended when nobody waits for it any more.
 
 use std::net::Shutdown;
 use std::process::{Child, ExitStatus};
@@ -9,10 +9,10 @@ use nix::unistd::Pid;
 use parking_lot::Mutex;
 use socket2::Socket;
 
-use super::flush::FlushError;
+use super::ProgramError;
 
 /// What ends a script early.
-pub(super) enum Running {
+pub(crate) enum Running {
     /// Nothing can be ended yet, or any more.
     Nothing,
     Stream(Socket),
@@ -21,7 +21,7 @@ pub(super) enum Running {
     Aborted,
 }
 
-pub(super) type Handle = Arc<Mutex<Running>>;
+pub(crate) type Handle = Arc<Mutex<Running>>;
 
 impl Running {
     /// Ends it, and whatever it becomes later.
@@ -39,33 +39,46 @@ impl Running {
 }
 
 /// Lets the script be ended from now on, unless it has been already.
-pub(super) fn register(handle: &Handle, running: Running) -> Result<(), FlushError> {
+pub(crate) fn register(handle: &Handle, running: Running) -> Result<(), ProgramError> {
     let mut state = handle.lock();
     if matches!(*state, Running::Aborted) {
-        return Err(FlushError::Aborted);
+        return Err(ProgramError::Aborted);
     }
     *state = running;
     Ok(())
 }
 
 /// A running program. Until it is reaped its number stays its own.
-pub(super) struct Program {
-    pub child: Child,
-    pub reaped: bool,
+pub(crate) struct Program {
+    child: Child,
+    /// The process group of the program and its children.
+    group: Pid,
+    reaped: bool,
     /// We have ended it.
     pub killed: bool,
 }
 
 impl Program {
+    /// Without `group` the child leads its own. The leader of another group must not be reaped before the child.
+    pub fn new(child: Child, group: Option<Pid>) -> Program {
+        Program {
+            group: group.unwrap_or(Pid::from_raw(child.id().cast_signed())),
+            child,
+            reaped: false,
+            killed: false,
+        }
+    }
+
     /// Ends it and all that it has started.
     pub fn kill(&mut self) {
         if self.reaped {
             return;
         }
-        let group = Pid::from_raw(self.child.id().cast_signed());
         self.killed = true;
         // Nobody left is what was wanted.
-        let _ = killpg(group, Signal::SIGKILL);
+        let _ = killpg(self.group, Signal::SIGKILL);
+        // A program that does not lead its group can leave it.
+        let _ = self.child.kill();
     }
 
     /// How it has ended, if it has.

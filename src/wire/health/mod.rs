@@ -2,6 +2,14 @@
 //!
 //! Lines are cut by [`super::line::Splitter`] with [`MAX_LINE`]. The first one in each direction is
 //! [`Line::Hello`]. A word that is not known is of a later version, and no error.
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `fence` | the lines of the fence command |
+
+mod fence;
+#[cfg(test)]
+mod tests;
 
 use std::net::IpAddr;
 
@@ -9,12 +17,16 @@ use super::ip_text::{ip_text, parse_lenient};
 use super::line::{escape_into, fields, number, push_number, unescape};
 use super::ring::DirectorId;
 
+pub use fence::{FenceLock, FenceOutcome, FenceResult};
+
 /// Major version; another one is refused.
 pub const MAJOR: u32 = 1;
 /// Minor version; another one is understood.
-pub const MINOR: u32 = 1;
+pub const MINOR: u32 = 2;
 /// Minor version from which on a director understands [`Line::Acts`].
 pub const KNOWS_ACTS: u32 = 1;
+/// Minor version from which on a director knows the fence command and its lines.
+pub const KNOWS_FENCE: u32 = 2;
 /// Most bytes of a line, LF included.
 pub const MAX_LINE: usize = 1024;
 /// Most bytes of an error's text; the rest is cut off.
@@ -123,6 +135,12 @@ pub enum Line {
     },
     /// The sender has checks, and orders what follows from them; for those that have greeted with [`KNOWS_ACTS`].
     Acts(bool),
+    /// Whether the sender acts and has a fence command; for those that have greeted with [`KNOWS_FENCE`].
+    HasFenceCommand(bool),
+    /// Which director may run the fence command.
+    FenceLock(FenceLock),
+    /// How the latest attempt to fence a backend has ended.
+    FenceResult(FenceResult),
     /// Everything that the sender has to say was said; to be answered by [`Line::Heard`].
     Beat(u64),
     /// The beat of this number has come.
@@ -197,6 +215,12 @@ impl Line {
                 out.extend_from_slice(b"ACTS");
                 push(u64::from(*acts), out);
             }
+            Line::HasFenceCommand(has_command) => {
+                out.extend_from_slice(b"FENCE-COMMAND");
+                push(u64::from(*has_command), out);
+            }
+            Line::FenceLock(lock) => lock.write(out),
+            Line::FenceResult(result) => result.write(out),
             Line::Beat(number) => {
                 out.extend_from_slice(b"BEAT");
                 push(*number, out);
@@ -238,6 +262,9 @@ impl Line {
             "MARK" => Line::Mark(fields.mark()?),
             "RING" => fields.ring()?,
             "ACTS" => Line::Acts(fields.flag()?),
+            "FENCE-COMMAND" => Line::HasFenceCommand(fields.flag()?),
+            "FENCE-LOCK" => Line::FenceLock(FenceLock::read(&mut fields)?),
+            "FENCE-RESULT" => Line::FenceResult(FenceResult::read(&mut fields)?),
             "BEAT" => Line::Beat(fields.number()?),
             _ => Line::Heard(fields.number()?),
         }))
@@ -256,13 +283,16 @@ impl Line {
     }
 }
 
-const WORDS: [&str; 8] = [
+const WORDS: [&str; 11] = [
     "HOMING-HEALTH",
     "VOTE",
     "GONE",
     "MARK",
     "RING",
     "ACTS",
+    "FENCE-COMMAND",
+    "FENCE-LOCK",
+    "FENCE-RESULT",
     "BEAT",
     "HEARD",
 ];
@@ -454,147 +484,4 @@ fn cut(text: &str) -> &str {
 
 fn shown(line: &[u8]) -> String {
     line[..line.len().min(80)].escape_ascii().to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    fn any_director() -> impl Strategy<Value = DirectorId> {
-        (any::<IpAddr>(), 1..=u16::MAX).prop_map(|(ip, port)| DirectorId { ip, port })
-    }
-
-    fn any_line() -> impl Strategy<Value = Line> {
-        let verdict = prop::sample::select(vec![Verdict::Unknown, Verdict::Good, Verdict::Failed]);
-        let kind = prop_oneof![
-            Just(Kind::Auto),
-            Just(Kind::Held),
-            Just(Kind::Falling),
-            Just(Kind::Down),
-            (0..STEPS).prop_map(Kind::Rising),
-        ];
-        let neighbours = prop::collection::vec((any_director(), any::<bool>()), 0..=MAX_NEIGHBOURS);
-        prop_oneof![
-            (any::<u32>(), any_director()).prop_map(|(minor, me)| Line::Hello { minor, me }),
-            (any::<IpAddr>(), verdict, any::<u64>(), "[ -~é]{0,60}").prop_map(
-                |(ip, verdict, since, why)| Line::Vote {
-                    ip,
-                    verdict,
-                    since,
-                    why
-                }
-            ),
-            any::<IpAddr>().prop_map(Line::Gone),
-            (
-                any::<IpAddr>(),
-                any::<u64>(),
-                any_director(),
-                kind,
-                (any::<Option<u32>>(), any::<u64>())
-            )
-                .prop_map(|(ip, version, by, kind, (weight, at))| {
-                    let mark = Mark { kind, weight, at };
-                    Line::Mark(MarkLine {
-                        ip,
-                        version,
-                        by,
-                        mark,
-                    })
-                }),
-            (any::<bool>(), neighbours)
-                .prop_map(|(joined, neighbours)| Line::Ring { joined, neighbours }),
-            any::<bool>().prop_map(Line::Acts),
-            any::<u64>().prop_map(Line::Beat),
-            any::<u64>().prop_map(Line::Heard),
-        ]
-    }
-
-    proptest! {
-        #[test]
-        fn what_is_written_is_read_again(line in any_line()) {
-            let mut out = Vec::new();
-            line.write(&mut out);
-            prop_assert!(out.len() <= MAX_LINE);
-            prop_assert_eq!(out.pop(), Some(b'\n'));
-            prop_assert!(!out.contains(&b'\n'));
-            prop_assert_eq!(Line::parse(&out), Ok(Some(line)));
-        }
-
-        #[test]
-        fn anything_is_read_or_refused(line in prop::collection::vec(any::<u8>(), 0..200)) {
-            let _ = Line::parse(&line);
-            let _ = Line::parse_hello(&line);
-        }
-    }
-
-    #[test]
-    fn the_lines_of_the_page() {
-        let bytes = |line: &Line| {
-            let mut out = Vec::new();
-            line.write(&mut out);
-            String::from_utf8(out).unwrap()
-        };
-        let me = DirectorId {
-            ip: [10, 1, 0, 2].into(),
-            port: 9090,
-        };
-        let hello = Line::Hello { minor: MINOR, me };
-        assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t1\t10.1.0.2\t9090\n");
-        assert_eq!(bytes(&Line::Acts(true)), "ACTS\t1\n");
-        let mark = MarkLine {
-            ip: [10, 2, 0, 11].into(),
-            version: 7,
-            by: me,
-            mark: Mark {
-                kind: Kind::Rising(2),
-                weight: Some(100),
-                at: 1_764_538_300,
-            },
-        };
-        assert_eq!(
-            bytes(&Line::Mark(mark)),
-            "MARK\t10.2.0.11\t7\t10.1.0.2\t9090\trising\t2\t100\t1764538300\n"
-        );
-    }
-
-    #[test]
-    fn versions_and_words() {
-        assert_eq!(Line::parse(b"LATER\tx"), Ok(None));
-        assert_eq!(
-            Line::parse(b"BEAT\t5\tmore"),
-            Ok(Some(Line::Beat(5))),
-            "later versions may say more"
-        );
-        assert_eq!(
-            Line::parse_hello(b"HOMING-HEALTH\t2\t0\t10.0.0.1\t1"),
-            Err(HealthError::OtherVersion(2))
-        );
-        assert!(matches!(
-            Line::parse_hello(b"VERSION\tdirector\t1\t9"),
-            Err(HealthError::NoHello(_))
-        ));
-        for wrong in [
-            "VOTE\t10.0.0.1\tbad\t0\t",
-            "MARK\t10.0.0.1\t1\t10.0.0.2\t9090\trising\t5\t\t0",
-            "RING\t2",
-            "RING\t1\t10.0.0.1\t9090",
-            "BEAT\t",
-        ] {
-            assert!(Line::parse(wrong.as_bytes()).is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn a_long_text_is_cut() {
-        let line = Line::Vote {
-            ip: [10, 0, 0, 1].into(),
-            verdict: Verdict::Failed,
-            since: u64::MAX,
-            why: "\t".repeat(5000),
-        };
-        let mut out = Vec::new();
-        line.write(&mut out);
-        assert!(out.len() <= MAX_LINE);
-    }
 }

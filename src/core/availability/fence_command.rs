@@ -1,0 +1,72 @@
+//! Failed backends that wait for the fence command, and directors that lack the command.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use super::{CanLogIn, HEALTH, Objection, names};
+use crate::health::{Decision, FenceStatus, Row};
+use crate::ip_text::ip_text;
+use homing_wire::ring::DirectorId;
+
+/// Begins the text about a backend that is not fenced.
+const UNFENCED: &str = "the users of backend";
+/// Begins the text about directors without the command.
+const MISSING: &str = "health_fence_command is missing at";
+
+/// What an operator must know about `health_fence_command`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FenceCommandFacts {
+    unfenced: BTreeMap<IpAddr, FenceStatus>,
+    directors_without: Vec<DirectorId>,
+}
+
+impl FenceCommandFacts {
+    /// `directors_without` lack the command, although others have it.
+    pub fn of(checks: &[Row], directors_without: Vec<DirectorId>) -> FenceCommandFacts {
+        let unfenced = checks.iter().filter_map(|row| match &row.decision {
+            Decision::Unfenced(status) => Some((row.ip, status.clone())),
+            _ => None,
+        });
+        FenceCommandFacts {
+            unfenced: unfenced.collect(),
+            directors_without,
+        }
+    }
+
+    /// Whether the text of an objection is about the fence command.
+    pub fn is_subject_of(text: &str) -> bool {
+        text.starts_with(UNFENCED) || text.starts_with(MISSING)
+    }
+
+    pub(super) fn objections(&self) -> impl Iterator<Item = Objection> {
+        let backends = self.unfenced.iter();
+        let backends = backends.map(|(ip, status)| of_backend(*ip, status));
+        backends.chain(of_directors(&self.directors_without))
+    }
+}
+
+fn of_backend(ip: IpAddr, status: &FenceStatus) -> Objection {
+    let backend = ip_text(ip);
+    let remedy = match status.is_failure() {
+        true => format!(". Stop the backend by hand, then run `homing health overrule {backend}`"),
+        false => String::new(),
+    };
+    Objection {
+        everybody: CanLogIn::Partly,
+        text: format!("{UNFENCED} {backend} fail temporarily until it is fenced: {status}{remedy}"),
+        look: HEALTH,
+    }
+}
+
+fn of_directors(directors: &[DirectorId]) -> Option<Objection> {
+    let name = |director: &DirectorId| SocketAddr::new(director.ip, director.port).to_string();
+    let all: Vec<String> = directors.iter().map(name).collect();
+    (!all.is_empty()).then(|| Objection {
+        everybody: CanLogIn::Yes,
+        text: format!(
+            "{MISSING} {}: set it at all directors, and upgrade those that are too old for it",
+            names(&all)
+        ),
+        look: HEALTH,
+    })
+}

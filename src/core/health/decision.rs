@@ -1,0 +1,149 @@
+//! What was decided about a backend, and its words in the log and in `homing health`.
+
+use std::fmt;
+use std::net::SocketAddr;
+
+use super::FenceStatus;
+use crate::words::counted;
+use homing_wire::ring::DirectorId;
+
+/// Why nothing is ordered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// `health_act` is off.
+    OnlyReports,
+    /// There are no checks.
+    Unchecked,
+    /// The ring was not complete yet.
+    NotJoined,
+    /// A director of the ring is no Homing, or has no vote.
+    Mixed(DirectorId),
+    /// This many directors' votes count here, and this many are needed.
+    NoQuorum(u32, u32),
+    /// Another director decides.
+    Other(DirectorId),
+}
+
+/// What was decided about a backend.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Decision {
+    /// There is nothing to do: it is in service.
+    #[default]
+    InService,
+    /// It should be taken down, but for this.
+    Kept(Obstacle),
+    /// It should be taken down, but too few of its tag would be left.
+    Floor {
+        /// Backends of the tag that are in service.
+        serving: u32,
+        /// This many must be.
+        needed: u32,
+    },
+    /// It should be taken down, but too many of its tag fail at about the same time.
+    Together {
+        /// Backends in service that fail.
+        failing: u32,
+        /// Backends of the tag that are in service.
+        serving: u32,
+        /// This many must be.
+        needed: u32,
+    },
+    /// It has failed, and keeps its users until the fence command has succeeded.
+    Unfenced(FenceStatus),
+    /// It is being taken down.
+    Falling,
+    /// Health has taken it down.
+    Down,
+    /// Health has taken it down, and does not bring it back though it is good, or nobody knows any more.
+    Stays(Obstacle),
+    /// Health has taken it down too often. It is good, and comes back if it stays so for this many seconds.
+    Waits(u64),
+    /// It comes back: this many of a hundred of its weight.
+    Rising(u32),
+    /// An operator has set its state, and has not released it.
+    Held,
+    /// It was taken down, and not by health.
+    DownByHand,
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = |id: &DirectorId| SocketAddr::new(id.ip, id.port);
+        match self {
+            Obstacle::OnlyReports => f.write_str("health_act is off"),
+            Obstacle::Unchecked => f.write_str("there are no checks"),
+            Obstacle::NotJoined => f.write_str("the ring is not complete yet"),
+            Obstacle::Mixed(id) => write!(f, "director {} has no vote", name(id)),
+            Obstacle::NoQuorum(have, need) => {
+                write!(
+                    f,
+                    "only {have} heard, {need} must agree",
+                    have = counted(have, "director")
+                )
+            }
+            Obstacle::Other(id) => write!(f, "director {} decides", name(id)),
+        }
+    }
+}
+
+impl fmt::Display for Decision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Decision::InService => f.write_str("in service"),
+            Decision::Kept(why) => write!(f, "should be down: {why}"),
+            Decision::Floor { serving, needed } => write!(
+                f,
+                "should be down: {serving} serve, {needed} must (health_floor)"
+            ),
+            Decision::Together {
+                failing,
+                serving,
+                needed,
+            } => write!(
+                f,
+                "should be down: {failing} of {serving} fail together, {needed} must serve (health_floor)"
+            ),
+            Decision::Unfenced(status) => write!(f, "not fenced: {status}"),
+            Decision::Falling => f.write_str("being taken down"),
+            Decision::Down => f.write_str("down by health"),
+            Decision::Stays(Obstacle::Unchecked) => f.write_str(
+                "down by health, and no check concerns it any more: homing up brings it back",
+            ),
+            Decision::Stays(Obstacle::OnlyReports) => {
+                f.write_str("down by health, and good: health_act is off, homing up brings it back")
+            }
+            Decision::Stays(why) => write!(f, "down by health, and good: {why}"),
+            Decision::Waits(seconds) => write!(
+                f,
+                "down by health, and good: it has failed again and again, and waits {seconds} s"
+            ),
+            Decision::Rising(percent) => write!(f, "slow start at {percent} %"),
+            Decision::Held => f.write_str("held by hand"),
+            Decision::DownByHand => f.write_str("down by hand"),
+        }
+    }
+}
+
+impl Decision {
+    /// Whether the log is to say it after the other.
+    pub(super) fn is_news_after(&self, before: Option<&Decision>) -> bool {
+        let stays = |it: &Decision| matches!(it, Decision::Stays(_));
+        before.is_none_or(|before| before.word() != self.word() || stays(self) != stays(before))
+    }
+
+    /// In one word, for metrics and scripts.
+    pub fn word(&self) -> &'static str {
+        match self {
+            Decision::InService => "in-service",
+            Decision::Kept(_) => "kept",
+            Decision::Floor { .. } | Decision::Together { .. } => "floor",
+            Decision::Unfenced(status) if status.is_failure() => "fence-failed",
+            Decision::Unfenced(_) => "fence-pending",
+            Decision::Falling => "falling",
+            Decision::Down | Decision::Stays(_) | Decision::Waits(_) => "down",
+            Decision::Rising(_) => "rising",
+            Decision::Held => "held",
+            Decision::DownByHand => "down-by-hand",
+        }
+    }
+}

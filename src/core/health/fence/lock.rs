@@ -1,0 +1,105 @@
+//! The lock that lets one director of the tier run a command at a time.
+//!
+//! All directors pass its latest version on, so it also reaches those that do not hear its holder. A director that
+//! sends a version back has confirmed it.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use super::after;
+use crate::Mono;
+use homing_wire::health::FenceLock;
+use homing_wire::ring::DirectorId;
+
+/// The holder starts its command within this time, or releases the lock. Directors repeat their news each second.
+pub(super) const START_WITHIN: Duration = Duration::from_secs(4);
+/// A command is gone this long after its time limit. Its watchdog kills it within a second, even if the director stalls.
+pub(super) const KILLED_WITHIN: Duration = Duration::from_secs(3);
+
+/// The latest version of the lock that this director knows.
+#[derive(Debug, Default)]
+pub(super) struct Lock {
+    latest: Option<FenceLock>,
+    /// When this director learnt of that version.
+    since: Mono,
+    /// The other directors that are known to have that version.
+    confirmed_by: BTreeSet<DirectorId>,
+}
+
+impl Lock {
+    /// The latest version, as it is sent to other directors.
+    pub(super) fn latest(&self) -> Option<FenceLock> {
+        self.latest
+    }
+
+    /// The holder, even if its time is over.
+    pub(super) fn holder(&self) -> Option<DirectorId> {
+        let taken = self.latest.filter(|lock| lock.backend.is_some());
+        taken.map(|lock| lock.by)
+    }
+
+    /// When the lock was released. If it is taken: when its command has ended at the latest.
+    pub(super) fn free_at(&self) -> Mono {
+        let Some(lock) = self.latest.filter(|lock| lock.backend.is_some()) else {
+            return self.since;
+        };
+        let limit = Duration::from_secs(lock.limit_seconds.into());
+        after(self.since, START_WITHIN + limit + KILLED_WITHIN)
+    }
+
+    /// Whether this other director has sent the latest version back.
+    pub(super) fn is_confirmed_by(&self, director: DirectorId) -> bool {
+        self.confirmed_by.contains(&director)
+    }
+
+    /// Takes the lock for a command with this time limit.
+    pub(super) fn take(&mut self, me: DirectorId, backend: IpAddr, limit: Duration, now: Mono) {
+        let seconds = limit.as_millis().div_ceil(1000);
+        let lock = FenceLock {
+            version: self.next_version(),
+            by: me,
+            backend: Some(backend),
+            limit_seconds: u32::try_from(seconds).unwrap_or(u32::MAX),
+        };
+        self.replace(lock, now);
+    }
+
+    /// Releases the lock if this director holds it. Returns whether it did.
+    pub(super) fn release(&mut self, me: DirectorId, now: Mono) -> bool {
+        if self.holder() != Some(me) {
+            return false;
+        }
+        let lock = FenceLock {
+            version: self.next_version(),
+            by: me,
+            backend: None,
+            limit_seconds: 0,
+        };
+        self.replace(lock, now);
+        true
+    }
+
+    /// Takes in the version that another director has. Returns whether it is new here.
+    pub(super) fn merge(&mut self, from: DirectorId, lock: FenceLock, now: Mono) -> bool {
+        let rank = |lock: FenceLock| (lock.version, lock.by);
+        let is_new = self.latest.map(rank) < Some(rank(lock));
+        if is_new {
+            self.replace(lock, now);
+        }
+        if self.latest == Some(lock) {
+            self.confirmed_by.insert(from);
+        }
+        is_new
+    }
+
+    fn next_version(&self) -> u64 {
+        self.latest.map_or(0, |lock| lock.version).saturating_add(1)
+    }
+
+    fn replace(&mut self, lock: FenceLock, now: Mono) {
+        self.latest = Some(lock);
+        self.since = now;
+        self.confirmed_by.clear();
+    }
+}

@@ -1,0 +1,62 @@
+//! Carries out what [`homing_core::health`] has decided.
+
+use super::Worker;
+use crate::messages::ring;
+use homing_core::health::Step;
+use homing_core::ip_text::ip_text;
+use homing_core::ring::{Level, Order, Request, Ticket};
+use homing_core::{Wall, say};
+
+impl Worker {
+    /// Waits for nothing: results arrive as messages, or show in the list of backends.
+    pub(super) fn carry_out(&mut self, step: Step, wall: Wall) {
+        match step {
+            Step::Say(level, text) => self.log_decision(level, &text, wall),
+            Step::Ask(request) => self.ask_ring(request),
+            Step::RunFence { backend, until } => self.run_fence_command(backend, until),
+            Step::KillFence => self.kill_fence_command(),
+        }
+    }
+
+    fn log_decision(&mut self, level: Level, text: &str, wall: Wall) {
+        // What concerns all backends is not lost among what is said of each.
+        let (limit, cause) = match level {
+            Level::Error => (&mut self.log_of_all, "outage"),
+            _ => (&mut self.log, "health"),
+        };
+        self.setup
+            .ring_history
+            .lock()
+            .say(level, cause, text, wall, self.now);
+        if let Some(more) = limit.allow(self.now) {
+            say!(level, text, more);
+        }
+    }
+
+    fn ask_ring(&mut self, request: Request) {
+        let ticket = Ticket(self.ticket);
+        self.ticket += 1;
+        tracing::info!("health orders {}", in_words(&request));
+        if let Request::ResetUsers { host: Some(ip), .. } = request {
+            self.flushes.insert(ticket, ip);
+        }
+        self.setup
+            .ring
+            .send(ring::Message::Request(ticket, request));
+    }
+}
+
+/// As an operator would type it.
+fn in_words(request: &Request) -> String {
+    match request {
+        Request::Order(Order::Down(ip)) => format!("down {}", ip_text(*ip)),
+        Request::Order(Order::Up(ip)) => format!("up {}", ip_text(*ip)),
+        Request::Order(Order::UpdateBackend {
+            ip,
+            vhosts: Some(vhosts),
+            ..
+        }) => format!("update {} {vhosts}", ip_text(*ip)),
+        Request::ResetUsers { host: Some(ip), .. } => format!("flush {}", ip_text(*ip)),
+        other => format!("{other:?}"),
+    }
+}

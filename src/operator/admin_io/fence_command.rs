@@ -1,0 +1,30 @@
+//! An operator overrules the fence command for a failed backend.
+
+use super::handlers::Handlers;
+use homing_api::requests::{ApiError, Completed, Handle, OverruleFence};
+use homing_core::health::Decision;
+use homing_core::ip_text::ip_text;
+use homing_director::messages::health::Message;
+
+impl Handle<OverruleFence> for Handlers<'_> {
+    fn handle(&self, OverruleFence { address }: OverruleFence) -> Result<Completed, ApiError> {
+        let daemon = &self.setup.daemon;
+        let name = ip_text(address);
+        let snapshot = daemon.user_table.snapshot();
+        let mut backends = snapshot.backends.iter().flatten();
+        if !backends.any(|backend| backend.ip == address) {
+            return Err(ApiError::NotFound(format!(
+                "{name}: doesn't exist: `homing status` shows the backends"
+            )));
+        }
+        let checks = daemon.health.rows();
+        let check = checks.iter().find(|row| row.ip == address);
+        if !check.is_some_and(|row| matches!(row.decision, Decision::Unfenced(_))) {
+            return Err(ApiError::Refused(format!(
+                "{name}: it does not wait for the fence command: `homing health` shows its state"
+            )));
+        }
+        daemon.health.send(Message::OverruleFence(address));
+        Ok(Completed::Done)
+    }
+}

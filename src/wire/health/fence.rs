@@ -1,0 +1,114 @@
+//! The lines by which directors share the work of the fence command (docs/protocol/health.md, the fence command).
+
+use std::net::IpAddr;
+
+use super::{Fields, HealthError, address, cut, director, push, text};
+use crate::ip_text::parse_lenient;
+use crate::ring::DirectorId;
+
+/// Which director may run the fence command. A tier has one such lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FenceLock {
+    /// Counts up with each change. Of two equal versions that of the higher director wins.
+    pub version: u64,
+    /// The director that has taken or released the lock.
+    pub by: DirectorId,
+    /// The backend that is being fenced; `None`: the lock is free.
+    pub backend: Option<IpAddr>,
+    /// The time limit of the holder's command.
+    pub limit_seconds: u32,
+}
+
+/// How an attempt to fence a backend has ended. Of two simultaneous outcomes the greater one wins.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FenceOutcome {
+    /// The command has failed, for this reason.
+    Failed(String),
+    /// The command has succeeded.
+    Succeeded,
+    /// An operator has said that the backend cannot write any more.
+    Overruled,
+}
+
+/// The latest attempt to fence a backend.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FenceResult {
+    /// The backend.
+    pub ip: IpAddr,
+    /// The version of the backend's mark. It tells this failure of the backend from earlier ones.
+    pub mark_version: u64,
+    /// The number of the attempt, from 1.
+    pub attempt: u32,
+    /// The director that has made the attempt.
+    pub by: DirectorId,
+    /// How it has ended.
+    pub outcome: FenceOutcome,
+}
+
+impl FenceOutcome {
+    /// A failure, with as much of the reason as a line carries.
+    pub fn failed(reason: &str) -> FenceOutcome {
+        FenceOutcome::Failed(cut(reason).to_owned())
+    }
+}
+
+impl FenceLock {
+    pub(super) fn write(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(b"FENCE-LOCK");
+        push(self.version, out);
+        director(self.by, out);
+        match self.backend {
+            Some(backend) => address(backend, out),
+            None => text("", out),
+        }
+        push(self.limit_seconds.into(), out);
+    }
+
+    pub(super) fn read(fields: &mut Fields<'_>) -> Result<FenceLock, HealthError> {
+        let version = fields.number()?;
+        let by = fields.director()?;
+        let backend = match fields.text()?.as_str() {
+            "" => None,
+            backend => Some(parse_lenient(backend).ok_or_else(|| fields.wrong())?),
+        };
+        Ok(FenceLock {
+            version,
+            by,
+            backend,
+            limit_seconds: fields.short()?,
+        })
+    }
+}
+
+impl FenceResult {
+    pub(super) fn write(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(b"FENCE-RESULT");
+        address(self.ip, out);
+        push(self.mark_version, out);
+        push(self.attempt.into(), out);
+        director(self.by, out);
+        match &self.outcome {
+            FenceOutcome::Failed(reason) => {
+                text("failed", out);
+                text(cut(reason), out);
+            }
+            FenceOutcome::Succeeded => text("succeeded", out),
+            FenceOutcome::Overruled => text("overruled", out),
+        }
+    }
+
+    pub(super) fn read(fields: &mut Fields<'_>) -> Result<FenceResult, HealthError> {
+        Ok(FenceResult {
+            ip: fields.address()?,
+            mark_version: fields.number()?,
+            attempt: fields.short()?,
+            by: fields.director()?,
+            outcome: match fields.text()?.as_str() {
+                "failed" => FenceOutcome::failed(&fields.text()?),
+                "succeeded" => FenceOutcome::Succeeded,
+                "overruled" => FenceOutcome::Overruled,
+                _ => return Err(fields.wrong()),
+            },
+        })
+    }
+}

@@ -1,0 +1,174 @@
+//! Each line is read as it was written, and nothing that is read panics.
+
+use super::*;
+use proptest::prelude::*;
+
+fn any_director() -> impl Strategy<Value = DirectorId> {
+    (any::<IpAddr>(), 1..=u16::MAX).prop_map(|(ip, port)| DirectorId { ip, port })
+}
+
+fn any_fence_line() -> impl Strategy<Value = Line> {
+    let outcome = prop_oneof![
+        "[ -~é]{0,300}".prop_map(|reason| FenceOutcome::failed(&reason)),
+        Just(FenceOutcome::Succeeded),
+        Just(FenceOutcome::Overruled),
+    ];
+    let lock = (any::<(u64, Option<IpAddr>, u32)>(), any_director());
+    let result = (any::<(IpAddr, u64, u32)>(), any_director(), outcome);
+    prop_oneof![
+        any::<bool>().prop_map(Line::HasFenceCommand),
+        lock.prop_map(|((version, backend, limit_seconds), by)| {
+            Line::FenceLock(FenceLock {
+                version,
+                by,
+                backend,
+                limit_seconds,
+            })
+        }),
+        result.prop_map(|((ip, mark_version, attempt), by, outcome)| {
+            Line::FenceResult(FenceResult {
+                ip,
+                mark_version,
+                attempt,
+                by,
+                outcome,
+            })
+        }),
+    ]
+}
+
+fn any_line() -> impl Strategy<Value = Line> {
+    let verdict = prop::sample::select(vec![Verdict::Unknown, Verdict::Good, Verdict::Failed]);
+    let kind = prop_oneof![
+        Just(Kind::Auto),
+        Just(Kind::Held),
+        Just(Kind::Falling),
+        Just(Kind::Down),
+        (0..STEPS).prop_map(Kind::Rising),
+    ];
+    let neighbours = prop::collection::vec((any_director(), any::<bool>()), 0..=MAX_NEIGHBOURS);
+    prop_oneof![
+        (any::<u32>(), any_director()).prop_map(|(minor, me)| Line::Hello { minor, me }),
+        (any::<IpAddr>(), verdict, any::<u64>(), "[ -~é]{0,60}").prop_map(
+            |(ip, verdict, since, why)| Line::Vote {
+                ip,
+                verdict,
+                since,
+                why
+            }
+        ),
+        any::<IpAddr>().prop_map(Line::Gone),
+        (
+            any::<IpAddr>(),
+            any::<u64>(),
+            any_director(),
+            kind,
+            (any::<Option<u32>>(), any::<u64>())
+        )
+            .prop_map(|(ip, version, by, kind, (weight, at))| {
+                let mark = Mark { kind, weight, at };
+                Line::Mark(MarkLine {
+                    ip,
+                    version,
+                    by,
+                    mark,
+                })
+            }),
+        (any::<bool>(), neighbours)
+            .prop_map(|(joined, neighbours)| Line::Ring { joined, neighbours }),
+        any::<bool>().prop_map(Line::Acts),
+        any_fence_line(),
+        any::<u64>().prop_map(Line::Beat),
+        any::<u64>().prop_map(Line::Heard),
+    ]
+}
+
+proptest! {
+    #[test]
+    fn what_is_written_is_read_again(line in any_line()) {
+        let mut out = Vec::new();
+        line.write(&mut out);
+        prop_assert!(out.len() <= MAX_LINE);
+        prop_assert_eq!(out.pop(), Some(b'\n'));
+        prop_assert!(!out.contains(&b'\n'));
+        prop_assert_eq!(Line::parse(&out), Ok(Some(line)));
+    }
+
+    #[test]
+    fn anything_is_read_or_refused(line in prop::collection::vec(any::<u8>(), 0..200)) {
+        let _ = Line::parse(&line);
+        let _ = Line::parse_hello(&line);
+    }
+}
+
+#[test]
+fn the_lines_of_the_page() {
+    let bytes = |line: &Line| {
+        let mut out = Vec::new();
+        line.write(&mut out);
+        String::from_utf8(out).unwrap()
+    };
+    let me = DirectorId {
+        ip: [10, 1, 0, 2].into(),
+        port: 9090,
+    };
+    let hello = Line::Hello { minor: MINOR, me };
+    assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t2\t10.1.0.2\t9090\n");
+    assert_eq!(bytes(&Line::Acts(true)), "ACTS\t1\n");
+    let mark = MarkLine {
+        ip: [10, 2, 0, 11].into(),
+        version: 7,
+        by: me,
+        mark: Mark {
+            kind: Kind::Rising(2),
+            weight: Some(100),
+            at: 1_764_538_300,
+        },
+    };
+    assert_eq!(
+        bytes(&Line::Mark(mark)),
+        "MARK\t10.2.0.11\t7\t10.1.0.2\t9090\trising\t2\t100\t1764538300\n"
+    );
+}
+
+#[test]
+fn versions_and_words() {
+    assert_eq!(Line::parse(b"LATER\tx"), Ok(None));
+    assert_eq!(
+        Line::parse(b"BEAT\t5\tmore"),
+        Ok(Some(Line::Beat(5))),
+        "later versions may say more"
+    );
+    assert_eq!(
+        Line::parse_hello(b"HOMING-HEALTH\t2\t0\t10.0.0.1\t1"),
+        Err(HealthError::OtherVersion(2))
+    );
+    assert!(matches!(
+        Line::parse_hello(b"VERSION\tdirector\t1\t9"),
+        Err(HealthError::NoHello(_))
+    ));
+    for wrong in [
+        "VOTE\t10.0.0.1\tbad\t0\t",
+        "MARK\t10.0.0.1\t1\t10.0.0.2\t9090\trising\t5\t\t0",
+        "RING\t2",
+        "FENCE-LOCK\t1\t10.0.0.2\t9090\tnowhere\t60",
+        "FENCE-RESULT\t10.0.0.1\t1\t1\t10.0.0.2\t9090\tperhaps",
+        "RING\t1\t10.0.0.1\t9090",
+        "BEAT\t",
+    ] {
+        assert!(Line::parse(wrong.as_bytes()).is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn a_long_text_is_cut() {
+    let line = Line::Vote {
+        ip: [10, 0, 0, 1].into(),
+        verdict: Verdict::Failed,
+        since: u64::MAX,
+        why: "\t".repeat(5000),
+    };
+    let mut out = Vec::new();
+    line.write(&mut out);
+    assert!(out.len() <= MAX_LINE);
+}
