@@ -204,7 +204,7 @@ fn moved(
     if kind == ListenerKind::Login {
         let mut blocks = String::new();
         for service in import.root.of_kind("service") {
-            let executable = service.get("executable").unwrap_or_default();
+            let executable = service.peek("executable").unwrap_or_default();
             if let Some(program) = executable.strip_suffix(&format!(" {name}")) {
                 let service = &service.name;
                 blocks += &format!(
