@@ -35,6 +35,11 @@ pub struct MixedBackends {
 
 /// A Dovecot at address `host` of the site that knows all users. Each may store 100 KB.
 pub fn start_dovecot(site: &Site, version: Version, host: u8) -> Dovecot {
+    start_dovecot_with(site, version, host, "")
+}
+
+/// As [`start_dovecot`], with `more` at the end of its configuration.
+pub fn start_dovecot_with(site: &Site, version: Version, host: u8, more: &str) -> Dovecot {
     let template = match version {
         Version::V23 => include_str!("mixed-backend-2.3.conf"),
         Version::V24 => include_str!("mixed-backend-2.4.conf"),
@@ -50,7 +55,7 @@ pub fn start_dovecot(site: &Site, version: Version, host: u8) -> Dovecot {
             ("PORT_DOVEADM", DOVEADM_PORT.to_string()),
             ("PORT_QUOTA", QUOTA_PORT.to_string()),
         ]);
-        render(template, &values)
+        render(template, &values) + more
     })
 }
 
@@ -58,7 +63,7 @@ pub fn mail_dir(site: &Site, host: u8) -> PathBuf {
     site.path().join(format!("mail-{host}"))
 }
 
-fn write_shared_files(site: &Site) {
+pub fn write_shared_files(site: &Site) {
     let write = |name: &str, text: String| fs::write(site.path().join(name), text).expect("a file");
     let users = RESIDENTS.iter().chain(&OTHERS);
     let users: Vec<_> = users

@@ -50,8 +50,12 @@ impl Places<'_> {
 
     /// Whether the user of an ended session has still no place at this backend.
     pub fn is_leaving(&self, session: &LiveSession) -> bool {
-        let hash = session.about.hash;
         let mailbox = self.mailbox_of_session(session);
+        // A reload may have changed the rules for names, and with them the user's place.
+        let hash = match session.about.follows_rules {
+            true => self.hash_of(&self.mailbox_of_name(&session.about.user)),
+            false => session.about.hash,
+        };
         let slot = match self.entry(hash) {
             Some(entry) => Some(entry.backend()),
             None => self.ring_choice(hash),
@@ -71,8 +75,7 @@ impl Places<'_> {
         }
         // An auth service's name is hashed as it is, and a typed one by the rules for names.
         let mailbox = self.mailbox_of_name(name);
-        let hash_of = |name| self.snapshot.username_hash.hash(name, &mut Vec::new());
-        let hashes = [hash_of(&mailbox), hash_of(name)];
+        let hashes = [self.hash_of(&mailbox), self.hash_of(name)];
         let entries = hashes.map(|hash| self.entry(hash));
         let mut known = entries.iter().flatten();
         if known.clone().any(|entry| self.is_here(entry.backend())) {
@@ -138,6 +141,10 @@ impl Places<'_> {
         let own = self.key(hash);
         let mut others = self.snapshot.keys_of(hash).filter(|key| Some(*key) != own);
         others.any(|key| self.peek(key).is_some())
+    }
+
+    fn hash_of(&self, mailbox: &[u8]) -> UserHash {
+        self.snapshot.username_hash.hash(mailbox, &mut Vec::new())
     }
 
     fn key(&self, hash: UserHash) -> Option<UserKey> {

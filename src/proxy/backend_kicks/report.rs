@@ -75,12 +75,14 @@ impl KickReport {
         let backend = self.backend;
         let kicked = counted(kicked, "user");
         if remaining == 0 {
-            tracing::info!("backend {backend}: doveadm has kicked {kicked} of other backends");
+            tracing::info!(
+                "backend {backend}: doveadm has kicked {kicked} in this check, and lists no user who lives elsewhere"
+            );
             return;
         }
         FAILURES.add(remaining as u64);
         tracing::warn!(
-            "backend {backend}: doveadm has kicked {kicked} of other backends, and still lists {}: \
+            "backend {backend}: doveadm has kicked {kicked} in this check, and still lists {} of other backends: \
              their processes {RISK}; end them at the backend",
             counted(remaining, "user")
         );

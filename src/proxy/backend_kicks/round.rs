@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_mail::doveadm::{DoveadmClient, DoveadmError, DoveadmReply};
-use homing_net::clock::nanos;
+use homing_net::clock::{self, nanos};
 use homing_net::driver::{Driver, Event};
 use homing_net::{TlsPeer, tcp};
 
@@ -90,7 +90,7 @@ impl Round {
         })
     }
 
-    /// When [`Round::time_out`] ends it.
+    /// When its owner must end it, with [`Round::overdue_result`].
     pub fn deadline(&self) -> Mono {
         self.running.deadline
     }
@@ -102,17 +102,18 @@ impl Round {
         queue: &mut KickQueue,
         places: &Places<'_>,
         io: &mut dyn Driver,
-        now: Mono,
     ) -> Option<Result<(), RoundError>> {
         match self.running.handle(event, io)? {
             Err(error) => return Some(Err(error.into())),
             Ok(Err(error)) => return Some(Err(error.into())),
             Ok(Ok(DoveadmReply::Kicked)) => {}
             Ok(Ok(DoveadmReply::Users(list))) => {
-                queue.listed(&list, self.began, places, now);
-                self.kicks_until = now.after(nanos(KICK_TIME));
+                queue.listed(&list, self.began, places, clock::mono());
+                // A long list has taken its time.
+                self.kicks_until = clock::mono().after(nanos(KICK_TIME));
             }
         }
+        let now = clock::mono();
         let has_time = now < self.kicks_until;
         let Some(user) = has_time.then(|| queue.next_kick(places, now)).flatten() else {
             return Some(Ok(()));
@@ -124,16 +125,19 @@ impl Round {
     }
 
     /// The result at the deadline. A kick without an answer is no failure: the next list shows its effect.
-    pub fn time_out(&self, io: &mut dyn Driver) -> Result<(), RoundError> {
-        // A reset takes back a kick that the kernel could still deliver when the user lives there again.
-        tcp::abort(io.fd(self.running.upstream.sock));
+    pub fn overdue_result(&self) -> Result<(), RoundError> {
         match self.running.inquiry.is_kicking() {
             true => Ok(()),
             false => Err(RoundError::Silent),
         }
     }
 
+    /// Closes the connection, at any point of the round.
     pub fn close(self, io: &mut dyn Driver) {
+        // A reset takes back a kick that the kernel could still deliver when the user lives there again.
+        if self.running.inquiry.is_kicking() {
+            tcp::abort(io.fd(self.running.upstream.sock));
+        }
         io.close(self.running.upstream.sock);
     }
 }

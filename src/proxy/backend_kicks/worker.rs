@@ -162,6 +162,10 @@ impl KickWorker {
                     if let Some(tag) = tag_of(backend, &self.tier.user_table.snapshot()) {
                         let work = self.add_backend(backend, tag);
                         work.queue.add_return(guard, clock::mono());
+                        // It may have dialled while the backend was gone, and its failure would count for the return.
+                        if let Some(round) = work.round.take() {
+                            round.close(&mut *self.io);
+                        }
                     }
                 }
             }
@@ -194,7 +198,7 @@ impl KickWorker {
         };
         let places = self.tier.places(work.backend, &work.tag);
         let io = &mut *self.io;
-        if let Some(result) = round.handle(event, &mut work.queue, &places, io, clock::mono()) {
+        if let Some(result) = round.handle(event, &mut work.queue, &places, io) {
             work.end_round(result, &self.tier, io);
         }
     }
@@ -202,7 +206,7 @@ impl KickWorker {
     fn expire(&mut self, now: Mono) {
         for work in self.backends.values_mut() {
             if let Some(round) = work.round.as_ref().filter(|round| now >= round.deadline()) {
-                let result = round.time_out(&mut *self.io);
+                let result = round.overdue_result();
                 work.end_round(result, &self.tier, &mut *self.io);
             }
             work.queue.expire(now);
