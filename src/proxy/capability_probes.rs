@@ -23,7 +23,7 @@ use super::offers::Offers;
 use super::password_check::PasswordCheck;
 use super::pool::Group;
 use super::registry::Registry;
-use super::routed::Utf8Offers;
+use super::routed::{Utf8Offers, take_saved_duplicates};
 use super::secured::Secured;
 use super::unreachable::Unreachable;
 use super::upstream::{InquiryResult, ProxyHeader, UpstreamError, inquire_all};
@@ -140,6 +140,8 @@ impl Worker {
             self.utf8
                 .look(&self.listeners, self.snapshot.load(), FIRST_TIMEOUTS[0]);
             self.secured.save_unconfined(clock::mono());
+            let duplicates = take_saved_duplicates(self.listeners.link().config());
+            self.registry.routed.count_duplicates(duplicates);
             if stopped.recv_timeout(BACKEND_SCAN_INTERVAL) != Err(RecvTimeoutError::Timeout) {
                 return;
             }

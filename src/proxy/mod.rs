@@ -193,6 +193,8 @@ pub struct MailThreads {
     is_succeeded: Arc<AtomicBool>,
     /// From then on nobody waits for the process before this one.
     last_moment: Mutex<Option<Mono>>,
+    /// The count of possible duplicates when the process began to end. The next process counts those after it.
+    duplicates_before_end: OnceLock<u64>,
 }
 
 impl MailThreads {
@@ -261,6 +263,7 @@ impl MailThreads {
             inherited: Mutex::default(),
             is_succeeded: Arc::default(),
             last_moment: Mutex::default(),
+            duplicates_before_end: OnceLock::new(),
         })
     }
 
@@ -410,6 +413,7 @@ impl MailThreads {
             self.registry.configure_backend_kicks(None);
         }
         self.probes.lock().take();
+        self.duplicates_before_end();
         let listeners = self.listeners.as_ref()?;
         let limit = self.shutdown_timeout().min(most);
         let since = clock::mono();
@@ -425,14 +429,26 @@ impl MailThreads {
 
     /// Whether the last session has ended after [`MailThreads::retire`], of the process before this one too.
     pub fn have_ended(&self) -> bool {
-        let is_late = self
-            .last_moment
-            .lock()
-            .is_some_and(|it| clock::mono() >= it);
+        let last_moment = *self.last_moment.lock();
+        let is_late = last_moment.is_some_and(|until| self.is_past(until));
         let inherited = self.inherited.lock();
         let mut inherited = inherited.iter();
         inherited.all(|(_, thread)| is_late || thread.is_finished())
             && self.threads.lock().iter().all(JoinHandle::is_finished)
+    }
+
+    /// Whether the time for the sessions of the process before this one is over. That process cannot go on without this
+    /// one, so in an upgrade this one stays for its deliveries too.
+    fn is_past(&self, until: Mono) -> bool {
+        let now = clock::mono();
+        let spares_deliveries =
+            self.is_succeeded.load(Ordering::Relaxed) && now < until.after(routed::DELIVERY_GRACE);
+        let has_deliveries = || {
+            let sessions = self.registry.sessions.all();
+            let lmtp = RoutedProtocol::Lmtp.into();
+            sessions.iter().any(|live| live.about.protocol == lmtp)
+        };
+        now >= until && !(spares_deliveries && has_deliveries())
     }
 
     /// Whether nobody is logged in.
@@ -500,6 +516,7 @@ impl MailThreads {
 
     /// The process ends: everything is closed, and the threads end. Waits for that.
     pub fn leave(&self) {
+        let reported = self.duplicates_before_end();
         self.end_inherited_sessions();
         self.probes.lock().take();
         if let Some(listeners) = &self.listeners {
@@ -511,6 +528,14 @@ impl MailThreads {
             }
         }
         self.link.secured.save_last();
+        let duplicates = self.registry.routed.duplicates() - reported;
+        routed::save_duplicates(duplicates, &self.config.load());
+    }
+
+    /// The first call marks the beginning of the end.
+    fn duplicates_before_end(&self) -> u64 {
+        let so_far = || self.registry.routed.duplicates();
+        *self.duplicates_before_end.get_or_init(so_far)
     }
 }
 

@@ -234,11 +234,12 @@ declare_settings! {
 
     /// Maximum number of deliveries in progress from this proxy to one backend. Further recipients there get 451 at once. Keep it
     /// below the MTA's concurrency, so that a backend that hangs cannot occupy all its slots. 0: 50, but 10 at a backend that has
-    /// completed no delivery for a second.
+    /// stopped completing deliveries.
     lmtp_backend_max_connections: usize = "0", Live, range(0, 100_000);
 
-    /// How long a backend may take for each step of a delivery: the envelope, taking the message, and all answers to it.
-    /// Then its recipients get 451. The passdb's proxy_timeout comes first.
+    /// How long a backend may take for the envelope of a delivery, and for taking the message. Then its recipients get
+    /// 451. If set, it also applies to all answers to the message together, and a slower backend saves duplicates. If not,
+    /// each answer may take 570 s. The passdb's proxy_timeout comes first.
     lmtp_backend_timeout: Duration = "125 s", Live, range(1, 3600);
 
     /// Largest message that LMTP takes, announced as SIZE. A larger one is refused with 552.

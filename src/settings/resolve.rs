@@ -82,6 +82,7 @@ pub(crate) fn resolve(
         .collect();
     let own = document.listeners.iter().filter_map(Listed::own_backends);
     own_backends::resolve(own, &mut s, network, problems);
+    s.has_lmtp_backend_timeout = document.place(key::lmtp_backend_timeout).is_some();
     s.has_usual_checks = s.health_checks.is_empty();
     health::add_usual(&mut s);
     mail::check_backend_tls(document, &s, problems);

@@ -33,6 +33,8 @@ macro_rules! declare_settings {
             pub health_checks: Vec<HealthCheck>,
             /// The file has no `[[health_check]]`, so the checks follow the mail listeners.
             pub has_usual_checks: bool,
+            /// The file sets `lmtp_backend_timeout`, which then also limits the wait for the answers to a message.
+            pub has_lmtp_backend_timeout: bool,
             /// The `[[tag]]` tables, each with another name.
             pub tags: Vec<TagSettings>,
         }
@@ -68,6 +70,7 @@ macro_rules! declare_settings {
                     listeners: Vec::new(),
                     health_checks: Vec::new(),
                     has_usual_checks: false,
+                    has_lmtp_backend_timeout: false,
                     tags: Vec::new(),
                 };
                 for spec in TABLE.iter().filter(|spec| !spec.default.is_empty()) {

@@ -55,6 +55,7 @@ mod replay;
 mod restarts;
 mod senders;
 mod service;
+mod slow_deliveries;
 mod standby;
 mod submission;
 mod supervised;

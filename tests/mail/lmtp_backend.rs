@@ -25,6 +25,8 @@ pub enum Fault {
     ClosesAfterData,
     /// Each recipient is over quota.
     Refuses,
+    /// It offers STARTTLS, and cannot begin it.
+    RejectsTls,
 }
 
 #[derive(Default)]
@@ -92,6 +94,10 @@ fn serve(mut socket: &TcpStream, offer: &str, shared: &Shared) -> io::Result<()>
         shared.commands.lock().push(line.clone());
         let words: Vec<&str> = line.split([' ', '<', '>', '\r']).collect();
         let answer = match words[0] {
+            "LHLO" if *shared.fault.lock() == Fault::RejectsTls => {
+                format!("250-backend\r\n{offer}250-STARTTLS\r\n250 PIPELINING\r\n")
+            }
+            "STARTTLS" => "454 4.7.0 TLS not available\r\n".to_owned(),
             "LHLO" => format!("250-backend\r\n{offer}250 PIPELINING\r\n"),
             "XCLIENT" => "220 backend ready\r\n".to_owned(),
             "MAIL" => "250 2.1.0 OK\r\n".to_owned(),
@@ -152,7 +158,9 @@ fn save(
                 return Err(error);
             }
             (Fault::HangsAfterData, None) => std::thread::sleep(Duration::from_millis(10)),
-            (Fault::None, None) => return Ok("250 2.0.0 Saved\r\n".repeat(recipients.len())),
+            (Fault::None | Fault::RejectsTls, None) => {
+                return Ok("250 2.0.0 Saved\r\n".repeat(recipients.len()));
+            }
             _ => break,
         }
     }

@@ -32,6 +32,7 @@ mod listeners;
 mod lmtp;
 mod lmtp_backend;
 mod lmtp_health;
+mod lmtp_slow;
 mod lmtp_volume;
 mod mechanisms;
 mod memory;

@@ -1,4 +1,4 @@
-//! Backends of LMTP and doveadm that demand Homing's certificate.
+//! TLS with backends of LMTP and doveadm: those that demand Homing's certificate, and those that reject STARTTLS.
 
 use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -10,7 +10,7 @@ use homing_kit::base64::base64;
 use rustls::{ServerConnection, StreamOwned};
 
 use crate::client::Client;
-use crate::lmtp_backend::{envelope, hello};
+use crate::lmtp_backend::{Fault, Tier, deliver, envelope, hello};
 use crate::networks::Network;
 use crate::rig::{Homing, Site, wait_until};
 use crate::stage::{lone, open_to_all, without_root};
@@ -136,4 +136,46 @@ fn a_doveadm_backend_gets_homings_certificate() {
         script.send_raw(b"\tann\tmailbox list\n");
         script.line().starts_with("INBOX") && script.line() == "+"
     });
+}
+
+#[test]
+fn an_lmtp_backend_that_rejects_starttls_gets_mail_and_stays_on_the_list_of_those_with_tls() {
+    let (tier, site) = Tier::new(1);
+    let backend = &tier.backends[0];
+    backend.set(Fault::RejectsTls);
+    let list = site.path("state.tls");
+    let had_tls = format!("{}:143\n", backend.address.ip());
+    fs::write(&list, &had_tls).unwrap();
+    let state = format!("{:?}", site.path("state"));
+    let proxy = site.set("state_path", &state).start();
+    assert!(deliver(&mut tier.connect(), "ann", b"hello\r\n").starts_with("250 "));
+    assert_eq!(backend.saved("ann").len(), 1);
+    proxy.wait_said("rejects STARTTLS, using no TLS: 454 4.7.0 TLS not available");
+    assert_eq!(fs::read_to_string(list).unwrap(), had_tls);
+}
+
+#[test]
+fn an_lmtp_backend_that_rejects_required_tls_gets_no_envelope() {
+    for setting in ["mail_backend_tls", "ssl_client_ca_file"] {
+        let (tier, site) = Tier::new(1);
+        let backend = &tier.backends[0];
+        backend.set(Fault::RejectsTls);
+        let authority = site.path("ca.pem");
+        fs::write(&authority, Authority::new().pem()).unwrap();
+        let value = match setting {
+            "mail_backend_tls" => "\"starttls\"".to_owned(),
+            _ => format!("{authority:?}"),
+        };
+        let _proxy = site.set(setting, &value).start();
+        assert_eq!(
+            envelope(&mut tier.connect(), &["ann"]),
+            ["451"],
+            "{setting}"
+        );
+        assert!(backend.has_read("STARTTLS"), "{setting}");
+        assert!(
+            !backend.has_read("XCLIENT") && !backend.has_read("MAIL"),
+            "{setting}"
+        );
+    }
 }

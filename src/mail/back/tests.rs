@@ -563,3 +563,34 @@ fn a_submission_backend_may_want_name_and_password_one_by_one() {
     let end = outcome(&mut back, "235 2.7.0 Logged in.\r\n");
     assert!(matches!(end, Outcome::Accepted(..)), "{end:?}");
 }
+
+#[test]
+fn a_backend_that_offers_starttls_and_rejects_it_gets_no_password() {
+    for (protocol, offer, rejection) in [
+        (
+            Protocol::Imap,
+            "* OK [CAPABILITY IMAP4rev1 STARTTLS] ready\r\n",
+            "S NO Not now\r\n",
+        ),
+        (
+            Protocol::Pop3,
+            "+OK ready\r\n+OK\r\nSTLS\r\nUSER\r\n.\r\n",
+            "-ERR Not now\r\n",
+        ),
+        (
+            Protocol::ManageSieve,
+            "\"STARTTLS\"\r\n\"SASL\" \"PLAIN\"\r\nOK\r\n",
+            "NO\r\n",
+        ),
+        (
+            Protocol::Submission,
+            "220 b\r\n250-b\r\n250-AUTH PLAIN\r\n250 STARTTLS\r\n",
+            "454 4.7.0 Not now\r\n",
+        ),
+    ] {
+        let mut login = back(protocol, "ok", StartTls::IfOffered);
+        assert!(answer(&mut login, offer).ends_with("TLS\r\n"), "{offer}");
+        outcome(&mut login, rejection);
+        assert_eq!(sent(&mut login), "", "{rejection}");
+    }
+}

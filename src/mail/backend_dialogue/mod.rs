@@ -1,7 +1,7 @@
 //! The one dialogue that greets a backend, reads its capabilities and negotiates STARTTLS.
 //!
-//! A login, a capability probe and a health check each own one, and go on when it is ready. It also bounds what a
-//! backend may say, and writes every line that goes there.
+//! A login, a delivery, a capability probe and a health check each own one, and go on when it is ready. It also bounds
+//! what a backend may say, and writes every line that goes there.
 //!
 //! | module | what it is about |
 //! |---|---|
@@ -113,10 +113,23 @@ pub enum Progress<T> {
 pub(crate) enum Purpose {
     /// Asks only for what it needs, since a client waits.
     Login(Arc<Origin>),
+    /// As a login, but it sends no password. So it does without TLS that the backend offers and then rejects, unless TLS
+    /// is required. Its lines may be longer, since replies repeat addresses.
+    Delivery(Arc<Origin>),
     /// Always asks, and again after STARTTLS.
     CapabilityProbe,
     /// Asks only where the protocol demands it, or to log in. It sends STARTTLS without an offer.
     HealthCheck { logs_in: bool },
+}
+
+impl Purpose {
+    /// The client who waits. `None`: the dialogue is the proxy's own.
+    fn client(&self) -> Option<&Arc<Origin>> {
+        match self {
+            Purpose::Login(origin) | Purpose::Delivery(origin) => Some(origin),
+            Purpose::CapabilityProbe | Purpose::HealthCheck { .. } => None,
+        }
+    }
 }
 
 /// What the owner of a [`BackendDialogue`] has to act on.
@@ -160,6 +173,8 @@ pub struct BackendDialogue {
     pub(crate) output: Secret,
     /// What the backend has sent beyond the last step.
     pub(crate) input: Input,
+    /// The rejection of STARTTLS after which a [`Purpose::Delivery`] has gone on, for its log.
+    pub(crate) tls_refusal: Option<String>,
     purpose: Purpose,
     starttls: StartTls,
     phase: Phase,
@@ -186,6 +201,7 @@ impl BackendDialogue {
             capabilities: Capabilities::default(),
             output: Secret::default(),
             input: Input::default(),
+            tls_refusal: None,
             purpose,
             starttls,
             phase: Phase::Awaiting(Awaited::Greeting),
@@ -239,9 +255,17 @@ impl BackendDialogue {
                 self.ask_for_capabilities();
                 continue;
             }
-            let is_complete = match (response, &self.purpose) {
-                (Response::Ok, _) => true,
-                (Response::Pending, _) | (Response::Unknown, Purpose::Login(_)) => false,
+            if self.may_go_on_without_tls(awaited, response, line) {
+                self.tls_refusal = Some(shown(line));
+                self.input.discard(length);
+                self.forgo_starttls();
+                self.phase = Phase::Listed;
+                continue;
+            }
+            let is_complete = match response {
+                Response::Ok => true,
+                Response::Pending => false,
+                Response::Unknown if self.purpose.client().is_some() => false,
                 _ => {
                     let line = Secret::new(line.to_vec());
                     return Err(DialogueError::Response {
@@ -256,6 +280,15 @@ impl BackendDialogue {
                 return Ok(Some(step));
             }
         }
+    }
+
+    /// Whether `line` ends a rejection of STARTTLS that the dialogue can ignore. After 421 the backend closes.
+    fn may_go_on_without_tls(&self, awaited: Awaited, response: Response, line: &[u8]) -> bool {
+        matches!(self.purpose, Purpose::Delivery(_))
+            && self.starttls == StartTls::IfOffered
+            && (awaited, response) == (Awaited::StartTls, Response::Refused)
+            && matches!(line, [b'4' | b'5', ..])
+            && !line.starts_with(b"421")
     }
 
     /// Whether `line` ends a syntax error for the client's name in EHLO. Exim has one for `my_pc`.
@@ -337,10 +370,7 @@ impl BackendDialogue {
             CapabilitySource::Greeting => self.phase = Phase::Awaiting(Awaited::Greeting),
             CapabilitySource::Command(command) => self.say(&[command.as_bytes()]),
             CapabilitySource::Hello(command) => {
-                let origin = match &self.purpose {
-                    Purpose::Login(origin) => Some(Arc::clone(origin)),
-                    _ => None,
-                };
+                let origin = self.purpose.client().cloned();
                 let name = match (&origin, self.hello_name) {
                     (None, _) => "homing.invalid",
                     (Some(origin), HelloName::Client) => &*origin.hello.client,
@@ -460,7 +490,7 @@ impl BackendDialogue {
             (_, Purpose::HealthCheck { logs_in }) => {
                 *logs_in && !self.lacks_tls() && !self.capabilities.is_listed
             }
-            (_, Purpose::Login(_)) => !self.capabilities.is_listed,
+            (_, Purpose::Login(_) | Purpose::Delivery(_)) => !self.capabilities.is_listed,
         }
     }
 

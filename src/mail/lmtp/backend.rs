@@ -5,108 +5,22 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::SYNTAX;
 use super::body::Encoder;
-use super::command::Sender;
-use crate::backend_dialogue::{BackendDialogue, DialogueError, Purpose, Step};
+use super::command::{MAX_LINE, Sender};
+use super::verdict::{Answer, Failure, Verdict, Verdicts};
+use super::{BackendTimeout, SYNTAX};
+use crate::backend_dialogue::{BackendDialogue, Purpose, Step};
 use crate::log::Level;
 use crate::origin::Origin;
-use crate::routed::{Action, Context, HoldId, Peer, Target, UpstreamFailure, UpstreamId};
+use crate::routed::{Action, Context, HoldId, Peer, Target, UpstreamId};
 use crate::submission::Reply;
 use crate::submission::back::{address_field, xclient, xclient_fields, xtext};
 use crate::text::{clean, shown};
 
-/// Bytes of a reply's text that a client gets. With the address they fit into the line that Postfix reads.
-const MAX_TEXT: usize = 400;
+/// Bytes of a reply's text that are kept. The backend's reason stands behind the recipient's address.
+const MAX_KEPT_TEXT: usize = 2 * MAX_LINE;
 /// How long a backend that has the message is heard out behind its timeout. It outlasts the failover of an NFS server.
 const MAX_OVERDUE: Duration = Duration::from_mins(10);
-
-/// Why a backend gives no more answers.
-#[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum Failure {
-    #[error(transparent)]
-    Upstream(#[from] UpstreamFailure),
-    #[error("connection closed by the backend")]
-    Closed,
-    #[error("no answer within {} s; see lmtp_backend_timeout", .0.as_secs())]
-    Timeout(Duration),
-    #[error("the backend offers no STARTTLS, which is required; see mail_backends_without_tls")]
-    NoTls,
-    #[error("unexpected answer: {0}")]
-    Protocol(String),
-    #[error("the backend has no SMTPUTF8, which the address needs")]
-    NoUtf8,
-    #[error(transparent)]
-    Spool(#[from] crate::routed::SpoolError),
-    #[error("the client has gone")]
-    ClientLost,
-    #[error("the process is shutting down")]
-    Stopped,
-}
-
-impl Failure {
-    /// For the client, which must not see addresses and settings.
-    pub fn word(&self) -> &'static str {
-        match self {
-            Failure::Upstream(UpstreamFailure::Busy) => "backend busy",
-            Failure::Upstream(UpstreamFailure::Connect(_)) | Failure::NoTls => "connect",
-            Failure::Upstream(UpstreamFailure::Lost(_)) | Failure::Closed => "connection lost",
-            Failure::Upstream(UpstreamFailure::Aborted(_)) | Failure::ClientLost => "aborted",
-            Failure::Timeout(_) => "timed out",
-            Failure::Protocol(_) => "bad reply",
-            Failure::NoUtf8 => "no SMTPUTF8",
-            Failure::Spool(_) => "spool",
-            Failure::Stopped => "shutting down",
-        }
-    }
-}
-
-impl From<DialogueError> for Failure {
-    fn from(error: DialogueError) -> Failure {
-        match error {
-            DialogueError::NoTls => Failure::NoTls,
-            error => Failure::Protocol(error.to_string()),
-        }
-    }
-}
-
-/// A whole reply of a backend.
-#[derive(Clone, Debug)]
-pub(super) struct Answer {
-    pub code: [u8; 3],
-    /// Empty: it has none.
-    pub enhanced: Vec<u8>,
-    /// Of all its lines, without control characters.
-    pub text: Vec<u8>,
-}
-
-impl Answer {
-    pub fn is_positive(&self) -> bool {
-        self.code[0] == b'2'
-    }
-
-    pub fn shown(&self) -> String {
-        let parts = [&self.code[..], &self.enhanced, &self.text];
-        let parts: Vec<_> = parts.into_iter().filter(|it| !it.is_empty()).collect();
-        shown(&parts.join(&b' '))
-    }
-}
-
-/// What a backend has made of a recipient.
-#[derive(Debug)]
-pub(super) enum Verdict {
-    /// RCPT has succeeded.
-    Accepted,
-    /// The answer to the message, or a refusal before it.
-    Answered(Answer),
-    /// There will be no answer. True: the backend has had the whole message.
-    Failed(Failure, bool),
-    /// The backend has the whole message, and its time is over. Another verdict follows when it is done.
-    Overdue(Failure),
-}
-
-/// What backends have said since their owner last looked.
-pub(super) type Verdicts = Vec<(HoldId, Verdict)>;
 
 /// A RCPT for a backend.
 #[derive(Debug)]
@@ -144,11 +58,13 @@ enum Stage {
 pub(super) struct Backend {
     pub id: UpstreamId,
     pub target: Target,
-    /// When the step that is under way has taken too long. All answers that are due together are one step.
+    /// When the step that is under way has taken too long.
     pub deadline: Option<Duration>,
     /// It has given [`Verdict::Overdue`].
     pub is_overdue: bool,
-    timeout: Duration,
+    timeout: BackendTimeout,
+    /// When the client has sent the end of its message.
+    message_ended: Duration,
     dialogue: BackendDialogue,
     stage: Stage,
     sender: Arc<Sender>,
@@ -171,10 +87,10 @@ impl Backend {
     pub fn new(
         (id, target): (UpstreamId, Target),
         (sender, session): (Arc<Sender>, String),
-        timeout: Duration,
+        timeout: BackendTimeout,
         context: &Context,
     ) -> Backend {
-        let purpose = Purpose::Login(Arc::new(context.origin.clone()));
+        let purpose = Purpose::Delivery(Arc::new(context.origin.clone()));
         let syntax = match target.route.is_smtp {
             true => &crate::submission::SYNTAX,
             false => &SYNTAX,
@@ -183,9 +99,10 @@ impl Backend {
             id,
             dialogue: BackendDialogue::new(syntax, purpose, target.starttls),
             target,
-            deadline: Some(context.now + timeout),
+            deadline: Some(context.now + timeout.of_step()),
             is_overdue: false,
             timeout,
+            message_ended: context.now,
             stage: Stage::Greeting,
             sender,
             session: Some(session),
@@ -240,13 +157,21 @@ impl Backend {
         match step {
             Step::Listed => {}
             Step::StartTls => context.act(Action::StartTls(Peer::Upstream(self.id), Vec::new())),
-            Step::Ready => return self.begin(&context.origin),
+            Step::Ready => {
+                if let Some(reply) = self.dialogue.tls_refusal.take() {
+                    let address = self.target.address;
+                    let words =
+                        format!("backend {address} rejects STARTTLS, using no TLS: {reply}");
+                    context.act(Action::Log(Level::Warning, words));
+                }
+                return self.begin(&context.origin);
+            }
             Step::Line(line) => {
                 let reply = Reply::of(&line).ok_or_else(|| Failure::Protocol(shown(&line)))?;
                 let (enhanced, text) = reply.enhanced();
                 self.text.extend((!self.text.is_empty()).then_some(b' '));
                 self.text.extend(clean(text));
-                self.text.truncate(MAX_TEXT);
+                self.text.truncate(MAX_KEPT_TEXT);
                 if reply.is_last {
                     let answer = Answer {
                         code: [reply.code[0], reply.code[1], reply.code[2]],
@@ -378,6 +303,9 @@ impl Backend {
 
     /// The next answer to the message.
     fn delivered(&mut self, answer: Answer, verdicts: &mut Verdicts, context: &mut Context) {
+        if self.renews_timeout() {
+            self.deadline = Some(context.now + self.timeout.of_answer());
+        }
         // SMTP has one answer for all recipients.
         let count = match self.target.route.is_smtp {
             true => self.accepted.len(),
@@ -390,6 +318,15 @@ impl Backend {
             Stage::Sent if self.is_overdue && self.pipelines() => self.part(context),
             _ => self.quit(context),
         }
+    }
+
+    /// Whether the answer that is due restarts the time for the next one. One that overtakes an earlier recipient's does
+    /// not: it cannot reach the client yet, whose timeout runs on. Holds are numbered in the client's order.
+    fn renews_timeout(&self) -> bool {
+        self.timeout.follows_client()
+            && self.has_message()
+            && !self.is_overdue
+            && self.accepted.front() == self.accepted.iter().min()
     }
 
     fn pipelines(&self) -> bool {
@@ -420,7 +357,8 @@ impl Backend {
             Stage::Over(_) => false,
             _ => true,
         };
-        self.deadline = waits.then(|| self.deadline.unwrap_or(context.now + self.timeout));
+        let new_deadline = context.now + self.timeout.of_step();
+        self.deadline = waits.then(|| self.deadline.unwrap_or(new_deadline));
     }
 
     fn ask(&mut self, mut rcpt: Rcpt, verdicts: &mut Verdicts) {
@@ -445,12 +383,13 @@ impl Backend {
         }
     }
 
-    /// The message is whole, and has this size. Announces it, or says goodbye if there is no recipient here.
-    pub fn announce(&mut self, size: u64, context: &mut Context) {
+    /// The message has this size, and is whole since `ended`. Announces it, or says goodbye if there is no recipient here.
+    pub fn announce(&mut self, size: u64, ended: Duration, context: &mut Context) {
         if self.accepted.is_empty() {
             return self.quit(context);
         }
-        self.deadline = Some(context.now + self.timeout);
+        self.message_ended = ended;
+        self.deadline = Some(context.now + self.timeout.of_step());
         if self.dialogue.capabilities.has("CHUNKING") {
             self.stage = Stage::Sending(None);
             context.send(
@@ -492,7 +431,12 @@ impl Backend {
         if let Some(encoder) = encoder {
             context.send(Peer::Upstream(self.id), encoder.end());
         }
-        (self.stage, self.deadline) = (Stage::Sent, Some(context.now + self.timeout));
+        let start = match self.timeout.follows_client() {
+            true => self.message_ended,
+            false => context.now,
+        };
+        self.stage = Stage::Sent;
+        self.deadline = Some(start + self.timeout.of_answer());
     }
 
     /// Acts on the deadline, if it has passed.
@@ -500,7 +444,10 @@ impl Backend {
         if self.deadline.is_none_or(|at| at > context.now) {
             return;
         }
-        let failure = Failure::Timeout(self.timeout);
+        let failure = Failure::Timeout(match self.has_message() {
+            true => self.timeout.of_answer(),
+            false => self.timeout.of_step(),
+        });
         if self.is_overdue || !self.has_message() {
             return self.fail(failure, verdicts, context);
         }

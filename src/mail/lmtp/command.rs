@@ -3,10 +3,9 @@
 use crate::submission::front::plain;
 use crate::text::{is_one_of, split_word, strip_prefix_ignore_case};
 
-/// Longest address. RFC 5321 has 254 bytes, which forwarders and mailing lists exceed.
-const MAX_ADDRESS: usize = 1024;
-/// Longest ORCPT (RFC 3461, section 4.2).
-const MAX_ORCPT: usize = 500;
+/// Longest command, and the only limit on its address and parameters: a rejection bounces the mail, so the backend is to
+/// decide. Dovecot accepts 4096 bytes behind the command's name, and the proxy's offer makes clients add parameters.
+pub(super) const MAX_LINE: usize = 8192;
 
 /// Why a command is refused. The message is the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -86,7 +85,7 @@ impl Recipient {
         };
         for (name, value) in parameters(rest) {
             match (name.as_slice(), value) {
-                (b"ORCPT", Some(value)) if value.len() <= MAX_ORCPT && value.contains(&b';') => {
+                (b"ORCPT", Some(value)) if value.contains(&b';') => {
                     recipient.orcpt = Some(value.to_vec());
                 }
                 (b"ORCPT", _) => return Err(SyntaxError::Invalid),
@@ -158,11 +157,27 @@ fn behind_bracket<'a>(argument: &'a [u8], prefix: &str) -> Result<&'a [u8], Synt
     rest.strip_prefix(b"<").ok_or(SyntaxError::Address)
 }
 
-/// Any one word as an address, and what follows it. The MTA has accepted this sender, and a refusal bounces the mail.
+/// Any one word as an address, and what follows it. Only a quoted local part may have blanks. The MTA has accepted this
+/// sender, and a refusal bounces the mail.
 fn malformed_path(inner: &[u8]) -> Result<(Vec<u8>, &[u8]), SyntaxError> {
-    let (word, rest) = inner.split_at(memchr::memchr(b' ', inner).unwrap_or(inner.len()));
-    let address = word.strip_suffix(b">").filter(|it| it.len() <= MAX_ADDRESS);
-    Ok((address.ok_or(SyntaxError::Address)?.to_vec(), rest))
+    let quoted = quoted_length(inner).unwrap_or(0);
+    let end = memchr::memchr(b' ', &inner[quoted..]).map_or(inner.len(), |blank| quoted + blank);
+    let (word, rest) = inner.split_at(end);
+    let address = word.strip_suffix(b">").ok_or(SyntaxError::Address)?;
+    Ok((address.to_vec(), rest))
+}
+
+/// The length of the quoted string with which `text` begins. `None`: it begins with none.
+fn quoted_length(text: &[u8]) -> Option<usize> {
+    let mut bytes = text.strip_prefix(b"\"")?.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => return Some(text.len() - bytes.len()),
+            b'\\' => bytes.next()?,
+            _ => continue,
+        };
+    }
+    None
 }
 
 /// The address up to the closing bracket, without a source route, and what follows it.
@@ -171,7 +186,7 @@ fn path(mut inner: &[u8]) -> Result<(Vec<u8>, &[u8]), SyntaxError> {
         inner = &inner[memchr::memchr(b':', inner).ok_or(SyntaxError::Address)? + 1..];
     }
     let (mut is_quoted, mut is_escaped) = (false, false);
-    for (at, &byte) in inner.iter().enumerate().take(MAX_ADDRESS + 1) {
+    for (at, &byte) in inner.iter().enumerate() {
         match byte {
             _ if is_escaped => is_escaped = false,
             b'\\' if is_quoted => is_escaped = true,

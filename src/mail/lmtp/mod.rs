@@ -8,6 +8,8 @@
 //! | `body` | dots and line ends of a message |
 //! | `transaction` | one message and its recipients |
 //! | `backend` | one connection to a backend |
+//! | `verdict` | what a backend has made of a recipient |
+//! | `timeout` | how long a backend may take |
 //! | `overdue` | backends that may still write after their timeout |
 //! | `received` | the header that the proxy adds |
 //! | `probe` | whether a backend has SMTPUTF8 |
@@ -22,14 +24,15 @@ mod replies;
 mod server;
 #[cfg(test)]
 mod tests;
+mod timeout;
 mod transaction;
-
-use std::time::Duration;
+mod verdict;
 
 use crate::backend_dialogue::{BackendSyntax, CapabilitySource};
 
 pub use probe::Utf8Probe;
 pub use server::Lmtp;
+pub use timeout::BackendTimeout;
 
 /// For a client that finds no room. It tries again later, or at another proxy.
 pub const FULL: &str = "421 4.3.2 Service not available. Try again later.\r\n";
@@ -55,7 +58,7 @@ pub struct Policy {
     /// `lmtp_max_recipients`.
     pub max_recipients: usize,
     /// `lmtp_backend_timeout`.
-    pub backend_timeout: Duration,
+    pub backend_timeout: BackendTimeout,
     /// `lmtp_add_received_header`.
     pub adds_received: bool,
     /// `recipient_delimiter`.

@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::backend::{Backend, Failure, Verdict, Verdicts};
+use super::backend::Backend;
+use super::verdict::{Failure, Verdict, Verdicts};
 use crate::routed::{Action, Context, Event, HoldId, Outcome, Peer};
 
 /// Those of one client.

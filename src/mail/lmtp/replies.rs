@@ -2,7 +2,9 @@
 
 use std::collections::VecDeque;
 
+use crate::log::Level;
 use crate::routed::{Action, Context, Peer};
+use crate::text::shown;
 
 /// The place of an answer that is not known yet.
 #[derive(Clone, Copy, Debug)]
@@ -48,6 +50,11 @@ impl Replies {
             self.first += 1;
             if is_saved && self.is_unheard {
                 context.act(Action::CountDuplicate);
+                let words = format!(
+                    "Message is saved, and may come twice: the client has gone before {}",
+                    shown(&line)
+                );
+                context.act(Action::Log(Level::Error, words));
             }
             line.extend_from_slice(b"\r\n");
             context.send(Peer::Client, &line);

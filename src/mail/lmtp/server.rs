@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Policy;
-use super::backend::{Backend, Failure};
+use super::backend::Backend;
 use super::body::Decoder;
-use super::command::{self, Fault, Recipient, Sender};
+use super::command::{self, Fault, MAX_LINE, Recipient, Sender};
 use super::overdue::Overdue;
 use super::replies::Replies;
 use super::transaction::{Ending, Shared, Transaction};
+use super::verdict::Failure;
 use crate::forwarded::{Forwarded, Heard, hear_xclient};
 use crate::input::Input;
 use crate::log::Level;
@@ -19,8 +20,6 @@ use crate::routed::{Action, Context, Dialogue, Event, Outcome, Peer, Reading};
 use crate::submission::front::plain;
 use crate::text::{begins, split_word};
 
-/// Longest command, as in Dovecot.
-const MAX_LINE: usize = 4096;
 /// Answers that may be owed before the next RCPT waits.
 const MAX_PIPELINED: usize = 256;
 /// How many proxies may follow, as in Dovecot.
@@ -561,6 +560,10 @@ impl Dialogue for Lmtp {
             Peer::Client => Reading::For(Peer::Client),
             Peer::Upstream(_) => Reading::Yes,
         }
+    }
+
+    fn is_delivering(&self) -> bool {
+        self.mode == Mode::Delivering || !self.overdue.backends.is_empty()
     }
 
     fn deadline(&self) -> Option<Duration> {

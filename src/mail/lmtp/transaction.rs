@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use homing_wire::home::HomeFault;
 
-use super::backend::{Answer, Backend, Failure, Rcpt, Verdict, Verdicts};
+use super::backend::{Backend, Rcpt};
 use super::command::{Recipient, Sender, address_of};
 use super::overdue::Overdue;
 use super::replies::{Replies, Slot};
-use super::{Policy, received};
+use super::verdict::{Answer, Failure, Verdict, Verdicts};
+use super::{BackendTimeout, Policy, received};
 use crate::forwarded::joined;
 use crate::name::split_detail;
 use crate::routed::{
@@ -21,6 +22,9 @@ use crate::submission::back::xtext;
 
 /// How long a recipient waits while its user moves. A move takes a few seconds, and may itself wait for this message.
 const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Bytes of a backend's reason that a client gets. With a usual address they fit into the line that Postfix reads.
+const MAX_REASON: usize = 400;
 
 /// Refusals that speak of the proxy's commands or rights. They are a mistake in a configuration, and bounce no mail.
 const NOT_ABOUT_THE_MAIL: [&[u8]; 8] = [
@@ -71,7 +75,8 @@ impl Ending {
             let end = memchr::memmem::find(it, b"> ")?;
             Some(&it[end + 2..])
         });
-        let text = behind.unwrap_or(&answer.text).to_vec();
+        let mut text = behind.unwrap_or(&answer.text).to_vec();
+        text.truncate(MAX_REASON);
         let (outcome, code, text) = match class {
             '2' => (
                 Outcome::Ok,
@@ -160,8 +165,8 @@ pub(super) struct Transaction {
     backends: Vec<Backend>,
     /// Bytes in the spool.
     size: u64,
-    /// When [`Event::Sealed`] has taken too long.
-    sealed_by: Option<Duration>,
+    /// When the client has sent the end of its message, while [`Event::Sealed`] is due.
+    sealing_since: Option<Duration>,
 }
 
 impl Transaction {
@@ -174,7 +179,7 @@ impl Transaction {
             count: 0,
             backends: Vec::new(),
             size: 0,
-            sealed_by: None,
+            sealing_since: None,
         }
     }
 
@@ -185,7 +190,12 @@ impl Transaction {
 
     pub fn deadline(&self) -> Option<Duration> {
         let backends = self.backends.iter().filter_map(|it| it.deadline);
-        backends.chain(self.sealed_by).min()
+        backends.chain(self.seal_deadline()).min()
+    }
+
+    /// When [`Event::Sealed`] has taken too long.
+    fn seal_deadline(&self) -> Option<Duration> {
+        self.sealing_since.map(|since| since + SEAL_TIMEOUT)
     }
 
     /// Begins to look for a recipient's backend.
@@ -243,7 +253,7 @@ impl Transaction {
         match refusal {
             Some(refusal) => self.end_all(refusal, shared),
             None => {
-                self.sealed_by = Some(shared.context.now + SEAL_TIMEOUT);
+                self.sealing_since = Some(shared.context.now);
                 shared.context.act(Action::Seal);
             }
         }
@@ -296,14 +306,17 @@ impl Transaction {
                 ));
             }
             Event::Sealed(Ok(())) => {
-                self.sealed_by = None;
-                let size = self.size;
-                self.backends
-                    .iter_mut()
-                    .for_each(|it| it.announce(size, shared.context));
+                let ended = self.sealing_since.take().unwrap_or(shared.context.now);
+                for backend in &mut self.backends {
+                    backend.announce(self.size, ended, shared.context);
+                }
             }
             Event::Sealed(Err(error)) => self.end_all(&Ending::of_spool(error), shared),
-            Event::Tick if self.sealed_by.is_some_and(|at| at <= shared.context.now) => {
+            Event::Tick
+                if self
+                    .seal_deadline()
+                    .is_some_and(|at| at <= shared.context.now) =>
+            {
                 let why = "the disk of lmtp_spool_dir does not respond";
                 self.end_all(&Ending::of_spool(why), shared);
             }
@@ -367,7 +380,8 @@ impl Transaction {
             let id = UpstreamId(*shared.numbers);
             shared.context.act(Action::Dial(id, hold));
             let session = format!("{}:P{}", self.id, self.backends.len() + 1);
-            let timeout = place.timeout.unwrap_or(self.policy.backend_timeout);
+            let of_passdb = place.timeout.map(BackendTimeout::Configured);
+            let timeout = of_passdb.unwrap_or(self.policy.backend_timeout);
             let mail = (Arc::clone(&self.sender), session);
             self.backends.push(Backend::new(
                 (id, place.target),

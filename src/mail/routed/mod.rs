@@ -149,6 +149,11 @@ pub enum UpstreamFailure {
     /// The backend has as many deliveries as it may. Nothing was sent.
     #[error("the backend has too many deliveries in progress; see lmtp_backend_max_connections")]
     Busy,
+    /// The backend has stopped completing its deliveries. Nothing was sent.
+    #[error(
+        "the backend has stopped completing deliveries; check it, or set lmtp_backend_max_connections"
+    )]
+    Hung,
     /// No connection has come about: why. Nothing was sent.
     #[error("connection failed: {0}")]
     Connect(String),
@@ -320,6 +325,11 @@ pub trait Dialogue: Send {
 
     /// Asked after each event, for the client and each upstream. A dialogue bounds its buffers by it.
     fn reads(&self, from: Peer) -> Reading;
+
+    /// Whether a backend may be saving a message. [`Event::Stop`] could double that, so an upgrade waits instead.
+    fn is_delivering(&self) -> bool {
+        false
+    }
 
     /// When [`Event::Tick`] is due, by [`Context::now`]. `None`: never.
     fn deadline(&self) -> Option<Duration>;

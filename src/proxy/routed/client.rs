@@ -20,6 +20,7 @@ use rustls::ServerConnection;
 use super::holds::Hold;
 use super::links::Link;
 use super::own_sessions::PAGES_A_TURN;
+use super::pending_dials::PendingDial;
 use super::spool::Message;
 use super::stall::{STALL_SECONDS, Stall};
 use super::{Env, RoutedService};
@@ -67,6 +68,7 @@ pub(super) struct Client {
     stall: Option<Stall>,
     pub holds: BTreeMap<HoldId, Hold>,
     pub links: BTreeMap<UpstreamId, Link>,
+    pub pending_dials: Vec<PendingDial>,
     pub message: Option<Message>,
     /// `proxy list` has come this far.
     pub listing: Option<ListPosition>,
@@ -103,6 +105,7 @@ impl Client {
             stall: None,
             holds: BTreeMap::new(),
             links: BTreeMap::new(),
+            pending_dials: Vec::new(),
             message: None,
             listing: None,
             timer: Timer::OFF,
@@ -272,7 +275,7 @@ impl Client {
             Action::Finish(Peer::Upstream(id)) => self.with_link(id, |it| it.finish(env.io)),
             Action::Part(id) => self.part(id, env),
             Action::Close(Peer::Upstream(id)) | Action::Abort(id) => self.close_link(id, env),
-            Action::Dial(id, hold) => self.dial(id, hold, env),
+            Action::Dial(id, hold) => self.dial_when_admitted(id, hold, env),
             Action::DialBackend(id, target) => self.dial_backend(id, Ok(target), env),
             Action::ListBackends => self.list_backends(env),
             Action::RunOwn(command) => self.run_own(command, env),
@@ -283,7 +286,7 @@ impl Client {
             Action::Seal => self.seal(env),
             Action::Replay(id) => self.replay(id, env),
             Action::Discard => self.discard(env),
-            Action::CountDuplicate => env.link.registry.routed.count_duplicate(),
+            Action::CountDuplicate => env.link.registry.routed.count_duplicates(1),
             Action::Log(level, words) => self.log(level, &words),
         }
     }
@@ -300,6 +303,11 @@ impl Client {
             self.stream.iter_mut().for_each(|it| it.finish(env.io));
             self.state = State::Closing(Closing::new(true, env.now));
         }
+    }
+
+    /// See [`Dialogue::is_delivering`].
+    pub fn is_delivering(&self) -> bool {
+        self.dialogue.is_delivering()
     }
 
     /// The time for requests is over.
@@ -415,7 +423,8 @@ impl Client {
         let holds = self.holds.values().filter_map(|it| it.next_due(now));
         let links = self.links.values().filter_map(|it| it.next_due(now));
         let listing = self.listing.as_ref().map(|_| now.after(1));
-        let others = [own, dialogue, listing].into_iter().flatten();
+        let dials = self.pending_dials.first().map(|_| now.after(1));
+        let others = [own, dialogue, listing, dials].into_iter().flatten();
         holds.chain(links).chain(others).min()
     }
 
@@ -452,6 +461,7 @@ impl Client {
         }
         self.tick_links(env);
         self.tick_holds(env);
+        self.tick_dials(env);
         if self.dialogue_due().is_some_and(|at| at <= env.now) {
             self.tell(Event::Tick, env);
         }

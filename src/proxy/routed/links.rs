@@ -16,8 +16,8 @@ use homing_settings::BackendTls;
 use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse};
 
 use super::Env;
+use super::backend_slots::BackendSlot;
 use super::client::Client;
-use super::counts::BackendSlot;
 use crate::backend_link::keep_alive;
 use crate::closing_backends::EndedConnection;
 use crate::connection::{CONNECT_TIMEOUT, FENCED, backend_tls, untaken};
@@ -39,7 +39,7 @@ pub(super) struct Link {
     /// What is sent when all actions are done, and the proxy may relay.
     out: Vec<Vec<u8>>,
     /// Its share of `lmtp_backend_max_connections`.
-    slot: Option<BackendSlot>,
+    pub slot: Option<BackendSlot>,
     /// The dialogue knows that it is connected.
     is_announced: bool,
     /// Nothing more comes from it.
@@ -178,12 +178,8 @@ impl Client {
         }
     }
 
-    /// Whether one more connection to this backend may begin. One for LMTP takes a slot.
-    fn admit(
-        &self,
-        address: SocketAddr,
-        env: &Env<'_>,
-    ) -> Result<Option<BackendSlot>, UpstreamFailure> {
+    /// Whether one more connection to this backend may begin.
+    fn admit(&self, address: SocketAddr, env: &Env<'_>) -> Result<(), UpstreamFailure> {
         let registry = &env.link.registry;
         if env.placement.permit().lapse() == Some(Lapse::Fence) {
             return Err(UpstreamFailure::Aborted(FENCED));
@@ -204,19 +200,7 @@ impl Client {
                 limit.set_by
             )));
         }
-        let (protocol, most) = (
-            self.service.spec.protocol,
-            self.service.config.lmtp_backend_max_connections,
-        );
-        Ok(match protocol {
-            RoutedProtocol::Lmtp => Some(
-                registry
-                    .routed
-                    .take_slot(address.ip(), most, env.now)
-                    .ok_or(UpstreamFailure::Busy)?,
-            ),
-            _ => None,
-        })
+        Ok(())
     }
 
     fn connect(
@@ -226,7 +210,7 @@ impl Client {
         env: &mut Env<'_>,
     ) -> Result<Link, UpstreamFailure> {
         let (address, protocol) = (target.address, self.service.spec.protocol);
-        let slot = self.admit(address, env)?;
+        self.admit(address, env)?;
         let place = env.common.links.vacant_entry();
         let token = place.key();
         let dialled = self
@@ -258,7 +242,7 @@ impl Client {
             token,
             target,
             out: Vec::new(),
-            slot,
+            slot: None,
             is_announced: false,
             has_finished: false,
             is_finishing: false,

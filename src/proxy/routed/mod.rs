@@ -7,19 +7,24 @@
 //! | `stall` | finds a client that has stopped reading |
 //! | `holds` | the places of its users, and their sessions |
 //! | `links` | its connections to backends |
+//! | `backend_slots`, `pending_dials` | how many deliveries a backend gets; those that wait for a stalled one |
 //! | `spool`, `spool_files` | its message; the thread that writes and reads large ones |
 //! | `passdb` | lookups at Dovecot's auth |
 //! | `own_sessions` | doveadm's `proxy list` and `proxy kick` |
 //! | `counts` | what all threads share: limits and metrics |
+//! | `duplicates_file` | the possible duplicates of a process that has ended |
 //! | `offers` | whether the backends have SMTPUTF8 |
 
+mod backend_slots;
 mod client;
 mod counts;
+mod duplicates_file;
 mod holds;
 mod links;
 mod offers;
 mod own_sessions;
 mod passdb;
+mod pending_dials;
 mod service;
 mod spool;
 mod spool_files;
@@ -45,6 +50,7 @@ use crate::timers::{Timer, TimerQueue};
 use crate::token::Token;
 use client::Client;
 pub(crate) use counts::RoutedCounts;
+pub(crate) use duplicates_file::{save_duplicates, take_saved_duplicates};
 pub(crate) use offers::Utf8Offers;
 use passdb::Passdb;
 pub(crate) use service::{RoutedService, RoutedSpec};
@@ -53,6 +59,10 @@ pub(crate) use spool_files::{Spooled, check_spool_dir};
 
 /// Marks the key of a routed client in the registry, which also has the keys of logins.
 const KEY_MARK: u64 = 1 << 31;
+
+/// How long deliveries may keep the old process of an upgrade beyond `shutdown_timeout`. Their own timeouts end them
+/// sooner, unless a backend goes on answering: this is the highest `lmtp_backend_timeout`.
+pub(crate) const DELIVERY_GRACE: u64 = 3600 * Mono::SECOND;
 
 /// The routed client that a key of the registry names. `None`: it names a login's connection.
 pub(crate) fn client_key(key: u64) -> Option<usize> {
@@ -103,6 +113,8 @@ pub(crate) struct RoutedClients {
     spooled: VecDeque<Spooled>,
     /// When requests that are still under way are ended.
     last_moment: Option<Mono>,
+    /// After an upgrade: until then deliveries outlast `last_moment`.
+    deliveries_until: Mono,
 }
 
 impl RoutedClients {
@@ -118,6 +130,7 @@ impl RoutedClients {
             timers: TimerQueue::new(now),
             spooled: VecDeque::new(),
             last_moment: None,
+            deliveries_until: Mono(0),
         }
     }
 
@@ -203,7 +216,12 @@ impl RoutedClients {
     pub fn tick(&mut self, thread: &mut ThreadResources, now: Mono) {
         self.common.passdb.tick(&mut *thread.io, now);
         if self.last_moment.take_if(|at| now >= *at).is_some() {
-            self.stop(thread, now);
+            let spares_deliveries = now < self.deliveries_until;
+            self.with_each(thread, now, |client, env| {
+                if !(spares_deliveries && client.is_delivering()) {
+                    client.stop(env);
+                }
+            });
         }
     }
 
@@ -234,6 +252,17 @@ impl RoutedClients {
     pub fn retire(&mut self, until: Mono, thread: &mut ThreadResources, now: Mono) {
         self.last_moment = Some(until);
         self.with_each(thread, now, |client, env| client.tell(Event::Retire, env));
+    }
+
+    /// Another process has taken over. Deliveries whose message is whole may outlast the time of
+    /// [`RoutedClients::retire`], which ends at `until`.
+    pub fn spare_deliveries(&mut self, until: Mono) {
+        self.deliveries_until = until.after(DELIVERY_GRACE);
+    }
+
+    /// Whether the thread has to go on for the clients of [`RoutedClients::spare_deliveries`].
+    pub fn has_spared_clients(&self, now: Mono) -> bool {
+        now < self.deliveries_until && !self.is_empty()
     }
 
     /// A listener serves this from now on. Clients with an old password finish their command, and begin no other.

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use homing_mail::doveadm::{DoveadmDialogue, DoveadmPasswords};
-use homing_mail::lmtp::{self, Lmtp};
+use homing_mail::lmtp::{self, BackendTimeout, Lmtp};
 use homing_mail::name::Rules;
 use homing_mail::quota_status::QuotaStatusDialogue;
 use homing_mail::routed::{Dialogue, RoutedProtocol};
@@ -69,7 +69,10 @@ impl RoutedService {
                 host: builder.host.clone(),
                 max_size: config.lmtp_max_message_size,
                 max_recipients: config.lmtp_max_recipients,
-                backend_timeout: config.lmtp_backend_timeout,
+                backend_timeout: match config.has_lmtp_backend_timeout {
+                    true => BackendTimeout::Configured(config.lmtp_backend_timeout),
+                    false => BackendTimeout::Default(config.lmtp_backend_timeout),
+                },
                 adds_received: config.lmtp_add_received_header,
                 detail_delimiters: config.recipient_delimiter.clone(),
                 offers_utf8: builder.offers_utf8,

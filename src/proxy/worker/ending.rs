@@ -80,7 +80,21 @@ impl Worker {
                 .as_ref()
                 .is_some_and(Departures::is_under_way);
         let is_done = |it: &Retiring| it.is_over(now) || is_empty && !may_get_more;
-        self.left |= !is_moving && self.retiring.as_ref().is_some_and(is_done);
+        if !is_moving && self.retiring.as_ref().is_some_and(is_done) {
+            match self.routed.has_spared_clients(now) {
+                true => self.end_all_logins(now),
+                false => self.left = true,
+            }
+        }
+    }
+
+    /// The time is over for all clients but deliveries.
+    fn end_all_logins(&mut self, now: Mono) {
+        self.arrivals.clear(&mut *self.thread.io);
+        self.dismiss_newcomers();
+        for key in Vec::from_iter(self.conns.iter().map(|(key, _)| key)) {
+            self.with_conn(key, now, Conn::end_of_service);
+        }
     }
 
     /// A ban also ends connections that were there before it, unless somebody has logged in.
@@ -116,6 +130,9 @@ impl Worker {
         self.thread.knows_homes &= !how.can_reconnect;
         self.routed
             .retire(how.until, &mut self.thread, clock::mono());
+        if how.can_reconnect {
+            self.routed.spare_deliveries(how.until);
+        }
         self.retiring = Some(Retiring::new(how, self.conns.len()));
         self.next_tick = clock::mono();
     }

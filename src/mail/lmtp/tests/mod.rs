@@ -1,4 +1,12 @@
 //! The recordings of Dovecot's proxy (`tests/golden/mail/README.md`), faults of backends, and smuggling.
+//!
+//! | module | what it tests |
+//! |---|---|
+//! | `slow` | backends that take long for a message |
+//! | `tolerance` | what a direct delivery would survive: rejected STARTTLS, long lines |
+
+mod slow;
+mod tolerance;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -8,7 +16,7 @@ use proptest::prelude::*;
 
 use super::body::{Decoder, Encoder};
 use super::command::Sender;
-use super::{Lmtp, Policy};
+use super::{BackendTimeout, Lmtp, Policy};
 use crate::dialogue::backend::StartTls;
 use crate::dovecot::passdb;
 use crate::name::split_detail;
@@ -16,6 +24,14 @@ use crate::origin::Origin;
 use crate::routed::{
     Action, Context, Dialogue, Event, HoldId, Peer, Place, Target, UpstreamFailure, UpstreamId,
 };
+
+/// Lines that choose the settings, anywhere in a script.
+const OPTIONS: [&str; 4] = [
+    "trusted",
+    "no header",
+    "timeout is configured",
+    "TLS if offered",
+];
 
 /// A dialogue, and all its peers, who say and expect what a script has.
 struct Replay {
@@ -31,6 +47,9 @@ struct Replay {
     hangs: bool,
     /// Holds that are not released.
     held: usize,
+    duplicates: usize,
+    /// What the settings say about TLS with backends.
+    starttls: StartTls,
 }
 
 impl Replay {
@@ -40,7 +59,10 @@ impl Replay {
             host: "proxy.example.org".to_owned(),
             max_size: 1000,
             max_recipients: 10,
-            backend_timeout: Duration::from_secs(125),
+            backend_timeout: match script.contains("\ntimeout is configured\n") {
+                true => BackendTimeout::Configured(Duration::from_secs(125)),
+                false => BackendTimeout::Default(Duration::from_secs(125)),
+            },
             adds_received: !script.contains("no header"),
             detail_delimiters: "+".to_owned(),
             offers_utf8: false,
@@ -63,6 +85,11 @@ impl Replay {
             spool: Vec::new(),
             hangs: false,
             held: 0,
+            duplicates: 0,
+            starttls: match script.contains("\nTLS if offered\n") {
+                true => StartTls::IfOffered,
+                false => StartTls::Never,
+            },
         };
         replay.tell(Event::Begin);
         for line in script
@@ -106,6 +133,7 @@ impl Replay {
                         Event::Replayed(id, Ok(())),
                     ]
                 }
+                Action::CountDuplicate => self.duplicates += 1,
                 Action::Discard => self.spool.clear(),
                 _ => {}
             }
@@ -142,7 +170,6 @@ impl Replay {
                 self.tell(Event::Failed(id, UpstreamFailure::Connect(String::new())))
             }
             (None, "close") => self.tell(Event::Finished(Peer::Client)),
-            (Some(_), "silence") => assert_eq!(self.unread[&peer], b""),
             (None, "hang") => self.hangs = true,
             (None, "held") => assert_eq!(self.held.to_string(), text),
             (None, "wait") => {
@@ -150,11 +177,15 @@ impl Replay {
                 self.tell(Event::Tick);
             }
             (None, "auth") => self.auth(text),
-            (None, "timeout") => {
+            (None, "timeout") if text.is_empty() => {
                 self.context.now = self.dialogue.deadline().expect("a deadline");
                 self.tell(Event::Tick);
             }
-            _ => assert!(["", "trusted", "no header"].contains(&line), "{line}"),
+            (_, "silence") => assert_eq!(self.unread[&peer], b""),
+            (None, "duplicates") => assert_eq!(self.duplicates.to_string(), text),
+            (None, "sealed") => self.tell(Event::Sealed(Ok(()))),
+            (None, "stop") => self.tell(Event::Stop),
+            _ => assert!(line.is_empty() || OPTIONS.contains(&line), "{line}"),
         }
     }
 
@@ -200,7 +231,7 @@ impl Replay {
             .map(|found| Place {
                 target: Target {
                     address: ([10, 0, 0, 9], found.route.port.unwrap_or(24)).into(),
-                    starttls: found.route.tls.starttls(StartTls::Never),
+                    starttls: found.route.tls.starttls(self.starttls),
                     route: found.route,
                     tag: None,
                 },
@@ -223,7 +254,7 @@ fn reply(text: &str) -> String {
 
 #[test]
 fn homing_says_what_dovecots_proxy_has_said() {
-    let recordings = include_str!("../../../tests/golden/mail/lmtp.txt");
+    let recordings = include_str!("../../../../tests/golden/mail/lmtp.txt");
     let all: Vec<&str> = recordings.split("== ").skip(1).collect();
     assert_eq!(all.len(), 12);
     all.into_iter().for_each(Replay::run);
@@ -366,9 +397,9 @@ fn a_backend_that_may_still_write_keeps_its_places_beyond_timeout_and_client() {
 }
 
 #[test]
-fn all_answers_of_a_backend_share_one_timeout() {
+fn all_answers_of_a_backend_share_a_configured_timeout() {
     accepted(&format!(
-        "{SENT}\nwait 100\n  b < 250 OK\n< 250 2.0.0 <ann> SID Saved\nwait 25\n\
+        "timeout is configured\n{SENT}\nwait 100\n  b < 250 OK\n< 250 2.0.0 <ann> SID Saved\nwait 25\n\
          < 451 4.4.0 <ben> Proxy failed (timed out, session=SID:R2)"
     ));
 }
@@ -402,7 +433,14 @@ fn a_backend_without_smtputf8_defers_only_those_who_need_it() {
 
 #[test]
 fn a_malformed_sender_passes_if_it_is_one_word() {
-    for address in ["a\\b@c", "a\"b@c", "@c", "a<b>@c", "\"a b\"@c"] {
+    for address in [
+        "a\\b@c",
+        "a\"b@c",
+        "@c",
+        "a<b>@c",
+        "\"a b\"@c",
+        "\"a> b\"@c<d",
+    ] {
         let sender = Sender::parse(format!("FROM:<{address}> SIZE=1").as_bytes()).expect(address);
         assert_eq!(
             (&sender.address[..], sender.size),

@@ -1,0 +1,94 @@
+//! What a backend has made of a recipient: its answer, or why there is none.
+
+use std::time::Duration;
+
+use crate::backend_dialogue::DialogueError;
+use crate::routed::{HoldId, UpstreamFailure};
+use crate::text::shown;
+
+/// Why a backend gives no more answers.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error(transparent)]
+    Upstream(#[from] UpstreamFailure),
+    #[error("connection closed by the backend")]
+    Closed,
+    #[error("no answer within {} s; see lmtp_backend_timeout", .0.as_secs())]
+    Timeout(Duration),
+    #[error("the backend offers no STARTTLS, which is required; see mail_backends_without_tls")]
+    NoTls,
+    #[error("unexpected answer: {0}")]
+    Protocol(String),
+    #[error("the backend has no SMTPUTF8, which the address needs")]
+    NoUtf8,
+    #[error(transparent)]
+    Spool(#[from] crate::routed::SpoolError),
+    #[error("the client has gone")]
+    ClientLost,
+    #[error("the process is shutting down")]
+    Stopped,
+}
+
+impl Failure {
+    /// For the client, which must not see addresses and settings.
+    pub fn word(&self) -> &'static str {
+        match self {
+            Failure::Upstream(UpstreamFailure::Busy | UpstreamFailure::Hung) => "backend busy",
+            Failure::Upstream(UpstreamFailure::Connect(_)) | Failure::NoTls => "connect",
+            Failure::Upstream(UpstreamFailure::Lost(_)) | Failure::Closed => "connection lost",
+            Failure::Upstream(UpstreamFailure::Aborted(_)) | Failure::ClientLost => "aborted",
+            Failure::Timeout(_) => "timed out",
+            Failure::Protocol(_) => "bad reply",
+            Failure::NoUtf8 => "no SMTPUTF8",
+            Failure::Spool(_) => "spool",
+            Failure::Stopped => "shutting down",
+        }
+    }
+}
+
+impl From<DialogueError> for Failure {
+    fn from(error: DialogueError) -> Failure {
+        match error {
+            DialogueError::NoTls => Failure::NoTls,
+            error => Failure::Protocol(error.to_string()),
+        }
+    }
+}
+
+/// A whole reply of a backend.
+#[derive(Clone, Debug)]
+pub(super) struct Answer {
+    pub code: [u8; 3],
+    /// Empty: it has none.
+    pub enhanced: Vec<u8>,
+    /// Of all its lines, without control characters.
+    pub text: Vec<u8>,
+}
+
+impl Answer {
+    pub fn is_positive(&self) -> bool {
+        self.code[0] == b'2'
+    }
+
+    pub fn shown(&self) -> String {
+        let parts = [&self.code[..], &self.enhanced, &self.text];
+        let parts: Vec<_> = parts.into_iter().filter(|it| !it.is_empty()).collect();
+        shown(&parts.join(&b' '))
+    }
+}
+
+/// What a backend has made of a recipient.
+#[derive(Debug)]
+pub(super) enum Verdict {
+    /// RCPT has succeeded.
+    Accepted,
+    /// The answer to the message, or a refusal before it.
+    Answered(Answer),
+    /// There will be no answer. True: the backend has had the whole message.
+    Failed(Failure, bool),
+    /// The backend has the whole message, and its time is over. Another verdict follows when it is done.
+    Overdue(Failure),
+}
+
+/// What backends have said since their owner last looked.
+pub(super) type Verdicts = Vec<(HoldId, Verdict)>;

@@ -1,0 +1,263 @@
+//! Limits the deliveries in progress at each backend, so that one that hangs cannot occupy all of the MTA's slots.
+//!
+//! A slow backend and a hung one look alike until the slow one completes a delivery. So new deliveries to a stalled
+//! backend wait before they connect. They go on when it completes one, and can still be deferred without a duplicate.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use homing_core::Mono;
+use homing_core::ip_text::ip_text;
+use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
+use parking_lot::Mutex;
+
+/// Deliveries to one backend without `lmtp_backend_max_connections`. Half of Postfix's default limit of processes.
+const DEFAULT_LIMIT: usize = 50;
+/// Deliveries that may wait for the answer of a stalled backend. Half of Postfix's default concurrency.
+const STALLED_LIMIT: usize = 10;
+/// A backend is stalled if it has completed none of its deliveries for this long. Most mail takes milliseconds.
+const STALLED_AFTER: u64 = Mono::SECOND;
+/// A stalled backend counts as hung this long after it has got its last delivery. Waiting deliveries occupy the MTA's
+/// slots until then. Dovecot allows a Sieve filter half of it.
+const HUNG_AFTER: u64 = 20 * Mono::SECOND;
+
+/// Whether a delivery may connect to its backend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Admission {
+    /// It may.
+    Granted,
+    /// The backend is stalled. The delivery asks again.
+    Pending,
+    /// The backend hangs. The delivery is deferred.
+    Denied,
+}
+
+/// The deliveries in progress at one backend.
+#[derive(Debug, Default)]
+struct BackendLoad {
+    /// Also those that are not admitted yet.
+    count: usize,
+    /// Those that wait for its answer. Others wait for their clients, which says nothing about the backend.
+    unanswered: usize,
+    /// Since then it has had deliveries, and has completed none. `None`: the last one was completed.
+    owes_since: Option<Mono>,
+    /// When a delivery was last admitted or completed.
+    last_progress: Mono,
+    /// No delivery waits for admission until the backend completes one. Otherwise each timeout at a hung backend would
+    /// let new deliveries fill the MTA's slots again.
+    is_hung: bool,
+}
+
+impl BackendLoad {
+    fn admit(&mut self, now: Mono) -> Admission {
+        let is_stalled = now.since(*self.owes_since.get_or_insert(now)) >= STALLED_AFTER;
+        if !is_stalled || self.unanswered < STALLED_LIMIT {
+            self.last_progress = now;
+            return Admission::Granted;
+        }
+        self.is_hung |= now.since(self.last_progress) >= HUNG_AFTER;
+        match self.is_hung {
+            true => Admission::Denied,
+            false => Admission::Pending,
+        }
+    }
+
+    fn complete(&mut self, now: Mono) {
+        self.owes_since = (self.count > 1).then_some(now);
+        self.last_progress = now;
+        self.is_hung = false;
+    }
+}
+
+/// The deliveries of all mail threads, by backend.
+#[derive(Debug, Default)]
+pub(super) struct BackendSlots {
+    loads: Mutex<BTreeMap<IpAddr, BackendLoad>>,
+    /// Deliveries that have got no slot, or no admission.
+    deferred: AtomicU64,
+}
+
+impl BackendSlots {
+    /// A slot for a delivery, which connects after [`BackendSlot::admit`]. `None`: the backend is at its limit.
+    /// `configured_limit` is `lmtp_backend_max_connections`.
+    pub fn take(self: &Arc<Self>, backend: IpAddr, configured_limit: usize) -> Option<BackendSlot> {
+        let limit = match configured_limit {
+            0 => DEFAULT_LIMIT,
+            limit => limit,
+        };
+        let mut loads = self.loads.lock();
+        let load = loads.entry(backend).or_default();
+        if load.count >= limit {
+            self.deferred.fetch_add(1, Relaxed);
+            return None;
+        }
+        load.count += 1;
+        Some(BackendSlot {
+            slots: Arc::clone(self),
+            backend,
+            has_fixed_limit: configured_limit != 0,
+            is_unanswered: false,
+        })
+    }
+
+    pub fn write_metrics(&self, out: &mut Exposition) {
+        let help = "Deliveries that were deferred by lmtp_backend_max_connections.";
+        out.counter(
+            "homing_lmtp_backend_busy",
+            help,
+            self.deferred.load(Relaxed),
+        );
+        let help = "Deliveries in progress at a backend.";
+        out.family("homing_lmtp_backend_connections", Kind::Gauge, help);
+        let loads = self.loads.lock();
+        let busy = loads.iter().filter(|(_, load)| load.count > 0);
+        for (ip, load) in busy.take(BACKENDS_MAX) {
+            out.sample(&[("backend", &ip_text(*ip))], load.count);
+        }
+    }
+}
+
+/// One delivery's share of `lmtp_backend_max_connections`.
+pub(super) struct BackendSlot {
+    slots: Arc<BackendSlots>,
+    backend: IpAddr,
+    /// The configured limit applies whether or not the backend answers.
+    has_fixed_limit: bool,
+    is_unanswered: bool,
+}
+
+impl BackendSlot {
+    /// Asks whether the delivery may connect now. If so, it waits for the backend's greeting from here on.
+    pub fn admit(&mut self, now: Mono) -> Admission {
+        let mut loads = self.slots.loads.lock();
+        let load = loads.entry(self.backend).or_default();
+        let admission = match self.has_fixed_limit {
+            true => Admission::Granted,
+            false => load.admit(now),
+        };
+        match admission {
+            Admission::Granted => {
+                load.unanswered += 1;
+                self.is_unanswered = true;
+            }
+            Admission::Pending => {}
+            Admission::Denied => {
+                self.slots.deferred.fetch_add(1, Relaxed);
+            }
+        }
+        admission
+    }
+
+    /// `true`: something was sent to the backend. `false`: something came from it.
+    pub fn set_unanswered(&mut self, is_unanswered: bool) {
+        if std::mem::replace(&mut self.is_unanswered, is_unanswered) == is_unanswered {
+            return;
+        }
+        if let Some(load) = self.slots.loads.lock().get_mut(&self.backend) {
+            load.unanswered += usize::from(is_unanswered);
+            load.unanswered -= usize::from(!is_unanswered);
+        }
+    }
+
+    /// The backend has answered all.
+    pub fn complete(self, now: Mono) {
+        if let Some(load) = self.slots.loads.lock().get_mut(&self.backend) {
+            load.complete(now);
+        }
+    }
+}
+
+impl Drop for BackendSlot {
+    fn drop(&mut self) {
+        if let Some(load) = self.slots.loads.lock().get_mut(&self.backend) {
+            load.count -= 1;
+            load.unanswered -= usize::from(self.is_unanswered);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BACKEND: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
+
+    fn second(number: u64) -> Mono {
+        Mono(number * Mono::SECOND)
+    }
+
+    /// As many deliveries as may connect at once.
+    fn admit_all(slots: &Arc<BackendSlots>, limit: usize, now: Mono) -> Vec<BackendSlot> {
+        let admitted = || {
+            let mut slot = slots.take(BACKEND, limit)?;
+            (slot.admit(now) == Admission::Granted).then_some(slot)
+        };
+        std::iter::from_fn(admitted).take(1000).collect()
+    }
+
+    /// A backend that has had as many deliveries as a stalled one may since second 0, and has answered none.
+    fn stalled() -> (Arc<BackendSlots>, Vec<BackendSlot>) {
+        let slots = Arc::default();
+        let mut unanswered = admit_all(&slots, 0, second(0));
+        assert_eq!(unanswered.len(), DEFAULT_LIMIT);
+        unanswered.truncate(STALLED_LIMIT);
+        (slots, unanswered)
+    }
+
+    #[test]
+    fn deliveries_to_a_slow_backend_wait_until_it_completes_one() {
+        let (slots, mut unanswered) = stalled();
+        let mut waiting = Vec::from_iter(std::iter::from_fn(|| slots.take(BACKEND, 0)).take(1000));
+        assert_eq!(waiting.len(), DEFAULT_LIMIT - STALLED_LIMIT);
+        for slot in &mut waiting {
+            assert_eq!(slot.admit(second(1)), Admission::Pending);
+            assert_eq!(slot.admit(second(19)), Admission::Pending);
+        }
+        unanswered.remove(0).complete(second(19));
+        for slot in &mut waiting {
+            assert_eq!(slot.admit(second(19)), Admission::Granted);
+        }
+    }
+
+    #[test]
+    fn a_hung_backend_keeps_few_deliveries_until_it_completes_one() {
+        let (slots, unanswered) = stalled();
+        let admit_next = |now| slots.take(BACKEND, 0).unwrap().admit(now);
+        assert_eq!(admit_next(second(20)), Admission::Denied);
+        // They have timed out, and others take their place.
+        drop(unanswered);
+        let mut unanswered = admit_all(&slots, 0, second(600));
+        assert_eq!(unanswered.len(), STALLED_LIMIT);
+        assert_eq!(admit_next(second(600)), Admission::Denied);
+        unanswered.remove(0).complete(second(700));
+        unanswered.extend(admit_all(&slots, 0, second(700)).drain(..1));
+        assert_eq!(admit_next(second(701)), Admission::Pending);
+    }
+
+    #[test]
+    fn old_failures_do_not_defer_a_burst() {
+        let (slots, refused) = stalled();
+        drop(refused);
+        let _burst = admit_all(&slots, 0, second(3600));
+        let mut next = slots.take(BACKEND, 0).unwrap();
+        assert_eq!(next.admit(second(3603)), Admission::Pending);
+    }
+
+    #[test]
+    fn deliveries_that_wait_for_their_clients_do_not_count() {
+        let (slots, mut slow_clients) = stalled();
+        for slot in &mut slow_clients {
+            slot.set_unanswered(false);
+        }
+        assert_eq!(admit_all(&slots, 0, second(60)).len(), STALLED_LIMIT);
+    }
+
+    #[test]
+    fn a_configured_limit_is_exact() {
+        let (slots, _unanswered) = stalled();
+        assert_eq!(admit_all(&slots, 70, second(60)).len(), 70 - STALLED_LIMIT);
+    }
+}

@@ -1,0 +1,70 @@
+//! Passes the count of possible duplicates from a process that ends to the next one. A stop causes its duplicates at the
+//! last moment, when nobody reads its metrics any more.
+//!
+//! The file has a line for each such process. It stands beside the list of backends with TLS.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crossbeam::channel::bounded;
+use homing_net::sandbox;
+use homing_net::threads::{self, Cpus};
+use homing_settings::Config;
+
+use crate::config::tls_list;
+
+/// How long the end of the process waits for the disk.
+const SAVE_LIMIT: Duration = Duration::from_secs(2);
+
+/// `None`: the process keeps no files.
+fn place(config: &Config) -> Option<PathBuf> {
+    Some(tls_list(config)?.with_extension("duplicates"))
+}
+
+/// Logs the possible duplicates of a process that ends, and saves their count for the next one.
+pub(crate) fn save_duplicates(count: u64, config: &Config) {
+    if count == 0 {
+        return;
+    }
+    tracing::warn!("lmtp: possible duplicates while this process was ending: {count}");
+    let Some(file) = place(config) else {
+        return;
+    };
+    let (done, ended) = bounded(1);
+    let save = move || {
+        if let Err(error) = append(&file, count) {
+            let file = file.display();
+            tracing::warn!("{file}: {error}: the next process will not count these duplicates");
+        }
+        done.send(())
+    };
+    if threads::spawn("mail-save", Cpus::All, save).is_ok() {
+        let _ = ended.recv_timeout(SAVE_LIMIT);
+    }
+}
+
+/// The possible duplicates that earlier processes have saved since the last call. A confined thread may call it.
+pub(crate) fn take_saved_duplicates(config: &Config) -> u64 {
+    let Some(file) = place(config).filter(|file| file.exists()) else {
+        return 0;
+    };
+    // The next call tries again after a failure.
+    sandbox::run_unconfined(move || take(&file).unwrap_or(0)).unwrap_or(0)
+}
+
+fn append(file: &Path, count: u64) -> io::Result<()> {
+    let mut file = OpenOptions::new().append(true).create(true).open(file)?;
+    file.write_all(format!("{count}\n").as_bytes())
+}
+
+fn take(file: &Path) -> io::Result<u64> {
+    let text = fs::read_to_string(file)?;
+    // An empty file has just been created, and its line is still to come.
+    if !text.is_empty() {
+        fs::remove_file(file)?;
+    }
+    let counts = text.lines().filter_map(|line| line.parse().ok());
+    Ok(counts.fold(0, u64::saturating_add))
+}

@@ -1,0 +1,63 @@
+//! Connects a client's deliveries when their backends admit them.
+
+use homing_mail::routed::{Event, HoldId, RoutedProtocol, UpstreamFailure, UpstreamId};
+
+use super::Env;
+use super::backend_slots::{Admission, BackendSlot};
+use super::client::Client;
+
+/// A delivery that has its slot, and no connection yet. It needs no cancelling: it ends when its hold has no place.
+pub(super) struct PendingDial {
+    upstream: UpstreamId,
+    hold: HoldId,
+    slot: BackendSlot,
+}
+
+impl Client {
+    /// Connects to the backend of a hold. A delivery needs a slot there, and may have to wait for its admission.
+    pub fn dial_when_admitted(&mut self, upstream: UpstreamId, hold: HoldId, env: &mut Env<'_>) {
+        let is_delivery = self.service.spec.protocol == RoutedProtocol::Lmtp;
+        let target = self.holds.get(&hold).and_then(|held| held.target());
+        let Some(target) = target.filter(|_| is_delivery) else {
+            return self.dial(upstream, hold, env);
+        };
+        let limit = self.service.config.lmtp_backend_max_connections;
+        let slots = &env.link.registry.routed.backend_slots;
+        let Some(slot) = slots.take(target.address.ip(), limit) else {
+            return self.tell(Event::Failed(upstream, UpstreamFailure::Busy), env);
+        };
+        let dial = PendingDial {
+            upstream,
+            hold,
+            slot,
+        };
+        self.try_dial(dial, env);
+    }
+
+    /// Asks again for the admission of each delivery that waits.
+    pub fn tick_dials(&mut self, env: &mut Env<'_>) {
+        for dial in std::mem::take(&mut self.pending_dials) {
+            self.try_dial(dial, env);
+        }
+    }
+
+    fn try_dial(&mut self, mut dial: PendingDial, env: &mut Env<'_>) {
+        let hold = self.holds.get(&dial.hold);
+        if hold.and_then(|held| held.target()).is_none() {
+            // It fails, and tells the dialogue so.
+            return self.dial(dial.upstream, dial.hold, env);
+        }
+        match dial.slot.admit(env.now) {
+            Admission::Granted => {
+                self.dial(dial.upstream, dial.hold, env);
+                if let Some(link) = self.links.get_mut(&dial.upstream) {
+                    link.slot = Some(dial.slot);
+                }
+            }
+            Admission::Pending => self.pending_dials.push(dial),
+            Admission::Denied => {
+                self.tell(Event::Failed(dial.upstream, UpstreamFailure::Hung), env)
+            }
+        }
+    }
+}
