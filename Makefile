@@ -31,7 +31,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-imaptest test-thunderbird test-epoll test-properties unit lint lint-scripts deny advisories sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-imaptest test-thunderbird test-nfs test-epoll test-properties unit lint lint-scripts deny advisories sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -104,6 +104,13 @@ test-thunderbird:
 	sh tests/setup.sh thunderbird
 	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
 	HOMING=$(or $(HOMING),target/debug/homing) tests/thunderbird.py
+
+# Moves, drains, upgrades and failovers before two Dovecots on real NFS, in emulated machines: 15 minutes. Needs root.
+# Some cases: make test-nfs ONLY="control moves". With another program: make test-nfs HOMING=PROGRAM
+test-nfs:
+	sh tests/setup.sh nfs
+	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
+	HOMING=$(or $(HOMING),target/debug/homing) tests/nfs/run.py $(ONLY)
 
 # Tests of whole processes with io_uring denied, as in a container: epoll serves. Needs root.
 test-epoll:

@@ -5,11 +5,12 @@
 # Postfix, nginx, Roundcube, chrony and CycloneDX's validator; cargo-nextest and cargo-deny, if the
 # machine has none. Safe to run again; does nothing when all is there.
 #
-#   tests/setup.sh [tools|linters|thunderbird]
+#   tests/setup.sh [tools|linters|thunderbird|nfs]
 #
 #   tools                  only the two programs for cargo
 #   linters                only shellcheck, ruff and mypy, for `make lint`
 #   thunderbird            only what `make test-thunderbird` needs
+#   nfs                    only what `make test-nfs` needs
 #
 #   HOMING_DEBIAN_MIRROR   where debootstrap gets Debian 13 from
 set -eu
@@ -42,6 +43,9 @@ webmail=$cache/webmail
 webmail_packages="roundcube-core php-auth-sasl php-mail-mime php-net-smtp php-net-socket php-pear \
 php-masterminds-html5 php8.2-cli php8.2-common php8.2-intl php8.2-mbstring php8.2-sqlite3 php8.2-xml \
 libonig5 libsodium23 libargon2-1"
+# An NFS server, an emulator and its guests' system, unpacked beside the system: their packages start services.
+nfs=$cache/nfs
+nfs_packages="nfs-ganesha nfs-ganesha-vfs rpcbind qemu-system-x86 qemu-system-data seabios busybox-static"
 
 say() {
 	echo "tests/setup.sh: $*" >&2
@@ -210,6 +214,23 @@ make_webmail() {
 	has_webmail || fail "PHP in $webmail does not work"
 }
 
+# The marker is written last, and names the packages.
+has_nfs() {
+	[ "$(cat "$nfs/complete" 2>/dev/null)" = "$nfs_packages" ]
+}
+
+make_nfs() {
+	rm -rf "$nfs"
+	apt-get update -q
+	# shellcheck disable=SC2086 # a list of words
+	dependencies=$(apt-get install -s --no-install-recommends $nfs_packages | awk '/^Inst/ { print $2 }')
+	kernel=$(apt-cache depends linux-image-cloud-amd64 | awk '/Depends/ { print $2 }')
+	[ -n "$kernel" ] || fail "apt knows no linux-image-cloud-amd64: make test-nfs needs Debian for amd64"
+	# shellcheck disable=SC2086 # lists of words
+	unpack "$nfs" $nfs_packages $dependencies $kernel
+	echo "$nfs_packages" >"$nfs/complete"
+}
+
 has_tools() {
 	command -v cargo-nextest >/dev/null && command -v cargo-deny >/dev/null
 }
@@ -305,9 +326,14 @@ if [ "${1:-}" = tools ]; then
 	exit
 fi
 [ "${1:-}" != thunderbird ] || other_packages="python3 util-linux iproute2 libnss3 thunderbird xvfb"
+[ "${1:-}" != nfs ] || other_packages="python3 util-linux mount iproute2 curl"
 packages=$(missing_packages)
 [ -z "$packages" ] || install_packages "$packages"
 [ "${1:-}" != thunderbird ] || exit 0
+if [ "${1:-}" = nfs ]; then
+	has_nfs || make_nfs
+	exit
+fi
 has_tools || make_tools
 case $(dovecot --version) in
 2.3.*) ;;

@@ -1,0 +1,152 @@
+"""What happens to the users of a tier under load. Each event takes them to the other backend, or raises Void."""
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+
+import manual
+from backend import Backend
+from clients import User, stop_load
+from mail_session import FAILURES, Session
+from proxies import Ring
+from waiting import Void, wait_until
+
+# Seconds of load between two events. Users return well within the NFS attribute cache's time.
+DWELL = 2.0
+
+
+class Tier:
+    """Proxies, two backends, and users who are all on one of them."""
+
+    def __init__(self, ring: Ring, backends: Sequence[Backend], users: Sequence[User]) -> None:
+        self._ring = ring
+        self._users = users
+        self._current, self._other = backends
+
+    def start_load(self) -> None:
+        """Places all users on one backend, and returns when all their clients work there."""
+        with self._arrival():
+            self._move_users()
+            for user in self._users:
+                user.start()
+
+    def move(self) -> None:
+        """`homing move`, which ends sessions in the middle of their commands."""
+        with self._arrival():
+            self._move_users()
+
+    def move_gracefully(self) -> None:
+        """The writers are hardly ever silent, so this runs into its deadline."""
+        with self._arrival():
+            self._move_users("--gentle", "4 s")
+
+    def drain(self) -> None:
+        """Empties the users' backend, and gives it its weight back."""
+        drained = self._current.address
+        with self._arrival():
+            self._ring.command("drain", drained, "--rate", "10", "--wait")
+        self._ring.command("drain", drained, "--cancel")
+
+    def upgrade(self) -> None:
+        """Upgrades each proxy. The move that follows must end sessions that the new processes have taken over."""
+        taken_over = 0
+        for proxy in self._ring.proxies:
+            taken_over += proxy.upgrade()
+            self._ring.wait_for_sync()
+        if taken_over < len(self._users):
+            raise Void(f"the upgrades took over {taken_over} sessions, but each user has one in IDLE")
+        self.move()
+
+    def cut(self) -> None:
+        """A failover from a backend that has lost the proxies, and keeps its storage and its processes."""
+        self._fail_over_fenced(self._current.cut)
+
+    def freeze(self) -> None:
+        """A failover from a backend that freezes while each user is in an APPEND and in IDLE.
+
+        No commit is running at that moment. So Dovecot has no crash to repair, and every line of its log counts.
+        """
+        stop_load(self._users)
+        with ExitStack() as sessions:
+            try:
+                for user in self._users:
+                    sessions.enter_context(Session(manual.PROXIES[0], user.name)).begin_idle()
+                    sessions.enter_context(Session(manual.PROXIES[1], user.name)).begin_append()
+            except FAILURES as failure:
+                raise Void(f"a session did not get into its command: {failure}") from failure
+            self._fail_over_fenced(self._freeze_and_resume_load)
+
+    def _freeze_and_resume_load(self) -> None:
+        self._current.freeze()
+        for user in self._users:
+            user.start()
+
+    def freeze_at_any_moment(self) -> None:
+        """Like `freeze`, but under full load. If it interrupts a commit, Dovecot repairs the index and logs that."""
+        self._fail_over_fenced(self._current.freeze)
+
+    def cut_without_fence(self) -> None:
+        """Like `cut`, but the backend runs on, and returns with its processes."""
+        failed = self._current
+        with self._arrival():
+            failed.cut()
+            self._wait_for_failure(failed)
+        failed.reconnect()
+        self._wait_for_return(failed)
+
+    def _fail_over_fenced(self, fault: Callable[[], None]) -> None:
+        failed = self._current
+        with self._arrival():
+            fault()
+            self._wait_for_failure(failed)
+            if failed.is_on():
+                raise Void(f"health has taken {failed.address} down, and the fence command has not powered it off")
+            failed.reconnect()
+            failed.power_on()
+        failed.wait_for_dovecot()
+        self._wait_for_return(failed)
+
+    def _wait_for_failure(self, backend: Backend) -> None:
+        wait_until(f"health takes {backend.address} down", lambda: not self._ring.is_up(backend.address))
+
+    def _wait_for_return(self, backend: Backend) -> None:
+        wait_until(f"health brings {backend.address} back", lambda: self._ring.is_up(backend.address))
+
+    def _move_users(self, *options: str) -> None:
+        def move(user: User) -> None:
+            self._ring.command("move", *options, user.name, self._other.address)
+
+        with ThreadPoolExecutor() as threads:
+            list(threads.map(move, self._users))
+
+    @contextmanager
+    def _arrival(self) -> Iterator[None]:
+        """Surrounds an event. Afterwards waits until the other backend serves every client of every user."""
+        target = self._other
+        log_start = target.log_size()
+        yield
+        for user in self._users:
+            self._wait_for_logins(user, target, log_start)
+        self._wait_for_work()
+        self._other = self._current
+        self._current = target
+
+    def _wait_for_logins(self, user: User, backend: Backend, log_start: int) -> None:
+        def has_arrived() -> bool:
+            log = backend.log(log_start)
+            return f"Login: user=<{user.name}>" in log and f"lmtp({user.name})" in log
+
+        wait_until(f"{backend.address} logs IMAP and LMTP of {user.name}", has_arrived)
+
+    def _wait_for_work(self) -> None:
+        before = [(user, user.appends, user.deliveries) for user in self._users]
+
+        def all_work() -> bool:
+            return all(
+                user.appends > appends and user.deliveries > deliveries and user.is_idling
+                for user, appends, deliveries in before
+            )
+
+        time.sleep(DWELL)
+        wait_until("every user saves mail by IMAP and LMTP, and has a client in IDLE", all_work)

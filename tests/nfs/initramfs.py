@@ -1,0 +1,93 @@
+"""The backends' system: Debian's kernel, BusyBox, and this machine's Dovecot with the settings of the manual."""
+
+import re
+import shutil
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+import manual
+from host import UNPACKED
+
+HERE = Path(__file__).resolve().parent
+BUSYBOX = UNPACKED / "bin/busybox"
+DOVECOT_PROGRAMS = [Path("/usr/sbin/dovecot"), Path("/usr/bin/doveconf"), Path("/usr/bin/doveadm")]
+DOVECOT_DIRECTORY = Path("/usr/lib/dovecot")
+# virtio_pci, virtio_net, nfsv3 and nfsv4, with what they depend on.
+KERNEL_MODULES = [
+    "drivers/virtio/*.ko",
+    "drivers/net/virtio_net.ko",
+    "drivers/net/net_failover.ko",
+    "net/core/failover.ko",
+    "net/sunrpc/sunrpc.ko",
+    "net/dns_resolver/*.ko",
+    "fs/nfs/*.ko",
+    "fs/nfs_common/*.ko",
+    "fs/lockd/*.ko",
+    "fs/fscache/*.ko",
+    "fs/netfs/*.ko",
+]
+USERS = {"root": 0, "dovecot": 110, "dovenull": 111}
+
+
+@dataclass(frozen=True)
+class Image:
+    """What qemu boots."""
+
+    kernel: Path
+    initramfs: Path
+
+
+def copy(source: Path, target: Path) -> None:
+    """Copies a file with its mode, and makes the directories above it."""
+    target.parent.mkdir(parents=True, exist_ok=True)
+    shutil.copy(source, target)
+
+
+def add_busybox(root: Path) -> None:
+    copy(BUSYBOX, root / "bin/busybox")
+    for applet in subprocess.check_output([BUSYBOX, "--list"], text=True).split():
+        if applet != "busybox":
+            (root / "bin" / applet).symlink_to("busybox")
+
+
+def add_modules(root: Path, version: str) -> None:
+    for pattern in KERNEL_MODULES:
+        for module in UNPACKED.glob(f"lib/modules/{version}/kernel/{pattern}"):
+            copy(module, root / module.relative_to(UNPACKED))
+    subprocess.run([BUSYBOX, "depmod", "-b", root, version], check=True)
+
+
+def add_dovecot(root: Path) -> None:
+    files = DOVECOT_PROGRAMS + [path for path in DOVECOT_DIRECTORY.rglob("*") if path.is_file()]
+    # ldd fails for the scripts among them, and still lists the libraries of the others.
+    listed = subprocess.run(["ldd", *files], capture_output=True, text=True, check=False).stdout
+    libraries = {Path(path) for path in re.findall(r"(/\S+) \(0x", listed)}
+    for path in libraries.union(files):
+        copy(path, root / path.relative_to("/"))
+    (root / "etc/dovecot/dovecot.conf").write_text((HERE / "dovecot.conf").read_text() + manual.DOVECOT)
+    (root / "etc/passwd").write_text("".join(f"{name}:x:{uid}:{uid}::/:/bin/sh\n" for name, uid in USERS.items()))
+    (root / "etc/group").write_text("".join(f"{name}:x:{gid}:\n" for name, gid in USERS.items()))
+
+
+def build(directory: Path) -> Image:
+    """Writes the initramfs into this directory."""
+    (kernel,) = UNPACKED.glob("boot/vmlinuz-*")
+    root = directory / "guest"
+    for name in ("dev", "etc/dovecot", "proc", "run", "sys", "tmp", "var/lib/dovecot"):
+        (root / name).mkdir(parents=True)
+    (root / "var/run").symlink_to("/run")
+    add_busybox(root)
+    add_modules(root, kernel.name.removeprefix("vmlinuz-"))
+    add_dovecot(root)
+    (root / "etc/fstab").write_text(manual.FSTAB)
+    copy(HERE / "init.sh", root / "init")
+    (root / "init").chmod(0o755)
+
+    image = Image(kernel, directory / "initramfs")
+    names = "".join(f"{path.relative_to(root)}\n" for path in sorted(root.rglob("*")))
+    with image.initramfs.open("wb") as archive:
+        cpio = [str(BUSYBOX), "cpio", "-o", "-H", "newc"]
+        subprocess.run(cpio, input=names.encode(), stdout=archive, stderr=subprocess.DEVNULL, cwd=root, check=True)
+    shutil.rmtree(root)
+    return image

@@ -1,0 +1,75 @@
+"""Judges in the mailbox: reads each one directly at a backend with cold caches, and searches Dovecot's logs."""
+
+import contextlib
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from backend import Backend
+from clients import Storage, User
+from ledger import Damage, Sighting
+from mail_session import FAILURES, Session
+
+# Dovecot repairs a damaged index when it meets the damage, and fails that command.
+READ_ATTEMPTS = 3
+PROBLEM = re.compile(r"\b(Warning|Error|Fatal|Panic): ")
+CORRUPTION = re.compile(r"[Cc]orrupted|Inconsistency|fscking")
+# Warnings that say nothing about a mailbox: of a kicked process, and of a machine that a busy host has held up.
+HARMLESS = re.compile(r"Warning: (Killed with signal 15|Time moved forwards) ")
+
+
+@dataclass(frozen=True)
+class Verdict:
+    """The state of one mailbox."""
+
+    storage: Storage
+    acknowledged: int
+    damage: Damage
+    log_errors: list[str]
+
+    def shows_corruption(self) -> bool:
+        """Stricter than `damage`, for the control: a log line about a slow lock, for example, is not enough."""
+        is_mail_harmed = bool(replace(self.damage, log_errors=0))
+        return is_mail_harmed or any(CORRUPTION.search(line) for line in self.log_errors)
+
+
+class Judge:
+    """Judges what happens from its creation on."""
+
+    def __init__(self, backends: Sequence[Backend]) -> None:
+        self._backends = backends
+        self._log_starts = [backend.log_size() for backend in backends]
+
+    def verdicts(self, users: Sequence[User]) -> list[Verdict]:
+        """One for each user. All clients must have stopped."""
+        for backend in self._backends:
+            backend.end_sessions()
+        for backend in self._backends:
+            backend.drop_caches()
+        mailboxes = [self._read(user) for user in users]
+        problems = self._problems()
+        verdicts = []
+        for user, mailbox in zip(users, mailboxes, strict=True):
+            # A line that names no user, such as that of a crash, counts for all.
+            own = [line for line in problems if user.name in line or not re.search(r"@(mdbox|maildir)", line)]
+            verdicts.append(Verdict(user.storage, user.ledger.acknowledged, user.ledger.judge(mailbox, len(own)), own))
+        return verdicts
+
+    def _read(self, user: User) -> set[Sighting]:
+        """The intact mails. A mailbox that cannot be opened has none."""
+        mails: set[Sighting] = set()
+        for _ in range(READ_ATTEMPTS):
+            with contextlib.suppress(*FAILURES), Session(self._backends[0].address, user.name) as session:
+                mails = session.read("1:*")
+                is_complete = len(mails) == len(session.uids())
+                session.logout()
+                if is_complete:
+                    break
+        return mails
+
+    def _problems(self) -> list[str]:
+        lines = []
+        for backend, start in zip(self._backends, self._log_starts, strict=True):
+            backend.flush_log()
+            lines += [f"{backend.address}: {line}" for line in backend.log(start).splitlines()]
+        return [line for line in lines if PROBLEM.search(line) and not HARMLESS.search(line)]

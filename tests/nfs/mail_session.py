@@ -1,0 +1,111 @@
+"""An IMAP session in a user's INBOX, and the text of the test's mails."""
+
+import contextlib
+import imaplib
+import re
+import select
+import threading
+from typing import Any, Self
+
+from ledger import Sighting
+from waiting import PATIENCE, POLL_INTERVAL
+
+# What a lost connection or a rejected command raises.
+FAILURES = (OSError, imaplib.IMAP4.error)
+
+
+def message(subject: str) -> bytes:
+    """About 1.5 KB. Each line names the mail, so that a mix of two mails shows."""
+    return (f"Subject: {subject}\r\n\r\n" + f"{subject} {'x' * 60}\r\n" * 20).encode()
+
+
+def accepted(reply: tuple[str, list[Any]]) -> list[Any]:
+    """The data of a reply. imaplib itself raises nothing for NO."""
+    status, data = reply
+    if status != "OK":
+        raise imaplib.IMAP4.error(f"{status} {data[-1]!r}")
+    return data
+
+
+class Session:
+    """A context manager that logs in and selects INBOX. Its end closes the connection without LOGOUT."""
+
+    def __init__(self, server: str, user: str) -> None:
+        self._imap = imaplib.IMAP4(server, timeout=PATIENCE)
+        try:
+            self._imap.login(user, "secret")
+            accepted(self._imap.select())
+        except FAILURES:
+            self.__exit__()
+            raise
+        self._uid_validity = int(self._imap.response("UIDVALIDITY")[1][0])
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        with contextlib.suppress(OSError):
+            self._imap.shutdown()
+
+    def uids(self) -> set[int]:
+        """The UIDs of all mails."""
+        return {int(uid) for uid in accepted(self._imap.uid("SEARCH", "ALL"))[0].split()}
+
+    def append(self, subject: str) -> Sighting:
+        """Saves a new mail."""
+        reply = accepted(self._imap.append("INBOX", "", "", message(subject)))[-1]
+        code = re.search(rb"APPENDUID (\d+) (\d+)", reply)
+        if code is None:
+            raise imaplib.IMAP4.error(f"no APPENDUID in {reply!r}")
+        return Sighting(subject, uid_validity=int(code[1]), uid=int(code[2]))
+
+    def expunge(self, uid: int) -> None:
+        """Removes one mail."""
+        accepted(self._imap.uid("STORE", str(uid), "+FLAGS", r"(\Deleted)"))
+        accepted(self._imap.uid("EXPUNGE", str(uid)))
+
+    def read(self, uids: str) -> set[Sighting]:
+        """Fetches a set of UIDs, which marks the mails as seen. Returns those whose text is intact."""
+        status, parts = self._imap.uid("FETCH", uids, "(BODY[])")
+        if status != "OK":
+            # Another session may have expunged one of the mails. Those that were sent still count.
+            parts = self._imap.response("FETCH")[1]
+        sightings = set()
+        for part in parts:
+            if not isinstance(part, tuple):
+                continue
+            uid = re.search(rb"UID (\d+)", part[0])
+            subject = re.search(r"Subject: (\S+)", part[1].decode(errors="replace"))
+            # LMTP puts its own header lines first.
+            if uid and subject and part[1].endswith(message(subject[1])):
+                sightings.add(Sighting(subject[1], self._uid_validity, int(uid[1])))
+        return sightings
+
+    def begin_idle(self) -> None:
+        """Returns when Dovecot has accepted IDLE."""
+        self._begin("IDLE")
+
+    def begin_append(self) -> None:
+        """Sends half a mail. Dovecot then has a storage file open for it."""
+        text = message("unfinished")
+        self._begin(f"APPEND INBOX {{{len(text)}}}")
+        self._imap.send(text[: len(text) // 2])
+
+    def _begin(self, command: str) -> None:
+        """Sends a command, and waits for the continuation request."""
+        self._imap.send(f"open {command}\r\n".encode())
+        while (line := self._imap.readline()).startswith(b"* "):
+            pass
+        if not line.startswith(b"+"):
+            raise imaplib.IMAP4.error(f"{command} was answered with {line!r}")
+
+    def idle(self, stop: threading.Event) -> None:
+        """Reads notifications until the connection ends or `stop` is set."""
+        connection = self._imap.socket()
+        while not stop.is_set():
+            is_readable = select.select([connection], [], [], POLL_INTERVAL)[0]
+            if is_readable and not connection.recv(4096):
+                return
+
+    def logout(self) -> None:
+        self._imap.logout()
