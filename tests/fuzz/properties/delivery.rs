@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing_mail::check::Route;
 use homing_mail::dialogue::backend::StartTls;
-use homing_mail::lmtp::{Lmtp, Policy};
+use homing_mail::lmtp::{BackendTimeout, Lmtp, Policy};
 use homing_mail::routed::{
     Action, Context, Dialogue, Event, HoldId, Outcome, Peer, Place, Target, UpstreamFailure,
     UpstreamId,
@@ -216,7 +216,10 @@ pub fn lmtp(script: &[u8]) -> bool {
         host: "proxy".to_owned(),
         max_size: 2000,
         max_recipients: 8,
-        backend_timeout: Duration::from_secs(9),
+        backend_timeout: match script.len() % 2 {
+            0 => BackendTimeout::Default(Duration::from_secs(9)),
+            _ => BackendTimeout::Configured(Duration::from_secs(9)),
+        },
         adds_received: true,
         detail_delimiters: "+".to_owned(),
         offers_utf8: true,
