@@ -653,7 +653,7 @@ def imap_unauthenticate(stage: Stage) -> None:
         must_be("the answer to COMPRESS", proxied.readline()[:5], b"c BAD")
         must_be("NOOP", proxied.noop()[0], "OK")
         proxied.send(command)
-        must_be("what the client reads", proxied.readline(), b"")
+        must_be("what the client reads", proxied.file.read(), b"* BYE UNAUTHENTICATE is not allowed after login\r\n")
     user = imap_in(PROXY, BEN)
     user.send(b"c COMPRESS DEFLATE\r\n")
     must_be("the answer to a user's COMPRESS", user.readline()[:4], b"c OK")
@@ -670,7 +670,7 @@ def sieve_unauthenticate(stage: Stage) -> None:
                 answer = next(it for it in file if not it.startswith(b'"'))
                 must_be(f"the answer to {line[:9]!r}", answer[:2], b"OK")
             connection.sendall(command)
-            must_be("what the client reads", file.readline(), b"")
+            must_be("what the client reads", file.read(), b'BYE "UNAUTHENTICATE is not allowed after login"\r\n')
 
 
 def ignored_name(stage: Stage) -> None:

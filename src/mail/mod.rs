@@ -79,7 +79,7 @@ mod submission;
 mod text;
 
 pub use homing_wire::wiping::Secret;
-pub use protocol::Protocol;
+pub use protocol::{ACTION_PAUSE, Protocol};
 pub use text::shown;
 
 /// How a login was answered. The text has no line end.

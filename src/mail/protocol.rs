@@ -103,8 +103,8 @@ pub(crate) struct Descriptor {
     pub pause: Duration,
 }
 
-/// Silence in a session that is to end gently.
-const GENTLE_PAUSE: Duration = Duration::from_secs(2);
+/// After this silence a user's action is over. Its commands follow each other faster, also on a slow link.
+pub const ACTION_PAUSE: Duration = Duration::from_secs(3);
 
 impl Protocol {
     /// As in settings, logs and metrics.
@@ -155,11 +155,6 @@ impl Protocol {
     /// After a silence of this length nothing is under way in a session that seems to be answered.
     pub fn pause(self) -> Duration {
         self.descriptor().pause
-    }
-
-    /// The same where there is time: a backend with slow disks may stop for longer between two lines of an answer.
-    pub fn gentle_pause(self) -> Duration {
-        self.pause().max(GENTLE_PAUSE)
     }
 }
 

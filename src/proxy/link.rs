@@ -37,7 +37,7 @@ pub(crate) struct KickCommand {
     pub key: u64,
     /// [`SessionGuard::number`].
     pub number: u64,
-    /// The session ends only when nothing is under way in it.
+    /// The session may first complete its user's action.
     pub is_graceful: bool,
 }
 
@@ -57,8 +57,6 @@ pub(crate) enum ThreadCommand {
     Pause(Sender<()>),
     /// End a session.
     Kick(KickCommand),
-    /// Hold the new commands of the session with this key and number for a while.
-    Hold(usize, u64),
     /// Check whether the session with this key is where its user lives. `None`: all sessions.
     CheckPlace(Option<usize>),
     /// End a connection before its login: another thread needs room for a client that has arrived at this time.

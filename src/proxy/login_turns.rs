@@ -2,7 +2,7 @@
 //! that comes back here from the user's backend, also where no proxy may say how many have passed it on.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use crossbeam::utils::CachePadded;
@@ -118,6 +118,14 @@ impl Turn {
 }
 
 impl LoginTurns {
+    /// Whether a login of this user is in progress, from any network.
+    pub fn has_login(&self, user: UserHash) -> bool {
+        let first = (user, IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+        let all = self.shard(first);
+        let next = all.range(first..).next();
+        next.is_some_and(|(source, _)| source.0 == user)
+    }
+
     fn shard(&self, (user, _): Source) -> MutexGuard<'_, BTreeMap<Source, Pending>> {
         self.0[user.0 as usize % SHARDS].lock()
     }

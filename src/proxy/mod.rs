@@ -219,7 +219,7 @@ impl MailThreads {
             registry: Arc::clone(registry),
             secured,
             penalties,
-            turns: Arc::default(),
+            turns: Arc::clone(&registry.login_turns),
             successor: Arc::default(),
         };
         let template = Arc::clone(&user_table.snapshot().username_hash);

@@ -1,13 +1,12 @@
-//! How sessions end with their process: each when nothing is under way, and all within `shutdown_timeout`.
+//! How sessions end with their process: each when its user's action is complete, and all within `shutdown_timeout`.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use homing_core::Mono;
+use homing_core::ring::GracePeriod;
 
-/// With less time than this a session has to end at its first pause. A client far away may just have been told to go
-/// on with its message.
-const MIN_GENTLE_TIME: u64 = 4 * Mono::SECOND;
+use crate::connection::GracefulStep;
 
 /// How threads end their sessions when the process is about to end.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +29,8 @@ pub(super) struct Retiring {
     /// The keys of the connections that the current pass has still to visit.
     pass: Range<usize>,
     is_under_way: bool,
-    /// Sessions whose commands are held. They count as ended, and each tick visits them, however slow the pass is.
+    /// Sessions whose commands are held, or for which the ring is asked. They count as ended, and each tick visits them,
+    /// however slow the pass is.
     held: BTreeSet<usize>,
     /// Those that this tick has still to visit.
     due: Vec<usize>,
@@ -79,9 +79,9 @@ impl Retiring {
         self.is_under_way.then(|| self.pass.next())?
     }
 
-    /// Whether there is time to be sure that nothing is under way in a session, as graceful kicks are.
-    pub fn is_graceful(&self) -> bool {
-        self.how.until.since(self.how.since) >= MIN_GENTLE_TIME
+    /// The time in which its sessions end.
+    pub fn grace(&self) -> GracePeriod {
+        GracePeriod::new(self.how.since, self.how.until)
     }
 
     pub fn is_over(&self, now: Mono) -> bool {
@@ -102,9 +102,10 @@ impl Retiring {
             .saturating_sub(self.ended)
     }
 
-    /// Call it for each key of [`Retiring::next_key`]. `ends`: its session ends now. `is_held`: it ends with its open
-    /// commands.
-    pub fn visited(&mut self, key: usize, ends: bool, is_held: bool) {
+    /// Call it for each key of [`Retiring::next_key`], with the step that its session has taken.
+    pub fn visited(&mut self, key: usize, step: GracefulStep) {
+        let ends = step == GracefulStep::End;
+        let is_held = matches!(step, GracefulStep::Hold | GracefulStep::AwaitRing);
         let was_held = self.held.remove(&key);
         if is_held {
             self.held.insert(key);
@@ -126,15 +127,15 @@ mod tests {
         };
         let mut retiring = Retiring::new(how, 1500);
         assert_eq!(retiring.may_end(Mono(Mono::SECOND)), 100);
-        (0..100).for_each(|key| retiring.visited(key, key != 7, key == 7));
+        (0..99).for_each(|key| retiring.visited(100 + key, GracefulStep::End));
+        retiring.visited(7, GracefulStep::Hold);
         retiring.resume(1500);
         let visits = [(); 2].map(|()| retiring.next_key(Mono(Mono::SECOND)));
         assert_eq!(visits, [Some(7), None], "only the one that is held");
-        retiring.visited(7, true, false);
+        retiring.visited(7, GracefulStep::End);
         assert_eq!(retiring.may_end(Mono(Mono::SECOND)), 0);
         assert_eq!(retiring.may_end(Mono(3 * Mono::SECOND)), 200);
         assert_eq!(retiring.may_end(Mono(20 * Mono::SECOND)), 1400);
-        assert!(retiring.is_graceful());
         assert!(!retiring.is_over(Mono(29 * Mono::SECOND)));
         assert!(retiring.is_over(how.until));
         let how = Retirement {
@@ -144,6 +145,5 @@ mod tests {
         };
         let retiring = Retiring::new(how, 1500);
         assert_eq!(retiring.may_end(Mono(0)), usize::MAX);
-        assert!(!retiring.is_graceful());
     }
 }

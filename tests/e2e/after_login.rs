@@ -14,6 +14,7 @@ use crate::rig::{
 };
 
 const XCLIENT: &str = "XCLIENT LOGIN=rector\r\n";
+const REFUSAL: &str = "421 4.5.0 XCLIENT is not allowed after login\r\n";
 const ENVELOPE: &str = "MAIL FROM:<ann@example.org>\r\nRCPT TO:<ben@example.org>\r\n";
 
 #[test]
@@ -71,7 +72,7 @@ fn postfix_gets_xclient_in_messages_and_never_as_a_command() {
     ] {
         let mut client = log_in();
         assert!(client.ask(before, reply).contains(reply));
-        assert_eq!(client.ask(&hidden, "220 "), "", "{hidden}");
+        assert_eq!(client.ask(&hidden, "220 "), REFUSAL, "{hidden}");
     }
 }
 
@@ -118,5 +119,5 @@ fn before_dovecot(case: Case) {
         refused.starts_with('5') && refused.lines().count() == 2,
         "{refused}"
     );
-    assert_eq!(smtp.ask(XCLIENT, "220 "), "");
+    assert_eq!(smtp.ask(XCLIENT, "220 "), REFUSAL);
 }

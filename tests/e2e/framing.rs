@@ -16,8 +16,8 @@ use crate::rig::{Case, DirectorPlacement, PATIENCE, Tier, TierSpec, User, wait_u
 const WAKE_UP: &str = "* OK Still here\r\n";
 /// No line begins so: [`PlainClient::ask`] reads to the end of the connection.
 const END: &str = "\0";
-/// Longer than the silence after which a guess would take an IMAP session for quiet.
-const STALL: Duration = Duration::from_secs(3);
+/// Longer than the silence after which an IMAP session without a command is quiet.
+const STALL: Duration = Duration::from_secs(4);
 const INFLATE: &str = "import sys, zlib; sys.stdout.buffer.write(zlib.decompressobj(-15).decompress(sys.stdin.buffer.read()))";
 
 fn start(case: Case) -> Tier {
@@ -110,14 +110,15 @@ fn graceful_kicks(tier: &Tier) {
     let mut sender = session(tier, (1587, "dan"), &envelope);
     let [ann, others @ ..] = ["ann", "ben", "cleo", "dan"]
         .map(|user| begin(tier, &["kick", "--gentle", "1 hours", user]));
-    wait_until("a moment beside the NOOPs", PATIENCE, || {
-        chatty.ask("c NOOP\r\n", "c ").is_empty()
-    });
+    for _ in 0..10 {
+        sleep(STALL / 10);
+        expect(&mut chatty, "c NOOP\r\n", "c OK");
+    }
     finish(ann);
+    assert_eq!(chatty.ask("", END), "");
     for mut client in quiet {
         assert_eq!(client.ask("", END), "", "a kick wakes nobody");
     }
-    sleep(STALL);
     expect(&mut slow, "hi\r\n\r\n", "b OK");
     expect(&mut half, "\r\n\r\n", "c OK");
     expect(&mut sender, "DATA\r\n", "354 ");

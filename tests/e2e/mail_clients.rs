@@ -139,7 +139,7 @@ fn limited(program: &str) -> Command {
 }
 
 /// All that a program has put below a directory.
-fn read_all(directory: &Path) -> String {
+pub fn read_all(directory: &Path) -> String {
     let mut all = String::new();
     for entry in fs::read_dir(directory).expect("a mailbox").flatten() {
         let path = entry.path();

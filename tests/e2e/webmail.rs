@@ -17,8 +17,13 @@ use crate::rig::{
 const ROOT: &str = "/var/cache/homing/webmail";
 const LOGINS: usize = 10;
 
-/// PHP's own web server with Roundcube, whose mail server is `imap`.
-fn start_roundcube(site: &Site, address: SocketAddr, imap: SocketAddr) -> Proc {
+/// PHP's own web server with Roundcube, which reads mail at `imap` and sends it at `smtp`.
+pub fn start_roundcube(
+    site: &Site,
+    address: SocketAddr,
+    imap: SocketAddr,
+    smtp: SocketAddr,
+) -> Proc {
     let here = site.path().join("roundcube");
     fs::create_dir(&here).expect("a directory");
     let directory = here.display().to_string();
@@ -28,6 +33,8 @@ $config = [
   'db_dsnw' => 'sqlite:///{directory}/users.sqlite?mode=0600',
   'imap_host' => 'tls://{imap}',
   'imap_conn_options' => ['ssl' => ['verify_peer' => false, 'verify_peer_name' => false]],
+  'smtp_host' => 'tls://{smtp}',
+  'smtp_conn_options' => ['ssl' => ['verify_peer' => false, 'verify_peer_name' => false]],
   'des_key' => 'twenty-four-bytes-or-so!',
   'log_dir' => '{}',
   'temp_dir' => '{directory}',
@@ -81,7 +88,7 @@ fn a_webmail_reads_mail_through_the_proxy() {
     );
     let _homing = lone::start(&site, &settings);
     let address = SocketAddr::from((site.address(61), 8000));
-    let _roundcube = start_roundcube(&site, address, imap);
+    let _roundcube = start_roundcube(&site, address, imap, relay.address);
     let mut client = Client::new();
     let mut ask = |order: Value| {
         let answer = client.ask(&order);

@@ -121,7 +121,7 @@ fn no_framing_hides_a_forbidden_command() {
         let kind = [0, 1, 2, 3, 3, 3, 7, 7, 7][random.below(9)];
         let words = match kind % 4 {
             3 => {
-                "DATA|DATA|DATA|D\\ATA|.|.|.|..|x|BDAT 4|BDAT 20 LAST|BDAT 04|NOOP|xclient a=b|X\\FORWARD a=b"
+                "DATA|DATA|DATA|D\\ATA|.|.|.|..|x|BDAT 4|BDAT 20 LAST|BDAT 04|BDAT 9 |bdat9|NOOP|xclient a=b|X\\FORWARD a=b"
             }
             _ => {
                 "a X {9}|a X {30+}|a X \"{5+}|x||a |a unauthenticate|UNAUTHENTICATE|a COMPRESS DEFLATE|XCLIENT a=b"

@@ -24,6 +24,8 @@ fn forbidden_commands_end_the_session_and_reach_no_backend() {
             client.send_raw(format!("{login}\r\n{first}").as_bytes());
             assert!(client.line().starts_with(spoken.ok));
             client.send_raw(second.as_bytes());
+            let last = client.line();
+            assert!(last.contains(&format!("{name} is not allowed")), "{last}");
             assert!(client.is_cut_off(), "{name} at {early}");
         }
         let line = format!("Disconnected by proxy: {name} is not allowed after login");
@@ -41,7 +43,9 @@ fn unauthenticate_ends_an_imap_session_with_tls_too() {
             client = client.start_tls("mail.example").0;
         }
         assert!(client.ask("a LOGIN ann secret").starts_with("a OK"));
-        assert_eq!(client.say("b UNAUTHENTICATE\r\nc LOGIN ben secret"), "");
+        let last = client.say("b UNAUTHENTICATE\r\nc LOGIN ben secret");
+        assert_eq!(last, "* BYE UNAUTHENTICATE is not allowed after login");
+        assert!(client.is_cut_off());
     }
     assert!(
         !stage

@@ -148,6 +148,11 @@ fn a_proxy_that_has_left_stays_out_until_it_joins() {
 fn graceful_commands_go_on_in_the_new_process() {
     let (site, ground) = prepare(4);
     let mut line = Line::start(site.set("shutdown_timeout", "\"1 hour\""));
+    // At one backend the flush might take Ben before his move does.
+    for (name, host) in [("ben", 11), ("cleo", 12)] {
+        let backend = ground.network.address(host).to_string();
+        give(&line.site, &["move", name, &backend]);
+    }
     let sessions = ["ann", "ben", "cleo"].map(|name| busy(&ground, name));
     let mut stuck = busy(&ground, "dan");
     let home = |line: &Line, name| {

@@ -119,7 +119,7 @@ fn a_command_that_never_ends_is_cut_when_the_time_is_over() {
 }
 
 #[test]
-fn held_commands_go_on_while_a_search_does_not_end() {
+fn other_sessions_go_on_while_a_search_does_not_end() {
     let stage = Stage::start(lone);
     let [mut searching, mut other] = [(); 2].map(|()| Client::log_in(stage.imap, "ann"));
     assert!(
@@ -133,8 +133,6 @@ fn held_commands_go_on_while_a_search_does_not_end() {
         wait_until("the director has read the order", || {
             stage.homing.log().contains("HOMING-GENTLY")
         });
-        // Into the hold.
-        thread::sleep(Duration::from_millis(500));
         assert_eq!(other.ask("c NOOP"), "c OK done NOOP");
         assert!(!waiting.is_finished());
         drop(searching);
@@ -169,10 +167,10 @@ fn sessions_that_are_never_quiet_end_with_every_command_answered_or_unsent() {
     let (mut silent, mut answered) = (Client::log_in(at(1), "ann"), 0);
     for (words, places) in [
         (
-            &["kick", "--gentle", "5 min", "ann"][..],
+            &["kick", "--gentle", "12 s", "ann"][..],
             &[at(1), at(2), at(2)][..],
         ),
-        (&["leave", "--gentle", "5 min"], &[at(1)]),
+        (&["leave", "--gentle", "8 s"], &[at(1)]),
     ] {
         let has_begun = &Barrier::new(places.len() + 1);
         thread::scope(|scope| {

@@ -60,6 +60,7 @@ mod tls_policy;
 mod tls_records;
 mod trust;
 mod upgrade;
+mod user_actions;
 mod user_map;
 
 use homing_kit::standalone::line;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use homing_kit::base64::{base64, unbase64};
 use parking_lot::Mutex;
@@ -23,8 +23,8 @@ const EACH: usize = 3;
 const IMAP_PORT: u16 = 10_143;
 const POP3_PORT: u16 = 10_110;
 const SUBMISSION_PORT: u16 = 10_587;
-/// People work, and then they don't: both sessions of a user at the same time.
-const DAY: Duration = Duration::from_secs(8);
+/// People work, and then they don't: all sessions of a user at the same time. A graceful command waits for that.
+const DAY: Duration = Duration::from_secs(10);
 const WORK: Duration = Duration::from_secs(3);
 /// A session may end when nothing was said for so long.
 const QUIET: Duration = Duration::from_secs(2);
@@ -310,6 +310,13 @@ fn sending(user: &str) -> Dialogue {
 }
 
 impl Worker {
+    fn is_at_work(&self) -> bool {
+        static DAWN: LazyLock<Instant> = LazyLock::new(clock::now);
+        // Users do not all stop at once.
+        let offset = DAY * u32::try_from(self.number / 2 % 12).expect("small") / 12;
+        (DAWN.elapsed() + offset).as_millis() % DAY.as_millis() < WORK.as_millis()
+    }
+
     /// Fetches or sends a message now and then.
     fn visit(mut self) {
         let user = format!("user{}", self.number / 2);
@@ -318,7 +325,9 @@ impl Worker {
             _ => (1587, "220", sending(&user)),
         };
         while !self.ledger.is_over() {
-            if let Some(mut session) = self.connect(port, ready) {
+            if self.is_at_work()
+                && let Some(mut session) = self.connect(port, ready)
+            {
                 match talk(&mut session, &dialogue) {
                     true => _ = self.ledger.logins.fetch_add(1, Ordering::Relaxed),
                     false => self
@@ -352,9 +361,6 @@ impl Worker {
     }
 
     fn work(mut self) {
-        let begun = clock::now();
-        // Users do not all stop at once.
-        let offset = DAY * u32::try_from(self.number / 2 % 12).expect("small") / 12;
         while !self.ledger.is_over() {
             let Some(mut session) = self.log_in() else {
                 thread::sleep(Duration::from_millis(100));
@@ -362,8 +368,7 @@ impl Worker {
             };
             let mut is_there = true;
             while is_there && !self.ledger.is_over() {
-                let time = (begun.elapsed() + offset).as_millis() % DAY.as_millis();
-                is_there = match time < WORK.as_millis() {
+                is_there = match self.is_at_work() {
                     true => self.command(&mut session),
                     false => is_open(&session),
                 };

@@ -15,7 +15,7 @@ use crate::networks::Network;
 use crate::rig::homing::{PROGRAM, run};
 use crate::rig::{Homing, SOON, Site, clock, wait_until};
 
-const BACKEND_PORT: u16 = 10143;
+pub const BACKEND_PORT: u16 = 10143;
 const RING_PORT: u16 = 19_190;
 
 /// Settings for mail readers alone, who need neither Dovecot nor a user.

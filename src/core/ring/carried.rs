@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use super::gentle::Waiting;
-use super::{Event, Order, OrderError, Request, RequestError, Ring, Table, Ticket};
+use super::{Event, GracePeriod, Order, OrderError, Request, RequestError, Ring, Table, Ticket};
 use crate::ip_text::ip_text;
 use crate::{Mono, UserHash};
 use homing_wire::carry_over::{GracefulAction, GracefulCommand};
@@ -138,7 +138,7 @@ impl Ring {
     fn set_commands_aside(&mut self) {
         let mut commands = self.take_graceful_flushes();
         self.gentle.waiting.retain(|it| {
-            let command = action(it).map(|action| (it.ticket, action, it.until));
+            let command = action(it).map(|action| (it.ticket, action, it.grace.until()));
             let stays = command.is_none();
             commands.extend(command);
             stays
@@ -171,7 +171,7 @@ impl Ring {
             ticket,
             request: Request::Order(order),
             user: UserHash(user),
-            until,
+            grace: GracePeriod::new(self.now.mono, until),
         });
         self.gentle.look = Some(self.now.mono);
     }

@@ -7,10 +7,11 @@ use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use super::gentle::Purpose;
+use super::grace::{Backlog, GracePeriod};
 use super::moving::MoveStart;
 use super::planned::Plan;
 use super::waitlist::Waitlist;
-use super::{Change, Event, OrderError, Ring, Table};
+use super::{Change, Event, Now, OrderError, Ring, Table};
 use crate::backends::{Backend, BackendError};
 use crate::moves::Moving;
 use crate::users::SHARDS;
@@ -107,6 +108,7 @@ pub(super) struct Drain {
     shard: usize,
     /// Users that were found there.
     found: Vec<UserKey>,
+    backlog: Backlog,
     /// Some were found since the first shard.
     occupied: bool,
     /// It is done. This director only looks whether somebody has come back, or is known to nobody else.
@@ -126,6 +128,7 @@ impl Drain {
             look: None,
             shard: 0,
             found: Vec::new(),
+            backlog: Backlog::default(),
             occupied: false,
             looks_again: false,
         }
@@ -331,9 +334,10 @@ impl Ring {
             return Some(now.after(ROOM_PAUSE));
         }
         drain.next = drain.next.max(Mono(now.0.saturating_sub(CATCH_UP)));
-        let is_gentle = drain.shown.until.is_some_and(|until| self.now.wall < until);
-        // The time for quiet sessions is over: nobody who is left waits for a turn.
-        let is_late = drain.shown.until.is_some() && !is_gentle;
+        let grace = self.grace_of_drain(drain);
+        // The time for quiet sessions is nearly over: nobody who is left waits for a turn.
+        let is_late = grace.is_some_and(|grace| grace.is_nearly_over(now));
+        let grace = grace.filter(|grace| !grace.is_over(now));
         loop {
             if let Some(&key) = drain.found.last() {
                 if drain.next > now && !is_late {
@@ -344,12 +348,12 @@ impl Ring {
                     drain.shown.state = DrainState::Full;
                     return Some(now.after(ROOM_PAUSE));
                 }
-                let left = self.drain_one(drain.shown.ip, key, is_gentle, table);
+                let left = self.drain_one(drain.shown.ip, key, grace, table);
                 match left {
                     MoveStart::Moves | MoveStart::Asked => {
                         drain.shown.moved += u64::from(left == MoveStart::Moves);
                         let pause = Mono::SECOND / u64::from(drain.shown.rate.get());
-                        drain.next = drain.next.after(pause);
+                        drain.next = drain.next.after(if is_late { 0 } else { pause });
                     }
                     MoveStart::Passed => {}
                     MoveStart::Full => {
@@ -370,6 +374,7 @@ impl Ring {
             } else {
                 *shards -= 1;
                 drain.found = self.users_of(drain.shown.ip, drain.shard, |_, _| true, table);
+                drain.backlog.found(drain.found.len());
                 drain.occupied |= !drain.found.is_empty();
                 drain.looks_again &= !drain.occupied;
                 drain.shard += 1;
@@ -377,15 +382,27 @@ impl Ring {
         }
     }
 
+    /// The time of a graceful drain on this director's clock. It is nearly over when the users who are left just fit in.
+    fn grace_of_drain(&self, drain: &Drain) -> Option<GracePeriod> {
+        let Now { mono, wall, .. } = self.now;
+        let nanos = |from: Wall, to: Wall| to.0.saturating_sub(from.0).saturating_mul(Mono::SECOND);
+        let since = Mono(mono.0.saturating_sub(nanos(drain.shown.begun, wall)));
+        let until = mono.after(nanos(wall, drain.shown.until?));
+        let backlog = drain
+            .backlog
+            .time(self.limits.max_parallel_moves, self.limits.kick_delay);
+        Some(GracePeriod::new(since, until).with_lead(backlog.saturating_add(PAUSE)))
+    }
+
     fn drain_one<T: Table>(
         &mut self,
         ip: IpAddr,
         key: UserKey,
-        is_gentle: bool,
+        grace: Option<GracePeriod>,
         table: &mut T,
     ) -> MoveStart {
-        if is_gentle {
-            self.propose(key, Purpose::Drain(ip), table)
+        if let Some(grace) = grace {
+            self.propose(key, Purpose::Drain(ip), &grace, table)
         } else if self.waits_for_tasks(ip) {
             self.ask_to_leave(ip, key, Some(self.end_of_wait()), table)
         } else {
@@ -438,6 +455,7 @@ impl Ring {
         let ends = |moving: Moving| moving.ours && moving.old == Some(ip);
         let ending = self.moves.iter().any(ends);
         drain.shard = 0;
+        drain.backlog.passed(drain.shown.moved);
         drain.shown.state = match (std::mem::take(&mut drain.occupied), ending) {
             // Somebody has come since, e.g. by a move.
             (true, _) => DrainState::Draining,

@@ -1,19 +1,21 @@
-//! Gentle orders (docs/protocol/ring.md, between Homing directors): a user's sessions end together when nothing is under way in any of
-//! them, or when the order's time is over. Until then the user stays where it is, and new logins go there too.
+//! Gentle orders (docs/protocol/ring.md, between Homing directors): a user's sessions end together when all of them are
+//! silent, or when the order's time is nearly over. Until then the user stays where it is, and new logins go there too.
 //!
-//! A question goes round the ring: which of these users are quiet? Each director leaves out those who are busy there. The
-//! ordinary order follows for those whom the question still names when it is home.
+//! A question goes round the ring: which of these users pass a [`QuietTest`]? Each director leaves out those who fail it
+//! there. The ordinary order follows for those whom the question still names when it is home.
 
 use std::net::IpAddr;
 
 use super::carried::Carried;
 use super::moving::MoveStart;
 use super::planned::Plan;
-use super::{ConnId, Gently, Order, OrderError, Request, RequestError, Ring, Table, Ticket};
+use super::{
+    ConnId, Gently, GracePeriod, Order, OrderError, Request, RequestError, Ring, Table, Ticket,
+};
 use crate::backends::BackendError;
 use crate::users::shard_of;
 use crate::{Mono, UserHash, UserKey, Wall};
-use homing_wire::ring::{Command, DirectorId, HOMING_QUIET, Hash, MAX_QUIET};
+use homing_wire::ring::{Command, DirectorId, HOMING_QUIET, Hash, MAX_QUIET, QuietTest};
 
 /// How often it is looked whether users who wait have become quiet.
 const PAUSE: u64 = Mono::SECOND;
@@ -26,7 +28,7 @@ const MAX_GENTLE: usize = 1024;
 /// Most users who wait for the next questions: as many as go into some of them.
 const MAX_PROPOSED: usize = 8 * MAX_QUIET;
 
-/// The order that waits until a user is quiet.
+/// What waits until a user is quiet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// The order of this ticket.
@@ -35,6 +37,18 @@ pub(super) enum Purpose {
     Drain(IpAddr),
     /// Its backend is flushed by this ticket.
     Reset(Ticket, IpAddr),
+    /// This director's proxy is about to end a session of the user.
+    Inquiry,
+}
+
+/// A user who has passed a test here, and for whom the other directors are asked.
+#[derive(Clone, Copy, Debug)]
+struct Proposal {
+    key: UserKey,
+    purpose: Purpose,
+    test: QuietTest,
+    /// If the user fails the test, [`QuietTest::NoSession`] is tried.
+    accepts_gap: bool,
 }
 
 /// An order about one user.
@@ -43,7 +57,7 @@ pub(super) struct Waiting {
     pub ticket: Ticket,
     pub request: Request,
     pub user: UserHash,
-    pub until: Mono,
+    pub grace: GracePeriod,
 }
 
 /// One that is not accepted yet.
@@ -58,7 +72,7 @@ struct Unproven {
 #[derive(Debug)]
 struct Question {
     number: u32,
-    about: Vec<(UserKey, Purpose)>,
+    about: Vec<Proposal>,
     until: Mono,
 }
 
@@ -69,7 +83,9 @@ pub(super) struct Gentle {
     pub waiting: Vec<Waiting>,
     pub carried: Carried,
     /// Users who are quiet here, and must be asked for.
-    proposed: Vec<(UserKey, Purpose)>,
+    proposed: Vec<Proposal>,
+    /// [`Table::take_quiet_inquiries`] may have more.
+    pub has_inquiries: bool,
     question: Option<Question>,
     asked: u32,
     /// When `waiting` is looked through.
@@ -89,7 +105,7 @@ impl Gentle {
     pub fn next_deadline(&self) -> Option<Mono> {
         let question = self.question.as_ref().map(|it| it.until);
         let unproven = self.unproven.iter().map(|it| it.until).min();
-        let waiting = self.waiting.iter().map(|it| it.until).min();
+        let waiting = self.waiting.iter().map(|it| it.grace.until()).min();
         let look = self.look.filter(|_| !self.waiting.is_empty());
         [question, unproven, waiting, look, self.carried.look]
             .into_iter()
@@ -113,8 +129,25 @@ impl Gentle {
 
     fn is_proposed(&self, key: UserKey) -> bool {
         let asked = self.question.iter().flat_map(|it| &it.about);
-        asked.chain(&self.proposed).any(|(it, _)| *it == key)
+        let mut all = asked.chain(&self.proposed);
+        all.any(|proposal| proposal.key == key && proposal.purpose != Purpose::Inquiry)
     }
+
+    /// Takes the users of the next question: the first ones that have the same test.
+    fn next_question(&mut self) -> (QuietTest, Vec<Proposal>) {
+        let first = self.proposed.first();
+        let test = first.map_or(QuietTest::Silence, |proposal| proposal.test);
+        let alike = self
+            .proposed
+            .extract_if(.., |proposal| proposal.test == test);
+        (test, alike.take(MAX_QUIET).collect())
+    }
+}
+
+/// The key of a user whose tag does not matter.
+fn untagged(hash: UserHash) -> UserKey {
+    let tag = crate::TagId(0);
+    UserKey { tag, hash }
 }
 
 impl Ring {
@@ -161,7 +194,7 @@ impl Ring {
                     ticket,
                     request: request.clone(),
                     user: order.user,
-                    until,
+                    grace: GracePeriod::new(self.now.mono, until),
                 });
                 self.gentle.look = Some(self.now.mono);
                 self.look_through_waiting(table);
@@ -180,30 +213,63 @@ impl Ring {
         }
     }
 
-    /// Asks whether a user is quiet everywhere, if it is here.
+    /// Asks whether a user is quiet everywhere, if it is here. The rest of `grace` decides what counts as quiet.
     pub(super) fn propose<T: Table>(
         &mut self,
         key: UserKey,
         purpose: Purpose,
+        grace: &GracePeriod,
         table: &mut T,
     ) -> MoveStart {
-        if self.gentle.proposed.len() == MAX_PROPOSED {
+        if self.gentle.proposed.len() >= MAX_PROPOSED {
             return MoveStart::Full;
         }
-        if self.gentle.is_proposed(key) || !self.is_quiet(key.hash, false, table) {
+        if self.gentle.is_proposed(key) {
             return MoveStart::Passed;
         }
-        self.gentle.proposed.push((key, purpose));
+        let proposal = Proposal {
+            key,
+            purpose,
+            test: grace.test(self.now.mono),
+            accepts_gap: grace.accepts_gaps(self.now.mono),
+        };
+        if self.is_quiet(key.hash, proposal.test, false, table) {
+            self.gentle.proposed.push(proposal);
+            return MoveStart::Asked;
+        }
+        self.propose_gap(proposal, table)
+    }
+
+    /// A user has failed its test. Asks whether it is between two sessions, if that will do.
+    fn propose_gap<T: Table>(&mut self, failed: Proposal, table: &mut T) -> MoveStart {
+        let test = QuietTest::NoSession;
+        if !failed.accepts_gap || !self.is_quiet(failed.key.hash, test, false, table) {
+            return MoveStart::Passed;
+        }
+        self.gentle.proposed.push(Proposal {
+            test,
+            accepts_gap: false,
+            ..failed
+        });
         MoveStart::Asked
     }
 
-    /// Whether nothing is under way here in any session of a user. `ends`: they are about to end.
-    fn is_quiet<T: Table>(&self, user: UserHash, ends: bool, table: &mut T) -> bool {
+    /// Whether a user passes a test here. `ends`: its sessions are about to end.
+    fn is_quiet<T: Table>(
+        &self,
+        user: UserHash,
+        test: QuietTest,
+        ends: bool,
+        table: &mut T,
+    ) -> bool {
+        if test == QuietTest::Inquiry {
+            return table.is_quiet(user, test, false);
+        }
         let (now, snapshot) = (self.now.wall, &*self.snapshot);
         let is_unseen = table.with(shard_of(user), |shard| {
             shard.has_unseen_sessions(user, now, snapshot)
         });
-        !is_unseen && table.is_quiet(user, ends)
+        !is_unseen && table.is_quiet(user, test, ends)
     }
 
     /// The end of every input.
@@ -223,7 +289,28 @@ impl Ring {
         if self.gentle.next_deadline().is_some_and(|at| at <= now) {
             self.look_through_waiting(table);
         }
+        self.propose_inquiries(table);
         self.ask_who_is_quiet(table);
+    }
+
+    /// Takes the proxy's inquiries for one question at a time, so that they take turns with the orders.
+    fn propose_inquiries<T: Table>(&mut self, table: &mut T) {
+        let gentle = &mut self.gentle;
+        let is_inquiry = |proposal: &Proposal| proposal.purpose == Purpose::Inquiry;
+        if !gentle.has_inquiries || gentle.proposed.iter().any(is_inquiry) {
+            return;
+        }
+        let most = self.right.map_or(usize::MAX, |_| MAX_QUIET);
+        let users = table.take_quiet_inquiries(most);
+        gentle.has_inquiries = users.len() == most;
+        gentle
+            .proposed
+            .extend(users.into_iter().map(|user| Proposal {
+                key: untagged(user),
+                purpose: Purpose::Inquiry,
+                test: QuietTest::Inquiry,
+                accepts_gap: false,
+            }));
     }
 
     /// Nobody else knows of the orders about single users that wait here. Their time is over. Those that are not accepted
@@ -231,29 +318,35 @@ impl Ring {
     pub(super) fn hurry(&mut self) {
         self.hurry_carried();
         let now = self.now.mono;
-        self.gentle.waiting.iter_mut().for_each(|it| it.until = now);
+        for waiting in &mut self.gentle.waiting {
+            waiting.grace = GracePeriod::new(now, now);
+        }
         self.refuse_unproven(|_| true, &OrderError::Unanswered);
         self.planned.is_hurried = true;
     }
 
     fn look_through_waiting<T: Table>(&mut self, table: &mut T) {
         let now = self.now.mono;
-        self.gentle.look = Some(now.after(PAUSE));
-        let due = self.gentle.waiting.extract_if(.., |it| it.until <= now);
+        let due = self
+            .gentle
+            .waiting
+            .extract_if(.., |it| it.grace.is_over(now));
         let due: Vec<Waiting> = due.collect();
         for it in due {
             self.run(it.ticket, &it.request, table);
         }
-        let waiting = self.gentle.waiting.iter();
-        let waiting: Vec<(UserHash, Ticket)> = waiting.map(|it| (it.user, it.ticket)).collect();
-        for (hash, ticket) in waiting {
-            // Its tag does not matter: the order says where it goes.
-            let key = UserKey {
-                tag: crate::TagId(0),
-                hash,
-            };
-            self.propose(key, Purpose::Order(ticket), table);
+        let mut look = now.after(PAUSE);
+        for at in 0..self.gentle.waiting.len() {
+            let Waiting {
+                ticket,
+                user,
+                grace,
+                ..
+            } = self.gentle.waiting[at];
+            look = look.min(grace.next_change(now).unwrap_or(look));
+            self.propose(untagged(user), Purpose::Order(ticket), &grace, table);
         }
+        self.gentle.look = Some(look);
     }
 
     /// One question at a time. Without others there is nobody to ask.
@@ -262,55 +355,65 @@ impl Ring {
         if self.gentle.question.is_some() || !has_more {
             return;
         }
-        let count = self.gentle.proposed.len().min(MAX_QUIET);
-        let about: Vec<_> = self.gentle.proposed.drain(..count).collect();
         let Some(right) = self.right else {
+            let about = std::mem::take(&mut self.gentle.proposed);
             return self.are_quiet(about, table);
         };
+        let (test, about) = self.gentle.next_question();
         self.gentle.asked = self.gentle.asked.wrapping_add(1);
         let number = self.gentle.asked;
-        let users = about.iter().filter_map(|(key, _)| Hash::new(key.hash.0));
+        let users = about
+            .iter()
+            .filter_map(|proposal| Hash::new(proposal.key.hash.0));
         let users = users.collect();
         self.gentle.question = Some(Question {
             number,
             about,
             until: self.now.mono.after(ROUND_LIMIT),
         });
-        self.pass_question(right, self.members.me(), number, users);
+        self.pass_question(right, self.members.me(), number, test, users, table);
     }
 
     /// Gives a question to our right, or says to those who have passed it on that nobody can.
-    fn pass_question(
+    fn pass_question<T: Table>(
         &mut self,
         right: ConnId,
         director: DirectorId,
         number: u32,
+        test: QuietTest,
         users: Vec<Hash>,
+        table: &mut T,
     ) {
-        let Some((knows, by)) = self
-            .conns
-            .get(right)
-            .and_then(|conn| Some((conn.takes(0, HOMING_QUIET), conn.director?)))
-        else {
+        let Some(conn) = self.conns.get(right) else {
             return;
         };
-        if knows {
-            let question = Command::Quiet {
-                director,
-                number,
-                users,
-            };
-            self.send(right, &question);
-        } else {
-            self.not_asked(director, number, by);
+        let Some(by) = conn.director else {
+            return;
+        };
+        if !conn.takes(0, HOMING_QUIET) {
+            return self.not_asked(director, number, by, table);
         }
+        // An older director knows only QUIET, and has its own test for that.
+        let test = match conn.takes(0, test.level()) {
+            true => test,
+            false => QuietTest::Silence,
+        };
+        let question = Command::Quiet {
+            director,
+            number,
+            test,
+            users,
+        };
+        self.send(right, &question);
     }
 
-    /// QUIET, from our left.
+    /// QUIET or QUIET-IF, from our left.
     pub(super) fn quiet_received<T: Table>(
         &mut self,
         id: ConnId,
-        (director, number): (DirectorId, u32),
+        director: DirectorId,
+        number: u32,
+        test: QuietTest,
         users: &[Hash],
         table: &mut T,
     ) {
@@ -319,13 +422,9 @@ impl Ring {
         }
         if director == self.members.me() {
             let ours = |it: &mut Question| it.number == number;
-            let Some(question) = self.gentle.question.take_if(ours) else {
-                return;
-            };
-            let is_left = |key: UserKey| users.iter().any(|hash| hash.get() == key.hash.0);
-            let mut about = question.about;
-            about.retain(|(key, _)| is_left(*key));
-            self.are_quiet(about, table);
+            if let Some(question) = self.gentle.question.take_if(ours) {
+                self.question_is_home(question, users, table);
+            }
             return;
         }
         let member = self.members.get_mut(director);
@@ -334,23 +433,47 @@ impl Ring {
             return;
         }
         let users = users.iter().copied();
-        let quiet = users.filter(|hash| self.is_quiet(UserHash(hash.get()), true, table));
+        let quiet = users.filter(|hash| self.is_quiet(UserHash(hash.get()), test, true, table));
         let quiet: Vec<Hash> = quiet.collect();
         if let Some(right) = self.right {
-            self.pass_question(right, director, number, quiet);
+            self.pass_question(right, director, number, test, quiet, table);
         }
     }
 
+    /// Our question has been at all directors. `quiet`: the users whom none has left out.
+    fn question_is_home<T: Table>(&mut self, question: Question, quiet: &[Hash], table: &mut T) {
+        let mut passed = Vec::new();
+        for proposal in question.about {
+            let user = proposal.key.hash;
+            if quiet.iter().any(|hash| hash.get() == user.0) {
+                passed.push(proposal);
+            } else if proposal.purpose == Purpose::Inquiry {
+                table.quiet_inquiry_answered(user, false);
+            } else {
+                self.propose_gap(proposal, table);
+            }
+        }
+        self.are_quiet(passed, table);
+    }
+
     /// NOT-ASKED, or our right does not know the question.
-    pub(super) fn not_asked(&mut self, director: DirectorId, number: u32, by: DirectorId) {
+    pub(super) fn not_asked<T: Table>(
+        &mut self,
+        director: DirectorId,
+        number: u32,
+        by: DirectorId,
+        table: &mut T,
+    ) {
         if director == self.members.me() {
-            if self
-                .gentle
-                .question
-                .take_if(|it| it.number == number)
-                .is_some()
-            {
-                self.refuse_unproven(|_| true, &OrderError::NotGentle(by));
+            let Some(question) = self.gentle.question.take_if(|it| it.number == number) else {
+                return;
+            };
+            self.refuse_unproven(|_| true, &OrderError::NotGentle(by));
+            for proposal in question.about {
+                // The proxy has to go by its own sessions.
+                if proposal.purpose == Purpose::Inquiry {
+                    table.quiet_inquiry_answered(proposal.key.hash, true);
+                }
             }
             return;
         }
@@ -382,15 +505,17 @@ impl Ring {
     }
 
     /// All directors have been asked, and these users are quiet at the others.
-    fn are_quiet<T: Table>(&mut self, about: Vec<(UserKey, Purpose)>, table: &mut T) {
+    fn are_quiet<T: Table>(&mut self, about: Vec<Proposal>, table: &mut T) {
         for it in std::mem::take(&mut self.gentle.unproven) {
             self.accept_gently(it.ticket, &it.order, table);
         }
-        for (key, purpose) in about {
-            if !self.is_quiet(key.hash, true, table) {
-                continue;
-            }
+        for Proposal {
+            key, purpose, test, ..
+        } in about
+        {
             match purpose {
+                Purpose::Inquiry => table.quiet_inquiry_answered(key.hash, true),
+                _ if !self.is_quiet(key.hash, test, true, table) => {}
                 // It is proposed again, as is one that turns out to have a task.
                 Purpose::Drain(_) | Purpose::Reset(..) if !self.may_leave(purpose) => {}
                 Purpose::Drain(ip) if self.waits_for_tasks(ip) => {
@@ -431,7 +556,7 @@ impl Ring {
     /// One more user of a drain or a flush is on its way.
     fn count_moved(&mut self, purpose: Purpose) {
         let moved = match purpose {
-            Purpose::Order(_) => None,
+            Purpose::Order(_) | Purpose::Inquiry => None,
             Purpose::Drain(ip) => {
                 let drain = self.drains.iter_mut().find(|it| it.shown.ip == ip);
                 drain.map(|it| &mut it.shown.moved)

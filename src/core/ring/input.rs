@@ -57,6 +57,8 @@ pub enum Input<'a> {
     Homes,
     /// The proxy has left [`super::Table::take_login_news`].
     LoginNews,
+    /// The proxy has left [`super::Table::take_quiet_inquiries`].
+    QuietInquiries,
     /// The records of this [`crate::records::Records::version`] are on disk.
     RecordsSaved(u64),
     /// This director's proxy refuses mail clients after `homing leave`, or accepts them again.

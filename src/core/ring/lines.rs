@@ -147,13 +147,14 @@ impl Ring {
             Command::Quiet {
                 director,
                 number,
+                test,
                 users,
-            } => self.quiet_received(id, (*director, *number), users, table),
+            } => self.quiet_received(id, *director, *number, *test, users, table),
             Command::NotAsked {
                 director,
                 number,
                 by,
-            } => self.not_asked(*director, *number, *by),
+            } => self.not_asked(*director, *number, *by, table),
             Command::Moved(moved) => self.moved_received(id, *moved, table),
             Command::Roll(call) => self.roll_call_received(id, call, table),
             Command::Via(segment) => self.segment_received(id, segment),

@@ -39,6 +39,7 @@
 //! | `reset` | backends are emptied |
 //! | `drain`, `drain_lines` | backends are emptied gradually, and all directors know |
 //! | `gentle`, `carried`, `planned`, `waitlist` | orders that wait for quiet sessions; those in an upgrade; moves that wait for deliveries and commands; their users |
+//! | `grace` | how long those orders wait for silence |
 //! | `requests` | what operators ask for, and what they must wait for |
 //! | `orders`, `ordered` | what they order; how the logs of all directors name them |
 //! | `query` | their questions to all directors |
@@ -82,6 +83,7 @@ mod fencing;
 mod flood;
 mod gap;
 mod gentle;
+mod grace;
 mod handshake;
 mod held_moves;
 mod homes;
@@ -129,6 +131,7 @@ pub use ending::{Flush, FlushResult, Kick};
 pub use event::{Asker, Change, Event, Level, Setting};
 pub use failover::{FailbackError, TagEvent};
 pub use fencing::FencingStatus;
+pub use grace::GracePeriod;
 pub use homes::HomesEvent;
 pub use input::Input;
 pub use limits::{Limits, Tls};
@@ -392,6 +395,7 @@ impl Ring {
             Input::Query(input) => self.query_input(input),
             Input::Homes => self.look_at_homes(table),
             Input::LoginNews => self.tell_login_news(table.take_login_news()),
+            Input::QuietInquiries => self.gentle.has_inquiries = true,
             Input::RecordsSaved(version) => self.records_saved(version),
             Input::HasLeft(has_left) => self.set_has_left(has_left),
             Input::Stalled(time) => self.stalled(time, table),

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::gentle::Purpose;
+use super::grace::{Backlog, GracePeriod};
 use super::planned::Plan;
 use super::waitlist::Waitlist;
 use super::{Event, Kick, OrderError, RequestError, Ring, Staying, Table, Ticket};
@@ -69,6 +70,9 @@ pub(super) struct Reset {
     until: Option<Mono>,
     /// Some did not move in this pass.
     busy: bool,
+    /// Some did not move in the last pass. The other backends have their turn before the next one.
+    yields: bool,
+    backlog: Backlog,
     /// How many users have stayed when their wait was over, on the backends that it is done with.
     staying: usize,
     /// The task of one of them, if a proxy has named one.
@@ -79,6 +83,26 @@ impl Reset {
     /// Backends that it is not done with.
     pub(super) fn hosts(&self) -> impl Iterator<Item = IpAddr> {
         self.hosts.iter().copied()
+    }
+
+    /// Goes on with the next backend if this one has only active users left. They may stay until the time is nearly over.
+    fn take_turns(&mut self) {
+        if std::mem::take(&mut self.yields) && self.hosts.len() > 1 && self.stranded.is_empty() {
+            self.hosts.rotate_left(1);
+            self.occupied = false;
+            self.confirming = false;
+            self.checked = false;
+        }
+    }
+
+    /// The time of a graceful flush. It is nearly over when the users who are left on all its backends just fit in.
+    fn grace(&self, kick_delay: u64) -> Option<GracePeriod> {
+        let per_backend = self
+            .backlog
+            .time(self.max, kick_delay)
+            .saturating_add(QUIET_PAUSE);
+        let lead = per_backend.saturating_mul(self.hosts.len() as u64);
+        Some(GracePeriod::new(self.begun, self.until?).with_lead(lead))
     }
 }
 
@@ -144,6 +168,8 @@ impl Ring {
             count,
             until,
             busy: false,
+            yields: false,
+            backlog: Backlog::default(),
             staying: 0,
             task: None,
         });
@@ -199,6 +225,7 @@ impl Ring {
         if self.is_resting(reset) {
             return false;
         }
+        reset.take_turns();
         while *shards > 0 {
             *shards -= 1;
             let Some(&host) = reset.hosts.front() else {
@@ -256,8 +283,9 @@ impl Ring {
         host: IpAddr,
         table: &mut T,
     ) -> bool {
-        let is_gentle = reset.until.is_some_and(|until| self.now.mono < until);
-        let waits = !is_gentle && self.waits_for_tasks(host);
+        let grace = reset.grace(self.limits.kick_delay);
+        let grace = grace.filter(|grace| !grace.is_over(self.now.mono));
+        let waits = grace.is_none() && self.waits_for_tasks(host);
         while let Some(&key) = reset.found.last() {
             if waits {
                 let until = self.end_of_wait();
@@ -269,10 +297,10 @@ impl Ring {
                 list.add(key, Some(until));
             } else if self.moves.moving() >= reset.max && self.moves.state(key).is_none() {
                 return false;
-            } else if is_gentle {
+            } else if let Some(grace) = grace {
                 // Whether it has gone is seen in the next pass.
                 reset.busy = true;
-                self.propose(key, Purpose::Reset(reset.ticket, host), table);
+                self.propose(key, Purpose::Reset(reset.ticket, host), &grace, table);
             } else {
                 self.reset_one(reset, host, key, table);
             }
@@ -326,6 +354,7 @@ impl Ring {
         let snapshot = self.fresh(table);
         let wanted = |entry: &Entry, slot| snapshot.choose(entry.key()) != Some(slot);
         reset.found = self.users_of(host, reset.shard, wanted, table);
+        reset.backlog.found(reset.found.len());
         reset.shard += 1;
     }
 
@@ -408,7 +437,9 @@ impl Ring {
 
     fn host_is_reset(&mut self, reset: &mut Reset, host: IpAddr) {
         reset.shard = 0;
+        reset.backlog.passed(reset.moved);
         if std::mem::take(&mut reset.busy) {
+            reset.yields = true;
             let next = self.now.mono.after(QUIET_PAUSE);
             reset.rests = Some((next, next));
             return;

@@ -8,7 +8,7 @@ use crate::homes::{HomeVerdict, LocalHomes};
 use crate::snapshot::Snapshot;
 use crate::users::Shard;
 use crate::{Refusal, UserHash, UserKey};
-use homing_wire::ring::{DirectorId, HomeQuestion, LoginNews};
+use homing_wire::ring::{DirectorId, HomeQuestion, LoginNews, QuietTest};
 
 /// The user table, as the machine sees it.
 pub trait Table {
@@ -28,11 +28,19 @@ pub trait Table {
         true
     }
 
-    /// Whether nothing is under way in any session that this process relays for a user. `ends`: they are about to
-    /// end. A command that begins from now on may finish first.
-    fn is_quiet(&mut self, _user: UserHash, _ends: bool) -> bool {
+    /// Whether the sessions that this process relays for a user pass `test`. `ends`: they are about to end, and an action
+    /// that is in progress by then may finish first.
+    fn is_quiet(&mut self, _user: UserHash, _test: QuietTest, _ends: bool) -> bool {
         true
     }
+
+    /// Up to `most` users of whom this process wants to know whether they are silent at the other directors.
+    fn take_quiet_inquiries(&mut self, _most: usize) -> Vec<UserHash> {
+        Vec::new()
+    }
+
+    /// The answer for one of those users. A question that is lost gets none.
+    fn quiet_inquiry_answered(&mut self, _user: UserHash, _is_silent: bool) {}
 
     /// Whether this process serves tasks: deliveries, commands or quota checks.
     fn serves_tasks(&self) -> bool {

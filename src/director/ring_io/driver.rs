@@ -22,7 +22,7 @@ use homing_proxy::registry::Registry;
 use homing_settings::{Clients, Config, Listener, TagSettings};
 use homing_user_table::UserTable;
 use homing_wire::carry_over::{GracefulCommand, StoredBan};
-use homing_wire::ring::{DirectorId, HomeQuestion, LoginNews};
+use homing_wire::ring::{DirectorId, HomeQuestion, LoginNews, QuietTest};
 use homing_wire::words::counted;
 
 /// The configuration in the units of the ring's state machine, which cannot read [`Config`] itself.
@@ -164,8 +164,21 @@ impl Table for SharedTable {
         }
     }
 
-    fn is_quiet(&mut self, user: UserHash, ends: bool) -> bool {
-        self.mail.is_quiet(user, ends)
+    fn is_quiet(&mut self, user: UserHash, test: QuietTest, ends: bool) -> bool {
+        match ends {
+            true => self.mail.mark_if_quiet(user, test),
+            false => self.mail.is_quiet(user, test),
+        }
+    }
+
+    fn take_quiet_inquiries(&mut self, most: usize) -> Vec<UserHash> {
+        self.mail.inquiries.take(most)
+    }
+
+    fn quiet_inquiry_answered(&mut self, user: UserHash, is_silent: bool) {
+        self.mail
+            .inquiries
+            .answer(user, is_silent, homing_net::clock::mono());
     }
 
     fn serves_tasks(&self) -> bool {

@@ -104,6 +104,9 @@ impl RingThread {
         let own_mailbox = Arc::clone(&mailbox);
         let wake = move || own_mailbox.send(Message::Input(Input::LoginNews));
         setup.own.news.attach_ring(Arc::new(wake));
+        let own_mailbox = Arc::clone(&mailbox);
+        let wake = move || own_mailbox.send(Message::Input(Input::QuietInquiries));
+        setup.own.inquiries.attach_ring(Arc::new(wake));
         let permission = ring.machine.permission();
         ring.permit = Some(PermitKeeper::new(Arc::clone(&user_table), permission));
         ring.health = Some(setup.health);

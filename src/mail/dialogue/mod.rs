@@ -10,6 +10,8 @@ pub struct BackendExtensions {
     pub lacks_unauthenticate: bool,
     /// Submission: it offers CHUNKING, so it reads the chunk of every BDAT, also of one that it refuses (RFC 3030).
     pub has_chunking: bool,
+    /// Submission: it still does so after HELO, as Dovecot does. Other servers switch their extensions off there.
+    pub has_chunking_after_helo: bool,
 }
 
 /// A backend's welcome, in the words of its protocol.

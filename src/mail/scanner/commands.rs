@@ -66,6 +66,16 @@ impl CommandScanner {
         }
     }
 
+    /// See [`super::Scanner::last_response`].
+    pub fn last_response(&self, violation: Violation) -> Option<String> {
+        let response = match self.protocol {
+            Protocol::Imap => format!("* BYE {violation}\r\n"),
+            Protocol::Pop3 => format!("-ERR {violation}\r\n"),
+            _ => format!("BYE \"{violation}\"\r\n"),
+        };
+        self.exchange.is_between_responses().then_some(response)
+    }
+
     /// Bytes of the client that no pass needs to see.
     pub fn opaque(&self) -> u64 {
         match self.unframed.is_none() && self.exchange.takes_literal() {

@@ -73,6 +73,10 @@ pub(super) struct Exchange {
     /// What the last bytes suggest, for the modes that are not exact.
     guess: Activity,
     responses: ResponseScanner,
+    /// IMAP: lines without a tag, such as a spare CR LF, that may still get `* BAD`. They are no commands, and some servers
+    /// ignore them. An upgrade does not carry this, so the format of a moved session stays that of earlier releases.
+    #[serde(skip)]
+    tagless_lines: u8,
 }
 
 impl Exchange {
@@ -100,6 +104,11 @@ impl Exchange {
         self.is_exact() && self.sending == Sending::Nothing && self.pending == Pending::Nothing
     }
 
+    /// Whether a plain response of the proxy's own can follow what the backend has sent.
+    pub fn is_between_responses(&self) -> bool {
+        !self.is_compressed() && self.responses.is_between_responses()
+    }
+
     /// Whether the backend reads the literal that the client has announced.
     pub fn takes_literal(&self) -> bool {
         self.is_exact() && self.continuations == 0
@@ -116,6 +125,7 @@ impl Exchange {
         match (is_quiet, self.pending) {
             (false, _) => Activity::Busy,
             (true, Pending::Quit) => Activity::Answered,
+            (true, Pending::Idle) => Activity::Idle,
             (true, _) => Activity::Quiet,
         }
     }
@@ -156,6 +166,12 @@ impl Exchange {
             }
             (Sending::Nothing, Pending::Compress) => {
                 (self.mode, self.pending) = (Mode::Lost, Pending::Nothing);
+            }
+            (Sending::Nothing, _)
+                if protocol == Protocol::Imap && matches!(bytes, [..=b' ', ..]) =>
+            {
+                self.sending = Sending::Rest;
+                self.tagless_lines = self.tagless_lines.saturating_add(1);
             }
             (Sending::Nothing, _) if protocol == Protocol::Imap => {
                 (self.sending, self.last_tag) = (Sending::Tag, 0);
@@ -243,6 +259,12 @@ impl Exchange {
                 Some(Response::Accepted) => is_literal_refused |= self.answered(protocol, true),
                 Some(Response::Refused) => is_literal_refused |= self.answered(protocol, false),
                 Some(Response::Bye) if self.is_exact() => self.mode = Mode::Ending,
+                Some(Response::Unknown)
+                    if self.tagless_lines > 0 && self.responses.is_untagged() =>
+                {
+                    self.tagless_lines -= 1;
+                    self.guess = Activity::Answered;
+                }
                 Some(Response::Unknown) => {
                     (self.mode, self.guess) = (Mode::Lost, Activity::Unknown);
                 }

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::Activity::{Answered, Busy, Quiet, Unknown};
+use super::Activity::{Answered, Busy, Idle, Quiet, Unknown};
 use super::tests::{CYRUS, DOVECOT};
 use super::*;
 use crate::Protocol::{Imap, ManageSieve, Pop3, Submission};
@@ -86,7 +86,7 @@ fn imap_is_quiet_when_every_tag_is_answered() {
                 Quiet,
             ),
             ("a IDLE\r\n", Busy),
-            ("a idle\r\n|+ idling\r\n* 2 EXISTS\r\n", Quiet),
+            ("a idle\r\n|+ idling\r\n* 2 EXISTS\r\n", Idle),
             ("a IDLE\r\n|+ idling\r\n|DONE\r\n", Busy),
             ("a IDLE\r\nDONE\r\n|+ idling\r\na OK\r\n", Quiet),
             ("a IDLE\r\n|a BAD\r\n|b NOOP\r\n|b OK\r\n", Quiet),
@@ -114,7 +114,7 @@ fn what_cannot_be_followed_is_guessed() {
             ("a NOOP\r\n|b OK\r\n", Answered),
             ("|a OK\r\n* 1 EXISTS\r\n|b NOOP\r\n", Busy),
             ("a NOOP\r\n|+ What\r\n", Answered),
-            ("\r\n|* BAD No tag\r\n|a NOOP\r\n|a OK\r\n", Answered),
+            ("( X\r\n|* BAD No tag\r\n|a NOOP\r\n|a OK\r\n", Answered),
             ("a APPEND nope {2}\r\nhi\r\n|a NO\r\n", Answered),
             ("a COMPRESS DEFLATE\r\n|a OK\r\n|b NOOP\r\n", Busy),
             (
@@ -123,7 +123,7 @@ fn what_cannot_be_followed_is_guessed() {
             ),
         ],
     );
-    check(Submission, &[("DATA\r\nearly\r\n|354 Go\r\n", Answered)]);
+    check(Submission, &[("DATA\r\n.\r\n|354 Go\r\n", Answered)]);
 }
 
 #[test]
@@ -263,6 +263,44 @@ fn the_wake_up_line_stands_between_two_responses() {
             scanner.wake_up_line(Duration::ZERO).is_some(),
             length == Some(17)
         );
+    }
+}
+
+#[test]
+fn a_spare_line_end_does_not_cost_the_wake_up_line() {
+    for responses in ["a OK\r\n* BAD No tag\r\n+\r\n", "a OK\r\n+\r\n"] {
+        for spare in ["\r\n", "\n", " \r\n"] {
+            let mut scanner = Scanner::new(Imap, DOVECOT);
+            let mut commands = format!("a APPEND x {{1+}}\r\nx\r\n{spare}b IDLE\r\n").into_bytes();
+            scanner.scan_client(&mut commands).unwrap();
+            scanner.scan_backend(responses.as_bytes()).unwrap();
+            assert_eq!(scanner.activity(), Idle, "{spare:?} {responses:?}");
+            assert!(scanner.wake_up_line(Duration::ZERO).is_some());
+        }
+    }
+}
+
+#[test]
+fn the_reason_for_an_end_stands_between_two_responses() {
+    for (protocol, dialogue, start) in [
+        (Imap, "a NOOP\r\n|* 1 EXISTS\r\n", Some("* BYE XCLIENT is")),
+        (Imap, "a X\r\n|* 1 FETCH (X {9}\r\nhalf\r\n", None),
+        (Pop3, "", Some("-ERR XCLIENT is")),
+        (Pop3, "RETR 1\r\n|+OK\r\nhalf\r\n", None),
+        (ManageSieve, "", Some("BYE \"XCLIENT is")),
+        (
+            Submission,
+            "NOOP\r\n|250 Ok\r\n",
+            Some("421 4.5.0 XCLIENT is"),
+        ),
+        (Submission, "NOOP\r\n|25", None),
+    ] {
+        let scanner = play(protocol, dialogue).0;
+        let response = scanner.last_response(Violation::Command("XCLIENT"));
+        let seen = response
+            .as_deref()
+            .and_then(|text| text.split(" not").next());
+        assert_eq!(seen, start, "{dialogue:?}");
     }
 }
 

@@ -11,10 +11,12 @@
 //!
 //! | module | what it is about |
 //! |---|---|
+//! | `bdat` | submission: the forms of BDAT |
 //! | `commands` | IMAP, ManageSieve and POP3: commands and their literals |
 //! | `exchange` | which of those commands have no answer yet; the wake-up line |
 //! | `responses` | the responses of those protocols, and their literals |
 //! | `line` | the command name and the last bytes of a line of those protocols |
+//! | `message_end` | submission: the end of DATA, also where servers differ on it |
 //! | `smtp` | submission: commands, replies, transactions, DATA and BDAT |
 
 use std::time::Duration;
@@ -27,13 +29,15 @@ use self::smtp::SmtpScanner;
 use crate::Protocol;
 use crate::dialogue::BackendExtensions;
 
+mod bdat;
 mod commands;
 mod exchange;
 mod line;
+mod message_end;
 mod responses;
 mod smtp;
 
-/// Why a session must end. The message is for the log.
+/// Why a session must end. The message is for the log and for the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
     /// The client has sent this command, or a line that a backend could take for it.
@@ -53,12 +57,14 @@ pub enum Activity {
     /// A command, a response or a mail transaction is unfinished.
     #[default]
     Busy,
-    /// Nothing is, except for an IDLE.
+    /// Nothing is. The client may be between two commands of one action.
     Quiet,
     /// The last command seems to be answered, or the client is in a short visit. A silence of [`Protocol::pause`] decides.
     Answered,
     /// The backend has sent the last bytes, and their meaning is unknown, as under COMPRESS.
     Unknown,
+    /// Nothing but an IDLE is: the client waits for news.
+    Idle,
 }
 
 /// What the backend still owes a client that sends nothing more.
@@ -104,8 +110,8 @@ impl Framing {
         Framing::Commands(CommandScanner::new(protocol, may_unauthenticate))
     }
 
-    pub fn smtp(has_chunking: bool) -> Framing {
-        Framing::Smtp(SmtpScanner::new(has_chunking))
+    pub fn smtp(backend: BackendExtensions) -> Framing {
+        Framing::Smtp(SmtpScanner::new(backend))
     }
 }
 
@@ -196,6 +202,17 @@ impl Scanner {
         match &self.framing {
             Framing::Commands(scanner) => scanner.exchange.outstanding(),
             Framing::Smtp(_) => Outstanding::Nothing,
+        }
+    }
+
+    /// The response that tells the client why its session ends. No byte of the backend may follow it. `None`: it would
+    /// become part of another response.
+    pub fn last_response(&self, violation: Violation) -> Option<String> {
+        match &self.framing {
+            Framing::Commands(scanner) => scanner.last_response(violation),
+            Framing::Smtp(scanner) => scanner
+                .is_between_replies()
+                .then(|| format!("421 4.5.0 {violation}\r\n")),
         }
     }
 

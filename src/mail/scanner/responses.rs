@@ -93,6 +93,11 @@ impl ResponseScanner {
         self.part == Part::Start
     }
 
+    /// IMAP: whether the last response has begun with `*`.
+    pub fn is_untagged(&self) -> bool {
+        self.tag == hash_tag(0, b'*')
+    }
+
     /// Bytes of a literal that are still to come.
     pub fn literal(&self) -> u32 {
         match self.part {

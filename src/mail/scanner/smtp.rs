@@ -1,7 +1,7 @@
 //! Submission after the login: commands, the replies to them, and the messages of DATA and BDAT.
 //!
 //! The message of DATA is skipped only after the backend's 354 to this very command. A client that leaves room for doubt is
-//! still relayed. But then every line that it sends counts as a command, for the rest of the session.
+//! still relayed. But then every line that it sends is checked as a command, until the backend's replies end the doubt.
 //!
 //! That is no way out for BDAT: a chunk may end within a line, and a command starts there. So a BDAT is either sure to be
 //! read as the scanner reads it, or it ends the session.
@@ -9,15 +9,18 @@
 use memchr::{memchr, memchr2};
 use serde::{Deserialize, Serialize};
 
+use super::bdat::{BdatLine, MAX_BDAT_LINE};
+use super::message_end::{AfterGoAhead, Doubt, MessageEnd, Position};
 use super::{Activity, Violation};
+use crate::dialogue::BackendExtensions;
 
 /// A backend that starts TLS would hide all later commands. Each name fits into the eight bytes that are kept of one.
 const FORBIDDEN: [&str; 3] = ["XCLIENT", "XFORWARD", "STARTTLS"];
-/// After these a backend expects another command. After others only its reply shows that.
-const BEFORE_BDAT: [&str; 7] = ["EHLO", "MAIL", "RCPT", "BDAT", "BURL", "RSET", "NOOP"];
+/// Beside DATA and BDAT: commands after which a backend may read something else than a command.
+const CONTINUED: [&str; 3] = ["AUTH", "ATRN", "TURN"];
 /// Longest command: that of AUTH in RFC 4954. Some servers read the rest of a much longer line as a command of its own.
 const MAX_LINE: u16 = 12_288;
-/// Bytes that are kept of a line: those of the longest BDAT whose chunk is skipped.
+/// Bytes that are kept of a line: enough for a BDAT without padding.
 const HEAD: usize = b"BDAT 999999999 LAST\r".len();
 
 /// What the client sends now.
@@ -45,18 +48,8 @@ enum Transaction {
     Unknown,
 }
 
-/// How much of the end of a message has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Position {
-    Text,
-    Cr,
-    CrLf,
-    BareLf,
-    /// A dot at the start of a line. The flag: CR LF stood before it.
-    Dot(bool),
-    DotCr(bool),
-}
-
+/// An upgrade does not carry the fields that serde skips, so the format of a moved session stays that of earlier
+/// releases. Without them the scanner is as strict as those releases.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct SmtpScanner {
     phase: Phase,
@@ -65,7 +58,7 @@ pub(crate) struct SmtpScanner {
     is_answered: bool,
     /// The backend offers CHUNKING, and no HELO has switched its extensions off.
     has_chunking: bool,
-    /// All commands without a reply are among [`BEFORE_BDAT`].
+    /// No command without a reply is among [`CONTINUED`].
     expects_command: bool,
     /// The first bytes of the client's line, and its whole length so far.
     head: [u8; HEAD],
@@ -73,20 +66,35 @@ pub(crate) struct SmtpScanner {
     /// The letters of its first word in upper case, and their number. `None`: the word is over.
     name: [u8; 8],
     name_length: Option<u8>,
-    /// Commands and messages that have no reply yet.
+    /// Commands and messages that have no reply yet. After a doubt it may be too high, but never too low.
     unanswered: u16,
     /// The first bytes of the backend's line, and their number.
     reply: [u8; 4],
     reply_length: u8,
+    /// The backend's last line has announced another one.
+    #[serde(skip)]
+    is_reply_continued: bool,
+    /// See [`BackendExtensions::has_chunking_after_helo`].
+    #[serde(skip)]
+    has_chunking_after_helo: bool,
+    /// The way out of [`Phase::Unknown`]. `None` in that phase: it lasts for the rest of the session.
+    #[serde(skip)]
+    doubt: Option<Doubt>,
+    /// The client's line has had a CR, and no LF yet.
+    #[serde(skip)]
+    has_bare_cr: bool,
+    /// The client's line, once it is longer than `head`.
+    #[serde(skip)]
+    long_bdat: BdatLine,
 }
 
 impl SmtpScanner {
-    pub fn new(has_chunking: bool) -> SmtpScanner {
+    pub fn new(backend: BackendExtensions) -> SmtpScanner {
         SmtpScanner {
             phase: Phase::Commands,
             transaction: Transaction::Unknown,
             is_answered: false,
-            has_chunking,
+            has_chunking: backend.has_chunking,
             expects_command: true,
             head: [0; HEAD],
             length: 0,
@@ -95,6 +103,11 @@ impl SmtpScanner {
             unanswered: 0,
             reply: [0; 4],
             reply_length: 0,
+            is_reply_continued: false,
+            has_chunking_after_helo: backend.has_chunking_after_helo,
+            doubt: None,
+            has_bare_cr: false,
+            long_bdat: BdatLine::default(),
         }
     }
 
@@ -108,6 +121,11 @@ impl SmtpScanner {
             (_, Transaction::None | Transaction::Unknown) if is_idle => Activity::Answered,
             _ => Activity::Busy,
         }
+    }
+
+    /// Whether a reply of the proxy's own can follow what the backend has sent.
+    pub fn is_between_replies(&self) -> bool {
+        self.reply_length == 0 && !self.is_reply_continued
     }
 
     fn is_between_commands(&self) -> bool {
@@ -128,8 +146,22 @@ impl SmtpScanner {
             return 0;
         };
         let count = left.min(u32::try_from(count).unwrap_or(u32::MAX));
-        self.phase = chunk(left - count);
+        self.expect_chunk(left - count);
         count as usize
+    }
+
+    /// This many bytes of a chunk are missing.
+    fn expect_chunk(&mut self, left: u32) {
+        self.phase = match left {
+            0 if self.doubt.is_some() => Phase::Unknown,
+            0 => Phase::Commands,
+            left => Phase::Chunk(left),
+        };
+    }
+
+    fn begin_doubt(&mut self, doubt: Option<Doubt>) {
+        self.phase = Phase::Unknown;
+        self.doubt = doubt;
     }
 
     /// Returns how many bytes pass. `holds`: those from the start of a command outside of a transaction on do not.
@@ -148,7 +180,7 @@ impl SmtpScanner {
             let count = match self.phase {
                 Phase::Commands | Phase::Unknown => self.command(bytes)?,
                 Phase::AwaitingReply => {
-                    self.phase = Phase::Unknown;
+                    self.begin_doubt(Some(Doubt::behind_data()));
                     0
                 }
                 Phase::Message(position) => self.message(position, bytes),
@@ -176,27 +208,74 @@ impl SmtpScanner {
     fn replied(&mut self) -> Result<(), Violation> {
         self.reply_length = 0;
         let [code @ .., separator] = std::mem::take(&mut self.reply);
-        if separator == b'-' {
+        self.is_reply_continued = separator == b'-';
+        if self.is_reply_continued {
             return Ok(());
         }
-        (self.unanswered, self.is_answered) = (self.unanswered.saturating_sub(1), true);
+        self.unanswered = self.unanswered.saturating_sub(1);
+        self.is_answered = true;
         self.transaction = match self.transaction {
             Transaction::Asked(0) if code[0] == b'2' => Transaction::Open,
             Transaction::Asked(0) => Transaction::Unknown,
             Transaction::Asked(before) => Transaction::Asked(before - 1),
             other => other,
         };
-        let answers_data = self.phase == Phase::AwaitingReply && self.unanswered == 0;
-        self.phase = match (&code, answers_data) {
+        match &code {
             // AUTH is relayed, since some clients repeat it and rely on the 503. This backend takes a second login.
-            (b"235" | b"334", _) => return Err(Violation::Command("AUTH")),
-            (b"354", true) => Phase::Message(Position::CrLf),
-            (b"354", false) => Phase::Unknown,
-            (_, true) => Phase::Commands,
-            (_, false) => self.phase,
-        };
-        self.expects_command |= self.unanswered == 0 && self.phase == Phase::Commands;
+            b"235" | b"334" => return Err(Violation::Command("AUTH")),
+            b"354" => self.go_ahead(),
+            [class, ..] => self.completed(*class == b'2'),
+        }
         Ok(())
+    }
+
+    /// The backend has said 354.
+    fn go_ahead(&mut self) {
+        let next = match (self.phase, &mut self.doubt) {
+            (Phase::AwaitingReply, _) => AfterGoAhead::Message(Position::CrLf),
+            (Phase::Unknown, Some(doubt)) => doubt.go_ahead(),
+            _ => AfterGoAhead::Unexplained,
+        };
+        match next {
+            AfterGoAhead::Message(position) => self.begin_message(position),
+            AfterGoAhead::InDoubt => {}
+            AfterGoAhead::Unexplained => self.begin_doubt(None),
+        }
+    }
+
+    /// The backend reads a message. So it has answered all commands, and the client's unfinished line is text.
+    fn begin_message(&mut self, position: Position) {
+        self.phase = Phase::Message(position);
+        self.transaction = Transaction::Open;
+        self.doubt = None;
+        self.unanswered = 0;
+        self.expects_command = true;
+        self.head = [0; HEAD];
+        self.length = 0;
+        self.has_bare_cr = false;
+        self.name_length = Some(0);
+    }
+
+    /// The backend has given the final reply to a command or a message.
+    fn completed(&mut self, is_positive: bool) {
+        let is_last = self.unanswered == 0 && self.length == 0;
+        if let Some(doubt) = &mut self.doubt {
+            doubt.replied(is_positive, is_last);
+        }
+        if is_last && (self.phase == Phase::AwaitingReply || self.is_among_commands()) {
+            self.phase = Phase::Commands;
+            self.doubt = None;
+            self.expects_command = true;
+        }
+    }
+
+    /// Whether the backend is sure to read the client's line as a command, unless [`CONTINUED`] says otherwise.
+    fn is_among_commands(&self) -> bool {
+        match self.phase {
+            Phase::Commands => true,
+            Phase::Unknown => self.doubt.as_ref().is_some_and(Doubt::is_among_commands),
+            _ => false,
+        }
     }
 
     /// Reads up to the next CR or LF, and that. Returns the number of bytes.
@@ -204,21 +283,34 @@ impl SmtpScanner {
         let end = memchr2(b'\r', b'\n', bytes);
         let piece = &bytes[..end.map_or(bytes.len(), |at| at + 1)];
         let text = piece.strip_suffix(b"\n").unwrap_or(piece);
-        fill(&mut self.head, self.length.into(), text);
+        self.keep(text);
         // A forbidden name counts before the length, as it does when the line comes byte by byte.
         self.read_name(piece)?;
         let length = u16::try_from(usize::from(self.length) + text.len()).ok();
         self.length = length
             .filter(|length| *length <= MAX_LINE)
             .ok_or(Violation::LongLine)?;
+        if let Some(doubt) = &mut self.doubt {
+            doubt.read(piece);
+        }
         if end.is_some() {
             // A bare CR may end a line too.
             self.name_length = Some(0);
+            self.has_bare_cr = piece.ends_with(b"\r");
         }
         if text.len() < piece.len() {
             self.line_ended()?;
         }
         Ok(piece.len())
+    }
+
+    /// Keeps what is needed of the next bytes of the client's line.
+    fn keep(&mut self, text: &[u8]) {
+        let kept = fill(&mut self.head, self.length.into(), text);
+        if kept < text.len() && usize::from(self.length) <= HEAD {
+            self.long_bdat = BdatLine::new(&self.head);
+        }
+        self.long_bdat.read(&text[kept..]);
     }
 
     fn read_name(&mut self, piece: &[u8]) -> Result<(), Violation> {
@@ -227,13 +319,13 @@ impl SmtpScanner {
                 break;
             };
             match (byte, self.name.get_mut(usize::from(length))) {
-                // Postfix removes quoting from the name of a command too.
-                (b'"' | b'\\' | b'<' | b'>', _) => {}
+                _ if is_quoting(byte) => {}
                 (..=b' ', _) if length == 0 => {}
                 (b'a'..=b'z' | b'A'..=b'Z', Some(letter)) => {
                     *letter = byte.to_ascii_uppercase();
                     self.name_length = Some(length + 1);
                 }
+                _ if continues_word(byte) => self.name_length = None,
                 _ => {
                     self.name_length = None;
                     self.named(length.into())?;
@@ -243,39 +335,59 @@ impl SmtpScanner {
         Ok(())
     }
 
-    /// The first word of a line is complete, and has this many letters.
+    /// The first word of a line is complete, and consists of this many letters.
     fn named(&mut self, length: usize) -> Result<(), Violation> {
-        let length = length.min(self.name.len());
-        let name = &self.name[..length];
-        let is_name = |it: &&str| it.as_bytes() == name;
+        let letters = self.name;
+        let name = &letters[..length.min(letters.len())];
+        let is_name = |command: &&str| command.as_bytes() == name;
         if let Some(name) = FORBIDDEN.into_iter().find(is_name) {
             return Err(Violation::Command(name));
         }
-        self.has_chunking &= name != b"HELO";
-        if !self.head[..length].eq_ignore_ascii_case(name) {
-            self.phase = Phase::Unknown;
+        self.has_chunking &= name != b"HELO" || self.has_chunking_after_helo;
+        self.expects_command &= !CONTINUED.iter().any(is_name);
+        let is_plain = begins_with_word(&self.head, name) && !self.has_bare_cr;
+        if !is_plain && self.phase == Phase::Commands {
+            self.begin_doubt(Some(Doubt::within_command()));
         }
-        match (name, self.phase) {
-            (b"BDAT", Phase::Unknown) => Err(Violation::DoubtfulChunk),
-            _ => Ok(()),
+        if self.has_bare_cr {
+            // A server that has ended the line there answers once more.
+            self.expect_reply();
         }
+        if name == b"BDAT" && !is_plain {
+            return Err(Violation::DoubtfulChunk);
+        }
+        if name == b"DATA" {
+            self.doubt = self.doubt.and_then(Doubt::with_data);
+        }
+        Ok(())
     }
 
     fn line_ended(&mut self) -> Result<(), Violation> {
         let length = usize::from(std::mem::take(&mut self.length));
         let mut head = std::mem::take(&mut self.head);
         head.make_ascii_uppercase();
-        self.follow_transaction(&head[..length.min(HEAD)]);
+        let head = &head[..length.min(HEAD)];
+        let long_bdat = std::mem::take(&mut self.long_bdat);
+        self.follow_transaction(head);
         self.expect_reply();
-        let is_command = self.phase == Phase::Commands;
-        if head.starts_with(b"BDAT") {
-            let is_read = is_command && self.has_chunking && self.expects_command;
-            let size = head.get(..length).and_then(chunk_size).filter(|_| is_read);
-            self.phase = chunk(size.ok_or(Violation::DoubtfulChunk)?);
-        } else if head.starts_with(b"DATA") && is_command {
+        if begins_with_word(head, b"BDAT") {
+            let line = match length <= HEAD {
+                true => BdatLine::new(head),
+                false => long_bdat,
+            };
+            let is_read = self.is_among_commands()
+                && self.has_chunking
+                && self.expects_command
+                && length < MAX_BDAT_LINE;
+            let chunk = line.chunk().filter(|_| is_read);
+            let chunk = chunk.ok_or(Violation::DoubtfulChunk)?;
+            if chunk.is_last {
+                self.transaction = Transaction::None;
+            }
+            self.expect_chunk(chunk.size);
+        } else if begins_with_word(head, b"DATA") && self.phase == Phase::Commands {
             self.phase = Phase::AwaitingReply;
         }
-        self.expects_command &= BEFORE_BDAT.iter().any(|it| head.starts_with(it.as_bytes()));
         Ok(())
     }
 
@@ -291,7 +403,6 @@ impl SmtpScanner {
                 Transaction::Unknown
             }
             (Some(b"NOOP"), Transaction::Unknown) => Transaction::None,
-            (Some(b"BDAT"), _) if head.ends_with(b" LAST\r") => Transaction::None,
             (Some(b"BURL"), _) => Transaction::Unknown,
             (_, same) => same,
         };
@@ -300,7 +411,7 @@ impl SmtpScanner {
     fn expect_reply(&mut self) {
         match self.unanswered.checked_add(1) {
             Some(count) => self.unanswered = count,
-            None => self.phase = Phase::Unknown,
+            None => self.begin_doubt(None),
         }
     }
 
@@ -313,28 +424,40 @@ impl SmtpScanner {
                 return dot - 2;
             }
         }
-        let next = match (position, bytes[0]) {
-            (Position::DotCr(true), b'\n') => {
-                (self.phase, self.transaction) = (Phase::Commands, Transaction::None);
-                self.expect_reply();
-                return 1;
-            }
-            // Some servers end the message at such a line, and others do not.
-            (Position::DotCr(_), _) | (Position::Dot(_), b'\n' | 0) => {
-                self.phase = Phase::Unknown;
-                return 0;
-            }
-            (Position::Dot(is_exact), b'\r') => Position::DotCr(is_exact),
-            (Position::CrLf, b'.') => Position::Dot(true),
-            (Position::Cr | Position::BareLf, b'.') => Position::Dot(false),
-            (Position::Cr, b'\n') => Position::CrLf,
-            (_, b'\n') => Position::BareLf,
-            (_, b'\r') => Position::Cr,
-            _ => Position::Text,
+        let Some(end) = position.end_at(bytes[0]) else {
+            self.phase = Phase::Message(position.behind(bytes[0]));
+            return 1;
         };
-        self.phase = Phase::Message(next);
-        1
+        self.transaction = Transaction::None;
+        match end {
+            MessageEnd::Certain => {
+                self.phase = Phase::Commands;
+                self.expect_reply();
+                1
+            }
+            MessageEnd::Possible => {
+                self.begin_doubt(Some(Doubt::within_message(position)));
+                0
+            }
+        }
     }
+}
+
+/// Postfix removes these from the name of a command.
+fn is_quoting(byte: u8) -> bool {
+    matches!(byte, b'"' | b'\\' | b'<' | b'>')
+}
+
+/// Whether `byte` makes another word of the letters before it, at every server. Lines of base64 begin with any letters.
+fn continues_word(byte: u8) -> bool {
+    byte.is_ascii_graphic() && !is_quoting(byte)
+}
+
+fn begins_with_word(line: &[u8], word: &[u8]) -> bool {
+    line.split_at_checked(word.len())
+        .is_some_and(|(start, rest)| {
+            start.eq_ignore_ascii_case(word) && !rest.first().copied().is_some_and(continues_word)
+        })
 }
 
 /// Copies the start of `text` behind the first `used` bytes of `buffer`, as far as there is room. Returns how many bytes.
@@ -343,21 +466,4 @@ fn fill(buffer: &mut [u8], used: usize, text: &[u8]) -> usize {
     let count = room.len().min(text.len());
     room[..count].copy_from_slice(&text[..count]);
     count
-}
-
-/// What follows while this many bytes of a chunk are missing.
-fn chunk(left: u32) -> Phase {
-    match left {
-        0 => Phase::Commands,
-        left => Phase::Chunk(left),
-    }
-}
-
-/// The size in `BDAT 1000` or `BDAT 1000 LAST`, with its CR. `None`: servers might not agree on it.
-fn chunk_size(line: &[u8]) -> Option<u32> {
-    let digits = line.strip_prefix(b"BDAT ")?.strip_suffix(b"\r")?;
-    let digits = digits.strip_suffix(b" LAST").unwrap_or(digits);
-    let is_plain = digits.len() <= 9 && digits.iter().all(u8::is_ascii_digit);
-    let digits = std::str::from_utf8(digits).ok().filter(|_| is_plain)?;
-    digits.parse().ok()
 }

@@ -6,10 +6,12 @@ use super::*;
 pub(super) const CYRUS: BackendExtensions = BackendExtensions {
     lacks_unauthenticate: false,
     has_chunking: false,
+    has_chunking_after_helo: false,
 };
 pub(super) const DOVECOT: BackendExtensions = BackendExtensions {
     lacks_unauthenticate: true,
     has_chunking: true,
+    has_chunking_after_helo: true,
 };
 
 /// What the backend gets of a dialogue in which `|` stands between the turns of client and backend.
@@ -272,9 +274,20 @@ fn a_doubtful_bdat_ends_the_session() {
     for session in [
         "DATA\r\nBDAT 99\r\n.\r\n",
         "AUTH LOGIN\r\nBDAT 99\r\n",
-        "HELO a\r\nBDAT 99\r\n",
         "BDAT 99 NOW\r\n",
-        "BDAT 99\n",
+        "BDAT 99\tLAST\r\n",
+        "BDAT 99 LAS\r\n",
+        "BDAT 99\r\r\n",
+        "BDAT \r\n",
+        "BDAT\"\" 99\r\n",
+        "BDAT 0\rBDAT 99\r\n",
+        &format!("BDAT 99{}\r\n", " ".repeat(5000)),
+        // Dovecot 2.4 is still within the message.
+        &format!("{DATA}x\n.\nBDAT 99\r\n"),
+        &format!("{DATA}x\n.\n|552 Too large\r\n|BDAT 99\r\n"),
+        // The second message may have begun.
+        &format!("{DATA}x\n.\nDATA\r\n|250 Queued\r\n|BDAT 99\r\n"),
+        &format!("{DATA}x\n.\n|250 Queued\r\n| DATA\r\nBDAT 99\r\n"),
         "BDAT +99\r\n",
         "BDAT 4294967297\r\n",
         "BDAT 99\0\r\n",
@@ -285,7 +298,62 @@ fn a_doubtful_bdat_ends_the_session() {
         assert_eq!(verdict, doubtful, "{session:?}");
     }
     assert_eq!(relayed(Protocol::Submission, CYRUS, "BDAT 9\r\n"), doubtful);
+    let other = BackendExtensions {
+        has_chunking_after_helo: false,
+        ..DOVECOT
+    };
+    let helo = "HELO a\r\nBDAT 99\r\n";
+    assert_eq!(relayed(Protocol::Submission, other, helo), doubtful);
+    passes(Protocol::Submission, DOVECOT, helo);
     let answered =
         format!("{DATA}.\r\nAUTH PLAIN\r\n|250 Ok\r\n503 Already\r\n|BDAT 99\r\n{XCLIENT}");
     passes(Protocol::Submission, DOVECOT, &answered);
+}
+
+#[test]
+fn every_bdat_that_dovecot_accepts_has_its_chunk_skipped() {
+    for line in [
+        "BDAT 22\n",
+        "BDAT 22 LAST\n",
+        "BDAT 22 \r\n",
+        "BDAT 22\t\r\n",
+        "bdat 22 last \t \r\n",
+        "BDAT 0000000000000000000000022 LAST\r\n",
+        "VRFY a\r\n\r\nWHAT\r\nBDAT 22\r\n",
+    ] {
+        let chunk = format!("{line}{XCLIENT}");
+        passes(Protocol::Submission, DOVECOT, &chunk);
+        let command = chunk + XCLIENT;
+        ends(Protocol::Submission, DOVECOT, &command, "XCLIENT");
+    }
+}
+
+#[test]
+fn a_line_of_base64_is_no_command() {
+    for start in ["bDaTA", "bDaT9", "BDAT+", "bdat/", "xClient0", "STARTTLSx"] {
+        let in_doubt = format!("{DATA}x\n.\n{start}AAAA\r\n");
+        passes(Protocol::Submission, DOVECOT, &in_doubt);
+    }
+}
+
+#[test]
+fn the_backend_ends_a_doubt() {
+    for before in [
+        // Dovecot 2.3 ends the message there, and 2.4 goes on.
+        format!("{DATA}x\n.\r\n|250 Queued\r\n|"),
+        format!("{DATA}x\n.\n|554 Spam\r\n|RSET\r\n|250 Ok\r\n|"),
+        format!("{DATA}x\n.\nmore\r\ntext\r\n.\r\n|554 Spam\r\n|"),
+        "DATA\r\nearly\r\n.\r\n|354 Go on\r\n250 Queued\r\n|".to_owned(),
+        " NOOP\r\n|500 What\r\n|".to_owned(),
+    ] {
+        for message in [
+            format!("{DATA}{XCLIENT}BDAT 5\r\n.\r\n"),
+            format!("MAIL FROM:<a>\r\nBDAT 22 LAST\r\n{XCLIENT}"),
+        ] {
+            let session = format!("{before}{message}");
+            passes(Protocol::Submission, DOVECOT, &session);
+            let command = session + XCLIENT;
+            ends(Protocol::Submission, DOVECOT, &command, "XCLIENT");
+        }
+    }
 }

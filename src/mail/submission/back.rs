@@ -160,6 +160,7 @@ impl Submission {
             text: clean(text),
             extensions: BackendExtensions {
                 has_chunking: login.backend.capabilities.has("CHUNKING"),
+                has_chunking_after_helo: login.backend.capabilities.greets_as_dovecot,
                 ..BackendExtensions::default()
             },
             ..Welcome::default()

@@ -42,7 +42,7 @@ pub(crate) static DESCRIPTOR: Descriptor = Descriptor {
     refusal_code: |_, _| b"535 5.7.8",
     limit_code: b"454 4.7.0",
     referral: |user, place, _| other(b"550 5.2.900", &[user, b"@", place, b" Referral"].concat()),
-    framing: |backend| Framing::smtp(backend.has_chunking),
+    framing: Framing::smtp,
     forbidden: &[],
     // The message comes after an answer.
     pause: Duration::from_secs(5),

@@ -335,7 +335,9 @@ impl Conn {
         let mut scanner = relay.scanner;
         // Held commands are dropped. A graceful command need not wait for this session.
         drop(Secret::new(scanner.release()));
-        relay.entered.set_activity(Activity::Quiet);
+        if !relay.entered.live().is_idling() {
+            relay.entered.set_activity(Activity::Quiet);
+        }
         context.close_backend(EndedConnection {
             stream: backend.into_stream(),
             backend: relay.entered.live().about.address(),

@@ -2,12 +2,12 @@
 
 use homing_core::Mono;
 use homing_mail::Secret;
-use homing_mail::scanner::Activity;
 use homing_net::clock::nanos;
 
 use super::{Conn, SessionContext, Stage, since};
-use crate::registry::HOLD;
 
+/// How long new commands wait if the hold is not extended, as after `homing join`.
+const HOLD: u64 = 3 * Mono::SECOND;
 /// While this many bytes are held, no more are read. Up to here a client's close is still seen.
 const MAX_HELD: usize = 4 * 1024;
 
@@ -17,11 +17,6 @@ impl Conn {
         if let (Stage::Relay(relay), false) = (&mut self.stage, self.has_finished) {
             relay.scanner.hold(since(context.now.after(HOLD)));
         }
-    }
-
-    /// Whether a hold brings a quiet moment nearer. It cannot shorten a silence that a guess needs.
-    pub fn is_worth_holding(&self) -> bool {
-        matches!(&self.stage, Stage::Relay(relay) if matches!(relay.scanner.activity(), Activity::Busy | Activity::Quiet))
     }
 
     /// When held commands go on. `None`: there is no hold.

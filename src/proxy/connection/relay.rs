@@ -136,8 +136,13 @@ impl Conn {
         }
     }
 
-    /// Ends the session without a word to the client, which might land within a response.
+    /// Ends the session, and tells the client why unless that would land within a response.
     fn end_for(&mut self, violation: Violation, context: &mut SessionContext<'_>) {
+        if let Stage::Relay(relay) = &self.stage
+            && let Some(response) = relay.scanner.last_response(violation)
+        {
+            self.client.send(Secret::new(response.into()), context.io);
+        }
         self.end(&format!("Disconnected by proxy: {violation}"), context);
     }
 

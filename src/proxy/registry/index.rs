@@ -14,12 +14,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use arc_swap::{ArcSwap, Guard};
-use homing_core::UserHash;
 use homing_core::user_hash::Template;
+use homing_core::{Mono, UserHash};
 use homing_mail::name::Rules;
 use homing_mail::penalty::network;
+use homing_net::clock;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
+use super::expiring::ExpiringByUser;
 use super::session::{ListPosition, LiveSession, SessionProtocol};
 
 /// Locks, so that threads seldom wait for each other.
@@ -90,6 +92,8 @@ struct Shard {
     by_name: ByHash,
     by_backend: BTreeMap<IpAddr, BTreeSet<Listed>>,
     by_protocol: [usize; SessionProtocol::COUNT],
+    /// Users with a session that has ended, but would not count as silent yet, and when that was last active.
+    just_ended: ExpiringByUser<Mono>,
 }
 
 impl Shard {
@@ -168,7 +172,15 @@ impl SessionIndex {
 
     pub(super) fn remove(&self, live: &Arc<LiveSession>) {
         let about = &live.about;
+        let now = clock::mono();
         let mut shard = self.shard(about.hash);
+        if let Some(rest) = live.rest_of_action(now)
+            && shard.just_ended.get(about.hash, now) < Some(live.active())
+        {
+            shard
+                .just_ended
+                .insert(about.hash, live.active(), now, rest);
+        }
         shard.set_name(live, about.hash);
         shard.by_user.remove(about.hash, live);
         shard.by_protocol[about.protocol.index()] -= 1;
@@ -223,6 +235,15 @@ impl SessionIndex {
     pub(crate) fn count(&self, user: UserHash, test: impl Fn(&LiveSession) -> bool) -> usize {
         let shard = self.shard(user);
         shard.by_user.of(user).filter(|live| test(live)).count()
+    }
+
+    /// Whether each session of a user hash is in IDLE or has been silent for some seconds. Those count too that have ended
+    /// in this time: the client may be about to go on in another session. Tasks do not count.
+    pub(crate) fn is_silent(&self, user: UserHash, now: Mono) -> bool {
+        let shard = self.shard(user);
+        let mut open = shard.by_user.of(user);
+        open.all(|live| live.about.protocol.is_task() || live.is_quiet(now, true))
+            && shard.just_ended.get(user, now).is_none()
     }
 
     /// How many logins a user hash has from an address, or from its /64.

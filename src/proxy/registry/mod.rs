@@ -1,14 +1,15 @@
 //! What the mail threads share with operators and the ring: the live sessions, and the way to end them.
 
-mod holds;
+mod expiring;
 mod index;
+mod inquiries;
 mod named;
+mod quiet;
 mod session;
 mod tasks;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -31,20 +32,18 @@ use crate::banned::Banned;
 use crate::counts::Counts;
 use crate::handover::Predecessor;
 use crate::link::{CommandQueue, KickCommand, ThreadCommand};
+use crate::login_turns::LoginTurns;
 use crate::maintenance::Maintenance;
 use crate::penalties::{NewsOutbox, SharedPenalties};
 use crate::routed::RoutedCounts;
 use crate::unreachable::Unreachable;
-pub(crate) use holds::HOLD;
-use holds::RecentHolds;
 pub use index::SessionIndex;
+pub use inquiries::QuietInquiries;
+use quiet::QuietMarks;
 use session::GracefulEnd;
 pub(crate) use session::{Extras, SessionGuard};
 pub use session::{ListPosition, LiveSession, SessionInfo, SessionProtocol};
 use tasks::Gates;
-
-/// After all sessions of a user were found quiet, the next kick is graceful for this long: a command may have begun since.
-const QUIET_MARK: u64 = 5 * Mono::SECOND;
 
 /// The mail proxy as the rest of the process sees it. It exists, and is empty, where no mail is served.
 #[derive(Default)]
@@ -78,10 +77,11 @@ pub struct Registry {
     pub certificates: ArcSwap<CertificateStatus>,
     /// That of the CRLs for their certificates.
     pub crls: ArcSwap<CrlStatus>,
-    /// Users whose sessions were quiet and are about to end, and until when that counts.
-    marked_quiet: Mutex<BTreeMap<UserHash, Mono>>,
-    /// Users whose commands were held lately.
-    held: Mutex<RecentHolds>,
+    /// Whether users are silent at the other proxies.
+    pub inquiries: QuietInquiries,
+    /// Logins in progress, by user.
+    pub(crate) login_turns: Arc<LoginTurns>,
+    quiet_marks: Mutex<QuietMarks>,
     gates: Mutex<Gates>,
     has_had_task: AtomicBool,
     config: homing_settings::SharedConfig,
@@ -185,31 +185,6 @@ impl Registry {
         Some(self.sessions.naming().rules.clone())
     }
 
-    /// Whether nothing is under way in any session of a user. `ends`: if so, they are about to end.
-    ///
-    /// If something is, the user's new commands are held for a while, so that a later question finds a quiet moment.
-    pub fn is_quiet(&self, user: UserHash, ends: bool) -> bool {
-        let now = clock::mono();
-        let is_quiet = self.sessions.count(user, |live| !live.is_quiet(now, true)) == 0;
-        if ends {
-            let mut marked = self.marked_quiet.lock();
-            // One that is busy now holds up the command that it was marked for.
-            marked.retain(|it, until| *until > now && *it != user);
-            if is_quiet {
-                marked.insert(user, now.after(QUIET_MARK));
-            }
-        }
-        if !is_quiet {
-            self.hold_commands(user, now);
-        }
-        is_quiet
-    }
-
-    fn is_marked_quiet(&self, user: UserHash) -> bool {
-        let until = self.marked_quiet.lock().get(&user).copied();
-        until.is_some_and(|until| clock::mono() < until)
-    }
-
     /// See [`RecentCommands::note`].
     pub fn note_command(&self, command: (&str, &str), snapshot: &Snapshot) {
         let naming = self.sessions.naming();
@@ -252,15 +227,14 @@ impl Registry {
         graceful.iter().chain(&others).map(Arc::downgrade).collect()
     }
 
-    /// A mark is for one kick. The next kick ends busy sessions too. A move also ends those that began behind it.
+    /// Uses up the marks of the users whom a kick means. A move also ends the sessions that began behind it.
     fn unmark(&self, kick: &Kick, graceful: &[Arc<LiveSession>]) {
-        let mut marked = self.marked_quiet.lock();
         if let Kick::Moved(UserKey { hash, .. }) | Kick::Hash(hash, _) = kick {
-            marked.remove(hash);
+            self.use_mark(*hash);
             self.open_gate(*hash);
         }
         for live in graceful {
-            marked.remove(&live.about.hash);
+            self.use_mark(live.about.hash);
         }
     }
 

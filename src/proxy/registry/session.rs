@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use homing_core::{Mono, UserHash};
+use homing_mail::ACTION_PAUSE;
 use homing_mail::Protocol;
 use homing_mail::name::Rules;
 use homing_mail::routed::RoutedProtocol;
@@ -296,21 +297,30 @@ impl LiveSession {
         Mono(self.active.load(Ordering::Relaxed))
     }
 
-    /// Whether nothing is under way, as far as one can see that from outside of its thread. `is_graceful`: there is time to
-    /// be sure.
+    /// Whether no command is in progress, as far as one can see that from outside of its thread. `is_graceful`: no action
+    /// of its user is either, since it is in IDLE or has been silent for [`ACTION_PAUSE`].
     pub fn is_quiet(&self, now: Mono, is_graceful: bool) -> bool {
         let SessionProtocol::Login(protocol) = self.about.protocol else {
             return now.since(self.since) < LONG_TASK;
         };
-        let pause = match is_graceful {
-            true => protocol.gentle_pause(),
-            false => protocol.pause(),
-        };
         let silence = now.since(self.active());
         let under_way = self.under_way.load(Ordering::Relaxed);
-        under_way == Activity::Quiet as u8
-            || under_way == Activity::Answered as u8 && silence >= nanos(pause)
-            || under_way == Activity::Unknown as u8 && silence >= LONG_SILENCE
+        let is_answered = under_way == Activity::Quiet as u8
+            || under_way == Activity::Answered as u8 && silence >= nanos(protocol.pause())
+            || under_way == Activity::Unknown as u8 && silence >= LONG_SILENCE;
+        self.is_idling() || is_answered && (!is_graceful || silence >= nanos(ACTION_PAUSE))
+    }
+
+    /// Whether its client waits for news in IDLE, and for nothing else.
+    pub(crate) fn is_idling(&self) -> bool {
+        self.under_way.load(Ordering::Relaxed) == Activity::Idle as u8
+    }
+
+    /// For a session that ends: how much longer its user's action may go on in another session. `None`: no longer.
+    pub(super) fn rest_of_action(&self, now: Mono) -> Option<u64> {
+        let rest = nanos(ACTION_PAUSE).checked_sub(now.since(self.active()))?;
+        let was_acting = !self.about.protocol.is_task() && !self.is_idling();
+        was_acting.then_some(rest)
     }
 
     /// Whether a client's command is under way.

@@ -9,6 +9,8 @@ use homing_net::mailbox::Mailbox;
 use homing_user_table::homes::{MapResult, UserMap};
 
 use super::index::SHARDS;
+use homing_wire::ring::QuietTest;
+
 use super::*;
 
 fn template() -> Arc<Template> {
@@ -39,7 +41,6 @@ fn with_threads() -> (Arc<Registry>, impl Fn() -> Vec<(usize, KickCommand)>) {
             for command in queue.take() {
                 match command {
                     ThreadCommand::Kick(kick) => kicks.push((thread, kick)),
-                    ThreadCommand::Hold(..) => {}
                     _ => panic!("no kick"),
                 }
             }
@@ -94,13 +95,56 @@ fn a_compressed_session_is_quiet_after_a_long_silence_of_its_backend() {
     let session = registry.enter((0, 1), about("ann", 7, 1), "SID", Mono(0));
     let is_quiet = |seconds: u64| session.live().is_quiet(Mono(seconds * Mono::SECOND), true);
     session.set_activity(Activity::Quiet);
+    assert!(!is_quiet(2) && is_quiet(3));
+    session.set_activity(Activity::Idle);
     assert!(is_quiet(0));
     session.set_activity(Activity::Answered);
-    assert!(!is_quiet(1) && is_quiet(2));
+    assert!(!is_quiet(2) && is_quiet(3));
     session.set_activity(Activity::Unknown);
     assert!(!is_quiet(29) && is_quiet(30));
     session.set_activity(Activity::Busy);
     assert!(!is_quiet(3600), "the backend has not answered");
+}
+
+#[test]
+fn a_session_that_has_just_ended_is_no_silence() {
+    let registry = Arc::new(Registry::default());
+    let now = clock::mono();
+    let later = now.after(3600 * Mono::SECOND);
+    for (activity, user) in [(Activity::Idle, 7), (Activity::Quiet, 8)] {
+        let session = registry.enter((0, 1), about("ann", user, 1), "SID", later);
+        session.set_activity(activity);
+        assert!(!registry.is_quiet(UserHash(user), QuietTest::NoSession));
+        drop(session);
+        assert!(registry.is_quiet(UserHash(user), QuietTest::NoSession));
+        let is_silent = registry.sessions.is_silent(UserHash(user), now);
+        assert_eq!(is_silent, activity == Activity::Idle);
+        assert!(registry.sessions.is_silent(UserHash(user), later));
+    }
+}
+
+#[test]
+fn a_login_in_progress_is_no_silence() {
+    let registry = Registry::default();
+    let mut turn = crate::login_turns::Turn::default();
+    let source = (UserHash(7), "2001:db8::1".parse().unwrap(), false);
+    turn.ask(&registry.login_turns, source, Mono(0));
+    for test in [QuietTest::Silence, QuietTest::NoSession] {
+        assert!(!registry.is_quiet(UserHash(7), test));
+        assert!(registry.is_quiet(UserHash(6), test));
+    }
+    // It may wait for the very session that the asker is about to end.
+    assert!(registry.is_quiet(UserHash(7), QuietTest::Inquiry));
+    turn.end();
+    assert!(registry.is_quiet(UserHash(7), QuietTest::Silence));
+}
+
+#[test]
+fn a_last_call_cuts_no_command_before_the_time_is_over() {
+    let registry = Arc::new(Registry::default());
+    let _busy = registry.enter((0, 1), about("ann", 7, 1), "SID", Mono(0));
+    let passes = |seconds| registry.is_quiet(UserHash(7), QuietTest::LastCall { seconds });
+    assert!(!passes(21) && passes(20));
 }
 
 #[test]
@@ -116,12 +160,12 @@ fn a_kick_goes_to_the_thread_that_has_the_session() {
     };
     assert_eq!(kicks(), [(1, kick(false))]);
     assert!(
-        !registry.is_quiet(UserHash(7), true),
+        !registry.mark_if_quiet(UserHash(7), QuietTest::Silence),
         "the backend has said nothing"
     );
     registry.kick(&Kick::User(b"ann".to_vec()));
     ann.set_activity(Activity::Quiet);
-    assert!(registry.is_quiet(UserHash(7), true));
+    assert!(registry.mark_if_quiet(UserHash(7), QuietTest::Silence));
     let left = registry.kick(&Kick::User(b"ann".to_vec()));
     assert_eq!(kicks(), [(1, kick(false)), (1, kick(true))]);
     assert_eq!(left.len(), 1);
@@ -283,7 +327,7 @@ fn a_kick_spares_a_task_and_a_move_ends_it_at_once() {
     let ann = UserHash(hash("ann"));
     let _task = purge(&registry, "ann").unwrap();
     assert!(registry.kick(&Kick::User(b"ann".into())).is_empty());
-    assert!(registry.is_quiet(ann, true));
+    assert!(registry.mark_if_quiet(ann, QuietTest::Silence));
     registry.kick(&Kick::Hash(ann, [10, 0, 0, 2].into()));
     assert!(matches!(kicks()[..], [(1, kick)] if kick.key == 4 && !kick.is_graceful));
 }

@@ -4,19 +4,17 @@ use std::sync::Arc;
 
 use crossbeam::channel::Sender;
 use homing_core::Mono;
+use homing_core::ring::GracePeriod;
 use homing_net::clock;
 
 use super::Worker;
 use super::moving::Departures;
 use crate::accept_pause::AcceptPause;
-use crate::connection::Conn;
+use crate::connection::{Conn, GracefulStep};
 use crate::context::SessionContext;
 use crate::link::KickCommand;
 use crate::routed::client_key;
 use crate::shutdown::{Retirement, Retiring};
-
-/// How long a session that ends gracefully may finish a command. A move that ends sooner ends the session too.
-const LAST_COMMAND: u64 = 20 * Mono::SECOND;
 
 /// Ends a session, and says why in the log.
 type EndSession = fn(&mut Conn, &mut SessionContext<'_>);
@@ -25,12 +23,11 @@ impl Worker {
     /// False: no kick waits.
     pub(super) fn kick_next(&mut self, end: EndSession, now: Mono) -> bool {
         let kick = self.kicks.pop_front();
-        kick.inspect(|&it| self.kick(it, end, now.after(LAST_COMMAND), now))
-            .is_some()
+        kick.inspect(|&it| self.kick(it, end, None, now)).is_some()
     }
 
-    /// A graceful kick waits for a quiet moment, at most `until`.
-    fn kick(&mut self, kick: KickCommand, end: EndSession, until: Mono, now: Mono) {
+    /// A graceful kick waits for the end of the user's action. `grace`: its time for that, if it has waited before.
+    fn kick(&mut self, kick: KickCommand, end: EndSession, grace: Option<GracePeriod>, now: Mono) {
         if let Some(key) = client_key(kick.key) {
             return self.routed.kick(key, kick.number, &mut self.thread, now);
         }
@@ -40,25 +37,44 @@ impl Worker {
         let Some(conn) = conn.filter(|conn| conn.is_session(kick.number)) else {
             return;
         };
-        if kick.is_graceful && now < until && !conn.is_quiet(&*self.thread.io, now, true) {
-            conn.end_gracefully();
-            self.hold(key, kick.number, now);
-            return self.ending.push((kick, until));
+        let context = self.thread.context(now);
+        let grace = match kick.is_graceful {
+            true => grace.or_else(|| conn.kick_grace(&context)),
+            false => None,
+        };
+        let Some(grace) = grace else {
+            return self.with_conn(key, now, end);
+        };
+        conn.end_gracefully();
+        if self.step_towards_end(key, &grace, end, now) != GracefulStep::End {
+            self.ending.push((kick, grace));
         }
-        self.with_conn(key, now, end);
     }
 
-    /// Holds the new commands of a session, if this key is still its own.
-    pub(super) fn hold(&mut self, key: usize, number: u64, now: Mono) {
-        if self.conns.get(key).is_some_and(|it| it.is_session(number)) {
-            self.with_conn(key, now, Conn::hold_commands);
+    /// Takes the next step towards the graceful end of a session, and returns it.
+    fn step_towards_end(
+        &mut self,
+        key: usize,
+        grace: &GracePeriod,
+        end: EndSession,
+        now: Mono,
+    ) -> GracefulStep {
+        let Some(conn) = self.conns.get(key) else {
+            return GracefulStep::GoOn;
+        };
+        let step = conn.graceful_step(grace, &self.thread.context(now));
+        match step {
+            GracefulStep::End => self.with_conn(key, now, end),
+            GracefulStep::Hold => self.with_conn(key, now, Conn::hold_commands),
+            GracefulStep::AwaitRing | GracefulStep::GoOn => {}
         }
+        step
     }
 
     /// Once a tick: graceful kicks try again, and the end of service looks for quiet sessions again.
     pub(super) fn plan_endings(&mut self, now: Mono) {
-        for (kick, until) in std::mem::take(&mut self.ending) {
-            self.kick(kick, Conn::kick, until, now);
+        for (kick, grace) in std::mem::take(&mut self.ending) {
+            self.kick(kick, Conn::kick, Some(grace), now);
         }
         let keys = if self.conns.is_empty() {
             0
@@ -137,7 +153,7 @@ impl Worker {
         self.next_tick = clock::mono();
     }
 
-    /// Ends the next session if nothing is under way in it. False: no more in this tick.
+    /// Takes the next session one step towards its end. False: no more in this tick.
     pub(super) fn retire_next(&mut self, now: Mono) -> bool {
         let Some(retiring) = &mut self.retiring else {
             return false;
@@ -145,16 +161,14 @@ impl Worker {
         let Some(key) = retiring.next_key(now) else {
             return false;
         };
-        let is_quiet = |conn: &Conn| conn.is_quiet(&*self.thread.io, now, retiring.is_graceful());
-        let stays = |conn: &&Conn| self.departures.is_none() || !conn.can_move();
-        let conn = self.conns.get(key).filter(stays);
-        let ends = conn.is_some_and(is_quiet);
-        let is_held = !ends && conn.is_some_and(Conn::is_worth_holding);
-        retiring.visited(key, ends, is_held);
-        if ends {
-            self.with_conn(key, now, Conn::end_of_service);
-        } else if is_held {
-            self.with_conn(key, now, Conn::hold_commands);
+        let grace = retiring.grace();
+        let moves = self.departures.is_some() && self.conns.get(key).is_some_and(Conn::can_move);
+        let step = match moves {
+            true => GracefulStep::GoOn,
+            false => self.step_towards_end(key, &grace, Conn::end_of_service, now),
+        };
+        if let Some(retiring) = &mut self.retiring {
+            retiring.visited(key, step);
         }
         true
     }
@@ -204,18 +218,10 @@ impl Worker {
         let Some(key) = emptying.next_key(now) else {
             return false;
         };
-        let is_due = |conn: &Conn| match emptying.is_over(now) {
-            true => conn.is_relay(),
-            false => conn.is_quiet(&*self.thread.io, now, true),
-        };
-        let conn = self.conns.get(key);
-        let ends = conn.is_some_and(is_due);
-        let is_held = !ends && conn.is_some_and(Conn::is_worth_holding);
-        emptying.visited(key, ends, is_held);
-        if ends {
-            self.with_conn(key, now, Conn::kick_for_leave);
-        } else if is_held {
-            self.with_conn(key, now, Conn::hold_commands);
+        let grace = emptying.grace();
+        let step = self.step_towards_end(key, &grace, Conn::kick_for_leave, now);
+        if let Some(emptying) = &mut self.emptying {
+            emptying.visited(key, step);
         }
         true
     }

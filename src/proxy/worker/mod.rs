@@ -48,6 +48,7 @@ use crate::routed::{RoutedClients, client_key};
 use admission::Newcomers;
 use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
+use homing_core::ring::GracePeriod;
 use homing_net::clock;
 use homing_net::driver::{self, Event, WindowedDriver};
 use homing_net::sandbox::{self, Files};
@@ -104,8 +105,8 @@ pub(super) struct Worker {
     is_closed: bool,
     /// Another process may be about to take over: held until no listener is left.
     pausing: Option<Sender<()>>,
-    /// Sessions that end when nothing is under way in them, and when they end in any case.
-    ending: Vec<(KickCommand, Mono)>,
+    /// Sessions that end when nothing is under way in them, and the time for that.
+    ending: Vec<(KickCommand, GracePeriod)>,
     /// Another process takes the sessions.
     departures: Option<Departures>,
     /// Sessions of the process before this one.
@@ -503,7 +504,6 @@ impl Worker {
                 ThreadCommand::Reopen => self.reopen(),
                 ThreadCommand::Pause(pausing) => self.pause(pausing),
                 ThreadCommand::Kick(kick) => self.kicks.push_back(kick),
-                ThreadCommand::Hold(key, number) => self.hold(key, number, clock::mono()),
                 ThreadCommand::CheckPlace(key) => {
                     let routed = key.map(|key| client_key(key as u64));
                     if routed != Some(None) {

@@ -20,6 +20,7 @@ mod login_news;
 mod may_move;
 mod parse;
 mod query;
+mod quiet;
 mod roll_call;
 mod stage;
 mod tunnel;
@@ -35,6 +36,7 @@ pub use login_news::{LoginLine, LoginNews, MAX_ACCOUNT, NewsKind, WrongPassword}
 pub use may_move::{MAX_MAY_MOVE, MayMove, Task};
 pub use parse::{Line, Received, parse};
 pub use query::{AnswerPart, Query, QueryId};
+pub use quiet::QuietTest;
 pub use roll_call::{
     Attendance, Fingerprint, MAX_ROLL_DIRECTORS, MAX_ROLL_USERS, RollCall, RollFlags,
 };
@@ -54,7 +56,7 @@ pub const MAX_LINE: usize = 1023;
 /// its hash ring at once; its administrators can set 1000.
 pub const MAX_VHOSTS: u32 = 1_000_000;
 /// Extensions of Homing that this codec knows.
-pub const HOMING: u32 = 8;
+pub const HOMING: u32 = 9;
 /// Level from which on [`Command::Users`] is understood.
 pub const HOMING_USERS: u32 = 2;
 /// Level from which on HOST lines have [`Stamps`], and [`Command::HostGone`], [`Command::Settings`],
@@ -73,6 +75,8 @@ pub const HOMING_TASKS: u32 = 6;
 pub const HOMING_HOMES: u32 = 7;
 /// Level from which on [`Command::Login`] and records of bans are understood.
 pub const HOMING_LOGINS: u32 = 8;
+/// Level from which on [`Command::Quiet`] may have any [`QuietTest`].
+pub const HOMING_QUIET_IF: u32 = 9;
 /// Most users of a [`Command::Quiet`]: with the longest address and hashes the line still fits.
 pub const MAX_QUIET: usize = 80;
 /// What a dialler writes in place of VERSION when the other side has offered TLS. It is answered with
@@ -214,13 +218,15 @@ pub enum Command<'a> {
     },
     /// `DRAIN`: a backend's users leave it, or no longer.
     Drain(Drain),
-    /// `QUIET`: may the sessions of these users end now? It goes round the ring from right to right. Each director leaves out
-    /// users who have something under way there, and its sender reads what is left.
+    /// `QUIET`, `QUIET-IF`: may the sessions of these users end now? It goes round the ring from right to right. Each
+    /// director leaves out users who fail the test there, and its sender reads what is left.
     Quiet {
         /// Who asks.
         director: DirectorId,
         /// Which of its questions it is.
         number: u32,
+        /// What each user must pass.
+        test: QuietTest,
         /// Users, [`MAX_QUIET`] at most.
         users: Vec<Hash>,
     },

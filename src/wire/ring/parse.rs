@@ -6,13 +6,13 @@ use memchr::memchr;
 
 use super::error::shown;
 use super::fields::{Fields, split_word, text, time_of, u64_of};
-use super::usual;
 use super::{
     AnswerPart, CONSISTENT_HASHING, Command, Context, Drain, HOMING_FIELD, HandUser, HandUsers,
     HomesRound, Host, JOINING_FIELD, Load, MAJOR, MAX_LINE, MAX_VHOSTS, MINOR_USER_TIME, MayMove,
     Moved, Order, Origin, PROTOCOL, Query, RECALLS_FIELD, RecordLine, RingError, Role, RollCall,
     Segment, Settings, Stage, Stamps, Sync, TLS_FIELD,
 };
+use super::{quiet, usual};
 
 /// A line, read as far as it is safe to read it at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -286,7 +286,8 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
             }
         }
         b"DRAIN" => Command::Drain(drain(Fields::new("DRAIN", rest))?),
-        b"QUIET" => quiet(Fields::new("QUIET", rest))?,
+        b"QUIET" => quiet::read(Fields::new("QUIET", rest), false)?,
+        b"QUIET-IF" => quiet::read(Fields::new("QUIET-IF", rest), true)?,
         b"MOVED" => Command::Moved(moved(Fields::new("MOVED", rest))?),
         b"ROLL" => Command::Roll(RollCall::read(Fields::new("ROLL", rest))?),
         b"VIA" => Command::Via(Segment::read(Fields::new("VIA", rest))?),
@@ -344,20 +345,6 @@ fn drain(fields: Fields<'_>) -> Result<Drain, RingError> {
         begun: fields.optional_time()?.unwrap_or(0),
         moved: fields.optional_time()?.unwrap_or(0),
         until: fields.optional_time()?.unwrap_or(0),
-    })
-}
-
-fn quiet(fields: Fields<'_>) -> Result<Command<'static>, RingError> {
-    let mut fields = fields.at_least(3)?;
-    let (director, number) = (fields.director()?, fields.u32("number")?);
-    let mut users = Vec::new();
-    while !fields.is_over() {
-        users.push(fields.hash()?);
-    }
-    Ok(Command::Quiet {
-        director,
-        number,
-        users,
     })
 }
 

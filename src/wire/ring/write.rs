@@ -55,7 +55,8 @@ impl Command<'_> {
             | Command::Ordered { .. }
             | Command::Drain(_)
             | Command::Settings(_) => HOMING_STAMPS,
-            Command::Quiet { .. } | Command::NotAsked { .. } => HOMING_QUIET,
+            Command::Quiet { test, .. } => test.level(),
+            Command::NotAsked { .. } => HOMING_QUIET,
             Command::Moved(_) | Command::Roll(_) | Command::Via(_) => HOMING_ROLL,
             Command::Query(_) | Command::Answer(_) => HOMING_QUERY,
             Command::AskFirst | Command::MayMove(_) => HOMING_TASKS,
@@ -121,8 +122,9 @@ impl Command<'_> {
             Command::Quiet {
                 director,
                 number,
+                test,
                 users,
-            } => push_quiet(*director, *number, users, out),
+            } => push_quiet(*director, *number, *test, users, out),
             Command::NotAsked {
                 director,
                 number,
@@ -336,9 +338,22 @@ fn push_user(
     }
 }
 
-fn push_quiet(director: DirectorId, count: u32, users: &[super::Hash], out: &mut Vec<u8>) {
-    named(b"QUIET", director, out);
+fn push_quiet(
+    director: DirectorId,
+    count: u32,
+    test: super::QuietTest,
+    users: &[super::Hash],
+    out: &mut Vec<u8>,
+) {
+    let fields = test.fields();
+    match fields {
+        Some(_) => named(b"QUIET-IF", director, out),
+        None => named(b"QUIET", director, out),
+    }
     number(count.into(), out);
+    for field in fields.into_iter().flatten() {
+        number(field.into(), out);
+    }
     for hash in users {
         number(hash.get().into(), out);
     }

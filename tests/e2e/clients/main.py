@@ -2,7 +2,7 @@
 
 Reads one order per line from standard input, a JSON object, and answers each with one line, a JSON
 object that has "ok" and says how many "seconds" it took. Orders: imap.visit, pop3.visit, sieve.visit, submission.visit (log in, find out
-which backend this is, leave), submission.send, submission.open, webmail.visit, lmtp.deliver, differential.accounts, differential.compare, and sessions that stay open: imap.open, then imap.noop,
+which backend this is, leave), submission.send, submission.open, webmail.visit, webmail.open, webmail.send, lmtp.deliver, differential.accounts, differential.compare, and sessions that stay open: imap.open, then imap.noop,
 imap.whereami, imap.idle, imap.done, imap.wait_end, imap.wait_ends, imap.logout by the session's name.
 """
 

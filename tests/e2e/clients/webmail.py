@@ -8,6 +8,7 @@ import urllib.parse
 import urllib.request
 
 TIMEOUT = 90
+SESSIONS = {}
 
 
 class Browser:
@@ -27,8 +28,8 @@ class Browser:
             return page.read().decode()
 
 
-def visit(order):
-    """Logs in, reads what is in the inbox, and logs out."""
+def log_in(order):
+    """Returns the browser, and the token for its requests."""
     browser = Browser(order["address"])
     token = re.search(r'name="_token" value="([^"]+)"', browser.get(_task="login")).group(1)
     form = {"_task": "login", "_action": "login", "_token": token, "_user": order["user"], "_pass": order["password"]}
@@ -37,14 +38,49 @@ def visit(order):
     if '"task":"mail"' not in page or not found:
         words = re.findall(r"display_message\((.*?)\);", page)
         raise RuntimeError(f"no inbox after the login: {words}")
-    token = found.group(1)
+    return browser, found.group(1)
+
+
+def list_inbox(browser, token):
+    """Returns the subjects."""
     headers = {"X-Requested-With": "XMLHttpRequest", "X-Roundcube-Request": token}
     listed = json.loads(browser.get(headers=headers, _task="mail", _action="list", _mbox="INBOX", _remote=1))
     subjects = re.findall(r'"subject":"((?:[^"\\]|\\.)*)"', listed["exec"])
+    return [html.unescape(re.sub("<[^>]*>", "", json.loads(f'"{text}"'))) for text in subjects]
+
+
+def visit(order):
+    """Logs in, reads what is in the inbox, and logs out."""
+    browser, token = log_in(order)
+    subjects = list_inbox(browser, token)
     left = browser.get(_task="logout", _token=token)
     if 'name="_pass"' not in left:
         raise RuntimeError("no form for a login after the logout")
-    return {"subjects": [html.unescape(re.sub("<[^>]*>", "", json.loads(f'"{text}"'))) for text in subjects]}
+    return {"subjects": subjects}
 
 
-ORDERS = {"webmail.visit": visit}
+def open_session(order):
+    SESSIONS[order["session"]] = log_in(order)
+
+
+def send(order):
+    """Looks at the inbox, and writes a mail. Roundcube sends it, and files a copy in Sent."""
+    browser, token = SESSIONS[order["session"]]
+    if not list_inbox(browser, token):
+        raise RuntimeError("the inbox is not listed")
+    draft = re.search(r'"compose_id":"([^"]+)"', browser.get(_task="mail", _action="compose")).group(1)
+    form = {
+        "_token": token,
+        "_id": draft,
+        "_from": "ann@example.org",
+        "_to": "ben@example.org",
+        "_subject": order["subject"],
+        "_message": "Hello.",
+    }
+    page = browser.get(form, _task="mail", _action="send")
+    # The last argument says that the copy was not saved.
+    if not re.search(r"sent_successfully\(.*,false\);", page):
+        raise RuntimeError(f"not sent and filed: {re.findall(r'parent.rcmail.(.*);', page)}")
+
+
+ORDERS = {"webmail.visit": visit, "webmail.open": open_session, "webmail.send": send}

@@ -51,7 +51,11 @@ impl Backend {
         };
         self.message = (!is_end).then_some(line.ends_with('\r'));
         if is_end {
-            self.replies.extend(b"250 Queued\r\n");
+            let reply = match self.choose() {
+                true => "250 Queued\r\n",
+                false => "554 Rejected\r\n",
+            };
+            self.replies.extend(reply.bytes());
         }
     }
 
@@ -64,6 +68,7 @@ impl Backend {
                 self.message = Some(true);
                 return self.replies.extend(b"354 Go on\r\n");
             }
+            "NOOP" => return self.replies.extend(b"250 Ok\r\n"),
             "BDAT" => self.skipped = words.next().and_then(|it| it.parse().ok()).unwrap_or(0),
             _ => {}
         }
@@ -102,6 +107,7 @@ pub fn after_login(data: &[u8]) -> bool {
     let extensions = BackendExtensions {
         lacks_unauthenticate: false,
         has_chunking: true,
+        has_chunking_after_helo: false,
     };
     let mut scanner = Scanner::new(protocol, extensions);
     let mut backend = Backend {

@@ -83,6 +83,89 @@ fn it_moves_in_any_case_when_the_time_is_over() {
 }
 
 #[test]
+fn a_user_who_is_never_silent_moves_between_two_sessions_or_near_the_end() {
+    for nodes in [1, 3] {
+        for (active, moves_at) in [(Active::InShortSessions, 10), (Active::InOneSession, 110)] {
+            let mut world = ring(nodes);
+            busy(&mut world, nodes - 1, false);
+            let users = &mut world.nodes[nodes - 1].users;
+            users.active.insert(UserHash(ANN), active);
+            let new = elsewhere(&world);
+            let order = gently(Request::Order(Order::Move(UserHash(ANN), new)), 120);
+            world.request(0, 1, &order);
+            world.pass(moves_at - 1);
+            assert_eq!(world.nodes[0].kicks, [], "{active:?} at {nodes}");
+            world.pass(3);
+            assert_eq!(
+                world.nodes[0].kicks,
+                [Kick::Moved(key(ANN))],
+                "{active:?} at {nodes}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_proxy_learns_which_of_its_users_are_silent_elsewhere() {
+    for (nodes, older, is_ann_silent) in [(1, None, true), (3, None, false), (3, Some(1), true)] {
+        let mut world = World::new(nodes, 3);
+        world.older = older;
+        (0..nodes).for_each(|node| world.start(node));
+        world.pass(5);
+        busy(&mut world, nodes - 1, true);
+        let users = (1..=200).chain([ANN]).map(UserHash);
+        world.nodes[0].users.inquiries.extend(users.clone());
+        world.input(0, Input::QuietInquiries);
+        world.settle();
+        let expected = users.map(|user| (user, user.0 != ANN || is_ann_silent));
+        assert_eq!(
+            world.nodes[0].users.silent_elsewhere,
+            expected.collect(),
+            "{nodes}, {older:?}"
+        );
+    }
+}
+
+#[test]
+fn users_who_are_never_silent_all_leave_within_the_time() {
+    let drain = Request::Order(Order::Drain(backend(1), NonZeroU32::MAX));
+    let flush = Request::ResetUsers {
+        host: None,
+        max: None,
+    };
+    for (request, emptied) in [(drain, 1), (flush, 2)] {
+        let mut world = ring(2);
+        busy(&mut world, 1, false);
+        let users = Vec::from_iter((1..=1800).map(|user| user * 1_000_003));
+        for &user in &users {
+            world.login(0, user);
+            let active = &mut world.nodes[1].users.active;
+            active.insert(UserHash(user), Active::InOneSession);
+        }
+        for ip in (1..=emptied).map(backend) {
+            let vhosts = Some(0);
+            let update = Order::UpdateBackend {
+                ip,
+                tag: None,
+                vhosts,
+            };
+            world.order(0, update).unwrap();
+            world.pass(3);
+        }
+        let is_left = |world: &World, user| {
+            (1..=emptied).any(|number| world.home(0, user) == Some(backend(number)))
+        };
+        let count = |world: &World| users.iter().filter(|&&user| is_left(world, user)).count();
+        let before = count(&world);
+        world.request(0, 1, &gently(request, 120));
+        world.pass(59);
+        assert_eq!(count(&world), before);
+        world.pass(60);
+        assert_eq!(count(&world), 0, "of {before} on {emptied} backends");
+    }
+}
+
+#[test]
 fn sessions_that_nobody_sees_into_count_as_busy() {
     let mut world = ring(2);
     busy(&mut world, 1, false);
@@ -239,9 +322,9 @@ fn a_drain_ends_with_its_time_though_its_rate_is_low() {
     let (users, _) = crowd(&mut world);
     let drain = Request::Order(Order::Drain(backend(1), NonZeroU32::MIN));
     world.request(0, 1, &gently(drain, 10));
-    world.pass(9);
+    world.pass(6);
     assert!(left(&world, &users).len() > users.len() / 2);
-    world.pass(15);
+    world.pass(18);
     assert_eq!(left(&world, &users).len(), 0);
 }
 

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use homing_wire::ring::QuietTest;
+
 use super::*;
 use crate::homes::{HomeVerdict, LocalHomes};
 use crate::snapshot_builder::{Config, Seed};
@@ -55,6 +57,11 @@ pub(super) struct Users {
     /// The arguments of [`Table::displaced`].
     pub(super) displaced: Vec<Option<UserHash>>,
     homes: homes::FakeHomes,
+    /// Users who are never silent.
+    active: BTreeMap<UserHash, Active>,
+    /// Users whom the proxy asks for, and the answers.
+    inquiries: Vec<UserHash>,
+    silent_elsewhere: BTreeMap<UserHash, bool>,
 }
 
 impl Users {
@@ -70,9 +77,19 @@ impl Users {
             still_stopped: BTreeSet::new(),
             fenced: 0,
             displaced: Vec::new(),
+            active: BTreeMap::new(),
+            inquiries: Vec::new(),
+            silent_elsewhere: BTreeMap::new(),
             homes: homes::FakeHomes::default(),
         }
     }
+}
+
+/// How a user is never silent.
+#[derive(Clone, Copy, Debug)]
+enum Active {
+    InOneSession,
+    InShortSessions,
 }
 
 impl Table for Users {
@@ -89,8 +106,25 @@ impl Table for Users {
         action(&mut self.shards[shard])
     }
 
-    fn is_quiet(&mut self, user: UserHash, _ends: bool) -> bool {
-        !self.busy.contains(&user)
+    fn is_quiet(&mut self, user: UserHash, test: QuietTest, _ends: bool) -> bool {
+        match self.active.get(&user) {
+            _ if self.busy.contains(&user) => false,
+            None => true,
+            Some(Active::InOneSession) => matches!(test, QuietTest::LastCall { .. }),
+            Some(Active::InShortSessions) => {
+                !matches!(test, QuietTest::Silence | QuietTest::Inquiry)
+            }
+        }
+    }
+
+    fn take_quiet_inquiries(&mut self, most: usize) -> Vec<UserHash> {
+        self.inquiries
+            .drain(..most.min(self.inquiries.len()))
+            .collect()
+    }
+
+    fn quiet_inquiry_answered(&mut self, user: UserHash, is_silent: bool) {
+        self.silent_elsewhere.insert(user, is_silent);
     }
 
     fn knows_all_tasks(&self) -> bool {
@@ -398,10 +432,10 @@ impl World {
             };
             let mut text = String::from_utf8(bytes).unwrap();
             if self.plain {
-                text = text.replace("\thoming=8", "");
+                text = text.replace("\thoming=9", "");
             }
             if self.older == Some(node) || self.older == Some(other) {
-                text = text.replace("\thoming=8", "\thoming=3");
+                text = text.replace("\thoming=9", "\thoming=3");
             }
             if let Some((held, words)) = self.held_back
                 && (held == other || held == node)

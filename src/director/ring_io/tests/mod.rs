@@ -134,6 +134,7 @@ impl Machine for Script {
             | Input::Homes
             | Input::LoginNews
             | Input::RecordsSaved(_)
+            | Input::QuietInquiries
             | Input::Ordered(_) => Recorded::Other,
         };
         self.recorded.push(recorded);

@@ -7,6 +7,15 @@ use proptest::prelude::*;
 
 use super::*;
 
+fn a_quiet_test() -> impl Strategy<Value = QuietTest> {
+    prop_oneof![
+        Just(QuietTest::Silence),
+        Just(QuietTest::NoSession),
+        any::<u32>().prop_map(|seconds| QuietTest::LastCall { seconds }),
+        Just(QuietTest::Inquiry),
+    ]
+}
+
 fn an_id() -> impl Strategy<Value = DirectorId> {
     (any::<IpAddr>(), 1..=u16::MAX).prop_map(|(ip, port)| DirectorId { ip, port })
 }
@@ -378,11 +387,13 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
         (
             an_id(),
             any::<u32>(),
+            a_quiet_test(),
             prop::collection::vec(1..=u32::MAX, 0..=MAX_QUIET)
         )
-            .prop_map(|(director, number, users)| Command::Quiet {
+            .prop_map(|(director, number, test, users)| Command::Quiet {
                 director,
                 number,
+                test,
                 users: users.into_iter().filter_map(Hash::new).collect(),
             }),
         (an_id(), any::<u32>(), an_id()).prop_map(|(director, number, by)| Command::NotAsked {
