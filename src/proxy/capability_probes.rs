@@ -239,7 +239,7 @@ impl Worker {
             }
             self.ask(some, PROBE_TIMEOUT);
             self.settle_trust(some);
-            self.secured.save(clock::mono());
+            self.secured.save_unconfined(clock::mono());
         }
         // Backends that are down may have been removed.
         if has_gone || !due.is_empty() || self.tags.has_absent() {

@@ -93,7 +93,7 @@ impl Secured {
         self.seen.load().range(first..=last).next().is_some()
     }
 
-    /// TLS with a backend has begun. Mail threads call this, so it touches no file: [`Secured::save`] does.
+    /// TLS with a backend has begun. Mail threads call this, so it touches no file: [`Secured::save_unconfined`] does.
     pub fn note(&self, backend: SocketAddr) {
         let seen = self.seen.load();
         if !seen.contains(&backend) && seen.len() < MAX {
@@ -107,7 +107,7 @@ impl Secured {
     }
 
     /// Writes the list if it has changed. A write that fails is tried again after [`PAUSE`].
-    pub fn save(&self, now: Mono) {
+    fn save(&self, now: Mono) {
         let mut retry = self.retry.lock();
         let Some(file) = self.file.as_deref().filter(|_| now.0 >= *retry) else {
             return;

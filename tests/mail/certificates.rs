@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::networks::Network;
 use crate::rig::homing::{PROGRAM, run};
 use crate::rig::{Homing, Site, wait_until};
-use crate::stage::{Ground, Stage, lone, lone_site, open_to_all};
+use crate::stage::{Ground, Stage, lone, lone_site, open_to_all, without_root};
 
 /// Signs a certificate as certbot leaves it; its DER.
 pub fn make(live: &Path, name: &str) -> Vec<u8> {
@@ -117,6 +117,25 @@ fn a_reader_that_is_too_old_is_named_with_its_version() {
     stage.homing.wait_said(line);
     let forgets = "a restart forgets which backends have had TLS";
     assert!(stage.homing.log().contains(forgets), "it has no directory");
+}
+
+/// The thread that learns of it is in the sandbox.
+#[test]
+fn a_backend_that_starts_later_is_added_to_the_list_of_those_with_tls() {
+    let network = Network::claim();
+    let site = lone_site(&network).set("imap_backend_port", "10143");
+    open_to_all(&site);
+    let state = format!("{:?}", site.path("state"));
+    let homing = without_root(site).set("state_path", &state).start();
+    // The first client is greeted when the first probes have failed.
+    Client::connect((network.address(1), 1143).into());
+    let backend = SocketAddr::from((network.address(11), 10_143));
+    let _backend = Backend::with_tls(backend, Authority::new().server("backend"));
+    wait_until("the list is saved", || {
+        let list = fs::read_to_string(homing.site.path("state.tls"));
+        list.is_ok_and(|text| text == format!("{backend}\n"))
+    });
+    assert!(!homing.log().contains("may do without TLS"));
 }
 
 #[test]
