@@ -248,6 +248,10 @@ fn outcomes(address: IpAddr, protocol: Protocol, password: &str) -> Vec<(String,
         // Whom a login has been accepted for is what the next question shows.
         let words = ["a OK", "+OK", "235 "];
         let accepted = words.into_iter().find(|word| answer.starts_with(word));
+        // Homing marks a temporary failure as such, and nginx does not.
+        let answer = &answer
+            .replace("[UNAVAILABLE] ", "")
+            .replace("[SYS/TEMP] ", "");
         all.push((what.to_owned(), accepted.unwrap_or(answer).to_owned()));
     };
     let is_backend = |line: &str| line.contains("backend");

@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::backend::OFFER;
 use crate::client::Client;
 use crate::crowded::connect_from;
-use crate::rig::{clock, wait_until};
+use crate::rig::{SOON, clock, wait_until};
 use crate::stage::{Stage, lone, open_to_all};
 use crate::storms::address;
 
@@ -87,6 +87,32 @@ fn the_same_holds_if_an_auth_server_asks_for_a_shorter_delay() {
         lone(site).set("mail_auth", &format!("\"unix:{}:/mail\"", path.display()))
     });
     assert_one_check_at_a_time(&stage, || count.load(Ordering::Relaxed));
+}
+
+#[test]
+fn a_temporary_failure_of_an_auth_server_is_no_guess() {
+    let stage = Stage::with_offers(&[OFFER], |site| {
+        open_to_all(&site);
+        let path = site.path("http-auth");
+        refusing(&path, |mut stream, _| {
+            let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            lines.find(String::is_empty);
+            let status = "Auth-Status: Database is down\r\nAuth-Error-Code: 451 4.3.0";
+            write!(stream, "HTTP/1.0 200 OK\r\n{status}\r\n\r\n")
+        });
+        lone(site).set("mail_auth", &format!("\"unix:{}:/mail\"", path.display()))
+    });
+    // As guesses they would take minutes: each from the fourth on delays the next by 15 s.
+    let end = clock::now() + SOON;
+    for number in 0..12 {
+        let (mut client, _) = Client::connect(stage.imap);
+        let answer = client.ask(&format!("a LOGIN user{number} secret"));
+        assert_eq!(answer, "a NO [UNAVAILABLE] Database is down");
+        assert!(
+            clock::now() < end,
+            "login {number} has waited for a penalty"
+        );
+    }
 }
 
 #[test]

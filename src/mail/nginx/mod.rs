@@ -265,17 +265,28 @@ impl Said<'_> {
         })))
     }
 
-    /// The text is for the reader, as it is.
+    /// The text is for the client, as it is.
     fn denial(&self, text: &[u8], protocol: Protocol) -> Denial {
         let text = clean(text);
         let words = String::from_utf8_lossy(&text).into_owned();
-        let is_temporary = self.code.is_some_and(|code| code.starts_with(b"4"));
+        if let Some(code) = self.code.filter(|code| code.starts_with(b"4")) {
+            let refusal = match protocol {
+                _ if text.is_empty() => Refusal::Temporary(None),
+                Protocol::Submission => denial::other(code, &text),
+                _ => Refusal::Temporary(Some(text)),
+            };
+            return Denial {
+                user: Vec::new(),
+                words,
+                refusal,
+                // A final refusal would count as a guess.
+                manner: RefusalPolicy::After(self.wait.unwrap_or_default()),
+                last: None,
+            };
+        }
         Denial {
             user: Vec::new(),
-            words: match is_temporary {
-                true => words,
-                false => unproven(words),
-            },
+            words: unproven(words),
             refusal: match text.is_empty() {
                 true => denial::refused(protocol, b"", b""),
                 false => Refusal::Other {
