@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use ipnet::IpNet;
 
 use homing_daemon::start::faults::{programs, unprivileged_user};
+use homing_net::chain::CertificateFacts;
 use homing_proxy::certificate_files::{self, Content};
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
@@ -55,7 +56,10 @@ pub(super) fn audit(config: &Config, file: &Path) -> Vec<Finding> {
         of_backends(config, &mut findings);
     }
     of_checks(config, &mut findings);
-    of_files(config, file, &mut findings);
+    of_services(config, &mut findings);
+    let pairs = certificate_files::read(&config.server_certificates());
+    of_certificates(&pairs, &mut findings);
+    of_files(config, file, &pairs, &mut findings);
     findings.0
 }
 
@@ -87,6 +91,11 @@ fn of_user(config: &Config, findings: &mut Findings) {
         ),
         Some(_) => {}
     }
+    findings.add(
+        matches!(config.group.as_deref(), Some("root" | "0")),
+        "Homing runs in the group root: it can read and change the files of that group",
+        "group = \"\", for the user's own group",
+    );
 }
 
 fn of_ring(config: &Config, findings: &mut Findings) {
@@ -151,7 +160,9 @@ fn of_listener(listener: &Listener, config: &Config, findings: &mut Findings) {
         }
         _ => return,
     };
-    findings.add(is_remote, format!("{name} {exposed}"), fix);
+    // Every local user can connect to a port on loopback.
+    let is_exposed = is_remote || kind == ListenerKind::Admin;
+    findings.add(is_exposed, format!("{name} {exposed}"), fix);
 }
 
 fn of_clients(config: &Config, findings: &mut Findings) {
@@ -252,6 +263,47 @@ fn of_checks(config: &Config, findings: &mut Findings) {
     }
 }
 
+/// The services that Homing asks, and whose answers decide where a password goes.
+fn of_services(config: &Config, findings: &mut Findings) {
+    if let Some(UserMapSource::Socketmap(server)) = &config.user_map
+        && let SocketmapAddress::Tcp(addresses) = &server.address
+    {
+        findings.add(
+            addresses.is_empty() || !addresses.iter().all(|address| address.ip().is_loopback()),
+            "the socketmap is asked over the network without TLS: a man in the middle can read names and change homes",
+            "user_map = \"socketmap:unix:/run/homing/map:homes\", with a server or a tunnel on this machine",
+        );
+    }
+    // While the service is stopped anyone can listen in its place, whether the directory is sticky or not.
+    let sockets = service_sockets(config);
+    let directories = sockets.iter().filter_map(|socket| socket.parent());
+    for directory in BTreeSet::from_iter(directories) {
+        findings.add(
+            is_sticky(directory) && is_open_to_others(directory, 0o002),
+            format!(
+                "every local user can create a socket in {} that Homing asks, and so collect passwords or choose backends",
+                directory.display()
+            ),
+            "move the socket to a directory that only its service can write, such as /run/NAME",
+        );
+    }
+}
+
+fn of_certificates(pairs: &[Content], findings: &mut Findings) {
+    for content in pairs {
+        let chain = content.chain().ok();
+        let own = chain.as_ref().and_then(|chain| chain.path.first());
+        findings.add(
+            own.is_some_and(CertificateFacts::is_self_issued),
+            format!(
+                "{} is self-signed: clients cannot tell this proxy from a man in the middle",
+                content.pair.cert.display()
+            ),
+            "ssl_server_cert_file = \"/etc/homing/mail.pem\", with a certificate from a CA that the clients trust",
+        );
+    }
+}
+
 /// The general configuration, and that of each tag with settings of its own.
 fn with_tags(config: &Config) -> impl Iterator<Item = Config> {
     let tags = config.own_tags().map(|(_, own)| own);
@@ -313,14 +365,21 @@ fn trusted_files(config: &Config, pairs: &[Content]) -> BTreeSet<PathBuf> {
 
 /// Unix sockets of Homing, and of the services that it asks. Their own modes say who may connect, not who serves.
 fn sockets(config: &Config) -> Vec<PathBuf> {
-    let mut all = vec![
-        config.auth_login_path.clone(),
-        config.auth_userdb_path.clone(),
-    ];
+    let mut all = service_sockets(config);
     for listener in &config.listeners {
         if let ListenAddress::Unix(path) | ListenAddress::Fifo(path) = &listener.place {
             all.push(path.clone());
         }
+    }
+    all
+}
+
+/// Unix sockets of the services that Homing asks.
+fn service_sockets(config: &Config) -> Vec<PathBuf> {
+    let mut all = Vec::new();
+    if !serves_only_mail(config) || asks_dovecot(config) {
+        all.push(config.auth_login_path.clone());
+        all.push(config.auth_userdb_path.clone());
     }
     if let MailAuth::Server(server) = &config.mail_auth
         && let AuthServerAddress::Unix(path) = &server.place
@@ -351,18 +410,21 @@ fn quoted(file: &Path) -> String {
     format!("'{}'", file.display().to_string().replace('\'', "'\\''"))
 }
 
+fn is_sticky(directory: &Path) -> bool {
+    fs::metadata(directory).is_ok_and(|metadata| metadata.mode() & 0o1000 != 0)
+}
+
 /// The directories in which every local user can replace `file`, or a directory or link on the way to it.
 fn open_directories(file: &Path) -> Vec<PathBuf> {
-    let is_sticky = |dir: &Path| fs::metadata(dir).is_ok_and(|it| it.mode() & 0o1000 != 0);
     let ways = [std::path::absolute(file), fs::canonicalize(file)];
     let above = ways.iter().flatten().flat_map(|it| it.ancestors().skip(1));
     let open = above.filter(|dir| is_open_to_others(dir, 0o002) && !is_sticky(dir));
     open.flat_map(fs::canonicalize).collect()
 }
 
-fn of_files(config: &Config, file: &Path, findings: &mut Findings) {
-    let pairs = certificate_files::read(&config.server_certificates());
-    let (secrets, mut trusted) = (secret_files(config, &pairs), trusted_files(config, &pairs));
+fn of_files(config: &Config, file: &Path, pairs: &[Content], findings: &mut Findings) {
+    let secrets = secret_files(config, pairs);
+    let mut trusted = trusted_files(config, pairs);
     trusted.insert(file.to_owned());
     for secret in &secrets {
         findings.add(

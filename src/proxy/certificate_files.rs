@@ -36,7 +36,11 @@ impl Content {
         pattern.is_some_and(matches) || self.pair == *pair
     }
 
-    pub(crate) fn chain(&self) -> Result<Chain, CertificateFileError> {
+    /// The key with its certificates.
+    ///
+    /// # Errors
+    /// A file cannot be read or has the wrong format, or the two do not belong together.
+    pub fn chain(&self) -> Result<Chain, CertificateFileError> {
         let Certificate { cert, key } = &self.pair;
         let error = |sentence: String| CertificateFileError {
             // The keeper's errors are text, and begin with the file's name.

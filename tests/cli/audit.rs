@@ -4,7 +4,8 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::PathBuf;
 
-use homing_kit::authority::Authority;
+use homing_kit::authority::{Authority, Pem};
+use homing_kit::socketmap::SocketmapServer;
 use tempfile::TempDir;
 
 use crate::stand::{Said, homing, text};
@@ -144,13 +145,50 @@ fn the_hardened_example_passes_and_each_weak_setting_is_named_with_its_remedy() 
 }
 
 #[test]
+fn a_self_signed_certificate_in_the_file_is_named() {
+    let site = Hardened::run_by("dovecot");
+    let own = rcgen::generate_simple_self_signed(["mail.example.org".to_owned()]).unwrap();
+    site.write("mail.pem", &own.cert.pem());
+    site.write("mail.key", &own.signing_key.pem());
+    site.assert_finds(
+        &site.text,
+        "mail.pem is self-signed",
+        "ssl_server_cert_file = ",
+    );
+}
+
+#[test]
+fn a_socketmap_on_another_machine_is_named() {
+    let site = Hardened::run_by("dovecot");
+    let server = SocketmapServer::start(&[]);
+    let local = format!("user_map = {:?}\n", server.table());
+    site.audit(&(local.clone() + &site.text)).ok();
+    // It is no loopback address, though the connection of the check stays on this machine.
+    let remote = local.replace("127.0.0.1", "0.0.0.0");
+    let what = "the socketmap is asked over the network";
+    site.assert_finds(&(remote + &site.text), what, "user_map = ");
+}
+
+#[test]
+fn the_group_root_is_named() {
+    let site = Hardened::run_by("dovecot");
+    for file in fs::read_dir(site.path("")).unwrap() {
+        chown(file.unwrap().path(), None, Some(0)).unwrap();
+    }
+    let settings = format!("group = \"root\"\n{}", site.text);
+    site.assert_finds(&settings, "in the group root", "group = ");
+}
+
+#[test]
 fn open_listeners_and_files_are_named_and_closed_ones_are_not() {
     let site = Hardened::run_by("dovecot");
     let (socket, password) = (site.path("admin"), site.path("password"));
     let listener =
         |kind: &str, keys: &str| format!("{}[[listener]]\ntype = \"{kind}\"\n{keys}\n", site.text);
     let local = listener("admin", "address = \"*:9091\"\nallow = \"127.0.0.1 ::1\"");
-    site.audit(&local).ok();
+    site.assert_finds(&local, "neither a login nor TLS", "path = ");
+    let lmtp = listener("lmtp", "address = \"*:2424\"\nallow = \"127.0.0.1 ::1\"");
+    site.audit(&lmtp).ok();
     let remote = listener("admin", "address = \"*:9091\"\nallow = \"10.1.0.0/24\"");
     site.assert_finds(&remote, "neither a login nor TLS", "path = ");
     let everybody = listener("admin", &format!("path = {socket:?}\nmode = \"0666\""));
@@ -227,6 +265,9 @@ fn whatever_a_setting_names_must_not_be_open_to_changes() {
     // The sticky bit keeps others from replacing a file, but not from adding a CA.
     site.chmod("bin", 0o1777);
     site.audit(&settings).ok();
+    site.chmod("sockets", 0o1777);
+    site.assert_finds(&settings, "can create a socket", "move the socket ");
+    site.chmod("sockets", 0o755);
     site.chmod("cas", 0o1777);
     site.assert_finds(&settings, "every local user can change", "chmod o-w ");
 }
