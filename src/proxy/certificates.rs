@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use crate::certificate_files::{self, CertificateFileError, Content, star};
+use crate::certificate_files::{CertificateFileError, Content, star};
 use crate::certificate_set::{CertificateSet, date};
 use crate::kept_file;
 use homing_core::Wall;
@@ -41,10 +41,10 @@ pub struct CertificateStatus {
     basis: (Weak<CertificateSet>, usize),
 }
 
-/// Reads the configured files, as a start would.
-pub fn read(pairs: &[Certificate]) -> (CertificateSet, Vec<CertificateFileError>) {
-    let (contents, none) = (certificate_files::read(pairs), CertificateSet::default());
-    CertificateSet::of(&contents, &none, system_roots, clock::wall())
+/// Makes certificates of the files' contents, as a start would.
+pub fn parse(contents: &[Content]) -> (CertificateSet, Vec<CertificateFileError>) {
+    let none = CertificateSet::default();
+    CertificateSet::of(contents, &none, system_roots, clock::wall())
 }
 
 fn system_roots() -> HashSet<String> {

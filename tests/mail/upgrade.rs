@@ -1,8 +1,9 @@
 //! Sessions that cannot move to another process end at a quiet moment when their process does.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -14,6 +15,7 @@ use crate::backend::{Backend, OFFER};
 use crate::certificates::make;
 use crate::client::Client;
 use crate::line::Line;
+use crate::rig::homing::PROGRAM;
 use crate::rig::{Site, wait_until};
 use crate::stage::{Ground, Stage, lone, order};
 
@@ -184,6 +186,55 @@ fn sessions_of_the_old_process_end_if_the_new_one_names_their_mailboxes_otherwis
         1,
         "{log}"
     );
+}
+
+#[test]
+fn an_upgrade_to_a_certificate_that_a_start_would_refuse_is_given_up() {
+    let (mut line, ground) = start(0o755);
+    let live = line.site.path("live");
+    let good = show(&mut line.site, &live, "good.example");
+    line.upgrade();
+    make(&live, "other.example");
+    for (key, file, fault) in [
+        (
+            "ssl_server_key_file",
+            "other.example/privkey.pem",
+            "privkey.pem",
+        ),
+        ("ssl_server_cert_file", "missing.pem", "missing.pem"),
+    ] {
+        line.site.change(key, &format!("{:?}", live.join(file)));
+        line.site.write();
+        let why = line.upgrade_in_vain();
+        assert!(why.contains(key) && why.contains(fault), "{why}");
+        assert_eq!(seen(ground.imap), good);
+    }
+    let renewed = show(&mut line.site, &live, "renewed.example");
+    line.upgrade();
+    assert_eq!(seen(ground.imap), renewed);
+}
+
+#[test]
+fn an_upgrade_starts_the_release_that_a_symbolic_link_names_now() {
+    let site = Site::new();
+    let releases = ["first", "second"].map(|name| site.path(name));
+    for release in &releases {
+        fs::copy(PROGRAM, release).unwrap();
+    }
+    let link = site.path("homing");
+    symlink(&releases[0], &link).unwrap();
+    let mut command = Command::new(&link);
+    command.arg("run").arg("--config").arg(site.config());
+    let mut line = Line::start_with(site.set("log_level", "\"info\""), command);
+    for release in releases.iter().rev() {
+        fs::remove_file(&link).unwrap();
+        symlink(release, &link).unwrap();
+        line.upgrade();
+        let running = fs::read_link(format!("/proc/{}/exe", line.main()));
+        assert_eq!(running.unwrap(), *release);
+        let named = format!("the new program is {}, version ", release.display());
+        wait_until(&named, || line.log().contains(&named));
+    }
 }
 
 #[test]

@@ -1,15 +1,11 @@
 //! Certificates for mail clients: the keeper reads them at the start, and whenever they have changed.
 
-use std::fs::File;
-use std::io::Read as _;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::time::Duration;
 
-use homing_mail::Secret;
-
 use super::Shared;
-use crate::keeper::KeeperEvent;
+use crate::keeper::{KeeperEvent, read_certificates};
 use crate::tasks::sleep;
 use homing_proxy::certificate_files;
 
@@ -37,15 +33,7 @@ impl Shared {
 
     /// The keeper has read the files.
     pub(super) fn new_certificates(&self, fd: OwnedFd) {
-        let mut file = File::from(fd);
-        let mut read = || {
-            let size = file.metadata()?.len();
-            // Made large enough at once: a buffer that grows leaves pieces of keys behind.
-            let mut bytes = Secret::new(Vec::with_capacity(size as usize + 64));
-            file.read_to_end(&mut bytes)?;
-            Ok::<_, std::io::Error>(bytes)
-        };
-        match read().map(|bytes| certificate_files::decode(&bytes)) {
+        match read_certificates(fd) {
             Ok(Some(contents)) => {
                 for pair in certificate_files::missing(self.mail.certificate_files(), &contents) {
                     let (cert, key) = (pair.cert.display(), pair.key.display());

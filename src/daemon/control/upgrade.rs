@@ -120,7 +120,8 @@ impl Shared {
         {
             return Err(UpgradeError::Certificate { file, why });
         }
-        tracing::info!("upgrade: starting the new process");
+        let path = how.program.path().display();
+        tracing::info!("upgrade: starting the new process from {path}");
         // Nothing can be done when systemd does not listen.
         let _ = systemd::notify("STATUS=upgrade: starting the new process");
         // The new process has no old map to compare the file with.

@@ -7,12 +7,11 @@
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use nix::poll::PollFlags;
-use socket2::{Domain, SockRef, Type};
 
-use super::LISTENER_LIMIT;
 use super::files::Files;
 use super::messages::{COMMIT, DONE, decode_listeners, encode_problem, is_same, receive, send};
 use super::slot::{self, Slot};
+use super::{LISTENER_LIMIT, is_packet_socket};
 use crate::sockets::{BindClass, BindError, access_obstacle, obstacle_beside};
 use homing_net::io::wait;
 use homing_settings::{self as settings, Listener, place_text};
@@ -31,9 +30,7 @@ pub(super) struct PendingChange {
 impl PendingChange {
     /// Makes the listeners of `list` that `slots` lack, and answers at `socket`. `None`: the change is refused.
     pub fn prepare(list: &str, socket: OwnedFd, slots: &[Slot], files: &Files) -> Option<Self> {
-        // Root writes to nothing else that it is given.
-        let kind = SockRef::from(&socket);
-        if kind.domain().ok()? != Domain::UNIX || kind.r#type().ok()? != Type::SEQPACKET {
+        if !is_packet_socket(socket.as_fd()) {
             return None;
         }
         let mut change = PendingChange {

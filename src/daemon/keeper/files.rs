@@ -3,8 +3,8 @@
 //! become that user can ask for others.
 
 use std::fs::File;
-use std::io::{self, Seek as _, Write as _};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::io::{self, Read as _, Seek as _, Write as _};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
@@ -12,8 +12,10 @@ use nix::errno::Errno;
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::unistd::geteuid;
 
+use super::is_packet_socket;
 use super::messages::{FILES, Readable, send};
-use homing_proxy::certificate_files::{self, Mark};
+use homing_mail::Secret;
+use homing_proxy::certificate_files::{self, Content, Mark};
 use homing_settings as settings;
 
 /// The certificates and keys that the keeper reads for the main process.
@@ -51,20 +53,42 @@ impl Files {
             return;
         }
         // The main process asks again for files that cannot be sent now.
-        if self.send(main).is_ok() {
+        if send_contents(&self.readable.certificate, main).is_ok() {
             self.last_sent = marks;
         }
     }
 
-    fn send(&self, main: BorrowedFd<'_>) -> io::Result<()> {
-        let contents = certificate_files::read(&self.readable.certificate);
-        // Larger than a packet, and in nobody's file system.
-        let file = memfd_create("certificates", MFdFlags::MFD_CLOEXEC)?;
-        let mut file = File::from(file);
-        file.write_all(&certificate_files::encode(&contents))?;
-        file.rewind()?;
-        send(main, FILES.as_bytes(), &[file.as_fd()]).map_err(Errno::into)
+    /// Sends what a process that takes over would get, and changes nothing. Without trusted settings it sends nothing.
+    pub fn preview(&self, socket: BorrowedFd<'_>) {
+        let named = self.trusted_settings().and_then(settings::certificates);
+        if let Some(pairs) = named.filter(|_| is_packet_socket(socket)) {
+            // The process that has asked goes on without an answer.
+            let _ = send_contents(&pairs, socket);
+        }
     }
+}
+
+fn send_contents(pairs: &[settings::Certificate], to: BorrowedFd<'_>) -> io::Result<()> {
+    let contents = certificate_files::read(pairs);
+    // Larger than a packet, and in nobody's file system.
+    let file = memfd_create("certificates", MFdFlags::MFD_CLOEXEC)?;
+    let mut file = File::from(file);
+    file.write_all(&certificate_files::encode(&contents))?;
+    file.rewind()?;
+    send(to, FILES.as_bytes(), &[file.as_fd()]).map_err(Errno::into)
+}
+
+/// The main process's side: what the keeper has sent in this descriptor. `None`: it holds something else.
+///
+/// # Errors
+/// It cannot be read.
+pub fn read_certificates(fd: OwnedFd) -> io::Result<Option<Vec<Content>>> {
+    let mut file = File::from(fd);
+    let size = file.metadata()?.len();
+    // Made large enough at once: a buffer that grows leaves pieces of keys behind.
+    let mut bytes = Secret::new(Vec::with_capacity(size as usize + 64));
+    file.read_to_end(&mut bytes)?;
+    Ok(certificate_files::decode(&bytes))
 }
 
 /// Whether root alone can change a file, or put another one in its place.

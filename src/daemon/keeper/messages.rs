@@ -142,6 +142,9 @@ pub(super) const NEW_FILES: &str = "new files";
 /// Has the keeper look which files the settings name now.
 pub(super) const SETTINGS: &str = "settings";
 
+/// Asks what is in the files that the settings name now. The answer goes to the socket that comes with the question.
+pub(super) const PREVIEW: &str = "preview";
+
 /// Stands before another list of listeners.
 pub(super) const CHANGE: &str = "change\n";
 

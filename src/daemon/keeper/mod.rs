@@ -46,15 +46,17 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::poll::PollFlags;
 use nix::sys::socket::{AddressFamily, Shutdown, SockFlag, SockType, shutdown, socketpair};
+use socket2::{Domain, SockRef, Type};
 
 use super::sockets::BindClass;
 use super::systemd;
 use homing_net::io::wait;
 use homing_settings::{Listener, MAX_LISTENERS};
 
+pub use files::read_certificates;
 pub use messages::Readable;
 pub use process::run;
-pub use request::{ChangeError, PreparedChange};
+pub use request::{ChangeError, PreparedChange, preview_certificates};
 pub use rescue::rescue;
 pub use store::is_stored;
 
@@ -272,6 +274,13 @@ impl Keeper {
 fn socket_pair() -> Result<(OwnedFd, OwnedFd), Errno> {
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)
+}
+
+/// Whether it is of the kind that [`socket_pair`] makes. Root writes to nothing else that it is given.
+fn is_packet_socket(fd: BorrowedFd<'_>) -> bool {
+    let socket = SockRef::from(&fd);
+    socket.domain().is_ok_and(|domain| domain == Domain::UNIX)
+        && socket.r#type().is_ok_and(|kind| kind == Type::SEQPACKET)
 }
 
 fn next_event(socket: BorrowedFd<'_>) -> Result<Option<KeeperEvent>, KeeperError> {

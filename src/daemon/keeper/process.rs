@@ -12,7 +12,8 @@ use nix::sys::socket::{Shutdown, shutdown};
 use super::change::PendingChange;
 use super::files::Files;
 use super::messages::{
-    CHANGE, FILES, NEW_FILES, Readable, SETTINGS, decode_listeners, decode_readable, receive,
+    CHANGE, FILES, NEW_FILES, PREVIEW, Readable, SETTINGS, decode_listeners, decode_readable,
+    receive,
 };
 use super::slot::{self, Slot};
 use super::store::{self, Stored};
@@ -95,6 +96,7 @@ fn serve(main: BorrowedFd<'_>, slots: &mut Vec<Slot>, watch: &mut Option<Watch>,
             Err(_) => return,
         }
         match wait(main, change.as_ref(), watch.as_ref()) {
+            Woken::Request(text, Some(socket)) if text == PREVIEW => files.preview(socket.as_fd()),
             Woken::Request(text, fd) => match (text.as_str(), text.strip_prefix(CHANGE).zip(fd)) {
                 (FILES, _) => files.tell(main, false),
                 (NEW_FILES, _) => files.tell(main, true),

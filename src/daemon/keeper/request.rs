@@ -1,11 +1,17 @@
-//! A process that takes over asks the keeper for its list of listeners. They speak over a socket of their own, since the old
-//! process still reads the keeper's main socket.
+//! A process that takes over asks the keeper for its list of listeners, and what its certificates are. They speak over a
+//! socket of their own, since the old process still reads the keeper's main socket.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-use super::messages::{CHANGE, COMMIT, encode_listeners, receive, send};
-use super::{Keeper, KeeperError, KeeperEvent, round, socket_pair};
+use nix::poll::PollFlags;
+
+use super::messages::{CHANGE, COMMIT, PREVIEW, encode_listeners, receive, send};
+use super::{
+    FILES_MS, Keeper, KeeperError, KeeperEvent, next_event, read_certificates, round, socket_pair,
+};
 use crate::sockets::BindError;
+use homing_net::io::wait;
+use homing_proxy::certificate_files::Content;
 use homing_settings::Listener;
 
 /// How long the keeper may take to make the new listeners. It may have to look up the names in `director_servers`.
@@ -14,6 +20,21 @@ const PREPARE_MS: u16 = 20_000;
 const COMMIT_MS: u16 = 5_000;
 /// More messages than a socket's buffer holds.
 const DISCARD_LIMIT: usize = 10_000;
+
+/// What is in the files of certificates that the configuration names now. Nothing that is in use changes. Blocks.
+///
+/// `None`: the keeper does not know the question, does not trust the configuration file, or does not answer.
+pub fn preview_certificates(keeper: BorrowedFd<'_>) -> Option<Vec<Content>> {
+    let (ours, theirs) = socket_pair().ok()?;
+    send(keeper, PREVIEW.as_bytes(), &[theirs.as_fd()]).ok()?;
+    // A keeper that has no answer closes the last copy, which ends the wait.
+    drop(theirs);
+    wait(&ours, PollFlags::POLLIN, FILES_MS).ok()?;
+    match next_event(ours.as_fd()).ok()?? {
+        KeeperEvent::Files(fd) => read_certificates(fd).ok()?,
+        _ => None,
+    }
+}
 
 /// The keeper has made all new listeners. It removes them again if this is dropped, or if the process ends.
 #[derive(Debug)]

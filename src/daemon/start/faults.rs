@@ -2,12 +2,14 @@
 //! `homing check` and every start look for it here, with the rights of the user who will run.
 
 use std::fs::File;
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::{AccessFlags, faccessat};
 
 use super::{http, ring};
+use crate::keeper::preview_certificates;
 use crate::preflight::{self, Exit, Refused};
 use crate::sockets::bind_obstacle;
 use homing_director::health::target::Target;
@@ -16,6 +18,7 @@ use homing_director::state;
 use homing_director::user_map::MapFile;
 use homing_net::clock;
 use homing_proxy as proxy;
+use homing_proxy::certificate_files::Content;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::{Config, FlushUri, Listener};
 
@@ -76,7 +79,34 @@ fn certificates(settings: &Config, warnings: &mut Vec<String>) -> Vec<Fault> {
     if !serves_mail(settings) {
         return Vec::new();
     }
-    let (set, faults) = proxy::certificates::read(&settings.server_certificates());
+    let contents = proxy::certificate_files::read(&settings.server_certificates());
+    certificate_faults(settings, &contents, warnings)
+}
+
+/// For an upgrade: whether a start would accept the certificates. This process may not read them, so the keeper does.
+/// One that is too old for the question, or that does not trust the configuration file, refuses nothing.
+///
+/// # Errors
+/// The first fault that would end a start.
+pub(super) fn check_kept_certificates(
+    settings: &Config,
+    keeper: BorrowedFd<'_>,
+) -> Result<(), Refused> {
+    let contents = serves_mail(settings).then(|| preview_certificates(keeper));
+    let Some(contents) = contents.flatten() else {
+        return Ok(());
+    };
+    let faults = certificate_faults(settings, &contents, &mut Vec::new());
+    let fatal = faults.into_iter().find(|fault| fault.ends.is_some());
+    fatal.map_or(Ok(()), |fault| Err(Refused::config(fault.sentence)))
+}
+
+fn certificate_faults(
+    settings: &Config,
+    contents: &[Content],
+    warnings: &mut Vec<String>,
+) -> Vec<Fault> {
+    let (set, faults) = proxy::certificates::parse(contents);
     warnings.extend(set.warnings(clock::wall()).iter().map(ToString::to_string));
     let fault = |it: proxy::certificate_files::CertificateFileError| {
         let sentence = format!("{}: {it}", it.setting());

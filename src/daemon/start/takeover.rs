@@ -1,6 +1,7 @@
 //! `homing run` in the place of a director that runs (docs/protocol/takeover.md).
 
 use std::mem::take;
+use std::os::fd::AsFd;
 
 use super::direct::{control_source, direct, drop_privileges, override_cores, prepare, read_again};
 use super::log::Level;
@@ -10,7 +11,7 @@ use crate::keeper::KeeperEvent;
 use crate::preflight::Refused;
 use crate::sockets::default_admin::DefaultAdmin;
 use crate::takeover::DEFAULT_ADMIN;
-use crate::takeover::give::Program;
+use crate::takeover::give::{Program, is_fallback};
 use crate::takeover::listeners::ListenerPlan;
 use crate::takeover::take::OldProcess;
 use homing_director::user_map::MapFile;
@@ -68,11 +69,21 @@ fn get_ready(
     settings: &Config,
     old: &mut OldProcess,
 ) -> Result<(ListenerPlan, Option<MapFile>), Refused> {
+    let running = std::env::current_exe().unwrap_or_default();
+    let version = env!("CARGO_PKG_VERSION");
+    tracing::info!(
+        "upgrade: the new program is {}, version {version}",
+        running.display()
+    );
     // The keeper finds out what is wrong with new listeners.
     prepare(args, settings, &[], false)?;
     drop_privileges(settings)?;
     let map_file = faults::map_file(settings)?;
     let (offer, keeper) = old.offer().map_err(Refused::environment)?;
+    // A process that stands in for a dead one saves the sessions, whatever the files hold.
+    if let Some(keeper) = keeper.as_ref().filter(|_| !is_fallback()) {
+        faults::check_kept_certificates(settings, keeper.as_fd())?;
+    }
     Ok((ListenerPlan::make(settings, &offer, keeper)?, map_file))
 }
 

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,13 +95,18 @@ impl Program {
                 let _ = nix::sys::prctl::set_name(c"homing");
                 path.into()
             }
-            None => std::env::current_exe()?,
+            None => path_of_start()?,
         };
         Ok(Program {
             path,
             args,
             is_running: false,
         })
+    }
+
+    /// Where the next process is started from.
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     /// The program that runs, even if another one has replaced it on the disk.
@@ -131,6 +136,27 @@ impl Program {
             .env_remove("LISTEN_PID")
             .spawn()
     }
+}
+
+/// The path by which this program was started, with its symbolic links: an operator may switch one to a new release.
+/// A starter may pass any name, so a path counts only if it leads to the program that runs.
+fn path_of_start() -> io::Result<PathBuf> {
+    let running = std::env::current_exe()?;
+    let name = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    let candidates = match name.components().count() {
+        1 => {
+            let search_path = std::env::var_os("PATH").unwrap_or_default();
+            let directories = std::env::split_paths(&search_path);
+            directories.map(|directory| directory.join(&name)).collect()
+        }
+        _ => vec![name],
+    };
+    // A path below /proc would name another program in another process.
+    let is_it = |path: &PathBuf| {
+        !path.starts_with("/proc") && path.canonicalize().is_ok_and(|real| real == running)
+    };
+    let mut candidates = candidates.into_iter().flat_map(std::path::absolute);
+    Ok(candidates.find(is_it).unwrap_or(running))
 }
 
 /// What the new process learns of the listeners before anything stops.
