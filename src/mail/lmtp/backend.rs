@@ -464,7 +464,7 @@ impl Backend {
         }
     }
 
-    /// Resets the connection. Answers that have come stay as they are; all other recipients fail.
+    /// Closes the connection. Answers that have come stay as they are; all other recipients fail.
     pub fn fail(&mut self, failure: Failure, verdicts: &mut Verdicts, context: &mut Context) {
         if matches!(self.stage, Stage::Over(_)) {
             return;
@@ -475,10 +475,10 @@ impl Backend {
         verdicts.extend(holds.map(|hold| (hold, Verdict::Failed(failure.clone(), has_message))));
         (self.stage, self.deadline) = (Stage::Over(Some(failure)), None);
         self.dialogue.output.clear();
-        context.act(Action::Abort(self.id));
+        context.act(Action::Close(Peer::Upstream(self.id)));
     }
 
-    /// Says goodbye. A connection with something under way is reset instead.
+    /// Says goodbye. A connection with something under way is closed without one.
     pub fn quit(&mut self, context: &mut Context) {
         match self.stage {
             Stage::Over(_) => {}

@@ -270,7 +270,7 @@ impl Transaction {
         self.recipients.clear();
     }
 
-    /// Resets the connections to backends, but for those that are `spared`.
+    /// Closes the connections to backends, but for those that are `spared`.
     pub fn abort(
         &mut self,
         failure: &Failure,

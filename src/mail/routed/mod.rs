@@ -160,7 +160,7 @@ pub enum UpstreamFailure {
     /// The connection or its TLS has failed: why.
     #[error("connection lost: {0}")]
     Lost(String),
-    /// The shell has reset it, for a kick, a move or fencing: why. Every hold at that backend is void.
+    /// The shell has closed it, for a kick, a move or fencing: why. Every hold at that backend is void.
     #[error("{0}")]
     Aborted(&'static str),
 }
@@ -242,14 +242,12 @@ pub enum Action {
     StartTls(Peer, Vec<u8>),
     /// Close the sending side behind what was sent.
     Finish(Peer),
-    /// Close. The client still gets what was sent. An upstream is reset if it has not taken all: its user may move.
+    /// Close. The client still gets what was sent. The holds at an upstream's backend stay sessions until it has closed too.
     /// The dialogue is over when the client and all upstreams are closed. Holds that are left count as cancelled.
     Close(Peer),
     /// The upstream has had its goodbye, and counts as closed. The shell lets the backend close first, for a few
     /// seconds: the side that does so cannot use the pair of ports for a minute.
     Part(UpstreamId),
-    /// Reset an upstream.
-    Abort(UpstreamId),
     /// Find a user's place, and enter a session there. It writes nothing to the user table.
     Hold(HoldId, Wanted),
     /// Enter the user into the user table, as a login does. Without an entry a change of the backends revokes the

@@ -274,7 +274,7 @@ impl Client {
             Action::StartTls(Peer::Upstream(id), behind) => self.start_link_tls(id, &behind, env),
             Action::Finish(Peer::Upstream(id)) => self.with_link(id, |it| it.finish(env.io)),
             Action::Part(id) => self.part(id, env),
-            Action::Close(Peer::Upstream(id)) | Action::Abort(id) => self.close_link(id, env),
+            Action::Close(Peer::Upstream(id)) => self.close_link(id, env),
             Action::Dial(id, hold) => self.dial_when_admitted(id, hold, env),
             Action::DialBackend(id, target) => self.dial_backend(id, Ok(target), env),
             Action::ListBackends => self.list_backends(env),

@@ -157,7 +157,7 @@ impl Shell {
                 self.saved[1] += usize::from(outcome == Outcome::Ok);
                 assert!(self.saved[1] <= self.saved[0], "a 250 is made up");
             }
-            Action::Part(id) | Action::Abort(id) => drop(self.backends.remove(&id)),
+            Action::Part(id) | Action::Close(Peer::Upstream(id)) => drop(self.backends.remove(&id)),
             Action::Store(bytes) => self.spool.extend(bytes),
             Action::Seal => self.tell(Event::Sealed(Ok(()))),
             Action::Replay(id) => {
