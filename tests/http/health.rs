@@ -15,13 +15,18 @@ const KEPT: &str = "127.61.0.13";
 
 /// The stage with a check, which is answered at 127.61.0.12 alone in the end.
 fn checked() -> Stage {
+    checked_with("", "down")
+}
+
+/// As [`checked`], with further settings. `first_decision` is what they lead to for the backend that fails first.
+fn checked_with(settings: &str, first_decision: &str) -> Stage {
     let good = TcpListener::bind("127.61.0.12:0").expect("a port");
     let port = good.local_addr().expect("its address").port();
     std::thread::spawn(move || good.incoming().for_each(drop));
     // The kernel takes their connections.
     let doors = [DOWN, KEPT].map(|ip| TcpListener::bind((ip, port)).expect("the same port"));
     let settings = format!(
-        "[[health_check]]\nname = \"door\"\nprotocol = \"tcp\"\nport = {port}\ninterval = \"1 s\"\nfall = 2\n"
+        "{settings}[[health_check]]\nname = \"door\"\nprotocol = \"tcp\"\nport = {port}\ninterval = \"1 s\"\nfall = 2\n"
     );
     let stage = Stage::with(&settings);
     let wait = |ip: &str, key: &str, value: &str| {
@@ -29,7 +34,8 @@ fn checked() -> Stage {
     };
     wait(DOWN, "state", "up");
     wait(KEPT, "state", "up");
-    for ((ip, decision), door) in [(DOWN, "down"), (KEPT, "floor")].into_iter().zip(doors) {
+    let decisions = [(DOWN, first_decision), (KEPT, "floor")];
+    for ((ip, decision), door) in decisions.into_iter().zip(doors) {
         drop(door);
         wait(ip, "decision", decision);
     }
@@ -38,6 +44,22 @@ fn checked() -> Stage {
 
 fn health(stage: &Stage, ip: &str) -> Value {
     stage.get(&format!("/api/v1/backends/{ip}"))["health"].clone()
+}
+
+fn open_dashboard(stage: &Stage) -> Browser {
+    let browser = Browser::start();
+    browser.look((1280, 900), false);
+    browser.open(&format!("http://{}/", stage.address()));
+    browser.wait_text("#door-title", "Token");
+    browser.type_into("#token", READ);
+    browser.click("#door-form button");
+    browser.wait_text("#backends", "127.61.0.14");
+    browser
+}
+
+/// The selector of a backend's row on the dashboard.
+fn row(ip: &str) -> String {
+    format!("#backends tr[data-key='{ip}']")
 }
 
 #[test]
@@ -106,23 +128,46 @@ fn the_page_shows_it_where_there_are_checks() {
     let unchecked = Stage::start();
     let stage = checked();
     let (down, kept) = (DOWN, KEPT);
-    let open = |stage: &Stage| {
-        let browser = Browser::start();
-        browser.look((1280, 900), false);
-        browser.open(&format!("http://{}/", stage.address()));
-        browser.wait_text("#door-title", "Token");
-        browser.type_into("#token", READ);
-        browser.click("#door-form button");
-        browser.wait_text("#backends", "127.61.0.14");
-        browser
-    };
-    let row = |ip: &str| format!("#backends tr[data-key='{ip}']");
-    let browser = open(&stage);
+    let browser = open_dashboard(&stage);
     browser.wait_text(&row(down), "fails");
     browser.wait_text(&row(down), "down by health");
     browser.wait_text(&row(kept), "should be down");
     browser.wait_text(&row("127.61.0.12"), "passes");
-    let browser = open(&unchecked);
+    let browser = open_dashboard(&unchecked);
     let shown = "return getComputedStyle(document.querySelector('#backends .health')).display";
     assert_eq!(browser.script(shown), "none");
+}
+
+#[test]
+fn a_fence_command_that_fails_is_shown_everywhere_and_can_be_overruled() {
+    let stage = checked_with("health_fence_command = \"/bin/false\"\n", "fence-failed");
+    let reason = "/bin/false: exit status: 1";
+    let shown = health(&stage, DOWN)["reason"].to_string();
+    assert!(shown.contains(reason), "{shown}");
+    let summary = stage.get("/api/v1/status")["logins"]["summary"].to_string();
+    assert!(summary.contains(reason), "{summary}");
+    let has_metric = |value: &str| {
+        let line = format!("homing_backend_fence_failed{{backend=\"{DOWN}\",tag=\"\"}} {value}");
+        let metrics = stage.admin("GET", "/metrics", "").expect(200).body;
+        metrics.contains(&line)
+    };
+    assert!(has_metric("1.0"));
+    open_dashboard(&stage).wait_text(&row(DOWN), reason);
+
+    let path = |ip: &str| format!("/api/v1/backends/{ip}/overrule");
+    let by_observer = Request::new("POST", &path(DOWN)).token(READ);
+    by_observer.send(&stage.tcp()).expect(403);
+    stage.admin("POST", &path("127.61.0.99"), "").expect(404);
+    stage.admin("POST", &path("nonsense"), "").expect(400);
+    stage.admin("POST", &path("127.61.0.12"), "").expect(409);
+    assert_eq!(
+        stage.get(&format!("/api/v1/backends/{DOWN}"))["state"],
+        "up"
+    );
+    let done = stage.admin("POST", &path(DOWN), "").expect(200).json();
+    assert_eq!(done["state"], "done");
+    wait_until("it is down", PATIENCE, || {
+        health(&stage, DOWN)["decision"] == "down"
+    });
+    assert!(has_metric("0.0"));
 }

@@ -149,7 +149,9 @@ impl Health {
         let serving = view.backends.iter();
         for (&ip, backend) in serving.filter(|(_, it)| PairRole::serves(it.role)) {
             let capacity = capacities.entry(&backend.tag).or_default();
-            if takes_users(backend) {
+            if takes_users(backend) && self.is_being_fenced(ip) {
+                capacity.by_health += 1;
+            } else if takes_users(backend) {
                 capacity.serving += 1;
             } else if backend.down && self.marks.get(ip).is_down_by_health() {
                 capacity.by_health += 1;
@@ -172,7 +174,8 @@ impl Health {
                 continue;
             };
             let is_held = self.marks.get(probe.ip).kind == Kind::Held;
-            if !takes_users(backend) || is_held || !self.policy.checks[probe.check].failover {
+            let is_in_service = takes_users(backend) && !self.is_being_fenced(probe.ip);
+            if !is_in_service || is_held || !self.policy.checks[probe.check].failover {
                 continue;
             }
             let group = (probe.check, backend.tag.clone());

@@ -264,7 +264,7 @@ impl Health {
     }
 
     /// Whether a backend should be taken down as far as is known here, where a quorum cannot be had.
-    fn looks_bad(&self, ip: IpAddr, consensus: Verdict) -> bool {
+    pub(super) fn looks_bad(&self, ip: IpAddr, consensus: Verdict) -> bool {
         consensus == Verdict::Failed
             || self.verdict(ip).0 == Verdict::Failed
             || self.fails_left_out(ip).is_some()

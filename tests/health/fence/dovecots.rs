@@ -219,8 +219,7 @@ fn users_fail_temporarily_and_do_not_expire_until_an_operator_overrules() {
     wait_reason(&tier.proxies, victim, reason);
     for proxy in &tier.proxies {
         assert!(proxy.command(&["health", "--wide"]).contains(reason));
-        let status = proxy.command(&["status"]) + &proxy.errors_of(&["status"]);
-        let status = status.split_whitespace().collect::<Vec<_>>().join(" ");
+        let status = proxy.errors_of(&["status"]);
         assert!(status.contains(reason), "{status}");
         assert!(status.contains(&format!("homing health overrule {victim}")));
     }

@@ -21,7 +21,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::decide::AGAIN;
-use super::{Backend, Health, Kind, Obstacle, Step, Verdict};
+use super::{Backend, Health, Kind, Obstacle, Step};
 use crate::Mono;
 use crate::ip_text::ip_text;
 use crate::pairs::PairRole;
@@ -94,9 +94,9 @@ impl Health {
         }
         let is_unfenced = |ip: IpAddr, backend: &Backend| match self.marks.get(ip).kind {
             Kind::Falling => true,
-            // The floor may keep it in service.
+            // The floor, a shared failure or the lack of a quorum may keep it in service.
             Kind::Auto | Kind::Rising(_) => {
-                !backend.down && self.consensus(ip, view, now) == Verdict::Failed
+                !backend.down && self.looks_bad(ip, self.consensus(ip, view, now))
             }
             Kind::Held | Kind::Down => false,
         };
@@ -136,10 +136,15 @@ impl Health {
         !has_lapsed && !matches!(known.result.outcome, FenceOutcome::Failed(_))
     }
 
+    /// Such a backend is still up in the ring, perhaps for long. It counts as out of service, so that a later failure of
+    /// another backend is not mistaken for one that both share.
+    pub(super) fn is_being_fenced(&self, ip: IpAddr) -> bool {
+        self.marks.get(ip).kind == Kind::Falling && self.tier_has_fence_command()
+    }
+
     /// The side of a pair that does not serve has no users to move, and is not fenced.
     fn awaits_fence(&self, ip: IpAddr, backend: &Backend, now: Mono) -> bool {
-        self.marks.get(ip).kind == Kind::Falling
-            && self.tier_has_fence_command()
+        self.is_being_fenced(ip)
             && PairRole::serves(backend.role)
             && !self.is_fenced(ip, backend, now)
     }

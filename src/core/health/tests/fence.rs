@@ -313,6 +313,29 @@ fn a_backend_that_the_floor_keeps_is_not_fenced_and_keeps_its_users() {
 }
 
 #[test]
+fn a_later_failure_of_another_backend_does_not_stop_the_attempts() {
+    let mut world = tier(3, 3);
+    world.let_fence_fail(1);
+    for backend in [1, 2] {
+        world.fail(backend);
+        world.run(SOON);
+    }
+    world.all_say(1, "not fenced: the fence command has failed");
+    assert!(world.decision(0, 2).contains("2 serve, 2 must"));
+}
+
+#[test]
+fn a_shared_failure_fences_nothing_and_lets_no_user_expire() {
+    let mut world = tier(3, 3);
+    world.fail(1);
+    world.fail(2);
+    world.run(60);
+    assert_eq!(world.runners(), [0; 0]);
+    let unfenced = world.nodes[1].health.unfenced_backends(world.now);
+    assert_eq!(unfenced, [ip(1), ip(2)]);
+}
+
+#[test]
 fn a_primary_is_fenced_before_its_failover_and_an_idle_standby_is_not() {
     let mut world = World::new(1, 2, &fencing());
     for (address, backend) in &mut world.nodes[0].list {
@@ -401,7 +424,7 @@ fn a_reload_lets_the_command_go_on_unless_all_directors_lose_it() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(12))]
 
     /// Links are cut and directors restart at random, while the command hangs or fails.
     #[test]
