@@ -16,6 +16,9 @@ PROBLEM = re.compile(r"\b(Warning|Error|Fatal|Panic): ")
 CORRUPTION = re.compile(r"[Cc]orrupted|Inconsistency|fscking")
 # Warnings that say nothing about a mailbox: of a kicked process, and of a machine that a busy host has held up.
 HARMLESS = re.compile(r"Warning: (Killed with signal 15|Time moved forwards) ")
+KICKED = re.compile(r"\((\d+)\): Warning: Killed with signal 15 ")
+# The signal of a kick ends a wait for a lock. The process has not got the lock, so it has written nothing.
+INTERRUPTED_WAIT = re.compile(r"<(\d+)>: Error: .*(F_SETLKW|wait_lock).*: Interrupted system call$")
 
 
 @dataclass(frozen=True)
@@ -71,5 +74,16 @@ class Judge:
         lines = []
         for backend, start in zip(self._backends, self._log_starts, strict=True):
             backend.flush_log()
-            lines += [f"{backend.address}: {line}" for line in backend.log(start).splitlines()]
-        return [line for line in lines if PROBLEM.search(line) and not HARMLESS.search(line)]
+            lines += [f"{backend.address}: {line}" for line in problems_in(backend.log(start))]
+        return lines
+
+
+def problems_in(log: str) -> list[str]:
+    """The errors and warnings in the log of one backend."""
+    kicked = set(KICKED.findall(log))
+
+    def is_excused(line: str) -> bool:
+        wait = INTERRUPTED_WAIT.search(line)
+        return bool(HARMLESS.search(line)) or (wait is not None and wait[1] in kicked)
+
+    return [line for line in log.splitlines() if PROBLEM.search(line) and not is_excused(line)]
