@@ -59,7 +59,12 @@ const ELSEWHERE: [(&str, &str); 21] = [
 ];
 
 /// The same for commands whose words stand one by one in a test: what is there.
-const WORD_BY_WORD: [(&str, &str, &str); 13] = [
+const WORD_BY_WORD: [(&str, &str, &str); 14] = [
+    (
+        "homing health overrule 10.2.0.12",
+        "tests/health/fence/dovecots.rs",
+        r#"command(&["health", "overrule", "#,
+    ),
     (
         "homing check --security",
         "tests/cli/audit.rs",

@@ -160,7 +160,7 @@ impl Tier {
 /// shows the state in the file `power`.
 fn install_manuals_script(site: &Site) {
     let manual = include_str!("../../../docs/health.md");
-    let (_, rest) = manual.split_once("```sh\n#!/bin/sh\n").unwrap();
+    let (_, rest) = manual.split_once("```bash\n#!/bin/sh\n").unwrap();
     let (script, _) = rest.split_once("```").unwrap();
     let script = script.replace("10.2.0.11", &site.address(VICTIM).to_string());
     let work = work_dir(site);
