@@ -1,5 +1,7 @@
 //! The end of a connection: the client still gets what was sent to it.
 
+use std::cell::Cell;
+
 use homing_core::Mono;
 use homing_net::Stream;
 use homing_net::driver::Driver;
@@ -25,6 +27,8 @@ pub(crate) struct Closing {
     left: usize,
     /// When it had last taken something.
     since: Mono,
+    /// It has been seen with more than [`FEW`] bytes to take, so it will not take the last ones in a moment either.
+    is_slow: Cell<bool>,
 }
 
 /// Bytes that were sent to one end, and that it has not confirmed.
@@ -40,13 +44,27 @@ impl Closing {
             due: now.after(if was_session { PAUSE } else { LAST_WORDS }),
             left: usize::MAX,
             since: now,
+            is_slow: Cell::new(false),
         }
     }
 
     /// Whether the connection can be closed. What a client has sent meanwhile, and nobody has read, would have the kernel
     /// throw away what is under way to it.
-    pub fn is_over(&self, client: &Stream, io: &dyn Driver) -> bool {
-        io.waiting(client.sock) == 0 && !(self.was_session && untaken(client, io) > FEW)
+    ///
+    /// `has_finished`: the client has closed its sending side.
+    pub fn is_over(&self, client: &Stream, has_finished: bool, io: &dyn Driver) -> bool {
+        if io.waiting(client.sock) > 0 {
+            return false;
+        }
+        if !self.was_session {
+            return true;
+        }
+        let left = untaken(client, io);
+        self.is_slow.set(self.is_slow.get() || left > FEW);
+        match self.is_slow.get() && !has_finished {
+            true => left == 0,
+            false => left <= FEW,
+        }
     }
 
     /// Goes on while the client of a session takes its time: what it says now is of no use to anybody.

@@ -222,7 +222,7 @@ impl Conn {
         match &self.stage {
             Stage::Over => true,
             Stage::Closing(_) if self.has_finished => io.waiting(self.client.sock) == 0,
-            Stage::Closing(closing) => closing.is_over(&self.client, io),
+            Stage::Closing(closing) => closing.is_over(&self.client, false, io),
             _ => false,
         }
     }

@@ -339,7 +339,7 @@ impl Client {
         }
         self.flush(env.io);
         if let (Some(stream), State::Closing(closing)) = (&self.stream, &self.state)
-            && closing.is_over(stream, env.io)
+            && closing.is_over(stream, self.has_finished, env.io)
         {
             self.close_socket(env.io);
         }
