@@ -21,6 +21,8 @@ use homing_wire::ring::{Command, DirectorId, HOMING_QUIET, Hash, MAX_QUIET, Quie
 const PAUSE: u64 = Mono::SECOND;
 /// A question that is not home by then was lost with a connection, and is asked once more.
 const ROUND_LIMIT: u64 = 2 * Mono::SECOND;
+/// Questions that one input may begin: enough for all inquiries that a proxy queues.
+const MAX_QUESTIONS_AT_ONCE: usize = 64;
 /// How long an order waits until it is known whether all directors understand the question.
 const PROOF_LIMIT: u64 = 10 * Mono::SECOND;
 /// Most gentle orders of single users. Each is a connection of an operator's.
@@ -289,8 +291,14 @@ impl Ring {
         if self.gentle.next_deadline().is_some_and(|at| at <= now) {
             self.look_through_waiting(table);
         }
-        self.propose_inquiries(table);
-        self.ask_who_is_quiet(table);
+        // A question that our right does not know is over at once, and no input follows it.
+        for _ in 0..MAX_QUESTIONS_AT_ONCE {
+            self.propose_inquiries(table);
+            self.ask_who_is_quiet(table);
+            if self.gentle.question.is_some() || !self.gentle.has_inquiries {
+                return;
+            }
+        }
     }
 
     /// Takes the proxy's inquiries for one question at a time, so that they take turns with the orders.
