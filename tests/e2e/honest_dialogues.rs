@@ -173,11 +173,11 @@ impl Service {
             }
             let lines = std::iter::repeat_with(|| client.ask("", ""));
             let lines = lines.take_while(|line| !line.is_empty());
-            statuses.extend(
-                lines
-                    .filter_map(|line| (self.status)(&line))
-                    .take(turn.responses),
-            );
+            let of_turn = lines.filter_map(|line| (self.status)(&line));
+            let mut of_turn = Vec::from_iter(of_turn.take(turn.responses));
+            // Dovecot rejects an empty line before or after it completes an APPEND, depending on how the bytes arrive.
+            of_turn.sort_by_key(|status| status == "* BAD");
+            statuses.append(&mut of_turn);
         }
         (client, statuses)
     }
