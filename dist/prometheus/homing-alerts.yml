@@ -44,6 +44,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the ring cannot change the home of a user"
           description: "A director has no state_path, or is Dovecot's or an older Homing. Suspensions, migrations and standbys do not work. homing status names the director."
+      - alert: HomingStateUnwritable
+        expr: homing_state_unwritable == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot save its state"
+          description: "The disk of state_path is full or read-only: homing status has the error. Suspensions and failovers cannot complete, and a restart of all directors loses changes."
       - alert: HomingRestarted
         expr: changes(process_start_time_seconds{job="homing"}[15m]) > 2
         labels: {severity: warning}

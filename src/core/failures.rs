@@ -49,7 +49,7 @@ pub enum Reason {
     Misconfigured,
     /// Too many other lookups wait.
     Crowded,
-    /// Dovecot's auth has failed, and not for the name or the password.
+    /// The auth service has failed, and not for the name or the password.
     Auth,
     /// Homing's own proxy could not log the user in at the backend.
     Backend(Trouble),
@@ -59,6 +59,16 @@ pub enum Reason {
     ClientNoTls,
     /// The user does not reach its home.
     Home(HomeFault),
+    /// The proxy had no lease of `director_fencing`.
+    Fenced,
+    /// The proxy had as many sessions as it may have.
+    ConnectionLimit,
+    /// The spool could not hold a message.
+    Spool,
+    /// The client has disconnected while it may have waited for the answer to a wrong password.
+    ClientLeft,
+    /// The client can cause this failure at will, as by an oversized password.
+    ClientRequest,
 }
 
 impl Reason {
@@ -85,13 +95,21 @@ impl Reason {
             Reason::Credentials => "credentials",
             Reason::ClientNoTls => "client_no_tls",
             Reason::Home(fault) => fault.word(),
+            Reason::Fenced => "fenced",
+            Reason::ConnectionLimit => "connection_limit",
+            Reason::Spool => "spool",
+            Reason::ClientLeft => "client_left",
+            Reason::ClientRequest => "client_request",
         }
     }
 
     /// Whether the tier is at fault, and not who logs in.
     pub fn is_ours(self) -> bool {
         match self {
-            Reason::Credentials | Reason::ClientNoTls => false,
+            Reason::Credentials
+            | Reason::ClientNoTls
+            | Reason::ClientLeft
+            | Reason::ClientRequest => false,
             Reason::Home(fault) => !fault.is_intended(),
             _ => true,
         }
@@ -112,7 +130,7 @@ impl fmt::Display for Reason {
             Reason::Refused(Refusal::NoSuchTag) => "no backend has the user's tag",
             Reason::Misconfigured => "the passdb's answer cannot work",
             Reason::Crowded => "too many lookups were waiting",
-            Reason::Auth => "Dovecot's auth failed, and its log says why",
+            Reason::Auth => "the auth service failed",
             Reason::Backend(Trouble::Certificate) => "the backend's certificate is invalid",
             Reason::Backend(Trouble::NoTls) => "the backend offers no TLS",
             Reason::Backend(Trouble::Connection) => "the backend did not answer",
@@ -121,6 +139,11 @@ impl fmt::Display for Reason {
             Reason::Credentials => "refused, mostly a wrong name or password",
             Reason::ClientNoTls => "the client did not use TLS",
             Reason::Home(fault) => fault.text(),
+            Reason::Fenced => "this proxy was fenced",
+            Reason::ConnectionLimit => "this proxy was at its connection limit",
+            Reason::Spool => "the spool could not hold the message",
+            Reason::ClientLeft => "the client disconnected before the answer",
+            Reason::ClientRequest => "the client's own request may be the cause",
         })
     }
 }
@@ -203,13 +226,7 @@ impl Failures {
         if let Reason::Home(fault) = failure.reason {
             self.count_home(fault);
         }
-        let new = || Counter {
-            slices: [0; SLICES],
-            last: mono,
-        };
-        let counter = self.counters.entry(failure.reason).or_insert_with(new);
-        counter.advance(mono);
-        counter.slices[slice(mono) as usize % SLICES] += 1;
+        self.count(failure.reason, mono);
         for text in [&mut failure.user, &mut failure.tag, &mut failure.why] {
             cut(text);
         }
@@ -228,6 +245,17 @@ impl Failures {
             first: known.map_or(wall, |it| it.first),
             last: wall,
         });
+    }
+
+    /// Counts a failure for [`Failures::recent`], without an entry in the lists. It is for clients that have named no user.
+    pub fn count(&mut self, reason: Reason, now: Mono) {
+        let new = || Counter {
+            slices: [0; SLICES],
+            last: now,
+        };
+        let counter = self.counters.entry(reason).or_insert_with(new);
+        counter.advance(now);
+        counter.slices[slice(now) as usize % SLICES] += 1;
     }
 
     /// Counts a user who has not reached its home, without an entry in the lists.

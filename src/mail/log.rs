@@ -83,6 +83,8 @@ pub enum Event {
         trouble: BackendFailureKind,
         /// The same in words.
         why: String,
+        /// A client can cause such a failure at will, so it shows no fault of the tier.
+        is_provokable: bool,
     },
     /// The backend has refused the user.
     Refused {
@@ -106,6 +108,8 @@ pub enum Event {
         backend: Option<SocketAddr>,
         /// Since the password came.
         after: Duration,
+        /// A client can cause such a wait at will: backends delay the answer to a wrong password.
+        is_provokable: bool,
     },
     /// A login is refused for lack of TLS. Only the first one of a connection that has a name is told.
     TlsRequired {
@@ -231,7 +235,7 @@ impl fmt::Display for Words<'_> {
                 let code = if *is_guess { "[AUTH] " } else { "" };
                 write!(f, "{}Login failed: {code}{failure}", proxy(&None))
             }
-            Event::GivenUp { backend, after } => {
+            Event::GivenUp { backend, after, .. } => {
                 let (about, seconds) = (proxy(backend), after.as_secs());
                 write!(
                     f,

@@ -11,6 +11,7 @@ use homing_core::availability::{
 use homing_core::ring::Now;
 use homing_director::messages::health::HealthHandle;
 use homing_director::messages::ring::Message;
+use homing_director::state::StateDisk;
 use homing_director::user_map::UserMapLoader;
 use homing_director::{cores::Cores, ring_history::RingHistory};
 use homing_net::clock;
@@ -37,6 +38,8 @@ pub struct DaemonHandles {
     pub mail: Arc<Registry>,
     /// Reads `user_map` again, and says what has become of that.
     pub user_map: Arc<UserMapLoader>,
+    /// Whether the state can be saved.
+    pub state_disk: Arc<StateDisk>,
 }
 
 impl DaemonHandles {
@@ -83,6 +86,8 @@ impl DaemonHandles {
             tags: Tag::all(&snapshot, &users, &failing.map(|row| row.ip).collect()),
             ring: Ring::of(view.as_ref(), &self.health.silent(), &snapshot, now),
             failures: self.user_table.failures.lock().recent(now.mono),
+            waiting: self.mail.waiting_logins.all(),
+            state_fault: self.state_disk.fault(),
             homes: HomesFacts::of(&snapshot, now.wall),
         };
         let availability = judge(&facts);

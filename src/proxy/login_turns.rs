@@ -111,6 +111,11 @@ impl Turn {
         }
     }
 
+    /// Whether it waits behind other logins of its user from its network.
+    pub fn is_waiting(&self) -> bool {
+        self.0.as_ref().is_some_and(|place| place.waits.is_some())
+    }
+
     /// It needs no backend any more.
     pub fn end(&mut self) {
         self.0 = None;

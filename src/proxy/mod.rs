@@ -10,7 +10,7 @@
 //! | `password_check`, `checks` | who checks passwords if not the backend, and how they are asked |
 //! | `connection`, `context` | one client, its backend, and the relay between them; what they need of their thread |
 //! | `closing_backends` | connections to backends whose session has ended, until the backend closes them too |
-//! | [`counts`], `report` | what has become of logins; how the log and operators learn it |
+//! | [`counts`], `waiting_logins` | what has become of logins; which are stalled now |
 //! | `handover` | sessions and logins in an upgrade |
 //! | [`password_file`] | the passwords of doveadm and of health checks |
 //! | [`carry_over`] | bans, penalties, keys and capabilities in an upgrade |
@@ -86,7 +86,6 @@ mod placement;
 mod pool;
 mod proxy_headers;
 pub mod registry;
-mod report;
 mod routed;
 mod secured;
 pub mod session_limit;
@@ -97,6 +96,7 @@ pub mod tls;
 mod token;
 mod unreachable;
 pub mod upstream;
+mod waiting_logins;
 mod worker;
 
 use std::io;

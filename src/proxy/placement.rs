@@ -9,13 +9,13 @@ use super::backend_link::BackendLink;
 use super::link::ThreadLink;
 use super::registry::{LiveSession, Registry, SessionInfo};
 use super::secured::Secured;
-use homing_core::failures::Failure;
+use homing_core::failures::{Failure, Reason};
 use homing_core::kick_cause::{KickCause, KickedSession};
 use homing_core::snapshot::Snapshot;
 use homing_core::users::{Home, Verdict};
-use homing_core::{Mono, TagId, UserHash, UserKey, Via};
+use homing_core::{DelayReason, Mono, Refusal, TagId, UserHash, UserKey, Via};
 use homing_net::clock;
-use homing_user_table::permit::Permit;
+use homing_user_table::permit::{Lapse, Permit};
 use homing_user_table::{SnapshotCache, UserTable};
 use homing_wire::takeover::PlaceAnswer;
 
@@ -161,6 +161,23 @@ impl Placement {
             Home::At(backend) => UserBackend::At(self.at((backend, port).into())),
             Home::Wait(_) => UserBackend::Moving,
             Home::Nowhere => UserBackend::Nowhere,
+        }
+    }
+
+    /// Why the ring gives this mailbox no backend now, for operators. `None`: it gives one. Writes nothing.
+    pub fn obstacle(&mut self, tag: &[u8], mailbox: &[u8]) -> Option<Reason> {
+        if self.permit().lapse() == Some(Lapse::Fence) {
+            return Some(Reason::Fenced);
+        }
+        let Some(key) = self.key_with(tag, mailbox) else {
+            return Some(Reason::Refused(Refusal::NoSuchTag));
+        };
+        let snapshot = self.snapshot.load();
+        let known = self.user_table.peek(key, clock::wall(), snapshot);
+        match Home::of(known.as_ref(), key, snapshot) {
+            Home::At(_) => None,
+            Home::Wait(reason) => Some(Reason::TimedOut(reason)),
+            Home::Nowhere => Some(Reason::TimedOut(DelayReason::NoBackend)),
         }
     }
 

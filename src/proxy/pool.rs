@@ -142,6 +142,7 @@ mod tests {
                 backend: Some(backend),
                 trouble: BackendFailureKind::Connection,
                 why: String::new(),
+                is_provokable: false,
             };
             pool.note(&failed, Mono(seconds * Mono::SECOND));
         };

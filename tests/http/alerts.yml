@@ -81,6 +81,18 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="HomingHomesUnsupported"}', value: 1}
+  - name: HomingStateUnwritable
+    interval: 1m
+    input_series:
+      - {series: 'homing_state_unwritable{job="homing",instance="d1:8080"}', values: '0x17 1x43'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HomingStateUnwritable"}', value: 1}
   - name: HomingDown
     interval: 1m
     input_series:

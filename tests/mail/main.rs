@@ -52,6 +52,7 @@ mod sessions;
 mod socketmap;
 mod stage;
 mod standstill;
+mod status;
 mod storms;
 mod tags;
 mod threads;

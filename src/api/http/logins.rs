@@ -46,6 +46,10 @@ pub struct Logins {
     pub user_maps_differ: bool,
     /// Some director has no `state_path`, or is too old for changes of homes. A reason names it.
     pub homes_unsupported: bool,
+    /// The files of `state_path` cannot be written. A reason has the error.
+    pub state_unwritable: bool,
+    /// Logins at this proxy that have waited for their user's place for more than 5 s, and still wait.
+    pub stalled_logins: u64,
     /// Logins that have failed lately, the most frequent reason first.
     pub failures: Vec<Failures>,
     /// Over how many seconds these are counted.
@@ -165,6 +169,8 @@ impl Logins {
             oldest_suspension_seconds: facts.homes.oldest.first().map_or(0, |it| it.0),
             user_maps_differ: matches!(facts.homes.state.maps, MapAgreement::Differ(_)),
             homes_unsupported: facts.homes.state.unsupported.is_some(),
+            state_unwritable: facts.state_fault.is_some(),
+            stalled_logins: facts.waiting.iter().map(|logins| logins.count).sum(),
             failures: facts.failures.iter().map(failures).collect(),
             failures_seconds: SPAN,
         }

@@ -6,7 +6,7 @@ use super::client::Client;
 use super::failure::Failure;
 use super::output;
 use homing_core::availability::{
-    CertificateWarning, FenceCommandFacts, HomesFacts, MAP_REFUSED, UnreachableBackend,
+    CertificateWarning, FenceCommandFacts, HomesFacts, MAP_REFUSED, StateFault, UnreachableBackend,
     is_about_standby,
 };
 use homing_wire::admin::{Command, LoginsRow};
@@ -22,8 +22,8 @@ pub(super) fn tell(client: &mut Client) -> Result<(), Failure> {
     output::print(&text(&ask(client)?, room))
 }
 
-/// Without a terminal: names unreachable backends, bad certificates and `homing leave`, which the table does not
-/// show. A failure of this question must not fail a script.
+/// Without a terminal: names unreachable backends, bad certificates, a full disk and `homing leave`, which the table
+/// does not show. A failure of this question must not fail a script.
 pub(super) fn warn_of_hidden_faults(client: &mut Client) {
     if output::terminal().is_some() {
         return;
@@ -34,6 +34,7 @@ pub(super) fn warn_of_hidden_faults(client: &mut Client) {
             || row.text.starts_with(MAP_REFUSED)
             || CertificateWarning::is_subject_of(&row.text)
             || FenceCommandFacts::is_subject_of(&row.text)
+            || StateFault::is_subject_of(&row.text)
             || is_about_standby(&row.text)
         {
             eprintln!("homing: {}", output::safe(&row.text));

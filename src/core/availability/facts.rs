@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::{Ring, SILENT, Tag};
 use crate::pairs::PairRole;
-use crate::ring::{Now, RingView};
+use crate::ring::{FencingStatus, Now, RingView};
 use crate::snapshot::Snapshot;
 use homing_wire::ring::DirectorId;
 
@@ -75,6 +75,7 @@ impl Ring {
         let absent = view.absent.intersection(&view.directors);
         let absent = absent.filter(|id| **id != view.me);
         let name = |id: &DirectorId| SocketAddr::new(id.ip, id.port).to_string();
+        let heard = view.directors.len().saturating_sub(missing.len());
         Ring {
             answers: true,
             directors: u32::try_from(view.directors.len()).unwrap_or(u32::MAX),
@@ -82,10 +83,26 @@ impl Ring {
             absent: absent.map(name).collect(),
             has_expired_certificate: view.certificate_expires.is_some_and(|it| it < now.wall),
             tunnel: view.tunnel.as_ref().map(name),
-            fencing: view.fencing.clone(),
+            fencing: view
+                .fencing
+                .clone()
+                .map(|status| while_ring_closes(status, heard)),
+            overdue_moves: view.overdue_moves,
             ..own
         }
     }
+}
+
+/// A ring has closed round a silent director before a lease is this short, in seconds.
+const LAST_LEASE_SECS: u64 = 6;
+
+/// While the ring closes round a silent director, no roll call returns, and each director counts only itself. The `heard`
+/// directors are then the better count. If the lease is about to expire, they have failed to close the ring.
+fn while_ring_closes(mut status: FencingStatus, heard: usize) -> FencingStatus {
+    if status.present <= 1 && status.lease_secs > LAST_LEASE_SECS {
+        status.present = heard;
+    }
+    status
 }
 
 #[cfg(test)]
@@ -165,6 +182,7 @@ mod tests {
         let view = RingView {
             tunnel: None,
             fencing: None,
+            overdue_moves: 0,
             other_standbys: None,
             me: id(1),
             directors: (1..=5).map(id).collect(),

@@ -4,7 +4,9 @@ mod certificate;
 mod facts;
 mod fence_command;
 mod homes;
+mod logins;
 mod pairs;
+mod state_file;
 mod tier;
 mod unreachable;
 
@@ -18,7 +20,9 @@ use crate::failures::Recent;
 pub use certificate::{CertificateDefect, CertificateWarning};
 pub use fence_command::FenceCommandFacts;
 pub use homes::HomesFacts;
+pub use logins::{LONG_WAIT, WaitingLogins};
 pub use pairs::{is_about_standby, of_standbys};
+pub use state_file::StateFault;
 pub use tier::NoQuorum;
 pub use unreachable::UnreachableBackend;
 
@@ -27,8 +31,6 @@ pub use unreachable::UnreachableBackend;
 pub const SILENT: u64 = 3 * Mono::SECOND;
 /// A change of backends is agreed on sooner, in seconds. Nobody notices a wait that is as short.
 const AGREED: u64 = 3;
-/// A reason for which nobody has failed to log in for so long is over, in seconds.
-const OVER: u64 = 60;
 /// Directors or certificates that are named; of more only the number is told.
 const NAMED: usize = 3;
 
@@ -97,6 +99,8 @@ pub struct Ring {
     pub tunnel: Option<String>,
     /// `None`: fencing is off, or the ring thread does not answer.
     pub fencing: Option<FencingStatus>,
+    /// Users whose moves have waited for the other directors for more than [`LONG_WAIT`].
+    pub overdue_moves: usize,
 }
 
 /// What is known.
@@ -124,6 +128,10 @@ pub struct Facts {
     pub map_refusal: Option<String>,
     /// Logins that have failed lately.
     pub failures: Vec<Recent>,
+    /// Logins at this director's own proxy that are stalled now.
+    pub waiting: Vec<WaitingLogins>,
+    /// Why `state_path` cannot be written.
+    pub state_fault: Option<StateFault>,
     /// Suspensions, and the comparison of user maps.
     pub homes: HomesFacts,
 }
@@ -187,7 +195,10 @@ pub fn judge(facts: &Facts) -> Availability {
         .chain(facts.no_quorum.map(NoQuorum::objection))
         .chain(facts.ring.tunnel.as_deref().map(of_tunnel))
         .chain(facts.homes.objections())
-        .chain(facts.failures.iter().filter_map(of_failures))
+        .chain(logins::of_overdue_moves(facts.ring.overdue_moves))
+        .chain(facts.waiting.iter().map(WaitingLogins::objection))
+        .chain(facts.failures.iter().filter_map(logins::of_failures))
+        .chain(facts.state_fault.as_ref().map(StateFault::objection))
         .collect();
     // Stable: of what is equally bad the cause is named before what comes of it.
     objections.sort_by_key(|it| it.everybody);
@@ -200,7 +211,6 @@ pub fn judge(facts: &Facts) -> Availability {
 const RING: &str = "homing ring status";
 const BACKENDS: &str = "homing status";
 const HEALTH: &str = "homing health";
-const FAILURES: &str = "homing why";
 
 fn of_ring(ring: &Ring) -> Option<Objection> {
     let (everybody, text) = match ring {
@@ -371,25 +381,9 @@ fn of_tag(tag: &Tag, worst: CanLogIn) -> Option<Objection> {
     })
 }
 
-fn of_failures(recent: &Recent) -> Option<Objection> {
-    // Somebody always mistypes a password.
-    if !recent.reason.is_ours() || recent.ago >= OVER {
-        return None;
-    }
-    let (count, reason, ago) = (recent.count, recent.reason, recent.ago);
-    let logins = if count == 1 { "login" } else { "logins" };
-    Some(Objection {
-        everybody: CanLogIn::Partly,
-        text: format!("{count} {logins} failed, the last {ago} s ago: {reason}"),
-        look: FAILURES,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::DelayReason;
-    use crate::failures::Reason;
 
     fn tag(name: &str, [backends, taking, passing]: [u32; 3], [stuck, users]: [u64; 2]) -> Tag {
         Tag {
@@ -418,7 +412,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn says(change: impl FnOnce(&mut Facts), text: &str) {
+    pub(super) fn says(change: impl FnOnce(&mut Facts), text: &str) {
         let mut facts = good();
         change(&mut facts);
         assert_eq!(judge(&facts).to_string(), text);
@@ -551,25 +545,6 @@ mod tests {
         says(
             |it| it.ring.has_expired_certificate = true,
             "Partly: certificate of the ring: it has expired, and other directors refuse new connections: renew it",
-        );
-    }
-
-    #[test]
-    fn failed_logins_count_for_a_minute_and_wrong_passwords_never() {
-        let recent = |reason, ago| Recent {
-            reason,
-            count: 14,
-            ago,
-        };
-        let no_backend = Reason::TimedOut(DelayReason::NoBackend);
-        says(
-            |it| it.failures = vec![recent(no_backend, 2)],
-            "Partly: 14 logins failed, the last 2 s ago: no backend took the user",
-        );
-        says(|it| it.failures = vec![recent(no_backend, 60)], "Yes");
-        says(
-            |it| it.failures = vec![recent(Reason::Credentials, 0)],
-            "Yes",
         );
     }
 

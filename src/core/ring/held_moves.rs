@@ -6,6 +6,8 @@
 //! A held move may be unknown to the majority. So a director without a lease either tells the majority of it, or
 //! declares it void. It must never pass such a move on as a finished one.
 
+use std::time::Duration;
+
 use super::roll_call::{LEASE, Outcome};
 use super::{Ring, Table};
 use crate::{Mono, UserKey};
@@ -72,6 +74,12 @@ impl Ring {
             |_, hold| hold.until.is_some_and(|until| until <= now),
             table,
         );
+    }
+
+    /// How many moves have been held for more than `time`.
+    pub(super) fn moves_held_longer_than(&self, time: Duration) -> usize {
+        let age = |hold: &Hold| Duration::from_nanos(self.now.mono.since(hold.begun));
+        self.held.values().filter(|hold| age(hold) > time).count()
     }
 
     /// When the first hold ends by itself.

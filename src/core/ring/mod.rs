@@ -425,12 +425,14 @@ impl Ring {
 
     /// How the ring is.
     pub fn standing(&self) -> RingState {
+        let synced = self.standing.synced && self.may_place_users();
         RingState {
             alone: self.right.is_none(),
             tell: self.conns.map.values().any(|conn| conn.connected),
             // Its own users may be outdated until the handshake has named them.
             asks: !self.is_rejoining && self.informant().is_some(),
-            synced: self.standing.synced && self.may_place_users(),
+            synced,
+            sync_since: self.sync_since(synced),
             ..self.standing
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{Ring, RingState, Table};
+use crate::Wall;
 use crate::snapshot::Snapshot;
 
 impl Ring {
@@ -10,6 +11,16 @@ impl Ring {
     pub(super) fn fresh<T: Table>(&mut self, table: &mut T) -> Arc<Snapshot> {
         self.refresh(table);
         Arc::clone(&self.snapshot)
+    }
+
+    /// [`Snapshot::sync_since`] for a snapshot with this `synced`. With fencing new users also wait after a SYNC has
+    /// returned, so the rounds of SYNC do not say for how long they have waited.
+    pub(super) fn sync_since(&self, synced: bool) -> Option<Wall> {
+        match self.lease {
+            None => self.standing.sync_since,
+            Some(_) if synced == self.snapshot.synced => self.snapshot.sync_since,
+            Some(_) => Some(self.now.wall),
+        }
     }
 
     /// Has [`Ring::snapshot`] show the present state.

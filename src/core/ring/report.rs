@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use super::connection::Conn;
 use super::{ConnId, Draining, FencingStatus, Now, Ring, Table};
+use crate::availability::LONG_WAIT;
 use crate::members::Member;
 use crate::moves::Moving;
 use crate::users::{Entry, shard_of};
@@ -50,6 +51,8 @@ pub struct RingView {
     pub tunnel: Option<DirectorId>,
     /// `None`: fencing is off.
     pub fencing: Option<FencingStatus>,
+    /// Users whose moves have been held for more than [`LONG_WAIT`].
+    pub overdue_moves: usize,
     /// A neighbour whose `standby` settings differ.
     pub other_standbys: Option<DirectorId>,
     /// Host names of backends.
@@ -102,6 +105,7 @@ impl Ring {
             handshaked: self.standing.handshaked,
             tunnel: self.right().filter(|&right| self.is_tunnelled(right)),
             fencing: self.fencing(),
+            overdue_moves: self.moves_held_longer_than(LONG_WAIT),
             other_standbys: self.other_standbys(),
             names: named.collect(),
         }

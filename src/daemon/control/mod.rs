@@ -262,6 +262,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         lookups.user_table(),
         &handles.health,
         ring.mailbox(),
+        &handles.state_disk,
     );
     let tasks = Tasks::new(threads::cpu_of_ring())?;
     let shared = Shared {
@@ -388,6 +389,7 @@ fn prepare_operator(
         health: Arc::clone(&handles.health),
         mail: Arc::clone(&handles.own),
         user_map: Arc::clone(&handles.user_map),
+        state_disk: Arc::clone(&handles.state_disk),
     });
     let admin = AdminThread::new(admin_io::Setup {
         daemon: Arc::clone(&daemon),

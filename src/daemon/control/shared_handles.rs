@@ -5,6 +5,7 @@ use std::sync::Arc;
 use homing_director::messages::health::HealthHandle;
 use homing_director::messages::ring::Replies;
 use homing_director::ring_history::RingHistory;
+use homing_director::state::StateDisk;
 use homing_director::user_map::UserMapLoader;
 use homing_proxy::registry::Registry;
 
@@ -14,6 +15,7 @@ pub(super) struct SharedHandles {
     pub(super) health: Arc<HealthHandle>,
     pub(super) own: Arc<Registry>,
     pub(super) user_map: Arc<UserMapLoader>,
+    pub(super) state_disk: Arc<StateDisk>,
 }
 
 impl SharedHandles {
@@ -27,6 +29,7 @@ impl SharedHandles {
             health: Arc::new(HealthHandle::new()?),
             own: Arc::clone(own),
             user_map,
+            state_disk: Arc::default(),
         })
     }
 }

@@ -6,6 +6,7 @@
 //! | `write` | one whole file in the place of the one before |
 //! | `state_thread` | the thread that writes now and then, and at the end |
 //! | `records` | the file of suspensions and failovers |
+//! | `disk` | whether the files can be written, for the status |
 //! | `place` | the directory, and what is wrong with it |
 
 use std::net::IpAddr;
@@ -14,12 +15,14 @@ use std::sync::atomic::AtomicBool;
 
 use homing_core::state::SavedUser;
 
+mod disk;
 mod place;
 mod read;
 mod records;
 mod state_thread;
 mod write;
 
+pub use disk::StateDisk;
 pub use place::{look, prepare};
 pub use read::{LIMIT, Unread, at_start, read};
 pub use records::{UnreadRecords, read_records};

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 
+use super::disk::{self, DiskAccess, StateDisk};
 use super::records::write_records;
 use super::write::write;
 use crate::messages::health::HealthHandle;
@@ -28,6 +29,9 @@ const END_LIMIT: Duration = Duration::from_secs(10);
 
 /// After a failed write of the records the next one is tried this soon. Operators wait for it.
 const RECORDS_RETRY: Duration = Duration::from_secs(1);
+
+/// How often the disk is checked. Writes alone would show a fault, or its end, only after `state_interval`.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Where the state is written.
 #[derive(Debug)]
@@ -69,6 +73,7 @@ impl StateThread {
         user_table: &Arc<UserTable>,
         health: &Arc<HealthHandle>,
         ring: Arc<Mailbox<ring::Message>>,
+        disk: &Arc<StateDisk>,
     ) -> Option<StateThread> {
         let setup = setup?;
         let (mailbox, messages) = unbounded();
@@ -79,7 +84,7 @@ impl StateThread {
             health: Arc::clone(health),
             counts: Arc::clone(&counts),
             limit: LogLimit::rare(),
-            failing: false,
+            disk: Arc::clone(disk),
             ring,
             records_written: 0,
         };
@@ -140,7 +145,7 @@ struct Writer {
     health: Arc<HealthHandle>,
     counts: Arc<Counts>,
     limit: LogLimit,
-    failing: bool,
+    disk: Arc<StateDisk>,
     ring: Arc<Mailbox<ring::Message>>,
     /// Their version in the file, which the snapshot learns later.
     records_written: u64,
@@ -150,16 +155,15 @@ impl Writer {
     fn serve(mut self, messages: &Receiver<Message>) {
         let mut due = self.next();
         loop {
+            if self.has_disk_recovered() {
+                due = due.map(|_| clock::mono());
+            }
+            let pause = match self.save_records(false) {
+                true => CHECK_INTERVAL,
+                false => RECORDS_RETRY,
+            };
             let left = due.map(|due| Duration::from_nanos(due.since(clock::mono())));
-            let left = match self.save_records(false) {
-                true => left,
-                false => Some(left.map_or(RECORDS_RETRY, |it| it.min(RECORDS_RETRY))),
-            };
-            let message = match left {
-                Some(left) => messages.recv_timeout(left),
-                None => messages.recv().map_err(|_| RecvTimeoutError::Disconnected),
-            };
-            match message {
+            match messages.recv_timeout(left.map_or(pause, |left| left.min(pause))) {
                 Ok(Message::Reloaded) => due = self.next(),
                 Ok(Message::Records) => {}
                 Ok(Message::PauseRequest(rest)) => {
@@ -185,14 +189,28 @@ impl Writer {
         }
     }
 
+    /// Checks the disk. True: it was full or read-only at the last check, and is not now.
+    fn has_disk_recovered(&self) -> bool {
+        let error = disk::check(&self.setup.path).err();
+        let had_failed = self
+            .disk
+            .note(DiskAccess::Check, &self.setup.path, error.as_ref());
+        had_failed && error.is_none()
+    }
+
     /// Writes the records if they have changed, and with `again` also if there are any. False: that has failed.
     fn save_records(&mut self, again: bool) -> bool {
         let records = Arc::clone(&self.user_table.snapshot().records);
         let is_new = records.has_unsaved() && records.version() > self.records_written;
         if !is_new && (!again || records.line_count() == 0) {
+            self.disk
+                .note(DiskAccess::WriteRecords, &self.setup.path, None);
             return true;
         }
-        if let Err(error) = write_records(&self.setup.path, &records) {
+        let error = write_records(&self.setup.path, &records).err();
+        self.disk
+            .note(DiskAccess::WriteRecords, &self.setup.path, error.as_ref());
+        if let Some(error) = error {
             if let Some(more) = self.limit.allow(clock::mono()) {
                 let (path, more) = (self.setup.path.display(), left_out(more));
                 tracing::error!("state: {path}.records cannot be written: {error}{more}");
@@ -220,17 +238,17 @@ impl Writer {
         let begun = clock::mono();
         let wall = clock::wall();
         let head = self.setup.head.at(wall);
-        match write(
-            &self.setup.path,
-            &head,
-            &self.user_table,
-            &self.health.marks(),
-        ) {
+        let path = &self.setup.path;
+        let written = write(path, &head, &self.user_table, &self.health.marks());
+        let had_failed = self
+            .disk
+            .note(DiskAccess::WriteState, path, written.as_ref().err());
+        match written {
             Ok(users) => {
                 let took = clock::mono().since(begun) / 1_000_000;
                 self.counts.written.fetch_add(1, Ordering::Relaxed);
                 self.counts.last.store(wall.0, Ordering::Relaxed);
-                if std::mem::take(&mut self.failing) {
+                if had_failed {
                     tracing::info!(
                         "state: written again, {users} in {took} ms",
                         users = counted(users, "user")
@@ -240,7 +258,6 @@ impl Writer {
                 }
             }
             Err(error) => {
-                self.failing = true;
                 self.counts.failed.fetch_add(1, Ordering::Relaxed);
                 let path = self.setup.path.display();
                 if last {

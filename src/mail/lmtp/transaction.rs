@@ -15,8 +15,8 @@ use super::{BackendTimeout, Policy, received};
 use crate::forwarded::joined;
 use crate::name::split_detail;
 use crate::routed::{
-    Action, Context, Event, HoldId, Outcome, Peer, Place, Unplaced, UpstreamFailure, UpstreamId,
-    Wanted,
+    Action, Context, Event, FailureSource, HoldId, Outcome, Peer, Place, Unplaced, UpstreamFailure,
+    UpstreamId, Wanted,
 };
 use crate::submission::back::xtext;
 
@@ -32,6 +32,8 @@ const NOT_ABOUT_THE_MAIL: [&[u8]; 8] = [
 ];
 /// The same by enhanced code: a system that is incorrectly configured, and a routing loop (RFC 3463).
 const MISCONFIGURED: [&[u8]; 2] = [b"5.3.5", b"5.4.6"];
+/// Those of [`NOT_ABOUT_THE_MAIL`] with which a backend also answers a malformed address or parameter.
+const SYNTAX_ERRORS: [&[u8]; 2] = [b"500", b"555"];
 /// How long the spool's disk may take for the end of a message, which is a few blocks.
 const SEAL_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -45,6 +47,8 @@ pub(super) struct Ending {
     pub text: Vec<u8>,
     /// What the log says.
     pub words: String,
+    /// What has caused a failure; `None`: the backend, or the user's place.
+    pub source: Option<FailureSource>,
 }
 
 impl Ending {
@@ -60,6 +64,7 @@ impl Ending {
             code,
             text,
             words,
+            source: None,
         }
     }
 
@@ -99,12 +104,16 @@ impl Ending {
             code,
             text,
             words: answer.shown(),
+            source: SYNTAX_ERRORS
+                .contains(&&answer.code[..])
+                .then_some(FailureSource::Request),
         }
     }
 
     fn of_failure(failure: &Failure, has_message: bool, id: &str) -> Ending {
         let text = format!("Proxy failed ({}, session={id})", failure.word());
         let mut ending = Ending::own("451 4.4.0", &text, failure);
+        ending.source = failure.source();
         if has_message {
             ending.outcome = Outcome::InDoubt;
         }
@@ -112,7 +121,10 @@ impl Ending {
     }
 
     fn of_spool(why: impl ToString) -> Ending {
-        Ending::own("452 4.3.1", "Insufficient system storage", why)
+        Ending {
+            source: Some(FailureSource::Spool),
+            ..Ending::own("452 4.3.1", "Insufficient system storage", why)
+        }
     }
 
     fn of_unplaced(why: &Unplaced) -> Ending {
@@ -462,6 +474,9 @@ impl Transaction {
             }
             _ => format!("Failed to send message: {} (id={})", ending.words, entry.id),
         };
+        if let Some(source) = ending.source {
+            shared.context.act(Action::Attribute(hold, source));
+        }
         shared
             .context
             .act(Action::Release(hold, ending.outcome, words));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::backend_dialogue::DialogueError;
-use crate::routed::{HoldId, UpstreamFailure};
+use crate::routed::{FailureSource, HoldId, UpstreamFailure};
 use crate::text::shown;
 
 /// Why a backend gives no more answers.
@@ -30,6 +30,15 @@ pub(super) enum Failure {
 }
 
 impl Failure {
+    /// `None`: the backend or the user's place has caused it.
+    pub fn source(&self) -> Option<FailureSource> {
+        match self {
+            Failure::NoUtf8 | Failure::ClientLost => Some(FailureSource::Request),
+            Failure::Spool(_) => Some(FailureSource::Spool),
+            _ => None,
+        }
+    }
+
     /// For the client, which must not see addresses and settings.
     pub fn word(&self) -> &'static str {
         match self {

@@ -233,6 +233,16 @@ pub enum Outcome {
     Cancelled,
 }
 
+/// What has made a request fail, where that is neither its backend nor its user's place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureSource {
+    /// The client has gone, or the request has something that the backend does not accept. Anybody who sends mail can
+    /// cause that.
+    Request,
+    /// The spool could not hold the message.
+    Spool,
+}
+
 /// What the shell is to do. An action for a peer that is closed does nothing.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
@@ -253,6 +263,8 @@ pub enum Action {
     /// Enter the user into the user table, as a login does. Without an entry a change of the backends revokes the
     /// hold, and does not wait. An entry cannot be taken back: other directors may rely on it at once.
     Keep(HoldId),
+    /// Note why the request of a hold has failed, for `homing why` and the status. [`Action::Release`] follows.
+    Attribute(HoldId, FailureSource),
     /// End the session, count the outcome, and log these words with the user and the backend.
     Release(HoldId, Outcome, String),
     /// Connect to the target of a hold.

@@ -42,8 +42,11 @@ impl Session {
         let since = self.login.as_ref().filter(|_| waits).map(|it| it.since);
         let after = since.map_or(Duration::ZERO, |since| now.saturating_sub(since));
         if after >= LONG_WAIT {
-            let backend = self.backend();
-            self.events.push(Event::GivenUp { backend, after });
+            self.events.push(Event::GivenUp {
+                backend: self.backend(),
+                after,
+                is_provokable: self.is_wait_provokable(),
+            });
         }
         self.note_decided();
         self.is_abandoned = true;

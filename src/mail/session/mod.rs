@@ -38,6 +38,7 @@ mod certificate;
 mod checking;
 mod home;
 mod penalties;
+mod provokable;
 mod proxied;
 
 /// What all sessions of a listener have in common.
@@ -527,6 +528,7 @@ impl Session {
             backend,
             trouble: kind,
             why,
+            is_provokable: self.is_failure_provokable(kind),
         });
         self.refuse(&refusal, now);
     }

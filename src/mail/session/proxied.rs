@@ -41,6 +41,8 @@ impl Session {
             backend: None,
             trouble: BackendFailureKind::Other,
             why: "TTL reached zero - proxies appear to be looping?".to_owned(),
+            // Any client may lower its TTL.
+            is_provokable: true,
         });
         // Not at once: one login after the other may wait in what was read.
         self.stage = Stage::Refusing(now, Refusal::Broken);

@@ -79,6 +79,7 @@ impl Stage {
         let read = parking_lot::Mutex::new(read);
         let daemon = DaemonHandles {
             mail: Arc::default(),
+            state_disk: Arc::default(),
             user_map: homing_director::user_map::UserMapLoader::new(
                 Arc::clone(&user_table),
                 Arc::default(),

@@ -203,7 +203,7 @@ impl Conn {
     pub(super) fn end_before_tls(&mut self, context: &mut SessionContext<'_>) {
         if let Stage::Login(login) = &mut self.stage {
             login.session.client_lost(since(context.now));
-            crate::report::report(&mut login.session, &self.service, context);
+            login.report(&self.service, context);
         }
         self.stage = Stage::Over;
     }

@@ -15,6 +15,7 @@ mod hold;
 mod home;
 mod moving;
 mod relay;
+mod report;
 mod splice;
 mod successor;
 mod timer;
@@ -55,10 +56,10 @@ use super::login_turns::Turn;
 use super::origin::{Peer, origin};
 use super::penalties::PasswordTurn;
 use super::registry::SessionGuard;
-use super::report::report;
 use super::timers::Timer;
 use super::token::Token;
 use super::upstream::Upstream;
+use super::waiting_logins::WaitingLoginGuard;
 use crate::backend_link::BackendLink;
 use homing_core::Mono;
 use homing_net::driver::Driver;
@@ -108,6 +109,8 @@ struct Login {
     queue: BackendQueue,
     /// Its turn has not come, or the user is being moved: where it is placed is asked again.
     is_waiting: bool,
+    /// Counts it for the status while it has waited for its user's place for long.
+    stalled: Option<WaitingLoginGuard>,
     /// A question to who checks passwords.
     ticket: Option<Ticket>,
     /// The newest version of TLS that the client knows.
@@ -198,6 +201,7 @@ impl Conn {
             turn: Turn::default(),
             queue: BackendQueue::default(),
             is_waiting: false,
+            stalled: None,
             ticket: None,
             offered: None,
         };
@@ -375,14 +379,15 @@ impl Conn {
         }
         if let Stage::Login(login) = &mut self.stage {
             login.return_turns(since(context.now));
+            login.report_wait(&self.service, context);
         }
     }
 
     fn carry_out(&mut self, context: &mut SessionContext<'_>) {
         while let Stage::Login(login) = &mut self.stage {
-            let session = &mut login.session;
             // Counted before the answer is sent: a client that has the answer finds it in the counters.
-            report(session, &self.service, context);
+            login.report(&self.service, context);
+            let session = &mut login.session;
             let handshake = login.handshakes[Side::Client as usize].as_ref();
             if !handshake.is_some_and(Handshake::awaits_hello) {
                 say(&mut self.client, session.client_out(), context.io);

@@ -18,7 +18,6 @@ use super::{Conn, SessionContext, Side, Stage, checked, say};
 use crate::config::Service;
 use crate::placement::PlaceCheck;
 use crate::registry::{Extras, SessionGuard, SessionInfo};
-use crate::report::report;
 
 /// A login that has succeeded.
 pub(super) struct Relay {
@@ -154,8 +153,8 @@ impl Conn {
         if self.backend.is_none() {
             return self.finish(context);
         }
+        login.report(&self.service, context);
         let session = &mut login.session;
-        report(session, &self.service, context);
         say(&mut self.client, session.client_out(), context.io);
         let entered = login.entered.take();
         let entered = entered.or_else(|| enter(session, &self.service, self.key, context));

@@ -37,6 +37,7 @@ use crate::maintenance::Maintenance;
 use crate::penalties::{NewsOutbox, SharedPenalties};
 use crate::routed::RoutedCounts;
 use crate::unreachable::Unreachable;
+use crate::waiting_logins::WaitingLoginCounts;
 pub use index::SessionIndex;
 pub use inquiries::QuietInquiries;
 use quiet::QuietMarks;
@@ -52,6 +53,8 @@ pub struct Registry {
     pub sessions: SessionIndex,
     /// The results of logins.
     pub counts: Counts,
+    /// Logins that are stalled now.
+    pub waiting_logins: Arc<WaitingLoginCounts>,
     /// Networks that operators have banned.
     pub banned: Banned,
     /// What the other proxies are to learn of wrong passwords.

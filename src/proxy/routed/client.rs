@@ -281,6 +281,7 @@ impl Client {
             Action::RunOwn(command) => self.run_own(command, env),
             Action::Hold(id, wanted) => self.hold(id, wanted, env),
             Action::Keep(id) => self.keep(id, env),
+            Action::Attribute(id, source) => self.attribute(id, source),
             Action::Release(id, outcome, words) => self.release(id, outcome, &words, env),
             Action::Store(bytes) => self.store(bytes, env),
             Action::Seal => self.seal(env),

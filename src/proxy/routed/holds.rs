@@ -9,9 +9,9 @@ use homing_mail::check::Route;
 use homing_mail::dialogue::backend::StartTls;
 use homing_mail::dovecot::passdb::Found;
 use homing_mail::log::Level;
-use homing_mail::name::split_detail;
+use homing_mail::name::{Rules, split_detail};
 use homing_mail::routed::{
-    Event, HoldId, Outcome, Place, RoutedProtocol, Target, Unplaced, Wanted,
+    Event, FailureSource, HoldId, Outcome, Place, RoutedProtocol, Target, Unplaced, Wanted,
 };
 use homing_mail::session::{Claim, Destination};
 use homing_net::clock::nanos;
@@ -23,7 +23,7 @@ use super::passdb::Answer;
 use super::{Env, KEY_MARK};
 use crate::connection::{FENCED, routed};
 use crate::home_gate::{self, Closed, HomeGate};
-use crate::placement::{Claimed, PlaceCheck, UserBackend};
+use crate::placement::{Claimed, PlaceCheck, Placement, UserBackend};
 use crate::registry::{Extras, SessionGuard, SessionInfo};
 
 /// How often the place of a request that lasts is checked. A move reaches it sooner, as a kick.
@@ -42,6 +42,8 @@ pub(super) struct Hold {
     gate: HomeGate,
     /// Why the user has not reached its home.
     fault: Option<HomeFault>,
+    /// What the dialogue has named as the cause of a failure.
+    source: Option<FailureSource>,
     state: State,
 }
 
@@ -80,6 +82,31 @@ impl Hold {
         match &self.state {
             State::Held(held) => Some(held),
             _ => None,
+        }
+    }
+
+    /// The user's name, which the passdb may have changed, and the mailbox by which the user is placed.
+    fn user_and_mailbox(&self, names: &Rules) -> (&[u8], Vec<u8>) {
+        match self.found.user.is_empty() {
+            true => (&self.wanted.user, names.mailbox(&self.wanted.user)),
+            false => (&self.found.user, names.without_master(&self.found.user)),
+        }
+    }
+
+    fn tag(&self) -> &[u8] {
+        self.gate.tag().unwrap_or(&self.found.tag)
+    }
+
+    /// Why its request has failed.
+    fn failure_reason(&self, names: &Rules, placement: &mut Placement) -> Reason {
+        match (self.fault, self.source, &self.state) {
+            (Some(fault), ..) => Reason::Home(fault),
+            (_, Some(FailureSource::Request), _) => Reason::ClientRequest,
+            (_, Some(FailureSource::Spool), _) => Reason::Spool,
+            (_, None, State::Held(_)) => Reason::Backend(Trouble::Connection),
+            (_, None, _) => placement
+                .obstacle(self.tag(), &self.user_and_mailbox(names).1)
+                .unwrap_or(Reason::Backend(Trouble::Placement)),
         }
     }
 
@@ -146,6 +173,7 @@ impl Client {
                 found,
                 gate: HomeGate::default(),
                 fault: None,
+                source: None,
                 state,
             },
         );
@@ -251,11 +279,8 @@ impl Client {
         if env.placement.permit().lapse() == Some(Lapse::Fence) {
             return Err(Unplaced::Failed(FENCED.to_owned()));
         }
-        let (found, names, origin) = (&hold.found, &self.service.names, &self.context.origin);
-        let (user, mailbox) = match found.user.is_empty() {
-            true => (&hold.wanted.user, names.mailbox(&hold.wanted.user)),
-            false => (&found.user, names.without_master(&found.user)),
-        };
+        let (found, origin) = (&hold.found, &self.context.origin);
+        let (user, mailbox) = hold.user_and_mailbox(&self.service.names);
         let hash = env.placement.key(&mailbox).hash;
         let tag = self.pass_gate((&mailbox, found), gate, env)?;
         let (key, backend) = match found.route.host {
@@ -271,7 +296,7 @@ impl Client {
             hash,
             tag: key.map(|_| tag.clone()),
             is_relayed: false,
-            user: user.as_slice().into(),
+            user: user.into(),
             // New rules for names end no task: it ends by itself, and a delivery that is cut off comes twice.
             follows_rules: false,
             client: origin.client.ip().to_canonical(),
@@ -490,6 +515,12 @@ impl Client {
         }
     }
 
+    pub fn attribute(&mut self, id: HoldId, source: FailureSource) {
+        if let Some(hold) = self.holds.get_mut(&id) {
+            hold.source = Some(source);
+        }
+    }
+
     /// Empty `words` are not logged.
     pub fn release(&mut self, id: HoldId, outcome: Outcome, words: &str, env: &mut Env<'_>) {
         let Some(hold) = self.holds.remove(&id) else {
@@ -518,12 +549,10 @@ impl Client {
         }
         // For `homing why`. A quota check that fails harms nobody.
         if level != Level::Info && protocol != RoutedProtocol::QuotaStatus {
-            let tag = hold.gate.tag().unwrap_or(&hold.found.tag);
-            let trouble = backend.map_or(Trouble::Placement, |_| Trouble::Connection);
             let failure = Failure {
                 user: String::from_utf8_lossy(&hold.wanted.user).into_owned(),
-                tag: String::from_utf8_lossy(tag).into_owned(),
-                reason: hold.fault.map_or(Reason::Backend(trouble), Reason::Home),
+                tag: String::from_utf8_lossy(hold.tag()).into_owned(),
+                reason: hold.failure_reason(&self.service.names, env.placement),
                 why: words.to_owned(),
                 protocol: protocol.name().to_owned(),
                 client: Some(who.client.to_canonical()),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::Mono;
+use homing_core::failures::Reason;
 use homing_core::log_limit::left_out;
 use homing_core::say;
 use homing_mail::login_slots::{LoginSlots, Urgency};
@@ -112,6 +113,7 @@ impl Worker {
                     .mailbox(other)
                     .send(ThreadCommand::MakeRoom(arrived)),
                 None => {
+                    self.report_limit(limit, now);
                     let why = limit_reached(limit);
                     return self.turn_away(&fd, &service, (TurnedAway::Limit, &why), now);
                 }
@@ -120,6 +122,15 @@ impl Worker {
         let own = (self.thread.link.thread, self.load());
         if let Some(fd) = self.balance.keep(own, fd, &service, arrived) {
             self.serve(fd, service, arrived);
+        }
+    }
+
+    /// Counts a client that is refused at the limit for the status, if sessions fill nine tenths of the limit. Otherwise
+    /// a flood of connections without a login is the cause, which anybody can send.
+    fn report_limit(&self, limit: SessionLimit, now: Mono) {
+        if self.thread.link.registry.sessions.len() >= limit.most - limit.most / 10 {
+            let failures = &self.thread.placement.user_table().failures;
+            failures.lock().count(Reason::ConnectionLimit, now);
         }
     }
 

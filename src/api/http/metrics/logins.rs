@@ -40,6 +40,10 @@ pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
     out.gauge("homing_user_maps_differ", help, logins.user_maps_differ);
     let help = "1: a user_map or a standby is configured, but some director has no state_path or is too old.";
     out.gauge("homing_homes_unsupported", help, logins.homes_unsupported);
+    let help = "1: the files of state_path cannot be written, as on a full or read-only disk.";
+    out.gauge("homing_state_unwritable", help, logins.state_unwritable);
+    let help = "Logins that have waited for their user's place for more than 5 s, and still wait.";
+    out.gauge("homing_mail_logins_stalled", help, logins.stalled_logins);
     let fencing = logins.fencing.as_ref();
     let help = "With director_fencing: how long the lease still lasts; 0: this director is fenced.";
     let lease = fencing.map(|it| it.lease_seconds);

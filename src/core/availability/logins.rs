@@ -1,0 +1,119 @@
+//! What really happens to logins and deliveries. This shows a fault that no other rule foresees.
+
+use std::time::Duration;
+
+use super::{CanLogIn, Objection, RING};
+use crate::DelayReason;
+use crate::failures::{Reason, Recent};
+use crate::words::counted;
+
+/// A login or a move that waits longer is stalled. An ordinary move takes a second or two.
+pub const LONG_WAIT: Duration = Duration::from_secs(5);
+/// A reason for which nobody has failed to log in for so long is over, in seconds.
+const OVER: u64 = 60;
+
+/// The command that lists failed logins.
+const FAILURES: &str = "homing why";
+
+/// Logins that have waited for their user's backend to be decided for more than [`LONG_WAIT`], and still wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WaitingLogins {
+    /// The reason that they fail with if the wait does not end.
+    pub reason: Reason,
+    /// How many they are.
+    pub count: u64,
+}
+
+impl WaitingLogins {
+    pub(super) fn objection(&self) -> Objection {
+        let (cause, look) = match self.reason {
+            Reason::TimedOut(DelayReason::Killing) => ("the user is being moved", FAILURES),
+            Reason::TimedOut(DelayReason::Home) => ("the user's home is not confirmed", FAILURES),
+            Reason::TimedOut(DelayReason::NotSynced | DelayReason::NotHandshaked) => {
+                ("the ring is not synced", RING)
+            }
+            _ => ("the user's backend is not decided", RING),
+        };
+        let logins = counted(self.count, "login");
+        let seconds = LONG_WAIT.as_secs();
+        Objection {
+            everybody: CanLogIn::Partly,
+            text: format!("{logins} waiting for more than {seconds} s: {cause}"),
+            look,
+        }
+    }
+}
+
+/// A held move stops the logins of its user, whether or not one has been tried at this director.
+pub(super) fn of_overdue_moves(count: usize) -> Option<Objection> {
+    let moves = counted(count, "move");
+    let seconds = LONG_WAIT.as_secs();
+    (count > 0).then(|| Objection {
+        everybody: CanLogIn::Partly,
+        text: format!("{moves} held for more than {seconds} s: moved users cannot log in until all directors confirm"),
+        look: RING,
+    })
+}
+
+/// `None`: the failures are over, or a client can cause them. Somebody always mistypes a password.
+pub(super) fn of_failures(recent: &Recent) -> Option<Objection> {
+    let Recent { reason, count, ago } = *recent;
+    if !reason.is_ours() || ago >= OVER {
+        return None;
+    }
+    let what = match count {
+        1 => "login or delivery",
+        _ => "logins or deliveries",
+    };
+    Some(Objection {
+        everybody: CanLogIn::Partly,
+        text: format!("{count} {what} failed, the last {ago} s ago: {reason}"),
+        look: FAILURES,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::says;
+    use super::*;
+
+    #[test]
+    fn failures_count_for_a_minute_and_those_of_clients_never() {
+        let failed = |reason, ago| {
+            vec![Recent {
+                reason,
+                count: 14,
+                ago,
+            }]
+        };
+        let no_backend = Reason::TimedOut(DelayReason::NoBackend);
+        says(
+            |facts| facts.failures = failed(no_backend, 2),
+            "Partly: 14 logins or deliveries failed, the last 2 s ago: no backend took the user",
+        );
+        says(|facts| facts.failures = failed(no_backend, 60), "Yes");
+        for reason in [
+            Reason::Credentials,
+            Reason::ClientLeft,
+            Reason::ClientRequest,
+        ] {
+            says(|facts| facts.failures = failed(reason, 0), "Yes");
+        }
+    }
+
+    #[test]
+    fn stalled_moves_and_logins_count_in_a_ring_that_looks_healthy() {
+        says(
+            |facts| facts.ring.overdue_moves = 2,
+            "Partly: 2 moves held for more than 5 s: moved users cannot log in until all directors confirm",
+        );
+        let waiting = WaitingLogins {
+            reason: Reason::TimedOut(DelayReason::NotSynced),
+            count: 1,
+        };
+        says(
+            |facts| facts.waiting = vec![waiting],
+            "Partly: 1 login waiting for more than 5 s: the ring is not synced",
+        );
+    }
+}

@@ -1,0 +1,149 @@
+//! What operators learn of logins: lines of the log, counts, the list of those that have failed, and which are stalled.
+
+use homing_core::availability::LONG_WAIT;
+use homing_core::failures::{Failure, Reason, Trouble};
+use homing_core::{DelayReason, Via};
+use homing_mail::log::{BackendFailureKind, Event, Level, TLS_REQUIRED};
+
+use super::{Login, SessionContext, checked, since};
+use crate::config::Service;
+use crate::placement::Placement;
+
+impl Login {
+    /// Tells what has happened to the session since the last time.
+    pub(super) fn report(&mut self, service: &Service, context: &mut SessionContext<'_>) {
+        let protocol = service.policy.protocol;
+        let name = protocol.process_name();
+        for event in self.session.take_events() {
+            let link = context.link;
+            link.counts().login(link.thread, protocol, &event);
+            if let Some(pool) = &service.pool {
+                pool.note(&event, context.now);
+            }
+            // Monitoring, port scans and load balancers connect and say nothing.
+            if matches!(
+                event,
+                Event::Aborted {
+                    failures: 0,
+                    exposures: 0,
+                    ..
+                }
+            ) {
+                continue;
+            }
+            let line = event.line(self.session.credentials(), self.session.origin());
+            match event.level() {
+                Level::Error => tracing::error!("{name}: {line}"),
+                Level::Warning => tracing::warn!("{name}: {line}"),
+                Level::Info => tracing::info!("{name}: {line}"),
+            }
+            if let Some(failure) = self.failure(&event, service, context.placement) {
+                context.placement.failed(failure, context.now);
+            }
+        }
+    }
+
+    /// Counts the login for the status while it has waited for its user's place for more than [`LONG_WAIT`]. A wait
+    /// for the backend's answer is not counted: a wrong password causes that too.
+    pub(super) fn report_wait(&mut self, service: &Service, context: &mut SessionContext<'_>) {
+        let is_long = |asked| since(context.now).saturating_sub(asked) > LONG_WAIT;
+        if !self.waits_for_placement() || !self.session.asked().is_some_and(is_long) {
+            self.stalled = None;
+            return;
+        }
+        let obstacle = self.obstacle(service, context.placement);
+        let reason = obstacle.unwrap_or(Reason::Backend(Trouble::Placement));
+        if self.stalled.as_ref().map(|guard| guard.reason()) != Some(reason) {
+            let counts = &context.link.registry.waiting_logins;
+            self.stalled = reason.is_ours().then(|| counts.enter(reason));
+        }
+    }
+
+    /// What keeps the login from its backend now; `None`: nothing that is known here.
+    fn obstacle(&self, service: &Service, placement: &mut Placement) -> Option<Reason> {
+        let (attempt, gate) = &self.home;
+        if gate.is_pending() && *attempt == self.session.attempts() {
+            return Some(Reason::TimedOut(DelayReason::Home));
+        }
+        let is_fixed = checked::is_fixed(&self.session, service);
+        placement
+            .obstacle(self.session.tag(), self.session.mailbox())
+            .filter(|reason| !is_fixed || *reason == Reason::Fenced)
+            .or(self.turn.is_waiting().then_some(Reason::ClientRequest))
+    }
+
+    /// `None`: the login has not failed, or another try follows.
+    fn failure(
+        &self,
+        event: &Event,
+        service: &Service,
+        placement: &mut Placement,
+    ) -> Option<Failure> {
+        let session = &self.session;
+        let (backend, reason, why) = match event {
+            Event::Failed {
+                backend,
+                trouble,
+                why,
+                is_provokable,
+            } => {
+                let known = match trouble {
+                    _ if *is_provokable => Some(Reason::ClientRequest),
+                    BackendFailureKind::Placement => self.obstacle(service, placement),
+                    // Only the auth service comes before the choice of a backend.
+                    BackendFailureKind::Other if backend.is_none() => Some(Reason::Auth),
+                    _ => None,
+                };
+                let reason = known.unwrap_or(Reason::Backend(trouble_of(*trouble)));
+                (backend, reason, why.clone())
+            }
+            Event::GivenUp {
+                backend,
+                after,
+                is_provokable,
+            } => {
+                let trouble = backend.map_or(Trouble::Placement, |_| Trouble::Connection);
+                let reason = match is_provokable {
+                    true => Reason::ClientLeft,
+                    false => self
+                        .obstacle(service, placement)
+                        .unwrap_or(Reason::Backend(trouble)),
+                };
+                let why = format!("the client waited for {} s and left", after.as_secs());
+                (backend, reason, why)
+            }
+            Event::Refused { backend, words, .. } => (backend, Reason::Credentials, words.clone()),
+            Event::NotHome { failure, .. } => {
+                (&None, Reason::Home(failure.fault), failure.why.clone())
+            }
+            Event::TlsRequired { .. } => (&None, Reason::ClientNoTls, TLS_REQUIRED.to_owned()),
+            _ => return None,
+        };
+        let user = match event {
+            Event::TlsRequired { user } => user.as_slice(),
+            _ => session.credentials()?.mailbox(),
+        };
+        let origin = session.origin();
+        Some(Failure {
+            user: String::from_utf8_lossy(user).into_owned(),
+            tag: String::from_utf8_lossy(session.tag()).into_owned(),
+            reason,
+            why,
+            protocol: service.policy.protocol.name().to_owned(),
+            client: Some(origin.client.ip().to_canonical()),
+            server: Some(origin.local.ip().to_canonical()),
+            backend: backend.map(|address| address.ip()),
+            via: Via::Proxy,
+        })
+    }
+}
+
+fn trouble_of(seen: BackendFailureKind) -> Trouble {
+    match seen {
+        BackendFailureKind::Certificate => Trouble::Certificate,
+        BackendFailureKind::NoTls => Trouble::NoTls,
+        BackendFailureKind::Connection => Trouble::Connection,
+        BackendFailureKind::Placement => Trouble::Placement,
+        BackendFailureKind::Other => Trouble::Other,
+    }
+}
