@@ -31,7 +31,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-imaptest test-thunderbird test-nfs test-epoll test-properties unit lint lint-scripts deny advisories sim sim-size chaos fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-imaptest test-thunderbird test-nfs test-epoll test-properties unit lint lint-scripts deny advisories sim sim-size chaos old-program fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -47,7 +47,7 @@ test-real-time:
 	$(CARGO) test --workspace --doc
 
 # What CI has no time for: the controls with Dovecot's own director, fuzzing, and what the README promises.
-test-all: lint deny
+test-all: lint deny old-program
 	$(MAKE) test TESTS=all
 	$(MAKE) test-epoll test-deliveries test-migration test-upgrades package-test image-test fuzz
 	$(PACKAGE_CARGO) run --release -- demo --logins 200000
@@ -165,10 +165,15 @@ sim-size:
 
 # Directors, and proxies with and without fencing, under everything that goes wrong in a machine room, for a while:
 # make chaos CHAOS=3600 SEED=7. The tests of the kernel's timeouts beside them take ten minutes. Needs root.
-chaos:
+chaos: old-program
 	sh tests/setup.sh
 	HOMING_CHAOS_SECONDS=$(CHAOS) HOMING_CHAOS_SEED=$(SEED) $(CARGO) test --workspace --test chaos -- \
-	    --nocapture --test-threads 5 nobody_is random_faults:: seven_minutes::
+	    --nocapture --test-threads 5 nobody_is random_faults:: seven_minutes:: sick_proxy:: control::
+
+# The last release without fencing, for the rollback of `make chaos`. It is built from git, once.
+# With another program: make chaos HOMING_CHAOS_OLD_PROGRAM=/absolute/path
+old-program:
+	$(if $(HOMING_CHAOS_OLD_PROGRAM),,CARGO="$(CARGO)" sh tests/build_release.sh 03245d18)
 
 fuzz:
 	sh tests/fuzz/run.sh $(SECONDS)

@@ -21,17 +21,8 @@ say() {
     echo "tests/released.sh: $*" >&2
 }
 
-say "release $name is commit $commit"
-rm -rf "$place/source"
-mkdir -p "$place/source"
-git archive "$commit" > "$place/source.tar"
-tar -x -C "$place/source" -f "$place/source.tar"
-rm "$place/source.tar"
-
+sh tests/build_release.sh "$name"
 programs=${RELEASED:-$place/target/debug}
-if [ -z "${RELEASED:-}" ]; then
-    (cd "$place/source" && CARGO_TARGET_DIR=$place/target $cargo build --workspace --locked)
-fi
 said=$("$programs/homing" --version)
 [ "$said" = "homing $version" ] || {
     say "the program in $programs says it is $said"

@@ -43,6 +43,7 @@
 //! | [`backend_kicks`] | ends the processes that users have left at a backend, through its doveadm port |
 //! | `backend_link` | how backends are reached, and which certificates they must have |
 //! | `token`, `timers` | what each socket belongs to; when a connection has something to do |
+//! | `test_builds` | a guard that only test builds can switch off |
 //! | `worker` | one thread's loop |
 //!
 //! Each serving core has one thread with a driver ([`homing_net::driver`]). All accept from the same listeners. A
@@ -90,6 +91,7 @@ mod routed;
 mod secured;
 pub mod session_limit;
 mod shutdown;
+mod test_builds;
 mod tickets;
 mod timers;
 pub mod tls;

@@ -7,6 +7,7 @@ use super::delivery::LASTING;
 use super::ending::MOVED_IN_STALL;
 use super::{Conn, SessionContext, Stage, since};
 use crate::placement::PlaceCheck;
+use crate::test_builds::keeps_moved_sessions;
 use crate::timers::Timer;
 
 /// How often a login, or a session with something under way, is looked after.
@@ -140,7 +141,7 @@ impl Conn {
         let Stage::Relay(relay) = &mut self.stage else {
             return false;
         };
-        if relay.place != PlaceState::Settled {
+        if relay.place != PlaceState::Settled || keeps_moved_sessions() {
             return false;
         }
         relay.place = match relay.find_place(context) {

@@ -36,6 +36,7 @@ use crate::login_turns::LoginTurns;
 use crate::maintenance::Maintenance;
 use crate::penalties::{NewsOutbox, SharedPenalties};
 use crate::routed::RoutedCounts;
+use crate::test_builds::keeps_moved_sessions;
 use crate::unreachable::Unreachable;
 use crate::waiting_logins::WaitingLoginCounts;
 pub use index::SessionIndex;
@@ -198,6 +199,7 @@ impl Registry {
     /// Ends the sessions that the ring means, and returns them. The kick is complete when they are gone.
     pub fn kick(&self, kick: &Kick) -> Vec<Weak<LiveSession>> {
         let meant = match kick {
+            Kick::Moved(_) | Kick::Hash(..) if keeps_moved_sessions() => Vec::new(),
             Kick::Moved(key) => self.placed(key.hash, |_| Some(key.tag)),
             Kick::Hash(hash, home) => self.placed_beside(*hash, *home),
             // A cut delivery may come twice, and a cut command goes on unseen at its backend.

@@ -170,9 +170,14 @@ impl Judge {
         std::mem::take(&mut record.late).len()
     }
 
+    /// A line for each late command.
+    pub fn late(&self) -> Vec<String> {
+        self.0.lock().late.clone()
+    }
+
     #[track_caller]
     pub fn assert_nothing_late(&self) {
-        let late = self.0.lock().late.clone();
+        let late = self.late();
         let shown = late[..late.len().min(SHOWN)].join("\n");
         assert!(late.is_empty(), "{} late commands:\n{shown}", late.len());
     }

@@ -8,11 +8,14 @@
 //! | `client`, `crowd` | one session that a test drives; many that work and reconnect by themselves |
 //! | `random_faults` | tests: seeded faults, with commands during each |
 //! | `pauses`, `partitions`, `moves`, `starts`, `dead_connections`, `fencing`, `status` | tests: one fault each |
+//! | `control` | test: the judge finds a user on two backends if a guard is switched off |
+//! | `sick_proxy` | tests: a crash loop and a rollback of one proxy, for `make chaos` |
 //! | `deliveries` | test: real Postfixes and Dovecots under moves, drains, upgrades and kills |
 //! | `seven_minutes` | tests: the kernel's limits in real time, for `make chaos` |
 
 mod backends;
 mod client;
+mod control;
 mod crowd;
 mod dead_connections;
 mod deliveries;
@@ -24,5 +27,6 @@ mod pauses;
 mod random_faults;
 mod rig;
 mod seven_minutes;
+mod sick_proxy;
 mod starts;
 mod status;

@@ -27,6 +27,8 @@ pub const BACKENDS: [usize; 3] = [3, 4, 5];
 pub const CLIENTS: usize = 6;
 /// Names another program than the one that cargo has built, such as a release.
 const PROGRAM: &str = "HOMING_CHAOS_PROGRAM";
+/// Switches off a guard of S1 in a test build.
+const WITHOUT_GUARD: &str = "HOMING_TEST_KEEP_MOVED_SESSIONS=1";
 /// For a command of `homing`. Each of its own waits is over after a minute.
 const COMMAND_LIMIT: &str = "180s";
 /// The system calls in which a mail thread waits for events.
@@ -46,6 +48,8 @@ pub struct Spec {
     /// The last director has no listeners for clients.
     pub has_witness: bool,
     pub health: Health,
+    /// For the control of the judge: the proxies do not end the sessions of moved users.
+    pub lacks_guard: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,6 +66,7 @@ impl Spec {
         is_fenced: false,
         has_witness: false,
         health: Health::On,
+        lacks_guard: false,
     };
     pub const FENCED: Spec = Spec {
         is_fenced: true,
@@ -142,6 +147,9 @@ impl Rig {
             backend
         });
         network.enter(CLIENTS);
+        // Another program may have no switch for its guard.
+        let program = env::var(PROGRAM).ok().filter(|_| !spec.lacks_guard);
+        let program = program.unwrap_or_else(|| HOMING.to_owned());
         let rig = Rig {
             processes: (0..spec.proxies).map(|_| Mutex::default()).collect(),
             spec,
@@ -149,7 +157,7 @@ impl Rig {
             heartbeat: Heartbeat::start(),
             backends,
             network,
-            program: env::var(PROGRAM).unwrap_or_else(|_| HOMING.to_owned()),
+            program,
             site,
         };
         let proxies = &PROXIES[..spec.proxies];
@@ -173,8 +181,8 @@ impl Rig {
         fs::read_to_string(self.log_path(proxy)).unwrap_or_default()
     }
 
-    fn settings(&self, proxy: usize) -> String {
-        let (spec, clients) = (self.spec, address(CLIENTS));
+    fn settings(&self, proxy: usize, spec: Spec) -> String {
+        let clients = address(CLIENTS);
         let mut keys = format!(
             "director_mail_servers = \"{}\"\nbase_dir = {:?}\ncores = 2\nshutdown_timeout = \"8 s\"\n\
              login_plain_networks = \"{clients}\"\nmail_unlimited_networks = \"{clients}\"\n",
@@ -209,25 +217,64 @@ impl Rig {
         keys + &tables
     }
 
+    fn admin_listener(&self, proxy: usize) -> String {
+        let admin = self.path(proxy, "admin");
+        format!("[[listener]]\ntype = \"admin\"\npath = {admin:?}\n")
+    }
+
     /// Starts a proxy, and waits until it is ready.
     pub fn run(&self, proxy: usize) {
-        let admin = self.path(proxy, "admin");
-        let admin = format!("[[listener]]\ntype = \"admin\"\npath = {admin:?}\n");
-        self.run_with(proxy, &admin);
+        self.run_with(proxy, &self.admin_listener(proxy));
     }
 
     /// The same with other listeners in place of the admin socket. Returns the process that the proxy had before.
     pub fn run_with(&self, proxy: usize, listeners: &str) -> Option<Proc> {
-        let config = self.path(proxy, "homing.toml").display().to_string();
-        fs::write(&config, self.settings(proxy) + listeners).expect("settings");
-        let (namespace, known) = (self.network.namespace(proxy), self.log(proxy).len());
-        let words = [&namespace, &self.program, "run", "--config", &config];
-        let mut new = Proc::start("nsenter", &words, &self.log_path(proxy));
+        let settings = self.settings(proxy, self.spec) + listeners;
+        self.run_program(proxy, &self.program, &settings)
+    }
+
+    /// Starts a release that does not know `director_fencing` as a proxy, and waits until it is ready.
+    pub fn run_release(&self, proxy: usize, program: &str) {
+        let spec = Spec {
+            is_fenced: false,
+            ..self.spec
+        };
+        let settings = self.settings(proxy, spec) + &self.admin_listener(proxy);
+        self.run_program(proxy, program, &settings);
+    }
+
+    /// Starts a proxy, and returns at once.
+    pub fn begin(&self, proxy: usize) {
+        let settings = self.settings(proxy, self.spec) + &self.admin_listener(proxy);
+        *self.processes[proxy].lock() = Some(self.spawn(proxy, &self.program, &settings));
+    }
+
+    fn run_program(&self, proxy: usize, program: &str, settings: &str) -> Option<Proc> {
+        let known = self.log(proxy).len();
+        let mut new = self.spawn(proxy, program, settings);
         wait_until(&format!("proxy {proxy} is ready"), PATIENCE, || {
             assert!(new.is_running(), "proxy {proxy} has not started");
             self.log(proxy)[known..].contains("ready: ")
         });
         self.processes[proxy].lock().replace(new)
+    }
+
+    fn spawn(&self, proxy: usize, program: &str, settings: &str) -> Proc {
+        let config = self.path(proxy, "homing.toml").display().to_string();
+        fs::write(&config, settings).expect("settings");
+        let namespace = self.network.namespace(proxy);
+        let mut words = vec![namespace.as_str()];
+        if self.spec.lacks_guard {
+            words.extend(["env", WITHOUT_GUARD]);
+        }
+        words.extend([program, "run", "--config", &config]);
+        Proc::start("nsenter", &words, &self.log_path(proxy))
+    }
+
+    /// Stops a proxy as its service manager does, and waits for its end.
+    pub fn stop(&self, proxy: usize) {
+        let mut process = self.processes[proxy].lock().take().expect("a process");
+        process.stop(process.pid());
     }
 
     pub fn pid(&self, proxy: usize) -> u32 {
@@ -357,6 +404,12 @@ impl Rig {
     /// Whether everybody can log in, as `homing status` says it at a terminal.
     pub fn summary(&self, proxy: usize) -> String {
         admin::rows(&self.path(proxy, "admin"), "HOMING-LOGINS")[0][1].clone()
+    }
+
+    /// The answer and all reasons for it, one in each line.
+    pub fn reasons(&self, proxy: usize) -> String {
+        let rows = admin::rows(&self.path(proxy, "admin"), "HOMING-LOGINS");
+        Vec::from_iter(rows.iter().map(|row| row[1].as_str())).join("\n")
     }
 
     /// Waits until the ring has closed without a director that is gone. A change of a backend returns only then.

@@ -1,8 +1,11 @@
-//! `homing status` says which proxy has lost its way to a backend.
+//! `homing status` says which proxy has lost its way to a backend, which one is about to be fenced, and who waits.
+
+use std::thread::{self, sleep};
+use std::time::Duration;
 
 use super::client::Client;
-use super::rig::{BACKENDS, Health, Rig, Spec, imap};
-use crate::e2e::{PATIENCE, wait_until};
+use super::rig::{BACKENDS, Health, PROXIES, Rig, Spec, imap, next_backend};
+use crate::e2e::{PATIENCE, now, wait_until};
 use crate::network::address;
 
 /// Cuts one proxy of three off a backend. Its `homing status` must say `warning` until the cut heals.
@@ -51,4 +54,59 @@ fn without_their_checks_a_proxy_speaks_only_for_itself() {
         "this proxy cannot connect to backend 10.77.0.4, and refuses logins there; \
          no other director reports a health check of it",
     );
+}
+
+#[test]
+fn only_the_proxy_that_is_cut_off_says_that_it_will_be_fenced() {
+    const NO_MAJORITY: &str = "reaches no majority: it is fenced in";
+    /// A ring closes round a silent director in 8 s. The status rightly warns if that takes this long.
+    const RING_CLOSES: Duration = Duration::from_secs(13);
+    let rig = Rig::start(Spec::FENCED);
+    rig.log_in(0, "ann");
+    rig.cut(2, &[0, 1]);
+    let cut = now();
+    let mut has_warned = false;
+    wait_until(
+        "the majority waits for the lease of proxy 2",
+        PATIENCE,
+        || {
+            has_warned |= rig.reasons(2).contains(NO_MAJORITY);
+            let majority = [0, 1].map(|proxy| rig.reasons(proxy));
+            if majority.iter().any(|reasons| reasons.contains(NO_MAJORITY)) {
+                let is_in_time =
+                    rig.heartbeat
+                        .in_time("closing the ring", cut.elapsed(), RING_CLOSES);
+                assert!(!is_in_time, "{majority:#?}");
+            }
+            majority
+                .iter()
+                .all(|reasons| reasons.contains("may still hold a lease"))
+        },
+    );
+    assert!(has_warned, "{}", rig.reasons(2));
+}
+
+#[test]
+fn held_moves_and_waiting_new_users_show_until_the_ring_is_whole() {
+    let rig = Rig::start(Spec::FENCED);
+    let (_, login) = rig.log_in(0, "ann");
+    rig.kill(2);
+    let says = |text: &str| wait_until(text, PATIENCE, || rig.reasons(0).contains(text));
+    says("may still hold a lease");
+    let weigh = |weight: u32| rig.command(0, &format!("update {} {weight}", address(BACKENDS[0])));
+    weigh(101);
+    let moving = format!("move ann {}", address(next_backend(login.backend)));
+    thread::scope(|scope| {
+        scope.spawn(|| rig.try_command(0, &moving));
+        says("1 move held for more than 5 s");
+        // The directors agree on this change too, and new users have waited since the first one.
+        weigh(102);
+        sleep(Duration::from_millis(500));
+        let reasons = rig.reasons(0);
+        assert!(reasons.contains("new users wait"), "{reasons}");
+        rig.run(2);
+    });
+    wait_until("all say yes", PATIENCE, || {
+        PROXIES.iter().all(|proxy| rig.summary(*proxy) == "Yes")
+    });
 }
