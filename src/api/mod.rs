@@ -56,5 +56,5 @@ pub mod user_tag;
 pub use context::Context;
 pub use response::Response;
 pub use rows::UserList;
-pub use session::{Fault, Session};
+pub use session::{Fault, InterruptedSession, Session};
 pub use session_count::{SessionCount, Uncounted, Whose};

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use crate::Context;
 use homing_core::UserHash;
 use homing_wire::admin::{self, Astray};
+use homing_wire::carry_over::{CountedSessions, SessionOwner};
 
 /// Which sessions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,12 +78,52 @@ pub struct SessionCount {
     pub why: String,
 }
 
+fn key(name: &[u8], backend: IpAddr, id: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (name, backend, id).hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Another release of Rust may hash differently.
+fn sample_key() -> u64 {
+    key(b"name", IpAddr::from([192, 0, 2, 1]), b"id")
+}
+
 impl SessionCount {
+    /// The form in which an upgrade carries a first count over.
+    pub fn stored(&self, whose: &Whose) -> CountedSessions {
+        let keys = self.seen.iter().map(|(key, (count, _))| (*key, *count));
+        CountedSessions {
+            owner: match whose {
+                Whose::User(hash, except) => SessionOwner::User(hash.0, *except),
+                Whose::Name(name) => SessionOwner::Name(name.clone()),
+                Whose::Backend(backend) => SessionOwner::Backend(*backend),
+            },
+            sample_key: sample_key(),
+            keys: keys.collect(),
+        }
+    }
+
+    /// The opposite of [`SessionCount::stored`]. `None`: this program cannot compare its own counts with that one.
+    pub fn of_stored(stored: CountedSessions) -> Option<(Whose, SessionCount)> {
+        let whose = match stored.owner {
+            SessionOwner::User(hash, except) => Whose::User(UserHash(hash), except),
+            SessionOwner::Name(name) => Whose::Name(name),
+            SessionOwner::Backend(backend) => Whose::Backend(backend),
+        };
+        // Only a later count says whether a session is astray.
+        let seen = stored.keys.into_iter();
+        let count = SessionCount {
+            seen: seen.map(|(key, count)| (key, (count, false))).collect(),
+            ..SessionCount::default()
+        };
+        (stored.sample_key == sample_key()).then_some((whose, count))
+    }
+
     /// One more.
     pub fn add(&mut self, session: &Session<'_>) {
-        let mut hasher = DefaultHasher::new();
-        (session.name, session.backend, session.id).hash(&mut hasher);
-        let (count, is_astray) = self.seen.entry(hasher.finish()).or_default();
+        let key = key(session.name, session.backend, session.id);
+        let (count, is_astray) = self.seen.entry(key).or_default();
         *count += 1;
         *is_astray = session.is_astray;
     }

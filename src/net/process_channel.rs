@@ -14,7 +14,7 @@ use crate::clock;
 use crate::io::wait;
 use homing_wire::takeover::{
     Fault, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello, knows_carry_over,
-    knows_mailboxes, knows_permits,
+    knows_late_carry_over, knows_mailboxes, knows_permits,
 };
 use homing_wire::time::Mono;
 
@@ -80,7 +80,9 @@ pub struct Channel {
     pub knows_permits: bool,
     /// The same for [`Kind::CarryOver`].
     pub knows_carry_over: bool,
-    /// The same for [`Kind::Mailboxes`].
+    /// It takes [`Kind::CarryOver`] after [`Kind::Go`] too.
+    pub knows_late_carry_over: bool,
+    /// It knows [`Kind::Mailboxes`].
     pub knows_mailboxes: bool,
 }
 
@@ -93,6 +95,7 @@ impl Channel {
             inbox: None,
             knows_permits: false,
             knows_carry_over: false,
+            knows_late_carry_over: false,
             knows_mailboxes: false,
         };
         channel.allow(limit);
@@ -127,6 +130,7 @@ impl Channel {
         let hello = self.expect(Kind::Hello)?;
         self.knows_permits = knows_permits(&hello.payload);
         self.knows_carry_over = knows_carry_over(&hello.payload);
+        self.knows_late_carry_over = knows_late_carry_over(&hello.payload);
         self.knows_mailboxes = knows_mailboxes(&hello.payload);
         Ok(check_hello(&hello.payload)?)
     }

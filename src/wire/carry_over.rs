@@ -73,6 +73,9 @@ names! {
     Vec<Attack>: "attacks",
     Leave: "leave",
     Vec<GracefulCommand>: "graceful commands",
+    Vec<WaitingCommand>: "waiting commands",
+    RingKnowledge: "ring",
+    OperatorConnection: "operator",
     Vec<TicketSecret<'_>>: "ticket secrets",
     OwnCertificate<'_>: "self-signed certificate",
     Capabilities: "capabilities",
@@ -159,7 +162,7 @@ pub struct Leave {
     pub until: Option<u64>,
 }
 
-/// A command that waits for quiet sessions.
+/// A [`WaitingCommand`] in the form for processes that do not take operators' connections over.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GracefulCommand {
     /// What it does.
@@ -168,7 +171,7 @@ pub struct GracefulCommand {
     pub until: u64,
 }
 
-/// See [`GracefulCommand`].
+/// What a [`WaitingCommand`] or a [`GracefulCommand`] does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GracefulAction {
     /// The user of this hash moves to this backend.
@@ -177,6 +180,94 @@ pub enum GracefulAction {
     Kick(u32, Vec<u8>),
     /// These backends are still to be flushed, with at most this many moves at a time.
     Flush(Vec<IpAddr>, usize),
+}
+
+/// A move, kick or flush that is not done: it waits for quiet sessions, for deliveries, or for the upgrade itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaitingCommand {
+    /// The number under which its operator waits for the result. It is the same in both processes.
+    pub ticket: u64,
+    /// What it does.
+    pub action: GracefulAction,
+    /// When a graceful command is carried out in any case, in monotonic nanoseconds. `None`: it is not graceful.
+    pub until: Option<u64>,
+    /// For a move that is not graceful: how much longer it may wait for the user's deliveries.
+    pub wait_left: Duration,
+}
+
+/// What a director knew of the others when it left the ring. Times are monotonic nanoseconds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RingKnowledge {
+    /// Its own ring address.
+    pub me: SocketAddr,
+    /// All directors of its list.
+    pub directors: Vec<SocketAddr>,
+    /// Those that it could not reach, and has passed over for its right.
+    pub unreachable: Vec<SocketAddr>,
+    /// When it began to look for the others.
+    pub searches_since: Option<u64>,
+    /// It had given all others up, and served alone.
+    pub is_alone: bool,
+    /// It began alone with a state file. Until then it compares that with the files of directors that join.
+    pub compares_until: Option<u64>,
+    /// Every lease that it may have granted lately, also one that it only presumed at its start.
+    pub grants: Vec<Grant>,
+    /// Until then the kernel may still send what was written under an earlier lease.
+    pub leftovers_until: u64,
+    /// A proxy of the ring serves deliveries or commands, so planned moves must ask first.
+    pub has_tasks: bool,
+}
+
+/// A roll call has passed, so its caller may hold a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grant {
+    /// The caller's fingerprint.
+    pub director: u32,
+    /// When it passed, in monotonic nanoseconds.
+    pub at: u64,
+}
+
+/// A connection to an admin listener. Its descriptor comes with the frame.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OperatorConnection {
+    /// The client's address, over TCP.
+    pub ip: Option<IpAddr>,
+    /// Who it is, for the log.
+    pub peer: String,
+    /// The client has sent its greeting.
+    pub is_greeted: bool,
+    /// The client waits for the result of the [`WaitingCommand`] with this ticket.
+    pub awaits: Option<u64>,
+    /// The client wants that result as JSON.
+    pub replies_in_json: bool,
+    /// What the client has sent, from the first command on that is neither answered nor awaited.
+    pub unread: Vec<u8>,
+    /// What the client has not been sent yet.
+    pub unsent: Vec<u8>,
+    /// The sessions that it has counted before a command.
+    pub counted: Option<CountedSessions>,
+}
+
+/// Sessions that an operator has counted, to learn later which of them have ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CountedSessions {
+    /// Whose they are.
+    pub owner: SessionOwner,
+    /// The key of a fixed session. A program that computes another one cannot compare the keys.
+    pub sample_key: u64,
+    /// The key of each session, and how many have it.
+    pub keys: Vec<(u64, u64)>,
+}
+
+/// See [`CountedSessions`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SessionOwner {
+    /// The users of this hash, but not their sessions at this backend.
+    User(u32, Option<IpAddr>),
+    /// This login name.
+    Name(Vec<u8>),
+    /// The users at this backend, or at any.
+    Backend(Option<IpAddr>),
 }
 
 /// A random secret for TLS session tickets.
@@ -233,10 +324,18 @@ mod tests {
     use crate::takeover::{Head, Kind};
 
     const GOLDEN: &[u8] = include_bytes!("../../tests/golden/takeover/carry-over.frame");
+    const GOLDEN_LATE: &[u8] = include_bytes!("../../tests/golden/takeover/late-carry-over.frame");
 
     /// The golden frame has this value, and it is still written as it stands there.
     fn assert_golden<T: Section + Serialize + Deserialize<'static> + PartialEq>(value: &T) {
-        let (head, payload) = GOLDEN.split_first_chunk().unwrap();
+        assert_in_frame(GOLDEN, value);
+    }
+
+    fn assert_in_frame<T>(frame: &'static [u8], value: &T)
+    where
+        T: Section + Serialize + Deserialize<'static> + PartialEq,
+    {
+        let (head, payload) = frame.split_first_chunk().unwrap();
         let head = Head::decode(*head).unwrap();
         assert_eq!((head.kind, head.length), (Kind::CarryOver, payload.len()));
         let read: Option<T> = sections(payload).find_map(|it| it.read());
@@ -315,6 +414,49 @@ mod tests {
             }],
             smtputf8: Some(true),
         });
+    }
+
+    #[test]
+    fn the_form_of_commands_operators_and_the_ring_stays() {
+        let ip = |last| IpAddr::from([10, 0, 0, last]);
+        let director = |last| SocketAddr::new(ip(last), 9090);
+        let command = WaitingCommand {
+            ticket: 7,
+            action: GracefulAction::Move(8, ip(2)),
+            until: None,
+            wait_left: Duration::from_secs(25),
+        };
+        assert_in_frame(GOLDEN_LATE, &vec![command]);
+        let knowledge = RingKnowledge {
+            me: director(1),
+            directors: vec![director(1), director(2)],
+            unreachable: vec![director(2)],
+            searches_since: Some(1000),
+            is_alone: true,
+            compares_until: Some(2000),
+            grants: vec![Grant {
+                director: 5,
+                at: 3000,
+            }],
+            leftovers_until: 4000,
+            has_tasks: true,
+        };
+        assert_in_frame(GOLDEN_LATE, &knowledge);
+        let operator = OperatorConnection {
+            ip: Some(ip(9)),
+            peer: "peer".into(),
+            is_greeted: true,
+            awaits: Some(7),
+            replies_in_json: false,
+            unread: "HOST-".into(),
+            unsent: "OK\n".into(),
+            counted: Some(CountedSessions {
+                owner: SessionOwner::Backend(Some(ip(2))),
+                sample_key: 6,
+                keys: vec![(3, 4)],
+            }),
+        };
+        assert_in_frame(GOLDEN_LATE, &operator);
     }
 
     #[test]

@@ -30,6 +30,8 @@ const PERMITS: u8 = 1;
 const CARRY_OVER: u8 = 2;
 /// And another.
 const MAILBOXES: u8 = 4;
+/// The bit for [`knows_late_carry_over`].
+const LATE_CARRY_OVER: u8 = 8;
 
 /// What a frame is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +73,7 @@ pub enum Kind {
     /// left with the old one, again and again.
     Permit,
     /// Old, any number before [`Kind::End`], to a process whose hello [`knows_carry_over`]: sections of
-    /// [`carry_over`](crate::carry_over).
+    /// [`carry_over`](crate::carry_over). Also between [`Kind::Go`] and [`Kind::Gone`], if it [`knows_late_carry_over`].
     CarryOver,
     /// Old, after [`Follows::Moves`]: a [`MovedPortion`], with two descriptors for each session.
     Moved,
@@ -186,7 +188,7 @@ impl Head {
 
 /// The payload of a hello.
 pub fn hello() -> Vec<u8> {
-    let features = PERMITS | CARRY_OVER | MAILBOXES;
+    let features = PERMITS | CARRY_OVER | MAILBOXES | LATE_CARRY_OVER;
     [&MAGIC[..], &VERSION.to_le_bytes(), &[features]].concat()
 }
 
@@ -203,6 +205,12 @@ pub fn knows_permits(hello: &[u8]) -> bool {
 /// Whether the sender of a hello knows [`Kind::CarryOver`].
 pub fn knows_carry_over(hello: &[u8]) -> bool {
     has_feature(hello, CARRY_OVER)
+}
+
+/// Whether the sender of a hello takes [`Kind::CarryOver`] after [`Kind::Go`] too: what the old process knew of the ring,
+/// and the connections of operators. It also knows the section for the commands that those wait for.
+pub fn knows_late_carry_over(hello: &[u8]) -> bool {
+    knows_carry_over(hello) && has_feature(hello, LATE_CARRY_OVER)
 }
 
 /// Whether the sender of a hello knows [`Kind::Mailboxes`].

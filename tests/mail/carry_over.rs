@@ -3,8 +3,8 @@
 use std::fs::{self, Permissions};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
-use std::thread;
+use std::process::{Command, Output};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -16,7 +16,7 @@ use crate::crowded::connect_from;
 use crate::line::Line;
 use crate::rig::homing::PROGRAM;
 use crate::rig::{Site, clock, wait_until};
-use crate::stage::{Ground, http, lone, open_to_all, order};
+use crate::stage::{Ground, begin_order, http, lone, open_to_all, order};
 use crate::tickets::Tickets;
 
 const BANNED: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 5);
@@ -48,22 +48,15 @@ fn busy(ground: &Ground, name: &str) -> Client {
     client
 }
 
-/// Gives graceful commands, and upgrades while they wait. Returns the exit status and the output of each.
-fn upgrade_under(line: &mut Line, commands: &[&[&str]]) -> Vec<(Option<i32>, String)> {
-    let begin = |words: &&[&str]| {
-        let mut command = Command::new(PROGRAM);
-        command.args(*words).arg("-a").arg(line.site.path("admin"));
-        thread::spawn(move || command.output().expect("the program"))
-    };
-    let waiting: Vec<_> = commands.iter().map(begin).collect();
+/// Gives graceful commands, and upgrades while they wait. Each thread returns the output of its command.
+fn upgrade_under(line: &mut Line, commands: &[&[&str]]) -> Vec<JoinHandle<Output>> {
+    let waiting = commands.iter().map(|words| begin_order(&line.site, words));
+    let waiting = waiting.collect();
     wait_until("the commands are given", || {
         line.log().matches("HOMING-GENTLY").count() >= commands.len()
     });
     line.succeed();
-    let outputs = waiting.into_iter().map(|it| it.join().unwrap());
-    outputs
-        .map(|it| (it.status.code(), String::from_utf8(it.stderr).unwrap()))
-        .collect()
+    waiting
 }
 
 #[test]
@@ -169,12 +162,7 @@ fn graceful_commands_go_on_in_the_new_process() {
         &["flush", "--gentle", "1 hour", flushed],
         &["kick", "--gentle", "4", "dan"],
     ];
-    for (status, said) in &upgrade_under(&mut line, &commands)[..3] {
-        assert!(
-            *status == Some(75) && said.contains("goes on with its deadline"),
-            "{said}"
-        );
-    }
+    let waiting = upgrade_under(&mut line, &commands);
     let mut later = Client::log_in(ground.imap, "ann");
     assert_eq!(later.ask("b NOOP"), "b OK done NOOP");
     for mut session in sessions {
@@ -189,12 +177,16 @@ fn graceful_commands_go_on_in_the_new_process() {
     ] {
         wait_until(command, || line.log().contains(&format!("{command}: done")));
     }
+    for command in waiting {
+        let output = command.join().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
     let _again = ["ben", "cleo"].map(|name| Client::log_in(ground.imap, name));
     assert_eq!(home(&line, "ben"), target);
     assert_ne!(home(&line, "cleo"), *flushed);
 }
 
-/// Runs Homing behind a relay that clears the feature bit in both hellos, and hangs up at the frame that it stands for.
+/// Runs Homing behind a relay that clears a feature bit in both hellos, and hangs up at a frame that it stands for.
 const OLDER: &str = r#"#!/usr/bin/env python3
 import os, socket, struct, sys, threading
 old = socket.socket(fileno=os.dup(0))
@@ -215,15 +207,17 @@ def take(source, count, fds):
         fds += more
     return data
 def relay(source, sink):
+    is_committed = False
     try:
         while True:
             fds = []
             head = take(source, 8, fds)
             kind, _, _, length = struct.unpack("<BBHI", head)
             payload = take(source, length, fds)
-            assert kind != 17
+            is_committed |= kind == 9
+            assert kind != 17 or (@BIT@ == 8 and not is_committed)
             if kind == 0:
-                payload[20] &= ~2
+                payload[20] &= ~@BIT@
             socket.send_fds(sink, [head], fds)
             sink.sendall(payload)
             for fd in fds:
@@ -234,19 +228,41 @@ threading.Thread(target=relay, args=(old, new)).start()
 relay(new, old)
 "#;
 
-#[test]
-fn an_older_program_takes_over_without_them_and_graceful_kicks_are_done_before() {
+/// Starts a proxy whose next upgrade goes to a program without this feature bit.
+fn before_older_program(bit: u8) -> (Line, Ground) {
     let (site, ground) = prepare(1);
     let (program, older) = (site.path("homing"), site.path("older"));
+    let script = OLDER.replace("@PROGRAM@", PROGRAM);
     fs::copy(PROGRAM, &program).unwrap();
-    fs::write(&older, OLDER.replace("@PROGRAM@", PROGRAM)).unwrap();
+    fs::write(&older, script.replace("@BIT@", &bit.to_string())).unwrap();
     fs::set_permissions(&older, Permissions::from_mode(0o755)).unwrap();
     let mut command = Command::new(&program);
     command.arg("run").arg("--config").arg(site.config());
-    let mut line = Line::start_with(site, command);
+    let line = Line::start_with(site, command);
+    fs::rename(older, program).unwrap();
+    (line, ground)
+}
+
+#[test]
+fn a_program_that_takes_no_operators_over_goes_on_without_them() {
+    let (mut line, ground) = before_older_program(8);
+    let mut ann = busy(&ground, "ann");
+    let mut waiting = upgrade_under(&mut line, &[&["kick", "--gentle", "1 hour", "ann"]]);
+    let output = waiting.remove(0).join().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains("goes on with its deadline"), "{said}");
+    assert_eq!(output.status.code(), Some(75));
+    assert_eq!(ann.say("OP"), "b OK done NOOP");
+    wait_until("the log has the result", || {
+        line.log().contains("graceful kick of ann: done")
+    });
+}
+
+#[test]
+fn an_older_program_takes_over_without_them_and_graceful_kicks_are_done_before() {
+    let (mut line, ground) = before_older_program(2);
     let mut ann = busy(&ground, "ann");
     give(&line.site, &["ban", "127.0.0.5", "--for", "1 hour"]);
-    fs::rename(older, program).unwrap();
     upgrade_under(&mut line, &[&["kick", "--gentle", "1 hour", "ann"]]);
     assert_eq!(ann.line(), "");
     for text in ["Kicked by admin", "forgets bans"] {

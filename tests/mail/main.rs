@@ -61,6 +61,7 @@ mod tls_policy;
 mod tls_records;
 mod trust;
 mod upgrade;
+mod upgrade_in_ring;
 mod user_actions;
 mod user_map;
 

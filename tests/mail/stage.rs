@@ -5,7 +5,8 @@ use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
-use std::process::Command;
+use std::process::{Command, Output};
+use std::thread::JoinHandle;
 
 use serde_json::Value;
 
@@ -128,6 +129,13 @@ pub fn order(site: &Site, words: &[&str]) -> (i32, String) {
     command.args(words).arg("-a").arg(site.path("admin"));
     let (status, out, error) = run(command, &site.path(""));
     (status, out + &error)
+}
+
+/// An operator's command that takes its time. The thread returns what it has printed.
+pub fn begin_order(site: &Site, words: &[&str]) -> JoinHandle<Output> {
+    let mut command = Command::new(PROGRAM);
+    command.args(words).arg("-a").arg(site.path("admin"));
+    std::thread::spawn(move || command.output().expect("the program"))
 }
 
 /// An operator's command that succeeds.

@@ -20,6 +20,11 @@ const MOST_TICKS: u32 = 2000;
 
 impl World {
     pub fn boot(&mut self, n: usize) {
+        self.boot_with(n, |_| {});
+    }
+
+    /// `prepare` gets the process before its first input.
+    pub fn boot_with(&mut self, n: usize, prepare: impl FnOnce(&mut Process)) {
         let me = self.nodes[n].id;
         let mut others: Vec<DirectorId> = self.nodes.iter().map(|node| node.id).collect();
         others.retain(|id| *id != me);
@@ -36,6 +41,7 @@ impl World {
         if let Some(memory) = memory {
             memory.recall(&mut process, clocks.wall);
         }
+        prepare(&mut process);
         node.process = Some(process);
         say!(self, "[{n}] starts as {me:?}");
         self.adopt_sessions(n);

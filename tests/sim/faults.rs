@@ -167,7 +167,7 @@ impl World {
 
     /// Ends a process: its kernel closes its connections, unless that has no power either. `false`: there
     /// is none.
-    fn halt(&mut self, n: usize, dark: bool) -> bool {
+    pub fn halt(&mut self, n: usize, dark: bool) -> bool {
         let Some(process) = self.nodes[n].process.take() else {
             return false;
         };
@@ -224,7 +224,7 @@ impl World {
         self.after(time, Event::Cure(Cure::Restart(n)));
     }
 
-    fn take_leave(&mut self, n: usize) {
+    pub fn take_leave(&mut self, n: usize) {
         // As the thread of the ring does it: what lookups have noted is told before.
         self.drain(n);
         self.visit_lost(n);

@@ -8,7 +8,7 @@ use homing_core::admission::has_room;
 use homing_core::homes::LocalHomes;
 use homing_core::parking::Parking;
 use homing_core::records::Records;
-use homing_core::ring::{ConnId, Limits, Now, Ring, Table, Tls};
+use homing_core::ring::{ConnId, Limits, LocalTask, Now, Ring, Table, Tls};
 use homing_core::snapshot::Snapshot;
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::user_hash::Template;
@@ -120,6 +120,8 @@ pub struct SimTable {
     pub homes: LocalHomes,
     /// Whose sessions the proxy is to end.
     pub ended_mailboxes: BTreeSet<Vec<u8>>,
+    /// The users with a delivery in progress. `None`: the proxy has no listener for deliveries.
+    pub deliveries: Option<BTreeSet<UserHash>>,
 }
 
 impl SimTable {
@@ -225,6 +227,21 @@ impl Table for SimTable {
         self.ending.insert(serial, UserHash(1));
         self.ended_backends.push((serial, backend));
         false
+    }
+
+    fn serves_tasks(&self) -> bool {
+        self.deliveries.is_some()
+    }
+
+    fn stop_new_tasks(&mut self, user: UserHash) -> Option<LocalTask> {
+        self.deliveries
+            .as_ref()?
+            .contains(&user)
+            .then(|| LocalTask {
+                user: user.0.to_string().into_bytes(),
+                activity: "lmtp".to_owned(),
+                seconds: 0,
+            })
     }
 
     fn local_homes(&self) -> LocalHomes {
@@ -379,6 +396,7 @@ impl Process {
                     ..LocalHomes::default()
                 },
                 ended_mailboxes: BTreeSet::new(),
+                deliveries: None,
             },
             cores: (0..options.cores).map(|_| core()).collect(),
             notes: VecDeque::new(),

@@ -31,6 +31,7 @@ mod stale_moves;
 mod standby;
 mod suspensions;
 mod trace;
+mod upgrades;
 mod vanish;
 mod world;
 

@@ -100,7 +100,7 @@ impl World {
         self.nodes[n].process.as_mut().expect("it runs")
     }
 
-    fn pass(&mut self, time: u64) {
+    pub fn pass(&mut self, time: u64) {
         self.run_until(self.now + time);
     }
 

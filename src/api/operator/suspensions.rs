@@ -93,15 +93,17 @@ async fn change<C: Conversation>(
         ..RingHomes::default()
     };
     let (mut pause, mut waited) = (FIRST_PAUSE, Duration::ZERO);
+    // A director that is being upgraded misses one question.
+    let mut was_silent = false;
     loop {
         director.pause(pause).await;
         waited += pause;
         pause = (pause * 2).min(LONGEST_PAUSE);
         match director.typed(question.clone()).await? {
-            // A silent director has had seconds to answer.
+            // A silent director has had seconds to answer, twice.
             Ok(report)
                 if waited >= limit
-                    || !report.unanswered.is_empty()
+                    || was_silent && !report.unanswered.is_empty()
                     || report.unconfirmed(0, why).is_empty() =>
             {
                 return Ok(Ok(SuspensionChanged::of(user, why, &report)));
@@ -110,7 +112,8 @@ async fn change<C: Conversation>(
                 let what = format!("the change is made, but nobody has confirmed it: {error}");
                 return Ok(Err(ApiError::TryAgain(what)));
             }
-            _ => {}
+            Ok(report) => was_silent = !report.unanswered.is_empty(),
+            Err(_) => {}
         }
     }
 }

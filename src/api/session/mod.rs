@@ -189,6 +189,48 @@ impl Session {
     }
 }
 
+/// A session between two processes, in an upgrade.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InterruptedSession {
+    /// The client has sent its greeting.
+    pub is_greeted: bool,
+    /// The command under way gets its reply in JSON.
+    pub replies_in_json: bool,
+    /// What the next process reads first.
+    pub unread: Vec<u8>,
+    /// What it sends first.
+    pub unsent: Vec<u8>,
+}
+
+impl Session {
+    /// Ends the work of this process. `goes_on`: the next process has the command under way, and will answer it. Otherwise
+    /// that command is read again there. `None`: the client is being sent away.
+    pub fn interrupt(mut self, goes_on: bool) -> Option<InterruptedSession> {
+        let mut unread = self.input.split_off(self.at);
+        if self.busy && !goes_on {
+            unread = [&self.line[..], b"\n", &unread].concat();
+        }
+        self.fault.is_none().then_some(InterruptedSession {
+            is_greeted: self.greeted,
+            replies_in_json: goes_on && self.json_reply.is_some(),
+            unread,
+            unsent: self.out,
+        })
+    }
+
+    /// The opposite of [`Session::interrupt`]. With `goes_on` the session waits for [`Session::respond`].
+    pub fn resume(interrupted: InterruptedSession, goes_on: bool) -> Session {
+        Session {
+            input: interrupted.unread,
+            greeted: interrupted.is_greeted,
+            busy: goes_on,
+            json_reply: interrupted.replies_in_json.then(JsonReply::default),
+            out: interrupted.unsent,
+            ..Session::default()
+        }
+    }
+}
+
 /// An admin line, without its end, as the log shows it.
 pub fn log_words(line: &[u8]) -> String {
     let words = line.split(|byte| *byte == b'\t');

@@ -353,3 +353,21 @@ proptest! {
         prop_assert_eq!(whole, run(&mut pieces.into_iter()));
     }
 }
+
+#[test]
+fn an_interrupted_session_repeats_its_command_unless_that_goes_on() {
+    for goes_on in [false, true] {
+        let mut old = session();
+        old.receive(b"HOST-LIST\nHOST-UP\t10.0.0.1\nDIRECTOR-");
+        assert_eq!(old.next_command(), Some(Command::HostList));
+        old.respond(&Response::Hosts(Vec::new()));
+        let under_way = old.next_command();
+        let mut new = Session::resume(old.interrupt(goes_on).unwrap(), goes_on);
+        new.receive(b"LIST\n");
+        assert_eq!(new.next_command(), under_way.filter(|_| !goes_on));
+        new.respond(&Response::OK);
+        let last = new.next_command();
+        assert_eq!(last, Some(Command::DirectorList { tls: false }));
+        assert_eq!(said(&mut new), b"\nOK\n");
+    }
+}

@@ -283,6 +283,11 @@ impl Members {
         self.first_alone = Some(now);
     }
 
+    /// The time of [`Members::begin_grace`], or else when no director was found for the first time.
+    pub fn grace_began(&self) -> Option<Mono> {
+        self.first_alone
+    }
+
     /// No director of the list could be dialled, and there are others: keep trying for a while after
     /// the start of the process, then be alone. The grace is given once.
     pub fn unreachable(&mut self, now: Mono) -> Unreachable {

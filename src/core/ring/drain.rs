@@ -323,6 +323,10 @@ impl Ring {
     ) -> Option<Mono> {
         let now = self.now.mono;
         let again = Some(now.after(PAUSE));
+        // The next process would not know of a move that begins now. It goes on with the drain.
+        if self.gentle.carried.is_upgrading() {
+            return again;
+        }
         if !self.standing.synced {
             if !drain.looks_again {
                 drain.shown.state = DrainState::Unsynced;

@@ -124,7 +124,7 @@ pub enum Event {
     MoveTimedOut(UserHash, String),
     /// A bulk reset has ended: users moved, backends, nanoseconds.
     ResetOver(u64, usize, u64),
-    /// A graceful command has ended that an upgrade had parted from its operator: which one, and why it has failed.
+    /// A command has ended that an upgrade had set aside, perhaps without its operator: which one, and why it has failed.
     Unattended(String, Option<String>),
     /// A drain is over, no user is left: users moved, seconds.
     DrainOver(IpAddr, u64, u64),
@@ -535,5 +535,5 @@ fn tasks_unknown(ip: IpAddr, users: usize) -> String {
 }
 
 fn unattended(what: &str, failure: Option<&str>) -> String {
-    format!("graceful {what}: {}", failure.unwrap_or("done"))
+    format!("{what}: {}", failure.unwrap_or("done"))
 }

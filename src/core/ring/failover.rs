@@ -203,6 +203,13 @@ impl Ring {
         Ok(())
     }
 
+    /// This director leaves the ring before the others have confirmed the failbacks.
+    pub(super) fn give_up_failbacks(&mut self) {
+        for failback in std::mem::take(&mut self.failovers.failbacks) {
+            self.answer(failback.ticket, Err(FailbackError::Unconfirmed.into()));
+        }
+    }
+
     pub(super) fn answer_failbacks(&mut self) {
         for failback in std::mem::take(&mut self.failovers.failbacks) {
             let result = if self.has_failed_over(&failback.tag) {

@@ -26,7 +26,7 @@ pub(super) struct Lease {
     /// The same for the process that this one has taken over from. It covers the time until this one has joined.
     inherited: Option<Mono>,
     /// Until then the kernel may still send what was written under an earlier lease, or by an earlier process.
-    leftovers_until: Mono,
+    pub leftovers_until: Mono,
     /// That lease has expired in this process, so no held move may wait for its sessions any more.
     has_expired: bool,
     /// Roll calls before these serials were sent with other neighbours or directors, and with other backends.

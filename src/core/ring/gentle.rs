@@ -271,12 +271,11 @@ impl Ring {
         let is_unseen = table.with(shard_of(user), |shard| {
             shard.has_unseen_sessions(user, now, snapshot)
         });
-        !is_unseen && table.is_quiet(user, test, ends)
+        !is_unseen && !self.misses_right() && table.is_quiet(user, test, ends)
     }
 
     /// The end of every input.
     pub(super) fn go_on_gently<T: Table>(&mut self, table: &mut T) {
-        self.carry_commands(table);
         let now = self.now.mono;
         if self
             .gentle
@@ -329,8 +328,11 @@ impl Ring {
         for waiting in &mut self.gentle.waiting {
             waiting.grace = GracePeriod::new(now, now);
         }
-        self.refuse_unproven(|_| true, &OrderError::Unanswered);
-        self.planned.is_hurried = true;
+        // In an upgrade the next process gets the others.
+        if !self.gentle.carried.is_upgrading() {
+            self.refuse_unproven(|_| true, &OrderError::Unanswered);
+            self.planned.is_hurried = true;
+        }
     }
 
     fn look_through_waiting<T: Table>(&mut self, table: &mut T) {
@@ -555,7 +557,11 @@ impl Ring {
         if let Request::Order(Order::Move(user, host)) = self.gentle.waiting[at].request
             && self.move_waits(user, host, table)
         {
-            return self.ask_for_move((ticket, user, host), None);
+            // Otherwise the user is proposed again, since it may not stay quiet for that long.
+            if self.may_begin_move() {
+                self.ask_for_move((ticket, user, host), None);
+            }
+            return;
         }
         let it = self.gentle.waiting.swap_remove(at);
         self.run(ticket, &it.request, table);

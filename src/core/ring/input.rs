@@ -68,7 +68,7 @@ pub enum Input<'a> {
     Stalled(u64),
     /// The machine was suspended for this many nanoseconds, which [`super::Now::mono`] does not count.
     Suspended(u64),
-    /// True: graceful commands are set aside for the next process ([`super::Ring::graceful_commands`]). False: they go
+    /// True: commands that wait are set aside for the next process ([`super::Ring::waiting_commands`]). False: they go
     /// on here, because the upgrade has failed or this is the new process.
     Upgrading(bool),
     /// The process will end soon: gentle orders about single users that wait here are carried out now.

@@ -34,6 +34,7 @@
 //! | `roll_call` | who is in the ring, and who still ends sessions |
 //! | `fencing`, `held_moves`, `receipts` | what waits for roll calls: leases, moves, operators |
 //! | `rejoin` | this director has stood still, or lost its lease |
+//! | `inheritance` | what the process before an upgrade knew of the others |
 //! | `recall` | backends and users of before a power cut |
 //! | `after_outage` | whose memory counts when all were off |
 //! | `reset` | backends are emptied |
@@ -88,6 +89,7 @@ mod handshake;
 mod held_moves;
 mod homes;
 mod hosts;
+mod inheritance;
 mod input;
 mod joined;
 mod limits;
@@ -360,11 +362,10 @@ impl Ring {
         self.look_for_tasks(table);
         match input {
             Input::Start => {
-                self.presume_leases();
                 self.started = now.wall;
-                self.members.begin_grace(now.mono);
                 self.look_at_homes(table);
                 self.close_pairs();
+                self.begin_with_knowledge();
             }
             Input::Accepted { conn, source } => self.accepted(conn, source),
             Input::Connected(conn) => self.connected(conn),
@@ -454,6 +455,7 @@ impl Ring {
         }
         loop {
             self.run_requests(table);
+            self.carry_commands(table);
             if std::mem::take(&mut self.hosts_gone) {
                 self.forget_moves(table);
             }

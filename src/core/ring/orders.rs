@@ -163,7 +163,7 @@ pub enum OrderError {
          it is still wanted"
     )]
     Overtaken,
-    /// A graceful command has not failed, but its answer would come from another process.
+    /// A command has not failed, but its answer would come from a process that does not have the operator's connection.
     #[error(
         "not done yet: an upgrade has begun. The command goes on with its deadline, and the log will have its result"
     )]

@@ -4,15 +4,20 @@
 //! new tasks of all. Those who are left move at once. The others are asked for again, until their time is over.
 //!
 //! Nobody asks until a proxy has said that it serves tasks, nor for users of a backend that is down.
+//!
+//! A move of one user also waits here for an upgrade of this process, and with fencing until its ring has closed again.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use super::waitlist::Waitlist;
 use super::{Conn, ConnId, Event, Order, OrderError, RequestError, Ring, Table, Ticket};
+use crate::backends::Backend;
 use crate::users::shard_of;
 use crate::{Mono, TagId, UserHash, UserKey};
+use homing_wire::carry_over::{GracefulAction, WaitingCommand};
 use homing_wire::ring::{Command, DirectorId, HOMING_TASKS, Hash, MayMove, Task};
 
 /// A user is waited for as long as `move_timeout`, and at most this long: operators' tools wait 70 s for a reply.
@@ -80,7 +85,7 @@ impl fmt::Display for Staying {
 #[derive(Debug, Default)]
 pub(super) struct Planned {
     /// A proxy of the ring serves tasks, or has since this process began.
-    is_needed: bool,
+    pub is_needed: bool,
     lists: BTreeMap<Plan, Waitlist>,
     /// When each [`Plan::Move`] fails. One that is missing here belongs to a graceful command, which goes on waiting.
     deadlines: BTreeMap<Plan, Mono>,
@@ -148,22 +153,35 @@ impl Ring {
         self.planned.is_needed && backends.find(from).is_some_and(|it| !it.down)
     }
 
-    /// The same for a user who is to go to `host`. False also if the move is refused, or changes nothing.
+    /// False: this process is being upgraded, or fencing does not know that the ring is a majority. The upgrade of any
+    /// director opens the ring for a moment.
+    pub(super) fn may_begin_move(&self) -> bool {
+        !self.gentle.carried.is_upgrading() && self.require_majority(0, None).is_ok()
+    }
+
+    /// Whether the move of a user to `host` waits: for the user's tasks, or for [`Ring::may_begin_move`]. False also if
+    /// the move is refused, or changes nothing.
     pub(super) fn move_waits<T: Table>(&self, hash: UserHash, host: IpAddr, table: &mut T) -> bool {
         let backends = self.director.backends();
-        let Some(to) = backends.find(host).filter(|_| self.planned.is_needed) else {
+        let is_possible = |to: &&Backend| !self.is_fenced() && self.must_serve(to).is_ok();
+        let Some(to) = backends.find(host).filter(is_possible) else {
             return false;
         };
+        if !self.may_begin_move() {
+            return true;
+        }
+        if !self.planned.is_needed {
+            return false;
+        }
         let (key, snapshot) = (UserKey { tag: to.tag, hash }, &*self.snapshot);
         let known = table.with(shard_of(hash), |shard| {
             shard.peek(key, self.now.wall, snapshot).copied()
         });
         // An unknown user may be having its first delivery.
-        let has_tasks = known.is_none_or(|entry| {
+        known.is_none_or(|entry| {
             let from = backends.by_slot(entry.backend());
             !entry.is_killing() && from.is_some_and(|it| it.ip != host && !it.down)
-        });
-        has_tasks && self.require_majority(0, None).is_ok() && self.must_serve(to).is_ok()
+        })
     }
 
     /// How long one user is waited for.
@@ -178,15 +196,42 @@ impl Ring {
 
     /// The move of one user waits. It is answered when it begins, or fails.
     pub(super) fn plan_move(&mut self, ticket: Ticket, user: UserHash, host: IpAddr) {
-        if self.planned.deadlines.len() == MAX_SINGLE {
+        if self.planned.deadlines.len() + self.gentle.carried.len() >= MAX_SINGLE {
             return self.answer(ticket, Err(RequestError::Busy));
         }
         self.overtake(user);
-        let until = self.end_of_wait();
+        self.plan_move_until(ticket, user, host, self.end_of_wait());
+    }
+
+    /// As [`Ring::plan_move`], for a move that was accepted before. It fails at `until`.
+    pub(super) fn plan_move_until(
+        &mut self,
+        ticket: Ticket,
+        user: UserHash,
+        host: IpAddr,
+        until: Mono,
+    ) {
         self.planned
             .deadlines
             .insert(Plan::Move(ticket, user, host), until);
         self.ask_for_move((ticket, user, host), Some(until));
+    }
+
+    /// Ends the moves of [`Ring::plan_move`] without an answer, and returns them.
+    pub(super) fn take_planned_moves(&mut self) -> Vec<WaitingCommand> {
+        let mut taken = Vec::new();
+        for (plan, until) in std::mem::take(&mut self.planned.deadlines) {
+            self.planned.remove(plan);
+            if let Plan::Move(ticket, user, host) = plan {
+                taken.push(WaitingCommand {
+                    ticket: ticket.0,
+                    action: GracefulAction::Move(user.0, host),
+                    until: None,
+                    wait_left: Duration::from_nanos(until.since(self.now.mono)),
+                });
+            }
+        }
+        taken
     }
 
     /// `until`: `None` asks once.
@@ -234,10 +279,11 @@ impl Ring {
         if before.is_some() && self.right.is_none() {
             self.planned.absent_until = now.after(ABSENCE);
         }
-        if !self.planned.is_needed {
+        let is_needed = self.planned.is_needed;
+        if !is_needed && self.planned.lists.is_empty() {
             return;
         }
-        let is_untold = |conn: &Conn| conn.established.is_some() && !conn.asks_first;
+        let is_untold = |conn: &Conn| is_needed && conn.established.is_some() && !conn.asks_first;
         for id in self.conns.ids(is_untold) {
             self.send(id, &Command::AskFirst);
             self.ask_first_received(id);
@@ -253,8 +299,10 @@ impl Ring {
         }
         // First for answers that have come or expired, then for those of a director without a ring.
         self.finish_single_moves(table);
-        self.send_questions(table);
-        self.finish_single_moves(table);
+        if is_needed {
+            self.send_questions(table);
+            self.finish_single_moves(table);
+        }
     }
 
     fn is_wanted(&self, plan: Plan) -> bool {
@@ -275,13 +323,15 @@ impl Ring {
 
     fn finish_single_moves<T: Table>(&mut self, table: &mut T) {
         let now = self.now.mono;
+        let may_begin = self.may_begin_move();
         for (ticket, user, host) in self.planned.single_moves() {
             let plan = Plan::Move(ticket, user, host);
             // A move before it in this loop may have overtaken it.
             let Some(list) = self.planned.lists.get_mut(&plan) else {
                 continue;
             };
-            if list.take_free(1, now).is_some() || !self.move_waits(user, host, table) {
+            let is_free = may_begin && list.take_free(1, now).is_some();
+            if is_free || !self.move_waits(user, host, table) {
                 self.planned.remove(plan);
                 self.gentle.forget(ticket);
                 let done = self.carry_out_order(&Order::Move(user, host), table);
@@ -294,6 +344,7 @@ impl Ring {
             {
                 let error = match self.planned.remove(plan).and_then(|it| it.last_task) {
                     Some(task) => OrderError::Stays(Box::new(Staying { count: 1, task })),
+                    None if self.require_majority(0, None).is_err() => OrderError::NoMajority,
                     None => OrderError::TasksUnknown,
                 };
                 self.answer(ticket, Err(error.into()));

@@ -29,6 +29,9 @@ impl Ticket {
     /// Those from here on belong to the health of backends.
     pub const FIRST_OF_HEALTH: Ticket = Ticket(0b11 << 62);
 
+    /// Those from here on belong to the host names of backends, or to health.
+    pub const FIRST_OF_HOST_NAMES: Ticket = Ticket(1 << 63);
+
     fn asker(self) -> Asker {
         match self >= Ticket::FIRST_OF_HEALTH {
             true => Asker::Health,
@@ -313,9 +316,7 @@ impl Ring {
     }
 
     pub(super) fn answer(&mut self, ticket: Ticket, done: Result<(), RequestError>) {
-        if self.log_unattended(ticket, done.as_ref().err()) {
-            return;
-        }
+        self.log_resumed(ticket, done.as_ref().err());
         let answer = match done {
             Ok(()) => Answer::Done,
             Err(error) => Answer::Failed(error),
@@ -328,6 +329,13 @@ impl Ring {
     pub(super) fn answer_done(&mut self) {
         for (_, ticket) in std::mem::take(&mut self.requests.done) {
             self.answer(ticket, Ok(()));
+        }
+    }
+
+    /// This director leaves the ring before the others have agreed to what was changed.
+    pub(super) fn give_up_done(&mut self) {
+        for (_, ticket) in std::mem::take(&mut self.requests.done) {
+            self.answer(ticket, Err(RequestError::TimedOut));
         }
     }
 

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 
 use super::gentle::Purpose;
 use super::grace::{Backlog, GracePeriod};
@@ -13,7 +14,7 @@ use crate::backends::BackendError;
 use crate::moves::{Begin, Old};
 use crate::users::{Entry, SHARDS, shard_of};
 use crate::{Mono, UserHash, UserKey};
-use homing_wire::carry_over::GracefulAction;
+use homing_wire::carry_over::{GracefulAction, WaitingCommand};
 use homing_wire::ring::{Command, Hash, Order, Task};
 
 /// Shards that are looked through in one turn: at ten million users some 160,000 entries, a few
@@ -75,6 +76,8 @@ pub(super) struct Reset {
     backlog: Backlog,
     /// How many users have stayed when their wait was over, on the backends that it is done with.
     staying: usize,
+    /// Those of the backends that still have such users.
+    not_emptied: Vec<IpAddr>,
     /// The task of one of them, if a proxy has named one.
     task: Option<Task>,
 }
@@ -127,16 +130,28 @@ impl Ring {
         self.reset_backends(ticket, hosts, max, until)
     }
 
-    /// Ends the graceful flushes without an answer. Returns what is left of each, and its deadline.
-    pub(super) fn take_graceful_flushes(&mut self) -> Vec<(Ticket, GracefulAction, Mono)> {
+    /// Ends operators' flushes without an answer, and returns what is left of each. Health and host names begin theirs
+    /// again by themselves.
+    pub(super) fn take_flushes(&mut self) -> Vec<WaitingCommand> {
         // Stranded users are half done: their kicks are still to be sent.
-        let graceful = |it: &mut Reset| it.until.is_some() && it.stranded.is_empty();
-        let left = |it: Reset| {
-            let action = GracefulAction::Flush(it.hosts.into(), it.max);
-            Some((it.ticket, action, it.until?))
+        let can_wait = |reset: &mut Reset| {
+            reset.ticket < Ticket::FIRST_OF_HOST_NAMES && reset.stranded.is_empty()
         };
-        let taken = self.resets.extract_if(.., graceful);
-        taken.filter_map(left).collect()
+        let rest = |reset: Reset| {
+            // Otherwise the result would not name the users who have stayed.
+            let hosts = reset.hosts.into_iter().chain(reset.not_emptied);
+            WaitingCommand {
+                ticket: reset.ticket.0,
+                action: GracefulAction::Flush(hosts.collect(), reset.max),
+                until: reset.until.map(|until| until.0),
+                wait_left: Duration::ZERO,
+            }
+        };
+        let taken = self.resets.extract_if(.., can_wait).map(rest).collect();
+        if self.resets.is_empty() {
+            self.timers.reset = None;
+        }
+        taken
     }
 
     /// As [`Ring::begin_reset`]. A backend that is not there has no users.
@@ -147,7 +162,7 @@ impl Ring {
         max: usize,
         until: Option<Mono>,
     ) -> Result<(), RequestError> {
-        if self.resets.len() == MAX_RESETS {
+        if self.resets.len() + self.gentle.carried.flushes() >= MAX_RESETS {
             return Err(RequestError::Busy);
         }
         let count = hosts.len();
@@ -171,6 +186,7 @@ impl Ring {
             yields: false,
             backlog: Backlog::default(),
             staying: 0,
+            not_emptied: Vec::new(),
             task: None,
         });
         // A gentle one may begin between two inputs.
@@ -471,6 +487,7 @@ impl Ring {
             reset.hosts.pop_front();
             let task = self.planned.remove(plan).and_then(|it| it.staying_task);
             reset.staying += staying;
+            reset.not_emptied.extend((staying > 0).then_some(host));
             reset.task = task.or(reset.task.take());
         }
     }

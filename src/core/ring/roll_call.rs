@@ -73,7 +73,7 @@ pub(super) struct RollCalls {
     /// One is sent at the end of this input.
     pub is_urgent: bool,
     /// When the last one of each director has passed: it may hold a lease from then.
-    granted: BTreeMap<Fingerprint, Mono>,
+    pub granted: BTreeMap<Fingerprint, Mono>,
     /// Those of others that wait for what they must not overtake, the newest of each.
     parked: BTreeMap<DirectorId, RollCall>,
     /// Our proxy has left its tier.

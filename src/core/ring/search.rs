@@ -58,13 +58,13 @@ impl Ring {
     }
 
     /// Not without a majority, and not apart from a left that is alive: a tunnel can close the ring through it.
-    fn may_serve_alone(&self) -> bool {
+    pub(super) fn may_serve_alone(&self) -> bool {
         self.lease.is_none() && !self.left.is_some_and(|left| self.can_carry(left))
     }
 
     /// Nobody can be dialled. Anyone who dialled us is presumed to be gone as well: a ring that is
     /// passed on in one direction only would never be synced.
-    fn go_alone(&mut self) {
+    pub(super) fn go_alone(&mut self) {
         self.searching = false;
         for id in self.conns.ids(|conn| conn.established.is_some()) {
             self.close(id, "No right connection", Level::Info);
@@ -123,7 +123,7 @@ impl Ring {
     }
 
     /// Serving alone, and nothing has happened since that would be a reason to dial.
-    fn is_settled_alone(&self) -> bool {
+    pub(super) fn is_settled_alone(&self) -> bool {
         self.standing.synced && self.standing.handshaked && self.left.is_none()
     }
 }

@@ -8,9 +8,9 @@ use homing_core::bans;
 use homing_core::ring::Input;
 use homing_mail::Secret;
 use homing_net::clock;
-use homing_wire::carry_over::write;
+use homing_wire::carry_over::{GracefulCommand, WaitingCommand, write};
 
-/// The new process, before its threads start: gives the bans and the graceful commands to the ring.
+/// The new process, before its threads start: gives the bans and the waiting commands to the ring.
 pub(super) fn inherit(control: &mut Control) {
     let Some(before) = &mut control.origin.before else {
         return;
@@ -23,7 +23,7 @@ pub(super) fn inherit(control: &mut Control) {
 }
 
 impl Shared {
-    /// Graceful commands begin no further move or kick, if the new process can take them. `Input::Upgrading(false)`
+    /// Waiting commands begin no further move or kick, if the new process can take them. `Input::Upgrading(false)`
     /// resumes them here.
     pub(super) fn set_commands_aside(&self, next: &NewProcess) {
         match next.takes_carry_over() {
@@ -41,14 +41,18 @@ impl Shared {
 
     /// Fetches the commands that are set aside, after operators were paused. `None`: the ring's thread is busy.
     pub(super) fn fetch_commands(&self) -> Option<()> {
-        *self.graceful_commands.borrow_mut() = self.ring.graceful_commands()?;
+        *self.waiting_commands.borrow_mut() = self.ring.waiting_commands()?;
         Some(())
     }
 
     /// The payload that is sent while logins stand still. It changes nothing, and needs no other thread.
-    pub(super) fn carry_over(&self) -> Secret {
+    pub(super) fn carry_over(&self, next: &NewProcess) -> Secret {
         let mut payload = Secret::default();
-        write(&*self.graceful_commands.borrow(), &mut payload);
+        let commands = self.waiting_commands.borrow();
+        match next.takes_late_carry_over() {
+            true => write(&*commands, &mut payload),
+            false => write(&Vec::from_iter(commands.iter().map(graceful)), &mut payload),
+        }
         self.mail.write_carry_over(&mut payload);
         let bans = bans::list(&self.lookups.user_table().snapshot().records, clock::wall());
         write(
@@ -56,5 +60,13 @@ impl Shared {
             &mut payload,
         );
         payload
+    }
+}
+
+/// The form that older programs read. To them a graceful command whose time is over is an ordinary one.
+fn graceful(command: &WaitingCommand) -> GracefulCommand {
+    GracefulCommand {
+        action: command.action.clone(),
+        until: command.until.unwrap_or(0),
     }
 }

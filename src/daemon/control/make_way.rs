@@ -36,8 +36,7 @@ impl Shared {
         self.ring.stop_listening();
         self.http.retire();
         self.health.leave();
-        // Operators' connections end with this process: nothing is taken from them any more.
-        self.ring.leave();
+        self.leave_ring_to(next, successor.admin);
         let mut handover = self.mail.handover(self.lookups.user_table());
         let served = match (moves, clients) {
             (true, _) => self.move_or_fall_back(next, &mut handover, how, source),

@@ -19,12 +19,14 @@
 //! | `ready` | systemd and `/readyz` hear that logins are answered |
 //! | `state_lines` | what SIGUSR1 logs |
 //! | `upgrade`, `carry_over` | another process takes over; bans, keys and commands that go with it |
+//! | `late_carry_over` | so do the knowledge of the ring, and the connections of operators |
 //! | `make_way` | this process hands its mail clients over, and ends |
 
 mod carry_over;
 mod certificates;
 mod default_admin;
 mod elsewhere;
+mod late_carry_over;
 mod listening;
 mod mail_clients;
 mod make_way;
@@ -55,7 +57,7 @@ use super::takeover::give::is_fallback;
 use super::takeover::listeners::ListenerChange;
 use super::takeover::restart;
 use super::takeover::take::{InheritedState, LeavingProcess};
-use super::tasks::{Tasks, begin, blocking, readable, sleep};
+use super::tasks::{Tasks, begin, readable, sleep};
 use homing_api::Context;
 use homing_core::host_names::HostNames;
 use homing_core::ring::Input;
@@ -77,6 +79,7 @@ use homing_operator::DaemonHandles;
 use homing_operator::admin_io;
 use homing_operator::admin_io::Configured;
 use homing_operator::admin_io::admin_thread::AdminThread;
+use homing_operator::admin_io::handover::HandedOperator;
 use homing_operator::http_io;
 use homing_operator::http_io::{HttpThread, Phase};
 use homing_proxy::MailThreads;
@@ -85,9 +88,8 @@ use homing_proxy::registry::Registry;
 use homing_relay::takeover::Carried;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{Config, Listener, Loaded, Problem};
-use homing_wire::carry_over::GracefulCommand;
+use homing_wire::carry_over::WaitingCommand;
 use homing_wire::health::MarkLine;
-use homing_wire::takeover::Follows;
 use homing_wire::words::counted;
 use listening::{Accepted, Which};
 use periodic::{report_status, sweep, watch_over};
@@ -214,7 +216,9 @@ struct Shared {
     /// Where those of others are.
     places: RefCell<Vec<String>>,
     /// Those that the ring has set aside for the next process.
-    graceful_commands: RefCell<Vec<GracefulCommand>>,
+    waiting_commands: RefCell<Vec<WaitingCommand>>,
+    /// Connections to the admin listeners of the process before, until the admin thread gets them.
+    inherited_operators: RefCell<Vec<HandedOperator>>,
 }
 
 /// Runs until told to stop; then everything is closed, and what was made is removed.
@@ -287,7 +291,8 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         listening: RefCell::default(),
         held: RefCell::default(),
         places: RefCell::default(),
-        graceful_commands: RefCell::default(),
+        waiting_commands: RefCell::default(),
+        inherited_operators: RefCell::default(),
     };
     serve(shared, tasks, origin, control.reload)
 }
@@ -430,15 +435,7 @@ async fn look_after(
     let takes_over = leaving.is_some();
     let shared = Rc::new(shared);
     if let Some(leaving) = leaving {
-        // Two of one name would be no ring. Logins are served meanwhile.
-        shared.own.set_misses_tasks(true);
-        let (mail, user_table) = (&shared.mail, shared.lookups.user_table());
-        match blocking(move || leaving.wait()).await.flatten() {
-            Some((channel, follows)) => {
-                mail.take_inherited_sessions(channel, follows == Follows::Moves, user_table)
-            }
-            None => shared.own.set_misses_tasks(false),
-        }
+        late_carry_over::await_departure(&shared, leaving).await;
     }
     shared.ring.feed(Input::Start);
     shared.ring.feed(Input::Upgrading(false));

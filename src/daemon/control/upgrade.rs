@@ -19,6 +19,7 @@ use homing_core::state::Head;
 use homing_director::cores::Cores;
 use homing_director::pause::Paused;
 use homing_net::clock;
+use homing_operator::admin_io::handover::RestingAdmin;
 use homing_wire::takeover::{Listeners, Offer};
 use homing_wire::words::counted;
 
@@ -81,9 +82,10 @@ pub(super) enum UpgradeError {
 /// Another process serves now.
 pub(super) struct Successor {
     pub next: NewProcess,
-    /// Commands, and the state on the disk, are its business.
-    /// The pause lasts until the process ends: an admin thread that woke up would accept an operator and then die.
-    _resting: ManuallyDrop<[Option<Paused>; 2]>,
+    /// It must end by [`RestingAdmin::hand_over`]: a thread that woke up would accept an operator and then die.
+    pub admin: RestingAdmin,
+    /// The state on the disk is the new process's business, so this pause lasts until the process ends.
+    _state: ManuallyDrop<Option<Paused>>,
 }
 
 impl Shared {
@@ -141,7 +143,7 @@ impl Shared {
         self.wait_for_moves(source).await?;
         self.send_penalties(&mut next)?;
         // From here on this executor does nothing else: what the keeper says meanwhile is for the next.
-        let paused = self.rest()?;
+        let (admin, state) = self.rest()?;
         let began = clock::mono();
         // The new process finds late clients in the kernel's queue.
         self.mail.pause();
@@ -162,7 +164,8 @@ impl Shared {
         );
         Ok(Successor {
             next,
-            _resting: ManuallyDrop::new(paused),
+            admin,
+            _state: ManuallyDrop::new(state),
         })
     }
 
@@ -192,7 +195,9 @@ impl Shared {
     }
 
     /// Nobody changes what is shown from here on, or writes where the next process will.
-    fn rest(&self) -> Result<[Option<Paused>; 2], UpgradeError> {
+    fn rest(&self) -> Result<(RestingAdmin, Option<Paused>), UpgradeError> {
+        // An upgrade may follow the last one at once.
+        self.adopt_operators();
         let operators = self.admin.rest(REST_LIMIT);
         let operators = operators.ok_or(UpgradeError::AdminBusy)?;
         // When the ring has answered this, all earlier commands are carried out.
@@ -201,7 +206,7 @@ impl Shared {
             Some(keep) => Some(keep.rest().ok_or(UpgradeError::StateBusy)?),
             None => None,
         };
-        Ok([Some(operators), state])
+        Ok((operators, state))
     }
 
     pub(super) fn offer(&self) -> Result<ListenerOffer, UpgradeError> {
@@ -257,7 +262,7 @@ impl Shared {
             user_table: self.lookups.user_table(),
             head,
             marks: &marks,
-            carry_over: self.carry_over(),
+            carry_over: self.carry_over(next),
             listeners: Listeners {
                 keeper: keeper.is_some(),
                 ..Listeners::default()

@@ -249,6 +249,25 @@ impl NewProcess {
         self.channel.lock().knows_carry_over
     }
 
+    /// Whether it takes [`NewProcess::send_late`], and commands with their tickets.
+    pub fn takes_late_carry_over(&self) -> bool {
+        self.channel.lock().knows_late_carry_over
+    }
+
+    /// Sends a payload of [`Kind::CarryOver`] between [`NewProcess::go`] and [`NewProcess::gone`].
+    ///
+    /// # Errors
+    /// It has ended, or does not read; or the payload exceeds a frame, and nothing was sent.
+    pub fn send_late(
+        &self,
+        payload: &[u8],
+        descriptors: &[BorrowedFd<'_>],
+    ) -> Result<(), ChannelError> {
+        let mut channel = self.channel.lock();
+        channel.allow(WORD_LIMIT);
+        channel.send(Kind::CarryOver, payload, descriptors)
+    }
+
     /// Sends payloads of [`Kind::CarryOver`] before [`NewProcess::show_all`], while logins go on.
     ///
     /// # Errors

@@ -5,7 +5,7 @@
 //! | [`process_channel`](homing_net::process_channel) | the socket between the two |
 //! | [`give`] | the old process: starts the new one, and shows it everything |
 //! | [`take`] | the new process: takes it in, and waits for the word |
-//! | [`carry_over`] | the new process: bans, penalties, keys and graceful commands |
+//! | [`carry_over`] | the new process: bans, penalties, keys, commands and their operators, knowledge of the ring |
 //! | [`listeners`] | the new process: listeners that come, go or change |
 //! | [`restart`] | no process at the other end yet: systemd keeps connections until the next start |
 //!

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use nix::unistd::dup2_stdin;
 
-use super::carry_over::CarriedOver;
+use super::carry_over::{CarriedLate, CarriedOver};
 use homing_core::state::{Decoder, Saved};
 use homing_net::clock;
 use homing_net::process_channel::{Channel, ChannelError};
@@ -42,7 +42,7 @@ pub struct InheritedState {
     pub listeners: Descriptors,
     /// Connections.
     pub relays: Vec<Carried>,
-    /// Bans, penalties, keys and graceful commands.
+    /// Bans, penalties, keys and commands that are not done.
     pub carried: CarriedOver,
 }
 
@@ -211,20 +211,37 @@ impl InheritedState {
 /// The old process, which is about to leave the director ring.
 pub struct LeavingProcess(Channel);
 
+/// What the old process has left behind.
+#[derive(Default)]
+pub struct Departure {
+    /// What it has carried over after the commit.
+    pub carried: CarriedLate,
+    /// `Some`: it still has sessions of mail clients, and will tell of them.
+    pub sessions: Option<(Channel, Follows)>,
+}
+
 impl LeavingProcess {
-    /// Waits until it has. If it does not say so, it is gone or hangs, and the ring will see to that. `Some`: it still has
-    /// sessions of mail clients, and will tell of them.
-    pub fn wait(mut self) -> Option<(Channel, Follows)> {
+    /// Waits until it has. If it does not say so, it is gone or hangs, and the ring will see to that.
+    pub fn wait(mut self) -> Departure {
         self.0.allow(LEAVE_LIMIT);
-        match self.0.expect(Kind::Gone) {
-            Ok(gone) => {
-                Some((self.0, Follows::of(&gone.payload))).filter(|it| it.1 != Follows::Nothing)
-            }
-            Err(error) => {
-                tracing::warn!(
-                    "upgrade: the old process did not say that it has left the ring: {error}"
-                );
-                None
+        let mut carried = CarriedLate::default();
+        let follows = self.read_until_gone(&mut carried).unwrap_or_else(|error| {
+            tracing::warn!(
+                "upgrade: the old process did not say that it has left the ring: {error}"
+            );
+            Follows::Nothing
+        });
+        let sessions = (follows != Follows::Nothing).then_some((self.0, follows));
+        Departure { carried, sessions }
+    }
+
+    fn read_until_gone(&mut self, carried: &mut CarriedLate) -> Result<Follows, ChannelError> {
+        loop {
+            let frame = self.0.receive()?;
+            match frame.kind {
+                Kind::CarryOver => carried.read(frame),
+                Kind::Gone => return Ok(Follows::of(&frame.payload)),
+                kind => return Err(ChannelError::OutOfTurn(kind)),
             }
         }
     }

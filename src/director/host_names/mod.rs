@@ -36,7 +36,7 @@ const RANK_LIMIT: Duration = Duration::from_secs(1);
 const IDLE: Duration = Duration::from_secs(3600);
 /// Tickets of our requests begin here, so that they are none of an admin client's. Answers are not waited for:
 /// what came of a request shows in the list.
-const FIRST_TICKET: u64 = 1 << 63;
+const FIRST_TICKET: u64 = Ticket::FIRST_OF_HOST_NAMES.0;
 
 /// What the thread needs.
 pub struct Setup {

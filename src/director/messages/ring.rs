@@ -13,7 +13,7 @@ use homing_core::ring::{
 };
 use homing_net::mailbox::Mailbox;
 use homing_settings::Config;
-use homing_wire::carry_over::GracefulCommand;
+use homing_wire::carry_over::{RingKnowledge, WaitingCommand};
 use homing_wire::ring::QueryId;
 
 /// What the ring tells those who asked, by their tickets.
@@ -68,8 +68,12 @@ pub enum Message {
     Reloaded(Arc<Config>, Option<Arc<Certificates>>),
     /// Send a line for the log.
     Summary(Sender<String>),
-    /// Send the graceful commands that are set aside for the next process.
-    GracefulCommands(Sender<Vec<GracefulCommand>>),
+    /// Send the commands that are set aside for the next process.
+    WaitingCommands(Sender<Vec<WaitingCommand>>),
+    /// The process before this one knew this. It comes before [`Input::Start`].
+    Inherit(Box<RingKnowledge>),
+    /// At [`Message::Leave`] send what the next process inherits.
+    MakeWay(Sender<RingKnowledge>),
     /// Send our place among the directors by address, from 0.
     Rank(Sender<usize>),
     /// Send where we stand.

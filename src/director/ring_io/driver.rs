@@ -21,7 +21,7 @@ use homing_net::{clock, random};
 use homing_proxy::registry::Registry;
 use homing_settings::{Clients, Config, Listener, TagSettings};
 use homing_user_table::UserTable;
-use homing_wire::carry_over::{GracefulCommand, StoredBan};
+use homing_wire::carry_over::{RingKnowledge, StoredBan, WaitingCommand};
 use homing_wire::ring::{DirectorId, HomeQuestion, LoginNews, QuietTest};
 use homing_wire::words::counted;
 
@@ -118,9 +118,17 @@ pub trait Machine {
     /// The rows of HOMING-DRAIN-LIST.
     fn drains(&self) -> Vec<Draining>;
 
-    /// The graceful commands that are set aside for the next process.
-    fn graceful_commands(&self) -> &[GracefulCommand] {
+    /// The commands that are set aside for the next process.
+    fn waiting_commands(&self) -> &[WaitingCommand] {
         &[]
+    }
+
+    /// See [`Ring::inherit`].
+    fn inherit(&mut self, _knowledge: RingKnowledge) {}
+
+    /// See [`Ring::bequeath`].
+    fn bequeath(&mut self) -> Option<RingKnowledge> {
+        None
     }
 
     /// What is known of a user under a tag.
@@ -302,7 +310,7 @@ impl Driver {
     }
 
     /// See [`Ring::inherit_commands`].
-    pub fn inherit_commands(&mut self, commands: Vec<GracefulCommand>, has_left: bool) {
+    pub fn inherit_commands(&mut self, commands: Vec<WaitingCommand>, has_left: bool) {
         self.ring.inherit_commands(commands, has_left);
     }
 
@@ -503,8 +511,16 @@ impl Machine for Driver {
         self.ring.drains()
     }
 
-    fn graceful_commands(&self) -> &[GracefulCommand] {
-        self.ring.graceful_commands()
+    fn waiting_commands(&self) -> &[WaitingCommand] {
+        self.ring.waiting_commands()
+    }
+
+    fn inherit(&mut self, knowledge: RingKnowledge) {
+        self.ring.inherit(knowledge);
+    }
+
+    fn bequeath(&mut self) -> Option<RingKnowledge> {
+        Some(self.ring.bequeath())
     }
 
     fn whereabouts(&mut self, hash: UserHash, tag: &[u8], now: Now) -> Option<Whereabouts> {

@@ -37,6 +37,8 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crossbeam::channel::Sender;
+
 pub use driver::{Driver, Machine, limits, standbys};
 use log::Log;
 use orders::Orders;
@@ -57,6 +59,7 @@ use homing_net::io::{Read, receive};
 use homing_net::mailbox::Mailbox;
 use homing_net::socket;
 use homing_user_table::notes::Notes;
+use homing_wire::carry_over::RingKnowledge;
 use homing_wire::ring::DirectorId;
 
 /// Bytes read from a connection at once; one read is one input.
@@ -128,6 +131,8 @@ pub struct RingIo<M> {
     again: bool,
     /// The process ends.
     left: bool,
+    /// Gets what the next process inherits, when this one leaves the ring.
+    heir: Option<Sender<RingKnowledge>>,
     scratch: Vec<u8>,
     now: Now,
     log: Log,
@@ -190,6 +195,7 @@ impl<M: Machine> RingIo<M> {
             output: 0,
             again: false,
             left: false,
+            heir: None,
             scratch: vec![0; READ_SIZE],
             now,
             log: Log::default(),

@@ -35,7 +35,7 @@ use homing_net::sandbox::{self, Files};
 use homing_net::threads::cpu_of_ring;
 use homing_proxy::registry::Registry;
 use homing_user_table::notes::Notes;
-use homing_wire::carry_over::GracefulCommand;
+use homing_wire::carry_over::{RingKnowledge, WaitingCommand};
 
 /// Longest wait without events.
 const IDLE: Duration = Duration::from_secs(1);
@@ -151,12 +151,24 @@ impl RingThread {
         receiver.recv_timeout(SUMMARY_LIMIT).ok()
     }
 
-    /// The graceful commands that are set aside, when all earlier messages are carried out. `None`: the thread does not
-    /// answer.
-    pub fn graceful_commands(&self) -> Option<Vec<GracefulCommand>> {
+    /// The commands that are set aside, when all earlier messages are carried out. `None`: the thread does not answer.
+    pub fn waiting_commands(&self) -> Option<Vec<WaitingCommand>> {
         let (sender, receiver) = bounded(1);
-        self.mailbox.send(Message::GracefulCommands(sender));
+        self.mailbox.send(Message::WaitingCommands(sender));
         receiver.recv_timeout(SUMMARY_LIMIT).ok()
+    }
+
+    /// Gives the machine what the process before this one knew. Call it before feeding [`Input::Start`].
+    pub fn inherit(&self, knowledge: RingKnowledge) {
+        self.mailbox.send(Message::Inherit(Box::new(knowledge)));
+    }
+
+    /// As [`RingThread::leave`], and returns what the next process inherits. `None`: the thread has panicked.
+    pub fn make_way(&self) -> Option<RingKnowledge> {
+        let (sender, receiver) = bounded(1);
+        self.mailbox.send(Message::MakeWay(sender));
+        self.leave();
+        receiver.try_recv().ok()
     }
 
     /// The process ends and no serving core works any more: the others are told what is left to be
@@ -249,9 +261,11 @@ impl<M: Machine> RingIo<M> {
                     // A full or closed channel means that nobody waits for the answer any more.
                     let _ = sender.try_send(self.machine.summary());
                 }
-                Message::GracefulCommands(sender) => {
-                    let _ = sender.try_send(self.machine.graceful_commands().to_vec());
+                Message::WaitingCommands(sender) => {
+                    let _ = sender.try_send(self.machine.waiting_commands().to_vec());
                 }
+                Message::Inherit(knowledge) => self.machine.inherit(*knowledge),
+                Message::MakeWay(heir) => self.heir = Some(heir),
                 Message::Rank(sender) => {
                     // As above.
                     let _ = sender.try_send(self.machine.rank());
@@ -350,6 +364,12 @@ impl<M: Machine> RingIo<M> {
             }
         }
         self.flush_all();
+        if let Some(heir) = self.heir.take()
+            && let Some(knowledge) = self.machine.bequeath()
+        {
+            // The channel has room, and control waits for the end of this thread.
+            let _ = heir.try_send(knowledge);
+        }
         self.handle(Input::Leave);
         self.settle();
         for (_, conn) in std::mem::take(&mut self.conns) {

@@ -6,8 +6,10 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crossbeam::channel::{Receiver, bounded};
 use tokio::sync::oneshot;
 
+use super::handover::{HandedOperator, HandoverRequest, RestingAdmin};
 use super::user_tags::AwaitsTag;
 use super::{AdminIo, SessionWatch, Setup};
 use crate::lazy_thread::LazyThread;
@@ -17,7 +19,7 @@ use homing_api::{Response, SessionCount, Uncounted, UserList, Whose, rows};
 use homing_core::availability::Availability;
 use homing_core::ring::Ticket;
 use homing_director::listener::{BoundListener, Gate, Service};
-use homing_director::pause::{PauseRequest, Paused, pause};
+use homing_director::pause::{PauseRequest, pause};
 use homing_net::driver::{Event, quiesce, take_turns};
 use homing_net::mailbox::Mailbox;
 use homing_net::sandbox::{self, Files};
@@ -47,8 +49,10 @@ pub enum Message {
     Failed(Ticket),
     /// The settings' backends.
     Configured(Option<Vec<IpAddr>>),
-    /// Take nothing more for a while.
-    PauseRequest(PauseRequest),
+    /// Take nothing more for a while. If a handover is asked for by then, carry that out and end.
+    PauseRequest(PauseRequest, Receiver<HandoverRequest>),
+    /// Serve these connections of the process before.
+    Adopt(Vec<HandedOperator>),
     /// The process ends: close everything.
     Leave,
 }
@@ -111,13 +115,22 @@ impl AdminThread {
     }
 
     /// Takes no command and answers nothing while the guard is there. `None`: it is busy.
-    pub fn rest(&self, limit: Duration) -> Option<Paused> {
-        let (message, asked) = pause();
+    pub fn rest(&self, limit: Duration) -> Option<RestingAdmin> {
+        let (pause_request, asked) = pause();
+        let (sender, requests) = bounded(1);
+        let message = Message::PauseRequest(pause_request, requests);
         match self.thread.is_running() {
-            true => self.mailbox.send(Message::PauseRequest(message)),
+            true => self.mailbox.send(message),
             false => drop(message),
         }
-        asked.wait(limit)
+        Some(RestingAdmin::new(asked.wait(limit)?, sender))
+    }
+
+    /// Serves the connections of the process before. Without an admin listener they are closed.
+    pub fn adopt(&self, operators: Vec<HandedOperator>) {
+        if self.thread.is_running() {
+            self.mailbox.send(Message::Adopt(operators));
+        }
     }
 
     /// For threads that send commands.
@@ -200,9 +213,13 @@ impl AdminIo {
                         self.removed_hosts(ticket, configured.as_deref());
                     }
                 }
-                Message::PauseRequest(rest) => {
+                Message::Adopt(operators) => self.adopt(operators),
+                Message::PauseRequest(rest, requests) => {
                     self.stand_still();
                     rest.take();
+                    if let Ok(request) = requests.try_recv() {
+                        return self.hand_over(&request);
+                    }
                     self.io.resume();
                 }
                 Message::Leave => {

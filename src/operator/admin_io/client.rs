@@ -18,7 +18,7 @@ pub(super) struct Conn {
     pub(super) peer: String,
     pub(super) session: Session,
     /// What came when the session had no room for it.
-    early: Vec<u8>,
+    pub(super) early: Vec<u8>,
     /// The client says nothing more.
     ended: bool,
     /// A list that is being written.

@@ -14,6 +14,7 @@
 //! | `suspensions`, `homes_query` | suspended users; what this director says about the homes of some users |
 //! | `sessions` | how many sessions somebody has |
 //! | `user_tags` | commands that need the tag of a user's home |
+//! | [`handover`] | connections go to the next process in an upgrade |
 //! | [`admin_thread`] | the thread, and what others tell it |
 //!
 //! One thread has a driver, from which everything comes: listeners, connections, and messages
@@ -28,6 +29,7 @@ mod commands;
 mod failback;
 mod fence_command;
 mod handlers;
+pub mod handover;
 mod homes_query;
 mod jobs;
 mod ring_queries;
@@ -110,7 +112,9 @@ pub struct AdminIo {
     last_conn: u32,
     /// Connections by what they wait for.
     tickets: BTreeMap<Ticket, u32>,
+    /// It begins with the monotonic clock, so the tickets of the process before are lower.
     last_ticket: u64,
+    inherited: handover::InheritedAnswers,
     /// Connections that have more to do than a turn's share.
     again: VecDeque<u32>,
     jobs: Jobs,
@@ -148,7 +152,8 @@ impl AdminIo {
             calls: BTreeMap::new(),
             last_conn: 0,
             tickets: BTreeMap::new(),
-            last_ticket: 0,
+            last_ticket: now.0,
+            inherited: handover::InheritedAnswers::below(Ticket(now.0)),
             again: VecDeque::new(),
             jobs,
             queries: BTreeMap::new(),
@@ -170,7 +175,9 @@ impl AdminIo {
         self.io.read(self.watch);
         self.io.wait(self.longest())?;
         self.now = clock::mono();
-        while let Some(event) = self.io.next() {
+        while !self.left
+            && let Some(event) = self.io.next()
+        {
             self.happened(event);
         }
         for id in std::mem::take(&mut self.again) {
@@ -218,6 +225,10 @@ impl AdminIo {
 
     /// Carries out what a connection wants, as far as nothing must be waited for.
     fn work(&mut self, id: u32) {
+        // What a connection wants now is for the next process, if there is one.
+        if self.left {
+            return;
+        }
         for _ in 0..COMMANDS_PER_TURN {
             let Some(conn) = self.conns.get_mut(&id) else {
                 return;
@@ -314,6 +325,10 @@ impl AdminIo {
     fn read_replies(&mut self) {
         for (ticket, reply) in self.setup.replies.take() {
             let response = match reply {
+                ring::Reply::Answer(answer) if !self.tickets.contains_key(&ticket) => {
+                    self.inherited.keep(ticket, answer);
+                    continue;
+                }
                 ring::Reply::Answer(answer) => {
                     let record = self.record_changes.remove(&ticket);
                     match (record, self.failbacks.remove(&ticket)) {

@@ -15,6 +15,7 @@ use homing_net::clock;
 use homing_proxy::registry::Registry;
 use homing_settings::mail::serves_mail;
 use homing_wire::admin::{Astray, Reply};
+use homing_wire::carry_over::CountedSessions;
 
 /// How long Dovecot may take to list its sessions.
 const LIST_LIMIT: u64 = 10 * Mono::SECOND;
@@ -168,6 +169,20 @@ pub struct SessionWatch {
 }
 
 impl SessionWatch {
+    /// The first count, for the process that takes the caller over.
+    pub(super) fn stored(&self) -> Option<CountedSessions> {
+        let (whose, count) = self.sessions.as_ref()?;
+        Some(count.stored(whose))
+    }
+
+    /// The opposite of [`SessionWatch::stored`].
+    pub(super) fn of_stored(stored: Option<CountedSessions>) -> SessionWatch {
+        SessionWatch {
+            sessions: stored.and_then(SessionCount::of_stored),
+            ..SessionWatch::default()
+        }
+    }
+
     fn counted(&mut self, whose: Whose, counted: Result<SessionCount, Uncounted>) -> Response {
         let now = match counted {
             Ok(now) => now,

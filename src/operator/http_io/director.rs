@@ -93,11 +93,11 @@ impl Conversation for AdminCalls {
             Command::HostFlush(_) | Command::HostResetUsers { .. }
         );
         let command = command.gently(gentle);
-        if !is_flush && gentle.is_none() {
-            return self.ask(&command).await;
-        }
         self.say(&command).await?;
-        let response = self.response_within(LONG_LIMIT).await?;
+        let response = match is_flush || gentle.is_some() {
+            true => self.response_within(LONG_LIMIT).await?,
+            false => Some(self.reply(&command).await?),
+        };
         let response = response.filter(|it| !it.is_under_way());
         Ok(response.unwrap_or(Response::UnderWay))
     }

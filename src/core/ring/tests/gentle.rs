@@ -353,10 +353,7 @@ fn a_command_rests_during_an_upgrade_and_goes_on_if_that_fails() {
     world.input(0, Input::Upgrading(true));
     world.input(0, Input::Hurry);
     world.pass(1);
-    assert_eq!(
-        answers(&mut world, 0),
-        [Answer::Failed(OrderError::GoesOn.into())]
-    );
+    assert_eq!(answers(&mut world, 0), []);
     busy(&mut world, 1, false);
     world.pass(30);
     assert_eq!(world.home(0, ANN), old, "the new process would not know");
@@ -366,7 +363,7 @@ fn a_command_rests_during_an_upgrade_and_goes_on_if_that_fails() {
     assert_eq!(world.home(0, ANN), old);
     world.pass(30);
     assert_eq!(world.home(1, ANN), Some(new), "its deadline holds");
-    assert_eq!(answers(&mut world, 0), []);
+    assert_eq!(answers(&mut world, 0), [Answer::Done]);
 }
 
 #[test]
@@ -377,8 +374,22 @@ fn a_later_move_overtakes_one_that_is_set_aside() {
     world.input(0, Input::Upgrading(true));
     world.request(0, 1, &to(new));
     world.request(0, 2, &to(old));
-    assert_eq!(world.nodes[0].ring.graceful_commands().len(), 1);
+    assert_eq!(world.nodes[0].ring.waiting_commands().len(), 1);
     world.input(0, Input::Upgrading(false));
     world.pass(30);
     assert_eq!(world.home(0, ANN), Some(old));
+}
+
+#[test]
+fn nobody_counts_as_quiet_while_a_director_may_be_in_an_upgrade() {
+    let mut world = ring(2);
+    let (old, new) = (world.home(0, ANN), elsewhere(&world));
+    let order = gently(Request::Order(Order::Move(UserHash(ANN), new)), 600);
+    world.request(0, 1, &order);
+    world.pass(1);
+    world.kill(1);
+    world.pass(3);
+    assert_eq!(world.home(0, ANN), old, "its sessions may go on");
+    world.pass(10);
+    assert_eq!(world.home(0, ANN), Some(new));
 }

@@ -1,4 +1,4 @@
-//! The lease that an upgrade hands to the new process. The simulator has no upgrades.
+//! The lease that an upgrade hands to the new process.
 
 use super::*;
 

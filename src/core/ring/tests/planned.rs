@@ -398,3 +398,38 @@ fn a_later_move_and_the_end_of_the_process_answer_one_that_waits() {
     world.pass(1);
     assert!(answers(&mut world, 0)[0].contains("doveadm purge"));
 }
+
+#[test]
+fn an_upgrade_that_fails_neither_ends_a_waiting_move_nor_extends_its_wait() {
+    let mut world = ring(2);
+    world.request(0, 1, &move_away(&world, ANN));
+    world.pass(20);
+    world.input(0, Input::Upgrading(true));
+    world.input(0, Input::Hurry);
+    world.pass(30);
+    world.input(0, Input::Upgrading(false));
+    world.pass(8);
+    assert!(answers(&mut world, 0).is_empty());
+    world.pass(4);
+    assert!(answers(&mut world, 0)[0].contains("doveadm purge"));
+}
+
+#[test]
+fn a_flush_that_an_upgrade_has_interrupted_still_names_the_user_who_stays() {
+    let mut world = ring(2);
+    let first = emptied(&mut world, 0);
+    let ring = &mut world.nodes[0].ring;
+    let second = (1..=3).map(backend).find(|ip| *ip != first).unwrap();
+    ring.reset_backends(Ticket(1), [first, second].into(), 1, None)
+        .unwrap();
+    // A user on the second backend keeps the flush busy after it has given Ann up.
+    let ben = UserHash(ANN + 1);
+    world.order(0, Order::Move(ben, second)).unwrap();
+    world.nodes[1].users.tasks.as_mut().unwrap().insert(ben);
+    world.pass(40);
+    world.input(0, Input::Upgrading(true));
+    world.input(0, Input::Upgrading(false));
+    world.nodes[1].users.tasks.as_mut().unwrap().remove(&ben);
+    world.pass(40);
+    assert!(answers(&mut world, 0)[0].contains("was not moved"));
+}

@@ -1,0 +1,322 @@
+//! Upgrades during commands: the command completes, logins go on, and fencing keeps its promise.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+
+use homing_core::UserHash;
+use homing_core::ring::{Answer, Gently, Input, Order, Permission, Request, Ticket};
+use homing_core::users::{Home, shard_of};
+
+use crate::flush::busy;
+use crate::node::{Process, backend_ip};
+use crate::options::{MS, SECOND};
+use crate::past::save;
+use crate::rng::Rng;
+use crate::trace::say;
+use crate::world::World;
+use crate::{finish, number, run_all};
+
+/// `HOMING_SIM_SEEDS` of a run that does not set it. The tests here take a tenth of that number.
+const SEEDS: u64 = 400;
+/// How long the old process waits for users who are being moved.
+const MOVES_LIMIT: u64 = 40 * SECOND;
+/// The longest that a director may hold up the login of a new user. Each dark director that is dialled costs 1.5 s.
+const LONGEST_PAUSE: u64 = 6 * SECOND;
+/// From the end of a delivery until its user can log in at the new backend. A presumed lease would hold it for 32 s.
+const COMPLETED: u64 = 12 * SECOND;
+const STEP: u64 = 50 * MS;
+
+/// What the old process tells the new one of the other directors.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Inheritance {
+    Whole,
+    /// As an older release does it.
+    Nothing,
+    /// A bug: it does not say which leases it has granted.
+    WithoutGrants,
+}
+
+impl World {
+    /// Gives a proxy a listener for deliveries, and deliveries in progress for these users alone.
+    fn set_deliveries(&mut self, n: usize, users: BTreeSet<UserHash>) {
+        let process = self.nodes[n].process.as_mut().expect("it runs");
+        process.table.deliveries = Some(users);
+        self.feed(n, Input::Tick);
+    }
+
+    /// Whether sessions are being ended at a director.
+    fn is_ending_sessions(&self, n: usize) -> bool {
+        let mut flags = self.nodes[n].process.iter().flat_map(|old| &old.flags);
+        let mut sessions = self.sessions.values();
+        flags.any(|(_, flags)| flags.killing.is_some())
+            || sessions.any(|session| session.at.node == n && session.doomed)
+    }
+
+    /// Upgrades a director as control does. False: the upgrade was given up, or the director has failed meanwhile.
+    fn upgrade(&mut self, n: usize, inheritance: Inheritance) -> bool {
+        let old = self.nodes[n].at(n);
+        let is_there = |world: &World| {
+            let node = &world.nodes[n];
+            node.at(n) == old && node.process.is_some()
+        };
+        let stands_still = |world: &World| world.nodes[n].paused_until > world.now;
+        if !is_there(self) || stands_still(self) {
+            return false;
+        }
+        say!(self, "[{n}] is upgraded: {inheritance:?}");
+        self.feed(n, Input::Upgrading(true));
+        self.feed(n, Input::Hurry);
+        let limit = self.now + MOVES_LIMIT;
+        self.pass(5 * STEP);
+        while self.violation.is_none() && is_there(self) {
+            if stands_still(self) || self.is_ending_sessions(n) && self.now < limit {
+                self.pass(STEP);
+            } else if self.is_ending_sessions(n) {
+                self.feed(n, Input::Upgrading(false));
+                break;
+            } else {
+                self.take_over(n, inheritance);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The listener stays open in an upgrade, so the new process is there at once.
+    fn take_over(&mut self, n: usize, inheritance: Inheritance) {
+        self.drain(n);
+        self.visit_lost(n);
+        self.nodes[n].memory = Some(save(self, n));
+        let old = self.nodes[n].process.as_mut().expect("it runs");
+        let commands = old.ring.waiting_commands().to_vec();
+        let drains = Arc::clone(&old.ring.snapshot().drains);
+        let permission = old.ring.permission();
+        let lease_end = old.lease_end;
+        let deliveries = old.table.deliveries.take();
+        let mut knowledge = old.ring.bequeath();
+        if inheritance == Inheritance::WithoutGrants {
+            knowledge.grants.clear();
+        }
+        self.take_leave(n);
+        self.halt(n, false);
+        let tickets = Vec::from_iter(commands.iter().map(|command| Ticket(command.ticket)));
+        self.boot_with(n, |new| {
+            new.table.deliveries = deliveries;
+            new.ring.recall_drains(&drains);
+            new.ring.inherit_commands(commands, false);
+            if let Permission::Leased(until) = permission {
+                new.ring.inherit_lease(until.unwrap_or_default());
+                new.lease_end = lease_end;
+            }
+            if inheritance != Inheritance::Nothing {
+                new.ring.inherit(knowledge);
+            }
+        });
+        for ticket in tickets {
+            let asked = self.asked.get_mut(&ticket).expect("it is not answered");
+            asked.at = self.nodes[n].at(n);
+            asked.since = self.now;
+        }
+        self.feed(n, Input::Upgrading(false));
+    }
+
+    /// Where a proxy would send this user's login now. `None`: the login waits, or is refused.
+    fn login_goes_to(&self, n: usize, hash: UserHash) -> Option<IpAddr> {
+        let node = &self.nodes[n];
+        let table = &node.process.as_ref()?.table;
+        let key = Process::key(&table.snapshot, hash.0, 0)?;
+        let wall = node.clocks(self.now).wall;
+        let known = table.shards[shard_of(hash)].peek(key, wall, &table.snapshot);
+        match Home::of(known, key, &table.snapshot) {
+            Home::At(backend) if self.may_relay(n) => Some(backend),
+            _ => None,
+        }
+    }
+
+    /// Runs until all these directors would let a new user in. Returns how long that has taken, or about a minute.
+    fn await_logins(&mut self, directors: &[usize]) -> u64 {
+        let begun = self.now;
+        let user = self.new_user();
+        let hash = UserHash(self.users.remove(user).hash);
+        loop {
+            self.pass(STEP);
+            let is_open = |&n: &usize| self.login_goes_to(n, hash).is_some();
+            if directors.iter().all(is_open) || self.now > begun + 60 * SECOND {
+                return self.now - begun;
+            }
+        }
+    }
+}
+
+/// A ring with logins, of which the directors from `living` on have been dead for a minute.
+fn ring(seed: u64, fencing: bool, directors: usize, living: usize) -> World {
+    let mut world = busy(seed, |options| {
+        options.fencing = fencing;
+        options.directors = directors;
+        options.proxied = 100;
+        options.expire_secs = 900;
+        options.login_every = SECOND;
+        options.latency = (MS / 10, 5 * MS);
+        options.kick_time = 10 * MS;
+        options.flush_script = false;
+        options.shared_ip = false;
+    });
+    for n in living..directors {
+        let is_dark = world.rng.percent(50);
+        world.stop(n, is_dark);
+    }
+    world.pass(60 * SECOND);
+    world
+}
+
+/// A new user with a session at this director, and its backend. Nobody else logs in under that name.
+fn settled_user(world: &mut World, n: usize) -> (UserHash, IpAddr) {
+    let user = world.new_user();
+    world.login(n, 0, user);
+    world.pass(SECOND);
+    let (backend, _) = world.known_at(n, user).expect("it has logged in");
+    (UserHash(world.users[user].hash), backend)
+}
+
+fn other_backend(than: IpAddr) -> IpAddr {
+    let mut backends = (0..).map(backend_ip);
+    backends.find(|ip| *ip != than).expect("they never end")
+}
+
+/// Gives a move, flush or drain, graceful or not, that takes the user off its backend.
+fn give_command(world: &mut World, asker: usize, user: UserHash, from: IpAddr) {
+    let mut request = match world.rng.below(3) {
+        0 => Request::Order(Order::Move(user, other_backend(from))),
+        1 => Request::Order(Order::Drain(from, NonZeroU32::new(100).unwrap())),
+        _ => {
+            let no_weight = Order::UpdateBackend {
+                ip: from,
+                tag: None,
+                vhosts: Some(0),
+            };
+            world.ask(asker, &Request::Order(no_weight));
+            world.pass(SECOND);
+            Request::ResetUsers {
+                host: Some(from),
+                max: None,
+            }
+        }
+    };
+    if world.rng.percent(40) {
+        request = Request::Gently(Gently {
+            request: Box::new(request),
+            user,
+            seconds: world.rng.pick(&[2, 8, 600]),
+        });
+    }
+    world.last_answer = None;
+    world.ask(asker, &request);
+}
+
+fn command_under_upgrades(seed: u64) {
+    let mut rng = Rng::new(!seed);
+    let fencing = rng.percent(50);
+    let directors = rng.pick(if fencing {
+        &[3, 3, 4, 5]
+    } else {
+        &[1, 2, 3, 5]
+    });
+    let fewest = if fencing { directors / 2 + 1 } else { 1 };
+    let living = Vec::from_iter(0..fewest + rng.index(directors - fewest + 1));
+    let mut world = ring(seed, fencing, directors, living.len());
+    let holder = rng.pick(&living);
+    let (user, from) = settled_user(&mut world, holder);
+    world.set_deliveries(holder, [user].into());
+    world.pass(SECOND);
+    give_command(&mut world, rng.pick(&living), user, from);
+    world.pass(SECOND);
+    for _ in 0..2 {
+        let upgraded = rng.pick(&living);
+        assert!(world.upgrade(upgraded, Inheritance::Whole), "seed {seed}");
+        let pause = world.await_logins(&living);
+        assert!(pause < LONGEST_PAUSE, "seed {seed}: {} ms", pause / MS);
+        world.pass(rng.below(2 * SECOND));
+    }
+    let place = world.login_goes_to(holder, user);
+    assert_eq!(place, Some(from), "seed {seed}: the delivery is cut");
+    world.set_deliveries(holder, BTreeSet::new());
+    world.pass(COMPLETED);
+    assert_eq!(world.violation, None, "seed {seed}");
+    assert_eq!(world.last_answer, Some(Answer::Done), "seed {seed}");
+    for n in living {
+        let place = world.login_goes_to(n, user);
+        assert!(place.is_some_and(|ip| ip != from), "seed {seed}: {place:?}");
+    }
+}
+
+fn seeds() -> std::ops::Range<u64> {
+    let from = number("HOMING_SIM_FROM", 0);
+    from..from + number("HOMING_SIM_SEEDS", SEEDS).div_ceil(10)
+}
+
+#[test]
+fn commands_complete_and_logins_go_on_in_seeds_with_upgrades() {
+    seeds().for_each(command_under_upgrades);
+}
+
+#[test]
+fn the_last_director_of_two_waits_for_the_other_only_if_it_inherits_nothing() {
+    let pause = |inheritance| {
+        let mut world = ring(1, false, 2, 1);
+        assert!(world.upgrade(0, inheritance));
+        world.await_logins(&[0])
+    };
+    assert_eq!(pause(Inheritance::Whole), STEP);
+    assert!(pause(Inheritance::Nothing) > 20 * SECOND);
+}
+
+/// A director is cut off. Both others are upgraded, and then move a user who has a session there.
+#[test]
+fn an_upgrade_forgets_no_lease_that_it_has_granted() {
+    let held_for = |inheritance: Inheritance| {
+        let mut world = ring(1, true, 3, 3);
+        let (user, from) = settled_user(&mut world, 2);
+        world.isolate(2);
+        let cut = world.now;
+        world.pass(12 * SECOND);
+        for n in [0, 1] {
+            assert!(world.upgrade(n, inheritance));
+            world.await_logins(&[0, 1]);
+        }
+        let to = other_backend(from);
+        world.ask(0, &Request::Order(Order::Move(user, to)));
+        while world.login_goes_to(0, user) != Some(to) {
+            assert!(world.now < cut + 90 * SECOND, "{inheritance:?}");
+            world.pass(STEP);
+        }
+        (world.now - cut) / SECOND
+    };
+    assert!((31..=34).contains(&held_for(Inheritance::Whole)));
+    assert!(held_for(Inheritance::Nothing) > 34);
+    assert!(held_for(Inheritance::WithoutGrants) < 30);
+}
+
+/// The seeds of `fencing.rs`, with an upgrade every few seconds. A quarter of those is from an older release.
+#[test]
+fn fencing_keeps_its_promise_in_seeds_with_upgrades_and_faults() {
+    let run = |seed: u64| {
+        let mut rng = Rng::new(!seed);
+        let is_printed = seeds().count() == 1;
+        finish(seed, World::fenced(seed, None, is_printed), |world| {
+            while world.violation.is_none() && world.now < world.options.run {
+                world.pass(rng.below(15 * SECOND));
+                let inheritance = match rng.percent(25) {
+                    true => Inheritance::Nothing,
+                    false => Inheritance::Whole,
+                };
+                world.upgrade(rng.index(world.options.directors), inheritance);
+            }
+            world.run_until(world.options.run + 45 * SECOND);
+        })
+    };
+    for outcome in run_all(seeds(), run) {
+        assert_eq!(outcome.violation, None, "HOMING_SIM_FROM={}", outcome.seed);
+    }
+}
