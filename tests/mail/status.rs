@@ -2,8 +2,8 @@
 //! the answer. The tests with mounts need root.
 
 use std::fs::{self, File, Permissions};
-use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpListener};
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -136,13 +136,28 @@ fn a_guesser_who_does_not_wait_for_the_backends_delay_changes_nothing() {
     assert_eq!(summary(site), "Yes");
 }
 
-/// Serves as a backend that hangs up on each login, as Dovecot does on one that is too long.
+/// Serves as a backend that passes health checks, and hangs up on each login, as Dovecot does on one that is too long.
 fn hang_up_on_logins(address: SocketAddr) {
+    let converse = |mut stream: &TcpStream| -> io::Result<()> {
+        write!(stream, "* OK [CAPABILITY IMAP4rev1 LITERAL+] ready\r\n")?;
+        for line in BufReader::new(stream).lines() {
+            let line = line?;
+            match line.split_once(' ') {
+                Some((tag, command)) if !command.starts_with("LOGIN") => {
+                    write!(
+                        stream,
+                        "* CAPABILITY IMAP4rev1 LITERAL+\r\n{tag} OK done\r\n"
+                    )?;
+                }
+                _ => break,
+            }
+        }
+        Ok(())
+    };
     let listener = TcpListener::bind(address).unwrap();
     thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let _ = write!(stream, "* OK [CAPABILITY IMAP4rev1 LITERAL+] ready\r\n");
-            let _ = BufReader::new(&stream).read_line(&mut String::new());
+        for stream in listener.incoming().flatten() {
+            thread::spawn(move || converse(&stream));
         }
     });
 }
@@ -151,9 +166,7 @@ fn hang_up_on_logins(address: SocketAddr) {
 fn a_backend_that_hangs_up_counts_unless_the_client_can_have_caused_it() {
     let network = Network::claim();
     hang_up_on_logins((network.address(11), BACKEND_PORT).into());
-    let site = lone(lone_site(&network))
-        .set("imap_backend_port", &BACKEND_PORT.to_string())
-        .set("health_act", "false");
+    let site = lone(lone_site(&network)).set("imap_backend_port", &BACKEND_PORT.to_string());
     let proxy = without_root(site).start();
     let fail = |commands: &[&str]| {
         let (mut client, _) = Client::connect((network.address(1), 1143).into());
