@@ -10,11 +10,12 @@ use homing_mail::Secret;
 use homing_net::clock;
 use homing_wire::carry_over::{GracefulCommand, WaitingCommand, write};
 
-/// The new process, before its threads start: gives the bans and the waiting commands to the ring.
+/// The new process, before its threads start: gives the lease, the bans and the waiting commands to the ring.
 pub(super) fn inherit(control: &mut Control) {
     let Some(before) = &mut control.origin.before else {
         return;
     };
+    control.driver.inherit_lease(before.lease());
     let carried = &mut before.carried;
     control.driver.inherit_bans(&take(&mut carried.proxy.bans));
     let has_left = carried.proxy.leave.is_some() && control.mail.is_some();

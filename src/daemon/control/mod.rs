@@ -228,9 +228,6 @@ struct Shared {
 pub fn run(mut control: Control) -> Result<(), StartError> {
     carry_over::inherit(&mut control);
     let mut origin = control.origin;
-    if let Some(before) = &origin.before {
-        control.driver.inherit_lease(before.lease());
-    }
     let handles = SharedHandles::new(&control.own, control.user_map)?;
     // Taken before the ring thread can change it.
     let lookups = &control.lookups;
