@@ -90,27 +90,27 @@ test-brute-force:
 # With another program: make test-other-servers HOMING=PROGRAM
 test-other-servers:
 	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
-	HOMING=$(or $(HOMING),target/debug/homing) tests/other_servers.py
+	HOMING=$(or $(HOMING),target/debug/homing) tests/watch_sandbox.sh tests/other_servers.py
 
 # Dovecot's imaptest and mbsync through upgrades of the mail proxy, ten minutes. Needs root and the program:
 # make test-imaptest IMAPTEST=PROGRAM
 test-imaptest:
 	$(CARGO) build --workspace --bin homing
-	tests/imaptest.py $(IMAPTEST) 600
+	tests/watch_sandbox.sh tests/imaptest.py $(IMAPTEST) 600
 
 # Real Thunderbird under Xvfb, through a move and an upgrade: two minutes. Needs root.
 # With another program: make test-thunderbird HOMING=PROGRAM
 test-thunderbird:
 	sh tests/setup.sh thunderbird
 	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
-	HOMING=$(or $(HOMING),target/debug/homing) tests/thunderbird.py
+	HOMING=$(or $(HOMING),target/debug/homing) tests/watch_sandbox.sh tests/thunderbird.py
 
 # Moves, drains, upgrades and failovers before two Dovecots on real NFS, in emulated machines: 15 minutes. Needs root.
 # Some cases: make test-nfs ONLY="control moves". With another program: make test-nfs HOMING=PROGRAM
 test-nfs:
 	sh tests/setup.sh nfs
 	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
-	HOMING=$(or $(HOMING),target/debug/homing) tests/nfs/run.py $(ONLY)
+	HOMING=$(or $(HOMING),target/debug/homing) tests/watch_sandbox.sh tests/nfs/run.py $(ONLY)
 
 # Tests of whole processes with io_uring denied, as in a container: epoll serves. Needs root.
 test-epoll:

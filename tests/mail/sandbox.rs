@@ -11,6 +11,7 @@ use nix::sys::signal::Signal;
 
 use crate::line::Line;
 use crate::lmtp_backend::{Tier, deliver};
+use crate::rig::homing::run;
 use crate::rig::{Homing, Site, wait_until};
 use crate::stage::{give, http, order};
 
@@ -125,6 +126,58 @@ fn serving_threads_open_no_file_run_no_program_and_use_no_other_operation() {
     let log = line.stop();
     let is_success = |it: &&str| it.contains("sandbox probe: ") && it.ends_with(": ok");
     assert_eq!(log.lines().find(is_success), None);
+}
+
+/// The child of this test passes, as far as its own assertions go.
+#[test]
+fn a_refusal_of_any_layer_fails_the_test_in_which_it_occurs() {
+    const CHILD: &str = "HOMING_TEST_WATCHED";
+    if std::env::var_os(CHILD).is_some() {
+        let (tier, site) = site();
+        let mut command = probing(&site);
+        command.env("HOMING_SANDBOX_PROBE", "watched");
+        let proxy = Homing::start(site, command);
+        assert!(deliver(&mut tier.connect(), "ann", MESSAGE).starts_with("250 "));
+        let log = || proxy.log();
+        assert_eq!(result(&log, "mail-0", "open"), "ENOSYS");
+        assert_eq!(result(&log, "http", "open"), "EACCES");
+        assert_eq!(result(&log, "mail-0", "new-ring"), "ENOSYS");
+        if has_io_uring() {
+            assert_eq!(result(&log, "mail-0", "operation"), "EACCES");
+        }
+        return;
+    }
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/watch_sandbox.sh");
+    let mut child = Command::new(script);
+    child.args(homing_kit::child::command_line());
+    let output = child.env(CHILD, "1").output().unwrap();
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(said.contains("ok. 1 passed"), "{said}");
+    assert!(!output.status.success(), "{said}");
+    let mut refusals = vec![
+        r#"to open "/etc/passwd" in thread "mail-0""#.to_owned(),
+        r#"to open "/etc/passwd" in thread "http""#.to_owned(),
+        r#"to open "/dev/null" in thread "mail-spool""#.to_owned(),
+        format!(r#"call {} in thread "mail-0""#, libc::SYS_io_uring_setup),
+    ];
+    if has_io_uring() {
+        refusals.push(r#"an operation of io_uring in thread "mail-0""#.to_owned());
+    }
+    for refusal in refusals {
+        assert!(said.contains(&refusal), "no {refusal} in {said}");
+    }
+}
+
+#[test]
+fn tests_run_under_the_watch_and_a_process_outside_it_aborts_at_a_refusal() {
+    assert!(std::env::var_os("HOMING_SANDBOX_REFUSALS").is_some());
+    let (_tier, site) = site();
+    let mut command = probing(&site);
+    command.env("HOMING_SANDBOX_PROBE", "watched");
+    command.env_remove("HOMING_SANDBOX_REFUSALS");
+    let (status, _, log) = run(command, &site.path(""));
+    assert_eq!(status, -libc::SIGABRT, "{log}");
+    assert!(log.contains("the sandbox has refused to open"), "{log}");
 }
 
 #[test]

@@ -49,7 +49,10 @@ class Proxy:
         with self._log.open("w") as log:
             self._first_process = subprocess.Popen(
                 [program, "run", "--config", file],
-                env={"HOMING_ADMIN_SOCKET": str(self.admin_socket)},
+                env={
+                    "HOMING_ADMIN_SOCKET": str(self.admin_socket),
+                    "HOMING_SANDBOX_REFUSALS": os.environ.get("HOMING_SANDBOX_REFUSALS", ""),
+                },
                 stdin=subprocess.DEVNULL,
                 stderr=log,
                 process_group=0,

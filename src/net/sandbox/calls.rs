@@ -14,6 +14,9 @@ use seccompiler::{
 
 use super::{Files, LayerError};
 
+/// The allowed calls. One without a rule is allowed with any arguments.
+pub(super) type Rules = BTreeMap<c_long, Vec<SeccompRule>>;
+
 /// Sockets, and descriptors that are open.
 const DESCRIPTORS: &[c_long] = &[
     libc::SYS_accept4,
@@ -113,11 +116,23 @@ const SPOOLING: &[c_long] = &[
 ];
 
 pub(super) fn restrict(files: Files<'_>, ring: Option<RawFd>) -> Result<(), LayerError> {
-    let program = program(files, ring).map_err(LayerError::refused)?;
+    let rules = rules(files, ring).map_err(LayerError::refused)?;
+    #[cfg(debug_assertions)]
+    super::watch::trap_other_calls(rules.clone())?;
+    apply(rules, SeccompAction::Errno(libc::ENOSYS.cast_unsigned()))
+}
+
+/// Adds a filter to the calling thread, which answers all calls outside `rules` with `denied`.
+pub(super) fn apply(rules: Rules, denied: SeccompAction) -> Result<(), LayerError> {
+    let compile = || -> Result<BpfProgram, BackendError> {
+        let architecture = std::env::consts::ARCH.try_into()?;
+        SeccompFilter::new(rules, denied, SeccompAction::Allow, architecture)?.try_into()
+    };
+    let program = compile().map_err(LayerError::refused)?;
     seccompiler::apply_filter(&program).map_err(LayerError::refused)
 }
 
-fn program(files: Files<'_>, ring: Option<RawFd>) -> Result<BpfProgram, BackendError> {
+fn rules(files: Files<'_>, ring: Option<RawFd>) -> Result<Rules, BackendError> {
     let of_files = match files {
         Files::None => &[],
         Files::Listings | Files::Read(_) => READING,
@@ -126,16 +141,11 @@ fn program(files: Files<'_>, ring: Option<RawFd>) -> Result<BpfProgram, BackendE
     let always = [DESCRIPTORS, RUNTIME, METADATA, LEGACY, of_files].concat();
     let mut rules = with_arguments(files, ring)?;
     rules.extend(always.into_iter().map(|call| (call, Vec::new())));
-    let denied = SeccompAction::Errno(libc::ENOSYS.cast_unsigned());
-    let architecture = std::env::consts::ARCH.try_into()?;
-    SeccompFilter::new(rules, denied, SeccompAction::Allow, architecture)?.try_into()
+    Ok(rules)
 }
 
 /// Calls that are allowed only with certain arguments. One rule of a call must hold.
-fn with_arguments(
-    files: Files<'_>,
-    ring: Option<RawFd>,
-) -> Result<BTreeMap<c_long, Vec<SeccompRule>>, BackendError> {
+fn with_arguments(files: Files<'_>, ring: Option<RawFd>) -> Result<Rules, BackendError> {
     let rule = |index, length, comparison, value: libc::c_int| {
         let value = value.cast_unsigned().into();
         SeccompCondition::new(index, length, comparison, value)

@@ -11,6 +11,7 @@
 //! | `starter` | starts threads that are not confined |
 //! | `test_builds` | tries what the sandbox forbids, for tests |
 //! | `trial` | finds out whether an outer filter would kill the process for a layer's system calls |
+//! | `watch` | turns a refusal into a failed test |
 //!
 //! A layer that the kernel or a container refuses is left out, and [`layers`] says so.
 
@@ -29,6 +30,16 @@ mod starter;
 #[cfg(debug_assertions)]
 pub(crate) mod test_builds;
 mod trial;
+#[cfg(debug_assertions)]
+#[cfg_attr(
+    not(all(
+        any(target_arch = "x86_64", target_arch = "aarch64"),
+        target_endian = "little",
+        target_pointer_width = "64"
+    )),
+    path = "watch_elsewhere.rs"
+)]
+pub(crate) mod watch;
 
 use std::io;
 use std::os::fd::RawFd;
@@ -145,6 +156,8 @@ pub fn enable() -> io::Result<()> {
     open_lazy_files();
     Layer::Landlock.apply(|| trial::survives(&files::CALLS));
     Layer::Seccomp.apply(|| trial::survives(&[libc::SYS_seccomp]));
+    #[cfg(debug_assertions)]
+    watch::start();
     starter::start()?;
     // The status is right before the first serving thread runs.
     let first = threads::spawn("sandbox", Cpus::All, || apply_all(Files::None, None))?;

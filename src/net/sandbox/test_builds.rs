@@ -1,7 +1,8 @@
 //! What tests need of the sandbox. Only builds with debug assertions have this.
 //!
 //! With `HOMING_SANDBOX_PROBE` set, each thread tries what the sandbox forbids, where it would be confined. It logs
-//! `sandbox probe: THREAD TRY: RESULT`, with `ok` or the name of the error.
+//! `sandbox probe: THREAD TRY: RESULT`, with `ok` or the name of the error. With the value `watched` the module `watch` reports
+//! these refusals like any other.
 
 use std::fs::File;
 use std::io;
@@ -11,8 +12,15 @@ use std::process::Command;
 use io_uring::{IoUring, opcode};
 use nix::errno::Errno;
 
+const PROBE: &str = "HOMING_SANDBOX_PROBE";
+
 fn is_wanted() -> bool {
-    std::env::var_os("HOMING_SANDBOX_PROBE").is_some()
+    std::env::var_os(PROBE).is_some()
+}
+
+/// Whether the threads try what is forbidden, and that must not fail the test.
+pub(super) fn expects_refusals() -> bool {
+    std::env::var_os(PROBE).is_some_and(|value| value != "watched")
 }
 
 fn report<T>(what: &str, result: io::Result<T>) {
@@ -28,7 +36,10 @@ pub(super) fn try_calls() {
     if is_wanted() {
         report("open", File::open("/etc/passwd"));
         report("write", File::options().write(true).open("/dev/null"));
-        report("run", Command::new("/bin/true").status());
+        // The watch would kill the process for this one.
+        if expects_refusals() {
+            report("run", Command::new("/bin/true").status());
+        }
         report("new-ring", IoUring::new(1));
     }
 }
@@ -43,6 +54,7 @@ pub(crate) fn try_operation(ring: &mut IoUring) {
     unsafe { ring.submission().push(&entry) }.expect("the ring is empty");
     ring.submit_and_wait(1).expect("it is this thread's ring");
     let result = ring.completion().next().expect("it has ended").result();
+    super::watch::check_completion(result);
     let made = match result {
         // SAFETY: the kernel has just made this descriptor.
         0.. => Ok(unsafe { OwnedFd::from_raw_fd(result) }),

@@ -11,6 +11,10 @@ mkdir -p "$root$site"
 mount --bind "$site" "$root$site"
 : >> "$root$site/homing"
 mount --bind "$homing" "$root$site/homing"
+if [ -f "${HOMING_SANDBOX_REFUSALS:-}" ]; then
+	: >> "$root$HOMING_SANDBOX_REFUSALS"
+	mount --bind "$HOMING_SANDBOX_REFUSALS" "$root$HOMING_SANDBOX_REFUSALS"
+fi
 mount --rbind /dev "$root/dev"
 mount -t proc proc "$root/proc"
 mount --rbind /sys "$root/sys"

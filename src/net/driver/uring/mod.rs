@@ -184,6 +184,10 @@ impl UringDriver {
 
     fn completed(&mut self, data: u64, result: i32, flags: u32) -> Option<Event> {
         let number = data as u32;
+        #[cfg(debug_assertions)]
+        if !matches!(Operation::of(data), Operation::Connect) {
+            sandbox::watch::check_completion(result);
+        }
         match Operation::of(data) {
             Operation::Wake => {
                 self.wakes = false;
