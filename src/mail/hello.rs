@@ -1,4 +1,4 @@
-//! The ClientHello of TLS (RFC 8446, section 4.1.2): where it ends, and which versions and groups the client lists.
+//! The ClientHello of TLS (RFC 8446, section 4.1.2): where it ends, which versions and groups the client lists, and whose it is.
 
 /// The longest ClientHello. One with a post-quantum key share and a ticket has 2 KB.
 const MAX_HELLO: usize = 16 * 1024;
@@ -8,6 +8,8 @@ pub const MAX_HELLO_BYTES: usize = MAX_HELLO + 1024;
 const HANDSHAKE: u8 = 22;
 const SUPPORTED_GROUPS: u8 = 10;
 const SUPPORTED_VERSIONS: u8 = 43;
+const PSK_MODES: u8 = 45;
+const KEY_SHARE: u8 = 51;
 
 /// How far a ClientHello has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,9 +70,8 @@ fn record<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 }
 
 /// The key exchange groups that a whole ClientHello lists, by their IANA numbers.
-pub fn groups(mut bytes: &[u8]) -> Vec<u16> {
-    let records: Vec<&[u8]> = std::iter::from_fn(|| record(&mut bytes)).collect();
-    let message = records.concat();
+pub fn groups(bytes: &[u8]) -> Vec<u16> {
+    let message = message(bytes);
     // Behind type, length and version.
     let content = message
         .get(6..)
@@ -78,6 +79,25 @@ pub fn groups(mut bytes: &[u8]) -> Vec<u16> {
     let listed = content.and_then(|mut it| with_length(&mut it, 2));
     let pairs = listed.unwrap_or_default().chunks_exact(2);
     pairs.map(|it| u16::from_be_bytes([it[0], it[1]])).collect()
+}
+
+/// Whether a whole ClientHello of TLS 1.3 is that of wolfSSL.
+///
+/// wolfSSL lists three extensions in this order, and offers resumption without a key exchange first. Clients that
+/// shuffle their extensions do not offer that kind of resumption.
+pub fn is_of_wolfssl(bytes: &[u8]) -> bool {
+    const ORDER: [[u8; 2]; 3] = [[0, PSK_MODES], [0, KEY_SHARE], [0, SUPPORTED_VERSIONS]];
+    let message = message(bytes);
+    let rest = message.get(6..).unwrap_or_default();
+    let kinds = extensions(rest).map(|extension| extension.0);
+    extension(rest, PSK_MODES) == Some(&[2, 0, 1])
+        && kinds.filter(|kind| ORDER.contains(kind)).eq(ORDER)
+}
+
+/// The content of all whole records.
+fn message(mut bytes: &[u8]) -> Vec<u8> {
+    let records: Vec<&[u8]> = std::iter::from_fn(|| record(&mut bytes)).collect();
+    records.concat()
 }
 
 /// The newest version that a client offers, from the first bytes of its connection. `None`: they are no TLS.
@@ -101,21 +121,27 @@ fn newest_listed(rest: &[u8]) -> Option<&'static str> {
 }
 
 /// The content of an extension. `rest`: the message behind its version.
-fn extension(mut rest: &[u8], wanted: u8) -> Option<&[u8]> {
+fn extension(rest: &[u8], wanted: u8) -> Option<&[u8]> {
+    let found = extensions(rest).find(|extension| extension.0 == [0, wanted]);
+    found.map(|extension| extension.1)
+}
+
+/// The type and the content of each extension, up to one that is malformed. `rest`: the message behind its version.
+fn extensions(rest: &[u8]) -> impl Iterator<Item = ([u8; 2], &[u8])> {
+    let mut list = extension_list(rest).unwrap_or_default();
+    std::iter::from_fn(move || {
+        let kind = take(&mut list, 2)?.try_into().ok()?;
+        Some((kind, with_length(&mut list, 2)?))
+    })
+}
+
+fn extension_list(mut rest: &[u8]) -> Option<&[u8]> {
     // The random number; session, ciphers and compressions have a length before them.
     take(&mut rest, 32)?;
     for size in [1, 2, 1] {
         with_length(&mut rest, size)?;
     }
-    let mut extensions = with_length(&mut rest, 2)?;
-    while !extensions.is_empty() {
-        let kind = take(&mut extensions, 2)?;
-        let content = with_length(&mut extensions, 2)?;
-        if kind == [0, wanted] {
-            return Some(content);
-        }
-    }
-    None
+    with_length(&mut rest, 2)
 }
 
 fn version(number: [u8; 2]) -> Option<&'static str> {
@@ -218,6 +244,7 @@ mod tests {
         fn any_bytes_are_survived(bytes: Vec<u8>, cut in 0..80_usize) {
             newest_version(&bytes);
             groups(&records(&bytes, cut + 1));
+            is_of_wolfssl(&records(&bytes, cut + 1));
             HelloScanner::default().scan(&records(&bytes, cut + 1));
             let hello = hello(3, &[[3, 4]]);
             newest_version(&[&hello[..cut.min(hello.len())], &bytes].concat());

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use homing_wire::tls::TlsPolicy;
 use rustls::crypto::aws_lc_rs::{default_provider, kx_group};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
+use rustls::server::ProducesTickets;
 use rustls::{Error, ServerConfig};
 
 type Groups = &'static [&'static dyn SupportedKxGroup];
@@ -92,14 +93,28 @@ impl ServerConfigs {
 
     /// The same for a protocol with these ALPN names. A client that offers only other names is refused.
     pub fn with_alpn(&self, names: &[&str]) -> ServerConfigs {
-        let named = |config: &ServerConfig| {
+        self.changed(|config| {
+            config.alpn_protocols = names.iter().map(|name| name.as_bytes().to_vec()).collect();
+        })
+    }
+
+    /// The same for clients that neither get session tickets nor may use any.
+    pub fn without_tickets(&self) -> ServerConfigs {
+        self.changed(|config| {
+            config.ticketer = Arc::new(NoTickets);
+            config.send_tls13_tickets = 0;
+        })
+    }
+
+    fn changed(&self, change: impl Fn(&mut ServerConfig)) -> ServerConfigs {
+        let copy = |config: &ServerConfig| {
             let mut config = config.clone();
-            config.alpn_protocols = names.iter().map(|it| it.as_bytes().to_vec()).collect();
+            change(&mut config);
             Arc::new(config)
         };
         ServerConfigs {
-            fast: named(&self.fast),
-            all: named(&self.all),
+            fast: copy(&self.fast),
+            all: copy(&self.all),
         }
     }
 
@@ -109,5 +124,27 @@ impl ServerConfigs {
             true => Arc::clone(&self.fast),
             false => Arc::clone(&self.all),
         }
+    }
+}
+
+/// Turns tickets off. rustls keeps its own such type private.
+#[derive(Debug)]
+struct NoTickets;
+
+impl ProducesTickets for NoTickets {
+    fn enabled(&self) -> bool {
+        false
+    }
+
+    fn lifetime(&self) -> u32 {
+        0
+    }
+
+    fn encrypt(&self, _: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn decrypt(&self, _: &[u8]) -> Option<Vec<u8>> {
+        None
     }
 }

@@ -111,6 +111,11 @@ impl Stream {
         self.tls.as_ref().is_some_and(TlsSession::has_finished)
     }
 
+    /// Why TLS has failed behind the plain text that was last opened or passed. Ask after that text has been handled.
+    pub fn fault(&self) -> Option<TlsError> {
+        self.tls.as_ref()?.fault().cloned()
+    }
+
     /// The server that a client has asked for in TLS. The record layer does not keep it.
     pub fn server_name(&self) -> Option<String> {
         self.tls.as_ref()?.library()?.server_name()
@@ -141,7 +146,7 @@ impl Stream {
         Some(out)
     }
 
-    /// What the received bytes mean.
+    /// What the received bytes mean. A fault behind plain text is no error here: [`Stream::fault`] has it.
     ///
     /// # Errors
     /// Why TLS has failed.

@@ -1,6 +1,6 @@
 //! TLS on one connection: bytes in, bytes out, no socket.
 
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, Write as _};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use rustls::{
 };
 
 use crate::TlsPeer;
-use homing_wire::wiping::make_room;
+use homing_wire::wiping::append;
 
 /// Why TLS has failed. The message is for the log. Decisions and metrics use [`TlsError::kind`].
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -168,7 +168,7 @@ impl Tls {
     /// Takes what came, and appends what it means.
     ///
     /// # Errors
-    /// Why TLS has failed. What [`Tls::take`] gives then tells the other side.
+    /// Why TLS has failed. `plain` has the text before the fault. What [`Tls::take`] gives then tells the other side.
     pub fn open(&mut self, bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), TlsError> {
         self.read(bytes, plain)
             .map_err(|error| TlsError::Protocol(error.into()))
@@ -184,12 +184,14 @@ impl Tls {
             if read.map_err(|error| Error::General(error.to_string()))? == 0 {
                 break;
             }
-            let state = self.0.process_new_packets()?;
-            let start = plain.len();
-            make_room(plain, state.plaintext_bytes_to_read());
-            plain.resize(start + state.plaintext_bytes_to_read(), 0);
-            // As much as it has said.
-            let _ = self.0.reader().read_exact(&mut plain[start..]);
+            let processed = self.0.process_new_packets();
+            let mut reader = self.0.reader();
+            while let Ok(text @ [_, ..]) = reader.fill_buf() {
+                append(plain, text);
+                let length = text.len();
+                reader.consume(length);
+            }
+            processed?;
         }
         Ok(())
     }

@@ -231,6 +231,10 @@ impl TlsPeer {
                 "has no certificate for the name that Homing asks for",
                 "check its host name in the configuration",
             ),
+            Alert::IllegalParameter if is_client => (
+                "rejects a TLS message, possibly the session ticket",
+                "try ssl_options = \"no_ticket\" at its listener",
+            ),
             Alert::BadRecordMac => ("has got a record that it cannot decrypt", NETWORK),
             _ => ("has ended TLS", "its own log has the reason"),
         };

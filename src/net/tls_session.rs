@@ -4,7 +4,7 @@ use homing_wire::time::Mono;
 use homing_wire::wiping::{Secret, append};
 use rustls::Error;
 
-use crate::records::{ImportError, Plain, Records, Switch};
+use crate::records::{ImportError, Opened, Plain, Records, Switch};
 use crate::{Tls, TlsError};
 
 enum State {
@@ -13,6 +13,8 @@ enum State {
     Records(Records),
     /// The switch has failed.
     Broken,
+    /// A fault has followed plain text in the same bytes. The owner has got only the text.
+    Failed(TlsError),
 }
 
 /// One side of a TLS connection. Methods with `out` append to it what must be sent.
@@ -36,26 +38,36 @@ impl TlsSession {
     pub fn library(&self) -> Option<&Tls> {
         match &*self.0 {
             State::Library(tls, _) => Some(tls),
-            State::Records(_) | State::Broken => None,
+            State::Records(_) | State::Broken | State::Failed(_) => None,
         }
     }
 
     fn records(&self) -> Option<&Records> {
         match &*self.0 {
             State::Records(records) => Some(records),
-            State::Library(..) | State::Broken => None,
+            State::Library(..) | State::Broken | State::Failed(_) => None,
         }
     }
 
     /// Both sides have agreed on keys.
     pub fn is_ready(&self) -> bool {
-        self.records().is_some() || self.library().is_some_and(Tls::is_ready)
+        self.records().is_some()
+            || self.fault().is_some()
+            || self.library().is_some_and(Tls::is_ready)
     }
 
     /// The other side has said that nothing more comes (`close_notify`).
     pub fn has_finished(&self) -> bool {
         self.records().is_some_and(Records::has_finished)
             || self.library().is_some_and(Tls::has_finished)
+    }
+
+    /// Why TLS has failed behind the plain text that [`TlsSession::open`] has returned.
+    pub fn fault(&self) -> Option<&TlsError> {
+        match &*self.0 {
+            State::Failed(fault) => Some(fault),
+            State::Library(..) | State::Records(_) | State::Broken => None,
+        }
     }
 
     /// Whether it is in the record layer, and has not failed.
@@ -72,11 +84,14 @@ impl TlsSession {
     pub fn partial_age(&mut self, now: Mono, is_read: bool) -> u64 {
         match &mut *self.0 {
             State::Records(records) => records.partial_age(now, is_read),
-            State::Library(..) | State::Broken => 0,
+            State::Library(..) | State::Broken | State::Failed(_) => 0,
         }
     }
 
     /// The plain text of received bytes, which may be overwritten.
+    ///
+    /// Text before a fault is returned, so that it does not matter where TCP cuts the bytes. Then
+    /// [`TlsSession::fault`] has the error, and each later call returns it.
     ///
     /// # Errors
     /// Why TLS has failed. `out` then tells the other side.
@@ -95,42 +110,54 @@ impl TlsSession {
         out: &mut Vec<u8>,
         inspect: impl FnOnce(&Tls),
     ) -> Result<Plain<'a>, TlsError> {
-        let opened = match &mut *self.0 {
+        let Opened { plain, fault } = match &mut *self.0 {
             State::Records(records) => records.open(bytes, out),
             State::Library(..) | State::Broken => {
-                self.open_in_library(bytes, out, inspect).map(Plain::Owned)
+                let mut plain = Secret::default();
+                let fault = self.open_in_library(bytes, &mut plain, out, inspect).err();
+                let plain = Plain::Owned(plain);
+                Opened { plain, fault }
             }
+            State::Failed(fault) => return Err(fault.clone()),
         };
-        opened.map_err(|error| TlsError::Protocol(error.into()))
+        if let Some(error) = fault {
+            let fault = TlsError::Protocol(error.into());
+            if plain.is_empty() {
+                return Err(fault);
+            }
+            *self.0 = State::Failed(fault);
+        }
+        Ok(plain)
     }
 
+    /// Appends to `plain`, also before a fault of the peer. A switch that fails leaves no text.
     fn open_in_library(
         &mut self,
         bytes: &mut [u8],
+        plain: &mut Secret,
         out: &mut Vec<u8>,
         inspect: impl FnOnce(&Tls),
-    ) -> Result<Secret, Error> {
+    ) -> Result<(), Error> {
         let State::Library(tls, switch) = &mut *self.0 else {
             return Err(Error::HandshakeNotComplete);
         };
-        let mut plain = Secret::default();
         let fed = match switch {
-            Some(switch) => switch.feed(tls, bytes, &mut plain),
-            None => tls.read(bytes, &mut plain).map(|()| None),
+            Some(switch) => switch.feed(tls, bytes, plain),
+            None => tls.read(bytes, plain).map(|()| None),
         };
         tls.take(out);
-        let fed = fed?;
         inspect(tls);
-        if let Some(fed) = fed
+        if let Some(fed) = fed?
             && let State::Library(tls, Some(switch)) =
                 std::mem::replace(&mut *self.0, State::Broken)
         {
-            let mut records = switch.finish(tls, out)?;
+            let mut records = switch.finish(tls, out).inspect_err(|_| plain.clear())?;
             let rest = records.open(&mut bytes[fed..], out);
             *self.0 = State::Records(records);
-            append(&mut plain, &rest?);
+            append(plain, &rest.plain);
+            return rest.fault.map_or(Ok(()), Err);
         }
-        Ok(plain)
+        Ok(())
     }
 
     /// Encrypts plain text. Before the end of the handshake it waits in rustls.
@@ -141,7 +168,7 @@ impl TlsSession {
                 tls.take(out);
             }
             State::Records(records) => records.seal(plain, out),
-            State::Broken => {}
+            State::Broken | State::Failed(_) => {}
         }
     }
 
@@ -155,7 +182,7 @@ impl TlsSession {
                 tls.take(out);
             }
             State::Records(records) => records.close(out),
-            State::Broken => {}
+            State::Broken | State::Failed(_) => {}
         }
     }
 

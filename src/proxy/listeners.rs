@@ -115,6 +115,7 @@ impl Listeners {
             pool: state.services.pool(address),
             haproxy: state.services.haproxy(address),
             client_certificate: state.services.client_certificate(address),
+            ssl_options: state.services.ssl_options(address),
         };
         self.insert(&mut state, number, fd, Spec::Login(spec))
     }
@@ -320,6 +321,7 @@ impl Listeners {
             pool: None,
             haproxy: homing_settings::Haproxy::No,
             client_certificate: homing_settings::CertificateDemand::No,
+            ssl_options: None,
         }))
     }
 

@@ -35,6 +35,8 @@ pub(super) struct ListenerSpec {
     pub haproxy: Haproxy,
     /// Whether clients are asked for a certificate.
     pub client_certificate: homing_settings::CertificateDemand,
+    /// Its own `ssl_options`; `None`: the global ones.
+    pub ssl_options: Option<homing_settings::SslOptions>,
 }
 
 /// Backends that must offer the same: a protocol's, and which ones if they are not the director's.

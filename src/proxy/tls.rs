@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use homing_mail::hello::{groups, is_of_wolfssl};
 use homing_net::chain::Chain;
 use homing_net::key_exchange::{ServerConfigs, allowed_by};
 use homing_net::trust::{self, MAX_PEM, read_bytes};
@@ -37,6 +38,18 @@ pub(super) fn server(
         Ok(config)
     };
     ServerConfigs::with_policy(policy, configure).expect(POLICY_IS_VALID)
+}
+
+/// The configuration for the client that has sent this ClientHello.
+///
+/// wolfSSL gets no ticket in TLS 1.3. Common builds of it close the connection if a ticket's nonce has more than 8
+/// bytes, and rustls always sends 32.
+pub(super) fn for_hello(configs: &ServerConfigs, hello: &[u8]) -> Arc<ServerConfig> {
+    let mut config = configs.for_groups(groups(hello).into_iter());
+    if is_of_wolfssl(hello) {
+        Arc::make_mut(&mut config).send_tls13_tickets = 0;
+    }
+    config
 }
 
 /// Whether `ssl_cipher_list` leaves a suite for one of the certificates in `set`, or for the self-signed one.

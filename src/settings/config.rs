@@ -23,7 +23,10 @@ use super::mail_auth::MailAuth;
 use super::table::{Reload, Spec, declare_settings};
 use super::user_map::{self, UserMapSource};
 use super::value::{ProtocolPorts, SettingType};
-use super::{BackendTls, BruteForce, MinProtocol, TagSettings, TlsList, TlsRecords, UsernameField};
+use super::{
+    BackendTls, BruteForce, MinProtocol, SslOptions, TagSettings, TlsList, TlsRecords,
+    UsernameField,
+};
 use super::{FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat, MailServer};
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
@@ -142,6 +145,10 @@ declare_settings! {
     /// File with the secrets for TLS session tickets, one a line. The first encrypts new tickets, and all decrypt.
     /// Proxies with the same file resume each other's sessions. None: Homing uses random secrets of its own.
     ssl_ticket_secret_file: Option<PathBuf> = "", Live;
+
+    /// no_ticket: mail clients get no TLS session tickets. This is for clients that fail at a ticket. A listener can
+    /// have its own value.
+    ssl_options: SslOptions = "", Live;
 
     /// File with the CAs of clients' certificates, for listeners with client_certificate. It may hold their CRLs too.
     /// Changed files are used within seconds.

@@ -117,6 +117,11 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
          required: nobody logs in without one, from any network. Default no.",
         ),
         key(
+            "ssl_options",
+            "no_ticket, or empty",
+            "For mail clients: no_ticket turns TLS session tickets off at this listener. Default: the global setting.",
+        ),
+        key(
             "backends",
             "host, host:port, IPv6 or [IPv6]:port; an array of strings, or one string with items separated by spaces",
             "Only for submission: where its logins go instead of director_mail_servers, such as relays without mailboxes. \

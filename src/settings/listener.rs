@@ -17,8 +17,8 @@ use super::servers::{HEALTH_PORT, RING_PORT};
 use super::value::InvalidValue;
 use super::written::place_text;
 use super::{
-    CertificateDemand, Clients, Haproxy, ListenAddress, Listener, ListenerKind, address, kinds,
-    ranges,
+    CertificateDemand, Clients, Haproxy, ListenAddress, Listener, ListenerKind, SslOptions,
+    address, kinds, ranges,
 };
 
 /// Longest path of a unix socket in bytes, without the final NUL (`sun_path`).
@@ -67,6 +67,7 @@ struct Table {
     haproxy_secured: bool,
     ssl: Option<bool>,
     client_certificate: CertificateDemand,
+    ssl_options: Option<SslOptions>,
     backends: Vec<Written>,
     /// The byte offset of each value.
     places: BTreeMap<&'static str, usize>,
@@ -177,7 +178,10 @@ impl Table {
             "haproxy" => self.haproxy = yes_or_no(value)?,
             "haproxy_secured" => self.haproxy_secured = yes_or_no(value)?,
             "ssl" => self.ssl = Some(yes_or_no(value)?),
-            "client_certificate" => self.client_certificate = demand(string(value)?)?,
+            "client_certificate" => {
+                self.client_certificate = choice(CertificateDemand::ALL, string(value)?)?
+            }
+            "ssl_options" => self.ssl_options = Some(choice(SslOptions::ALL, string(value)?)?),
             "allow" => self.allow = keys::list(value, network)?,
             "backends" => self.backends = own_backends::read(value)?,
             _ => unreachable!("every key of the table is read"),
@@ -218,6 +222,8 @@ impl Table {
         self.haproxy(kind, problems);
         let what = "A path has no list of networks: mode, owner and group say who may connect";
         self.refuse("allow", what, "nothing", problems);
+        let what = "A listener with a path has no options of its own";
+        self.refuse("ssl_options", what, "only with an address", problems);
         if kind != ListenerKind::Notify {
             let what = format!("A listener of type {name} can't be a FIFO");
             self.refuse("fifo", &what, "only with type = \"notify\"", problems);
@@ -258,12 +264,14 @@ impl Table {
         if !kind.is_proxied() {
             let what = format!("A listener of type {name} has no such choice");
             self.refuse("ssl", &what, ONLY_FOR_MAIL, problems);
+            self.refuse("ssl_options", &what, ONLY_FOR_MAIL, problems);
         }
         Listener {
             allow: self.allow.clone(),
             haproxy: self.haproxy(kind, problems),
             ssl: self.ssl,
             client_certificate: self.client_certificate,
+            ssl_options: self.ssl_options,
             ..Listener::new(kind, ListenAddress::Tcp(address), 0)
         }
     }
@@ -296,10 +304,8 @@ fn yes_or_no(value: &DeValue<'_>) -> Result<bool, InvalidValue> {
     Ok(is_yes.ok_or("It is neither true nor false")?)
 }
 
-fn demand(text: &str) -> Result<CertificateDemand, InvalidValue> {
-    let found = CertificateDemand::ALL
-        .iter()
-        .find(|it| it.1.eq_ignore_ascii_case(text));
+fn choice<T: Copy>(all: &[(T, &str)], text: &str) -> Result<T, InvalidValue> {
+    let found = all.iter().find(|entry| entry.1.eq_ignore_ascii_case(text));
     Ok(found.ok_or_else(|| format!("Unknown value '{text}'"))?.0)
 }
 

@@ -83,7 +83,7 @@ pub use resolve::Sockets;
 pub use shared::{ConfigCache, SharedConfig};
 pub use table::reference;
 pub use tags::TagSettings;
-pub use tls_policy::{CertificateDemand, MinProtocol, TlsList, UsernameField};
+pub use tls_policy::{CertificateDemand, MinProtocol, SslOptions, TlsList, UsernameField};
 pub use written::place_text;
 
 use std::collections::BTreeSet;
@@ -280,6 +280,8 @@ pub struct Listener {
     pub ssl: Option<bool>,
     /// Whether mail clients are asked for a certificate.
     pub client_certificate: CertificateDemand,
+    /// Its own `ssl_options`; `None`: the global ones.
+    pub ssl_options: Option<SslOptions>,
     /// Backends of this listener alone; empty: those of the director.
     pub backends: Vec<OwnBackend>,
 }
@@ -297,6 +299,7 @@ impl Listener {
             haproxy: Haproxy::No,
             ssl: None,
             client_certificate: CertificateDemand::No,
+            ssl_options: None,
             backends: Vec::new(),
         }
     }

@@ -34,6 +34,16 @@ value::choice! {
 }
 
 value::choice! {
+    /// Dovecot's `ssl_options`, as far as Homing has them.
+    SslOptions, "no_ticket, or empty" {
+        /// Clients get session tickets.
+        None = "",
+        /// Clients get no session tickets.
+        NoTicket = "no_ticket",
+    }
+}
+
+value::choice! {
     /// The field of a certificate's subject that names the user.
     UsernameField, "commonName, emailAddress, userId, serialNumber or x500UniqueIdentifier" {
         /// `CN`.

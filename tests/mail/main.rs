@@ -21,6 +21,7 @@ mod crowded;
 mod default_admin;
 mod doveadm;
 mod escapes;
+mod fatal_alerts;
 mod fixed_homes;
 mod gentle;
 mod guessers;

@@ -1,4 +1,4 @@
-//! OpenSSL resumes its TLS sessions at every proxy that has the secret.
+//! OpenSSL resumes its TLS sessions at every proxy that has the secret. Some clients get no ticket.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -11,6 +11,7 @@ use crate::backend::OFFER;
 use crate::rig::homing::{PROGRAM, run};
 use crate::rig::{Site, wait_until};
 use crate::stage::{Stage, lone, open_to_all};
+use crate::tls_policy::openssl;
 
 const OLD: &str = "0123456789abcdef0123456789abcdef";
 const NEW: &str = "fedcba9876543210fedcba9876543210";
@@ -106,4 +107,36 @@ fn a_session_resumes_at_another_proxy_while_the_secret_is_replaced() {
     check("line 1 has fewer than 32 characters");
     fs::remove_file(site.path("ticket-secret")).unwrap();
     check("ticket-secret: cannot be read");
+}
+
+#[test]
+fn wolfssl_logs_in_by_tls_1_3() {
+    let stage = Stage::with_offers(&[OFFER], |site| site.append("ssl = true\n"));
+    let output = Command::new("timeout")
+        .args(["60", "python3", "-c", include_str!("wolfssl_client.py")])
+        .args([stage.imap.ip().to_string(), stage.imap.port().to_string()])
+        .output()
+        .expect("python3");
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(said.contains("a OK"), "{output:?}");
+}
+
+#[test]
+fn no_ticket_holds_for_all_listeners_or_for_one() {
+    for (global, own, versions) in [
+        ("''", "", 2),
+        ("'no_ticket'", "", 0),
+        ("''", "ssl_options = 'no_ticket'\n", 0),
+        ("'no_ticket'", "ssl_options = ''\n", 2),
+    ] {
+        let stage =
+            Stage::with_offers(&[OFFER], |site| site.append(own).set("ssl_options", global));
+        let gets_ticket = |version: &&str| {
+            let said = openssl(&stage.homing.site, stage.imap, version);
+            assert!(said.contains("a OK"), "{said}");
+            said.contains("TLS session ticket:")
+        };
+        let with_ticket = ["-tls1_2", "-tls1_3"].into_iter().filter(gets_ticket);
+        assert_eq!(with_ticket.count(), versions, "{global} {own}");
+    }
 }

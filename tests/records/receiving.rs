@@ -267,3 +267,34 @@ fn m3_a_partial_record_ages_while_it_is_read_however_its_bytes_trickle() {
         assert_eq!(link.ours.partial_age(Mono(now), is_read), age);
     }
 }
+
+#[test]
+fn r14_the_text_before_a_fault_is_passed_on_wherever_the_bytes_are_cut() {
+    for setup in all_setups() {
+        let mut keys = setup.sends.clone();
+        let records = [keys.seal(DATA, b"first, "), keys.seal(DATA, b"last")].concat();
+        let mut forged = keys.clone().seal(DATA, b"forged");
+        *forged.last_mut().unwrap() ^= 1;
+        let alert = keys.seal(ALERT, &[2, 80]);
+        let behind = keys.seal(DATA, b"behind");
+        for fault in [alert, forged] {
+            let bytes = [&setup.handshake[..], &records, &fault, &behind].concat();
+            // From within the last record of the handshake.
+            for cut in setup.handshake.len() - 1..=bytes.len() {
+                for mut session in [Link::fresh(setup).ours, setup.session(None)] {
+                    let mut plain = Vec::new();
+                    let mut has_failed = false;
+                    for piece in [&bytes[..cut], &bytes[cut..]] {
+                        match session.open(&mut piece.to_vec(), &mut Vec::new()) {
+                            Ok(text) => plain.extend_from_slice(&text),
+                            Err(_) => has_failed = true,
+                        }
+                    }
+                    assert_eq!(plain, b"first, last", "{:?} at {cut}", setup.suite);
+                    assert!(has_failed || session.fault().is_some());
+                    assert!(!session.is_movable() && !session.has_finished());
+                }
+            }
+        }
+    }
+}

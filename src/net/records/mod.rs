@@ -90,6 +90,14 @@ impl DerefMut for Plain<'_> {
     }
 }
 
+/// What received bytes have brought.
+pub(crate) struct Opened<'a> {
+    /// The text of the authentic records before any fault.
+    pub plain: Plain<'a>,
+    /// The peer has sent a fatal alert or broken a rule, now or earlier. That is final for both directions.
+    pub fault: Option<Error>,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sending {
     Open,
@@ -151,14 +159,15 @@ impl Records {
     }
 
     /// Decrypts received bytes, and overwrites them. An alert for the peer is appended to `out`.
-    ///
-    /// # Errors
-    /// The peer has broken a rule, now or earlier. That is final for both directions.
-    pub fn open<'a>(&mut self, bytes: &'a mut [u8], out: &mut Vec<u8>) -> Result<Plain<'a>, Error> {
+    pub fn open<'a>(&mut self, bytes: &'a mut [u8], out: &mut Vec<u8>) -> Opened<'a> {
+        let nothing = |fault| Opened {
+            plain: Plain::InPlace(&mut []),
+            fault,
+        };
         match self.receiving {
             Receiving::Open => {}
-            Receiving::Closed => return Ok(Plain::InPlace(&mut [])),
-            Receiving::Failed => return Err(Error::DecryptError),
+            Receiving::Closed => return nothing(None),
+            Receiving::Failed => return nothing(Some(Error::DecryptError)),
         }
         let mut buffer = match self.partial.take() {
             None => Plain::InPlace(bytes),
@@ -167,36 +176,46 @@ impl Records {
                 if matches!(self.suite.length(&partial.bytes), Ok(Some(whole)) if have < whole) {
                     append(&mut partial.bytes, bytes);
                     self.partial = Some(partial);
-                    return Ok(Plain::InPlace(&mut []));
+                    return nothing(None);
                 }
                 Plain::Owned(Secret::new([&partial.bytes[..], bytes].concat()))
             }
         };
-        match self.open_records(&mut buffer, out) {
-            Ok(length) => buffer.truncate(length),
-            Err(Fault(alert, error)) => {
-                if let Some(alert) = alert {
-                    self.seal_as(ALERT, &[FATAL, alert.into()], out);
-                }
-                (self.sending, self.receiving) = (Sending::Closed, Receiving::Failed);
-                return Err(error);
+        let mut length = 0;
+        let mut fault = None;
+        if let Err(Fault(alert, error)) = self.open_records(&mut buffer, &mut length, out) {
+            if let Some(alert) = alert {
+                self.seal_as(ALERT, &[FATAL, alert.into()], out);
             }
+            self.sending = Sending::Closed;
+            self.receiving = Receiving::Failed;
+            fault = Some(error);
         }
-        Ok(buffer)
+        buffer.truncate(length);
+        Opened {
+            plain: buffer,
+            fault,
+        }
     }
 
-    /// Leaves the plain text of all whole records at the start of `bytes`, and returns its length. Keeps the rest.
-    fn open_records(&mut self, bytes: &mut [u8], out: &mut Vec<u8>) -> Result<usize, Fault> {
-        let (mut plain, mut next) = (0, 0);
+    /// Leaves the plain text of all whole records at the start of `bytes`, and keeps the rest. `plain` counts that text,
+    /// also up to a fault.
+    fn open_records(
+        &mut self,
+        bytes: &mut [u8],
+        plain: &mut usize,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Fault> {
+        let mut next = 0;
         let mut opener = self.theirs.expand(self.suite);
         let mut asks_to_renegotiate = false;
         while let Some(length) = self.suite.length(&bytes[next..])?
-            && let Some(window) = bytes.get_mut(plain..next + length)
+            && let Some(window) = bytes.get_mut(*plain..next + length)
         {
-            let (kind, content) = opener.open(window, next - plain)?;
+            let (kind, content) = opener.open(window, next - *plain)?;
             next += length;
             match self.rules.judge(self.suite.is_tls13, kind, content)? {
-                Content::Data => plain += content.len(),
+                Content::Data => *plain += content.len(),
                 Content::Nothing => {}
                 Content::Renegotiation => asks_to_renegotiate = true,
                 Content::KeyUpdate { is_requested } => {
@@ -216,7 +235,7 @@ impl Records {
             let bytes = Secret::new(bytes[next..].to_vec());
             self.partial = Some(Box::new(Partial { bytes, since: None }));
         }
-        Ok(plain)
+        Ok(())
     }
 
     /// Appends the records for this plain text to `out`.

@@ -199,6 +199,10 @@ impl Call {
         // The question itself may have failed.
         let answer = || nginx::read(&self.answer, &self.credentials, protocol);
         self.verdict = self.verdict.take().or_else(answer);
+        let fault = self.end.as_ref().and_then(Stream::fault);
+        if let Some(fault) = fault.filter(|_| self.verdict.is_none()) {
+            self.fail(&fault.explain(TlsPeer::AuthServer), io);
+        }
     }
 
     fn fail(&mut self, why: &str, io: &mut dyn Driver) {

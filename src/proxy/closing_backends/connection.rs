@@ -155,7 +155,8 @@ impl ClosingConnection {
             *received += plain.len();
             scanner.scan_backend(&plain).is_ok()
         });
-        if !is_followed || self.stream.has_finished() || *received > MAX_AWAITED_BYTES {
+        let has_ended = self.stream.has_finished() || self.stream.fault().is_some();
+        if !is_followed || has_ended || *received > MAX_AWAITED_BYTES {
             self.step = Step::Finishing;
         }
     }

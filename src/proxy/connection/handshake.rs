@@ -3,7 +3,7 @@
 use std::mem::take;
 
 use homing_mail::Secret;
-use homing_mail::hello::{HelloProgress, HelloScanner, MAX_HELLO_BYTES, groups, newest_version};
+use homing_mail::hello::{HelloProgress, HelloScanner, MAX_HELLO_BYTES, newest_version};
 use homing_mail::log::elements;
 use homing_net::tcp::has_closed;
 use homing_net::{Stream, Tls, TlsError, TlsErrorKind, TlsPeer, client_identity};
@@ -149,7 +149,7 @@ impl Conn {
             self.client_lost(context);
             return self.end_before_tls(context);
         }
-        let config = self.service.server.for_groups(groups(hello).into_iter());
+        let config = crate::tls::for_hello(&self.service.server, hello);
         match ServerConnection::new(config) {
             Ok(tls) => {
                 self.client.begin_tls(Tls::new(tls), context.io);

@@ -335,8 +335,14 @@ impl Conn {
             Side::Client => Some(&self.client),
             Side::Backend => self.backend.as_deref(),
         };
-        if from.is_some_and(Stream::has_finished) {
-            self.ended(side, None, context);
+        match from.and_then(Stream::fault) {
+            Some(fault) if side == Side::Client && self.is_login() => {
+                self.client_says(Err(fault), context);
+                self.drive(context);
+            }
+            Some(fault) => self.ended(side, Some(std::io::Error::other(fault)), context),
+            None if from.is_some_and(Stream::has_finished) => self.ended(side, None, context),
+            None => {}
         }
     }
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use homing_core::Mono;
 use homing_mail::Secret;
-use homing_mail::hello::groups;
 use homing_mail::log::{Level, Who};
 use homing_mail::outbound::Word;
 use homing_mail::routed::{
@@ -175,7 +174,9 @@ impl Client {
                 return self.lost(env);
             }
         }
-        if self.stream.as_ref().is_some_and(Stream::has_finished) {
+        if let Some(fault) = self.stream.as_ref().and_then(Stream::fault) {
+            self.opened(Err(fault), env);
+        } else if self.stream.as_ref().is_some_and(Stream::has_finished) {
             self.finished(env);
         }
     }
@@ -221,7 +222,7 @@ impl Client {
             return;
         };
         if !std::mem::replace(has_hello, true) {
-            let config = self.service.server.for_groups(groups(bytes).into_iter());
+            let config = crate::tls::for_hello(&self.service.server, bytes);
             match ServerConnection::new(config) {
                 Ok(tls) => stream.begin_tls(Tls::new(tls), env.io),
                 Err(error) => return self.opened(Err(TlsError::Setup(error.into())), env),

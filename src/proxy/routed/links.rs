@@ -311,6 +311,7 @@ impl Client {
         };
         let input = link.upstream.receive(kept, env.io);
         let has_finished = link.upstream.has_finished();
+        let later_fault = link.upstream.fault();
         let has_answered = input.plain.as_ref().is_ok_and(|it| !it.is_empty());
         if let Some(slot) = link.slot.as_mut().filter(|_| has_answered) {
             slot.set_unanswered(false);
@@ -327,7 +328,9 @@ impl Client {
             Ok(plain) => self.tell(Event::Received(Peer::Upstream(id), &plain), env),
             Err(fault) => return self.link_failed(id, fault.explain(TlsPeer::Backend), env),
         }
-        if has_finished {
+        if let Some(fault) = later_fault.filter(|_| self.links.contains_key(&id)) {
+            self.link_failed(id, fault.explain(TlsPeer::Backend), env);
+        } else if has_finished {
             self.link_finished(id, env);
         }
     }

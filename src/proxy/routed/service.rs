@@ -53,7 +53,7 @@ impl RoutedService {
             spec: spec.clone(),
             config: Arc::clone(config),
             implicit_tls: listener.is_some_and(|it| it.ssl == Some(true)),
-            server: builder.server.with_alpn(&[]),
+            server: builder.server_with(builder.ssl_options(spec.address), &[]),
             link: Arc::clone(&builder.link),
             names: Rules {
                 // A recipient has no master user, and any sender can put the separator into an address.

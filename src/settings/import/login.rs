@@ -120,6 +120,10 @@ fn tls_policy(import: &mut Import<'_>) {
     if version.is_some_and(|set| ["TLSv1.3", "LATEST"].contains(&set.value.as_str())) {
         import.carry(key::ssl_min_protocol, "TLSv1.3");
     }
+    let options = import.root.find(key::ssl_options.name);
+    if options.is_some_and(|set| set.value.split([' ', ',']).any(|word| word == "no_ticket")) {
+        import.carry(key::ssl_options, "no_ticket");
+    }
     for spec in [
         key::ssl_cipher_list,
         key::ssl_cipher_suites,

@@ -38,6 +38,7 @@ impl Outcome {
             }
             Err(_) => self.has_failed = true,
         }
+        self.has_failed |= session.fault().is_some();
         self.has_finished = session.has_finished();
     }
 }
@@ -138,7 +139,7 @@ impl Twins<'_> {
         assert_eq!(ours.has_failed, rustls.has_failed, "the verdict");
         match ours.has_failed {
             // The record layer may see the fault a piece earlier, in the header. Alerts may differ.
-            true => assert!(rustls.plain.starts_with(&ours.plain)),
+            true => assert!(ours.plain == rustls.plain, "the text before the fault"),
             false => assert!(ours == rustls),
         }
         !ours.has_failed
