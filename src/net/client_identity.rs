@@ -61,7 +61,7 @@ fn names(field: &AttributeTypeAndValue) -> Option<(&'static str, &'static str)> 
 }
 
 /// `None`: it is not valid in its encoding.
-fn text(field: &AttributeTypeAndValue) -> Option<String> {
+pub(crate) fn text(field: &AttributeTypeAndValue) -> Option<String> {
     let bytes = field.value.value();
     match field.value.tag() {
         Tag::BmpString => {
@@ -76,7 +76,7 @@ fn text(field: &AttributeTypeAndValue) -> Option<String> {
 }
 
 /// As `openssl x509 -nameopt RFC2253` prints it: the last field comes first.
-fn distinguished(name: &Name) -> String {
+pub(crate) fn distinguished(name: &Name) -> String {
     let field = |it: &AttributeTypeAndValue| {
         let name = names(it).map_or_else(|| it.oid.to_string(), |(short, _)| short.to_owned());
         let value = text(it).map_or_else(|| it.value.value().to_vec(), String::into_bytes);

@@ -16,14 +16,14 @@
 //! | `tls_session`, `records` | the TLS of a stream; the record layer that takes over from rustls after the handshake |
 //! | [`key_exchange`], `p521` | which group and which library a TLS handshake uses |
 //! | [`trust`], `verifier`, `odd_keys` | whose certificates are right |
-//! | `client_identity` | what a client's certificate says |
-//! | [`pem`], [`chain`], [`crl`] | certificates and keys in files; a server's chain; when a CRL expires |
+//! | [`client_chain`], `client_identity` | whether a client's certificate is valid, and what it says |
+//! | [`pem`], [`chain`] | certificates and keys in files; a server's chain |
 
 pub mod acceptor;
 pub mod chain;
+pub mod client_chain;
 mod client_identity;
 pub mod clock;
-pub mod crl;
 pub mod descriptors;
 pub mod driver;
 pub mod io;

@@ -7,6 +7,8 @@ use rustls::{
 };
 use x509_cert::der::DateTime;
 
+use crate::client_chain::ChainDefect;
+
 /// Most names of a certificate in one message, and most characters of each. The peer chooses them.
 const MAX_NAMES: usize = 8;
 const MAX_NAME: usize = 100;
@@ -77,10 +79,6 @@ impl TlsPeer {
             Error::InvalidCertificate(why) if self == TlsPeer::Client => {
                 return format!("invalid client certificate: {}", client_certificate(why));
             }
-            Error::InvalidCertRevocationList(_) => (
-                "has a CA whose CRL does not verify",
-                "check that this CA has signed the CRL, with SHA-256, and that its key usage has cRLSign",
-            ),
             Error::InvalidCertificate(why) => {
                 return format!("invalid peer certificate: {}", self.certificate(why));
             }
@@ -313,17 +311,11 @@ fn client_certificate(why: &CertificateError) -> String {
             return format!("the CRL of its CA expired at {date}; install the current one");
         }
         Why::Revoked => "it is revoked; issue a new one",
-        Why::UnknownRevocationStatus => {
-            "a CA of its chain has no CRL; add it to ssl_server_crl_file, or set ssl_server_require_crl = false"
-        }
         Why::UnknownIssuer => "its CA is unknown; add that to ssl_server_ca_file",
         Why::BadSignature => {
-            "a signature is wrong; check that ssl_server_ca_file has its CA, not another of the same name"
+            "the client has signed with another key; give it the key of this certificate"
         }
-        Why::InvalidPurpose | Why::InvalidPurposeContext { .. } => {
-            "its extended key usage lacks clientAuth; issue a client certificate"
-        }
-        Why::Other(_) => "it breaks a rule of X.509; it must be of version 3, and not a CA's own",
+        Why::Other(other) if other.0.is::<ChainDefect>() => return other.0.to_string(),
         other => return TlsPeer::Client.certificate(other),
     }
     .to_owned()

@@ -121,21 +121,7 @@ impl ServerCertVerifier for ServerVerifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         self.check_signature(certificate, signed.scheme, |key| {
-            let key = webpki::RawPublicKeyEntity::try_from(key);
-            let key = key.map_err(|_| CertificateError::BadEncoding)?;
-            let mut known = self.algorithms.mapping.iter();
-            let (_, algorithms) = known
-                .find(|(scheme, _)| *scheme == signed.scheme)
-                .ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
-            // In TLS 1.2 a scheme does not fix the curve.
-            let fits = |&it| {
-                key.verify_signature(it, message, signed.signature())
-                    .is_ok()
-            };
-            match algorithms.iter().any(fits) {
-                true => Ok(HandshakeSignatureValid::assertion()),
-                false => Err(CertificateError::BadSignature.into()),
-            }
+            verify_tls12_signature_with_raw_key(message, key, signed, &self.algorithms)
         })
     }
 
@@ -156,6 +142,30 @@ impl ServerCertVerifier for ServerVerifier {
             schemes.extend(UNCHECKED_SCHEMES.map(SignatureScheme::from));
         }
         schemes
+    }
+}
+
+/// Verifies the signature of a handshake in TLS 1.2. rustls has such a function only for TLS 1.3.
+pub(crate) fn verify_tls12_signature_with_raw_key(
+    message: &[u8],
+    key: &SubjectPublicKeyInfoDer<'_>,
+    signed: &DigitallySignedStruct,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> Result<HandshakeSignatureValid, Error> {
+    let key = webpki::RawPublicKeyEntity::try_from(key);
+    let key = key.map_err(|_| CertificateError::BadEncoding)?;
+    let mut known = algorithms.mapping.iter();
+    let (_, algorithms) = known
+        .find(|entry| entry.0 == signed.scheme)
+        .ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
+    // In TLS 1.2 a scheme does not fix the curve.
+    let fits = |&algorithm| {
+        key.verify_signature(algorithm, message, signed.signature())
+            .is_ok()
+    };
+    match algorithms.iter().any(fits) {
+        true => Ok(HandshakeSignatureValid::assertion()),
+        false => Err(CertificateError::BadSignature.into()),
     }
 }
 

@@ -7,19 +7,18 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use homing_core::Wall;
 use homing_core::availability::{CertificateDefect, CertificateWarning};
-use homing_net::crl::CrlFacts;
-use homing_net::key_exchange::{ServerConfigs, all_groups};
+use homing_net::client_chain::{ClientTrust, Crl};
+use homing_net::key_exchange::ServerConfigs;
 use homing_net::sandbox::run_unconfined;
 use homing_net::trust::read_bytes;
 use homing_net::{clock, pem};
 use homing_settings::{CertificateDemand, Config};
 use homing_wire::text;
 use homing_wire::tls::TlsPolicy;
+use rustls::ServerConfig;
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::{RootCertStore, ServerConfig};
+use rustls::server::NoServerSessionStorage;
 
 use crate::certificate_files::{Mark, mark};
 use crate::certificate_set::date;
@@ -32,22 +31,19 @@ const CA_FILE: &str = "ssl_server_ca_file";
 const CRL_FILE: &str = "ssl_server_crl_file";
 /// Longest file. The CRL of a large CA has several megabytes.
 const MAX_FILE: usize = 64 << 20;
-/// With more CAs clients are not told their names: these must fit into one message of the handshake.
-const MAX_HINTS: usize = 64;
 /// The first byte of a CRL in DER.
 const SEQUENCE: u8 = 0x30;
 
-type Crl = CertificateRevocationListDer<'static>;
+type CrlDer = CertificateRevocationListDer<'static>;
 
 /// What the files held when they were read.
 #[derive(Debug)]
 pub(super) struct ClientAuthorities {
-    optional: Arc<dyn ClientCertVerifier>,
-    required: Arc<dyn ClientCertVerifier>,
+    trust: Arc<ClientTrust>,
     /// Of the files, before they were read.
     marks: Vec<Mark>,
-    /// The CRLs that count, each with its file.
-    crls: Vec<(PathBuf, CrlFacts)>,
+    /// The file of each CRL, in the order in which `trust` has got them.
+    crl_files: Vec<PathBuf>,
 }
 
 /// What the status and the metrics show of the CRLs.
@@ -61,32 +57,25 @@ pub struct CrlStatus {
 
 impl CrlStatus {
     pub(super) fn of(authorities: Option<&ClientAuthorities>, now: Wall) -> CrlStatus {
-        let crls = authorities.iter().flat_map(|it| &it.crls);
-        let warning = |(file, crl): &(PathBuf, CrlFacts)| CertificateWarning {
-            file: file.display().to_string(),
-            defect: CertificateDefect::ExpiredCrl {
-                on: date(Wall(crl.expires)),
-                issuer: crl.issuer.clone(),
-            },
+        let mut status = CrlStatus::default();
+        let Some(authorities) = authorities else {
+            return status;
         };
-        let expired = crls.clone().filter(|(_, crl)| Wall(crl.expires) <= now);
-        CrlStatus {
-            expires: crls.map(|(_, crl)| Wall(crl.expires)).min(),
-            warnings: expired.map(warning).collect(),
+        for (index, crl) in authorities.trust.crls_in_use(now.0) {
+            let expires = Wall(crl.expires);
+            status.expires = Some(status.expires.map_or(expires, |first| first.min(expires)));
+            if expires <= now {
+                status.warnings.insert(CertificateWarning {
+                    file: authorities.crl_files[index].display().to_string(),
+                    defect: CertificateDefect::ExpiredCrl {
+                        on: date(expires),
+                        issuer: crl.issuer_text.clone(),
+                    },
+                });
+            }
         }
+        status
     }
-}
-
-/// Those of `crls` that no earlier one hides.
-fn counting(crls: &[(&Path, Crl)]) -> Vec<(PathBuf, CrlFacts)> {
-    let mut found: Vec<(PathBuf, CrlFacts)> = Vec::new();
-    for (file, crl) in crls {
-        let is_hidden = |new: &CrlFacts| found.iter().any(|(_, old)| old.hides(new));
-        if let Some(facts) = CrlFacts::of(crl).filter(|it| !is_hidden(it)) {
-            found.push((file.to_path_buf(), facts));
-        }
-    }
-    found
 }
 
 fn marks(config: &Config) -> Vec<Mark> {
@@ -95,22 +84,17 @@ fn marks(config: &Config) -> Vec<Mark> {
 }
 
 /// The CRLs among the blocks of a file in PEM.
-fn pem_crls(key: &'static str, file: &Path, bytes: &[u8]) -> Result<Vec<Crl>, SetupError> {
+fn pem_crls(key: &'static str, file: &Path, bytes: &[u8]) -> Result<Vec<CrlDer>, SetupError> {
     let fault = |what: &str| SetupError::file(key, file, what);
     let text = text::utf8_secret(bytes.to_vec().into()).map_err(|it| fault(&it.to_string()))?;
-    let crls: Result<Vec<Crl>, _> = Crl::pem_slice_iter(&text).collect();
+    let crls: Result<Vec<CrlDer>, _> = CrlDer::pem_slice_iter(&text).collect();
     crls.map_err(|_| fault("a PEM block is truncated or damaged: copy the file again"))
 }
 
-fn usable(key: &'static str, file: &Path, crls: Vec<Crl>) -> Result<Vec<Crl>, SetupError> {
+fn usable(key: &'static str, file: &Path, crls: Vec<CrlDer>) -> Result<Vec<Crl>, SetupError> {
     let what = "a CRL cannot be used: it must be a complete one of version 2, as `openssl ca -gencrl` makes it with crlnumber";
-    match crls
-        .iter()
-        .all(|it| webpki::OwnedCertRevocationList::from_der(it).is_ok())
-    {
-        true => Ok(crls),
-        false => Err(SetupError::file(key, file, what)),
-    }
+    let parsed: Option<Vec<Crl>> = crls.iter().map(|der| Crl::parse(der)).collect();
+    parsed.ok_or_else(|| SetupError::file(key, file, what))
 }
 
 fn read_crl_file(file: &Path) -> Result<Vec<Crl>, SetupError> {
@@ -146,41 +130,26 @@ impl ClientAuthorities {
             .ok_or(SetupError::NoClientAuthority)?;
         let fault = |what: &dyn std::fmt::Display| SetupError::file(CA_FILE, file, what);
         let bytes = read_bytes(file, MAX_FILE).map_err(|why| fault(&why))?;
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(pem::certificates(&bytes).map_err(|why| fault(&why))?);
-        // Of two CRLs of one CA the first counts.
+        let cas = pem::certificates(&bytes).map_err(|why| fault(&why))?;
         let mut crls = Vec::new();
+        let mut crl_files = Vec::new();
         if let Some(file) = config.ssl_server_crl_file.as_deref() {
-            crls.extend(read_crl_file(file)?.into_iter().map(|it| (file, it)));
+            crls = read_crl_file(file)?;
+            crl_files.resize(crls.len(), file.to_path_buf());
         }
-        let beside = usable(CA_FILE, file, pem_crls(CA_FILE, file, &bytes)?)?;
-        crls.extend(beside.into_iter().map(|it| (file, it)));
+        crls.extend(usable(CA_FILE, file, pem_crls(CA_FILE, file, &bytes)?)?);
+        crl_files.resize(crls.len(), file.to_path_buf());
         if crls.is_empty() && config.ssl_server_require_crl {
             return Err(fault(
                 &"it has no CRL: set ssl_server_crl_file, or ssl_server_require_crl = false",
             ));
         }
-        let has_hints = roots.len() <= MAX_HINTS;
-        let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), all_groups());
-        let facts = counting(&crls);
-        let crls = crls.into_iter().map(|(_, crl)| crl);
-        let mut builder = builder.with_crls(crls).enforce_revocation_expiration();
-        if !config.ssl_server_require_crl {
-            builder = builder.allow_unknown_revocation_status();
-        }
-        if !has_hints {
-            builder = builder.clear_root_hint_subjects();
-        }
-        let unusable = |_| fault(&"none of its certificates can be used");
+        let trust = ClientTrust::new(&cas, crls, config.ssl_server_require_crl)
+            .ok_or_else(|| fault(&"none of its certificates can be used"))?;
         Ok(Some(Arc::new(ClientAuthorities {
-            optional: builder
-                .clone()
-                .allow_unauthenticated()
-                .build()
-                .map_err(unusable)?,
-            required: builder.build().map_err(unusable)?,
+            trust: Arc::new(trust),
             marks,
-            crls: facts,
+            crl_files,
         })))
     }
 
@@ -191,14 +160,11 @@ impl ClientAuthorities {
         certificates: &Arc<Certificates>,
         policy: &TlsPolicy,
     ) -> ServerConfigs {
-        let verifier = match demand {
-            CertificateDemand::Required => &self.required,
-            CertificateDemand::Optional | CertificateDemand::No => &self.optional,
-        };
+        let verifier = self.trust.verifier(demand == CertificateDemand::Required);
         let configure = |provider| {
             let mut config = ServerConfig::builder_with_provider(provider)
                 .with_safe_default_protocol_versions()?
-                .with_client_cert_verifier(Arc::clone(verifier))
+                .with_client_cert_verifier(Arc::clone(&verifier))
                 .with_cert_resolver(certificates.clone());
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;

@@ -16,6 +16,7 @@ mod certificate_files;
 mod certificates;
 mod client;
 mod client_certificates;
+mod client_chains;
 mod crowd;
 mod crowded;
 mod default_admin;

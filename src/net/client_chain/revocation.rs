@@ -1,0 +1,226 @@
+//! Certificate revocation lists: whose they are, which one counts, and what it says.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use rustls::CertificateError;
+use x509_cert::certificate::Raw;
+use x509_cert::crl::CertificateList;
+use x509_cert::der::asn1::OctetString;
+use x509_cert::der::oid::AssociatedOid;
+use x509_cert::der::{self, Decode as _, DecodeOwned};
+use x509_cert::ext::Extension;
+use x509_cert::ext::pkix::name::DistributionPointName::FullName;
+use x509_cert::ext::pkix::{AuthorityKeyIdentifier, IssuingDistributionPoint};
+use x509_cert::spki::SubjectPublicKeyInfoOwned;
+
+use super::certificate::Certificate;
+use super::names::CanonicalName;
+use super::signature::Signed;
+use super::{Defect, unix_time};
+
+/// A complete CRL of version 2.
+#[derive(Debug)]
+pub struct Crl {
+    /// The distinguished name of its CA, as RFC 4514 writes it.
+    pub issuer_text: String,
+    /// Its `nextUpdate`, in seconds since 1970.
+    pub expires: u64,
+    /// Its `thisUpdate`, in seconds since 1970.
+    issued: u64,
+    issuer: CanonicalName,
+    issuer_key_id: Option<OctetString>,
+    /// Set if it covers only some certificates of its CA.
+    scope: Option<IssuingDistributionPoint>,
+    serials: BTreeSet<Box<[u8]>>,
+    signed: Signed,
+    /// The key that has signed it, if that belongs to a CA of the file. This spares handshakes the hash of a long list.
+    signer: Option<SubjectPublicKeyInfoOwned>,
+}
+
+fn extension<T>(extensions: &[Extension]) -> der::Result<Option<T>>
+where
+    T: DecodeOwned<Error = der::Error> + AssociatedOid,
+{
+    let found = extensions
+        .iter()
+        .find(|extension| extension.extn_id == T::OID);
+    found
+        .map(|extension| T::from_der(extension.extn_value.as_bytes()))
+        .transpose()
+}
+
+impl Crl {
+    /// `None`: it is malformed, of version 1, a delta CRL or an indirect one, or has an unknown critical extension.
+    pub fn parse(bytes: &[u8]) -> Option<Crl> {
+        // webpki knows which kinds need more than a list of serial numbers.
+        webpki::OwnedCertRevocationList::from_der(bytes).ok()?;
+        let fields = CertificateList::<Raw>::from_der(bytes).ok()?.tbs_cert_list;
+        let extensions = fields.crl_extensions.unwrap_or_default();
+        let issuer_key = extension::<AuthorityKeyIdentifier>(&extensions).ok()?;
+        let revoked = fields.revoked_certificates.iter().flatten();
+        Some(Crl {
+            issuer_text: fields.issuer.to_string(),
+            expires: fields.next_update?.to_unix_duration().as_secs(),
+            issued: fields.this_update.to_unix_duration().as_secs(),
+            issuer: CanonicalName::of(&fields.issuer),
+            issuer_key_id: issuer_key.and_then(|key| key.key_identifier),
+            scope: extension(&extensions).ok()?,
+            serials: revoked
+                .map(|entry| entry.serial_number.as_bytes().into())
+                .collect(),
+            signed: Signed::parse(bytes, &fields.signature).ok()?,
+            signer: None,
+        })
+    }
+
+    /// Whether `ca` has signed it. `None`: it is known to be another CA's, possibly of the same name.
+    fn is_signed_by(&self, ca: &Certificate) -> Option<bool> {
+        if self.issuer != ca.subject {
+            return None;
+        }
+        if let Some(signer) = &self.signer {
+            return (signer == ca.key()).then_some(true);
+        }
+        if self.signed.is_by(ca.key()) {
+            return Some(true);
+        }
+        match (&self.issuer_key_id, &ca.key_id) {
+            (Some(named), Some(id)) if named != id => None,
+            _ => Some(false),
+        }
+    }
+
+    /// Whether it would list this certificate of its CA, were that revoked.
+    fn covers(&self, certificate: &Certificate) -> bool {
+        let Some(scope) = &self.scope else {
+            return true;
+        };
+        let is_other_kind = match certificate.is_ca() {
+            true => scope.only_contains_user_certs,
+            false => scope.only_contains_ca_certs,
+        };
+        let Some(FullName(own)) = &scope.distribution_point else {
+            return false;
+        };
+        let mut points = certificate.distribution_points.iter();
+        let is_named = points.any(|point| match &point.distribution_point {
+            Some(FullName(names)) if point.reasons.is_none() && point.crl_issuer.is_none() => {
+                names.iter().any(|name| own.contains(name))
+            }
+            _ => false,
+        });
+        is_named && !is_other_kind
+    }
+
+    fn lists(&self, certificate: &Certificate) -> bool {
+        self.serials
+            .contains(certificate.fields().serial_number().as_bytes())
+    }
+
+    /// Of several CRLs the one with the least rank counts: one that is valid now, and of those the newest.
+    fn rank(&self, now: u64) -> (bool, Reverse<u64>) {
+        (
+            !(self.issued..self.expires).contains(&now),
+            Reverse(self.issued),
+        )
+    }
+
+    /// Whether it is of the same CA as `other`, and covers all that `other` covers.
+    fn includes(&self, other: &Crl) -> bool {
+        let is_same_key = match (&self.signer, &other.signer) {
+            (None, None) => self.issuer_key_id == other.issuer_key_id,
+            (own, others) => own == others,
+        };
+        self.issuer == other.issuer
+            && is_same_key
+            && (self.scope.is_none() || self.scope == other.scope)
+    }
+}
+
+/// All CRLs, in the order of their files.
+#[derive(Debug)]
+pub(super) struct Revocations {
+    crls: Vec<Crl>,
+    requires_crl: bool,
+}
+
+impl Revocations {
+    pub fn new(mut crls: Vec<Crl>, cas: &[Certificate], requires_crl: bool) -> Revocations {
+        for crl in &mut crls {
+            let signer = cas.iter().find(|ca| crl.is_signed_by(ca) == Some(true));
+            crl.signer = signer.map(|ca| ca.key().clone());
+        }
+        Revocations { crls, requires_crl }
+    }
+
+    /// The CRLs that no better one replaces, with their indices.
+    pub fn in_use(&self, now: u64) -> impl Iterator<Item = (usize, &Crl)> {
+        let is_replaced = move |index: usize| {
+            let crl = &self.crls[index];
+            (0..self.crls.len()).any(|other| {
+                let is_better = (self.crls[other].rank(now), other) < (crl.rank(now), index);
+                is_better && self.crls[other].includes(crl)
+            })
+        };
+        let indices = (0..self.crls.len()).filter(move |&index| !is_replaced(index));
+        indices.map(|index| (index, &self.crls[index]))
+    }
+
+    /// Checks each certificate of a chain whose signatures are valid. The client's own is the first.
+    pub fn check(&self, chain: &[&Certificate], now: u64) -> Result<(), CertificateError> {
+        for (depth, certificate) in chain.iter().enumerate() {
+            let is_revoked = match chain.get(depth + 1) {
+                Some(ca) => self.is_revoked(certificate, ca, self.requires_crl, now)?,
+                // A root can revoke itself. It needs a CRL for that only if it is the whole chain.
+                None if certificate.is_root() => self.is_revoked(
+                    certificate,
+                    certificate,
+                    self.requires_crl && depth == 0,
+                    now,
+                )?,
+                None => false,
+            };
+            match depth {
+                _ if !is_revoked => {}
+                0 => return Err(CertificateError::Revoked),
+                _ => return Err(Defect::Revoked.of(certificate)),
+            }
+        }
+        Ok(())
+    }
+
+    fn is_revoked(
+        &self,
+        certificate: &Certificate,
+        ca: &Certificate,
+        requires_crl: bool,
+        now: u64,
+    ) -> Result<bool, CertificateError> {
+        let mut own = Vec::new();
+        let mut has_foreign = false;
+        for crl in &self.crls {
+            match crl.is_signed_by(ca) {
+                Some(true) => own.push(crl),
+                Some(false) => has_foreign = true,
+                None => {}
+            }
+        }
+        let covering = own.iter().filter(|crl| crl.covers(certificate));
+        match covering.min_by_key(|crl| crl.rank(now)) {
+            Some(_) if !ca.may_sign_crls() => Err(Defect::NotCrlSigner.of(ca)),
+            Some(crl) if now < crl.issued => Err(Defect::CrlNotYetValid(crl.issued).of(ca)),
+            Some(crl) if now >= crl.expires => {
+                Err(CertificateError::ExpiredRevocationListContext {
+                    time: unix_time(now),
+                    next_update: unix_time(crl.expires),
+                })
+            }
+            Some(crl) => Ok(crl.lists(certificate)),
+            None if own.is_empty() && has_foreign => Err(Defect::ForeignCrl.of(ca)),
+            None if requires_crl => Err(Defect::NoCrl.of(ca)),
+            // A CA that lists a certificate has revoked it, whatever the scope of that CRL says.
+            None => Ok(own.iter().any(|crl| crl.lists(certificate))),
+        }
+    }
+}
