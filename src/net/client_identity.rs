@@ -5,9 +5,10 @@ use std::fmt::Write as _;
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use homing_wire::tls::ClientIdentity;
 use x509_cert::attr::AttributeTypeAndValue;
-use x509_cert::certificate::{CertificateInner, Raw};
-use x509_cert::der::{Decode as _, Tag, Tagged as _};
+use x509_cert::der::{Tag, Tagged as _};
 use x509_cert::name::{Name, RelativeDistinguishedName};
+
+use crate::client_chain::CertificateFields;
 
 /// Fields of a name: the OID, and OpenSSL's short and long name.
 const FIELDS: [(&str, &str, &str); 15] = [
@@ -30,18 +31,17 @@ const FIELDS: [(&str, &str, &str); 15] = [
 
 /// `user_field`: OpenSSL's long name of the subject's field with the user. `None`: the certificate cannot be parsed.
 pub fn client_identity(der: &[u8], user_field: &str) -> Option<ClientIdentity> {
-    let certificate = CertificateInner::<Raw>::from_der(der).ok()?;
-    let fields = certificate.tbs_certificate();
+    let fields = CertificateFields::parse(der).ok()?;
     let is_user =
         |it: &&AttributeTypeAndValue| names(it).is_some_and(|(_, long)| long == user_field);
-    let user = fields.subject().iter().find(is_user).and_then(text);
-    let serial = match fields.serial_number().as_bytes() {
+    let user = fields.subject.iter().find(is_user).and_then(text);
+    let serial = match fields.serial.as_slice() {
         [0, rest @ ..] if !rest.is_empty() => rest,
         whole => whole,
     };
     Some(ClientIdentity {
-        subject: distinguished(fields.subject()),
-        issuer: distinguished(fields.issuer()),
+        subject: distinguished(&fields.subject),
+        issuer: distinguished(&fields.issuer),
         serial: hex(serial).to_uppercase(),
         fingerprint: hex(digest(&SHA1_FOR_LEGACY_USE_ONLY, der).as_ref()),
         user: user.filter(|it| !it.is_empty() && !it.contains(char::is_control)),

@@ -187,7 +187,7 @@ fn public_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDe
 }
 
 /// Whether a key is not RSA of an odd size, nor on a curve that AWS-LC lacks.
-fn is_usual(key: &SubjectPublicKeyInfoDer<'_>) -> bool {
+pub(crate) fn is_usual(key: &SubjectPublicKeyInfoDer<'_>) -> bool {
     let Ok(key) = SubjectPublicKeyInfoRef::from_der(key) else {
         return false;
     };

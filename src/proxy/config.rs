@@ -36,8 +36,7 @@ use homing_net::io::UnixAddress;
 use homing_net::key_exchange::ServerConfigs;
 use homing_settings::mail::{serves_doveadm, serves_mail};
 use homing_settings::{
-    CertificateDemand, Config, Haproxy, ListenAddress, Listener, SharedConfig, SslOptions,
-    text_file,
+    CertificateDemand, Config, Haproxy, ListenAddress, Listener, SharedConfig, text_file,
 };
 
 /// From the connect to the login, as in Dovecot.
@@ -478,20 +477,6 @@ impl ServiceBuilder {
                 .server(demand, &self.certificates, &self.config.tls_policy())
                 .with_alpn(names),
             _ => self.server_with(spec.ssl_options, names),
-        }
-    }
-
-    /// The `ssl_options` of the listener with this address. `None`: it has none of its own.
-    pub(super) fn ssl_options(&self, listener: Option<SocketAddr>) -> Option<SslOptions> {
-        self.listener(listener?)?.ssl_options
-    }
-
-    /// TLS that asks for no certificate, for a listener with these options of its own and these ALPN names.
-    pub(super) fn server_with(&self, options: Option<SslOptions>, names: &[&str]) -> ServerConfigs {
-        let server = self.server.with_alpn(names);
-        match options.unwrap_or(self.config.ssl_options) {
-            SslOptions::None => server,
-            SslOptions::NoTicket => server.without_tickets(),
         }
     }
 

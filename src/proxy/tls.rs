@@ -1,5 +1,6 @@
 //! Configurations of TLS towards clients and backends, by the policy of the settings.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use homing_mail::hello::{groups, is_of_wolfssl};
 use homing_net::chain::Chain;
 use homing_net::key_exchange::{ServerConfigs, allowed_by};
 use homing_net::trust::{self, MAX_PEM, read_bytes};
-use homing_settings::{Certificate, Config};
+use homing_settings::{Certificate, Config, SslOptions};
 use homing_wire::tls::TlsPolicy;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -15,7 +16,7 @@ use rustls::{ClientConfig, ServerConfig, SignatureAlgorithm};
 
 use crate::certificate_set::CertificateSet;
 use crate::certificates::Certificates;
-use crate::config::SetupError;
+use crate::config::{ServiceBuilder, SetupError};
 use crate::tickets::{TicketKeys, Ticketer};
 
 /// Why a provider can be used.
@@ -38,6 +39,22 @@ pub(super) fn server(
         Ok(config)
     };
     ServerConfigs::with_policy(policy, configure).expect(POLICY_IS_VALID)
+}
+
+impl ServiceBuilder {
+    /// The `ssl_options` of the listener with this address. `None`: it has none of its own.
+    pub(super) fn ssl_options(&self, listener: Option<SocketAddr>) -> Option<SslOptions> {
+        self.listener(listener?)?.ssl_options
+    }
+
+    /// TLS that asks for no certificate, for a listener with these options of its own and these ALPN names.
+    pub(super) fn server_with(&self, options: Option<SslOptions>, names: &[&str]) -> ServerConfigs {
+        let server = self.server.with_alpn(names);
+        match options.unwrap_or(self.config.ssl_options) {
+            SslOptions::None => server,
+            SslOptions::NoTicket => server.without_tickets(),
+        }
+    }
 }
 
 /// The configuration for the client that has sent this ClientHello.

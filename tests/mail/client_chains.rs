@@ -357,3 +357,88 @@ fn name_constraints_of_a_root_limit_hosts_and_addresses() {
     );
     pki.compare("issuing top", &cases);
 }
+
+#[test]
+fn unusual_fields_that_openssl_accepts_lock_nobody_out() {
+    let pki = Pki::make(
+        "uuid=2.25.329800735698586629295641978511506172918
+        user extension root $uuid=ASN1:NULL; user critical root $uuid=critical,ASN1:NULL
+        user purpose root extendedKeyUsage=$uuid,clientAuth; user other-purpose root extendedKeyUsage=$uuid
+        user other-name root \"subjectAltName=otherName:$uuid;UTF8:ann\"
+        user umlaut root subjectAltName=email:jörg@example.org crlDistributionPoints=URI:urn:büro
+        user padded root 2.5.29.15=DER:030400860000
+        (FROM=1969 ca early /CN=early early $uuid=ASN1:NULL); user of-early early
+        (EXTENSION=$uuid=ASN1:NULL crl early early)
+        certificate netscape /CN=netscape netscape nsCertType=sslCA; crl netscape netscape; user of-netscape netscape
+        ca limited /CN=limited root 'nameConstraints=excluded;email:example.org'
+        user of-limited limited subjectAltName=email:jörg@example.org",
+    );
+    let cases = [
+        ("extension", None),
+        ("critical", Some("has a critical extension")),
+        ("purpose", None),
+        ("other-purpose", Some("is not for TLS clients")),
+        ("other-name", None),
+        ("umlaut", None),
+        ("padded", None),
+        ("of-early", None),
+        ("of-netscape", None),
+        ("of-limited", IS_EXCLUDED),
+    ];
+    pki.compare("early netscape limited root", &cases);
+}
+
+#[test]
+fn an_unusual_root_or_signature_makes_no_ca_a_trust_anchor() {
+    let pki = Pki::make(
+        "certificate long /CN=long long basicConstraints=CA:TRUE,pathlen:1000
+        ca good /CN=good long; user ann good; ca revoked /CN=revoked long; user eve revoked; crl long long revoked
+        for name in sha1 revoked-sha1; do
+            (DIGEST=sha1 certificate $name /CN=$name root basicConstraints=CA:TRUE)
+            crl $name $name; user of-$name $name
+        done
+        crl root root revoked-sha1
+        ca malformed /CN=malformed malformed 2.5.29.30=DER:0500; ca below /CN=below malformed; user joe below",
+    );
+    let cases = [
+        ("ann", None),
+        ("eve", Some("\"CN=revoked\" is revoked")),
+        ("of-sha1", None),
+        ("of-revoked-sha1", Some("\"CN=revoked-sha1\" is revoked")),
+        ("joe", Some("in ssl_server_ca_file is malformed")),
+    ];
+    pki.compare(
+        "good revoked long sha1 revoked-sha1 below malformed root",
+        &cases,
+    );
+}
+
+#[test]
+fn a_crl_that_cannot_be_used_is_not_skipped() {
+    let pki = Pki::make(
+        "user ann root; (DIGEST=sha1 FROM=2010 crl newer root ann)
+        (UNTIL=2002 EXTENSION=issuingDistributionPoint=critical,fullname:URI:urn:a crl part root)",
+    );
+    pki.compare(
+        "root newer.crl",
+        &[("ann", Some("has a CRL that does not verify"))],
+    );
+    let has_expired = [("ann", Some("the CRL of its CA expired at 2002-01-01"))];
+    pki.compare_with("-crl_check", false, "root.pem part.crl", &has_expired);
+}
+
+#[test]
+fn a_chain_costs_limited_work_and_log_space() {
+    let pki = Pki::make(
+        "ca wide /CN=wide root \"nameConstraints=$(yes 'permitted;DNS:a' | head -n 1000 | paste -s -d ,)\"
+        user few wide subjectAltName=DNS:a; user many wide \"subjectAltName=$(yes DNS:a | head -n 1100 | paste -s -d ,)\"
+        (SUBJECT=$(yes /OU=unit | head -n 500 | tr -d '\\n') user long root extendedKeyUsage=serverAuth)",
+    );
+    let shortened = format!("of \"{}\" is not for TLS clients", "OU=unit,".repeat(32));
+    let cases = [
+        ("few", None),
+        ("many", Some("has too many names")),
+        ("long", Some(shortened.as_str())),
+    ];
+    pki.compare("wide root", &cases);
+}

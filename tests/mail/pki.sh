@@ -1,6 +1,6 @@
 # shellcheck shell=sh
 # Functions that make certificates and CRLs with `openssl ca`, in the current directory: for client_chains.rs.
-# FROM and UNTIL set other dates, and KEY names a certificate whose key is used again.
+# FROM and UNTIL set other dates, DIGEST another hash, and KEY names a certificate whose key is used again.
 set -eu
 
 cat >openssl.cnf <<'END'
@@ -11,7 +11,6 @@ database = index
 serial = serial
 crlnumber = crlnumber
 new_certs_dir = .
-default_md = sha256
 policy = any
 [any]
 commonName = optional
@@ -38,7 +37,7 @@ certificate() (
 	: >index
 	serial_of "$name" >serial
 	openssl ca -config openssl.cnf -batch -notext -preserveDN -keyfile "$issuer.key" -in request -out "$name.pem" \
-		-startdate "${FROM:-2001}0101000000Z" -enddate "${UNTIL:-2100}0101000000Z" "$@"
+		-md "${DIGEST:-sha256}" -startdate "${FROM:-2001}0101000000Z" -enddate "${UNTIL:-2100}0101000000Z" "$@"
 )
 
 # ca NAME SUBJECT ISSUER [EXTENSION...] also makes NAME.crl, which revokes nothing.
@@ -63,5 +62,5 @@ crl() (
 	done >index
 	{ cat openssl.cnf && printf '[listed]\n%s\n' "${EXTENSION:-}"; } >crl.cnf
 	openssl ca -config crl.cnf -gencrl -crlexts listed -cert "$issuer.pem" -keyfile "$issuer.key" -out "$name.crl" \
-		-crl_lastupdate "${FROM:-2001}0101000000Z" -crl_nextupdate "${UNTIL:-2100}0101000000Z"
+		-md "${DIGEST:-sha256}" -crl_lastupdate "${FROM:-2001}0101000000Z" -crl_nextupdate "${UNTIL:-2100}0101000000Z"
 )

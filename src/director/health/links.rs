@@ -187,7 +187,9 @@ impl Worker {
         for line in lines {
             self.incoming_line(conn, &line)?;
         }
-        cut.map_err(|error| error.to_string())
+        cut.map_err(|error| error.to_string())?;
+        let fault = conn.end.fault();
+        fault.map_or(Ok(()), |fault| Err(fault.explain(TlsPeer::Director)))
     }
 
     fn incoming_line(&mut self, conn: &mut Incoming, line: &[u8]) -> Result<(), String> {
@@ -362,6 +364,7 @@ impl Worker {
         };
         let opened = end.open(&mut *self.io);
         let plain = opened.map_err(|error| error.explain(TlsPeer::Director))?;
+        let fault = end.fault();
         if !plain.is_empty() {
             out.heard = self.now;
         }
@@ -372,7 +375,7 @@ impl Worker {
             }
             self.tell(id);
         }
-        Ok(())
+        fault.map_or(Ok(()), |fault| Err(fault.explain(TlsPeer::Director)))
     }
 
     /// Says to a director what is new.

@@ -1,26 +1,32 @@
 //! One certificate of a client's chain, and the rules that need no other certificate.
 
-use x509_cert::certificate::{CertificateInner, Raw, TbsCertificateInner, Version};
-use x509_cert::der::asn1::{BitStringRef, OctetString};
+use x509_cert::der::oid::ObjectIdentifier;
 use x509_cert::der::oid::db::rfc5280;
-use x509_cert::der::oid::{AssociatedOid, ObjectIdentifier};
-use x509_cert::der::{self, Decode as _, DecodeOwned};
+use x509_cert::der::{self, AnyRef, ErrorKind, Tag, Tagged as _};
+use x509_cert::ext::pkix::NameConstraints;
 use x509_cert::ext::pkix::crl::dp::DistributionPoint;
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{
-    AuthorityKeyIdentifier, BasicConstraints, CrlDistributionPoints, ExtendedKeyUsage, KeyUsage,
-    NameConstraints, SubjectAltName, SubjectKeyIdentifier,
-};
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use super::Defect;
+use super::fields::{CertificateFields, decode};
 use super::names::CanonicalName;
 use super::signature::Signed;
 use crate::client_identity::distinguished;
 
-/// Netscape's certificate type, which old versions of easy-rsa set, and its bit for TLS clients.
+/// Netscape's certificate type, which old versions of easy-rsa set, and its bits for TLS clients and their CAs.
 const NETSCAPE_TYPE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.113730.1.1");
 const NETSCAPE_CLIENT: u8 = 0x80;
+const NETSCAPE_CA: u8 = 0x04;
+
+/// Bits of the key usage.
+const DIGITAL_SIGNATURE: u8 = 0x80;
+const KEY_AGREEMENT: u8 = 0x08;
+const KEY_CERT_SIGN: u8 = 0x04;
+const CRL_SIGN: u8 = 0x02;
+
+/// Most characters of a subject in the log. Any client can choose one of 16 KB.
+const MAX_SUBJECT_TEXT: usize = 256;
 
 /// The extensions that may be critical. No policy is demanded, so those about policies change nothing, as in OpenSSL.
 const KNOWN_EXTENSIONS: [ObjectIdentifier; 11] = [
@@ -40,80 +46,84 @@ const KNOWN_EXTENSIONS: [ObjectIdentifier; 11] = [
 /// A certificate whose extensions are well-formed, as far as they count here.
 #[derive(Debug)]
 pub(super) struct Certificate {
-    parsed: CertificateInner<Raw>,
+    pub fields: CertificateFields,
     pub signed: Signed,
     pub subject: CanonicalName,
     pub issuer: CanonicalName,
-    pub key_id: Option<OctetString>,
-    issuer_key_id: Option<OctetString>,
+    pub key_id: Option<Vec<u8>>,
+    issuer_key_id: Option<Vec<u8>>,
     basic_constraints: Option<BasicConstraints>,
-    key_usage: Option<KeyUsage>,
-    purposes: Option<ExtendedKeyUsage>,
-    pub alternative_names: Vec<GeneralName>,
+    key_usage: Option<u8>,
+    netscape_type: Option<u8>,
+    /// It has no extended key usage, or one with clientAuth.
+    allows_client_auth: bool,
+    /// `None` stands for one that cannot be decoded, such as a mail address that is not ASCII.
+    pub alternative_names: Vec<Option<GeneralName>>,
     pub name_constraints: Option<NameConstraints>,
+    /// Those that can be decoded.
     pub distribution_points: Vec<DistributionPoint>,
 }
 
-/// An extension that is there twice is an error.
-fn extension<T>(fields: &TbsCertificateInner<Raw>) -> der::Result<Option<T>>
-where
-    T: DecodeOwned<Error = der::Error> + AssociatedOid,
-{
-    Ok(fields.get_extension::<T>()?.map(|found| found.1))
+#[derive(Debug)]
+struct BasicConstraints {
+    is_ca: bool,
+    path_length: Option<u64>,
+}
+
+impl BasicConstraints {
+    fn parse(parts: &[AnyRef<'_>]) -> der::Result<BasicConstraints> {
+        let (is_ca, rest) = match parts {
+            [flag, rest @ ..] if flag.tag() == Tag::Boolean => (flag.decode_as()?, rest),
+            _ => (false, parts),
+        };
+        let path_length = match rest {
+            [] => None,
+            [length] => Some(length.decode_as()?),
+            _ => return Err(ErrorKind::Failed.into()),
+        };
+        Ok(BasicConstraints { is_ca, path_length })
+    }
 }
 
 impl Certificate {
     pub fn parse(bytes: &[u8]) -> der::Result<Certificate> {
-        let parsed = CertificateInner::<Raw>::from_der(bytes)?;
-        let fields = parsed.tbs_certificate();
-        let issuer_key = extension::<AuthorityKeyIdentifier>(fields)?;
-        let names = extension::<SubjectAltName>(fields)?;
-        let points = extension::<CrlDistributionPoints>(fields)?;
+        let fields = CertificateFields::parse(bytes)?;
+        let extensions = &fields.extensions;
+        let basic = extensions.elements(rfc5280::ID_CE_BASIC_CONSTRAINTS)?;
+        let purposes = extensions.elements(rfc5280::ID_CE_EXT_KEY_USAGE)?;
+        let names = extensions.elements(rfc5280::ID_CE_SUBJECT_ALT_NAME)?;
+        let names = names.iter().flatten().map(|name| decode(name).ok());
+        let points = extensions.elements(rfc5280::ID_CE_CRL_DISTRIBUTION_POINTS)?;
+        let points = points
+            .iter()
+            .flatten()
+            .filter_map(|point| decode(point).ok());
+        let client_auth = AnyRef::from(&rfc5280::ID_KP_CLIENT_AUTH);
         Ok(Certificate {
-            signed: Signed::parse(bytes, fields.signature())?,
-            subject: CanonicalName::of(fields.subject()),
-            issuer: CanonicalName::of(fields.issuer()),
-            key_id: extension::<SubjectKeyIdentifier>(fields)?.map(|id| id.0),
-            issuer_key_id: issuer_key.and_then(|key| key.key_identifier),
-            basic_constraints: extension(fields)?,
-            key_usage: extension(fields)?,
-            purposes: extension(fields)?,
-            alternative_names: names.unwrap_or_default().0,
-            name_constraints: extension(fields)?,
-            distribution_points: points.unwrap_or_default().0,
-            parsed,
+            signed: Signed::parse(bytes, &fields.algorithm)?,
+            subject: CanonicalName::of(&fields.subject),
+            issuer: CanonicalName::of(&fields.issuer),
+            key_id: extensions.key_id()?,
+            issuer_key_id: extensions.issuer_key_id()?,
+            basic_constraints: basic.as_deref().map(BasicConstraints::parse).transpose()?,
+            key_usage: extensions.flags(rfc5280::ID_CE_KEY_USAGE)?,
+            netscape_type: extensions.flags(NETSCAPE_TYPE)?,
+            allows_client_auth: purposes.is_none_or(|purposes| purposes.contains(&client_auth)),
+            alternative_names: names.collect(),
+            name_constraints: extensions.get(rfc5280::ID_CE_NAME_CONSTRAINTS)?,
+            distribution_points: points.collect(),
+            fields,
         })
     }
 
-    pub fn fields(&self) -> &TbsCertificateInner<Raw> {
-        self.parsed.tbs_certificate()
-    }
-
     pub fn key(&self) -> &SubjectPublicKeyInfoOwned {
-        self.fields().subject_public_key_info()
+        &self.fields.key
     }
 
     /// For the log.
     pub fn subject_text(&self) -> String {
-        distinguished(self.fields().subject())
-    }
-
-    /// The start of its validity, in seconds since 1970.
-    pub fn not_before(&self) -> u64 {
-        self.fields()
-            .validity()
-            .not_before
-            .to_unix_duration()
-            .as_secs()
-    }
-
-    /// The end of its validity, in seconds since 1970.
-    pub fn not_after(&self) -> u64 {
-        self.fields()
-            .validity()
-            .not_after
-            .to_unix_duration()
-            .as_secs()
+        let text = distinguished(&self.fields.subject);
+        text.chars().take(MAX_SUBJECT_TEXT).collect()
     }
 
     /// Whether a CA has signed it for itself, possibly for a new key.
@@ -135,27 +145,24 @@ impl Certificate {
     pub fn is_ca(&self) -> bool {
         self.basic_constraints
             .as_ref()
-            .is_some_and(|basic| basic.ca)
+            .is_some_and(|basic| basic.is_ca)
     }
 
     /// How many CAs may stand between it and a client's certificate. `None`: any number.
-    pub fn path_length(&self) -> Option<usize> {
-        self.basic_constraints
-            .as_ref()?
-            .path_len_constraint
-            .map(usize::from)
+    pub fn path_length(&self) -> Option<u64> {
+        self.basic_constraints.as_ref()?.path_length
     }
 
     pub fn may_sign_crls(&self) -> bool {
-        self.key_usage.is_none_or(|usage| usage.crl_sign())
+        allows_any(self.key_usage, CRL_SIGN)
     }
 
     pub fn check_dates(&self, now: u64) -> Result<(), Defect> {
-        if now < self.not_before() {
-            return Err(Defect::NotYetValid(self.not_before()));
+        if now < self.fields.not_before {
+            return Err(Defect::NotYetValid(self.fields.not_before));
         }
-        if now > self.not_after() {
-            return Err(Defect::Expired(self.not_after()));
+        if now > self.fields.not_after {
+            return Err(Defect::Expired(self.fields.not_after));
         }
         Ok(())
     }
@@ -163,17 +170,8 @@ impl Certificate {
     /// Whether a client may log in with it.
     pub fn check_as_client(&self) -> Result<(), Defect> {
         self.check_extensions()?;
-        let allows_signatures =
-            |usage: KeyUsage| usage.digital_signature() || usage.key_agreement();
-        let extensions = self.fields().extensions().into_iter().flatten();
-        let mut types = extensions.filter(|extension| extension.extn_id == NETSCAPE_TYPE);
-        let is_for_clients = types.all(|extension| {
-            let bits = BitStringRef::from_der(extension.extn_value.as_bytes());
-            bits.is_ok_and(
-                |bits| matches!(bits.raw_bytes(), [first, ..] if first & NETSCAPE_CLIENT != 0),
-            )
-        });
-        match self.key_usage.is_none_or(allows_signatures) && is_for_clients {
+        let may_sign = allows_any(self.key_usage, DIGITAL_SIGNATURE | KEY_AGREEMENT);
+        match may_sign && allows_any(self.netscape_type, NETSCAPE_CLIENT) {
             true => Ok(()),
             false => Err(Defect::WrongPurpose),
         }
@@ -182,12 +180,15 @@ impl Certificate {
     /// Whether it may sign the certificates of clients. Only a trust anchor may do without basic constraints.
     pub fn check_as_ca(&self, is_anchor: bool) -> Result<(), Defect> {
         self.check_extensions()?;
-        let is_old_root = self.fields().version() == Version::V1 && self.is_root();
+        let is_old_root = self.fields.is_version_1 && self.is_root();
+        let is_netscape_ca = self
+            .netscape_type
+            .is_some_and(|bits| bits & NETSCAPE_CA != 0);
         let is_ca = match &self.basic_constraints {
-            Some(basic) => basic.ca,
-            None => is_anchor && (is_old_root || self.key_usage.is_some()),
+            Some(basic) => basic.is_ca,
+            None => is_anchor && (is_old_root || self.key_usage.is_some() || is_netscape_ca),
         };
-        match is_ca && self.key_usage.is_none_or(|usage| usage.key_cert_sign()) {
+        match is_ca && allows_any(self.key_usage, KEY_CERT_SIGN) {
             true => Ok(()),
             false => Err(Defect::NotCa),
         }
@@ -195,17 +196,21 @@ impl Certificate {
 
     /// The rules for each certificate of a chain.
     fn check_extensions(&self) -> Result<(), Defect> {
-        let mut extensions = self.fields().extensions().into_iter().flatten();
-        if extensions
-            .any(|extension| extension.critical && !KNOWN_EXTENSIONS.contains(&extension.extn_id))
+        if self
+            .fields
+            .extensions
+            .has_critical_outside(&KNOWN_EXTENSIONS)
         {
             return Err(Defect::UnknownExtension);
         }
-        match &self.purposes {
-            Some(purposes) if !purposes.0.contains(&rfc5280::ID_KP_CLIENT_AUTH) => {
-                Err(Defect::WrongPurpose)
-            }
-            _ => Ok(()),
+        match self.allows_client_auth {
+            true => Ok(()),
+            false => Err(Defect::WrongPurpose),
         }
     }
+}
+
+/// Whether an extension with these `flags` allows one of the `wanted` uses. A missing extension allows all.
+fn allows_any(flags: Option<u8>, wanted: u8) -> bool {
+    flags.is_none_or(|flags| flags & wanted != 0)
 }

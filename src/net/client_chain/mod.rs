@@ -1,18 +1,20 @@
 //! Verifies the certificates of mail clients as `openssl verify -crl_check_all -purpose sslclient` does.
 //!
 //! rustls's verifier cannot do that. It takes a CA's dates and limits on trust, matches CRLs by name alone, and rejects
-//! name constraints on mail addresses and subjects. Parsing is x509-cert's here, and signatures are AWS-LC's.
+//! name constraints on mail addresses and subjects. Decoding is x509-cert's here, and signatures are AWS-LC's.
 //! `tests/mail/client_chains.rs` compares the verdicts with OpenSSL's. A mistake in this module is a security hole.
 //!
 //! | module | what it does |
 //! |---|---|
 //! | `certificate` | one certificate, and the rules that need no other |
+//! | `fields` | splits certificates and CRLs into their fields |
 //! | `names` | compares distinguished names, and applies name constraints |
 //! | `path` | finds the chain from a client's certificate to a trust anchor, and checks it |
 //! | `revocation` | CRLs: whose they are, and which one counts |
 //! | `signature` | whether a key has signed a certificate or a CRL |
 
 mod certificate;
+mod fields;
 mod names;
 mod path;
 mod revocation;
@@ -30,6 +32,8 @@ use rustls::{
 use x509_cert::der::Encode as _;
 
 use self::certificate::Certificate;
+pub(crate) use self::fields::CertificateFields;
+use self::names::CanonicalName;
 pub use self::revocation::Crl;
 use self::revocation::Revocations;
 use self::signature::ALGORITHMS;
@@ -64,6 +68,10 @@ enum Defect {
         "has name constraints that exclude a name in the chain; use a CA that may sign that name"
     )]
     ExcludedName,
+    #[error("has too many names for the name constraints of its chain; issue it with fewer")]
+    TooManyNames,
+    #[error("has a CA whose certificate in ssl_server_ca_file is malformed; replace that")]
+    MalformedIssuer,
     #[error("has no CRL; add it to ssl_server_crl_file, or set ssl_server_require_crl = false")]
     NoCrl,
     #[error("has a CRL that does not verify; check that this CA has signed it, with SHA-256")]
@@ -102,6 +110,8 @@ impl Defect {
 pub struct ClientTrust {
     /// In the order of the file.
     cas: Vec<Certificate>,
+    /// The subjects of the certificates that cannot be parsed. The CAs below them must not become trust anchors.
+    malformed: Vec<CanonicalName>,
     revocations: Revocations,
     hints: Vec<DistinguishedName>,
 }
@@ -109,14 +119,19 @@ pub struct ClientTrust {
 impl ClientTrust {
     /// `requires_crl`: a chain is rejected if one of its CAs has no CRL. `None`: no certificate can be parsed.
     pub fn new(
-        cas: &[CertificateDer<'_>],
+        certificates: &[CertificateDer<'_>],
         crls: Vec<Crl>,
         requires_crl: bool,
     ) -> Option<ClientTrust> {
-        let cas = Vec::from_iter(cas.iter().filter_map(|der| Certificate::parse(der).ok()));
-        let subjects = cas
-            .iter()
-            .filter_map(|ca| ca.fields().subject().to_der().ok());
+        let mut cas = Vec::new();
+        let mut malformed = Vec::new();
+        for der in certificates {
+            match Certificate::parse(der) {
+                Ok(ca) => cas.push(ca),
+                Err(_) => malformed.extend(CertificateFields::subject_of(der)),
+            }
+        }
+        let subjects = cas.iter().filter_map(|ca| ca.fields.subject.to_der().ok());
         let hints = match cas.len() {
             0 => return None,
             1..=MAX_HINTS => subjects.map(DistinguishedName::from).collect(),
@@ -125,6 +140,7 @@ impl ClientTrust {
         Some(ClientTrust {
             revocations: Revocations::new(crls, &cas, requires_crl),
             cas,
+            malformed: malformed.iter().map(CanonicalName::of).collect(),
             hints,
         })
     }
@@ -167,9 +183,10 @@ impl ClientCertVerifier for Verifier {
         let own = Certificate::parse(own).map_err(|_| CertificateError::BadEncoding)?;
         let sent = intermediates.iter().take(path::MAX_SENT);
         let sent = Vec::from_iter(sent.filter_map(|der| Certificate::parse(der).ok()));
-        let chain = path::find(&own, &sent, &self.trust.cas, now.as_secs())?;
+        let trust = &self.trust;
+        let chain = path::find(&own, &sent, &trust.cas, &trust.malformed, now.as_secs())?;
         path::check(&chain, now.as_secs())?;
-        self.trust.revocations.check(&chain, now.as_secs())?;
+        trust.revocations.check(&chain, now.as_secs())?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -198,7 +215,7 @@ impl ClientCertVerifier for Verifier {
 
 /// By the parser that verifies chains, so that the key is the one which a CA has signed.
 fn public_key(der: &[u8]) -> Result<SubjectPublicKeyInfoDer<'static>, CertificateError> {
-    let key = Certificate::parse(der).and_then(|parsed| parsed.key().to_der());
+    let key = CertificateFields::parse(der).and_then(|fields| fields.key.to_der());
     key.map(Into::into)
         .map_err(|_| CertificateError::BadEncoding)
 }

@@ -136,13 +136,36 @@ fn subject_fields(
     certificate: &Certificate,
     oid: ObjectIdentifier,
 ) -> impl Iterator<Item = Option<String>> {
-    let fields = certificate.fields().subject().iter();
+    let fields = certificate.fields.subject.iter();
     fields.filter(move |field| field.oid == oid).map(text)
+}
+
+/// About how many comparisons it takes to apply all name constraints of a chain.
+pub(super) fn comparisons(chain: &[&Certificate]) -> usize {
+    let mut names_below = 0;
+    let mut count = 0;
+    for certificate in chain {
+        if let Some(constraints) = &certificate.name_constraints {
+            let permitted = constraints.permitted_subtrees.as_ref().map_or(0, Vec::len);
+            let excluded = constraints.excluded_subtrees.as_ref().map_or(0, Vec::len);
+            count += names_below * (permitted + excluded);
+        }
+        names_below +=
+            certificate.alternative_names.len() + certificate.fields.subject.iter().count();
+    }
+    count
 }
 
 /// Whether the constraints allow the subject, the mail addresses in it, and all alternative names.
 pub(super) fn allows(constraints: &NameConstraints, certificate: &Certificate) -> bool {
-    let mut names = Vec::from_iter(certificate.alternative_names.iter().map(TypedName::of));
+    let listed = certificate.alternative_names.iter();
+    let names: Option<Vec<TypedName>> = listed
+        .map(|name| name.as_ref().map(TypedName::of))
+        .collect();
+    // A name that cannot be decoded may be an excluded one.
+    let Some(mut names) = names else {
+        return false;
+    };
     names.extend(subject_fields(certificate, rfc3280::EMAIL_ADDRESS).map(TypedName::Mail));
     if !certificate.subject.0.is_empty() {
         names.push(TypedName::Directory(certificate.subject.clone()));
@@ -153,7 +176,7 @@ pub(super) fn allows(constraints: &NameConstraints, certificate: &Certificate) -
 /// As [`allows`]. If there is no host name among the alternative names, a common name that looks like one counts as one.
 pub(super) fn allows_client(constraints: &NameConstraints, certificate: &Certificate) -> bool {
     let mut listed = certificate.alternative_names.iter();
-    let has_host = listed.any(|name| matches!(name, GeneralName::DnsName(_)));
+    let has_host = listed.any(|name| matches!(name, Some(GeneralName::DnsName(_))));
     let common = subject_fields(certificate, rfc4519::COMMON_NAME).flatten();
     let mut hosts = common.filter(|name| !has_host && looks_like_host(name));
     allows(constraints, certificate)

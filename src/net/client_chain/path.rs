@@ -7,21 +7,26 @@ use std::cmp::Reverse;
 
 use rustls::CertificateError;
 
+use super::Defect;
 use super::certificate::Certificate;
-use super::{Defect, names};
+use super::names::{self, CanonicalName};
 
 /// Most certificates of a chain. Real ones have four at most.
 const MAX_CHAIN: usize = 8;
 /// Further certificates of a client are ignored. With [`MAX_CHAIN`] this bounds the signatures that a handshake costs.
 pub(super) const MAX_SENT: usize = 10;
+/// Most comparisons of a name with a constraint, as in webpki. A CA could make a chain that needs millions.
+const MAX_COMPARISONS: usize = 250_000;
 
-/// The chain of `own`: that certificate first, the trust anchor last. Each signature in it is valid.
+/// The chain of `own`: that certificate first, the trust anchor last. Each certificate is signed by the next.
 ///
 /// As in OpenSSL, a CA of `trusted` comes before one that the client has `sent`, and no second chain is tried.
+/// `malformed`: the subjects of the file's certificates that cannot be parsed.
 pub(super) fn find<'a>(
     own: &'a Certificate,
     sent: &'a [Certificate],
     trusted: &'a [Certificate],
+    malformed: &[CanonicalName],
     now: u64,
 ) -> Result<Vec<&'a Certificate>, CertificateError> {
     let mut chain = vec![own];
@@ -35,12 +40,13 @@ pub(super) fn find<'a>(
         if let Some(ca) = signer(last, &named, now) {
             is_trusted = true;
             chain.push(ca);
+        } else if malformed.contains(&last.issuer) {
+            return Err(Defect::MalformedIssuer.of(last));
         } else if is_trusted {
-            // A signature that Homing cannot verify must not make a revoked CA a trust anchor.
-            return match named.iter().all(|ca| last.names_other_key_than(ca)) {
-                true => Ok(chain),
-                false => Err(Defect::BadSignature.of(last)),
-            };
+            match unverified_issuer(last, named, now)? {
+                Some(ca) => chain.push(ca),
+                None => return Ok(chain),
+            }
         } else if let Some(ca) = signer(last, &candidates(&chain, sent), now) {
             chain.push(ca);
         } else if named.is_empty() {
@@ -62,18 +68,42 @@ fn candidates<'a>(chain: &[&Certificate], cas: &'a [Certificate]) -> Vec<&'a Cer
 }
 
 /// The one of `cas` that has signed `certificate`.
-///
-/// A renewed CA has several certificates. The first that is valid now counts, else the one that expires last.
 fn signer<'a>(
     certificate: &Certificate,
     cas: &[&'a Certificate],
     now: u64,
 ) -> Option<&'a Certificate> {
-    let signers = cas
-        .iter()
-        .copied()
-        .filter(|ca| certificate.signed.is_by(ca.key()));
-    signers.min_by_key(|ca| ca.check_dates(now).err().map(|_| Reverse(ca.not_after())))
+    let cas = cas.iter().copied();
+    current(cas.filter(|ca| certificate.signed.is_by(ca.key())), now)
+}
+
+/// The issuer of a CA of the file whose signature verifies with none of the `named` CAs. `None`: it is a trust anchor.
+///
+/// The operator vouches for that CA, so it may have a signature that Homing cannot check, such as one with SHA-1. That
+/// must not make it a trust anchor, since its issuer may have revoked it.
+fn unverified_issuer<'a>(
+    certificate: &Certificate,
+    mut named: Vec<&'a Certificate>,
+    now: u64,
+) -> Result<Option<&'a Certificate>, CertificateError> {
+    named.retain(|ca| !certificate.names_other_key_than(ca));
+    let Some(issuer) = current(named.iter().copied(), now) else {
+        return Ok(None);
+    };
+    let is_ambiguous = named.iter().any(|ca| ca.key() != issuer.key());
+    match is_ambiguous || certificate.signed.is_checkable_with(issuer.key()) {
+        true => Err(Defect::BadSignature.of(certificate)),
+        false => Ok(Some(issuer)),
+    }
+}
+
+/// Of the certificates of a renewed CA the first that is valid now, else the one that expires last.
+fn current<'a>(cas: impl Iterator<Item = &'a Certificate>, now: u64) -> Option<&'a Certificate> {
+    cas.min_by_key(|ca| {
+        ca.check_dates(now)
+            .err()
+            .map(|_| Reverse(ca.fields.not_after))
+    })
 }
 
 /// Checks dates, purposes and constraints of a chain from [`find`], also those of its trust anchor.
@@ -82,6 +112,9 @@ pub(super) fn check(chain: &[&Certificate], now: u64) -> Result<(), CertificateE
     own.check_dates(now)
         .map_err(|defect| dated(own, defect, now))?;
     own.check_as_client().map_err(|defect| defect.of(own))?;
+    if names::comparisons(chain) > MAX_COMPARISONS {
+        return Err(Defect::TooManyNames.of(own));
+    }
     for (depth, ca) in chain.iter().enumerate().skip(1) {
         let is_anchor = depth + 1 == chain.len();
         ca.check_dates(now)
@@ -113,7 +146,7 @@ fn check_constraints(ca: &Certificate, below: &[&Certificate]) -> Result<(), Def
     let mut between = below[1..].iter().filter(|lower| !lower.is_self_issued());
     if ca
         .path_length()
-        .is_some_and(|most| between.clone().count() > most)
+        .is_some_and(|most| between.clone().count() as u64 > most)
     {
         return Err(Defect::PathTooLong);
     }

@@ -4,17 +4,13 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use rustls::CertificateError;
-use x509_cert::certificate::Raw;
-use x509_cert::crl::CertificateList;
-use x509_cert::der::asn1::OctetString;
-use x509_cert::der::oid::AssociatedOid;
-use x509_cert::der::{self, Decode as _, DecodeOwned};
-use x509_cert::ext::Extension;
+use x509_cert::der::oid::db::rfc5280::ID_CE_ISSUING_DISTRIBUTION_POINT;
+use x509_cert::ext::pkix::IssuingDistributionPoint;
 use x509_cert::ext::pkix::name::DistributionPointName::FullName;
-use x509_cert::ext::pkix::{AuthorityKeyIdentifier, IssuingDistributionPoint};
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use super::certificate::Certificate;
+use super::fields::CrlFields;
 use super::names::CanonicalName;
 use super::signature::Signed;
 use super::{Defect, unix_time};
@@ -29,7 +25,7 @@ pub struct Crl {
     /// Its `thisUpdate`, in seconds since 1970.
     issued: u64,
     issuer: CanonicalName,
-    issuer_key_id: Option<OctetString>,
+    issuer_key_id: Option<Vec<u8>>,
     /// Set if it covers only some certificates of its CA.
     scope: Option<IssuingDistributionPoint>,
     serials: BTreeSet<Box<[u8]>>,
@@ -38,38 +34,27 @@ pub struct Crl {
     signer: Option<SubjectPublicKeyInfoOwned>,
 }
 
-fn extension<T>(extensions: &[Extension]) -> der::Result<Option<T>>
-where
-    T: DecodeOwned<Error = der::Error> + AssociatedOid,
-{
-    let found = extensions
-        .iter()
-        .find(|extension| extension.extn_id == T::OID);
-    found
-        .map(|extension| T::from_der(extension.extn_value.as_bytes()))
-        .transpose()
-}
-
 impl Crl {
     /// `None`: it is malformed, of version 1, a delta CRL or an indirect one, or has an unknown critical extension.
     pub fn parse(bytes: &[u8]) -> Option<Crl> {
         // webpki knows which kinds need more than a list of serial numbers.
-        webpki::OwnedCertRevocationList::from_der(bytes).ok()?;
-        let fields = CertificateList::<Raw>::from_der(bytes).ok()?.tbs_cert_list;
-        let extensions = fields.crl_extensions.unwrap_or_default();
-        let issuer_key = extension::<AuthorityKeyIdentifier>(&extensions).ok()?;
-        let revoked = fields.revoked_certificates.iter().flatten();
+        let entries = webpki::BorrowedCertRevocationList::from_der(bytes).ok()?;
+        let serials = entries
+            .into_iter()
+            .map(|entry| Some(entry.ok()?.serial_number.into()));
+        let fields = CrlFields::parse(bytes).ok()?;
         Some(Crl {
             issuer_text: fields.issuer.to_string(),
-            expires: fields.next_update?.to_unix_duration().as_secs(),
-            issued: fields.this_update.to_unix_duration().as_secs(),
+            expires: fields.next_update,
+            issued: fields.this_update,
             issuer: CanonicalName::of(&fields.issuer),
-            issuer_key_id: issuer_key.and_then(|key| key.key_identifier),
-            scope: extension(&extensions).ok()?,
-            serials: revoked
-                .map(|entry| entry.serial_number.as_bytes().into())
-                .collect(),
-            signed: Signed::parse(bytes, &fields.signature).ok()?,
+            issuer_key_id: fields.extensions.issuer_key_id().ok()?,
+            scope: fields
+                .extensions
+                .get(ID_CE_ISSUING_DISTRIBUTION_POINT)
+                .ok()?,
+            serials: serials.collect::<Option<_>>()?,
+            signed: Signed::parse(bytes, &fields.algorithm).ok()?,
             signer: None,
         })
     }
@@ -96,10 +81,6 @@ impl Crl {
         let Some(scope) = &self.scope else {
             return true;
         };
-        let is_other_kind = match certificate.is_ca() {
-            true => scope.only_contains_user_certs,
-            false => scope.only_contains_ca_certs,
-        };
         let Some(FullName(own)) = &scope.distribution_point else {
             return false;
         };
@@ -110,12 +91,38 @@ impl Crl {
             }
             _ => false,
         });
-        is_named && !is_other_kind
+        is_named && self.is_for_kind_of(certificate)
+    }
+
+    /// False if it lists only CAs and `certificate` is a user's, or the reverse.
+    fn is_for_kind_of(&self, certificate: &Certificate) -> bool {
+        self.scope
+            .as_ref()
+            .is_none_or(|scope| match certificate.is_ca() {
+                true => !scope.only_contains_user_certs,
+                false => !scope.only_contains_ca_certs,
+            })
+    }
+
+    /// Whether `ca`, which has signed it, may do so, and whether it is valid now.
+    fn check(&self, ca: &Certificate, now: u64) -> Result<(), CertificateError> {
+        if !ca.may_sign_crls() {
+            return Err(Defect::NotCrlSigner.of(ca));
+        }
+        if now < self.issued {
+            return Err(Defect::CrlNotYetValid(self.issued).of(ca));
+        }
+        if now >= self.expires {
+            return Err(CertificateError::ExpiredRevocationListContext {
+                time: unix_time(now),
+                next_update: unix_time(self.expires),
+            });
+        }
+        Ok(())
     }
 
     fn lists(&self, certificate: &Certificate) -> bool {
-        self.serials
-            .contains(certificate.fields().serial_number().as_bytes())
+        self.serials.contains(certificate.fields.serial.as_slice())
     }
 
     /// Of several CRLs the one with the least rank counts: one that is valid now, and of those the newest.
@@ -199,28 +206,44 @@ impl Revocations {
     ) -> Result<bool, CertificateError> {
         let mut own = Vec::new();
         let mut has_foreign = false;
+        // One that does not verify competes too. Else an older one would count, and hide the latest revocations.
+        let mut covering = Vec::new();
         for crl in &self.crls {
-            match crl.is_signed_by(ca) {
-                Some(true) => own.push(crl),
-                Some(false) => has_foreign = true,
-                None => {}
+            let Some(is_own) = crl.is_signed_by(ca) else {
+                continue;
+            };
+            match is_own {
+                true => own.push(crl),
+                false => has_foreign = true,
+            }
+            if crl.covers(certificate) {
+                covering.push((crl, is_own));
             }
         }
-        let covering = own.iter().filter(|crl| crl.covers(certificate));
-        match covering.min_by_key(|crl| crl.rank(now)) {
-            Some(_) if !ca.may_sign_crls() => Err(Defect::NotCrlSigner.of(ca)),
-            Some(crl) if now < crl.issued => Err(Defect::CrlNotYetValid(crl.issued).of(ca)),
-            Some(crl) if now >= crl.expires => {
-                Err(CertificateError::ExpiredRevocationListContext {
-                    time: unix_time(now),
-                    next_update: unix_time(crl.expires),
-                })
-            }
-            Some(crl) => Ok(crl.lists(certificate)),
+        match covering.into_iter().min_by_key(|entry| entry.0.rank(now)) {
+            Some((crl, true)) => crl.check(ca, now).map(|()| crl.lists(certificate)),
+            Some((_, false)) => Err(Defect::ForeignCrl.of(ca)),
             None if own.is_empty() && has_foreign => Err(Defect::ForeignCrl.of(ca)),
             None if requires_crl => Err(Defect::NoCrl.of(ca)),
-            // A CA that lists a certificate has revoked it, whatever the scope of that CRL says.
-            None => Ok(own.iter().any(|crl| crl.lists(certificate))),
+            None => is_in_any_partition(certificate, ca, &own, now),
         }
     }
+}
+
+/// Whether one of the partitioned `crls` of `ca` lists a certificate that names none of them. Then it is revoked.
+///
+/// A certificate without distribution points may be in any partition, so one of them must be valid now.
+fn is_in_any_partition(
+    certificate: &Certificate,
+    ca: &Certificate,
+    crls: &[&Crl],
+    now: u64,
+) -> Result<bool, CertificateError> {
+    let possible = crls.iter().filter(|crl| crl.is_for_kind_of(certificate));
+    if certificate.distribution_points.is_empty()
+        && let Some(crl) = possible.min_by_key(|crl| crl.rank(now))
+    {
+        crl.check(ca, now)?;
+    }
+    Ok(crls.iter().any(|crl| crl.lists(certificate)))
 }

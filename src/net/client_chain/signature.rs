@@ -8,6 +8,7 @@ use x509_cert::der::{self, AnyRef, Decode as _, Encode as _, ErrorKind};
 use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 
 use crate::key_exchange::all_groups;
+use crate::verifier::is_usual;
 
 /// The kinds of keys and signatures that can be verified.
 pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
@@ -37,6 +38,13 @@ impl Signed {
             algorithm: algorithm.value().to_vec(),
             signature: signature.as_bytes().ok_or(ErrorKind::Failed)?.to_vec(),
         })
+    }
+
+    /// Whether [`Signed::is_by`] knows the algorithm of the signature, and the curve or size of `key`.
+    pub fn is_checkable_with(&self, key: &SubjectPublicKeyInfoOwned) -> bool {
+        let mut known = ALGORITHMS.all.iter();
+        known.any(|algorithm| *algorithm.signature_alg_id() == *self.algorithm)
+            && key.to_der().is_ok_and(|key| is_usual(&key.into()))
     }
 
     /// False also if the algorithm or the key is not among [`ALGORITHMS`].

@@ -143,7 +143,11 @@ impl<T: Inquiry> RunningInquiry<T> {
         if input.is_secured {
             self.inquiry.secured();
         }
-        self.advance(&plain, io)
+        let answer = self.advance(&plain, io)?;
+        match self.upstream.fault() {
+            Some(fault) if answer.is_none() => Err(fault.into()),
+            _ => Ok(answer),
+        }
     }
 
     fn advance(
