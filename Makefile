@@ -80,11 +80,12 @@ test-upgrades:
 test-user-map:
 	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- --nocapture user_map::a_large_map
 
-# Wrong passwords from a million addresses: the memory of the release build. Needs root.
+# The release build with 10,000 users at one address, and under wrong passwords from a million addresses. Needs root.
 # With another program: make test-brute-force HOMING=PROGRAM
 test-brute-force:
 	$(if $(HOMING),,$(CARGO) build --release --bin homing)
-	HOMING=$(abspath $(or $(HOMING),target/release/homing)) $(CARGO) test --workspace --test mail -- --nocapture a_million::
+	HOMING_FULL_SIZE=1 HOMING=$(abspath $(or $(HOMING),target/release/homing)) $(CARGO) test --workspace --test mail -- \
+	    --nocapture --test-threads 1 shared_address:: a_million::
 
 # The mail proxy before Cyrus IMAP and Courier, and behind Exim. Needs root.
 # With another program: make test-other-servers HOMING=PROGRAM

@@ -9,7 +9,8 @@ use std::time::Duration;
 pub use homing_wire::carry_over::Attack;
 use homing_wire::carry_over::Generations;
 
-use crate::penalty::{MAX_DELAY, add_delay, age, renew};
+use crate::generations::{age, renew};
+use crate::penalty::{MAX_DELAY, add_delay};
 
 /// An account with this number of different wrong passwords within [`WINDOW`] is under attack.
 pub const THRESHOLD: usize = 10;

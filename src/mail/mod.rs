@@ -34,6 +34,7 @@
 //! | [`login_slots`] | who has to go when there are too many connections before their login |
 //! | [`penalty`] | how late wrong passwords are answered |
 //! | [`attacks`] | which accounts are under a brute force attack |
+//! | `generations` | the tables of these two, which forget by age and by size |
 //! | [`proxy_protocol`] | how a load balancer names its client |
 //! | [`log`] | the lines that Dovecot's login processes would log |
 
@@ -70,6 +71,7 @@ pub mod session;
 pub mod unnamed_proxy;
 pub mod user_map;
 
+mod generations;
 mod imap;
 mod input;
 mod managesieve;

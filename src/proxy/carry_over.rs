@@ -9,8 +9,8 @@ use homing_mail::routed::RoutedProtocol;
 use homing_mail::sasl::{Mechanism, Passed};
 use homing_mail::{Protocol, Secret};
 use homing_wire::carry_over::{
-    Capabilities, GroupCapabilities, Leave, OwnCertificate, RawSection, StoredBan, StoredMechanism,
-    TicketSecret, write,
+    Capabilities, GroupCapabilities, Leave, OwnCertificate, PenaltyShard, RawSection, StoredBan,
+    StoredMechanism, TicketSecret, write,
 };
 use zeroize::Zeroizing;
 
@@ -47,6 +47,8 @@ impl InheritedProxy {
         let services = &mut self.services;
         if let Some(shard) = section.read() {
             return services.penalties.add(&shard);
+        } else if let Some(of_older_version) = section.read::<PenaltyShard<'_>>() {
+            return services.penalties.add(&of_older_version.into());
         } else if let Some(attacks) = section.read() {
             services.penalties.attacks = attacks;
         } else if let Some(bans) = section.read() {

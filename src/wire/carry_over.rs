@@ -26,7 +26,7 @@ pub fn write<T: Section + Serialize>(value: &T, payload: &mut Secret) {
 }
 
 /// Serde would write a slice byte by byte.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct Bytes<'a>(pub &'a [u8]);
 
 impl Serialize for Bytes<'_> {
@@ -70,6 +70,7 @@ macro_rules! names {
 names! {
     Vec<StoredBan>: "bans",
     PenaltyShard<'_>: "penalties",
+    PenaltyShardWithPasswords<'_>: "penalties",
     Vec<Attack>: "attacks",
     Leave: "leave",
     Vec<GracefulCommand>: "graceful commands",
@@ -114,6 +115,30 @@ pub struct PenaltyShard<'a> {
     pub known: Generations<Bytes<'a>>,
 }
 
+/// A [`PenaltyShard`] with appended fields. A version that does not know them reads the shard alone, and writes no more.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PenaltyShardWithPasswords<'a> {
+    /// What all versions send.
+    #[serde(borrow)]
+    pub shard: PenaltyShard<'a>,
+    /// Hashes of wrong passwords that have come once, in the form of [`PenaltyShard::known`].
+    #[serde(borrow)]
+    pub refused: Generations<Bytes<'a>>,
+    /// Hashes of wrong passwords that have come more than once, in the same form.
+    #[serde(borrow)]
+    pub repeated: Generations<Bytes<'a>>,
+}
+
+impl<'a> From<PenaltyShard<'a>> for PenaltyShardWithPasswords<'a> {
+    fn from(shard: PenaltyShard<'a>) -> Self {
+        PenaltyShardWithPasswords {
+            shard,
+            refused: Generations::default(),
+            repeated: Generations::default(),
+        }
+    }
+}
+
 /// Two generations of a table. The older one is forgotten as a whole, which bounds age and size.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Generations<T> {
@@ -125,6 +150,18 @@ pub struct Generations<T> {
     pub added: usize,
     /// When the young one grows old, on the monotonic clock.
     pub next: Duration,
+}
+
+impl<T> Generations<T> {
+    /// The same table, with both generations in another form.
+    pub fn map<'a, U>(&'a self, convert: impl Fn(&'a T) -> U) -> Generations<U> {
+        Generations {
+            young: convert(&self.young),
+            old: convert(&self.old),
+            added: self.added,
+            next: self.next,
+        }
+    }
 }
 
 /// A wrong password.
@@ -321,7 +358,7 @@ pub struct StoredMechanism {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::takeover::{Head, Kind};
+    use crate::takeover::{HEAD, Head, Kind};
 
     const GOLDEN: &[u8] = include_bytes!("../../tests/golden/takeover/carry-over.frame");
     const GOLDEN_LATE: &[u8] = include_bytes!("../../tests/golden/takeover/late-carry-over.frame");
@@ -378,6 +415,32 @@ mod tests {
                 next: Duration::from_hours(24),
             },
         });
+    }
+
+    #[test]
+    fn wrong_passwords_stand_behind_a_shard_that_all_versions_read() {
+        let golden = || sections(&GOLDEN[HEAD..]);
+        let shard: PenaltyShard<'_> = golden().find_map(|section| section.read()).unwrap();
+        let hashes = |young| Generations {
+            young: Bytes(young),
+            old: Bytes(&[]),
+            added: 1,
+            next: Duration::from_secs(9),
+        };
+        let whole = PenaltyShardWithPasswords {
+            shard: shard.clone(),
+            refused: hashes(b"refused."),
+            repeated: hashes(b"repeated"),
+        };
+        let mut payload = Secret::default();
+        write(&whole, &mut payload);
+        assert!(payload.ends_with(b"\x08refused.\0\x01\x09\0\x08repeated\0\x01\x09\0"));
+        let section = sections(&payload).next().unwrap();
+        assert_eq!(section.read(), Some(whole));
+        assert_eq!(section.read(), Some(shard));
+        let has_passwords =
+            |old: RawSection<'_>| old.read::<PenaltyShardWithPasswords<'_>>().is_some();
+        assert!(!golden().any(has_passwords));
     }
 
     #[test]

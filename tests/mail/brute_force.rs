@@ -25,6 +25,12 @@ pub fn send(imap: SocketAddr, from: usize, user: &str, password: &str) -> Client
     client
 }
 
+/// The sum of the delays between so many wrong passwords from one address. A slow machine only adds to it.
+pub fn least_time_for(checks: usize) -> Duration {
+    let delays = [2, 4, 8].into_iter().chain(std::iter::repeat(15));
+    Duration::from_secs(delays.take(checks - 1).sum())
+}
+
 /// One wrong password, then forty at once. `checked`: how many have reached the service that checks them.
 fn assert_one_check_at_a_time(stage: &Stage, checked: impl Fn() -> usize) {
     let begin = clock::now();
@@ -33,14 +39,11 @@ fn assert_one_check_at_a_time(stage: &Stage, checked: impl Fn() -> usize) {
     let guess = |n| send(stage.imap, 0, "ann", &format!("guess{n}"));
     let _held: Vec<Client> = (0..40).map(guess).collect();
     wait_until("the third check", || checked() >= 3);
-    let (checked, seconds) = (checked(), begin.elapsed().as_secs());
-    // After 2, 4, 8 and 15 s.
-    let allowed = [0, 2, 6, 14, 29, 44, 59]
-        .iter()
-        .filter(|&&at| at <= seconds);
+    let checked = checked();
+    let elapsed = begin.elapsed();
     assert!(
-        checked <= allowed.count(),
-        "{checked} checks in {seconds} s"
+        elapsed >= least_time_for(checked),
+        "{checked} checks in {elapsed:?}"
     );
 }
 

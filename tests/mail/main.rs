@@ -51,6 +51,7 @@ mod routed_tls;
 mod sandbox;
 mod services;
 mod sessions;
+mod shared_address;
 mod socketmap;
 mod stage;
 mod standstill;

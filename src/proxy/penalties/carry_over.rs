@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use homing_mail::Secret;
-use homing_mail::penalty::Penalties;
-use homing_wire::carry_over::{self, Attack, Bytes, Generations, PenaltyShard, Section};
+use homing_mail::penalty::InheritedShard;
+use homing_wire::carry_over::{
+    self, Attack, Bytes, Generations, PenaltyShard, PenaltyShardWithPasswords, Section,
+};
 use serde::Serialize;
 
 use super::{SHARDS, SharedPenalties};
@@ -14,18 +16,18 @@ use super::{SHARDS, SharedPenalties};
 pub struct InheritedPenalties {
     /// `None`: it has sent none.
     key: Option<[u64; 2]>,
-    shards: BTreeMap<usize, Penalties>,
+    shards: BTreeMap<usize, InheritedShard>,
     pub(crate) attacks: Vec<Attack>,
 }
 
 impl InheritedPenalties {
     /// Builds the tables of a shard. False: the sender divides addresses in another way.
-    pub fn add(&mut self, shard: &PenaltyShard<'_>) -> bool {
+    pub fn add(&mut self, stored: &PenaltyShardWithPasswords<'_>) -> bool {
+        let shard = &stored.shard;
         let fits =
             shard.shards as usize == SHARDS && *self.key.get_or_insert(shard.key) == shard.key;
         if fits {
-            let penalties = Penalties::from_tables(&shard.failures, &shard.known);
-            self.shards.insert(shard.shard as usize, penalties);
+            self.shards.insert(shard.shard as usize, stored.into());
         }
         fits
     }
@@ -37,7 +39,7 @@ impl SharedPenalties {
         self.key = inherited.key.unwrap_or(self.key);
         for (at, shard) in self.shards.iter_mut().enumerate() {
             if let Some(tables) = inherited.shards.remove(&at) {
-                shard.get_mut().penalties.take_tables(tables);
+                shard.get_mut().penalties.inherit(tables);
             }
         }
         for attack in inherited.attacks {
@@ -51,23 +53,25 @@ impl SharedPenalties {
     pub fn payloads(&self) -> impl Iterator<Item = Secret> {
         let attacks = std::iter::once_with(|| payload_of(&self.attacks()));
         let shards = self.shards.iter().zip(0..).map(|(shard, number)| {
-            let (failures, known) = shard.lock().penalties.tables();
-            let section = PenaltyShard {
-                key: self.key,
-                shard: number,
-                shards: SHARDS as u32,
-                failures,
-                known: Generations {
-                    young: Bytes(&known.young),
-                    old: Bytes(&known.old),
-                    added: known.added,
-                    next: known.next,
+            let stored = shard.lock().penalties.stored();
+            payload_of(&PenaltyShardWithPasswords {
+                shard: PenaltyShard {
+                    key: self.key,
+                    shard: number,
+                    shards: SHARDS as u32,
+                    failures: stored.failures,
+                    known: borrowed(&stored.known),
                 },
-            };
-            payload_of(&section)
+                refused: borrowed(&stored.refused),
+                repeated: borrowed(&stored.repeated),
+            })
         });
         shards.chain(attacks)
     }
+}
+
+fn borrowed(hashes: &Generations<Vec<u8>>) -> Generations<Bytes<'_>> {
+    hashes.map(|bytes| Bytes(bytes))
 }
 
 fn payload_of(section: &(impl Section + Serialize)) -> Secret {

@@ -41,7 +41,7 @@ pub(super) use turn::{PasswordTurn, TurnAnswer};
 const SHARDS: usize = 32;
 /// Failures of one generation, over all shards: some 5 MB.
 const MAX_FAILURES: usize = 50_000;
-/// Users with their address that are remembered in any case.
+/// Users with their address that are remembered in any case, over all shards.
 const MIN_KNOWN: usize = 32_768;
 
 #[derive(Debug)]
@@ -100,9 +100,10 @@ impl Default for SharedPenalties {
 impl SharedPenalties {
     /// `mail_unlimited_networks` are exempt. It remembers the logins of as many users as the proxy may have `sessions`.
     pub fn new(config: SharedConfig, sessions: usize) -> SharedPenalties {
+        let tables = Penalties::new(MAX_FAILURES, sessions.max(MIN_KNOWN));
         let shard = |_| {
             CachePadded::new(Mutex::new(Shard {
-                penalties: Penalties::new(MAX_FAILURES / SHARDS, sessions.max(MIN_KNOWN) / SHARDS),
+                penalties: tables.new_shard(),
                 queues: BTreeMap::new(),
                 open_known: BTreeMap::new(),
             }))

@@ -114,8 +114,8 @@ impl SharedPenalties {
             && !account.is_master;
         let typed = user.unwrap_or(0).to_le_bytes();
         let password = password.map(|it| match is_as_typed {
-            true => self.hash(&[&typed, it]) as u32,
-            false => self.hash(&[&typed, &credentials.user, &credentials.mailbox, it]) as u32,
+            true => self.hash(&[&typed, it]),
+            false => self.hash(&[&typed, &credentials.user, &credentials.mailbox, it]),
         });
         let mut turn = PasswordTurn {
             shard: self.shard_of(network),
@@ -185,6 +185,9 @@ impl PasswordTurn {
         }
         let first = || (shard.penalties.lane(&self.attempt), Position::New);
         let (lane, position) = self.place.unwrap_or_else(first);
+        if lane == Lane::Repeated && position == Position::New {
+            shard.penalties.note_repetition(&self.attempt, now);
+        }
         let limit = shard.penalties.limit(network, lane, now);
         let room = (limit.checks, shard.has_room((network, lane)));
         let position = shard.change((network, lane), |it| it.ask(position, room, waker));

@@ -24,7 +24,7 @@ pub struct LoginLine {
 /// News of an account and a client's address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoginNews {
-    /// An IPv4 address, or the first one of an IPv6 /64.
+    /// An IPv4 address, the first one of an IPv6 /64, or one address of a prefix for NAT64.
     pub network: IpAddr,
     /// Whose password it is: at most [`MAX_ACCOUNT`] bytes, none of them NUL. Empty: the name is not known.
     pub account: Vec<u8>,

@@ -7,6 +7,7 @@ use homing_mail::sasl::{Credentials, Mechanism, Proof};
 use super::turn::CHALLENGE_TIMEOUT;
 use super::*;
 
+mod crowd;
 mod tier;
 
 const HELD: TurnAnswer = TurnAnswer::Waits { is_penalty: true };
@@ -202,5 +203,8 @@ fn the_next_version_gets_the_same_hashes() {
     let turn = turn(&shared, OFFICE, "Ann", "guess");
     assert_eq!(turn.shard, 10);
     assert_eq!(turn.attempt.user, Some(12_238_682_608_792_402_777));
-    assert_eq!(turn.attempt.password, Some(3_604_783_026));
+    let password = turn.attempt.password.unwrap();
+    assert_eq!(password, 14_945_812_721_337_933_746);
+    // The failures of an address have the lower half.
+    assert_eq!(password as u32, 3_604_783_026);
 }
