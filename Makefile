@@ -31,7 +31,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-imaptest test-thunderbird test-nfs test-epoll test-properties unit lint lint-scripts deny advisories sim sim-size chaos old-program fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-epoll test-properties unit lint lint-scripts deny advisories sim sim-size chaos old-program fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -86,6 +86,13 @@ test-brute-force:
 	$(if $(HOMING),,$(CARGO) build --release --bin homing)
 	HOMING_FULL_SIZE=1 HOMING=$(abspath $(or $(HOMING),target/release/homing)) $(CARGO) test --workspace --test mail -- \
 	    --nocapture --test-threads 1 shared_address:: a_million::
+
+# LMTP, doveadm and quota-status at the usual sizes and at ten times these: CPU time and memory of the release build.
+# With another program: make test-parsers HOMING=PROGRAM
+test-parsers:
+	$(if $(HOMING),,$(CARGO) build --release --bin homing)
+	HOMING_FULL_SIZE=1 HOMING=$(abspath $(or $(HOMING),target/release/homing)) $(CARGO) test --workspace --test mail -- \
+	    --nocapture --test-threads 1 parser_volume::
 
 # The mail proxy before Cyrus IMAP and Courier, and behind Exim. Needs root.
 # With another program: make test-other-servers HOMING=PROGRAM

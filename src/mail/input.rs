@@ -5,6 +5,9 @@ use memchr::memchr;
 
 use super::Secret;
 
+/// The largest buffer that is kept while nothing waits: four times the largest read. Only a long line needs more.
+const MAX_IDLE_CAPACITY: usize = 128 * 1024;
+
 /// Bytes in the order in which they came. They may hold passwords, and are wiped wherever they were.
 ///
 /// All operations together take time in proportion to the bytes that were pushed, in whatever pieces.
@@ -54,6 +57,11 @@ impl Input {
         self.buffer.len() - self.start
     }
 
+    /// The bytes of memory that it holds.
+    pub fn memory(&self) -> usize {
+        self.buffer.capacity()
+    }
+
     /// Where the first line that begins at `from` ends, behind its LF. Each byte is looked at once, if `from` never
     /// decreases until the next [`Input::take`].
     pub fn line_end(&mut self, from: usize) -> Option<usize> {
@@ -80,6 +88,9 @@ impl Input {
         wipe(&mut self.buffer[self.start..][..count]);
         self.start += count;
         self.searched = 0;
+        if self.len() == 0 && self.memory() > MAX_IDLE_CAPACITY {
+            *self = Input::default();
+        }
     }
 
     /// Takes the first line out, without its line end: CR LF, or LF alone.

@@ -1,6 +1,7 @@
 //! A short run of the mail proxy's fuzz properties, with the same inputs each time. They are made of honest dialogues and
 //! of the words that an attack needs.
 
+mod linear;
 mod properties;
 
 use homing_mail::proxy_protocol;

@@ -19,7 +19,7 @@ const MB: usize = 1 << 20;
 const PORT: u16 = 10_024;
 /// Lines after which the text of a message repeats itself. A prime, so a piece in the wrong place shows.
 const PERIOD: usize = 1291;
-const LINE: usize = 78;
+pub const LINE: usize = 78;
 /// Two periods: each piece of at most one is a slice of it.
 static TEXT: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let lines = (0..2 * PERIOD).map(|at| format!("{:076}\r\n", at % PERIOD));
@@ -33,7 +33,7 @@ fn size(short: usize, full: usize) -> usize {
 }
 
 /// The bytes of every message from `at` on, at most `most` of them.
-fn text(at: usize, most: usize) -> &'static [u8] {
+pub fn text(at: usize, most: usize) -> &'static [u8] {
     &TEXT[at % (PERIOD * LINE)..][..most.min(PERIOD * LINE)]
 }
 

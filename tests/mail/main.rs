@@ -42,6 +42,7 @@ mod migration;
 mod names;
 mod noon;
 mod orderly_close;
+mod parser_volume;
 mod planned_moves;
 mod protocols;
 mod proxies;

@@ -12,7 +12,7 @@ use crate::text::shown;
 pub(super) const MINOR_OF_24: u32 = 3;
 
 /// Most fields of a line. Each takes memory of its own, and real commands have a few dozen.
-const MAX_FIELDS: usize = 10_000;
+pub(super) const MAX_FIELDS: usize = 10_000;
 /// Longest name of a user: an address has at most 320 bytes.
 const MAX_USER: usize = 1024;
 
@@ -74,9 +74,15 @@ pub(super) struct Command {
     pub user: Vec<u8>,
     /// The name and the arguments, unescaped. They may hold passwords, and are never logged.
     words: Vec<Vec<u8>>,
+    /// The bytes of memory that `words` take.
+    memory: usize,
     entry: &'static Entry,
     /// Where in `words` a Dovecot 2.3 wants `-A`, if the client expects a column with the user's name.
     column_at: Option<usize>,
+}
+
+fn memory_of(words: &[Vec<u8>]) -> usize {
+    size_of_val(words) + words.iter().map(Vec::capacity).sum::<usize>()
 }
 
 impl Command {
@@ -101,6 +107,7 @@ impl Command {
             flags,
             user,
             entry: catalog::find(&words),
+            memory: memory_of(&words),
             words,
             column_at: None,
         })
@@ -112,6 +119,11 @@ impl Command {
             "" => shown(&self.words[0]),
             name => name.to_owned(),
         }
+    }
+
+    /// The bytes of memory that it takes.
+    pub fn memory(&self) -> usize {
+        self.flags.len() + self.user.len() + self.memory
     }
 
     pub fn scope(&self) -> Scope {
@@ -160,6 +172,7 @@ impl Command {
             .into_iter()
             .chain(arguments)
             .collect();
+        self.memory = memory_of(&self.words);
         match catalog::find(&self.words) == self.entry {
             true => Ok(()),
             false => Err(CommandRefusal::SplitName),

@@ -120,9 +120,15 @@ impl Job {
             (Peer::Upstream(_), _) => Reading::For(Peer::Client),
             (_, Some((CallStage::Dsync, peer))) => Reading::For(peer),
             (_, Some((CallStage::Answering(_), peer))) if self.data.is_some() => Reading::For(peer),
-            _ if self.waits_for_client() => Reading::Yes,
+            // Further commands may follow the data, and each has an answer.
+            _ if self.waits_for_client() => Reading::For(Peer::Client),
             _ => Reading::No,
         }
+    }
+
+    /// The bytes of memory that its command takes.
+    pub fn memory(&self) -> usize {
+        self.command.memory()
     }
 
     pub fn deadline(&self) -> Option<Duration> {

@@ -235,6 +235,10 @@ impl Dialogue for DoveadmDialogue {
         }
     }
 
+    fn memory(&self) -> usize {
+        self.input.memory() + self.job.as_ref().map_or(0, Job::memory)
+    }
+
     fn deadline(&self) -> Option<Duration> {
         match &self.job {
             Some(job) if self.is_at_work() => job.deadline(),

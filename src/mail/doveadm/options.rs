@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use super::catalog::{Entry, Rows};
+use super::command::MAX_FIELDS;
 
 /// Why the options of a command cannot be passed on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,6 +24,9 @@ pub(super) enum OptionError {
     /// The line ends behind an option that takes a value.
     #[error("the last option lacks its value")]
     MissingValue,
+    /// Each letter of a cluster becomes an argument, so the limit of arguments holds for the letters too.
+    #[error("a command may have {MAX_FIELDS} options and arguments at most")]
+    TooMany,
 }
 
 /// The arguments without `-A`, `-F` and `-u`.
@@ -162,6 +166,7 @@ impl<'a> Cleaned<'a> {
                     self.selected(has_wildcard(value()?) || *letter == b'F');
                     break;
                 }
+                _ if self.arguments.len() >= MAX_FIELDS => return Err(OptionError::TooMany),
                 (_, Some(at)) => {
                     self.arguments.push(vec![b'-', *letter].into());
                     self.letters.push(*letter);

@@ -117,6 +117,27 @@ fn what_is_ambiguous_or_for_one_machine_is_refused() {
 }
 
 #[test]
+fn the_letters_of_a_cluster_count_as_arguments() {
+    let expunge = |letters| rewritten(&format!("|ann|expunge|-{}", "d".repeat(letters)), [3, 3]);
+    let sent = format!("|ann|expunge{}", "|-d".repeat(10_000));
+    assert_eq!(expunge(10_000), Ok(sent));
+    assert_eq!(expunge(10_001), Err(Options(TooMany)));
+}
+
+/// Else a client that never reads could pile up answers, by ending each packet in the data of a command.
+#[test]
+fn data_that_no_backend_gets_are_read_only_while_the_client_reads() {
+    for unfinished in ["||save\nFrom: ann", "|ann|save\n"] {
+        let mut talk = script();
+        talk.client(unfinished);
+        assert_eq!(
+            talk.dialogue.reads(Peer::Client),
+            Reading::For(Peer::Client)
+        );
+    }
+}
+
+#[test]
 fn only_a_backend_of_23_prints_the_column_for_a_client_of_23() {
     for selector in ["-A", "-F|", "-u|a*"] {
         let line = format!("|ann|mailbox|list|{selector}|--");

@@ -1,6 +1,12 @@
 //! Dots and line ends of a message. Only CR LF . CR LF ends it here, and nothing in it can end it at a backend.
 
-use memchr::{memchr_iter, memchr2_iter};
+use memchr::{memchr_iter, memchr2_iter, memmem};
+
+/// The bytes up to the end of the first line that has only a dot, or else all. A message may end there.
+pub(super) fn up_to_dot_line(bytes: &[u8]) -> &[u8] {
+    const DOT_LINE: &[u8] = b"\n.\r\n";
+    memmem::find(bytes, DOT_LINE).map_or(bytes, |at| &bytes[..at + DOT_LINE.len()])
+}
 
 /// Where a [`Decoder`] stands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -96,6 +96,11 @@ impl Recipient {
         Ok(recipient)
     }
 
+    /// The length of its address and its parameters.
+    pub fn bytes(&self) -> usize {
+        self.address.len() + self.orcpt.as_ref().map_or(0, Vec::len) + self.forward.len()
+    }
+
     /// The address without quotes and backslashes: `"ann"@example.org` is ann's mailbox.
     pub fn user(&self) -> Vec<u8> {
         let (mut user, mut bytes) = (Vec::new(), self.address.iter().copied());

@@ -1,12 +1,13 @@
 //! The commands of an LMTP client. Pipelined recipients are looked up at the same time; any other command waits for the
 //! answers before it.
 
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::Policy;
 use super::backend::Backend;
-use super::body::Decoder;
+use super::body::{Decoder, up_to_dot_line};
 use super::command::{self, Fault, MAX_LINE, Recipient, Sender};
 use super::overdue::Overdue;
 use super::replies::Replies;
@@ -192,8 +193,7 @@ impl Lmtp {
                 Mode::Data | Mode::Chunk { .. }
                     if self.input.len() > 0 || self.is_chunk_whole() =>
                 {
-                    let bytes = self.input.take_all();
-                    self.receive(&bytes, context);
+                    self.take_message_from_input(context);
                 }
                 Mode::Commands | Mode::Data | Mode::Chunk { .. }
                     if self.has_finished && self.replies.is_empty() =>
@@ -216,7 +216,26 @@ impl Lmtp {
 
     /// Takes bytes of the client. Those of a message go to the spool with one copy.
     fn receive(&mut self, bytes: &[u8], context: &mut Context) {
-        let used = match self.mode {
+        let used = self.take_message(bytes, context);
+        self.input.push(&bytes[used..]);
+    }
+
+    /// Takes the bytes of a message that came behind their command. The rest of the input stays in its place: it may
+    /// hold thousands of further chunks or messages.
+    fn take_message_from_input(&mut self, context: &mut Context) {
+        let mut input = take(&mut self.input);
+        let bytes = match self.mode {
+            Mode::Data => up_to_dot_line(input.bytes()),
+            _ => input.bytes(),
+        };
+        let used = self.take_message(bytes, context);
+        input.discard(used);
+        self.input = input;
+    }
+
+    /// Takes those of `bytes` that belong to the message or chunk that is coming. Returns how many they are.
+    fn take_message(&mut self, bytes: &[u8], context: &mut Context) -> usize {
+        match self.mode {
             Mode::Data => {
                 let end = self.store(bytes.len(), context, |decoder, out| {
                     decoder.data(bytes, out)
@@ -248,10 +267,8 @@ impl Lmtp {
                 }
                 used
             }
-            Mode::Closed => return,
             _ => 0,
-        };
-        self.input.push(&bytes[used..]);
+        }
     }
 
     /// Stores what `decode` makes of `length` bytes, unless the message is too large.
@@ -560,6 +577,11 @@ impl Dialogue for Lmtp {
             Peer::Client => Reading::For(Peer::Client),
             Peer::Upstream(_) => Reading::Yes,
         }
+    }
+
+    fn memory(&self) -> usize {
+        let transaction = self.transaction.as_ref();
+        self.input.memory() + transaction.map_or(0, Transaction::memory)
     }
 
     fn is_delivering(&self) -> bool {

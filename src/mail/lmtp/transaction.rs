@@ -174,6 +174,8 @@ pub(super) struct Transaction {
     recipients: BTreeMap<HoldId, Entry>,
     /// All RCPT so far.
     count: u64,
+    /// The bytes of the addresses and parameters of `recipients`.
+    recipient_bytes: usize,
     backends: Vec<Backend>,
     /// Bytes in the spool.
     size: u64,
@@ -189,6 +191,7 @@ impl Transaction {
             sender: Arc::new(sender),
             recipients: BTreeMap::new(),
             count: 0,
+            recipient_bytes: 0,
             backends: Vec::new(),
             size: 0,
             sealing_since: None,
@@ -198,6 +201,11 @@ impl Transaction {
     /// How many recipients have no last answer yet.
     pub fn len(&self) -> usize {
         self.recipients.len()
+    }
+
+    /// About the bytes of memory that its recipients take.
+    pub fn memory(&self) -> usize {
+        self.len() * size_of::<Entry>() + self.recipient_bytes
     }
 
     pub fn deadline(&self) -> Option<Duration> {
@@ -213,6 +221,7 @@ impl Transaction {
     /// Begins to look for a recipient's backend.
     pub fn add(&mut self, recipient: Recipient, shared: &mut Shared<'_>) {
         self.count += 1;
+        self.recipient_bytes += recipient.bytes();
         *shared.numbers += 1;
         let hold = HoldId(*shared.numbers);
         let wanted = Wanted {
@@ -280,6 +289,7 @@ impl Transaction {
             self.end(hold, ending.clone(), shared);
         }
         self.recipients.clear();
+        self.recipient_bytes = 0;
     }
 
     /// Closes the connections to backends, but for those that are `spared`.
@@ -488,12 +498,16 @@ impl Transaction {
 
     /// Gives a recipient that has ended its last answer.
     fn answer(&mut self, hold: HoldId, shared: &mut Shared<'_>) {
-        if let Some(Entry {
+        let Some(entry) = self.recipients.remove(&hold) else {
+            return;
+        };
+        self.recipient_bytes -= entry.recipient.bytes();
+        if let Entry {
             recipient,
             slot: Some(slot),
             ending: Some(ending),
             ..
-        }) = self.recipients.remove(&hold)
+        } = entry
         {
             let line = [
                 ending.code.as_bytes(),

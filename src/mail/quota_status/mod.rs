@@ -213,6 +213,11 @@ impl Dialogue for QuotaStatusDialogue {
         }
     }
 
+    fn memory(&self) -> usize {
+        let request = self.query.as_ref().map_or(0, |query| query.request.len());
+        self.requests.memory() + request
+    }
+
     fn deadline(&self) -> Option<Duration> {
         (self.query.is_some() || !self.is_closed).then_some(self.deadline)
     }

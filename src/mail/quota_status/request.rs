@@ -28,6 +28,11 @@ impl MessageReader {
         self.input.len() == 0
     }
 
+    /// The bytes of memory that it holds.
+    pub fn memory(&self) -> usize {
+        self.input.memory()
+    }
+
     /// The next whole message, with its empty line. As in Dovecot, a line may end with CR LF.
     pub fn take(&mut self) -> Result<Option<Vec<u8>>, TooLong> {
         while !self.input.exceeds(self.line, MAX_MESSAGE) {

@@ -336,6 +336,9 @@ pub trait Dialogue: Send {
     /// Asked after each event, for the client and each upstream. A dialogue bounds its buffers by it.
     fn reads(&self, from: Peer) -> Reading;
 
+    /// The bytes of memory that it holds for what its client has sent. They count against the budget for buffers.
+    fn memory(&self) -> usize;
+
     /// Whether a backend may be saving a message. [`Event::Stop`] could double that, so an upgrade waits instead.
     fn is_delivering(&self) -> bool {
         false

@@ -32,6 +32,8 @@ use crate::token::Token;
 
 /// While this many bytes wait for a peer, nothing more is read for it.
 pub(super) const MAX_WAITING: usize = 48 * 1024;
+/// Room for actions that a client keeps. One packet of short commands makes tens of thousands, a usual message a dozen.
+const MAX_IDLE_ACTIONS: usize = 64;
 /// How long a TLS handshake with a client may take.
 const HANDSHAKE_TIMEOUT: u64 = 30 * Mono::SECOND;
 
@@ -326,6 +328,7 @@ impl Client {
         while let Some(action) = self.context.actions.pop_front() {
             self.act(action, env);
         }
+        self.context.actions.shrink_to(MAX_IDLE_ACTIONS);
     }
 
     /// Carries out the dialogue's actions, and asks for what is to come next. True: it is over, and all is given back.
@@ -351,8 +354,10 @@ impl Client {
             self.release_all(env);
         }
         let sockets = usize::from(!is_over) + self.links.len();
-        let bytes =
-            sockets * NARROW_COST + self.message.as_ref().map_or(0, |it| it.memory(sockets));
+        let message = self.message.as_ref();
+        let bytes = sockets * NARROW_COST
+            + message.map_or(0, |message| message.memory(sockets))
+            + if is_over { 0 } else { self.dialogue.memory() };
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         env.budget.charge(
             &mut self.charge,

@@ -1,4 +1,4 @@
-//! Measures how much memory a piece of code holds at most.
+//! Measures how much memory a piece of code holds at most, and how much it allocates in all.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -7,6 +7,8 @@ use std::hint::black_box;
 thread_local! {
     /// Bytes that this thread holds, and the most that it has held, since the measurement began.
     static HELD: Cell<(isize, isize)> = const { Cell::new((0, 0)) };
+    /// Bytes that this thread has ever allocated.
+    static ALLOCATED: Cell<usize> = const { Cell::new(0) };
 }
 
 /// Must be the global allocator of every program that checks the properties.
@@ -21,6 +23,7 @@ fn count(change: isize) {
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as isize);
+        ALLOCATED.set(ALLOCATED.get() + layout.size());
         // SAFETY: as for the caller.
         unsafe { System.alloc(layout) }
     }
@@ -30,6 +33,15 @@ unsafe impl GlobalAlloc for CountingAllocator {
         // SAFETY: as for the caller.
         unsafe { System.dealloc(block, layout) }
     }
+}
+
+/// The sum of all bytes that `work` allocates, freed or not.
+pub fn allocated(work: impl FnOnce()) -> usize {
+    let before = ALLOCATED.get();
+    work();
+    let bytes = ALLOCATED.get() - before;
+    assert!(bytes > 0, "the allocator does not count");
+    bytes
 }
 
 /// Runs `work`, and panics if it ever holds more than `limit` bytes.

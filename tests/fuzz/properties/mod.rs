@@ -8,7 +8,7 @@ mod relay;
 mod requests;
 mod user_map;
 
-pub use allocations::CountingAllocator;
+pub use allocations::{CountingAllocator, allocated};
 pub use delivery::lmtp;
 pub use header::proxy_header;
 pub use login::whole_login;
