@@ -1,11 +1,11 @@
 //! One client of a routed service: its socket, and the actions of its dialogue.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use homing_core::Mono;
+use homing_core::{Mono, UserKey};
 use homing_mail::Secret;
 use homing_mail::log::{Level, Who};
 use homing_mail::outbound::Word;
@@ -68,6 +68,8 @@ pub(super) struct Client {
     /// `Some` while [`MAX_WAITING`] bytes wait for it.
     stall: Option<Stall>,
     pub holds: BTreeMap<HoldId, Hold>,
+    /// The holds that have a place, by their user. Without it each recipient of a message would search all others.
+    pub holds_by_user: BTreeSet<(UserKey, HoldId)>,
     pub links: BTreeMap<UpstreamId, Link>,
     pub pending_dials: Vec<PendingDial>,
     pub message: Option<Message>,
@@ -105,6 +107,7 @@ impl Client {
             is_finishing: false,
             stall: None,
             holds: BTreeMap::new(),
+            holds_by_user: BTreeSet::new(),
             links: BTreeMap::new(),
             pending_dials: Vec::new(),
             message: None,

@@ -262,6 +262,7 @@ impl Client {
                         && self.service.passdb.is_none()
                         && held.key.is_some_and(|key| !env.placement.has_entry(key)),
                 };
+                self.holds_by_user.extend(held.key.map(|key| (key, id)));
                 (State::Held(Box::new(held)), Ok(place))
             }
         };
@@ -350,8 +351,12 @@ impl Client {
         env: &Env<'_>,
     ) -> Option<Arc<SessionGuard>> {
         let mut has_sibling = false;
-        for held in self.holds.values().filter_map(Hold::held) {
-            if key.is_some() && held.key == key && held.session.backend() == about.backend {
+        let all_of = |key| (key, HoldId(0))..=(key, HoldId(u64::MAX));
+        let of_user = key.map(|key| self.holds_by_user.range(all_of(key)));
+        for (_, id) in of_user.into_iter().flatten() {
+            if let Some(held) = self.holds.get(id).and_then(Hold::held)
+                && held.session.backend() == about.backend
+            {
                 if held.session.live().mailbox(&self.service.names) == mailbox {
                     return Some(Arc::clone(&held.session));
                 }
@@ -506,6 +511,9 @@ impl Client {
                 .map(|it| it.address)
                 .filter(|it| it.ip() == backend)
             {
+                if let Some(key) = hold.held().and_then(|held| held.key) {
+                    self.holds_by_user.remove(&(key, *id));
+                }
                 hold.state = State::Void(Some(address));
                 revoked.push(Event::Revoked(*id, why));
             }
@@ -526,6 +534,9 @@ impl Client {
         let Some(hold) = self.holds.remove(&id) else {
             return;
         };
+        if let Some(key) = hold.held().and_then(|held| held.key) {
+            self.holds_by_user.remove(&(key, id));
+        }
         let protocol = self.service.spec.protocol;
         env.link.registry.routed.count(protocol, outcome);
         let backend = match &hold.state {
