@@ -5,11 +5,13 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use homing_kit::manual::{self, block, blocks, dovecot_block};
+
 use crate::everyday::everything_reaches_one_backend;
 use crate::importing::write_settings;
 use crate::mail_proxy;
 use crate::rig::DirectorPlacement::SystemdLike;
-use crate::rig::published::{self, blocks, first};
+use crate::rig::published;
 use crate::rig::{
     BACKENDS, Case, Client, Dovecot, HOMING, PATIENCE, Site, Tier, TierSpec, User, Version,
     wait_until,
@@ -17,8 +19,6 @@ use crate::rig::{
 
 const DIRECTOR: &str = include_str!("../../docs/director.md");
 const MIGRATION: &str = include_str!("../../docs/migration.md");
-const SERVICE: &str = include_str!("../../docs/protocol/dovecot-service.md");
-const KICKS: &str = include_str!("../../docs/protocol/kicks.md");
 const LOGIN: &str = include_str!("../../docs/protocol/login.md");
 
 /// Homing serves IMAP itself too.
@@ -141,13 +141,10 @@ fn commands_empty_a_backend(tier: &Tier) {
 fn imap_goes_over(tier: &mut Tier) {
     let mut client = Client::new();
     let home = tier.visit(&mut client, "imap", "ann");
-    let page = blocks(MIGRATION);
-    let block = page
-        .iter()
-        .find(|(_, block)| block.contains("service imap-login {"));
+    let block = block("docs/migration.md", "dovecot-2.3", "service imap-login");
     let file = tier.proxy.config();
     let before = fs::read_to_string(&file).expect("a configuration");
-    let text = format!("{before}\n{}\n", block.expect("a block").1);
+    let text = format!("{before}\n{block}\n");
     fs::write(&file, text).expect("a configuration");
     tier.proxy.restart();
     let order = tier.order("imap.visit", "ann");
@@ -190,8 +187,8 @@ fn become_a_service(tier: &mut Tier) -> PathBuf {
     let backends = [0, 1, 2].map(|number| tier.backend_address(number));
     let text = format!("director_mail_servers = \"{}\"\n", backends.join(" "));
     fs::write(&settings, text).expect("settings");
-    let block = first(SERVICE, version);
-    let block = here(block, &tier.proxy, &settings, tier.site.address(31));
+    let block = dovecot_block("docs/protocol/dovecot-service.md", version, "homing");
+    let block = here(&block, &tier.proxy, &settings, tier.site.address(31));
     // The published file of 2.3 has switched this socket of Dovecot's own director off.
     let admin = "service director {\n  unix_listener director-admin {\n    mode = 0600\n  }\n}\n";
     let file = tier.proxy.config();
@@ -213,7 +210,12 @@ fn with_the_listener_of_kicks(text: &str) -> String {
     let length = file[from..].find("\n}").expect("its end") + "\n}".len();
     let own = &file[from..from + length];
     assert!(text.contains(own), "{text}");
-    text.replace(own, first(KICKS, Version::V24))
+    let block = block(
+        "docs/protocol/kicks.md",
+        "dovecot-2.4",
+        "service imap-login",
+    );
+    text.replace(own, &block)
 }
 
 #[test]
@@ -224,22 +226,6 @@ fn the_file_to_include_is_enough_23() {
 #[test]
 fn the_file_to_include_is_enough_24() {
     included(crate::cases::ALL_24);
-}
-
-/// All pages with configurations.
-fn pages() -> Vec<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut pages = vec![root.join("README.md")];
-    for directory in ["docs", "docs/protocol"] {
-        let files = fs::read_dir(root.join(directory)).expect("pages").flatten();
-        pages.extend(
-            files
-                .map(|file| file.path())
-                .filter(|path| path.extension().is_some_and(|it| it == "md")),
-        );
-    }
-    pages.sort();
-    pages
 }
 
 /// A block with the paths and the address of a test.
@@ -264,7 +250,7 @@ fn here(block: &str, dovecot: &Dovecot, settings: &Path, address: Ipv4Addr) -> S
 }
 
 /// Starts a Dovecot 2.3 with a block behind a few settings that every Dovecot needs.
-fn run(block: &str, place: &str) {
+fn run(block: &str) {
     let site = Site::new();
     let (address, settings) = (site.address(21), site.path().join("homing.toml"));
     let text = format!("director_mail_servers = \"{}\"\n", site.address(1));
@@ -284,59 +270,21 @@ fn run(block: &str, place: &str) {
     let wrong = log
         .lines()
         .find(|line| line.contains("Fatal: ") || line.contains("Panic: "));
-    assert_eq!(wrong, None, "{place}");
+    assert_eq!(wrong, None, "{block}");
 }
 
-/// Whether this is one of the blocks for 2.4 through which users log in, above.
-fn has_readers(block: &str) -> bool {
-    let used = [MIGRATION, SERVICE, KICKS].map(|page| first(page, Version::V24));
-    used.iter()
-        .any(|it| it.split_whitespace().eq(block.split_whitespace()))
-}
-
+/// Users log in through these blocks only in `make package-test` and `make test-nfs`.
 #[test]
-fn blocks_of_dovecots_configuration_run() {
-    let mut found = Vec::new();
-    for page in pages() {
-        let text = fs::read_to_string(&page).expect("a page");
-        let place = page
-            .file_name()
-            .expect("a name")
-            .to_string_lossy()
-            .into_owned();
-        for (kind, block) in blocks(&text) {
-            match kind {
-                // Users log in through those of the page about the service, above.
-                "dovecot-2.3" if place == "dovecot-service.md" => {}
-                "dovecot-2.3" => run(block, &place),
-                "dovecot-2.4" => {
-                    assert!(has_readers(block), "{place}: no test logs in with {block}")
-                }
-                _ => {
-                    let is_dovecots =
-                        |line: &str| line.starts_with("service ") && line.ends_with('{');
-                    let missed = block.lines().find(|line| is_dovecots(line));
-                    assert_eq!(missed, None, "{place}: no version behind ``` of this block");
-                    continue;
-                }
-            }
-            found.push((place.clone(), kind.to_owned()));
-        }
-    }
-    for page in ["migration.md", "dovecot-service.md"] {
-        for kind in ["dovecot-2.3", "dovecot-2.4"] {
-            let known = found.iter().any(|(place, it)| place == page && it == kind);
-            assert!(known, "no {kind} in {page}: {found:?}");
-        }
-    }
+fn dovecot_23_starts_with_the_blocks_of_the_long_tests() {
+    run(&block("docs/migration.md", "dovecot-2.3", "passdb"));
+    run(&block("docs/nfs.md", "dovecot-2.3", "mmap_disable"));
 }
 
 /// Dovecot refuses a block on one line: nothing may follow `{`.
 #[test]
 fn no_block_of_dovecots_configuration_is_one_line() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut files = pages();
-    files.extend(["homing", "director"].map(|it| root.join(format!("dist/{it}.toml"))));
+    let mut files = manual::pages();
+    files.extend(["dist/homing.toml", "dist/director.toml"].map(str::to_owned));
     let kinds = [
         "service",
         "protocol",
@@ -346,8 +294,7 @@ fn no_block_of_dovecots_configuration_is_one_line() {
         "userdb",
     ];
     for file in files {
-        let text = fs::read_to_string(&file).expect("a page");
-        for line in text.lines() {
+        for line in manual::read(&file).lines() {
             let is_more = |end: &usize| !line[end + 3..].trim_start().starts_with('#');
             let ends = line.match_indices(" { ").map(|(end, _)| end);
             let mut blocks = ends.filter(is_more).map(|end| &line[..end]);
@@ -355,7 +302,7 @@ fn no_block_of_dovecots_configuration_is_one_line() {
                 let words = before.rsplit([' ', '`']).take(2);
                 words.into_iter().any(|word| kinds.contains(&word))
             });
-            assert_eq!(wrong, None, "{}: {line}", file.display());
+            assert_eq!(wrong, None, "{file}: {line}");
         }
     }
 }
@@ -384,7 +331,7 @@ fn a_block_puts_homing_in_the_place_of_dovecots_director() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}");
     let settings = write_settings(&tier.site, &String::from_utf8_lossy(&output.stdout));
-    let block = first(MIGRATION, Version::V23);
+    let block = block("docs/migration.md", "dovecot-2.3", "service director");
     let service = format!("{HOMING} dovecot-service --config {}", settings.display());
     let line = block.replace("/usr/bin/homing dovecot-service", &service);
     assert!(line.contains(&service), "{block}");

@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use homing_kit::manual::block;
 use homing_kit::standalone::{self, line::Line};
 
 use crate::plain_client::PlainClient;
@@ -164,12 +165,7 @@ fn start_proxy(site: &Site, host: u8) -> Line {
 
 /// What docs/delivery.md shows, with this site's proxies and domains.
 fn postfix_settings(site: &Site) -> String {
-    let page = include_str!("../../docs/delivery.md");
-    let (_, rest) = page
-        .split_once("```postfix\n")
-        .expect("a block for Postfix");
-    let (block, _) = rest.split_once("```").expect("its end");
-    let published = block
+    let published = block("docs/delivery.md", "postfix", "virtual_transport")
         .replace("[10.1.0.2]:24", &format!("[{}]:1024", site.address(1)))
         .replace("[10.1.0.3]:24", &format!("[{}]:1024", site.address(2)))
         .replace("example.org", "example.org, example.net");

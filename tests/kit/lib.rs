@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`e2e`] | real Dovecots, a director between them, and real mail clients |
 //! | [`standalone`] | a Homing process without Dovecot: its settings, log, signals and takeovers |
+//! | [`manual`] | the recipes of the manual, as its pages have them |
 //! | [`imap_backend`] | a scripted IMAP server |
 //! | [`socketmap`] | a socketmap server, for `user_map` |
 //! | [`http_client`] | single HTTP requests, byte by byte |
@@ -32,6 +33,7 @@ pub mod e2e;
 pub mod heartbeat;
 pub mod http_client;
 pub mod imap_backend;
+pub mod manual;
 pub mod networks;
 pub mod nonce_ledger;
 pub mod released;

@@ -1,33 +1,26 @@
 """The settings that docs/nfs.md recommends. The test runs with these, so the manual cannot drift from its proof."""
 
 import re
+import sys
 from pathlib import Path
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/nfs.md"
+sys.path.append(str(Path(__file__).resolve().parent.parent))
 
-
-def block(language: str, keyword: str) -> str:
-    """The one code block of this language that contains the keyword."""
-    pattern = rf"^```{re.escape(language)}\n(.*?)^```$"
-    blocks: list[str] = re.findall(pattern, PAGE.read_text(), re.MULTILINE | re.DOTALL)
-    found = [text for text in blocks if keyword in text]
-    if len(found) != 1:
-        raise LookupError(f"{PAGE} must have one block of {language} with {keyword}, and has {len(found)}")
-    return found[0]
+from page_blocks import block
 
 
 def value(settings: str, name: str) -> str:
     """The value of a line `name = value`, without its quotes."""
     line = re.search(rf'^{name} = "?([^"\n]+)', settings, re.MULTILINE)
     if line is None:
-        raise LookupError(f"{PAGE} must set {name}")
+        raise LookupError(f"docs/nfs.md must set {name}")
     return line[1]
 
 
-FSTAB = block("fstab", "nfs")
-DOVECOT = block("dovecot-2.3", "mmap_disable")
-HOMING = block("toml", "director_mail_servers")
-HOMING_FENCE = block("toml", "health_fence_command")
+FSTAB = block("docs/nfs.md", "fstab", "nfs")
+DOVECOT = block("docs/nfs.md", "dovecot-2.3", "mmap_disable")
+HOMING = block("docs/nfs.md", "toml", "director_mail_servers")
+HOMING_FENCE = block("docs/nfs.md", "toml", "health_fence_command")
 
 NFS_SERVER = FSTAB.partition(":")[0]
 BACKENDS = value(HOMING, "director_mail_servers").split()

@@ -183,6 +183,8 @@ fn migrate_with_kills(tier: &mut Tier, traffic: &Traffic, count: usize) {
     );
     assert!(is_ok(&said), "{said}");
 
+    finish(tier, "one", tier.migrate_one("one", &traffic.users[0]));
+
     let mut first = tier.migrate("first");
     reach(count / 4);
     first.kill().expect("it runs");
@@ -239,7 +241,7 @@ fn users_migrate_to_dovecot_24_under_load_and_lose_nothing() {
     assert!(hash(TWINS[0]).len() > 1 && hash(TWINS[0]) == hash(TWINS[1]));
     let users = names(count);
     let mut tier = Tier::start(&users);
-    fs::write(tier.path("list"), users[..count].join("\r\n")).expect("a list");
+    fs::write(tier.path("users.csv"), users[..count].join("\r\n")).expect("a list");
     let seeds = || Mutex::new(SEEDS.map(|uid| (uid, format!("seed-{uid}"))).into());
     let traffic = &Traffic {
         seen: users.iter().map(|_| seeds()).collect(),

@@ -6,6 +6,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
+use homing_kit::manual::block;
 use homing_kit::standalone::{self, Homing, homing::end_with_us};
 
 use crate::rig::config::{Ports, login_mode, render};
@@ -119,20 +120,24 @@ fn start_proxy(site: &Site, host: u8) -> Homing {
 
 /// The script and the configuration of the recipe (docs/homes.md). They get this site's paths and password.
 fn install_recipe(site: &Site) {
-    let page = include_str!("../../../docs/homes.md");
-    let block = |start: &str| {
-        let (_, rest) = page.split_once(start).expect("a block of the page");
-        rest.split_once("```").expect("its end").0
-    };
     let root = site.path().display();
-    let script = ("#!/bin/sh\n".to_owned() + block("```bash\n#!/bin/sh\n"))
+    let script = block("docs/homes.md", "bash", "#!/bin/sh")
         .replace("10.1.0.3:/etc/homing/", &format!("{root}/proxy-2/"))
         .replace("/etc/homing/", &format!("{root}/proxy-1/"));
     let path = site.path().join("copy-mailbox");
     fs::write(&path, script).expect("a script");
     fs::set_permissions(path, Permissions::from_mode(0o755)).expect("chmod");
-    let settings = block("```conf\n").replace("SECRET", &site.password);
+    let settings =
+        block("docs/homes.md", "conf", "doveadm_password").replace("SECRET", &site.password);
     fs::write(site.path().join("proxy-1/doveadm.conf"), settings).expect("a file");
+}
+
+/// The arguments of the manual's `homing migrate` that has this word.
+fn published_command(word: &str) -> String {
+    let commands = block("docs/homes.md", "bash", "homing migrate");
+    let line = commands.lines().find(|line| line.contains(word));
+    let arguments = line.and_then(|line| line.strip_prefix("homing "));
+    arguments.expect("a command").to_owned()
 }
 
 impl Tier {
@@ -177,21 +182,26 @@ impl Tier {
         (self.site.address(41), 2525).into()
     }
 
-    /// Starts `homing migrate` at the first proxy. It writes to `NAME.log`, and each command adds its user to `runs`.
+    /// Starts the manual's command for all users of the file `users.csv`.
     pub fn migrate(&self, name: &str) -> Child {
+        self.start_migration(name, &published_command("--from"))
+    }
+
+    /// Starts the manual's command for one user.
+    pub fn migrate_one(&self, name: &str, user: &str) -> Child {
+        let line = published_command("ann@example.org").replace("ann@example.org", user);
+        self.start_migration(name, &line)
+    }
+
+    /// Starts `homing migrate` at the first proxy. It writes to `NAME.log`, and each command adds its user to `runs`.
+    fn start_migration(&self, name: &str, arguments: &str) -> Child {
         let log = File::create(self.path(&format!("{name}.log"))).expect("a log");
         let mut command = Command::new(HOMING);
         command
-            .args([
-                "migrate",
-                "--from",
-                "list",
-                "new",
-                "--parallel",
-                "6",
-                "--run",
-            ])
-            .arg("echo \"$HOMING_USER\" >> runs && ./copy-mailbox")
+            .args(arguments.split(' ').map(|word| match word {
+                "/usr/local/sbin/copy-mailbox" => "echo \"$HOMING_USER\" >> runs && ./copy-mailbox",
+                _ => word,
+            }))
             .arg("-a")
             .arg(self.proxies[0].site.path("admin"))
             .current_dir(self.site.path())

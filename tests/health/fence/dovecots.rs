@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::thread::sleep;
 use std::time::Duration;
 
+use homing_kit::manual::block;
 use homing_kit::standalone::peer::host;
 use homing_kit::standalone::{EchoAuth, Peer};
 
@@ -159,9 +160,7 @@ impl Tier {
 /// Installs the script of docs/health.md at all proxies. Its `ipmitool` notes its arguments in the file `ipmi`, and
 /// shows the state in the file `power`.
 fn install_manuals_script(site: &Site) {
-    let manual = include_str!("../../../docs/health.md");
-    let (_, rest) = manual.split_once("```bash\n#!/bin/sh\n").unwrap();
-    let (script, _) = rest.split_once("```").unwrap();
+    let script = block("docs/health.md", "bash", "ipmitool");
     let script = script.replace("10.2.0.11", &site.address(VICTIM).to_string());
     let work = work_dir(site);
     let dir = work.display();

@@ -1,6 +1,7 @@
 //! What users are told to write for the director, in the place of the rig's own lines.
 
 use super::dovecot::Version;
+use crate::manual::{block, fence};
 
 /// What these lines say of the director, the published file must say.
 const OWN: [&str; 4] = [
@@ -21,31 +22,6 @@ pub fn file(version: Version) -> &'static str {
     }
 }
 
-/// The blocks of a page: what stands behind the opening fence, and the text.
-pub fn blocks(page: &str) -> Vec<(&str, &str)> {
-    let parts = page.split("```");
-    parts
-        .skip(1)
-        .step_by(2)
-        .map(|part| part.split_once('\n').unwrap_or((part, "")))
-        .collect()
-}
-
-/// What stands behind the opening fence of a block for this Dovecot.
-pub fn fence(version: Version) -> &'static str {
-    match version {
-        Version::V23 => "dovecot-2.3",
-        Version::V24 => "dovecot-2.4",
-    }
-}
-
-/// The first block of a page for this Dovecot.
-pub fn first(page: &str, version: Version) -> &str {
-    let blocks = blocks(page);
-    let found = blocks.iter().find(|(kind, _)| *kind == fence(version));
-    found.expect("a block").1
-}
-
 /// A block with the file in the place of the line that includes it.
 pub fn with_file(block: &str, version: Version) -> String {
     let include = format!("!include /usr/share/homing/{}.conf", fence(version));
@@ -55,13 +31,13 @@ pub fn with_file(block: &str, version: Version) -> String {
 /// The block of docs/migration.md for 2.4, which has the only passdb, and includes the file. The test's backends do not listen at the
 /// usual ports, so each protocol gets another one.
 fn of_the_page() -> String {
-    let block = first(include_str!("../../../docs/migration.md"), Version::V24);
+    let block = block("docs/migration.md", "dovecot-2.4", "passdb");
     let ports = ["IMAP", "POP3", "SIEVE", "SUBMISSION"].map(|name| {
         let protocol = name.to_lowercase();
         let port = format!("port = @PORT_{name}@");
         format!("protocol {protocol} {{\npassdb static {{\nfields {{\n{port}\n}}\n}}\n}}\n")
     });
-    with_file(block, Version::V24) + "\n" + &ports.concat()
+    with_file(&block, Version::V24) + "\n" + &ports.concat()
 }
 
 /// A proxy's template that knows of its director what users are told to write.

@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use homing_kit::e2e::config::Ports;
+use homing_kit::manual::block;
 use homing_kit::standalone::{self, line::Line};
 
 use super::taps::{Service, Taps};
 use crate::e2e::{
     self, BACKENDS, Case, DirectorKind, DirectorPlacement, Dovecot, HOMING, LoginMode, PATIENCE,
-    PostfixInstance, Site, TierSpec, Version, admin, backend_address, published, wait_until,
+    PostfixInstance, Site, TierSpec, Version, admin, backend_address, wait_until,
 };
 
-const PAGE: &str = include_str!("../../../../docs/delivery.md");
 const DOVECOTS: Ports = Ports::at(10_000);
 const TAPS: Ports = Ports::at(20_000);
 const VERSIONS: [Version; 3] = [Version::V23, Version::V24, Version::V23];
@@ -75,7 +75,7 @@ impl Tier {
     pub fn start_proxy(&self, number: usize) -> Line {
         let [own, first, second] = [number, 0, 1].map(|it| self.proxy_address(it));
         let backends = [0, 2].map(|it| self.backend_address(it)).join("-");
-        let lmtp = block("toml").replace("10.1.0.2", &own.to_string());
+        let lmtp = block("docs/delivery.md", "toml", ":24").replace("10.1.0.2", &own.to_string());
         let site = standalone::Site::new().alone();
         // Only a kill fails a check of TCP. A busy machine could fail any other, and a failover may double mail.
         let (admin, checked) = (site.path("admin"), DOVECOTS.imap);
@@ -106,7 +106,8 @@ impl Tier {
     /// Each prefers another proxy, as the page advises.
     fn start_mta(&self, number: usize) -> PostfixInstance {
         let [first, second] = [number, 1 - number].map(|it| self.proxy_address(it).to_string());
-        let lines = block("postfix").replace("10.1.0.2", &first);
+        let lines = block("docs/delivery.md", "postfix", "virtual_transport");
+        let lines = lines.replace("10.1.0.2", &first);
         let settings = lines.replace("10.1.0.3", &second) + IMPATIENT;
         let servers = [(self.mta_address(number), "")];
         PostfixInstance::start(&self.site, &format!("mta{number}"), &settings, &servers)
@@ -159,12 +160,6 @@ impl Tier {
         remove_locks(&self.site.path().join(format!("{}.mail", BACKENDS[number])));
         self.backends[number].run();
     }
-}
-
-/// The first block of this kind on the page.
-fn block(kind: &str) -> &'static str {
-    let mut blocks = published::blocks(PAGE).into_iter();
-    blocks.find(|it| it.0 == kind).expect("a block").1
 }
 
 pub struct RunningCommand(Child);
