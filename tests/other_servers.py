@@ -33,6 +33,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from page_blocks import block
+
 CACHE = Path("/var/cache/homing/others")
 # Where the root directory with its layer in memory is, in this program's mount namespace alone.
 ROOT = CACHE / "run/root"
@@ -687,13 +689,6 @@ def ignored_name(stage: Stage) -> None:
         must_be("the code", "[AUTHORIZATIONFAILED]" in str(error), True)
 
 
-def page_block(kind: str) -> str:
-    """A block of docs/delivery.md, with the addresses of this test."""
-    page = (Path(__file__).parent.parent / "docs/delivery.md").read_text(encoding="utf-8")
-    block = page.split(f"```{kind}\n")[1].split("```")[0]
-    return block.replace("10.1.0.2", PROXY).replace("10.1.0.3", DEAD_PROXY)
-
-
 def copies(stage: Stage, user: User, text: bytes) -> int:
     """How many messages of a user end with a text."""
     client = imap_in(stage.server, user)
@@ -706,18 +701,21 @@ def exim_delivers(stage: Stage) -> None:
     """Exim delivers each mail once and whole, though one proxy is down, and bounces only the unknown recipient"""
     settings = ROOT / "etc/exim4/exim4.conf"
     # The proxies have addresses of this machine.
-    router = page_block("exim-router") + "  self = send\n"
+    router = block("docs/delivery.md", "exim-router", "manualroute") + "  self = send\n"
+    router = router.replace("10.1.0.2", PROXY).replace("10.1.0.3", DEAD_PROXY)
+    transport = block("docs/delivery.md", "exim-transport", "lmtp")
     main = "primary_hostname = mx.example.org\nkeep_environment =\n"
     retry = "begin retry\n* * F,1h,1m\n"
-    settings.write_text(f"{main}begin routers\n{router}begin transports\n{page_block('exim-transport')}{retry}")
+    settings.write_text(f"{main}begin routers\n{router}begin transports\n{transport}{retry}")
     bodies = [f"Mail {number}\n.\n..\nGrüße\n" + ("x" * 70 + "\n") * 3000 * number for number in range(12)]
+    bodies += [f"Line {length}\n" + "x" * length + "\n" for length in (2000, 100_000)]
     for body in bodies:
         # Else Exim remembers which proxy is down.
         in_root(ROOT, "rm", "-rf", "/var/spool/exim4/db")
         recipients = ["nobody@example.org", ANN.name]
         in_root(ROOT, "exim4", "-odf", "-oi", "-f", "<>", *recipients, text=f"Subject: By Exim\n\n{body}")
     for body in bodies:
-        must_be(f"copies of {body[:7]}", copies(stage, ANN, body.replace("\n", "\r\n").encode()), 1)
+        must_be(f"copies of {body.splitlines()[0]}", copies(stage, ANN, body.replace("\n", "\r\n").encode()), 1)
     log = (ROOT / "var/log/exim4/mainlog").read_text(encoding="utf-8")
     must_be("deliveries", len(re.findall(rf" => {ANN.name} .* H={PROXY} ", log)), len(bodies))
     must_be("refusals", len(re.findall(r" \*\* nobody@example.org .* 550[ -]", log)), len(bodies))

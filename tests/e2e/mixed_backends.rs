@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use homing_kit::authority::Pem;
+use homing_kit::manual::dovecot_block;
 use homing_kit::standalone::{self, line::Line};
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 use serde_json::Value;
@@ -33,6 +34,15 @@ pub struct MixedBackends {
     pub site: Site,
 }
 
+/// The template of a backend's configuration, with the quota-status service of the manual.
+pub fn template(version: Version) -> String {
+    let own = match version {
+        Version::V23 => include_str!("mixed-backend-2.3.conf"),
+        Version::V24 => include_str!("mixed-backend-2.4.conf"),
+    };
+    own.to_owned() + &dovecot_block("docs/delivery.md", version, "quota-status")
+}
+
 /// A Dovecot at address `host` of the site that knows all users. Each may store 100 KB.
 pub fn start_dovecot(site: &Site, version: Version, host: u8) -> Dovecot {
     start_dovecot_with(site, version, host, "")
@@ -40,10 +50,6 @@ pub fn start_dovecot(site: &Site, version: Version, host: u8) -> Dovecot {
 
 /// As [`start_dovecot`], with `more` at the end of its configuration.
 pub fn start_dovecot_with(site: &Site, version: Version, host: u8, more: &str) -> Dovecot {
-    let template = match version {
-        Version::V23 => include_str!("mixed-backend-2.3.conf"),
-        Version::V24 => include_str!("mixed-backend-2.4.conf"),
-    };
     make_mail_dir(&mail_dir(site, host));
     Dovecot::start(site, &format!("dovecot-{host}"), version, |dovecot| {
         let mut values = dovecot.values();
@@ -53,9 +59,8 @@ pub fn start_dovecot_with(site: &Site, version: Version, host: u8, more: &str) -
             ("MAIL", mail_dir(site, host).display().to_string()),
             ("PASSWORD", site.password.clone()),
             ("PORT_DOVEADM", DOVEADM_PORT.to_string()),
-            ("PORT_QUOTA", QUOTA_PORT.to_string()),
         ]);
-        render(template, &values) + more
+        render(&template(version), &values) + more
     })
 }
 

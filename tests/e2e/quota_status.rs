@@ -3,17 +3,15 @@
 use std::fs;
 use std::net::SocketAddr;
 
+use homing_kit::manual::block;
+
 use crate::mixed_backends::{MixedBackends, OTHERS, RESIDENTS};
 use crate::plain_client::PlainClient;
 use crate::rig::PostfixInstance;
 
 /// What docs/delivery.md shows, with this tier's listener.
 fn published_restrictions(tier: &MixedBackends) -> String {
-    let page = include_str!("../../docs/delivery.md");
-    let mut blocks = page
-        .split("```")
-        .filter_map(|it| it.strip_prefix("postfix-quota\n"));
-    let block = blocks.next().expect("a block for quota-status");
+    let block = block("docs/delivery.md", "postfix-quota", "check_policy_service");
     block.replace("10.1.0.2:12340", &tier.quota_status().to_string())
 }
 
@@ -53,15 +51,11 @@ fn postfix_refuses_a_full_mailbox_at_rcpt() {
         assert!(rcpt(1000, user).starts_with("250 "), "{user}");
     }
     assert_eq!(RESIDENTS.map(|user| tier.holders(user)), [[0], [1]]);
-    // Dovecot 2.4.1 has an empty action for mail that is larger than the whole quota.
-    let said = rcpt(500_000, RESIDENTS[1]);
-    assert!(
-        said.starts_with("250 ") || said.starts_with("552 "),
-        "{said}"
-    );
+    assert!(rcpt(500_000, RESIDENTS[1]).starts_with("552 5.2.2"));
 
     assert!(rcpt(60_000, OTHERS[0]).starts_with("250 "));
-    assert!(rcpt(1000, "zed@example.org").contains("Unknown user"));
+    // Dovecot does not know this name, which may be an alias.
+    assert!(rcpt(1000, "zed@example.org").starts_with("250 "));
     assert_eq!(tier.users(), RESIDENTS.len());
     tier.wait_log(&["quota-status", RESIDENTS[1], "552 5.2.2"]);
     tier.wait_counted(&["quota-status", "result=\"refused\""]);

@@ -7,6 +7,7 @@ use homing_kit::authority::Authority;
 use homing_kit::base64::base64;
 
 use crate::lone;
+use crate::mixed_backends::template;
 use crate::plain_client::PlainClient;
 use crate::rig::config::render;
 use crate::rig::{Dovecot, PATIENCE, Site, Version, make_mail_dir, wait_until};
@@ -28,9 +29,9 @@ fn dovecot(site: &Site, tag: &str, version: Version, host: u8, first: u16) -> Do
     ] {
         fs::write(dir.join(name), text).expect("a file");
     }
-    let (template, is_new) = match version {
-        Version::V23 => (include_str!("mixed-backend-2.3.conf"), "no"),
-        Version::V24 => (include_str!("mixed-backend-2.4.conf"), "yes"),
+    let is_new = match version {
+        Version::V23 => "no",
+        Version::V24 => "yes",
     };
     let mut more = "protocols = imap lmtp\nhaproxy_trusted_networks = 127.0.0.0/8\n\
                     service imap-login {\n inet_listener imaps {\n port = 0\n }\n}\n"
@@ -52,9 +53,8 @@ fn dovecot(site: &Site, tag: &str, version: Version, host: u8, first: u16) -> Do
             ("MAIL", dir.join("mail").display().to_string()),
             ("PASSWORD", format!("{tag}-sesame")),
             ("PORT_DOVEADM", "0".to_owned()),
-            ("PORT_QUOTA", "0".to_owned()),
         ]);
-        render(template, &values) + &more
+        render(&template(version), &values) + &more
     })
 }
 

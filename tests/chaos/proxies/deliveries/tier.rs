@@ -75,7 +75,7 @@ impl Tier {
     pub fn start_proxy(&self, number: usize) -> Line {
         let [own, first, second] = [number, 0, 1].map(|it| self.proxy_address(it));
         let backends = [0, 2].map(|it| self.backend_address(it)).join("-");
-        let lmtp = block("docs/delivery.md", "toml", ":24").replace("10.1.0.2", &own.to_string());
+        let lmtp = block("docs/delivery.md", "toml", ":24").replace('*', &own.to_string());
         let site = standalone::Site::new().alone();
         // Only a kill fails a check of TCP. A busy machine could fail any other, and a failover may double mail.
         let (admin, checked) = (site.path("admin"), DOVECOTS.imap);
