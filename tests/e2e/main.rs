@@ -52,6 +52,7 @@ mod postfix;
 mod proxy_maybe;
 mod published;
 mod quota_status;
+mod recipes;
 mod refusals;
 mod replay;
 mod restarts;

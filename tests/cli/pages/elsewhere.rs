@@ -8,7 +8,6 @@ use super::meant;
 use super::shown::{commands, variants};
 
 const PACKAGES: &str = "tests/packages/run.sh";
-const DOVEADM_PROXY: &str = "tests/e2e/doveadm_proxy.rs";
 const CERTIFICATE_FILES: &str = "tests/mail/certificate_files.rs";
 
 /// Never run here, with whatever arguments.
@@ -59,7 +58,7 @@ const ELSEWHERE: [(&str, &str); 21] = [
 ];
 
 /// The same for commands whose words stand one by one in a test: what is there.
-const WORD_BY_WORD: [(&str, &str, &str); 14] = [
+const WORD_BY_WORD: [(&str, &str, &str); 12] = [
     (
         "homing health overrule 10.2.0.12",
         "tests/health/fence/dovecots.rs",
@@ -81,19 +80,9 @@ const WORD_BY_WORD: [(&str, &str, &str); 14] = [
         r#"says(&["failback", "pair"]"#,
     ),
     (
-        "doveadm mailbox status -S 10.1.0.2:24245 -u ann messages INBOX",
-        DOVEADM_PROXY,
-        r#"ok("mailbox status", &["-u", user, "messages", "INBOX"])"#,
-    ),
-    (
-        "doveadm purge -S 10.1.0.2:24245 -A",
-        DOVEADM_PROXY,
-        r#"ok("purge", &["-A"])"#,
-    ),
-    (
-        "doveadm sync -u ann tcp:10.1.0.2:24245",
-        DOVEADM_PROXY,
-        r#"doveadm(&["sync", "-u", user, &destination])"#,
+        "openssl verify -crl_check_all -purpose sslclient",
+        "tests/mail/client_chains.rs",
+        r#"compare_with("-crl_check_all", true"#,
     ),
     (
         "openssl pkey -in FILE -out new.key",

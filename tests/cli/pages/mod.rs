@@ -15,7 +15,7 @@ use std::process::{Command, Output, Stdio};
 use homing_kit::child;
 
 use crate::e2e::dovecot::root_24;
-use crate::e2e::{HOMING, PATIENCE, Site, Version, wait_until};
+use crate::e2e::{HOMING, PATIENCE, Version, wait_until};
 use elsewhere::{CHANGES_NOTHING, elsewhere};
 use shown::{Form, Shown, commands, variants};
 
@@ -363,31 +363,4 @@ fn commands_of_the_load_generator_work() {
                    cp homing.json $name.json; done";
     let wrong = try_all(&shown, || must(results), smaller);
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
-}
-
-#[test]
-fn prometheus_takes_the_block_of_the_page() {
-    let page = include_str!("../../../docs/http.md");
-    let (_, page) = page.split_once("`prometheus.yml`").expect("its name");
-    let (_, block) = page.split_once("```yaml\n").expect("a block");
-    let (block, _) = block.split_once("```").expect("its end");
-    let site = Site::new();
-    let token = site.path().join("homing-token");
-    let named = "/etc/prometheus/homing-token";
-    assert!(block.contains(named), "{block}");
-    let block = block.replace(named, &token.display().to_string());
-    let alerts = include_str!("../../../dist/prometheus/homing-alerts.yml");
-    for (name, text) in [
-        ("homing-token", TOKEN),
-        ("homing-alerts.yml", alerts),
-        ("prometheus.yml", &block),
-    ] {
-        fs::write(site.path().join(name), text).expect("a file");
-    }
-    let checked = Command::new("promtool")
-        .args(["check", "config"])
-        .arg(site.path().join("prometheus.yml"))
-        .output()
-        .expect("promtool, of Debian's package prometheus: tests/setup.sh installs it");
-    assert!(checked.status.success(), "{checked:?}");
 }

@@ -1,0 +1,19 @@
+//! The recipes of the manual, each run from its page's text with the real programs.
+//!
+//! | module | what it has |
+//! |---|---|
+//! | `machine` | namespaces with the addresses and paths of the manual |
+//! | `backends` | a Dovecot of each version at the manual's addresses |
+//! | `delivery` | Postfix with the LMTP and quota-status listeners; the user maps |
+//! | `doveadm` | doveadm with `-S`, the admin host, and its HTTP API |
+//! | `load_balancers` | HAProxy, and the probes of Kubernetes |
+//! | `monitoring` | Prometheus |
+//! | `settings` | every block of settings; the dump |
+
+mod backends;
+mod delivery;
+mod doveadm;
+mod load_balancers;
+mod machine;
+mod monitoring;
+mod settings;
