@@ -1,6 +1,7 @@
 //! The commands that the pages show are run as they stand there, on a machine with the addresses of the pages
 //! (`start.sh`). A command that cannot be run there is on the list of `elsewhere.rs`, or fails the test.
 
+mod blocks;
 mod director;
 mod elsewhere;
 mod shown;

@@ -165,7 +165,7 @@ fn is_there(program: &str) -> bool {
 }
 
 /// Whether a line of a block begins with a program, of this machine or of Homing. Pictures do not count.
-fn is_command(line: &str) -> bool {
+pub fn is_command(line: &str) -> bool {
     let word = line.split_whitespace().next().unwrap_or("");
     // Words of pictures, files and protocols that happen to be programs as well.
     let drawn = line.contains(['─', '│', '…']);
