@@ -224,6 +224,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is fenced, and refuses all logins"
           description: "It reaches no majority of the directors. homing ring status shows which are missing."
+      - alert: HomingFencingVoid
+        expr: max by (director) (homing_fencing_director_unfenced) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The promise of fencing is void: {{ $labels.director }} serves unfenced"
+          description: "A partition can put a user on two backends. Upgrade that proxy and set director_fencing = true, or remove it from the ring."
       - alert: HomingMovesTimeOut
         expr: increase(homing_move_timeouts_total[10m]) > 0
         labels: {severity: warning}

@@ -17,7 +17,11 @@ pub(crate) fn check(s: &Config, at: Option<usize>, has_dovecot: bool, problems: 
         return;
     }
     let directors = s.director_servers.len();
-    if !(3..=MAX_ROLL_DIRECTORS).contains(&directors) {
+    // Two directors are a step in the replacement of one of three, so a start must accept them.
+    if directors == 2 {
+        let what = "director_servers has 2 directors: if one is down, the other is fenced; add a third one or a witness";
+        problems.warning(at, KEY, what);
+    } else if !(3..=MAX_ROLL_DIRECTORS).contains(&directors) {
         let what = format!(
             "director_servers has {directors}",
             directors = counted(directors, "director")

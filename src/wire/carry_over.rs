@@ -247,21 +247,36 @@ pub struct RingKnowledge {
     pub is_alone: bool,
     /// It began alone with a state file. Until then it compares that with the files of directors that join.
     pub compares_until: Option<u64>,
-    /// Every lease that it may have granted lately, also one that it only presumed at its start.
-    pub grants: Vec<Grant>,
+    /// Every lease that it may have granted lately.
+    pub grants: GrantedLeases,
+    /// The directors that it last saw serving without a lease.
+    pub unfenced: Vec<SocketAddr>,
     /// Until then the kernel may still send what was written under an earlier lease.
     pub leftovers_until: u64,
     /// A proxy of the ring serves deliveries or commands, so planned moves must ask first.
     pub has_tasks: bool,
 }
 
+/// The leases whose holders may still write to a backend. Times are monotonic nanoseconds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GrantedLeases {
+    /// One for each director.
+    pub leases: Vec<GrantedLease>,
+    /// Until then leases may last that the director has granted before a restart, and does not know.
+    pub incomplete_until: u64,
+}
+
 /// A roll call has passed, so its caller may hold a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Grant {
+pub struct GrantedLease {
     /// The caller's fingerprint.
     pub director: u32,
-    /// When it passed, in monotonic nanoseconds.
+    /// When the last one passed.
     pub at: u64,
+    /// When the last one passed whose caller was ending sessions.
+    pub ending_at: Option<u64>,
+    /// None has passed. The lease is presumed after a restart.
+    pub is_presumed: bool,
 }
 
 /// A connection to an admin listener. Its descriptor comes with the frame.
@@ -497,10 +512,16 @@ mod tests {
             searches_since: Some(1000),
             is_alone: true,
             compares_until: Some(2000),
-            grants: vec![Grant {
-                director: 5,
-                at: 3000,
-            }],
+            grants: GrantedLeases {
+                leases: vec![GrantedLease {
+                    director: 5,
+                    at: 3000,
+                    ending_at: Some(100),
+                    is_presumed: false,
+                }],
+                incomplete_until: 50,
+            },
+            unfenced: vec![director(2)],
             leftovers_until: 4000,
             has_tasks: true,
         };

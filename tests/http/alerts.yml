@@ -1004,6 +1004,16 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HomingFenced"}', value: 1}
+  - name: HomingFencingVoid
+    interval: 1m
+    input_series:
+      - {series: 'homing_fencing_director_unfenced{job="homing",instance="d1:8080",director="10.1.0.4:9090"}', values: '1x60'}
+      - {series: 'homing_fencing_director_unfenced{job="homing",instance="d2:8080",director="10.1.0.4:9090"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (alertname, director) (ALERTS{alertstate='firing', alertname='HomingFencingVoid'})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HomingFencingVoid",director="10.1.0.4:9090"}', value: 1}
   - name: HomingSessionsNotEnded
     interval: 1m
     input_series:

@@ -23,6 +23,7 @@ mod default_admin;
 mod doveadm;
 mod escapes;
 mod fatal_alerts;
+mod fencing_steps;
 mod fixed_homes;
 mod gentle;
 mod guessers;

@@ -17,7 +17,7 @@ use crate::rig::homing::{PROGRAM, run};
 use crate::rig::{Homing, SOON, Site, clock, wait_until};
 
 pub const BACKEND_PORT: u16 = 10143;
-const RING_PORT: u16 = 19_190;
+pub const RING_PORT: u16 = 19_190;
 
 /// Settings for mail readers alone, who need neither Dovecot nor a user.
 pub fn lone_site(network: &Network) -> Site {

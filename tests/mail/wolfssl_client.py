@@ -1,4 +1,4 @@
-"""Logs in by IMAP over TLS 1.3 with Debian 12's wolfSSL, and prints what the server says: wolfssl_client.py HOST PORT"""
+"""Logs in by IMAP over TLS 1.3 with Debian 12's wolfSSL, and prints the replies: wolfssl_client.py HOST PORT"""
 
 import ctypes
 import socket

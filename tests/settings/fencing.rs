@@ -15,11 +15,19 @@ fn file(directors: &str, more: &str) -> String {
 }
 
 #[test]
-fn two_directors_are_too_few() {
+fn one_director_is_too_few() {
     assert_eq!(
-        errors(&file("10.1.0.2 10.1.0.3", "")),
-        ["t.toml:1: director_fencing: director_servers has 2 directors"]
+        errors(&file("10.1.0.2", "")),
+        ["t.toml:1: director_fencing: director_servers has 1 director"]
     );
+}
+
+#[test]
+fn two_directors_load_with_a_warning() {
+    let text = file("10.1.0.2 10.1.0.3", "");
+    let loaded = parse(Path::new("t.toml"), &text, &Lab, &Sockets::FromSettings).unwrap();
+    let mut warnings = loaded.warnings.iter().map(ToString::to_string);
+    assert!(warnings.any(|warning| warning.contains("if one is down, the other is fenced")));
 }
 
 #[test]

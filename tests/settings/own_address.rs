@@ -99,6 +99,7 @@ fn the_file_for_a_tier_is_short_and_whole() {
         "{}",
         places(&tier)
     );
+    assert!(tier.director_fencing && tier.director_servers.len() == 3);
     assert_eq!(settings(&text.replace("\n#h", "\nh")).health_quorum, 1);
 }
 

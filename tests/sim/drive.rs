@@ -10,7 +10,7 @@ use homing_wire::ring::DirectorId;
 
 use crate::bugs::{Before, Bug};
 use crate::node::{Process, SWEEP_STEPS};
-use crate::options::{MS, SECOND};
+use crate::options::{MS, Options, SECOND};
 use crate::trace::say;
 use crate::world::{Event, World};
 
@@ -37,7 +37,11 @@ impl World {
         let clocks = node.clocks(self.now);
         let memory = node.memory.take();
         let disk = (memory.as_ref(), node.records_file.as_deref());
-        let mut process = Process::new(&self.options, me, &others, disk, clocks);
+        let options = Options {
+            fencing: self.options.fencing && self.options.rolled_back != Some(n),
+            ..self.options.clone()
+        };
+        let mut process = Process::new(&options, me, &others, disk, clocks);
         if let Some(memory) = memory {
             memory.recall(&mut process, clocks.wall);
         }

@@ -6,6 +6,7 @@ use homing_core::ring::{Input, Order, Permission};
 
 use crate::net::{End, Link, Pipe};
 use crate::options::{Fault, MS, SECOND};
+use crate::sick_director::CrashLoop;
 use crate::trace::say;
 use crate::world::{At, Event, World};
 
@@ -20,6 +21,8 @@ pub enum Cure {
     AddAt(usize, usize),
     /// A second process of the same identity ends.
     End(At),
+    /// A crash loop goes on.
+    Relapse(CrashLoop),
 }
 
 impl World {
@@ -40,6 +43,7 @@ impl World {
             Fault::LinkCut => self.cut_link(),
             Fault::Crash => self.crash(false),
             Fault::PowerLoss => self.crash(true),
+            Fault::CrashLoop => self.begin_crash_loop(),
             Fault::Pause => self.pause(),
             Fault::ClockStep => self.step_clock(),
             Fault::Duplicate => self.duplicate(),
@@ -51,7 +55,7 @@ impl World {
         self.after(next, Event::Fault);
     }
 
-    fn disturb(&mut self, duration: u64) {
+    pub fn disturb(&mut self, duration: u64) {
         self.disturbed = self.disturbed.max(self.now + duration);
     }
 
@@ -402,6 +406,7 @@ impl World {
                     self.boot(n);
                 }
             }
+            Cure::Relapse(crashes) => self.crash_again(crashes),
             Cure::End(at) => {
                 if self.nodes[at.node].boot == at.boot {
                     self.stop(at.node, false);

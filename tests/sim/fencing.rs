@@ -77,6 +77,9 @@ impl World {
         };
         let mut world = World::of(options, (rng, Rng::new(!seed)), bug, print);
         world.claims = Rng::new(seed.rotate_left(16) + 1);
+        if !world.options.faults.is_empty() && Rng::new(seed.rotate_left(8) + 1).percent(30) {
+            world.options.faults.push(Fault::CrashLoop);
+        }
         world
     }
 
@@ -99,7 +102,7 @@ impl World {
 
     /// After every input: what the ring thread and the mail threads do with the lease.
     pub fn follow_lease(&mut self, n: usize) {
-        if !self.options.fencing {
+        if !self.options.fencing || self.options.rolled_back == Some(n) {
             return;
         }
         if !self.may_relay(n) {
@@ -153,7 +156,7 @@ impl World {
 
     /// A session begins: no other backend may get anything of this user any more.
     pub fn check_promise(&mut self, user: usize, backend: IpAddr) {
-        if !self.options.fencing {
+        if !self.options.fencing || self.options.rolled_back.is_some() {
             return;
         }
         let old = self
@@ -210,7 +213,7 @@ fn a_proxy_that_outlives_its_lease_is_found() {
     assert!((0..1000).any(|seed| broken(seed).is_some_and(|it| it.name == "S1 fenced")));
 }
 
-fn calm(directors: usize) -> World {
+pub fn calm(directors: usize) -> World {
     let options = Options {
         fencing: true,
         ..calm_options(directors)
@@ -222,7 +225,7 @@ fn calm(directors: usize) -> World {
 }
 
 /// Runs for some seconds. These directors must hold their leases all the time.
-fn assert_serving(world: &mut World, directors: &[usize], seconds: u64) {
+pub fn assert_serving(world: &mut World, directors: &[usize], seconds: u64) {
     for _ in 0..seconds * 10 {
         world.run_until(world.now + 100 * MS);
         for &n in directors {

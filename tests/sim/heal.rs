@@ -49,9 +49,9 @@ const LOOK: u64 = 500 * MS;
 const HANDSHAKE: u64 = 40 * SECOND;
 /// The same for one without obstacles.
 const DIAL: u64 = 5 * SECOND;
-/// S3: an order that must wait for another one is taken soon. There are up to 24, and each is a round of
-/// the ring, which takes seconds where bytes come singly.
-const ORDERED: u64 = 240 * SECOND;
+/// S3: from one order to the next. Three weights in a row are three rounds of the ring, and a round takes up to
+/// 25 s where bytes come singly.
+const ORDERED: u64 = 90 * SECOND;
 /// When, after the orders, a director of a strict ring starts again with the backends of its settings, and
 /// when that must have changed nothing.
 const LEAVES: u64 = 46 * SECOND;
@@ -166,7 +166,7 @@ impl World {
     fn look_while_settled(&mut self, since: u64, ordered: u64) {
         if !self.to_order.is_empty() || !self.asked.is_empty() {
             self.give_next_order();
-            if self.now > since + ORDERED {
+            if self.now > self.order_given_at + ORDERED {
                 let text = self.disagreement().unwrap_or_default();
                 self.fail(
                     "S3 orders",

@@ -27,6 +27,8 @@ pub enum Fault {
     Crash,
     /// A machine dies; nobody hears about it.
     PowerLoss,
+    /// A process dies again and again.
+    CrashLoop,
     /// A process stands still.
     Pause,
     /// A wall clock jumps.
@@ -119,6 +121,8 @@ pub struct Options {
     pub proxied: u64,
     /// `director_fencing`.
     pub fencing: bool,
+    /// A director that has gone back to a Homing without roll calls, and so without fencing.
+    pub rolled_back: Option<usize>,
     /// Of a hundred kicks this many take up to 45 s, in which their sessions go on.
     pub late_kicks: u64,
     /// The second tag has a standby.
@@ -184,6 +188,7 @@ impl Options {
             beside: 0,
             proxied: 0,
             fencing: false,
+            rolled_back: None,
             late_kicks: 0,
             has_standby: false,
         }

@@ -283,6 +283,7 @@ impl World {
 
     /// Orders in a ring that is whole again: they must be taken, and reach all.
     pub fn prepare_orders(&mut self) {
+        self.order_given_at = self.now;
         self.weights.clear();
         self.downs.clear();
         for tag in 0..self.options.tags {
@@ -324,6 +325,7 @@ impl World {
             && self.asked.is_empty()
             && self.give_order(n, order)
         {
+            self.order_given_at = self.now;
             let given = weighed(self.to_order.pop_front().as_ref());
             while given.is_some() && weighed(self.to_order.front()) == given {
                 let next = self.to_order.pop_front();

@@ -48,4 +48,5 @@ mended! {
     a_move_that_was_outdated_at_one_director_was_in_force_at_the_others: 3185,
     a_flush_by_a_clock_that_was_ahead_voided_new_logins: 3242,
     a_director_that_lacked_a_backend_repaired_for_ever: 3253,
+    a_slow_repair_undid_the_command_that_had_overtaken_it: 2618,
 }

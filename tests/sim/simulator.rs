@@ -26,6 +26,7 @@ mod regressions;
 mod report;
 mod rng;
 mod sessions;
+mod sick_director;
 mod size;
 mod stale_moves;
 mod standby;

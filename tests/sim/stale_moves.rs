@@ -12,7 +12,7 @@ use crate::options::{MS, Options, SECOND};
 use crate::rng::Rng;
 use crate::sessions::Session;
 use crate::size::calm_options;
-use crate::world::World;
+use crate::world::{Event, World};
 
 const SEEDS: u64 = 12;
 const OLD: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2));
@@ -66,6 +66,15 @@ impl Scene {
         let pairs = all.clone().flat_map(|a| all.clone().map(move |b| (a, b)));
         let cut = pairs.filter(|&(a, b)| part_of(a) != part_of(b));
         self.world.blocked = cut.collect();
+    }
+
+    /// As [`Scene::split`], and all connections are reset. So no part waits for a silent neighbour.
+    fn split_with_resets(&mut self, parts: &[&[usize]]) {
+        self.split(parts);
+        for link in self.world.links.keys().copied().collect::<Vec<_>>() {
+            self.world.after(0, Event::Ends(link, 0));
+            self.world.after(0, Event::Ends(link, 1));
+        }
     }
 
     fn move_at(&mut self, n: usize) {
@@ -166,6 +175,28 @@ fn a_joining_director_tells_the_majority_of_a_move_that_it_holds() {
         scene.wait((8 + seed % 16) * SECOND);
         scene.split(&[&[0, 1, 2, joiner], &[mover]]);
         scene.wait(15 * SECOND);
+    });
+}
+
+/// The move has a majority at first. But the third director forgets it, and renews the lease of the one that missed it.
+#[test]
+fn a_director_that_restarts_is_no_witness_of_an_earlier_move() {
+    assert_ends_on(&[OLD, NEW], 3, |scene, seed| {
+        scene.split_with_resets(&[&[0], &[1, 2]]);
+        scene.wait(4 * SECOND);
+        scene.move_at(1);
+        scene.wait(3 * SECOND);
+        scene.world.stop(2, false);
+        scene.split_with_resets(&[&[0, 2], &[1]]);
+        scene.world.boot(2);
+        scene.wait((10 + seed % 6) * SECOND);
+        scene.split_with_resets(&[&[0], &[1, 2]]);
+        for _ in 0..40 {
+            scene.wait(SECOND);
+            if scene.world.may_relay(1) {
+                scene.world.login(1, 0, scene.user);
+            }
+        }
     });
 }
 

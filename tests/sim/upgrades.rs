@@ -97,7 +97,7 @@ impl World {
         let deliveries = old.table.deliveries.take();
         let mut knowledge = old.ring.bequeath();
         if inheritance == Inheritance::WithoutGrants {
-            knowledge.grants.clear();
+            knowledge.grants.leases.clear();
         }
         self.take_leave(n);
         self.halt(n, false);

@@ -181,6 +181,8 @@ pub struct World {
     pub again: Option<(usize, u32, IpAddr, u64)>,
     /// Orders that are given one after the other when the ring is whole again.
     pub to_order: VecDeque<Order>,
+    /// When the last of those was given, or the first one was prepared.
+    pub order_given_at: u64,
     /// The backend that was drained in the end: once, since it may be waited for, and the time then counts again.
     pub drained: Option<IpAddr>,
     /// When a director was dialled last.
@@ -260,6 +262,7 @@ impl World {
             moved: BTreeMap::new(),
             again: None,
             to_order: VecDeque::new(),
+            order_given_at: 0,
             drained: None,
             dialled: 0,
             weights: BTreeMap::new(),

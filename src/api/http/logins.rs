@@ -10,6 +10,7 @@ use homing_core::availability::{Availability, CanLogIn, Facts, Objection};
 use homing_core::failures::{Recent, SPAN};
 use homing_core::homes::MapAgreement;
 use homing_core::ring::FencingStatus;
+use homing_wire::ring::DirectorId;
 
 /// Whether everybody can log in, as this director sees it now.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -68,19 +69,20 @@ pub struct Fencing {
     pub directors_awaited: Vec<String>,
     /// Users whose moves wait.
     pub moves_held: usize,
+    /// Directors that serve without a lease: older ones, and those with fencing off. They make the promise void.
+    pub directors_unfenced: Vec<String>,
 }
 
 impl Fencing {
     fn of(status: &FencingStatus) -> Fencing {
-        let awaited = status
-            .awaited
-            .iter()
-            .map(|it| SocketAddr::new(it.ip, it.port).to_string());
+        let address =
+            |director: &DirectorId| SocketAddr::new(director.ip, director.port).to_string();
         Fencing {
             lease_seconds: status.lease_secs,
             directors_present: status.present,
-            directors_awaited: awaited.collect(),
+            directors_awaited: status.awaited.iter().map(address).collect(),
             moves_held: status.held_moves,
+            directors_unfenced: status.unfenced.iter().map(address).collect(),
         }
     }
 }

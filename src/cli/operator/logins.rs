@@ -6,8 +6,8 @@ use super::client::Client;
 use super::failure::Failure;
 use super::output;
 use homing_core::availability::{
-    CertificateWarning, FenceCommandFacts, HomesFacts, MAP_REFUSED, StateFault, UnreachableBackend,
-    is_about_standby,
+    CertificateWarning, FenceCommandFacts, HomesFacts, MAP_REFUSED, PROMISE_VOID, StateFault,
+    UnreachableBackend, is_about_standby,
 };
 use homing_wire::admin::{Command, LoginsRow};
 
@@ -22,8 +22,8 @@ pub(super) fn tell(client: &mut Client) -> Result<(), Failure> {
     output::print(&text(&ask(client)?, room))
 }
 
-/// Without a terminal: names unreachable backends, bad certificates, a full disk and `homing leave`, which the table
-/// does not show. A failure of this question must not fail a script.
+/// Without a terminal: names what the table does not show, such as unreachable backends, bad certificates and a
+/// full disk. A failure of this question must not fail a script.
 pub(super) fn warn_of_hidden_faults(client: &mut Client) {
     if output::terminal().is_some() {
         return;
@@ -32,6 +32,7 @@ pub(super) fn warn_of_hidden_faults(client: &mut Client) {
         if HomesFacts::is_subject_of(&row.text, &row.look)
             || UnreachableBackend::is_subject_of(&row.text)
             || row.text.starts_with(MAP_REFUSED)
+            || row.text.starts_with(PROMISE_VOID)
             || CertificateWarning::is_subject_of(&row.text)
             || FenceCommandFacts::is_subject_of(&row.text)
             || StateFault::is_subject_of(&row.text)

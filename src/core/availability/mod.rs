@@ -8,6 +8,7 @@ mod logins;
 mod pairs;
 mod state_file;
 mod tier;
+mod unfenced;
 mod unreachable;
 
 use std::fmt;
@@ -24,6 +25,7 @@ pub use logins::{LONG_WAIT, WaitingLogins};
 pub use pairs::{is_about_standby, of_standbys};
 pub use state_file::StateFault;
 pub use tier::NoQuorum;
+pub use unfenced::PROMISE_VOID;
 pub use unreachable::UnreachableBackend;
 
 /// Directors say something every two seconds. One that has said nothing for this long is silent, nanoseconds.
@@ -179,6 +181,7 @@ pub fn judge(facts: &Facts) -> Availability {
     let unreachable = facts.unreachable.iter();
     let mut objections: Vec<Objection> = ring
         .chain(facts.fence_command.objections())
+        .chain(facts.ring.fencing.as_ref().and_then(unfenced::objection))
         .chain(unreachable.map(|it| it.objection(facts.ring.directors)))
         .chain(of_tags(&facts.tags))
         .chain(facts.standbys.iter().cloned())
@@ -427,6 +430,7 @@ mod tests {
                 directors: 3,
                 awaited: awaited.to_vec(),
                 held_moves: 7,
+                unfenced: Vec::new(),
             };
             |it: &mut Facts| it.ring.fencing = Some(status)
         };

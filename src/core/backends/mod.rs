@@ -94,6 +94,8 @@ pub struct Backend {
     pub changed: u64,
     /// When it was last ordered to be as it is; 0: the settings say so.
     pub ordered: Wall,
+    /// What `ordered` was before the last command. A line that is no later repeats a state that is over.
+    pub ordered_before: Wall,
     /// When its users were last forgotten; 0: never.
     pub emptied: Wall,
     /// What user entries and hash rings call it.
@@ -188,6 +190,7 @@ impl Backends {
             desynced: false,
             changed: 0,
             ordered: gone,
+            ordered_before: gone,
             emptied: gone,
             slot,
         };

@@ -55,8 +55,9 @@ impl Backends {
     /// the clock was when others were given.
     pub fn stamp(&mut self, ip: IpAddr, now: Wall) {
         if let Ok(index) = self.position(ip) {
-            let ordered = &mut self.list[index].ordered;
-            *ordered = now.max(Wall(ordered.0 + 1));
+            let known = &mut self.list[index];
+            known.ordered_before = known.ordered;
+            known.ordered = now.max(Wall(known.ordered.0 + 1));
         }
     }
 
@@ -88,7 +89,12 @@ impl Backends {
     pub fn set_stamps(&mut self, ip: IpAddr, stamps: Stamps) {
         if let Ok(index) = self.position(ip) {
             let known = &mut self.list[index];
-            (known.ordered, known.emptied) = (Wall(stamps.ordered), Wall(stamps.emptied));
+            let ordered = Wall(stamps.ordered);
+            if ordered != known.ordered {
+                known.ordered_before = known.ordered.min(ordered);
+            }
+            known.ordered = ordered;
+            known.emptied = Wall(stamps.emptied);
         }
     }
 

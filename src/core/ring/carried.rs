@@ -25,9 +25,7 @@ const SHORTEST_WAIT: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct Carried {
     is_upgrading: bool,
-    /// When this process took over from another one. It has presumed then that any director may hold a lease.
-    pub took_over: Option<Mono>,
-    /// What that one knew of the others, until [`super::Input::Start`] uses it.
+    /// What the process before knew of the others, until [`super::Input::Start`] uses it.
     pub knowledge: Option<RingKnowledge>,
     set_aside: Vec<WaitingCommand>,
     /// When the upgrade was over.
@@ -103,7 +101,6 @@ impl Ring {
         self.gentle.carried.is_upgrading = true;
         self.set_has_left(has_left);
         // Neighbours may connect, and send roll calls, before the old process has said which leases it has granted.
-        self.gentle.carried.took_over = Some(self.now.mono);
         self.presume_leases();
     }
 

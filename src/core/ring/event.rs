@@ -305,7 +305,10 @@ impl Event {
             Event::Unattended(..) => Level::Error,
             Event::Ordered(change) => change.level(),
             Event::Homes(event) => event.level(),
-            Event::Notice(Notice::CaughtUp | Notice::LeaseGranted) => Level::Info,
+            Event::Notice(Notice::CaughtUp | Notice::LeaseGranted | Notice::PromiseHolds) => {
+                Level::Info
+            }
+            Event::Notice(Notice::PromiseVoid(_)) => Level::Error,
             Event::Notice(Notice::LeaseExpired | Notice::CannotFence) => Level::Error,
             Event::Notice(Notice::Stalled(_) | Notice::Unfenced | Notice::Tunnel(_)) => {
                 Level::Warning

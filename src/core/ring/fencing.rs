@@ -10,10 +10,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::event::Level;
-use super::roll_call::{LEASE, Outcome, RETRANSMIT, fingerprint};
+use super::old_writers::{Countdown, Witnesses};
+use super::roll_call::{LEASE, Outcome, RETRANSMIT, SILENT_AFTER, fingerprint, has_signed};
 use super::{Conn, Event, Notice, OrderError, Ring, Table};
 use crate::Mono;
-use homing_wire::ring::{Attendance, DirectorId, Fingerprint, RollFlags};
+use homing_wire::ring::{Attendance, DirectorId, Fingerprint, Remark, RollFlags};
 
 /// A roll call that was sent longer ago says nothing of who is in the ring now: two have been lost since.
 const RECENT: u64 = 3 * Mono::SECOND;
@@ -36,6 +37,15 @@ pub(super) struct Lease {
     is_backed: bool,
     /// Every director that may serve has our backends, and we have the users that it placed by earlier ones.
     places_users: bool,
+    /// The wait of new users for the directors that may serve by earlier backends.
+    backends_countdown: Countdown,
+    pub witnesses: Witnesses,
+    /// Roll calls from this serial on were sent behind all users that we have placed by earlier backends.
+    users_told_since: u64,
+    /// The last roll call gave no lease, because sessions were being ended and the line had not said so.
+    must_declare: bool,
+    /// Directors that were last seen serving without a lease.
+    pub unfenced: BTreeSet<DirectorId>,
     /// Our SYNC is home, and counts as soon as the ring is known to be a majority.
     sync_waits: bool,
     /// The last roll call that came home: when it was sent, who was present, and who else may hold a lease.
@@ -54,6 +64,11 @@ impl Lease {
             leftovers_until: now.after(RETRANSMIT),
             ..Lease::default()
         }
+    }
+
+    /// Whether bytes of an earlier lease or process may still reach a backend, with a margin.
+    pub fn is_new(&self, now: Mono) -> bool {
+        now < self.leftovers_until.after(SILENT_AFTER - RETRANSMIT)
     }
 
     pub fn until(&self, has_joined: bool) -> Option<Mono> {
@@ -77,6 +92,8 @@ pub struct FencingStatus {
     pub awaited: Vec<DirectorId>,
     /// Users whose moves wait for a roll call.
     pub held_moves: usize,
+    /// Directors that serve without a lease: older ones, and those with fencing off. They make the promise void.
+    pub unfenced: Vec<DirectorId>,
 }
 
 impl Ring {
@@ -104,6 +121,7 @@ impl Ring {
             directors: self.voters().count(),
             awaited: self.voters().filter(is_awaited).collect(),
             held_moves: self.held.len(),
+            unfenced: lease.unfenced.iter().copied().collect(),
         })
     }
 
@@ -115,11 +133,11 @@ impl Ring {
         })
     }
 
-    fn voters(&self) -> impl Iterator<Item = DirectorId> {
+    pub(super) fn voters(&self) -> impl Iterator<Item = DirectorId> {
         self.members.iter().filter(|it| !it.removed).map(|it| it.id)
     }
 
-    fn count(&self, present: &BTreeSet<Fingerprint>) -> usize {
+    pub(super) fn count(&self, present: &BTreeSet<Fingerprint>) -> usize {
         self.voters()
             .filter(|&id| present.contains(&fingerprint(id)))
             .count()
@@ -144,6 +162,7 @@ impl Ring {
                 until.0 = until.0.saturating_sub(time);
             }
             lease.last_call = Mono(0);
+            lease.witnesses = Witnesses::default();
         }
     }
 
@@ -170,8 +189,10 @@ impl Ring {
             lease.leftovers_until = self.now.mono.after(RETRANSMIT);
             return;
         }
+        let unfenced = self.lease.take().map(|lease| lease.unfenced);
         self.lease = Some(Lease {
             has_expired: true,
+            unfenced: unfenced.unwrap_or_default(),
             ..Lease::new(self.now.mono)
         });
         self.rolls.abandon();
@@ -190,10 +211,6 @@ impl Ring {
         }
         if !has_one && !self.standing.handshaked {
             self.void_old_moves(table);
-        }
-        let is_blocked = self.right.is_some() && !self.can_call_roll();
-        if is_blocked {
-            self.complain(Some(Notice::CannotFence));
         }
         if let Some(lease) = &mut self.lease {
             lease.has_informant = has_one;
@@ -222,6 +239,8 @@ impl Ring {
     pub(super) fn doubt_backends(&mut self) {
         if let Some(lease) = &mut self.lease {
             (lease.places_users, lease.backends_since) = (false, self.rolls.next);
+            lease.backends_countdown = Countdown::default();
+            lease.users_told_since = self.rolls.next;
             self.rolls.is_urgent = true;
             self.stale = true;
         }
@@ -274,15 +293,79 @@ impl Ring {
         flags.just_fenced |= has_leftovers && lease.has_expired;
     }
 
-    /// A roll call of ours is home. Returns whether it has passed a majority; without fencing any ring counts as one.
-    pub(super) fn renew_lease(&mut self, outcome: &Outcome) -> bool {
+    /// Whether sessions go on here that a change has outdated.
+    fn is_ending<T: Table>(&self, table: &mut T) -> bool {
+        let (users, has_others) = self.sessions_being_ended(table);
+        !users.is_empty() || has_others
+    }
+
+    /// Whether our next roll call asks for a lease that also covers sessions that are being ended, or that the others have
+    /// not been told of. They wait for such a lease in full. So a new process asks for none: in a crash loop they would
+    /// wait for ever. Its first lease lasts until it is no longer new.
+    pub(super) fn declares_ending<T: Table>(&mut self, table: &mut T) -> bool {
+        let has_told_users = self.right_for_syncs(table).is_some();
+        let is_ending = self.lease.is_some() && self.is_ending(table);
+        let Some(lease) = &mut self.lease else {
+            return false;
+        };
+        if !has_told_users {
+            lease.users_told_since = self.rolls.next + 1;
+        }
+        !lease.is_new(self.now.mono) && (lease.must_declare || is_ending || !has_told_users)
+    }
+
+    /// Whether a roll call may extend the lease: the others have been told of all sessions that this would prolong. A
+    /// director without a lease has no sessions, and one with other backends may have ignored a move.
+    fn has_declared_all<T: Table>(&self, outcome: &Outcome, table: &mut T) -> bool {
         let flags = outcome.call.flags;
-        let unfenced = flags.unfenced.then_some(Notice::Unfenced);
+        let is_behind_users = |lease: &Lease| outcome.serial >= lease.users_told_since;
+        let is_current = !flags.backends_differ && self.lease.as_ref().is_some_and(is_behind_users);
+        flags.caller_is_ending || self.is_fenced() || is_current && !self.is_ending(table)
+    }
+
+    /// Notes which directors serve without a lease. One that is absent stays what it was last.
+    fn note_unfenced(&mut self, outcome: &Outcome) {
+        let flags = outcome.call.flags;
+        let Some(lease) = self.lease.as_ref().filter(|_| !flags.cut_short) else {
+            return;
+        };
+        let is_unfenced = |id: &DirectorId| {
+            let mut entries = outcome.call.directors.iter();
+            match entries.find(|entry| entry.director == fingerprint(*id)) {
+                Some(entry) if entry.attendance == Attendance::Older => true,
+                Some(entry) if entry.remark == Some(Remark::Unfenced) => true,
+                Some(entry) if has_signed(entry) && (flags.has_remarks || !flags.unfenced) => false,
+                _ => lease.unfenced.contains(id),
+            }
+        };
+        let unfenced: BTreeSet<DirectorId> = self.voters().filter(is_unfenced).collect();
+        let added = unfenced.difference(&lease.unfenced).copied();
+        let mut notices: Vec<Notice> = added.map(Notice::PromiseVoid).collect();
+        if unfenced.is_empty() && !lease.unfenced.is_empty() {
+            notices.push(Notice::PromiseHolds);
+        }
+        for notice in notices {
+            self.say(Event::Notice(notice));
+        }
+        if let Some(lease) = &mut self.lease {
+            lease.unfenced = unfenced;
+        }
+    }
+
+    /// A roll call of ours is home. Returns whether it has passed a majority; without fencing any ring counts as one.
+    pub(super) fn renew_lease<T: Table>(&mut self, outcome: &Outcome, table: &mut T) -> bool {
+        let flags = outcome.call.flags;
+        let mut present = outcome.present();
+        let has_older = outcome.listed(Attendance::Older).next().is_some();
+        present.extend(outcome.listed(Attendance::Older));
+        let unfenced = (flags.unfenced && !has_older).then_some(Notice::Unfenced);
         self.complain(flags.cut_short.then_some(Notice::CannotFence).or(unfenced));
-        let present = outcome.present();
+        self.note_unfenced(outcome);
         let is_majority =
             !flags.cut_short && is_majority(self.count(&present), self.voters().count());
         let is_granted = is_majority && self.is_up_to_date(outcome);
+        let has_declared_all = self.has_declared_all(outcome, table);
+        let writers = outcome.writers;
         let Some(lease) = &mut self.lease else {
             return true;
         };
@@ -290,11 +373,16 @@ impl Ring {
         lease.awaited = outcome.listed(Attendance::Leased).collect();
         lease.is_backed = is_granted && outcome.serial >= lease.ring_since;
         if is_granted {
-            lease.granted = lease.granted.max(Some(outcome.sent.after(LEASE)));
+            lease.must_declare = !has_declared_all;
+            if has_declared_all {
+                lease.granted = lease.granted.max(Some(outcome.sent.after(LEASE)));
+            }
             let agree = outcome.serial >= lease.backends_since && !flags.backends_differ;
             // Sessions that are being ended may be of users whom nobody knows any more.
             let is_clear = outcome.is_complete() && !(flags.ending_others && flags.has_holder);
-            if agree && !lease.places_users && (is_clear || flags.places_users) {
+            let countdown = &mut lease.backends_countdown;
+            let is_silent = agree && writers.is_some_and(|writers| countdown.is_over(writers));
+            if agree && !lease.places_users && (is_clear || is_silent || flags.places_users) {
                 lease.places_users = true;
                 self.stale = true;
             }
@@ -353,6 +441,6 @@ impl Ring {
 }
 
 /// One director is never a majority: it has no ring that a roll call could go round.
-fn is_majority(present: usize, directors: usize) -> bool {
+pub(super) fn is_majority(present: usize, directors: usize) -> bool {
     present > directors.max(2) / 2
 }

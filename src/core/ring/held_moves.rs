@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use super::old_writers::Countdown;
 use super::roll_call::{LEASE, Outcome};
 use super::{Ring, Table};
 use crate::{Mono, UserKey};
@@ -21,6 +22,7 @@ pub(super) struct Hold {
     begun: Mono,
     /// The move ends then in any case; `None`: with fencing, never.
     pub until: Option<Mono>,
+    countdown: Countdown,
 }
 
 impl Ring {
@@ -30,6 +32,7 @@ impl Ring {
             since: self.rolls.next,
             begun: self.now.mono,
             until: None,
+            countdown: Countdown::default(),
         };
         self.held.insert(key, hold);
     }
@@ -41,7 +44,7 @@ impl Ring {
         for (&key, _) in self.held.iter().filter(|(key, hold)| is_void(key, hold)) {
             self.move_log.remove(key);
         }
-        self.release_where(is_void, table);
+        self.release_where(|key, hold| is_void(key, hold), table);
     }
 
     /// With fencing, while no director with a lease informs this one. The issuer of an old move may be fenced by now,
@@ -64,6 +67,7 @@ impl Ring {
                     since: self.rolls.next,
                     begun: moving.since,
                     until: Some(moving.since.after(self.limits.move_limit)),
+                    countdown: Countdown::default(),
                 });
             }
         } else if !self.can_call_roll() {
@@ -101,14 +105,18 @@ impl Ring {
         }
         // A director that does not know the new backend has ignored the move.
         let is_fenced = is_majority && outcome.is_complete() && !flags.backends_differ;
-        if flags.ending_others || self.lease.is_some() && !is_fenced {
-            return;
-        }
+        let is_clear = !flags.ending_others && (self.lease.is_none() || is_fenced);
+        let writers = outcome.writers;
         let is_ending = |key: &UserKey| call.ending.iter().any(|it| it.get() == key.hash.0);
-        self.release_where(
-            |key, hold| hold.since <= outcome.serial && !is_ending(key),
-            table,
-        );
+        let is_over = |key: &UserKey, hold: &mut Hold| {
+            if outcome.serial < hold.since {
+                return false;
+            }
+            let writers = writers.map(|writers| writers.while_ending(is_ending(key)));
+            let is_silent = writers.is_some_and(|writers| hold.countdown.is_over(writers));
+            is_silent || is_clear && !is_ending(key)
+        };
+        self.release_where(is_over, table);
     }
 
     pub(super) fn release_all_moves<T: Table>(&mut self, table: &mut T) {
@@ -117,13 +125,12 @@ impl Ring {
 
     fn release_where<T: Table>(
         &mut self,
-        is_over: impl Fn(&UserKey, &Hold) -> bool,
+        is_over: impl Fn(&UserKey, &mut Hold) -> bool,
         table: &mut T,
     ) {
-        let over = self.held.iter().filter(|(key, hold)| is_over(key, hold));
-        let over: Vec<UserKey> = over.map(|(key, _)| *key).collect();
+        let over = self.held.extract_if(.., is_over);
+        let over: Vec<UserKey> = over.map(|(key, _)| key).collect();
         for key in over {
-            self.held.remove(&key);
             if self.moves.state(key).is_none() {
                 self.let_user_in(key, table);
             }

@@ -9,11 +9,18 @@ use std::net::SocketAddr;
 
 use super::Ring;
 use crate::Mono;
-use homing_wire::carry_over::{Grant, RingKnowledge};
-use homing_wire::ring::{DirectorId, Fingerprint};
+use homing_wire::carry_over::RingKnowledge;
+use homing_wire::ring::DirectorId;
 
 fn address(director: DirectorId) -> SocketAddr {
     SocketAddr::new(director.ip, director.port)
+}
+
+fn director_at(address: SocketAddr) -> DirectorId {
+    DirectorId {
+        ip: address.ip(),
+        port: address.port(),
+    }
 }
 
 impl Ring {
@@ -29,10 +36,7 @@ impl Ring {
             *director != self.members.me()
                 && right.is_some_and(|right| self.members.is_better_right(*director, right))
         };
-        let grants = self.rolls.granted.iter().map(|(director, at)| Grant {
-            director: director.0,
-            at: at.0,
-        });
+        let unfenced = self.lease.iter().flat_map(|lease| &lease.unfenced);
         let leftovers_until = self.lease.as_ref().map(|lease| lease.leftovers_until.0);
         RingKnowledge {
             me: address(self.members.me()),
@@ -41,7 +45,8 @@ impl Ring {
             searches_since: self.members.grace_began().map(|since| since.0),
             is_alone: self.right.is_none() && self.is_settled_alone(),
             compares_until: self.begun_alone.map(|until| until.0),
-            grants: grants.collect(),
+            grants: self.rolls.grants.bequeath(),
+            unfenced: unfenced.copied().map(address).collect(),
             leftovers_until: leftovers_until.unwrap_or(0),
             has_tasks: self.planned.is_needed,
         }
@@ -61,14 +66,16 @@ impl Ring {
         self.planned.is_needed |= knowledge.has_tasks;
         if let Some(lease) = &mut self.lease {
             lease.leftovers_until = lease.leftovers_until.max(Mono(knowledge.leftovers_until));
+            let unfenced = knowledge.unfenced.iter().copied();
+            lease.unfenced.extend(unfenced.map(director_at));
         }
         if self.is_same_ring(&knowledge) {
-            self.inherit_grants(&knowledge.grants);
+            self.rolls.grants.drop_presumed();
             self.inherit_search(&knowledge);
         } else {
             self.presume_leases();
-            self.add_grants(&knowledge.grants);
         }
+        self.rolls.grants.inherit(&knowledge.grants);
     }
 
     /// False: the new settings name this director differently, or list one that the old process has never looked for.
@@ -78,32 +85,13 @@ impl Ring {
             && directors.all(|director| knowledge.directors.contains(&director))
     }
 
-    /// Replaces the presumed leases by those that the old process has granted. Those of this process stay.
-    fn inherit_grants(&mut self, grants: &[Grant]) {
-        let presumed_at = self.gentle.carried.took_over;
-        self.rolls.granted.retain(|_, at| Some(*at) != presumed_at);
-        self.add_grants(grants);
-    }
-
-    fn add_grants(&mut self, grants: &[Grant]) {
-        for grant in grants {
-            let known = self.rolls.granted.entry(Fingerprint(grant.director));
-            let known = known.or_default();
-            *known = Mono(grant.at).max(*known);
-        }
-    }
-
     /// Goes on with the search for the others where the old process has left it.
     fn inherit_search(&mut self, knowledge: &RingKnowledge) {
         if let Some(since) = knowledge.searches_since {
             self.members.begin_grace(Mono(since));
         }
-        for unreachable in &knowledge.unreachable {
-            let director = DirectorId {
-                ip: unreachable.ip(),
-                port: unreachable.port(),
-            };
-            if let Some(member) = self.members.get_mut(director) {
+        for &unreachable in &knowledge.unreachable {
+            if let Some(member) = self.members.get_mut(director_at(unreachable)) {
                 member.network_failed(self.now.mono);
             }
         }

@@ -31,7 +31,8 @@
 //! | `users` | USER, USER-WEAK, notes of the serving cores |
 //! | `moving`, `ending` | moves and kicks, as far as the ring has to do with them; how their sessions end |
 //! | `move_log` | moves that a director has missed |
-//! | `roll_call` | who is in the ring, and who still ends sessions |
+//! | `roll_call`, `detour` | who is in the ring, and who still ends sessions; the way round an older director |
+//! | `grants`, `old_writers` | the leases of others; how long a change waits for them |
 //! | `fencing`, `held_moves`, `receipts` | what waits for roll calls: leases, moves, operators |
 //! | `rejoin` | this director has stood still, or lost its lease |
 //! | `inheritance` | what the process before an upgrade knew of the others |
@@ -74,6 +75,7 @@ mod clocks;
 mod confirming;
 mod connection;
 mod connections;
+mod detour;
 mod drain;
 mod drain_lines;
 mod ending;
@@ -85,6 +87,7 @@ mod flood;
 mod gap;
 mod gentle;
 mod grace;
+mod grants;
 mod handshake;
 mod held_moves;
 mod homes;
@@ -99,6 +102,7 @@ mod move_log;
 mod moving;
 mod neighbours;
 mod notice;
+mod old_writers;
 mod ordered;
 mod orders;
 mod output;

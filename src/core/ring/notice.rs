@@ -16,10 +16,14 @@ pub enum Notice {
     LeaseGranted,
     /// The lease has expired.
     LeaseExpired,
-    /// No lease can be had, because a director does not know roll calls.
+    /// No lease can be had, because a director does not know roll calls, and its left knows no way round it.
     CannotFence,
     /// Another director runs without `director_fencing`.
     Unfenced,
+    /// This director serves without a lease, so the promise of fencing does not hold.
+    PromiseVoid(DirectorId),
+    /// No director is known to serve without a lease any more.
+    PromiseHolds,
     /// The right is reached through other directors.
     Tunnel(DirectorId),
 }
@@ -46,6 +50,15 @@ impl fmt::Display for Notice {
             Notice::Unfenced => f.write_str(
                 "fencing: another director has director_fencing = false, and keeps serving when it is cut off",
             ),
+            Notice::PromiseVoid(director) => write!(
+                f,
+                "fencing: the promise is void, because director {} serves unfenced: upgrade it and set \
+                 director_fencing = true, or remove it",
+                SocketAddr::new(director.ip, director.port)
+            ),
+            Notice::PromiseHolds => {
+                f.write_str("fencing: the promise holds again: no director serves unfenced")
+            }
             Notice::Tunnel(right) => write!(
                 f,
                 "director {} cannot be reached directly: the ring is closed through the other directors",

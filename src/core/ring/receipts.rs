@@ -44,7 +44,7 @@ impl Ring {
 
     /// A roll call of ours is home.
     pub(super) fn note_receipts(&mut self, outcome: &Outcome) {
-        if outcome.call.flags.cut_short {
+        if outcome.call.flags.cut_short || outcome.listed(Attendance::Older).next().is_some() {
             return self.presume_receipts();
         }
         let is_behind = |it: &&mut Receipt| it.since <= outcome.serial;

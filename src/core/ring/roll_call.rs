@@ -6,11 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::grants::Grants;
+use super::old_writers::OldWriters;
 use super::{ConnId, Ring, Table};
 use crate::Mono;
 use homing_wire::ring::{
-    Attendance, Command, DirectorId, Fingerprint, HOMING_ROLL, Hash, MAX_ROLL_DIRECTORS,
-    MAX_ROLL_USERS, RollCall, RollFlags,
+    Attendance, Command, DirectorId, Fingerprint, HOMING_REMARKS, HOMING_ROLL, Hash,
+    MAX_ROLL_DIRECTORS, MAX_ROLL_USERS, Remark, RollCall, RollEntry, RollFlags,
 };
 
 /// A lease lasts this long from the sending of its roll call. A ring closes round a dead director in 8 s, plus 1.5 s for
@@ -18,9 +20,11 @@ use homing_wire::ring::{
 pub(super) const LEASE: u64 = 20 * Mono::SECOND;
 /// The kernel of a fenced proxy may retransmit for this long after its lease.
 pub const RETRANSMIT: u64 = 10 * Mono::SECOND;
-/// A director counts as leased for this long after its roll call has passed. The margin is for clocks that run at
+/// Bytes may reach a backend for this long after a lease or a process has ended. The margin is for clocks that run at
 /// different speeds, and for a write that began just before the end of the lease.
-const FENCED_AFTER: u64 = LEASE + RETRANSMIT + 2 * Mono::SECOND;
+pub(super) const SILENT_AFTER: u64 = RETRANSMIT + 2 * Mono::SECOND;
+/// A director counts as leased for this long after its roll call has passed.
+pub(super) const FENCED_AFTER: u64 = LEASE + SILENT_AFTER;
 
 /// Between roll calls that renew a lease, or that replace one that was lost.
 const PAUSE: u64 = Mono::SECOND;
@@ -35,20 +39,29 @@ pub(super) fn fingerprint(director: DirectorId) -> Fingerprint {
     Fingerprint(crc32fast::hash(&director.octets()))
 }
 
+/// Whether the roll call has passed the director of this entry.
+pub(super) fn has_signed(entry: &RollEntry) -> bool {
+    matches!(entry.attendance, Attendance::Present | Attendance::Busy)
+}
+
 /// A roll call of ours that is home.
 #[derive(Debug)]
 pub(super) struct Outcome {
     /// Counts our roll calls. The line has the lower 32 bits.
     pub serial: u64,
     pub sent: Mono,
+    pub home: Mono,
     pub call: RollCall,
+    /// What it says of the sessions from before it.
+    pub writers: Option<OldWriters>,
 }
 
 impl Outcome {
     /// The directors that are listed in this way.
     pub fn listed(&self, as_what: Attendance) -> impl Iterator<Item = Fingerprint> {
         let listed = self.call.directors.iter();
-        listed.filter(move |it| it.1 == as_what).map(|it| it.0)
+        let listed = listed.filter(move |entry| entry.attendance == as_what);
+        listed.map(|entry| entry.director)
     }
 
     /// The directors that the line has passed, the caller included.
@@ -72,8 +85,9 @@ pub(super) struct RollCalls {
     last_sent: Mono,
     /// One is sent at the end of this input.
     pub is_urgent: bool,
-    /// When the last one of each director has passed: it may hold a lease from then.
-    pub granted: BTreeMap<Fingerprint, Mono>,
+    pub grants: Grants,
+    /// Ours that found no other director to pass. It is home at the next tick.
+    pub returned: Option<RollCall>,
     /// Those of others that wait for what they must not overtake, the newest of each.
     parked: BTreeMap<DirectorId, RollCall>,
     /// Our proxy has left its tier.
@@ -90,7 +104,8 @@ impl RollCalls {
             under_way: VecDeque::new(),
             last_sent: Mono(0),
             is_urgent: false,
-            granted: BTreeMap::new(),
+            grants: Grants::default(),
+            returned: None,
             parked: BTreeMap::new(),
             has_left: false,
             absent: BTreeMap::new(),
@@ -106,11 +121,8 @@ impl RollCalls {
 impl Ring {
     /// The process before this one may have granted a lease to anybody.
     pub(super) fn presume_leases(&mut self) {
-        let all = self
-            .members
-            .iter()
-            .map(|it| (fingerprint(it.id), self.now.mono));
-        self.rolls.granted.extend(all);
+        let all = self.members.iter().map(|member| fingerprint(member.id));
+        self.rolls.grants.presume(all, self.now.mono);
     }
 
     /// Our proxy has left its tier, or has joined it again.
@@ -150,7 +162,8 @@ impl Ring {
         };
         let is_needed =
             is_awaited || !self.held.is_empty() || self.lease.is_some() || self.rolls.has_left;
-        (is_needed && self.can_call_roll()).then(|| self.rolls.last_sent.after(pause))
+        let has_way = self.can_call_roll() || self.lease.is_some() && self.right.is_some();
+        (is_needed && has_way).then(|| self.rolls.last_sent.after(pause))
     }
 
     /// The end of every input.
@@ -160,9 +173,10 @@ impl Ring {
         let is_due = self
             .next_roll_call()
             .is_some_and(|at| is_urgent || at <= now);
-        let Some(right) = self.right.filter(|_| is_due) else {
+        if !is_due {
             return;
-        };
+        }
+        let caller_is_ending = self.declares_ending(table);
         let rolls = &mut self.rolls;
         let serial = rolls.next;
         (rolls.next, rolls.last_sent) = (serial + 1, now);
@@ -176,12 +190,38 @@ impl Ring {
             hosts_hash: self.director.backends().hosts_hash(),
             flags: RollFlags {
                 caller_has_left: self.rolls.has_left,
+                has_remarks: self.lease.is_some(),
+                caller_is_ending,
                 ..RollFlags::default()
             },
             directors: Vec::new(),
             ending: Vec::new(),
+            detour: None,
         };
-        self.send(right, &Command::Roll(call));
+        self.pass_on_roll_call(call);
+    }
+
+    /// Sends a roll call to the right, or round it if that director is too old.
+    fn pass_on_roll_call(&mut self, call: RollCall) {
+        match self.right.filter(|_| self.can_call_roll()) {
+            Some(right) => self.send_roll_call(right, call),
+            None => self.begin_detour(call),
+        }
+    }
+
+    /// Sends a roll call in the form that the peer can read.
+    pub(super) fn send_roll_call(&mut self, id: ConnId, call: RollCall) {
+        let call = match self.knows_remarks(id) {
+            true => call,
+            false => call.without_remarks(),
+        };
+        self.send(id, &Command::Roll(call));
+    }
+
+    /// Whether the peer reads the remarks and the detour of a roll call.
+    pub(super) fn knows_remarks(&self, id: ConnId) -> bool {
+        let conn = self.conns.get(id);
+        conn.is_some_and(|conn| conn.homing >= HOMING_REMARKS)
     }
 
     /// ROLL.
@@ -191,26 +231,33 @@ impl Ring {
         call: &RollCall,
         table: &mut T,
     ) {
-        let from = match call.flags.cut_short {
+        let from = match call.flags.cut_short || call.detour.is_some() {
             true => self.right,
             false => self.left,
         };
         if from != Some(id) || self.members.get(call.caller).is_none_or(|it| it.removed) {
             return;
         }
-        if call.caller == self.members.me() {
-            return self.roll_call_is_home(call.clone(), table);
+        let Some(call) = self.follow_detour(call.clone()) else {
+            return;
+        };
+        match call.caller == self.members.me() {
+            true => self.roll_call_is_home(call, table),
+            false => self.take_roll_call(call),
         }
+    }
+
+    /// A roll call of another director has arrived.
+    fn take_roll_call(&mut self, mut call: RollCall) {
         if !call.flags.cut_short {
-            self.note_absence(call);
+            self.note_absence(&call);
         }
         let me = fingerprint(self.members.me());
-        let is_me = |it: &(Fingerprint, Attendance)| it.0 == me && it.1 != Attendance::Leased;
+        let is_me = |entry: &RollEntry| entry.director == me && has_signed(entry);
         // So a line whose caller has gone does not go round for ever, in either direction.
         match (call.flags.cut_short, call.directors.iter().position(is_me)) {
-            (false, None) => drop(self.rolls.parked.insert(call.caller, call.clone())),
+            (false, None) => drop(self.rolls.parked.insert(call.caller, call)),
             (true, Some(at)) => {
-                let mut call = call.clone();
                 call.directors.remove(at);
                 self.send_back(call);
             }
@@ -221,7 +268,7 @@ impl Ring {
     fn send_back(&mut self, mut call: RollCall) {
         call.flags.cut_short = true;
         if let Some(left) = self.left {
-            self.send(left, &Command::Roll(call));
+            self.send_roll_call(left, call);
         }
     }
 
@@ -230,17 +277,15 @@ impl Ring {
         if self.right.is_none() {
             return self.rolls.parked.clear();
         }
-        let right = self.right_for_syncs(table);
-        let Some(right) = right.filter(|_| !self.rolls.parked.is_empty()) else {
+        if self.right_for_syncs(table).is_none() {
             return;
-        };
-        for (caller, call) in std::mem::take(&mut self.rolls.parked) {
+        }
+        for call in std::mem::take(&mut self.rolls.parked).into_values() {
             let mut signed = call.clone();
-            if self.can_call_roll() && self.sign(&mut signed, table) {
-                self.rolls
-                    .granted
-                    .insert(fingerprint(caller), self.now.mono);
-                self.send(right, &Command::Roll(signed));
+            let has_way = self.can_call_roll() || call.flags.has_remarks;
+            if has_way && self.sign(&mut signed, table) {
+                self.rolls.grants.grant(&call, self.now.mono);
+                self.pass_on_roll_call(signed);
             } else {
                 self.send_back(call);
             }
@@ -255,25 +300,34 @@ impl Ring {
             true => Attendance::Present,
             false => Attendance::Busy,
         };
-        call.directors.retain(|it| it.0 != me);
-        call.directors.push((me, attendance));
-        self.rolls
-            .granted
-            .retain(|_, at| now.since(*at) < FENCED_AFTER);
-        for &leased in self.rolls.granted.keys() {
-            if call.directors.iter().all(|it| it.0 != leased) {
-                call.directors.push((leased, Attendance::Leased));
-            }
-        }
+        let own = RollEntry {
+            director: me,
+            attendance,
+            remark: self.own_remark(),
+        };
+        self.rolls.grants.sign(call, own, now);
         call.ending.extend(users);
         call.ending.sort_unstable();
         call.ending.dedup();
-        call.flags.ending_others |= has_others || call.ending.len() > MAX_ROLL_USERS;
+        let has_unlisted = has_others || call.ending.len() > MAX_ROLL_USERS;
+        call.flags.ending_others |= has_unlisted;
+        call.flags.has_lasting_sessions |= has_unlisted;
         call.ending.truncate(MAX_ROLL_USERS);
         call.flags.backends_differ |= call.hosts_hash != self.director.backends().hosts_hash();
         call.flags.switching |= self.switches.is_under_way();
         self.sign_for_lease(&mut call.flags);
         call.directors.len() <= MAX_ROLL_DIRECTORS
+    }
+
+    fn own_remark(&self) -> Option<Remark> {
+        let now = self.now.mono;
+        let Some(lease) = &self.lease else {
+            return Some(Remark::Unfenced);
+        };
+        if lease.is_new(now) {
+            return Some(Remark::New);
+        }
+        (!self.rolls.grants.are_complete(now)).then_some(Remark::Restarted)
     }
 
     /// The users whose sessions this director is still ending, and whether it ends some whose users it does not know.
@@ -285,7 +339,7 @@ impl Ring {
         (users.collect(), has_others)
     }
 
-    fn roll_call_is_home<T: Table>(&mut self, mut call: RollCall, table: &mut T) {
+    pub(super) fn roll_call_is_home<T: Table>(&mut self, mut call: RollCall, table: &mut T) {
         let under_way = &mut self.rolls.under_way;
         let Some(at) = under_way.iter().position(|it| it.0 as u32 == call.number) else {
             return;
@@ -293,8 +347,15 @@ impl Ring {
         let (serial, sent) = under_way[at];
         under_way.drain(..=at);
         self.sign(&mut call, table);
-        let outcome = Outcome { serial, sent, call };
-        let is_majority = self.renew_lease(&outcome);
+        let mut outcome = Outcome {
+            serial,
+            sent,
+            home: self.now.mono,
+            call,
+            writers: None,
+        };
+        outcome.writers = self.old_writers(&outcome);
+        let is_majority = self.renew_lease(&outcome, table);
         self.release_moves(&outcome, is_majority, table);
         self.note_receipts(&outcome);
         self.note_switches(&outcome, is_majority);

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::failover::TagEvent;
+use super::old_writers::Countdown;
 use super::reset::NOWHERE;
 use super::roll_call::Outcome;
 use super::{Kick, Ring, Table};
@@ -35,6 +36,7 @@ struct Switch {
     /// Sessions at the other side are still to be ended, from this time on.
     end_sessions: Option<Mono>,
     confirmed: BTreeSet<Fingerprint>,
+    countdown: Countdown,
     /// No director is waited for any more.
     is_clear: bool,
 }
@@ -80,6 +82,7 @@ impl Ring {
             is_called: false,
             end_sessions: is_known.then_some(self.now.mono),
             confirmed: BTreeSet::new(),
+            countdown: Countdown::default(),
             is_clear: false,
         };
         self.switches.by_tag.insert(tag, switch);
@@ -150,6 +153,7 @@ impl Ring {
         let (call, flags) = (&outcome.call, outcome.call.flags);
         let is_fenced = is_majority && outcome.is_complete() && !flags.ending_others;
         let is_safe = self.lease.is_none() || is_fenced;
+        let writers = outcome.writers.filter(|_| call.ending.is_empty());
         let directors = self.members.iter().filter(|it| !it.removed).count();
         let switches = self.switches.by_tag.values_mut();
         for switch in switches.filter(|it| it.since <= outcome.serial) {
@@ -158,9 +162,11 @@ impl Ring {
             let is_late = self.now.mono.since(switch.begun) >= self.limits.move_limit;
             let is_most = 2 * switch.confirmed.len() > directors && call.ending.is_empty();
             let is_confirmed = outcome.present().is_subset(&switch.confirmed) || is_late && is_most;
+            let is_silent =
+                is_confirmed && writers.is_some_and(|writers| switch.countdown.is_over(writers));
             switch.is_clear |= match switch.is_known {
                 _ if flags.cut_short => self.lease.is_none(),
-                true => is_safe && is_confirmed,
+                true => is_safe && is_confirmed || is_silent,
                 false => is_majority && !flags.switching,
             };
         }

@@ -56,6 +56,7 @@ impl Ring {
             self.timers.search,
             self.timers.receipts,
             self.next_roll_call(),
+            self.returned_deadline(),
             self.lease_deadline(),
             self.hold_deadline(),
             self.timers.purge,
@@ -136,6 +137,7 @@ impl Ring {
             self.end_further_rounds();
             self.ask_whether_open();
         }
+        self.take_returned_roll_call(table);
         self.go_on_confirming(table);
         self.moves_tick(table);
         self.give_up_requests();

@@ -38,7 +38,8 @@ pub use parse::{Line, Received, parse};
 pub use query::{AnswerPart, Query, QueryId};
 pub use quiet::QuietTest;
 pub use roll_call::{
-    Attendance, Fingerprint, MAX_ROLL_DIRECTORS, MAX_ROLL_USERS, RollCall, RollFlags,
+    Attendance, Fingerprint, MAX_IDLE_SECONDS, MAX_ROLL_DIRECTORS, MAX_ROLL_USERS, Remark,
+    RollCall, RollEntry, RollFlags,
 };
 pub use stage::{Context, Role, Stage};
 pub use tunnel::{Segment, SegmentContent};
@@ -56,7 +57,7 @@ pub const MAX_LINE: usize = 1023;
 /// its hash ring at once; its administrators can set 1000.
 pub const MAX_VHOSTS: u32 = 1_000_000;
 /// Extensions of Homing that this codec knows.
-pub const HOMING: u32 = 9;
+pub const HOMING: u32 = 10;
 /// Level from which on [`Command::Users`] is understood.
 pub const HOMING_USERS: u32 = 2;
 /// Level from which on HOST lines have [`Stamps`], and [`Command::HostGone`], [`Command::Settings`],
@@ -77,6 +78,8 @@ pub const HOMING_HOMES: u32 = 7;
 pub const HOMING_LOGINS: u32 = 8;
 /// Level from which on [`Command::Quiet`] may have any [`QuietTest`].
 pub const HOMING_QUIET_IF: u32 = 9;
+/// Level from which on a [`RollCall`] may have remarks, older directors and a detour.
+pub const HOMING_REMARKS: u32 = 10;
 /// Most users of a [`Command::Quiet`]: with the longest address and hashes the line still fits.
 pub const MAX_QUIET: usize = 80;
 /// What a dialler writes in place of VERSION when the other side has offered TLS. It is answered with

@@ -11,6 +11,8 @@ use crate::line::push_number;
 pub const MAX_ROLL_DIRECTORS: usize = 48;
 /// Most users that a roll call lists.
 pub const MAX_ROLL_USERS: usize = 24;
+/// The largest number of [`Remark::Idle`], which is written as one letter.
+pub const MAX_IDLE_SECONDS: u8 = 25;
 
 /// A director in a roll call: the CRC-32 of its address and port. Addresses would not fit into the line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,9 +39,39 @@ pub enum Attendance {
     Busy,
     /// It has not seen the line, and may still hold a lease.
     Leased,
+    /// It is in the ring, but is too old for roll calls. The line has gone round it.
+    Older,
 }
 
-/// What any director on the way may set, and none clears.
+/// What a roll call adds to a director's [`Attendance`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remark {
+    /// A present director has started, or lost its lease, a moment ago. Its kernel may still retransmit.
+    New,
+    /// A present director is no longer new, but does not know what the process before it has granted.
+    Restarted,
+    /// A present director runs without `director_fencing`.
+    Unfenced,
+    /// An absent director has got a lease while it was ending sessions, so these may go on.
+    Ending,
+    /// An absent director is listed only by directors that have restarted, in case they granted it a lease.
+    Presumed,
+    /// An absent director has got no lease for this many seconds, up to [`MAX_IDLE_SECONDS`].
+    Idle(u8),
+}
+
+/// One director in a roll call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RollEntry {
+    /// Which director it is.
+    pub director: Fingerprint,
+    /// Whether the line has passed it.
+    pub attendance: Attendance,
+    /// Older directors drop it, together with [`RollFlags::has_remarks`].
+    pub remark: Option<Remark>,
+}
+
+/// What any director on the way may set. Only `has_remarks` is ever cleared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RollFlags {
     /// The next director does not know the line, or the line is full. It goes back from left to left.
@@ -60,6 +92,12 @@ pub struct RollFlags {
     pub caller_has_left: bool,
     /// A director waits for the old sessions of a tag that changes between its primaries and its standby.
     pub switching: bool,
+    /// The caller asks for a lease, and all directors so far have added their remarks. Older ones drop the flag.
+    pub has_remarks: bool,
+    /// Sessions that the line does not list may outlast all leases that it tells of.
+    pub has_lasting_sessions: bool,
+    /// The caller may be ending sessions when it gets this lease. Only the caller sets this.
+    pub caller_is_ending: bool,
 }
 
 /// A `ROLL` line.
@@ -74,9 +112,36 @@ pub struct RollCall {
     /// What the directors so far have set.
     pub flags: RollFlags,
     /// At most [`MAX_ROLL_DIRECTORS`].
-    pub directors: Vec<(Fingerprint, Attendance)>,
+    pub directors: Vec<RollEntry>,
     /// Users whose sessions a director is still ending; at most [`MAX_ROLL_USERS`].
     pub ending: Vec<Hash>,
+    /// The line goes leftwards round an older director, for at most this many more hops.
+    pub detour: Option<u8>,
+}
+
+impl Remark {
+    fn letter(self) -> u8 {
+        match self {
+            Remark::New => b'N',
+            Remark::Restarted => b'R',
+            Remark::Unfenced => b'U',
+            Remark::Presumed => b'P',
+            Remark::Ending => b'E',
+            Remark::Idle(seconds) => b'a' + seconds.min(MAX_IDLE_SECONDS),
+        }
+    }
+
+    fn of(letter: u8) -> Option<Remark> {
+        match letter {
+            b'N' => Some(Remark::New),
+            b'R' => Some(Remark::Restarted),
+            b'U' => Some(Remark::Unfenced),
+            b'P' => Some(Remark::Presumed),
+            b'E' => Some(Remark::Ending),
+            b'a'..=b'z' => Some(Remark::Idle(letter - b'a')),
+            _ => None,
+        }
+    }
 }
 
 impl RollFlags {
@@ -91,6 +156,9 @@ impl RollFlags {
             self.just_fenced,
             self.caller_has_left,
             self.switching,
+            self.has_remarks,
+            self.has_lasting_sessions,
+            self.caller_is_ending,
         ];
         flags
             .iter()
@@ -110,11 +178,26 @@ impl RollFlags {
             just_fenced: bit(6),
             caller_has_left: bit(7),
             switching: bit(8),
+            has_remarks: bit(9),
+            has_lasting_sessions: bit(10),
+            caller_is_ending: bit(11),
         }
     }
 }
 
 impl RollCall {
+    /// The line as a director below [`super::HOMING_REMARKS`] can read it.
+    pub fn without_remarks(mut self) -> RollCall {
+        self.flags.has_remarks = false;
+        self.detour = None;
+        self.directors
+            .retain(|entry| entry.attendance != Attendance::Older);
+        for entry in &mut self.directors {
+            entry.remark = None;
+        }
+        self
+    }
+
     pub(super) fn read(fields: Fields<'_>) -> Result<RollCall, RingError> {
         let mut fields = fields.at_least(5)?;
         let mut call = RollCall {
@@ -124,6 +207,7 @@ impl RollCall {
             flags: RollFlags::of(fields.u32("flags")?),
             directors: Vec::new(),
             ending: Vec::new(),
+            detour: None,
         };
         while let Some(field) = fields.optional() {
             call.add(&field)
@@ -134,43 +218,59 @@ impl RollCall {
 
     /// `None`: the field is no entry, or one too many.
     fn add(&mut self, field: &[u8]) -> Option<()> {
-        let (letter, number) = field.split_first()?;
-        let number = u32_of(number)?;
+        let (letter, rest) = field.split_first()?;
+        let remark = rest.last().copied().and_then(Remark::of);
+        let number = u32_of(&rest[..rest.len() - usize::from(remark.is_some())])?;
         let attendance = match letter {
             b'p' => Attendance::Present,
             b'b' => Attendance::Busy,
             b'l' => Attendance::Leased,
-            b'u' => {
+            b'o' => Attendance::Older,
+            b'h' if remark.is_none() => {
+                self.detour = Some(u8::try_from(number).ok()?);
+                return Some(());
+            }
+            b'u' if remark.is_none() => {
                 self.ending.push(Hash::new(number)?);
                 return (self.ending.len() <= MAX_ROLL_USERS).then_some(());
             }
             _ => return None,
         };
-        self.directors.push((Fingerprint(number), attendance));
+        self.directors.push(RollEntry {
+            director: Fingerprint(number),
+            attendance,
+            remark,
+        });
         (self.directors.len() <= MAX_ROLL_DIRECTORS).then_some(())
     }
 
     pub(super) fn push(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"ROLL\t");
         out.extend_from_slice(ip_text(self.caller.ip).as_bytes());
-        let mut field = |prefix: &[u8], number: u64| {
-            out.extend_from_slice(prefix);
-            push_number(number, out);
-        };
-        field(b"\t", self.caller.port.into());
-        field(b"\t", self.number.into());
-        field(b"\t", self.hosts_hash.into());
-        field(b"\t", self.flags.bits());
-        for (director, attendance) in &self.directors {
-            let prefix = match attendance {
+        push_field(b"\t", self.caller.port.into(), out);
+        push_field(b"\t", self.number.into(), out);
+        push_field(b"\t", self.hosts_hash.into(), out);
+        push_field(b"\t", self.flags.bits(), out);
+        for entry in &self.directors {
+            let prefix = match entry.attendance {
                 Attendance::Present => b"\tp",
                 Attendance::Busy => b"\tb",
                 Attendance::Leased => b"\tl",
+                Attendance::Older => b"\to",
             };
-            field(prefix, director.0.into());
+            push_field(prefix, entry.director.0.into(), out);
+            out.extend(entry.remark.map(Remark::letter));
         }
         for user in &self.ending {
-            field(b"\tu", user.get().into());
+            push_field(b"\tu", user.get().into(), out);
+        }
+        if let Some(hops) = self.detour {
+            push_field(b"\th", hops.into(), out);
         }
     }
+}
+
+fn push_field(prefix: &[u8], number: u64, out: &mut Vec<u8>) {
+    out.extend_from_slice(prefix);
+    push_number(number, out);
 }

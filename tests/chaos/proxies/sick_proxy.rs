@@ -17,6 +17,8 @@ const HEALTHY: [usize; 2] = [0, 1];
 
 /// A dead proxy delays a move by 32 s. The roll call that finds that out, and the login itself, take a little more.
 const LONGEST_WAIT: Duration = Duration::from_secs(32 + 2);
+/// A proxy that has started within this time is no witness of a move. The healthy ones must be older.
+const NEW_FOR: Duration = Duration::from_secs(12);
 /// The status shows a wait of 5 s. It is given a little more.
 const STATUS_DELAY: Duration = Duration::from_secs(7);
 /// The crash loop lasts at least as long as two such waits, so that waits which chain would show.
@@ -115,6 +117,7 @@ fn a_crash_loop_delays_no_move_and_no_login_longer_than_a_dead_proxy() {
     let crowd = Crowd::start(&PROXIES, 1);
     let mut sessions = HEALTHY.map(|proxy| rig.log_in(proxy, "resident").0);
     rig.log_in(SICK, "ann");
+    sleep(NEW_FOR);
     thread::scope(|scope| {
         let operators = [
             scope.spawn(|| repeat(|round| move_and_log_in(&rig, HEALTHY[round % 2], "ann"))),

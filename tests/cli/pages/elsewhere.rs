@@ -8,6 +8,7 @@ use super::meant;
 use super::shown::{commands, variants};
 
 const PACKAGES: &str = "tests/packages/run.sh";
+const FENCING_STEPS: &str = "tests/mail/fencing_steps.rs";
 const CERTIFICATE_FILES: &str = "tests/mail/certificate_files.rs";
 
 /// Never run here, with whatever arguments.
@@ -58,7 +59,17 @@ const ELSEWHERE: [(&str, &str); 21] = [
 ];
 
 /// The same for commands whose words stand one by one in a test: what is there.
-const WORD_BY_WORD: [(&str, &str, &str); 12] = [
+const WORD_BY_WORD: [(&str, &str, &str); 14] = [
+    (
+        "homing ring remove 10.1.0.4",
+        FENCING_STEPS,
+        r#"["homing", "ring", "remove", address]"#,
+    ),
+    (
+        "homing ring add 10.1.0.7",
+        FENCING_STEPS,
+        r#"["homing", "ring", "add", address]"#,
+    ),
     (
         "homing health overrule 10.2.0.12",
         "tests/health/fence/dovecots.rs",

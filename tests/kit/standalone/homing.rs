@@ -147,6 +147,16 @@ impl Homing {
         self.wait_log("ready: ");
     }
 
+    /// Restarts it as an operator would, with the settings as they are now.
+    pub fn stop_and_start(&mut self) {
+        self.signal(nix::sys::signal::Signal::SIGTERM);
+        let status = wait_end(&mut self.child);
+        assert!(status.success(), "{status:?}\n{}", self.log());
+        self.site.write();
+        self.child = spawn(&self.site, self.site.command());
+        self.wait_log("ready: ");
+    }
+
     pub fn login(&self) -> PathBuf {
         self.site.path("login-socket")
     }

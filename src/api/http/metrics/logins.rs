@@ -51,4 +51,12 @@ pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
     let help = "With director_fencing: users whose moves wait until all directors have confirmed or are fenced.";
     let held = fencing.map(|it| it.moves_held);
     out.gauge("homing_fencing_moves_held", help, held);
+    let help = "With director_fencing: 1 for each director that serves without a lease, and so makes the promise void.";
+    out.family("homing_fencing_director_unfenced", Gauge, help);
+    for director in fencing
+        .iter()
+        .flat_map(|fencing| &fencing.directors_unfenced)
+    {
+        out.sample(&[("director", director)], true);
+    }
 }

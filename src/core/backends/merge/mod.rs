@@ -68,8 +68,8 @@ pub enum Announcer {
 pub enum Merged {
     /// It said nothing new. It is not forwarded.
     Unchanged,
-    /// It is older than what is known here, which everybody is told: directors that meet after all were off
-    /// bring what they remember.
+    /// It is older than what is known here, which everybody is told. Directors that meet after all were off
+    /// bring what they remember, and a command may overtake a repair.
     Older,
     /// The backend is new or changed: publish a snapshot, tell the others what is stored now, begin a
     /// ring sync.
@@ -168,6 +168,9 @@ impl Backends {
         if self.is_as_told(line) {
             return Ok(Merged::Unchanged);
         }
+        if is_overtaken(known, line, agreed) {
+            return Ok(Merged::Older);
+        }
         let outcome = cross(known, line, agreed);
         // Everything that can fail comes before everything that changes.
         names_fit(line.ip, line.tag, known.name.as_deref())?;
@@ -188,11 +191,25 @@ impl Backends {
     }
 }
 
+/// Whether the line was sent before its director knew of the last change of this backend.
+fn crosses(known: &Backend, agreed: u64) -> bool {
+    known.desynced && known.changed > agreed
+}
+
+/// Whether the line only repeats the state before that change, as a slow repair does. It must not undo the change.
+fn is_overtaken(known: &Backend, line: &HostLine<'_>, agreed: u64) -> bool {
+    let is_outdated = |stamps: Stamps| {
+        let ordered = Wall(stamps.ordered);
+        ordered <= known.ordered_before && ordered < known.ordered
+    };
+    crosses(known, agreed) && line.stamps.is_some_and(is_outdated)
+}
+
 /// A change that crosses another one: every director comes to the same result, in whichever order it
 /// hears about them. The lower weight wins, and the later of two times the state was changed.
 fn cross(known: &Backend, line: &HostLine<'_>, agreed: u64) -> Outcome {
     let changed = line.changed.max(known.last_updown_change);
-    if !known.desynced || known.changed <= agreed {
+    if !crosses(known, agreed) {
         return Outcome {
             vhosts: line.vhosts,
             down: line.down,

@@ -47,6 +47,30 @@ fn changed(announcer: Announcer) -> Merged {
 }
 
 #[test]
+fn a_repair_that_a_command_has_overtaken_does_not_undo_it() {
+    let stamped = |vhosts, ordered| HostLine {
+        stamps: Some(Stamps {
+            ordered,
+            emptied: 0,
+        }),
+        ..line(1, vhosts)
+    };
+    let mut backends = two();
+    backends.stamp(ip(1), Wall(1000));
+    backends.merge(&line(1, 150), true, 0).unwrap();
+    backends.stamp(ip(1), Wall(2000));
+
+    assert_eq!(
+        backends.merge(&stamped(100, 1000), true, 0),
+        Ok(Merged::Older)
+    );
+    assert_eq!(backends.find(ip(1)).unwrap().vhosts, 150);
+    // Another command crosses as always, even with a slower clock.
+    backends.merge(&stamped(120, 1001), true, 0).unwrap();
+    assert_eq!(backends.find(ip(1)).unwrap().vhosts, 120);
+}
+
+#[test]
 fn a_new_backend_that_is_up_has_never_changed() {
     let mut backends = Backends::new();
     let new = HostLine {

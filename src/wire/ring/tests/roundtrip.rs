@@ -147,6 +147,31 @@ fn a_handshake_line() -> BoxedStrategy<(Command<'static>, Stage)> {
     .boxed()
 }
 
+fn a_roll_entry() -> impl Strategy<Value = RollEntry> {
+    let attendance = prop::sample::select(&[
+        Attendance::Present,
+        Attendance::Busy,
+        Attendance::Leased,
+        Attendance::Older,
+    ]);
+    let remark = prop_oneof![
+        prop::sample::select(&[
+            Remark::New,
+            Remark::Restarted,
+            Remark::Unfenced,
+            Remark::Ending,
+            Remark::Presumed
+        ]),
+        (0..=MAX_IDLE_SECONDS).prop_map(Remark::Idle),
+    ];
+    let parts = (any::<u32>(), attendance, prop::option::of(remark));
+    parts.prop_map(|(number, attendance, remark)| RollEntry {
+        director: Fingerprint(number),
+        attendance,
+        remark,
+    })
+}
+
 /// As long as they can be, so that writing them shows that they fit.
 fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
     let moved = any::<(Hash, IpAddr, u64, bool)>().prop_map(|(hash, host, stamp, is_held)| Moved {
@@ -155,15 +180,11 @@ fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
         stamp,
         is_held,
     });
-    let attendance =
-        prop::sample::select(&[Attendance::Present, Attendance::Busy, Attendance::Leased]);
-    let directors = prop::collection::vec(
-        (any::<u32>().prop_map(Fingerprint), attendance),
-        MAX_ROLL_DIRECTORS,
-    );
+    let directors = prop::collection::vec(a_roll_entry(), MAX_ROLL_DIRECTORS);
     let ending = prop::collection::vec(any::<Hash>(), MAX_ROLL_USERS);
-    let roll = (an_id(), any::<(u32, u32, [bool; 9])>(), directors, ending).prop_map(
-        |(caller, (number, hosts_hash, flags), directors, ending)| RollCall {
+    let numbers = any::<(u32, u32, [bool; 12], Option<u8>)>();
+    let roll = (an_id(), numbers, directors, ending).prop_map(
+        |(caller, (number, hosts_hash, flags, detour), directors, ending)| RollCall {
             caller,
             number,
             hosts_hash,
@@ -177,9 +198,13 @@ fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
                 just_fenced: flags[6],
                 caller_has_left: flags[7],
                 switching: flags[8],
+                has_remarks: flags[9],
+                has_lasting_sessions: flags[10],
+                caller_is_ending: flags[11],
             },
             directors,
             ending,
+            detour,
         },
     );
     let data = (any::<u64>(), bytes(2000)).prop_map(|(offset, bytes)| {
