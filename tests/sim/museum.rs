@@ -1,5 +1,8 @@
 //! The simulator is worth as much as it finds: bugs are put in, and must be found.
 
+use homing_core::ring::Order;
+
+use crate::node::backend_ip;
 use crate::options::{Options, SECOND};
 use crate::rng::Rng;
 use crate::size::calm_options;
@@ -61,6 +64,35 @@ fn b2012_no_connect() {
     assert!(!is_back_at_once(Some(Bug::NoConnect)));
 }
 
+/// Between Homing directors the stamps of commands decide, so seeds do not find this bug. An older member sends none.
+#[test]
+fn b2010_joiner_wins() {
+    let weight_after_restart = |bug| {
+        let options = Options {
+            old: Some((1, 8)),
+            ..calm_options(2)
+        };
+        let mut world = World::of(options, (Rng::new(1), Rng::new(2)), bug, false);
+        world.run_until(120 * SECOND);
+        let ip = backend_ip(0);
+        let order = Order::SetBackend {
+            ip,
+            tag: None,
+            vhosts: Some(150),
+        };
+        assert!(world.give_order(0, order));
+        world.run_until(world.now + 60 * SECOND);
+        world.stop(1, false);
+        world.run_until(world.now + 70 * SECOND);
+        world.boot(1);
+        world.run_until(world.now + 60 * SECOND);
+        let ring = &world.nodes[0].process.as_ref().unwrap().ring;
+        ring.backends().find(ip).unwrap().vhosts
+    };
+    assert_eq!(weight_after_restart(None), 150);
+    assert_eq!(weight_after_restart(Some(Bug::JoinerWins)), 10);
+}
+
 /// A test for each bug, with the seed that is tried first.
 macro_rules! found {
     ($($name:ident: $bug:ident $first:literal,)*) => {
@@ -74,7 +106,6 @@ macro_rules! found {
 }
 
 found! {
-    b2010_joiner_wins: JoinerWins 1070,
     b2010_no_pings: NoPings 0,
     b2012_sync_once: SyncOnce 144,
     b2012_directors_untold: DirectorsUntold 1109,
