@@ -1,9 +1,9 @@
 //! Tables that forget: each has a young and an old generation, and the old one is dropped as a whole.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::rc::Rc;
 use std::time::Duration;
 
 use homing_wire::carry_over::{Bytes, Generations};
@@ -43,30 +43,52 @@ pub(crate) fn renew<K: Ord + Copy, T>(
     (list, &mut table.added)
 }
 
+/// Counts the additions to all shards of a table. Its clones share the count.
+pub trait AdditionCount: Clone + Default {
+    /// The additions so far.
+    fn total(&self) -> u64;
+
+    /// Counts more additions.
+    fn add(&self, additions: u64);
+}
+
+/// The count for shards that one thread uses.
+pub type LocalCount = Rc<Cell<u64>>;
+
+impl AdditionCount for LocalCount {
+    fn total(&self) -> u64 {
+        self.get()
+    }
+
+    fn add(&self, additions: u64) {
+        self.set(self.get() + additions);
+    }
+}
+
 /// One shard of a table whose capacity belongs to all shards together. So the entries of one address, which are all in
 /// one shard, can use the whole capacity.
 ///
 /// An entry stays until its lifetime is over, or until `capacity` additions to any shards have followed it. It is gone
 /// after twice that time, or about twice as many additions. That needs regular calls of [`TableShard::expire`].
 #[derive(Debug)]
-pub(crate) struct TableShard<T> {
+pub(crate) struct TableShard<T, C> {
     generations: Generations<T>,
     lifetime: Duration,
     capacity: u64,
     /// The additions to all shards so far.
-    additions: Arc<AtomicU64>,
+    additions: C,
     /// The value of `additions` when the young generation began.
     young_since: u64,
 }
 
-impl<T: Default> TableShard<T> {
+impl<T: Default, C: AdditionCount> TableShard<T, C> {
     /// The first shard of an empty table.
     pub fn new(lifetime: Duration, capacity: usize) -> Self {
         TableShard {
             generations: Generations::default(),
             lifetime,
             capacity: capacity as u64,
-            additions: Arc::default(),
+            additions: C::default(),
             young_since: 0,
         }
     }
@@ -75,7 +97,7 @@ impl<T: Default> TableShard<T> {
     pub fn new_shard(&self) -> Self {
         TableShard {
             generations: Generations::default(),
-            additions: Arc::clone(&self.additions),
+            additions: self.additions.clone(),
             ..*self
         }
     }
@@ -91,8 +113,7 @@ impl<T: Default> TableShard<T> {
 
     /// Replaces the entries of an empty shard with those of the process before an upgrade.
     pub fn inherit(&mut self, generations: Generations<T>) {
-        self.additions
-            .fetch_add(generations.added as u64, Ordering::Relaxed);
+        self.additions.add(generations.added as u64);
         self.generations = generations;
     }
 
@@ -104,13 +125,13 @@ impl<T: Default> TableShard<T> {
         let added = self.generations.added - before;
         // Most logins add nothing, and so write nothing that all threads share.
         if added > 0 {
-            self.additions.fetch_add(added as u64, Ordering::Relaxed);
+            self.additions.add(added as u64);
         }
     }
 
     /// Drops a generation that is too old, or whose room later entries need.
     pub fn expire(&mut self, now: Duration) {
-        let additions = self.additions.load(Ordering::Relaxed);
+        let additions = self.additions.total();
         let room = match additions - self.young_since < self.capacity {
             true => MAX_PER_SHARD,
             false => 0,
@@ -121,7 +142,7 @@ impl<T: Default> TableShard<T> {
     }
 }
 
-impl<K: Ord, T> TableShard<BTreeMap<K, Vec<T>>> {
+impl<K: Ord, T, C> TableShard<BTreeMap<K, Vec<T>>, C> {
     /// The list of a key, in whichever generation it is.
     pub fn listed(&self, key: &K) -> &[T] {
         let Generations { young, old, .. } = &self.generations;
@@ -131,9 +152,9 @@ impl<K: Ord, T> TableShard<BTreeMap<K, Vec<T>>> {
 }
 
 /// A shard of a set of hashes.
-pub(crate) type HashShard = TableShard<BTreeSet<u64>>;
+pub(crate) type HashShard<C> = TableShard<BTreeSet<u64>, C>;
 
-impl HashShard {
+impl<C: AdditionCount> HashShard<C> {
     pub fn contains(&self, hash: u64) -> bool {
         self.generations.young.contains(&hash) || self.generations.old.contains(&hash)
     }
@@ -175,7 +196,7 @@ mod tests {
     const CAPACITY: u64 = 100;
     const NOW: Duration = Duration::from_secs(1);
 
-    fn shards() -> Vec<HashShard> {
+    fn shards() -> Vec<HashShard<LocalCount>> {
         let first = HashShard::new(Duration::from_hours(1), CAPACITY as usize);
         (0..8).map(|_| first.new_shard()).collect()
     }

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use homing_wire::carry_over::{Failure, Generations, PenaltyShardWithPasswords};
 
+pub use crate::generations::{AdditionCount, LocalCount};
 use crate::generations::{HashShard, TableShard, hashes_from_bytes, renew};
 
 /// Seconds after the first failure, the second and so on; the last one stays. The first is that of Dovecot's auth.
@@ -122,20 +123,32 @@ impl From<&PenaltyShardWithPasswords<'_>> for InheritedShard {
 
 /// Recent failures and recent logins of some addresses: one shard of the tables of all addresses.
 #[derive(Debug)]
-pub struct Penalties {
-    failures: TableShard<BTreeMap<IpAddr, Vec<Failure>>>,
-    known: HashShard,
+pub struct Penalties<C = LocalCount> {
+    failures: TableShard<BTreeMap<IpAddr, Vec<Failure>>, C>,
+    known: HashShard<C>,
     /// One for each failure of a known user since its last login. Failures of others cannot push them out.
-    strikes: TableShard<BTreeMap<u64, Vec<()>>>,
+    strikes: TableShard<BTreeMap<u64, Vec<()>>, C>,
     /// Wrong passwords that have come once.
-    refused: HashShard,
+    refused: HashShard<C>,
     /// Wrong passwords that have come again. They stand apart, so that a flood of guesses does not push them out.
-    repeated: HashShard,
+    repeated: HashShard<C>,
 }
 
 impl Penalties {
-    /// The first shard. All shards together keep twice these numbers of failures, and of users with their address.
+    /// As [`Penalties::first_shard`], for one thread.
     pub fn new(max_failures: usize, max_known: usize) -> Penalties {
+        Penalties::first_shard(max_failures, max_known)
+    }
+
+    /// The delay of a first failure.
+    pub fn least() -> Duration {
+        Duration::from_secs(DELAYS[0])
+    }
+}
+
+impl<C: AdditionCount> Penalties<C> {
+    /// The first shard. All shards together keep twice these numbers of failures, and of users with their address.
+    pub fn first_shard(max_failures: usize, max_known: usize) -> Self {
         Penalties {
             failures: TableShard::new(FORGET, max_failures),
             known: TableShard::new(REMEMBER, max_known),
@@ -146,7 +159,7 @@ impl Penalties {
     }
 
     /// One more empty shard, which shares the limits of this one.
-    pub fn new_shard(&self) -> Penalties {
+    pub fn new_shard(&self) -> Self {
         Penalties {
             failures: self.failures.new_shard(),
             known: self.known.new_shard(),
@@ -173,11 +186,6 @@ impl Penalties {
         self.known.inherit(shard.known);
         self.refused.inherit(shard.refused);
         self.repeated.inherit(shard.repeated);
-    }
-
-    /// The delay of a first failure.
-    pub fn least() -> Duration {
-        Duration::from_secs(DELAYS[0])
     }
 
     /// Whether this [`Attempt::user`] has lately logged in.
@@ -253,12 +261,13 @@ impl Penalties {
             self.note_repetition(attempt, asked);
             return None;
         }
-        if let Some(password) = attempt.password {
-            self.refused.insert(password, asked);
-        }
         let before = self.delays(attempt.network, lane, asked).count();
         let delay = Duration::from_secs(DELAYS[before.min(DELAYS.len() - 1)]);
         self.add_failure(attempt, (asked, delay), had_turn);
+        // Only now: from here on the attempt has another lane.
+        if let Some(password) = attempt.password {
+            self.refused.insert(password, asked);
+        }
         Some(delay)
     }
 

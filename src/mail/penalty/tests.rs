@@ -213,8 +213,9 @@ fn the_tables_are_bounded() {
         let Generations { young, old, .. } = penalties.failures.generations();
         let kept: usize = young.values().chain(old.values()).map(Vec::len).sum();
         assert!(kept <= 2 * (100 + MAX_PER_ADDRESS), "{kept}");
-        let count =
-            |table: &HashShard| table.generations().young.len() + table.generations().old.len();
+        let count = |table: &HashShard<LocalCount>| {
+            table.generations().young.len() + table.generations().old.len()
+        };
         assert!(count(&penalties.known) <= 100);
         assert!(count(&penalties.refused) <= 200 && count(&penalties.repeated) <= 200);
     }

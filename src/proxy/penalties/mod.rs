@@ -7,12 +7,14 @@
 //! | `queue` | the logins that wait for one of these |
 //! | `accounts` | accounts under attack: their queues, the log and the metrics |
 //! | `news` | what proxies tell each other |
+//! | `shared_count` | how full a table is, over all its shards |
 //! | `carry_over` | the tables in an upgrade |
 
 mod accounts;
 mod carry_over;
 mod news;
 mod queue;
+mod shared_count;
 mod turn;
 
 use std::collections::BTreeMap;
@@ -35,6 +37,7 @@ pub(super) use carry_over::InheritedPenalties;
 pub use news::NewsOutbox;
 use queue::Queue;
 pub(super) use queue::Waker;
+use shared_count::SharedCount;
 pub(super) use turn::{PasswordTurn, TurnAnswer};
 
 /// Locks, so that threads seldom wait for each other.
@@ -46,7 +49,7 @@ const MIN_KNOWN: usize = 32_768;
 
 #[derive(Debug)]
 struct Shard {
-    penalties: Penalties,
+    penalties: Penalties<SharedCount>,
     queues: BTreeMap<(IpAddr, Lane), Queue>,
     /// The open logins in all lanes of known users, by address.
     open_known: BTreeMap<IpAddr, usize>,
@@ -100,7 +103,7 @@ impl Default for SharedPenalties {
 impl SharedPenalties {
     /// `mail_unlimited_networks` are exempt. It remembers the logins of as many users as the proxy may have `sessions`.
     pub fn new(config: SharedConfig, sessions: usize) -> SharedPenalties {
-        let tables = Penalties::new(MAX_FAILURES, sessions.max(MIN_KNOWN));
+        let tables = Penalties::first_shard(MAX_FAILURES, sessions.max(MIN_KNOWN));
         let shard = |_| {
             CachePadded::new(Mutex::new(Shard {
                 penalties: tables.new_shard(),
