@@ -199,7 +199,13 @@ fn no_line_wraps_on_a_terminal(kind: DirectorKind) {
         assert!(said.lines().all(is_fit), "{arguments}: {said}");
     }
     let status = terminal("status");
-    assert!(status.starts_with("Can everybody log in?"), "{status}");
+    // Dovecot's director knows neither the answer nor a sandbox.
+    let is_homing = kind == DirectorKind::Homing;
+    assert_eq!(
+        status.starts_with("Can everybody log in?"),
+        is_homing,
+        "{status}"
+    );
     let is_title = |line: &&str| !line.starts_with("address");
     let lines: Vec<_> = status.lines().skip_while(is_title).collect();
     assert!(lines[0].contains("weight"), "{status}");
@@ -207,9 +213,12 @@ fn no_line_wraps_on_a_terminal(kind: DirectorKind) {
     assert!(lines[1].starts_with(&format!("{last}  ")), "{status}");
     assert!(lines[1].contains("down"), "{status}");
     let wide = terminal("status --wide --sort address");
-    let [.., row, "", sandbox] = Vec::from_iter(wide.lines())[..] else {
-        panic!("{wide}");
-    };
-    assert!(row.contains(tag) && row.contains(" +00:00"), "{wide}");
-    assert!(sandbox.starts_with("Sandbox: no_new_privs"), "{wide}");
+    let mut rows = wide.lines().skip_while(is_title);
+    let row = rows.by_ref().take_while(|line| !line.is_empty()).last();
+    assert!(
+        row.is_some_and(|row| row.contains(tag) && row.contains(" +00:00")),
+        "{wide}"
+    );
+    let has_sandbox = rows.any(|line| line.starts_with("Sandbox: no_new_privs"));
+    assert_eq!(has_sandbox, is_homing, "{wide}");
 }

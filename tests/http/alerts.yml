@@ -1010,10 +1010,10 @@ tests:
       - {series: 'homing_fencing_director_unfenced{job="homing",instance="d1:8080",director="10.1.0.4:9090"}', values: '1x60'}
       - {series: 'homing_fencing_director_unfenced{job="homing",instance="d2:8080",director="10.1.0.4:9090"}', values: '1x60'}
     promql_expr_test:
-      - expr: count by (alertname, director) (ALERTS{alertstate='firing', alertname='HomingFencingVoid'})
+      - expr: count by (alertname) (ALERTS{alertstate='firing', alertname='HomingFencingVoid', director='10.1.0.4:9090'})
         eval_time: 20m
         exp_samples:
-          - {labels: '{alertname="HomingFencingVoid",director="10.1.0.4:9090"}', value: 1}
+          - {labels: '{alertname="HomingFencingVoid"}', value: 1}
   - name: HomingSessionsNotEnded
     interval: 1m
     input_series:

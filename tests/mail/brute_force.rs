@@ -25,7 +25,7 @@ pub fn send(imap: SocketAddr, from: usize, user: &str, password: &str) -> Client
     client
 }
 
-/// The sum of the delays between so many wrong passwords from one address. A slow machine only adds to it.
+/// The sum of the delays between this many wrong passwords from one address. A slow machine only adds to it.
 pub fn least_time_for(checks: usize) -> Duration {
     let delays = [2, 4, 8].into_iter().chain(std::iter::repeat(15));
     Duration::from_secs(delays.take(checks - 1).sum())

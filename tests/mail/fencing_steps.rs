@@ -1,4 +1,4 @@
-//! The procedures of docs/fencing.md, taken from the page. After each step every proxy restarts, one at a time.
+//! Runs the procedures of docs/fencing.md as the page has them. After each step every proxy restarts, one at a time.
 
 use std::collections::BTreeMap;
 

@@ -299,8 +299,8 @@ impl Ring {
         !users.is_empty() || has_others
     }
 
-    /// Whether our next roll call asks for a lease that also covers sessions that are being ended, or that the others have
-    /// not been told of. They wait for such a lease in full. So a new process asks for none: in a crash loop they would
+    /// Whether our next roll call asks for a lease that also covers sessions that are being ended, or that the others do
+    /// not know yet. They wait for such a lease in full. So a new process asks for none: in a crash loop they would
     /// wait for ever. Its first lease lasts until it is no longer new.
     pub(super) fn declares_ending<T: Table>(&mut self, table: &mut T) -> bool {
         let has_told_users = self.right_for_syncs(table).is_some();
@@ -314,7 +314,7 @@ impl Ring {
         !lease.is_new(self.now.mono) && (lease.must_declare || is_ending || !has_told_users)
     }
 
-    /// Whether a roll call may extend the lease: the others have been told of all sessions that this would prolong. A
+    /// Whether a roll call may extend the lease: the others know of all sessions that this would prolong. A
     /// director without a lease has no sessions, and one with other backends may have ignored a move.
     fn has_declared_all<T: Table>(&self, outcome: &Outcome, table: &mut T) -> bool {
         let flags = outcome.call.flags;

@@ -94,7 +94,7 @@ pub struct RollFlags {
     pub switching: bool,
     /// The caller asks for a lease, and all directors so far have added their remarks. Older ones drop the flag.
     pub has_remarks: bool,
-    /// Sessions that the line does not list may outlast all leases that it tells of.
+    /// Sessions that the line does not list may outlast all leases that it lists.
     pub has_lasting_sessions: bool,
     /// The caller may be ending sessions when it gets this lease. Only the caller sets this.
     pub caller_is_ending: bool,
