@@ -31,7 +31,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-epoll test-properties unit lint lint-scripts deny advisories sim sim-size chaos old-program fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -166,6 +166,12 @@ advisories:
 # happens: HOMING_SIM_SEED=<n> make sim
 sim:
 	HOMING_SIM_SEEDS=$(SEEDS) $(CARGO) test --profile sim -p homing-core --test sim -- --nocapture seeds
+
+# Records a digest of all that the simulated directors write and log, for 1,000 seeds of each kind. It fails if one
+# differs from the committed one.
+sim-digests:
+	HOMING_SIM_DIGESTS=$(CURDIR)/tests/golden/sim $(MAKE) sim SEEDS=1000
+	git diff --exit-code --stat tests/golden/sim
 
 # What rings of 2 to 30 directors cost, simulated.
 sim-size:

@@ -173,6 +173,7 @@ impl World {
             Output::Answer(ticket, answer) => self.replied(n, ticket, &answer),
             Output::Event(event) => {
                 say!(self, "[{n}] {event:?}");
+                self.trace.bytes(event.to_string().as_bytes());
                 if matches!(event, RingEvent::Ordered(_)) {
                     self.ordered_while_healing();
                 }

@@ -2,6 +2,7 @@
 //! users, operators and faults that all come from one seed. README.md tells how to use it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
 
 mod absence;
 mod beside;
@@ -125,7 +126,18 @@ fn run_all(seeds: std::ops::Range<u64>, run: impl Fn(u64) -> Outcome + Sync) -> 
         done.flatten().collect()
     });
     all.sort_by_key(|outcome| outcome.seed);
+    if let Some(folder) = std::env::var_os("HOMING_SIM_DIGESTS") {
+        record_digests(folder.as_ref(), &all);
+    }
     all
+}
+
+/// Writes the digest of each seed to a file that is named after the running test. A restructuring must change none.
+fn record_digests(folder: &Path, outcomes: &[Outcome]) {
+    let test = std::thread::current().name().unwrap().replace("::", ".");
+    let line = |outcome: &Outcome| format!("{}\t{:016x}\n", outcome.seed, outcome.hash);
+    let lines: String = outcomes.iter().map(line).collect();
+    std::fs::write(folder.join(test + ".tsv"), lines).unwrap();
 }
 
 /// A fixed range of seeds, or HOMING_SIM_SEEDS of them from HOMING_SIM_FROM; or HOMING_SIM_SEED alone,
