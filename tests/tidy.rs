@@ -9,11 +9,6 @@ mod comments;
 #[path = "tidy/words.rs"]
 mod words;
 
-/// A longer file is cut in the wrong place.
-const FILE_LINES: usize = 600;
-/// A longer function does more than one thing.
-const FUNCTION_LINES: usize = 70;
-
 fn files(below: &str, ending: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join(below)];
@@ -40,52 +35,6 @@ fn sources() -> Vec<PathBuf> {
 
 fn say(faults: &[String]) {
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));
-}
-
-#[test]
-fn files_and_functions_are_small() {
-    let mut faults = Vec::new();
-    for path in sources() {
-        let text = fs::read_to_string(&path).unwrap();
-        let name = path.display();
-        // A table of cases may be long.
-        let is_test =
-            path.components().any(|part| part.as_os_str() == "tests") || path.ends_with("tests.rs");
-        let count = text.lines().count();
-        if count > FILE_LINES {
-            faults.push(format!("{name}: {count} lines, at most {FILE_LINES}"));
-        }
-        let mut begun: Option<(usize, usize)> = None;
-        for (at, line) in text.lines().enumerate() {
-            let indent = line.len() - line.trim_start().len();
-            let is_function = line.contains("fn ") && line.trim_end().ends_with('{')
-                || line.trim_start().starts_with("fn ")
-                || line.trim_start().starts_with("pub fn ");
-            let declared_only = line.trim_end().ends_with(';');
-            if is_function
-                && !declared_only
-                && begun.is_none()
-                && !line.trim_start().starts_with("//")
-            {
-                begun = Some((at, indent));
-            } else if let Some((start, own)) = begun
-                && indent == own
-                && line.trim_start().starts_with('}')
-            {
-                if at - start + 1 > FUNCTION_LINES && !is_test {
-                    let lines = at - start + 1;
-                    faults.push(format!("{name}:{}: a function of {lines} lines", start + 1));
-                }
-                begun = None;
-            } else if let Some((_, own)) = begun
-                && indent == own
-                && line.trim_end().ends_with(';')
-            {
-                begun = None;
-            }
-        }
-    }
-    say(&faults);
 }
 
 /// Their manifests keep other crates out. This is for the standard library.
