@@ -9,7 +9,7 @@ use homing::core::ring::{ConnId, Input, Limits, Now, Output, Ring, Tls};
 use homing::core::{Mono, Via, Wall};
 use homing::director::ring_io::{Driver, Machine};
 use homing::user_table::UserTable;
-use homing::wire::ring::DirectorId;
+use homing::wire::ring::MemberId;
 
 use crate::cpu_time::CpuTime;
 use crate::world;
@@ -45,8 +45,8 @@ struct Three {
     next: u32,
 }
 
-fn id(node: usize) -> DirectorId {
-    DirectorId {
+fn id(node: usize) -> MemberId {
+    MemberId {
         ip: IpAddr::from([127, 0, 0, node as u8 + 1]),
         port: 9090,
     }

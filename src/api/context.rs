@@ -8,7 +8,7 @@ use homing_core::ring::{Gently, Order, Request};
 use homing_core::user_hash::Template;
 use homing_mail::name::{Rules, hashed};
 use homing_wire::admin::{Command, User, Weight};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// The configuration that gives a command its meaning.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ impl Context {
     /// What the ring is asked. `None`: the command is none for the ring, or it moves user hash 0, of which no director
     /// can tell another.
     pub fn ring_request(&self, command: &Command) -> Option<Request> {
-        let director = |ip: IpAddr, port: Option<u16>| DirectorId {
+        let director = |ip: IpAddr, port: Option<u16>| MemberId {
             ip,
             port: port.unwrap_or(self.ring_port),
         };

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::homes::{DirectorHomes, HomesReport};
 use homing_wire::admin::{FailureRow, MailSessionRow};
-use homing_wire::ring::{AnswerPart, DirectorId};
+use homing_wire::ring::{AnswerPart, MemberId};
 
 /// Most sessions in the report of one director, as in a page over HTTP.
 pub const MAX_SESSIONS: usize = 1000;
@@ -78,7 +78,7 @@ pub enum NoAnswer {
     Invalid,
 }
 
-fn name(director: DirectorId) -> String {
+fn name(director: MemberId) -> String {
     SocketAddr::new(director.ip, director.port).to_string()
 }
 
@@ -99,7 +99,7 @@ fn fitting<T: Serialize>(rows: impl Iterator<Item = T>, room: &mut usize) -> (Ve
 impl RingReport {
     /// The report of one director, with at most `limit` sessions.
     pub fn of(
-        director: DirectorId,
+        director: MemberId,
         sessions: Vec<MailSessionRow>,
         limit: usize,
         failures: Vec<FailureRow>,
@@ -141,12 +141,12 @@ enum Progress {
 
 /// The answers to one query, as far as they have come.
 #[derive(Debug)]
-pub struct Answers(BTreeMap<DirectorId, Progress>);
+pub struct Answers(BTreeMap<MemberId, Progress>);
 
 impl Answers {
     /// `directors`: all of the ring, each with false if it cannot answer.
-    pub fn expect(directors: &[(DirectorId, bool)]) -> Answers {
-        let begin = |&(director, can_answer): &(DirectorId, bool)| match can_answer {
+    pub fn expect(directors: &[(MemberId, bool)]) -> Answers {
+        let begin = |&(director, can_answer): &(MemberId, bool)| match can_answer {
             true => (director, Progress::Reading(0, Vec::new())),
             false => (director, Progress::Over(Err(NoAnswer::Unsupported))),
         };
@@ -240,12 +240,12 @@ mod tests {
     use super::*;
     use homing_wire::ring::QueryId;
 
-    fn director(last: u8) -> DirectorId {
+    fn director(last: u8) -> MemberId {
         let ip = [10, 0, 0, last].into();
-        DirectorId { ip, port: 9090 }
+        MemberId { ip, port: 9090 }
     }
 
-    fn parts(from: DirectorId, json: &[u8]) -> Vec<AnswerPart> {
+    fn parts(from: MemberId, json: &[u8]) -> Vec<AnswerPart> {
         let (asker, count) = (director(1), json.len().div_ceil(800));
         let part = |(index, bytes): (usize, &[u8])| AnswerPart {
             id: QueryId { asker, number: 7 },

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// The digest of a director that places users and has no `user_map`.
 pub const NO_MAP: u64 = 0;
@@ -28,20 +28,20 @@ pub enum MapAgreement {
     /// This director has just started or read its map, and waits for the comparison.
     Unknown,
     /// This director has another one.
-    Differ(DirectorId),
+    Differ(MemberId),
 }
 
 /// Why a ring cannot change homes, suspend users or switch tags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsupported {
     /// This director would forget it at a restart.
-    NoStatePath(DirectorId),
+    NoStatePath(MemberId),
     /// This director would not get the record.
-    OldDirector(DirectorId),
+    OldDirector(MemberId),
 }
 
 /// A director in a message. One without a ring has no address.
-pub struct DirectorName(pub DirectorId);
+pub struct DirectorName(pub MemberId);
 
 impl fmt::Display for DirectorName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use homing_core::moves::State;
 use homing_core::ring::Now;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 use crate::node::Process;
 
@@ -86,7 +86,7 @@ impl Bug {
     pub fn rewrite(
         self,
         bytes: &[u8],
-        (writer, two): (DirectorId, bool),
+        (writer, two): (MemberId, bool),
         before: &mut Before,
     ) -> Vec<u8> {
         let mut kept = Vec::with_capacity(bytes.len());
@@ -156,7 +156,7 @@ fn hash(line: &[u8]) -> Option<u32> {
 }
 
 /// Whether a line's origin is this director.
-fn is_by(writer: DirectorId, line: &[u8]) -> bool {
+fn is_by(writer: MemberId, line: &[u8]) -> bool {
     line.split(|byte| *byte == b'\t').nth(1) == Some(writer.ip.to_string().as_bytes())
         && line.split(|byte| *byte == b'\t').nth(2) == Some(writer.port.to_string().as_bytes())
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use homing_core::ring::{ConnId, Event as RingEvent, Input, Kick, Output};
 use homing_core::users::SHARDS;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 use crate::bugs::{Before, Bug};
 use crate::node::{Process, SWEEP_STEPS};
@@ -26,7 +26,7 @@ impl World {
     /// `prepare` gets the process before its first input.
     pub fn boot_with(&mut self, n: usize, prepare: impl FnOnce(&mut Process)) {
         let me = self.nodes[n].id;
-        let mut others: Vec<DirectorId> = self.nodes.iter().map(|node| node.id).collect();
+        let mut others: Vec<MemberId> = self.nodes.iter().map(|node| node.id).collect();
         others.retain(|id| *id != me);
         others.sort();
         others.dedup();

@@ -292,7 +292,7 @@ fn membership_changes_only_with_a_majority_that_remains_one() {
     world.isolate(2);
     world.run_until(world.now + 15 * SECOND);
     let ids = [0, 1, 2].map(|n| world.nodes[n].id);
-    let fourth = homing_wire::ring::DirectorId { port: 1, ..ids[0] };
+    let fourth = homing_wire::ring::MemberId { port: 1, ..ids[0] };
     let refused = |error| Answer::Failed(RequestError::Order(error));
     for (at, order, expected) in [
         (

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use homing_core::ring::{ConnId, Input};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 use crate::bugs::Bug;
 use crate::options::{MS, SECOND, Split};
@@ -57,7 +57,7 @@ pub struct Link {
 
 impl World {
     /// The process that listens as this director: the one started last.
-    pub fn listener(&self, id: DirectorId) -> Option<usize> {
+    pub fn listener(&self, id: MemberId) -> Option<usize> {
         (0..self.nodes.len())
             .filter(|&n| self.nodes[n].id == id)
             .max_by_key(|&n| (self.nodes[n].process.is_some(), self.nodes[n].booted_at, n))
@@ -75,14 +75,14 @@ impl World {
         self.blocked.contains(&(a, b)) || self.blocked.contains(&(b, a))
     }
 
-    pub fn dial(&mut self, n: usize, conn: ConnId, to: DirectorId) {
+    pub fn dial(&mut self, n: usize, conn: ConnId, to: MemberId) {
         if let Some(process) = self.nodes[n].process.as_mut() {
             process.dials.insert(conn);
         }
         self.syn(n, conn, to, 0);
     }
 
-    pub fn syn(&mut self, n: usize, conn: ConnId, to: DirectorId, tries: u32) {
+    pub fn syn(&mut self, n: usize, conn: ConnId, to: MemberId, tries: u32) {
         let process = self.nodes[n].process.as_ref();
         if process.is_none_or(|process| !process.dials.contains(&conn)) {
             return;

@@ -14,7 +14,7 @@ use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::user_hash::Template;
 use homing_core::users::{Decision, Note, SHARDS, Shard, shard_of};
 use homing_core::{DelayReason, Mono, Refusal, UserHash, UserKey, Via, Wall};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 use crate::beside::{Beside, Found};
 use crate::bugs::Before;
@@ -31,7 +31,7 @@ pub const SWEEP_STEPS: usize = 8;
 const WALL_START: u64 = 1_800_000_000;
 
 pub struct Node {
-    pub id: DirectorId,
+    pub id: MemberId,
     /// Counts the processes that were started here.
     pub boot: u32,
     pub booted_at: u64,
@@ -259,7 +259,7 @@ impl Table for SimTable {
 }
 
 impl Node {
-    pub fn new(id: DirectorId, skew: i64) -> Node {
+    pub fn new(id: MemberId, skew: i64) -> Node {
         Node {
             id,
             boot: 0,
@@ -347,8 +347,8 @@ pub fn limits(options: &Options, now: Now) -> Limits {
 impl Process {
     pub fn new(
         options: &Options,
-        me: DirectorId,
-        others: &[DirectorId],
+        me: MemberId,
+        others: &[MemberId],
         (memory, records_file): (Option<&Memory>, Option<&[u8]>),
         now: Now,
     ) -> Process {

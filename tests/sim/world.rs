@@ -11,7 +11,7 @@ use std::sync::Arc;
 use homing_core::UserKey;
 use homing_core::records::Records;
 use homing_core::ring::{Answer, ConnId, Flush, FlushResult, Kick, Order, Ticket};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 use crate::bugs::Bug;
 use crate::claims::Claim;
@@ -63,7 +63,7 @@ pub enum Event {
     Kick(At, Kick, u64),
     Flushed(At, UserKey, FlushResult, u64),
     /// The kernel asks again for a connection that nobody answered; how often it has.
-    Syn(At, ConnId, DirectorId, u32),
+    Syn(At, ConnId, MemberId, u32),
     Accepted(LinkId),
     Connected(LinkId),
     Failed(At, ConnId),
@@ -303,7 +303,7 @@ impl World {
         if self.trace.is_printed() {
             println!("{:#?}", self.options);
         }
-        let ids: Vec<DirectorId> = (0..self.options.directors)
+        let ids: Vec<MemberId> = (0..self.options.directors)
             .map(|n| self.director_id(n))
             .collect();
         for (n, id) in ids.iter().enumerate() {
@@ -326,20 +326,20 @@ impl World {
         self.at(self.options.run, Event::Heal);
     }
 
-    fn director_id(&self, n: usize) -> DirectorId {
+    fn director_id(&self, n: usize) -> MemberId {
         let n = u8::try_from(n).unwrap();
         let (last, port) = if self.options.shared_ip {
             (1, 9090 + u16::from(n))
         } else {
             (n + 1, 9090)
         };
-        DirectorId {
+        MemberId {
             ip: IpAddr::V4(Ipv4Addr::new(192, 0, 2, last)),
             port,
         }
     }
 
-    fn add_node(&mut self, id: DirectorId) {
+    fn add_node(&mut self, id: MemberId) {
         let skew = self.skew();
         self.nodes.push(Node::new(id, skew));
     }

@@ -10,7 +10,7 @@ use homing_core::availability::{Availability, CanLogIn, Facts, Objection};
 use homing_core::failures::{Recent, SPAN};
 use homing_core::homes::MapAgreement;
 use homing_core::ring::FencingStatus;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// Whether everybody can log in, as this director sees it now.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -75,8 +75,7 @@ pub struct Fencing {
 
 impl Fencing {
     fn of(status: &FencingStatus) -> Fencing {
-        let address =
-            |director: &DirectorId| SocketAddr::new(director.ip, director.port).to_string();
+        let address = |director: &MemberId| SocketAddr::new(director.ip, director.port).to_string();
         Fencing {
             lease_seconds: status.lease_secs,
             directors_present: status.present,

@@ -11,7 +11,7 @@ use homing_core::backends::BackendError;
 use homing_core::ring::{Answer, Gently, Order, OrderError, Request, RequestError};
 use homing_core::user_hash::Template;
 use homing_wire::admin::Reply;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -64,8 +64,8 @@ fn update(host: &str, tag: Option<&str>, vhosts: Option<u32>) -> Order {
     Order::UpdateBackend { ip, tag, vhosts }
 }
 
-fn director(host: &str, port: u16) -> DirectorId {
-    DirectorId { ip: ip(host), port }
+fn director(host: &str, port: u16) -> MemberId {
+    MemberId { ip: ip(host), port }
 }
 
 #[test]

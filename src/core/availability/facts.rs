@@ -7,7 +7,7 @@ use super::{Ring, SILENT, Tag};
 use crate::pairs::PairRole;
 use crate::ring::{FencingStatus, Now, RingView};
 use crate::snapshot::Snapshot;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 impl Tag {
     /// Every tag that has backends. `users`: how many are on each slot. `failing`: backends that fail a check.
@@ -42,12 +42,7 @@ impl Tag {
 impl Ring {
     /// `view`: what the ring thread says, if it answers. `silent`: directors whose votes are missing. Only this names
     /// those that are no neighbours.
-    pub fn of(
-        view: Option<&RingView>,
-        silent: &[DirectorId],
-        snapshot: &Snapshot,
-        now: Now,
-    ) -> Ring {
+    pub fn of(view: Option<&RingView>, silent: &[MemberId], snapshot: &Snapshot, now: Now) -> Ring {
         let unsynced = match (snapshot.synced, snapshot.sync_since) {
             (false, Some(since)) => now.wall.0.saturating_sub(since.0),
             _ => 0,
@@ -60,7 +55,7 @@ impl Ring {
         let Some(view) = view else {
             return own;
         };
-        let is_heard = |id: &DirectorId| {
+        let is_heard = |id: &MemberId| {
             let mut heard = view.heard.iter();
             heard.any(|it| it.0 == *id && now.mono.since(it.1) < SILENT)
         };
@@ -74,7 +69,7 @@ impl Ring {
         missing.extend(&view.skipped);
         let absent = view.absent.intersection(&view.directors);
         let absent = absent.filter(|id| **id != view.me);
-        let name = |id: &DirectorId| SocketAddr::new(id.ip, id.port).to_string();
+        let name = |id: &MemberId| SocketAddr::new(id.ip, id.port).to_string();
         let heard = view.directors.len().saturating_sub(missing.len());
         Ring {
             answers: true,
@@ -167,7 +162,7 @@ mod tests {
 
     #[test]
     fn directors_that_say_nothing_are_missing() {
-        let id = |n| DirectorId {
+        let id = |n| MemberId {
             ip: [10, 0, 9, n].into(),
             port: 9090,
         };

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use super::{CanLogIn, HEALTH, Objection, names};
 use crate::health::{Decision, FenceStatus, Row};
 use crate::ip_text::ip_text;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// Begins the text about a backend that is not fenced.
 const UNFENCED: &str = "the users of backend";
@@ -17,12 +17,12 @@ const MISSING: &str = "health_fence_command is missing at";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FenceCommandFacts {
     unfenced: BTreeMap<IpAddr, FenceStatus>,
-    directors_without: Vec<DirectorId>,
+    directors_without: Vec<MemberId>,
 }
 
 impl FenceCommandFacts {
     /// `directors_without` lack the command, although others have it.
-    pub fn of(checks: &[Row], directors_without: Vec<DirectorId>) -> FenceCommandFacts {
+    pub fn of(checks: &[Row], directors_without: Vec<MemberId>) -> FenceCommandFacts {
         let unfenced = checks.iter().filter_map(|row| match &row.decision {
             Decision::Unfenced(status) => Some((row.ip, status.clone())),
             _ => None,
@@ -58,8 +58,8 @@ fn of_backend(ip: IpAddr, status: &FenceStatus) -> Objection {
     }
 }
 
-fn of_directors(directors: &[DirectorId]) -> Option<Objection> {
-    let name = |director: &DirectorId| SocketAddr::new(director.ip, director.port).to_string();
+fn of_directors(directors: &[MemberId]) -> Option<Objection> {
+    let name = |director: &MemberId| SocketAddr::new(director.ip, director.port).to_string();
     let all: Vec<String> = directors.iter().map(name).collect();
     (!all.is_empty()).then(|| Objection {
         everybody: CanLogIn::Yes,

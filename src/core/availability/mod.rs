@@ -434,7 +434,7 @@ mod tests {
             };
             |it: &mut Facts| it.ring.fencing = Some(status)
         };
-        let third = homing_wire::ring::DirectorId {
+        let third = homing_wire::ring::MemberId {
             ip: [10, 0, 0, 3].into(),
             port: 9090,
         };

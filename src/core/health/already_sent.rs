@@ -15,7 +15,7 @@ pub struct AlreadySent {
     acts: Option<bool>,
     greeted: bool,
     votes: BTreeMap<IpAddr, (Verdict, Wall)>,
-    marks: BTreeMap<IpAddr, (u64, homing_wire::ring::DirectorId)>,
+    marks: BTreeMap<IpAddr, (u64, homing_wire::ring::MemberId)>,
     has_fence_command: Option<bool>,
     fence_lock: Option<FenceLock>,
     fence_results: Vec<FenceResult>,

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use super::FenceStatus;
 use crate::words::counted;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// Why nothing is ordered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,11 +17,11 @@ pub enum Obstacle {
     /// The ring was not complete yet.
     NotJoined,
     /// A director of the ring is no Homing, or has no vote.
-    Mixed(DirectorId),
+    Mixed(MemberId),
     /// This many directors' votes count here, and this many are needed.
     NoQuorum(u32, u32),
     /// Another director decides.
-    Other(DirectorId),
+    Other(MemberId),
 }
 
 /// What was decided about a backend.
@@ -68,7 +68,7 @@ pub enum Decision {
 
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = |id: &DirectorId| SocketAddr::new(id.ip, id.port);
+        let name = |id: &MemberId| SocketAddr::new(id.ip, id.port);
         match self {
             Obstacle::OnlyReports => f.write_str("health_act is off"),
             Obstacle::Unchecked => f.write_str("there are no checks"),

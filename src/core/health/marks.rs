@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use crate::Mono;
 use homing_wire::health::{Mark, MarkLine};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// A mark and when it was set here or came from another director.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct Entry {
     /// Counts up with each change, at whichever director.
     pub version: u64,
     /// Who made the change; of two with one version the higher director's counts.
-    pub by: DirectorId,
+    pub by: MemberId,
     /// Since when this director has it.
     pub since: Mono,
 }
@@ -62,7 +62,7 @@ impl Marks {
     }
 
     /// Sets a mark here. `false`: it is the same already.
-    pub fn set(&mut self, ip: IpAddr, mark: Mark, me: DirectorId, now: Mono) -> bool {
+    pub fn set(&mut self, ip: IpAddr, mark: Mark, me: MemberId, now: Mono) -> bool {
         let known = self.map.get(&ip);
         if known.map_or(Mark::AUTO, |known| known.mark) == mark {
             return false;
@@ -119,8 +119,8 @@ mod tests {
 
     use super::*;
 
-    fn director(n: u8) -> DirectorId {
-        DirectorId {
+    fn director(n: u8) -> MemberId {
+        MemberId {
             ip: [10, 0, 0, n].into(),
             port: 9090,
         }

@@ -29,7 +29,7 @@ use super::ring::{Level, Order, Request};
 use super::{Mono, Wall};
 pub use homing_wire::health::{Kind, Mark, Verdict};
 use homing_wire::health::{Line, MarkLine, STEPS};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 pub mod already_sent;
 pub mod check;
@@ -113,11 +113,11 @@ pub struct Backend {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
     /// Who we are in the ring.
-    pub me: DirectorId,
+    pub me: MemberId,
     /// All directors of the ring, reachable or not, this one included.
-    pub directors: BTreeSet<DirectorId>,
+    pub directors: BTreeSet<MemberId>,
     /// Our neighbours, and whether they have said that they are Homing.
-    pub neighbours: Vec<(DirectorId, bool)>,
+    pub neighbours: Vec<(MemberId, bool)>,
     /// The ring has been complete.
     pub handshaked: bool,
     /// Both neighbours are there, or there are no other directors.
@@ -160,7 +160,7 @@ pub const MAX_BACKENDS: usize = super::backends::MAX_BACKENDS;
 #[derive(Debug)]
 pub struct Health {
     policy: Policy,
-    me: Option<DirectorId>,
+    me: Option<MemberId>,
     view: Option<View>,
     watches: BTreeMap<Probe, Watch>,
     votes: Votes,
@@ -347,7 +347,7 @@ impl Health {
     }
 
     /// A director has said something on a connection whose first line told that it is `from`.
-    pub fn heard(&mut self, from: DirectorId, line: &Line, now: Mono) {
+    pub fn heard(&mut self, from: MemberId, line: &Line, now: Mono) {
         match line {
             Line::Mark(line) => self.merge_mark(line, now),
             Line::FenceLock(lock) => self.merge_fence_lock(from, *lock, now),
@@ -364,7 +364,7 @@ impl Health {
     }
 
     /// The connection on which a director spoke has ended.
-    pub fn lost(&mut self, from: DirectorId) {
+    pub fn lost(&mut self, from: MemberId) {
         self.votes.lost(from);
     }
 

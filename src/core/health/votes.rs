@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use super::{MAX_BACKENDS, Verdict};
 use crate::Mono;
 use homing_wire::health::{KNOWS_FENCE, Line};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// Directors say something every second ([`Line::Beat`]). After this silence a director does not count any more: its
 /// votes may be old, and it may have lost its network.
@@ -19,7 +19,7 @@ struct Peer {
     beat: Option<Mono>,
     votes: BTreeMap<IpAddr, Verdict>,
     joined: bool,
-    neighbours: Vec<(DirectorId, bool)>,
+    neighbours: Vec<(MemberId, bool)>,
     /// Of its version of the protocol.
     minor: u32,
     /// Whether it checks and acts; `None`: it has not said.
@@ -32,7 +32,7 @@ struct Peer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voter {
     /// Who.
-    pub id: DirectorId,
+    pub id: MemberId,
     /// It has checks, and orders what follows from them.
     pub acts: bool,
     /// It has both neighbours.
@@ -55,7 +55,7 @@ impl Peer {
 /// All of them.
 #[derive(Clone, Debug, Default)]
 pub struct Votes {
-    peers: BTreeMap<DirectorId, Peer>,
+    peers: BTreeMap<MemberId, Peer>,
 }
 
 /// How many directors say what.
@@ -69,7 +69,7 @@ pub struct Tally {
 
 impl Votes {
     /// A director has said something.
-    pub fn heard(&mut self, from: DirectorId, line: &Line, now: Mono) {
+    pub fn heard(&mut self, from: MemberId, line: &Line, now: Mono) {
         let peer = self.peers.entry(from).or_default();
         match line {
             Line::Hello { minor, .. } => {
@@ -97,7 +97,7 @@ impl Votes {
     }
 
     /// A director's connection has ended. It stays known as a voter.
-    pub fn lost(&mut self, from: DirectorId) {
+    pub fn lost(&mut self, from: MemberId) {
         if let Some(peer) = self.peers.get_mut(&from) {
             *peer = Peer {
                 has_fence_command: peer.has_fence_command,
@@ -107,11 +107,11 @@ impl Votes {
     }
 
     /// Directors that have been removed from the ring do not count any more.
-    pub fn forget_strangers(&mut self, directors: &BTreeSet<DirectorId>) {
+    pub fn forget_strangers(&mut self, directors: &BTreeSet<MemberId>) {
         self.peers.retain(|id, _| directors.contains(id));
     }
 
-    fn fresh(&self, now: Mono) -> impl Iterator<Item = (DirectorId, &Peer)> {
+    fn fresh(&self, now: Mono) -> impl Iterator<Item = (MemberId, &Peer)> {
         let is_fresh = move |peer: &Peer| peer.beat.is_some_and(|at| now.since(at) < FRESH);
         self.peers
             .iter()
@@ -136,14 +136,14 @@ impl Votes {
     }
 
     /// Directors that have voted, and have said nothing for `limit` nanoseconds or are no longer connected.
-    pub fn silent(&self, limit: u64, now: Mono) -> impl Iterator<Item = DirectorId> {
+    pub fn silent(&self, limit: u64, now: Mono) -> impl Iterator<Item = MemberId> {
         let is_silent = move |peer: &Peer| peer.beat.is_none_or(|at| now.since(at) >= limit);
         let silent = self.peers.iter().filter(move |(_, peer)| is_silent(peer));
         silent.map(|(id, _)| *id)
     }
 
     /// Whether a director has ever voted, in the life of this process.
-    pub fn has_voted(&self, id: DirectorId) -> bool {
+    pub fn has_voted(&self, id: MemberId) -> bool {
         self.peers.contains_key(&id)
     }
 
@@ -160,7 +160,7 @@ impl Votes {
     }
 
     /// The neighbours of those whose votes count, and whether they have said that they are Homing.
-    pub fn neighbours(&self, now: Mono) -> impl Iterator<Item = (DirectorId, bool)> {
+    pub fn neighbours(&self, now: Mono) -> impl Iterator<Item = (MemberId, bool)> {
         self.fresh(now)
             .flat_map(|(_, peer)| peer.neighbours.iter().copied())
     }
@@ -186,8 +186,8 @@ impl Tally {
 mod tests {
     use super::*;
 
-    fn director(n: u8) -> DirectorId {
-        DirectorId {
+    fn director(n: u8) -> MemberId {
+        MemberId {
             ip: [10, 0, 0, n].into(),
             port: 9090,
         }

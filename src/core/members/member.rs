@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::{BACK_OFF, SECOND, SHORT_LIVED};
 use crate::{Mono, Wall};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// Pause before a Homing director that could not be reached is dialled again; it doubles with every
 /// attempt up to the second value.
@@ -45,7 +45,7 @@ const NAMED_PERIOD: u64 = 10 * SECOND;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// Who it is.
-    pub id: DirectorId,
+    pub id: MemberId,
     /// Highest sequence number taken from it; of this director, the last one given out.
     pub last_seq: u32,
     /// Which of the 64 numbers before it were here: the lowest bit is the one just before.
@@ -110,7 +110,7 @@ pub struct Parked {
 
 impl Member {
     /// A director of whom nothing is known.
-    pub fn new(id: DirectorId) -> Member {
+    pub fn new(id: MemberId) -> Member {
         Member {
             id,
             last_seq: 0,

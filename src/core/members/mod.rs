@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use thiserror::Error;
 
 use super::Mono;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 mod member;
 mod order;
@@ -33,9 +33,9 @@ const GRACE: u64 = 20 * SECOND;
 /// The sorted list of directors, this one included.
 #[derive(Clone, Debug)]
 pub struct Members {
-    /// By [`DirectorId`]'s order, without duplicates.
+    /// By [`MemberId`]'s order, without duplicates.
     list: Vec<Member>,
-    me: DirectorId,
+    me: MemberId,
     /// When the process began to look for the others, or else when it first found none.
     first_alone: Option<Mono>,
     /// For the jitter of new members.
@@ -90,8 +90,8 @@ impl Members {
     /// # Errors
     /// [`TooManyMembers`].
     pub fn new(
-        me: DirectorId,
-        others: impl IntoIterator<Item = DirectorId>,
+        me: MemberId,
+        others: impl IntoIterator<Item = MemberId>,
     ) -> Result<Members, TooManyMembers> {
         let mut members = Members {
             list: vec![Member::new(me)],
@@ -115,7 +115,7 @@ impl Members {
     }
 
     /// This director.
-    pub fn me(&self) -> DirectorId {
+    pub fn me(&self) -> MemberId {
         self.me
     }
 
@@ -131,12 +131,12 @@ impl Members {
     }
 
     /// What is known of a director.
-    pub fn get(&self, id: DirectorId) -> Option<&Member> {
+    pub fn get(&self, id: MemberId) -> Option<&Member> {
         self.position(id).ok().map(|at| &self.list[at])
     }
 
     /// The same, to be changed. Its identity stays.
-    pub fn get_mut(&mut self, id: DirectorId) -> Option<&mut Member> {
+    pub fn get_mut(&mut self, id: MemberId) -> Option<&mut Member> {
         self.position(id).ok().map(|at| &mut self.list[at])
     }
 
@@ -144,7 +144,7 @@ impl Members {
     ///
     /// # Errors
     /// [`TooManyMembers`].
-    pub fn add(&mut self, id: DirectorId) -> Result<bool, TooManyMembers> {
+    pub fn add(&mut self, id: MemberId) -> Result<bool, TooManyMembers> {
         let Err(at) = self.position(id) else {
             return Ok(false);
         };
@@ -160,7 +160,7 @@ impl Members {
 
     /// Marks a director as removed; it is kept until [`Members::purge`]. `true`: it was not marked.
     /// Never this director, whom the others simply leave.
-    pub fn remove(&mut self, id: DirectorId) -> bool {
+    pub fn remove(&mut self, id: MemberId) -> bool {
         if id == self.me {
             return false;
         }
@@ -186,7 +186,7 @@ impl Members {
     ///
     /// # Errors
     /// Why not. Nothing of the director may be changed then, in particular not its counters.
-    pub fn check_me(&self, id: DirectorId, source: IpAddr, now: Mono) -> Result<(), MeRefused> {
+    pub fn check_me(&self, id: MemberId, source: IpAddr, now: Mono) -> Result<(), MeRefused> {
         if id == self.me {
             return Err(MeRefused::Ourselves);
         }
@@ -210,7 +210,7 @@ impl Members {
 
     /// A director has said VERSION: which program it is decides how soon it is dialled again, and what
     /// those are taken for that were not met yet.
-    pub fn note_program(&mut self, id: DirectorId, homing: bool) {
+    pub fn note_program(&mut self, id: MemberId, homing: bool) {
         if let Some(member) = self.get_mut(id) {
             member.met = true;
             member.homing = homing;
@@ -224,7 +224,7 @@ impl Members {
     /// A director has started again, as far as one can know: its counters begin at 0. To be called
     /// when it says ME to us, when we dial it, and when a DIRECTOR line names it. Nothing happens
     /// for this director, whose own counter is not to be touched by others.
-    pub fn restarted(&mut self, id: DirectorId) {
+    pub fn restarted(&mut self, id: MemberId) {
         if id == self.me {
             return;
         }
@@ -257,7 +257,7 @@ impl Members {
     /// Takes note of a command's origin and says whether it was here before. Our own commands are
     /// duplicates when they come back, except after a restart: then they count as new once, and our
     /// counter goes on from them.
-    pub fn take_seq(&mut self, director: DirectorId, seq: u32) -> Seen {
+    pub fn take_seq(&mut self, director: MemberId, seq: u32) -> Seen {
         match self.get_mut(director) {
             None => Seen::NoOrigin,
             Some(member) if member.removed => Seen::NoOrigin,
@@ -271,7 +271,7 @@ impl Members {
 
     /// Whether a duplicate by its number is none: a later command has overtaken it, since it came the other way round a
     /// ring of which a director has just gone.
-    pub fn take_overtaken(&mut self, director: DirectorId, seq: u32) -> bool {
+    pub fn take_overtaken(&mut self, director: MemberId, seq: u32) -> bool {
         let is_other = director != self.me;
         let member = self.get_mut(director).filter(|it| is_other && !it.removed);
         member.is_some_and(|member| member.take_overtaken(seq))
@@ -314,7 +314,7 @@ impl Members {
         assert!(self.get(self.me).is_some_and(|me| !me.removed));
     }
 
-    fn position(&self, id: DirectorId) -> Result<usize, usize> {
+    fn position(&self, id: MemberId) -> Result<usize, usize> {
         self.list.binary_search_by(|member| member.id.cmp(&id))
     }
 }

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 
 use super::{Member, Members};
 use crate::Mono;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// All other directors in the order in which a walk upwards meets them: from the one behind this
 /// director to the end of the list, then from its beginning.
@@ -21,8 +21,8 @@ impl Members {
 
     /// Which of two directors the walk meets earlier: `Greater` if `a`, the sign that the rules of
     /// the protocol use. This director is met last.
-    pub fn order(&self, a: DirectorId, b: DirectorId) -> Ordering {
-        let place = |id: DirectorId| {
+    pub fn order(&self, a: MemberId, b: MemberId) -> Ordering {
+        let place = |id: MemberId| {
             let lap = match id.cmp(&self.me) {
                 Ordering::Greater => 0,
                 Ordering::Less => 1,
@@ -34,24 +34,24 @@ impl Members {
     }
 
     /// Whether `a` should be this director's right rather than `b`.
-    pub fn is_better_right(&self, a: DirectorId, b: DirectorId) -> bool {
+    pub fn is_better_right(&self, a: MemberId, b: MemberId) -> bool {
         self.order(a, b).is_gt()
     }
 
     /// Whether `a` should be this director's left rather than `b`.
-    pub fn is_better_left(&self, a: DirectorId, b: DirectorId) -> bool {
+    pub fn is_better_left(&self, a: MemberId, b: MemberId) -> bool {
         self.order(a, b).is_lt()
     }
 
     /// Who should be this director's right; `None`: there is no other.
-    pub fn preferred_right(&self) -> Option<DirectorId> {
+    pub fn preferred_right(&self) -> Option<MemberId> {
         self.walk()
             .find(|member| !member.removed)
             .map(|member| member.id)
     }
 
     /// Who should be this director's left; `None`: there is no other.
-    pub fn preferred_left(&self) -> Option<DirectorId> {
+    pub fn preferred_left(&self) -> Option<MemberId> {
         self.walk()
             .rfind(|member| !member.removed)
             .map(|member| member.id)
@@ -59,7 +59,7 @@ impl Members {
 
     /// Whom to dial for a right, the best first: not who was removed, nor who failed in the last
     /// minute, nor who was dialled since [`Members::begin_search`].
-    pub fn candidates(&self, now: Mono) -> impl Iterator<Item = DirectorId> {
+    pub fn candidates(&self, now: Mono) -> impl Iterator<Item = MemberId> {
         self.walk()
             .filter(move |member| !member.tried && member.may_be_dialled(now))
             .map(|member| member.id)
@@ -72,7 +72,7 @@ impl Members {
 
     /// Whether a DIRECTOR line that names `named` goes no further: it should be our right and is
     /// not, so it is presumed dead, and nobody else would stop the line.
-    pub fn ends_director_line(&self, named: DirectorId, right: Option<DirectorId>) -> bool {
+    pub fn ends_director_line(&self, named: MemberId, right: Option<MemberId>) -> bool {
         right.is_some_and(|right| self.is_better_right(named, right))
     }
 }

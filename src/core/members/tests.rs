@@ -5,8 +5,8 @@ use proptest::prelude::*;
 use super::*;
 use homing_wire::ring::Sync;
 
-fn id(last: u8) -> DirectorId {
-    DirectorId {
+fn id(last: u8) -> MemberId {
+    MemberId {
         ip: [127, 77, 0, last].into(),
         port: 17790,
     }
@@ -20,7 +20,7 @@ fn at(seconds: u64) -> Mono {
     Mono(seconds * SECOND)
 }
 
-fn lasts(ids: impl Iterator<Item = DirectorId>) -> Vec<u8> {
+fn lasts(ids: impl Iterator<Item = MemberId>) -> Vec<u8> {
     ids.map(|id| match id.ip {
         IpAddr::V4(ip) => ip.octets()[3],
         IpAddr::V6(_) => 0,
@@ -31,7 +31,7 @@ fn lasts(ids: impl Iterator<Item = DirectorId>) -> Vec<u8> {
 #[test]
 fn directors_are_sorted_by_family_address_and_port() {
     let me = id(1);
-    let with = |ip: &str, port| DirectorId {
+    let with = |ip: &str, port| MemberId {
         ip: ip.parse().expect("an address"),
         port,
     };
@@ -92,7 +92,7 @@ fn the_rank_counts_those_before_us_that_are_not_removed() {
 /// T17.
 #[test]
 fn a_removed_director_does_not_shut_its_sibling_out() {
-    let sibling = DirectorId {
+    let sibling = MemberId {
         port: 17791,
         ..id(44)
     };
@@ -103,7 +103,7 @@ fn a_removed_director_does_not_shut_its_sibling_out() {
 
 #[test]
 fn the_list_is_limited() {
-    let many = (0..2000u16).map(|port| DirectorId {
+    let many = (0..2000u16).map(|port| MemberId {
         port: port + 1,
         ..id(1)
     });

@@ -9,7 +9,7 @@ use super::{ConnId, Recall, Ring, Table};
 use crate::backends::{HostLine, NewerSide, SURE};
 use crate::users::{SHARDS, StaleSide, missed_flush};
 use crate::{Mono, Wall};
-use homing_wire::ring::{Command, DirectorId, HOMING_ROLL, HOMING_STAMPS, Order};
+use homing_wire::ring::{Command, HOMING_ROLL, HOMING_STAMPS, MemberId, Order};
 
 /// After this long two directors that have met have told each other all users.
 const MEETING: u64 = 10 * Mono::SECOND;
@@ -115,7 +115,7 @@ impl Ring {
         }
     }
 
-    fn tell_gone(&mut self, ip: IpAddr, when: Wall, except: Option<DirectorId>) {
+    fn tell_gone(&mut self, ip: IpAddr, when: Wall, except: Option<MemberId>) {
         self.broadcast(&Command::HostGone { ip, when: when.0 }, except);
         // Others know no such line, and no later order either.
         let own = self.own_origin();

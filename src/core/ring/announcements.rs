@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::connection::Conn;
 use crate::Wall;
-use homing_wire::ring::{DirectorId, HandUsers, Hash, MAX_AGE};
+use homing_wire::ring::{HandUsers, Hash, MAX_AGE, MemberId};
 
 /// Most users that are told about together: more than come in one turn of a busy ring, since short lines cost
 /// as much as long ones.
@@ -22,11 +22,11 @@ pub(super) struct News {
     pub hash: Hash,
     pub host: IpAddr,
     pub time: Wall,
-    pub except: Option<DirectorId>,
+    pub except: Option<MemberId>,
 }
 
 /// Users of one backend, and the director that already knows them.
-pub(super) type OneLine = (Option<DirectorId>, HandUsers<'static>);
+pub(super) type OneLine = (Option<MemberId>, HandUsers<'static>);
 
 /// Announcements that wait.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ fn last_byte(ip: IpAddr) -> u8 {
     }
 }
 
-pub(super) fn is_for(except: Option<DirectorId>, conn: &Conn) -> bool {
+pub(super) fn is_for(except: Option<MemberId>, conn: &Conn) -> bool {
     except.is_none() || conn.director != except
 }
 

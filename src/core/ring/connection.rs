@@ -9,7 +9,7 @@ use super::tally::Tally;
 use super::{ConnId, Now};
 use crate::Mono;
 use homing_wire::line::Splitter;
-use homing_wire::ring::{Command, Context, DirectorId, DoesNotFit, Role, Stage, Versions};
+use homing_wire::ring::{Command, Context, DoesNotFit, MemberId, Role, Stage, Versions};
 
 /// No TCP connection after this long: the kernel has asked three times.
 const DIAL_LIMIT: u64 = 4 * Mono::SECOND;
@@ -68,7 +68,7 @@ const DETOUR: u64 = Mono::SECOND + Mono::SECOND / 10;
 pub(super) struct Tunnel {
     /// The connection over which its segments leave.
     pub carrier: ConnId,
-    pub peer: DirectorId,
+    pub peer: MemberId,
     /// The dialler's number for it.
     pub number: u32,
     /// Bytes that were sent, and how many of them the peer has read.
@@ -80,7 +80,7 @@ pub(super) struct Tunnel {
 }
 
 impl Tunnel {
-    pub(super) fn new(carrier: ConnId, peer: DirectorId, number: u32) -> Tunnel {
+    pub(super) fn new(carrier: ConnId, peer: MemberId, number: u32) -> Tunnel {
         Tunnel {
             carrier,
             peer,
@@ -105,7 +105,7 @@ pub(super) struct Conn {
     /// Where it comes from or goes to.
     pub address: IpAddr,
     /// The director at the other end: the one that was dialled, or the one that ME names.
-    pub director: Option<DirectorId>,
+    pub director: Option<MemberId>,
     /// TCP is through.
     pub connected: bool,
     /// `None`: it has a socket.
@@ -184,12 +184,7 @@ pub(super) struct Conn {
 }
 
 impl Conn {
-    pub(super) fn new(
-        role: Role,
-        address: IpAddr,
-        director: Option<DirectorId>,
-        now: Mono,
-    ) -> Conn {
+    pub(super) fn new(role: Role, address: IpAddr, director: Option<MemberId>, now: Mono) -> Conn {
         Conn {
             role,
             address,
@@ -265,7 +260,7 @@ impl Conn {
     }
 
     /// Whether it is a tunnel that we have opened to this director.
-    pub(super) fn is_tunnel_to(&self, director: DirectorId) -> bool {
+    pub(super) fn is_tunnel_to(&self, director: MemberId) -> bool {
         self.is_dialler() && self.tunnel.as_ref().is_some_and(|it| it.peer == director)
     }
 

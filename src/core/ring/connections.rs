@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::ConnId;
 use super::announcements::{Announcements, News, is_for};
 use super::connection::Conn;
-use homing_wire::ring::{Command, DirectorId, HOMING_USERS, Stage, Versions};
+use homing_wire::ring::{Command, HOMING_USERS, MemberId, Stage, Versions};
 
 /// All connections.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl Conns {
     }
 
     /// Who is at the other end.
-    pub(super) fn director(&self, id: ConnId) -> Option<DirectorId> {
+    pub(super) fn director(&self, id: ConnId) -> Option<MemberId> {
         self.map.get(&id)?.director
     }
 
@@ -48,12 +48,7 @@ impl Conns {
 
     /// Writes a line to every connection but those of one director. One whose
     /// peer has not said ME belongs to nobody yet. A line that does not fit is left out.
-    pub(super) fn broadcast(
-        &mut self,
-        command: &Command<'_>,
-        except: Option<DirectorId>,
-        ring: u32,
-    ) {
+    pub(super) fn broadcast(&mut self, command: &Command<'_>, except: Option<MemberId>, ring: u32) {
         self.tell_news(ring);
         let spared = |conn: &Conn| except.is_some() && conn.director == except;
         self.write_to(|conn| !spared(conn), command, ring);

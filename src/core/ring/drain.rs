@@ -16,7 +16,7 @@ use crate::backends::{Backend, BackendError};
 use crate::moves::Moving;
 use crate::users::SHARDS;
 use crate::{Mono, UserKey, Wall};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// Most drains that are remembered, those that are over included. An operator empties a machine or a
 /// rack; each holds the users of a shard.
@@ -81,7 +81,7 @@ pub struct Draining {
     /// When it began.
     pub begun: Wall,
     /// The director that does it.
-    pub director: DirectorId,
+    pub director: MemberId,
     /// Users leave when their sessions are quiet, and then in any case; `None`: they do not wait.
     pub until: Option<Wall>,
 }

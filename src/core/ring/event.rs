@@ -10,7 +10,7 @@ use super::notice::Notice;
 use crate::ip_text::ip_text;
 use crate::words::{Utc, counted};
 use crate::{Mono, UserHash, Wall};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// How much an operator should mind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,13 +63,13 @@ impl fmt::Display for Setting {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A neighbour was found.
-    Left(DirectorId),
+    Left(MemberId),
     /// A neighbour was found.
-    Right(DirectorId),
+    Right(MemberId),
     /// A connection was closed by us.
     Closed {
         /// Who was at the other end; `None`: it never said.
-        director: Option<DirectorId>,
+        director: Option<MemberId>,
         /// Where it came from, or was dialled.
         address: IpAddr,
         /// Why.
@@ -80,16 +80,16 @@ pub enum Event {
     /// A connection ended at the other end.
     Lost {
         /// Who was at the other end.
-        director: Option<DirectorId>,
+        director: Option<MemberId>,
         /// Where it came from, or was dialled.
         address: IpAddr,
         /// It was left or right.
         neighbour: bool,
     },
     /// A peer says why it closes.
-    Quit(Option<DirectorId>, String),
+    Quit(Option<MemberId>, String),
     /// A director could not be connected to.
-    Unreachable(DirectorId),
+    Unreachable(MemberId),
     /// A connection was refused before a byte was read.
     Refused(IpAddr, &'static str),
     /// All directors agree; nanoseconds since the round began.
@@ -97,7 +97,7 @@ pub enum Event {
     /// They may not.
     NotSynced,
     /// Nobody else can be reached, or nobody wants us: this one ended the connection before it said a word.
-    Alone(Option<DirectorId>),
+    Alone(Option<MemberId>),
     /// Two directors had placed a user differently.
     TwoBackends {
         /// The user.
@@ -108,13 +108,13 @@ pub enum Event {
         winner: IpAddr,
     },
     /// A director's backends are others than ours, twice the same: all are told about again.
-    Repair(DirectorId),
+    Repair(MemberId),
     /// A change of the list of directors.
-    Member(DirectorId, bool),
+    Member(MemberId, bool),
     /// An operator's order was carried out.
     Ordered(Change),
     /// An operator has given another director an order: who and what.
-    OrderedAt(DirectorId, String),
+    OrderedAt(MemberId, String),
     /// A line of a peer could not be followed.
     Ignored(String),
     /// The ring has come together without anybody who knows better: it is told about this many backends as they
@@ -135,13 +135,13 @@ pub enum Event {
     /// A flush or drain has left this many users on a backend, because not all proxies have answered for them.
     TasksUnknown(IpAddr, usize),
     /// PONG took long, in nanoseconds.
-    SlowPong(DirectorId, u64),
+    SlowPong(MemberId, u64),
     /// A peer's clock is elsewhere, by this many seconds.
-    Clock(DirectorId, u64),
+    Clock(MemberId, u64),
     /// A setting that must be the same is not.
-    OtherSetting(DirectorId, Setting),
+    OtherSetting(MemberId, Setting),
     /// From now on its times are corrected; this many seconds ahead.
-    Corrected(DirectorId, i64),
+    Corrected(MemberId, i64),
     /// A stall, a lease or a tunnel.
     Notice(Notice),
     /// Suspensions and user maps.
@@ -173,9 +173,9 @@ impl fmt::Display for Asker {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A director is added to the ring.
-    Added(DirectorId),
+    Added(MemberId),
     /// A director is removed from the ring.
-    Removed(DirectorId),
+    Removed(MemberId),
     /// A backend has another weight, or the same once more.
     Vhosts {
         /// The backend.
@@ -375,7 +375,7 @@ impl Event {
 }
 
 /// `address:port`, with brackets where the address has colons.
-fn name(id: DirectorId) -> String {
+fn name(id: MemberId) -> String {
     let ip = ip_text(id.ip);
     if id.ip.is_ipv6() {
         format!("[{ip}]:{}", id.port)
@@ -384,12 +384,12 @@ fn name(id: DirectorId) -> String {
     }
 }
 
-fn whom(director: Option<DirectorId>, address: IpAddr) -> String {
+fn whom(director: Option<MemberId>, address: IpAddr) -> String {
     director.map_or_else(|| ip_text(address).to_string(), name)
 }
 
 /// `refuses`: who ends our connections at once.
-fn alone(refuses: Option<DirectorId>) -> String {
+fn alone(refuses: Option<MemberId>) -> String {
     match refuses {
         None => "no other director can be reached: serving alone".to_owned(),
         Some(id) => format!(
@@ -439,11 +439,11 @@ fn placed_twice(hash: UserHash, theirs: IpAddr, winner: IpAddr) -> String {
     )
 }
 
-fn differs(id: DirectorId, by: u64) -> String {
+fn differs(id: MemberId, by: u64) -> String {
     format!("director {}: its clock differs by {by} s", name(id))
 }
 
-fn corrected(id: DirectorId, ahead: i64) -> String {
+fn corrected(id: MemberId, ahead: i64) -> String {
     let side = if ahead > 0 { "ahead of" } else { "behind" };
     format!(
         "director {}: its clock is {} s {side} ours; its timestamps are adjusted for that. Correct the \

@@ -14,7 +14,7 @@ use super::old_writers::{Countdown, Witnesses};
 use super::roll_call::{LEASE, Outcome, RETRANSMIT, SILENT_AFTER, fingerprint, has_signed};
 use super::{Conn, Event, Notice, OrderError, Ring, Table};
 use crate::Mono;
-use homing_wire::ring::{Attendance, DirectorId, Fingerprint, Remark, RollFlags};
+use homing_wire::ring::{Attendance, Fingerprint, MemberId, Remark, RollFlags};
 
 /// A roll call that was sent longer ago says nothing of who is in the ring now: two have been lost since.
 const RECENT: u64 = 3 * Mono::SECOND;
@@ -45,7 +45,7 @@ pub(super) struct Lease {
     /// The last roll call gave no lease, because sessions were being ended and the line had not said so.
     must_declare: bool,
     /// Directors that were last seen serving without a lease.
-    pub unfenced: BTreeSet<DirectorId>,
+    pub unfenced: BTreeSet<MemberId>,
     /// Our SYNC is home, and counts as soon as the ring is known to be a majority.
     sync_waits: bool,
     /// The last roll call that came home: when it was sent, who was present, and who else may hold a lease.
@@ -89,11 +89,11 @@ pub struct FencingStatus {
     /// Directors in the list.
     pub directors: usize,
     /// Directors outside of the ring that may still serve. Moves wait for them.
-    pub awaited: Vec<DirectorId>,
+    pub awaited: Vec<MemberId>,
     /// Users whose moves wait for a roll call.
     pub held_moves: usize,
     /// Directors that serve without a lease: older ones, and those with fencing off. They make the promise void.
-    pub unfenced: Vec<DirectorId>,
+    pub unfenced: Vec<MemberId>,
 }
 
 impl Ring {
@@ -108,7 +108,7 @@ impl Ring {
     pub(super) fn fencing(&self) -> Option<FencingStatus> {
         let (lease, now) = (self.lease.as_ref()?, self.now.mono);
         let is_recent = now.since(lease.last_call) < RECENT;
-        let is_awaited = |id: &DirectorId| is_recent && lease.awaited.contains(&fingerprint(*id));
+        let is_awaited = |id: &MemberId| is_recent && lease.awaited.contains(&fingerprint(*id));
         Some(FencingStatus {
             lease_secs: lease
                 .until(self.standing.handshaked)
@@ -133,7 +133,7 @@ impl Ring {
         })
     }
 
-    pub(super) fn voters(&self) -> impl Iterator<Item = DirectorId> {
+    pub(super) fn voters(&self) -> impl Iterator<Item = MemberId> {
         self.members.iter().filter(|it| !it.removed).map(|it| it.id)
     }
 
@@ -329,7 +329,7 @@ impl Ring {
         let Some(lease) = self.lease.as_ref().filter(|_| !flags.cut_short) else {
             return;
         };
-        let is_unfenced = |id: &DirectorId| {
+        let is_unfenced = |id: &MemberId| {
             let mut entries = outcome.call.directors.iter();
             match entries.find(|entry| entry.director == fingerprint(*id)) {
                 Some(entry) if entry.attendance == Attendance::Older => true,
@@ -338,7 +338,7 @@ impl Ring {
                 _ => lease.unfenced.contains(id),
             }
         };
-        let unfenced: BTreeSet<DirectorId> = self.voters().filter(is_unfenced).collect();
+        let unfenced: BTreeSet<MemberId> = self.voters().filter(is_unfenced).collect();
         let added = unfenced.difference(&lease.unfenced).copied();
         let mut notices: Vec<Notice> = added.map(Notice::PromiseVoid).collect();
         if unfenced.is_empty() && !lease.unfenced.is_empty() {
@@ -422,7 +422,7 @@ impl Ring {
     pub(super) fn require_majority(
         &self,
         added: usize,
-        removed: Option<DirectorId>,
+        removed: Option<MemberId>,
     ) -> Result<(), OrderError> {
         let Some(lease) = &self.lease else {
             return Ok(());

@@ -7,7 +7,7 @@ use super::event::Level;
 use super::{ConnId, Ring};
 use crate::Mono;
 use crate::members::Seen;
-use homing_wire::ring::{Command, DirectorId, Order, Origin};
+use homing_wire::ring::{Command, MemberId, Order, Origin};
 
 /// Points that come back in a second. They pay for 200,000 lines without news, which cost the ring thread
 /// some hundredths of a core; one of Dovecot's directors, busy with nothing else, reads and writes fewer.
@@ -129,7 +129,7 @@ impl Ring {
         if conn.meter.spend(points, now) && !handed {
             return;
         }
-        let director: Option<DirectorId> = conn.director;
+        let director: Option<MemberId> = conn.director;
         if let Some(member) = director.and_then(|id| self.members.get_mut(id)) {
             member.protocol_failed(now);
         }

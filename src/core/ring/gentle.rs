@@ -15,7 +15,7 @@ use super::{
 use crate::backends::BackendError;
 use crate::users::shard_of;
 use crate::{Mono, UserHash, UserKey, Wall};
-use homing_wire::ring::{Command, DirectorId, HOMING_QUIET, Hash, MAX_QUIET, QuietTest};
+use homing_wire::ring::{Command, HOMING_QUIET, Hash, MAX_QUIET, MemberId, QuietTest};
 
 /// How often it is looked whether users who wait have become quiet.
 const PAUSE: u64 = Mono::SECOND;
@@ -388,7 +388,7 @@ impl Ring {
     fn pass_question<T: Table>(
         &mut self,
         right: ConnId,
-        director: DirectorId,
+        director: MemberId,
         number: u32,
         test: QuietTest,
         users: Vec<Hash>,
@@ -421,7 +421,7 @@ impl Ring {
     pub(super) fn quiet_received<T: Table>(
         &mut self,
         id: ConnId,
-        director: DirectorId,
+        director: MemberId,
         number: u32,
         test: QuietTest,
         users: &[Hash],
@@ -469,9 +469,9 @@ impl Ring {
     /// NOT-ASKED, or our right does not know the question.
     pub(super) fn not_asked<T: Table>(
         &mut self,
-        director: DirectorId,
+        director: MemberId,
         number: u32,
-        by: DirectorId,
+        by: MemberId,
         table: &mut T,
     ) {
         if director == self.members.me() {

@@ -4,7 +4,7 @@ use super::event::Level;
 use super::{ConnId, Event, Output, Ring, Table, Tls};
 use crate::backends::{Announcer, HostLine, Merged, SURE};
 
-use homing_wire::ring::{Command, DirectorId, HOMING_STAMPS, Host, MINOR_TAGS, Role};
+use homing_wire::ring::{Command, HOMING_STAMPS, Host, MINOR_TAGS, MemberId, Role};
 
 /// A clock that differs by more is worth a line in the log: users' expiry depends on it.
 pub(super) const CLOCK_DIFFERENCE: u64 = 1;
@@ -84,7 +84,7 @@ impl Ring {
     }
 
     /// Which program a director is decides how soon it is dialled again.
-    pub(super) fn note_program(&mut self, director: DirectorId, homing: u32) {
+    pub(super) fn note_program(&mut self, director: MemberId, homing: u32) {
         self.members.note_program(director, homing > 0);
     }
 
@@ -119,7 +119,7 @@ impl Ring {
         self.offer_drains(id);
     }
 
-    pub(super) fn me_received(&mut self, id: ConnId, who: DirectorId, time: Option<u64>) {
+    pub(super) fn me_received(&mut self, id: ConnId, who: MemberId, time: Option<u64>) {
         let Some((role, dialled)) = self.conns.get(id).map(|conn| (conn.role, conn.director))
         else {
             return;

@@ -14,7 +14,7 @@ use crate::homes::{
 };
 use crate::users::{Entry, shard_of};
 use homing_wire::ring::{
-    Command, DirectorId, HOMING_HOMES, HomeQuestion, HomesRound, Objection, ROOM_FOR_QUESTIONS,
+    Command, HOMING_HOMES, HomeQuestion, HomesRound, MemberId, Objection, ROOM_FOR_QUESTIONS,
 };
 
 /// How often the maps are compared. That also finds directors that have come or gone.
@@ -35,7 +35,7 @@ pub enum HomesEvent {
     /// A user's suspension is lifted.
     Resumed(String),
     /// This director has another map than ours.
-    MapsDiffer(DirectorId),
+    MapsDiffer(MemberId),
     /// No director has any more.
     MapsAgree,
     /// Homes cannot change.
@@ -375,7 +375,7 @@ impl Ring {
 
     fn take_comparison(
         &mut self,
-        differs: Option<DirectorId>,
+        differs: Option<MemberId>,
         unsupported: Option<Unsupported>,
         doubts: u64,
     ) {

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use super::{ConnId, Event, Ring};
 use crate::backends::{Announcer, Backend, BackendError, Backends, HostLine, Merged};
 use crate::{BackendSlot, Wall};
-use homing_wire::ring::{Command, DirectorId, Host, Order, Origin, Stamps};
+use homing_wire::ring::{Command, Host, MemberId, Order, Origin, Stamps};
 
 /// A slot is free when every shard was swept since its backend went: after the sweep that was under
 /// way, and the next one.
@@ -85,7 +85,7 @@ impl Ring {
         ip: IpAddr,
         remove: bool,
         origin: Origin,
-        except: Option<DirectorId>,
+        except: Option<MemberId>,
     ) {
         let order = if remove {
             Order::HostRemove(ip)
@@ -204,7 +204,7 @@ impl Ring {
     }
 
     /// Tells a backend as it is stored.
-    pub(super) fn tell_host(&mut self, ip: IpAddr, origin: Origin, except: Option<DirectorId>) {
+    pub(super) fn tell_host(&mut self, ip: IpAddr, origin: Origin, except: Option<MemberId>) {
         let backends = self.director.backends();
         let Some(backend) = backends.find(ip) else {
             return;

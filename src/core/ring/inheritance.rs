@@ -10,14 +10,14 @@ use std::net::SocketAddr;
 use super::Ring;
 use crate::Mono;
 use homing_wire::carry_over::RingKnowledge;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
-fn address(director: DirectorId) -> SocketAddr {
+fn address(director: MemberId) -> SocketAddr {
     SocketAddr::new(director.ip, director.port)
 }
 
-fn director_at(address: SocketAddr) -> DirectorId {
-    DirectorId {
+fn director_at(address: SocketAddr) -> MemberId {
+    MemberId {
         ip: address.ip(),
         port: address.port(),
     }
@@ -31,7 +31,7 @@ impl Ring {
         self.give_up_done();
         self.give_up_failbacks();
         let directors = || self.members.iter().map(|member| member.id);
-        let is_passed_over = |director: &DirectorId| {
+        let is_passed_over = |director: &MemberId| {
             let right = self.right();
             *director != self.members.me()
                 && right.is_some_and(|right| self.members.is_better_right(*director, right))

@@ -4,7 +4,7 @@
 //! comes together, thousands go round in front of everything else.
 
 use super::{ConnId, Ring};
-use homing_wire::ring::{Command, DirectorId, HOMING_STAMPS, Role};
+use homing_wire::ring::{Command, HOMING_STAMPS, MemberId, Role};
 
 impl Ring {
     /// To a Homing director that we meet: who joined whom last, as far as we know; a dialler joins by this connection.
@@ -18,13 +18,13 @@ impl Ring {
         }
         let members = self.members.iter().filter(|member| !member.removed);
         let joined = members.filter_map(|member| Some((member.id, member.joined()?)));
-        let joined: Vec<(DirectorId, u32)> = joined.collect();
+        let joined: Vec<(MemberId, u32)> = joined.collect();
         for (director, number) in joined {
             self.send(id, &Command::Joined { director, number });
         }
     }
 
-    pub(super) fn joined_received(&mut self, id: ConnId, who: DirectorId, number: u32) {
+    pub(super) fn joined_received(&mut self, id: ConnId, who: MemberId, number: u32) {
         let Some((sender, shaken)) = self
             .conns
             .get(id)
@@ -61,7 +61,7 @@ impl Ring {
     }
 
     /// The same for directors that know no JOINED.
-    pub(super) fn tell_others_of(&mut self, who: DirectorId, except: Option<DirectorId>) {
+    pub(super) fn tell_others_of(&mut self, who: MemberId, except: Option<MemberId>) {
         let now = self.now.mono;
         let goes_on = !self.members.ends_director_line(who, self.right());
         let member = self.members.get_mut(who).filter(|_| goes_on);
@@ -76,7 +76,7 @@ impl Ring {
     }
 
     /// Whether a DIRECTOR line is only one of the list that a Homing director begins with: what is new in it JOINED says.
-    pub(super) fn is_only_listed(&self, id: ConnId, named: DirectorId) -> bool {
+    pub(super) fn is_only_listed(&self, id: ConnId, named: MemberId) -> bool {
         let begins = self.conns.get(id).is_some_and(|conn| {
             conn.role == Role::Acceptor
                 && conn.established.is_none()

@@ -9,7 +9,7 @@ use super::{ConnId, Event, Kick, Ring, Table};
 use crate::members::{Seen, TooManyMembers};
 use crate::{UserHash, Wall};
 use homing_wire::ring::{
-    Command, DirectorId, Line, Load, MAX_LINE, Order, Origin, Received, RingError, Verdict, parse,
+    Command, Line, Load, MAX_LINE, MemberId, Order, Origin, Received, RingError, Verdict, parse,
 };
 
 impl Ring {
@@ -280,7 +280,7 @@ impl Ring {
         self.close(id, "it has quit", Level::Debug);
     }
 
-    pub(super) fn add_member(&mut self, id: DirectorId) -> Result<(), TooManyMembers> {
+    pub(super) fn add_member(&mut self, id: MemberId) -> Result<(), TooManyMembers> {
         match self.members.add(id) {
             Ok(true) => {
                 self.doubt_majority();
@@ -298,7 +298,7 @@ impl Ring {
         }
     }
 
-    fn director_received(&mut self, id: ConnId, named: DirectorId) {
+    fn director_received(&mut self, id: ConnId, named: MemberId) {
         if named == self.members.me() || self.is_only_listed(id, named) {
             return;
         }
@@ -336,7 +336,7 @@ impl Ring {
         self.broadcast(&Command::Director(named), sender);
     }
 
-    fn removal_received(&mut self, id: ConnId, named: DirectorId) {
+    fn removal_received(&mut self, id: ConnId, named: MemberId) {
         let sender = self.conns.director(id);
         if self.members.remove(named) {
             self.say(Event::Member(named, false));
@@ -345,7 +345,7 @@ impl Ring {
     }
 
     /// A director has just been marked as removed.
-    pub(super) fn member_removed(&mut self, named: DirectorId, sender: Option<DirectorId>) {
+    pub(super) fn member_removed(&mut self, named: MemberId, sender: Option<MemberId>) {
         self.arm_purge();
         self.doubt_majority();
         // The one that is removed hears about it too: else it would not know why it is cut off.

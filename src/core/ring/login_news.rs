@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 
 use super::{Conn, ConnId, Ring, Table};
 use crate::Mono;
-use homing_wire::ring::{Command, DirectorId, LoginLine, LoginNews};
+use homing_wire::ring::{Command, LoginLine, LoginNews, MemberId};
 
 /// After this long without news of a director any number counts. It may have started again with its clock set back.
 const NUMBER_LIFETIME: u64 = 10 * Mono::SECOND;
 
 /// The last number of each director, and when it came.
 #[derive(Debug, Default)]
-pub(super) struct LoginNumbers(BTreeMap<DirectorId, (u64, Mono)>);
+pub(super) struct LoginNumbers(BTreeMap<MemberId, (u64, Mono)>);
 
 impl Ring {
     /// This director's proxy has news.
@@ -55,7 +55,7 @@ impl Ring {
     }
 
     /// A neighbour that is behind gets none: brute force must not fill a buffer and so break the ring.
-    fn spread_login(&mut self, line: LoginLine, sender: Option<DirectorId>) {
+    fn spread_login(&mut self, line: LoginLine, sender: Option<MemberId>) {
         let backlog = self.limits.output_buffer / 4;
         let wanted = |conn: &Conn| {
             conn.established.is_some() && conn.director != sender && conn.waiting() < backlog

@@ -65,7 +65,7 @@ pub use super::snapshot::RingState;
 use super::snapshot::Snapshot;
 use super::snapshot_builder::SnapshotBuilder;
 use super::{BackendSlot, Mono, UserKey, Wall};
-use homing_wire::ring::{Command, DirectorId, Hash, MAX_LINE, Origin, Segment};
+use homing_wire::ring::{Command, Hash, MAX_LINE, MemberId, Origin, Segment};
 
 mod after_outage;
 mod announcements;
@@ -194,7 +194,7 @@ pub struct Ring {
     left: Option<ConnId>,
     right: Option<ConnId>,
     /// The director that last accepted a connection of ours and closed it without a word.
-    turned_away: Option<DirectorId>,
+    turned_away: Option<MemberId>,
     /// This director serves alone, and looks for the others again.
     searching: bool,
     /// The others must be told, unless another one is there at once.
@@ -242,7 +242,7 @@ pub struct Ring {
     /// Slots of removed backends, and how many sweeps are to come before they are free.
     retired: Vec<(BackendSlot, u8)>,
     /// Directors by the number that user entries remember, which begins with 1.
-    numbers: Vec<DirectorId>,
+    numbers: Vec<MemberId>,
     /// Counts what we tell others of as our joining the ring.
     joins: u32,
     /// Some connection is being sent our users.
@@ -275,8 +275,8 @@ impl Ring {
     /// [`TooManyMembers`].
     pub fn new(
         mut director: SnapshotBuilder,
-        me: DirectorId,
-        others: impl IntoIterator<Item = DirectorId>,
+        me: MemberId,
+        others: impl IntoIterator<Item = MemberId>,
         limits: Limits,
         now: Now,
     ) -> Result<Ring, TooManyMembers> {
@@ -528,7 +528,7 @@ impl Ring {
         self.conns.send(id, command, ring);
     }
 
-    fn broadcast(&mut self, command: &Command<'_>, except: Option<DirectorId>) {
+    fn broadcast(&mut self, command: &Command<'_>, except: Option<MemberId>) {
         let ring = self.standing.min_version;
         self.conns.broadcast(command, except, ring);
     }

@@ -12,7 +12,7 @@ use crate::backends::Backend;
 use crate::ip_text::ip_order;
 use crate::users::{Entry, StaleSide, shard_of};
 use crate::{BackendSlot, TagId, UserHash, UserKey, Wall};
-use homing_wire::ring::{Command, DirectorId, HOMING_ROLL, Hash, Moved};
+use homing_wire::ring::{Command, HOMING_ROLL, Hash, MemberId, Moved};
 
 /// Most moves that are kept, the newest: some 20 MB. Older ones are mostly of flushes, and a backend that is out of
 /// service loses a conflict anyway.
@@ -269,7 +269,7 @@ impl Ring {
         (key, slot): (UserKey, BackendSlot),
         logged: LoggedMove,
         is_held: bool,
-        sender: Option<DirectorId>,
+        sender: Option<MemberId>,
         table: &mut T,
     ) {
         self.move_log.put(key, logged);

@@ -8,12 +8,12 @@ use crate::backends::Backend;
 use crate::moves::{Begin, Context, Effect, Old};
 use crate::users::{Entry, Started, shard_of};
 use crate::{BackendSlot, Mono, UserHash, UserKey};
-use homing_wire::ring::{Command, DirectorId, Hash, Order, Origin};
+use homing_wire::ring::{Command, Hash, MemberId, Order, Origin};
 
 /// Which director has begun a move, and which neighbour has told us.
 struct MoveOrigin {
     origin: Option<Origin>,
-    sender: Option<DirectorId>,
+    sender: Option<MemberId>,
 }
 
 /// What became of one user.
@@ -82,7 +82,7 @@ impl Ring {
         key: UserKey,
         (host, stamp): (IpAddr, Option<u64>),
         origin: Origin,
-        sender: Option<DirectorId>,
+        sender: Option<MemberId>,
         table: &mut T,
     ) {
         let snapshot = self.fresh(table);

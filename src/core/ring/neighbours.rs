@@ -8,7 +8,7 @@ use super::event::Level;
 use super::{ConnId, Event, Notice, Output, Ring, Table, Tls};
 use crate::Mono;
 use homing_wire::line::Splitter;
-use homing_wire::ring::{Command, DirectorId, HOMING, MINOR, Role, Stage};
+use homing_wire::ring::{Command, HOMING, MINOR, MemberId, Role, Stage};
 
 /// Connections whose peer has not said who it is. Only listed addresses get so far; a director needs
 /// one, and a few more after it has lost some without our knowing.
@@ -107,7 +107,7 @@ impl Ring {
     pub(super) fn introduce_as_dialler(&mut self, id: ConnId) {
         self.introduce(id);
         let listed = self.members.iter().filter(|member| !member.removed);
-        let listed: Vec<DirectorId> = listed.map(|member| member.id).collect();
+        let listed: Vec<MemberId> = listed.map(|member| member.id).collect();
         for director in listed {
             self.send(id, &Command::Director(director));
         }
@@ -163,7 +163,7 @@ impl Ring {
         }
     }
 
-    fn stamp_unreached(&mut self, director: DirectorId) {
+    fn stamp_unreached(&mut self, director: MemberId) {
         let now = self.now.mono;
         if let Some(member) = self.members.get_mut(director) {
             member.network_failed(now);
@@ -171,13 +171,13 @@ impl Ring {
     }
 
     /// Dials a director, unless that is being done or was done a moment ago.
-    pub(super) fn dial(&mut self, to: DirectorId) {
+    pub(super) fn dial(&mut self, to: MemberId) {
         if !self.is_dialled(to) {
             self.dial_once(to);
         }
     }
 
-    pub(super) fn is_dialled(&self, to: DirectorId) -> bool {
+    pub(super) fn is_dialled(&self, to: MemberId) -> bool {
         let dialled = |conn: &Conn| {
             let is_direct = conn.knocks_for.is_none() && conn.tunnel.is_none();
             conn.is_dialler() && conn.director == Some(to) && is_direct
@@ -186,7 +186,7 @@ impl Ring {
     }
 
     /// Dials a director, unless that was done a moment ago.
-    pub(super) fn dial_once(&mut self, to: DirectorId) {
+    pub(super) fn dial_once(&mut self, to: MemberId) {
         let now = self.now.mono;
         let Some(member) = self.members.get_mut(to) else {
             return;
@@ -210,7 +210,7 @@ impl Ring {
     }
 
     /// ME on a connection that was accepted.
-    pub(super) fn met(&mut self, id: ConnId, who: DirectorId) {
+    pub(super) fn met(&mut self, id: ConnId, who: MemberId) {
         let now = self.now.mono;
         let Some(address) = self.conns.get(id).map(|conn| conn.address) else {
             return;
@@ -259,7 +259,7 @@ impl Ring {
 
     /// A director dials another one once at a time: what waits of it is of no use to anybody any more. It
     /// would stay for 40 s, and a director that dials and is killed all the time would fill the memory.
-    fn close_older(&mut self, id: ConnId, who: DirectorId) {
+    fn close_older(&mut self, id: ConnId, who: MemberId) {
         let older = self.conns.map.iter().filter(|&(&other, conn)| {
             other != id
                 && self.left != Some(other)
@@ -290,7 +290,7 @@ impl Ring {
         }
     }
 
-    fn send_away(&mut self, id: ConnId, to: DirectorId) {
+    fn send_away(&mut self, id: ConnId, to: MemberId) {
         self.send(id, &Command::Connect(to));
         if let Some(conn) = self.conns.get_mut(id) {
             conn.asked_to_leave(self.now.mono);
@@ -340,7 +340,7 @@ impl Ring {
         }
     }
 
-    fn take_left(&mut self, id: ConnId, who: DirectorId) {
+    fn take_left(&mut self, id: ConnId, who: MemberId) {
         self.left = Some(id);
         self.say(Event::Left(who));
         self.assigned(id);
@@ -385,7 +385,7 @@ impl Ring {
     }
 
     /// CONNECT: the peer knows a director that should be our right rather than it.
-    pub(super) fn connect_requested(&mut self, id: ConnId, to: DirectorId) {
+    pub(super) fn connect_requested(&mut self, id: ConnId, to: MemberId) {
         if self.add_member(to).is_err() {
             return self.close_soon(id, REFUSED_CONNECT_PAUSE);
         }
@@ -417,7 +417,7 @@ impl Ring {
         }
         // It may name the next better one only, and from one to the next each step takes a handshake.
         let best = self.members.preferred_right().filter(|&best| best != to);
-        let is_homing = |&best: &DirectorId| self.members.get(best).is_some_and(|it| it.homing);
+        let is_homing = |&best: &MemberId| self.members.get(best).is_some_and(|it| it.homing);
         if let Some(best) = best.filter(is_homing) {
             self.dial_better(best);
         }
@@ -425,7 +425,7 @@ impl Ring {
 
     /// Dials a director that should be our right, in addition to the one that is, and whether it could be reached before or not;
     /// if it was dialled a moment ago, as soon as it may be.
-    pub(super) fn dial_better(&mut self, to: DirectorId) {
+    pub(super) fn dial_better(&mut self, to: MemberId) {
         let now = self.now.mono;
         let member = self.members.get(to);
         let Some(member) = member.filter(|it| !it.sent_garbage_lately(now)) else {
@@ -476,7 +476,7 @@ impl Ring {
     }
 
     /// A connection ended by itself or by a timeout.
-    pub(super) fn lost(&mut self, director: Option<DirectorId>, established: Option<Mono>) {
+    pub(super) fn lost(&mut self, director: Option<MemberId>, established: Option<Mono>) {
         let now = self.now.mono;
         if let Some(member) = director.and_then(|id| self.members.get_mut(id)) {
             member.connection_lost(established, now);

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// Such an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,11 +21,11 @@ pub enum Notice {
     /// Another director runs without `director_fencing`.
     Unfenced,
     /// This director serves without a lease, so the promise of fencing does not hold.
-    PromiseVoid(DirectorId),
+    PromiseVoid(MemberId),
     /// No director is known to serve without a lease any more.
     PromiseHolds,
     /// The right is reached through other directors.
-    Tunnel(DirectorId),
+    Tunnel(MemberId),
 }
 
 impl fmt::Display for Notice {

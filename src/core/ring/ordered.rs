@@ -2,7 +2,7 @@
 //! (docs/protocol/ring.md, between Homing directors).
 
 use super::{ConnId, Event, Ring};
-use homing_wire::ring::{Command, DirectorId};
+use homing_wire::ring::{Command, MemberId};
 
 /// Longest text that is told, in bytes: with every byte escaped the line still fits.
 const TEXT_MAX: usize = 400;
@@ -27,7 +27,7 @@ impl Ring {
     pub(super) fn ordered_elsewhere(
         &mut self,
         id: ConnId,
-        director: DirectorId,
+        director: MemberId,
         number: u32,
         text: &[u8],
     ) {

@@ -12,7 +12,7 @@ use crate::pairs::PairRole;
 use crate::users::{Ordered, shard_of};
 use crate::{UserHash, UserKey};
 use homing_wire::admin::MAX_VHOSTS;
-use homing_wire::ring::{Command, DirectorId, Hash, Order as Line};
+use homing_wire::ring::{Command, Hash, MemberId, Order as Line};
 
 /// An operator's order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,9 +68,9 @@ pub enum Order {
     /// Ends the sessions of a user hash on all backends but one.
     KickHash(UserHash, IpAddr),
     /// Adds a director to the ring, if it is not there. It is not dialled.
-    AddDirector(DirectorId),
+    AddDirector(MemberId),
     /// Removes a director from the ring.
-    RemoveDirector(DirectorId),
+    RemoveDirector(MemberId),
     /// Removes the first director in the list that has this address.
     RemoveDirectorAt(IpAddr),
 }
@@ -151,7 +151,7 @@ pub enum OrderError {
         "director {}:{} cannot say which sessions are quiet, since it is no Homing or an older one: upgrade it, or repeat \
          the command without --gentle", ip_text(.0.ip), .0.port
     )]
-    NotGentle(DirectorId),
+    NotGentle(MemberId),
     /// The same, and nobody has said which one.
     #[error(
         "the other directors do not say which sessions are quiet: look at `homing ring status`, and try again"
@@ -422,7 +422,7 @@ impl Ring {
         Ok(())
     }
 
-    fn add_director(&mut self, id: DirectorId) -> Result<(), OrderError> {
+    fn add_director(&mut self, id: MemberId) -> Result<(), OrderError> {
         if self.members.get(id).is_some_and(|member| !member.removed) {
             return Ok(());
         }
@@ -443,7 +443,7 @@ impl Ring {
         Ok(())
     }
 
-    fn remove_director(&mut self, id: DirectorId) -> Result<(), OrderError> {
+    fn remove_director(&mut self, id: MemberId) -> Result<(), OrderError> {
         self.require_majority(0, Some(id))?;
         if id == self.members.me() {
             // The others leave us; nothing changes here before they do.

@@ -2,14 +2,14 @@
 
 use super::{Answer, ConnId, Event, Flush, Kick, QueryEvent, Ticket};
 use crate::UserKey;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// What the driver must do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Connect to this director, from our own address; [`super::Input::Connected`] or
     /// [`super::Input::DialFailed`] is the answer.
-    Dial(ConnId, DirectorId),
+    Dial(ConnId, MemberId),
     /// Begin TLS as its client: see [`homing_wire::ring::START_TLS`]. [`super::Input::Secured`] or
     /// [`super::Input::Ended`] is the answer; nothing that comes before it is for the machine.
     Secure(ConnId),

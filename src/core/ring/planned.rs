@@ -18,7 +18,7 @@ use crate::backends::Backend;
 use crate::users::shard_of;
 use crate::{Mono, TagId, UserHash, UserKey};
 use homing_wire::carry_over::{GracefulAction, WaitingCommand};
-use homing_wire::ring::{Command, DirectorId, HOMING_TASKS, Hash, MayMove, Task};
+use homing_wire::ring::{Command, HOMING_TASKS, Hash, MayMove, MemberId, Task};
 
 /// A user is waited for as long as `move_timeout`, and at most this long: operators' tools wait 70 s for a reply.
 const LONGEST_WAIT: u64 = 60 * Mono::SECOND;
@@ -419,7 +419,7 @@ impl Ring {
     /// So it reaches all that can be reached, and comes home from the left. `None`: it is home, or cannot get there.
     pub(super) fn next_in_round(
         &self,
-        asker: DirectorId,
+        asker: MemberId,
         turns: &mut u32,
         level: u32,
     ) -> Option<ConnId> {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{Conn, ConnId, Output, Ring};
 use crate::Mono;
-use homing_wire::ring::{AnswerPart, Command, DirectorId, HOMING_QUERY, Query, QueryId, Segment};
+use homing_wire::ring::{AnswerPart, Command, HOMING_QUERY, MemberId, Query, QueryId, Segment};
 
 /// How long the way back is remembered: longer than an asker waits.
 const ROUTE_LIFETIME: u64 = 5 * Mono::SECOND;
@@ -33,11 +33,11 @@ pub enum QueryInput<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QueryEvent {
     /// Our query with this number is sent. Each director of the ring, and false if it is known not to read queries.
-    Sent(u64, Vec<(DirectorId, bool)>),
+    Sent(u64, Vec<(MemberId, bool)>),
     /// Our query with this number is dropped: there are too many.
     Dropped(u64),
     /// A question for this director, which has this name in the ring.
-    Asked(Query, DirectorId),
+    Asked(Query, MemberId),
     /// A part of an answer to a query of ours.
     Part(AnswerPart),
 }
@@ -116,7 +116,7 @@ impl Ring {
         }
     }
 
-    fn spread(&mut self, query: Query, sender: Option<DirectorId>) {
+    fn spread(&mut self, query: Query, sender: Option<MemberId>) {
         if let Some(hops) = query.hops.checked_sub(1) {
             let onward = Command::Query(Query {
                 hops,

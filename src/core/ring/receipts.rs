@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::roll_call::{Outcome, fingerprint};
 use super::{Answer, Output, RequestError, Ring, Table, Ticket};
 use crate::Mono;
-use homing_wire::ring::{Attendance, DirectorId, Fingerprint};
+use homing_wire::ring::{Attendance, Fingerprint, MemberId};
 
 /// Most operators that wait for confirmations. Each has a connection of its own.
 const MAX_RECEIPTS: usize = 1024;
@@ -86,7 +86,7 @@ impl Ring {
         let over: Vec<Receipt> = self.receipts.extract_if(.., is_over).collect();
         for receipt in over {
             let listed = self.members.iter().filter(|it| !it.removed).map(|it| it.id);
-            let is_missing = |id: &DirectorId| !receipt.confirmed.contains(&fingerprint(*id));
+            let is_missing = |id: &MemberId| !receipt.confirmed.contains(&fingerprint(*id));
             let answer = Answer::Unconfirmed(listed.filter(is_missing).collect());
             self.outputs.push(Output::Answer(receipt.ticket, answer));
         }

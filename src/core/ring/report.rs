@@ -11,7 +11,7 @@ use crate::moves::Moving;
 use crate::users::{Entry, shard_of};
 use crate::{Mono, UserKey, Wall};
 use homing_wire::admin::{ConnKind, ConnStatus, DirectorRow, RingStatus, Traffic};
-use homing_wire::ring::{DirectorId, Role};
+use homing_wire::ring::{MemberId, Role};
 
 /// What the ring knows of one user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct Whereabouts {
     /// Its entry; `None`: it is unknown.
     pub entry: Option<Entry>,
     /// Who placed it, or moved it last; `None`: this director.
-    pub decider: Option<DirectorId>,
+    pub decider: Option<MemberId>,
     /// Its move, and for how many seconds it has been under way.
     pub moving: Option<(Moving, u64)>,
     /// The drain of its backend.
@@ -30,17 +30,17 @@ pub struct Whereabouts {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RingView {
     /// Who we are.
-    pub me: DirectorId,
+    pub me: MemberId,
     /// All directors that are not removed, this one included.
-    pub directors: BTreeSet<DirectorId>,
+    pub directors: BTreeSet<MemberId>,
     /// Our neighbours, and whether they have said that they are Homing.
-    pub neighbours: Vec<(DirectorId, bool)>,
+    pub neighbours: Vec<(MemberId, bool)>,
     /// When each neighbour has said something last.
-    pub heard: Vec<(DirectorId, Mono)>,
+    pub heard: Vec<(MemberId, Mono)>,
     /// Directors that should be our neighbours, and are not: others have their places.
-    pub skipped: BTreeSet<DirectorId>,
+    pub skipped: BTreeSet<MemberId>,
     /// Directors whose proxies refuse mail clients after `homing leave`, this one included.
-    pub absent: BTreeSet<DirectorId>,
+    pub absent: BTreeSet<MemberId>,
     /// When the others will refuse our certificate. Only the driver knows it.
     pub certificate_expires: Option<Wall>,
     /// The ring has been complete.
@@ -48,13 +48,13 @@ pub struct RingView {
     /// Both neighbours are there, or there are no other directors.
     pub joined: bool,
     /// The right, if it is reached through other directors.
-    pub tunnel: Option<DirectorId>,
+    pub tunnel: Option<MemberId>,
     /// `None`: fencing is off.
     pub fencing: Option<FencingStatus>,
     /// Users whose moves have been held for more than [`LONG_WAIT`].
     pub overdue_moves: usize,
     /// A neighbour whose `standby` settings differ.
-    pub other_standbys: Option<DirectorId>,
+    pub other_standbys: Option<MemberId>,
     /// Host names of backends.
     pub names: BTreeMap<IpAddr, String>,
 }
@@ -66,17 +66,17 @@ const MILLISECOND: u64 = Mono::SECOND / 1000;
 
 impl Ring {
     /// Our left.
-    pub fn left(&self) -> Option<DirectorId> {
+    pub fn left(&self) -> Option<MemberId> {
         self.conns.director(self.left?)
     }
 
     /// Our right.
-    pub fn right(&self) -> Option<DirectorId> {
+    pub fn right(&self) -> Option<MemberId> {
         self.conns.director(self.right?)
     }
 
     /// The director that [`Entry::decided_by`](crate::users::Entry::decided_by) names; `None`: this one.
-    pub fn decider(&self, number: u16) -> Option<DirectorId> {
+    pub fn decider(&self, number: u16) -> Option<MemberId> {
         let at = usize::from(number).checked_sub(1)?;
         self.numbers.get(at).copied()
     }
@@ -84,7 +84,7 @@ impl Ring {
     /// Where this director stands.
     pub fn view(&self) -> RingView {
         let members = self.members.iter().filter(|member| !member.removed);
-        let directors: BTreeSet<DirectorId> = members.map(|member| member.id).collect();
+        let directors: BTreeSet<MemberId> = members.map(|member| member.id).collect();
         let neighbours = [self.left, self.right].into_iter().flatten();
         let neighbours = neighbours.filter_map(|id| {
             let conn = self.conns.get(id)?;
@@ -112,10 +112,10 @@ impl Ring {
     }
 
     /// Directors that the walk meets before our right, or after our left.
-    pub(super) fn skipped(&self) -> BTreeSet<DirectorId> {
+    pub(super) fn skipped(&self) -> BTreeSet<MemberId> {
         let walk = self.members.walk().filter(|member| !member.removed);
-        let walk: Vec<DirectorId> = walk.map(|member| member.id).collect();
-        let at = |id: Option<DirectorId>| walk.iter().position(|it| Some(*it) == id);
+        let walk: Vec<MemberId> = walk.map(|member| member.id).collect();
+        let at = |id: Option<MemberId>| walk.iter().position(|it| Some(*it) == id);
         let (left, right) = (at(self.left()), at(self.right()));
         let is_skipped = |at: usize| match (left, right) {
             (None, None) => true,
@@ -130,7 +130,7 @@ impl Ring {
     /// The ring as it is now: connections whose peers have not said who they are, then all directors in their order.
     pub fn report(&self, now: Now) -> Report {
         let mut strangers = Vec::new();
-        let mut known: BTreeMap<DirectorId, Vec<(ConnId, &Conn)>> = BTreeMap::new();
+        let mut known: BTreeMap<MemberId, Vec<(ConnId, &Conn)>> = BTreeMap::new();
         for (&id, conn) in &self.conns.map {
             match conn.director {
                 Some(director) => known.entry(director).or_default().push((id, conn)),

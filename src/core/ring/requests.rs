@@ -12,7 +12,7 @@ use super::{Asker, Change, Event, FailbackError, Kick, Order, OrderError, Output
 use crate::records::{RecordChange, RecordError};
 use crate::users::SHARDS;
 use crate::{BackendSlot, Mono, UserHash};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// How long a synced ring is waited for: before a request runs, and once more after it.
 const SYNC_LIMIT: u64 = 30 * Mono::SECOND;
@@ -87,7 +87,7 @@ pub enum Answer {
     /// It was carried out.
     Done,
     /// To [`Request::Confirmations`]: these have not confirmed.
-    Unconfirmed(Vec<DirectorId>),
+    Unconfirmed(Vec<MemberId>),
     /// Not, or one does not know.
     Failed(RequestError),
 }

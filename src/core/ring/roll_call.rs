@@ -11,8 +11,8 @@ use super::old_writers::OldWriters;
 use super::{ConnId, Ring, Table};
 use crate::Mono;
 use homing_wire::ring::{
-    Attendance, Command, DirectorId, Fingerprint, HOMING_REMARKS, HOMING_ROLL, Hash,
-    MAX_ROLL_DIRECTORS, MAX_ROLL_USERS, Remark, RollCall, RollEntry, RollFlags,
+    Attendance, Command, Fingerprint, HOMING_REMARKS, HOMING_ROLL, Hash, MAX_ROLL_DIRECTORS,
+    MAX_ROLL_USERS, MemberId, Remark, RollCall, RollEntry, RollFlags,
 };
 
 /// A lease lasts this long from the sending of its roll call. A ring closes round a dead director in 8 s, plus 1.5 s for
@@ -35,7 +35,7 @@ const MAX_UNDER_WAY: usize = 64;
 /// A proxy counts as having left for this long after its last roll call. A new process has not left, and sends none.
 const LEFT_FOR: u64 = 4 * PAUSE;
 
-pub(super) fn fingerprint(director: DirectorId) -> Fingerprint {
+pub(super) fn fingerprint(director: MemberId) -> Fingerprint {
     Fingerprint(crc32fast::hash(&director.octets()))
 }
 
@@ -89,11 +89,11 @@ pub(super) struct RollCalls {
     /// Ours that found no other director to pass. It is home at the next tick.
     pub returned: Option<RollCall>,
     /// Those of others that wait for what they must not overtake, the newest of each.
-    parked: BTreeMap<DirectorId, RollCall>,
+    parked: BTreeMap<MemberId, RollCall>,
     /// Our proxy has left its tier.
     has_left: bool,
     /// Other proxies that have left, and when each said so last.
-    absent: BTreeMap<DirectorId, Mono>,
+    absent: BTreeMap<MemberId, Mono>,
 }
 
 impl RollCalls {
@@ -131,7 +131,7 @@ impl Ring {
     }
 
     /// The directors whose proxies have left the tier, this one included.
-    pub(super) fn absent_proxies(&self) -> BTreeSet<DirectorId> {
+    pub(super) fn absent_proxies(&self) -> BTreeSet<MemberId> {
         let others = self.rolls.absent.iter();
         let others = others.filter(|(_, at)| self.now.mono.since(**at) < LEFT_FOR);
         let own = self.rolls.has_left.then(|| self.members.me());

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use super::{ConnId, Event, Now, Ring, Table};
 use crate::members::{OwnRound, OwnSync, Parked, SyncVerdict};
 use crate::{Mono, Wall};
-use homing_wire::ring::{Command, DirectorId, MINOR, Sync};
+use homing_wire::ring::{Command, MINOR, MemberId, Sync};
 
 /// How long our SYNC may be under way before it is sent again.
 const RESEND: u64 = 5 * Mono::SECOND;
@@ -445,7 +445,7 @@ impl Ring {
             return;
         }
         self.round.holds = false;
-        let directors: Vec<DirectorId> = self.members.iter().map(|member| member.id).collect();
+        let directors: Vec<MemberId> = self.members.iter().map(|member| member.id).collect();
         for director in directors {
             let member = self.members.get_mut(director);
             if let Some(parked) = member.and_then(|member| member.parked.take()) {

@@ -6,7 +6,7 @@ use super::event::Level;
 use super::{Event, Ring};
 use crate::Mono;
 use crate::members::Unreachable;
-use homing_wire::ring::{DirectorId, MINOR};
+use homing_wire::ring::{MINOR, MemberId};
 
 /// Pause between rounds of dialling in the first seconds.
 const GRACE_PAUSE: u64 = Mono::SECOND;
@@ -79,7 +79,7 @@ impl Ring {
     }
 
     /// A right was found: nobody worse is waited for.
-    pub(super) fn end_search(&mut self, right: DirectorId) {
+    pub(super) fn end_search(&mut self, right: MemberId) {
         self.searching = false;
         let members = &self.members;
         let is_worse = |conn: &Conn| {

@@ -4,7 +4,7 @@
 use super::{ConnId, Event, Ring, Setting};
 use crate::pairs;
 use crate::snapshot_builder::SnapshotBuilder;
-use homing_wire::ring::{Command, DirectorId, Settings};
+use homing_wire::ring::{Command, MemberId, Settings};
 
 /// Names that different templates make different hashes of.
 const SAMPLES: [&[u8]; 4] = [
@@ -38,7 +38,7 @@ impl Ring {
     }
 
     /// A neighbour whose `standby` settings are not ours.
-    pub(super) fn other_standbys(&self) -> Option<DirectorId> {
+    pub(super) fn other_standbys(&self) -> Option<MemberId> {
         let ours = pairs::digest(self.director.standbys());
         let neighbours = [self.left, self.right].into_iter().flatten();
         let mut conns = neighbours.filter_map(|id| self.conns.get(id));

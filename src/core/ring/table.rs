@@ -8,7 +8,7 @@ use crate::homes::{HomeVerdict, LocalHomes};
 use crate::snapshot::Snapshot;
 use crate::users::Shard;
 use crate::{Refusal, UserHash, UserKey};
-use homing_wire::ring::{DirectorId, HomeQuestion, LoginNews, QuietTest};
+use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
 
 /// The user table, as the machine sees it.
 pub trait Table {
@@ -108,7 +108,7 @@ pub trait Table {
     }
 
     /// Another proxy has told this.
-    fn login_news(&mut self, _origin: DirectorId, _news: &LoginNews) {}
+    fn login_news(&mut self, _origin: MemberId, _news: &LoginNews) {}
 
     /// Whether a user that others tell of may be taken in.
     ///

@@ -4,7 +4,7 @@ use super::connection::Due;
 use super::event::Level;
 use super::{ConnId, Ring, Table};
 use crate::Mono;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// A PONG that took longer is worth a line in the log.
 pub(super) const SLOW_PONG: u64 = 5 * Mono::SECOND;
@@ -23,7 +23,7 @@ pub(super) struct Timers {
     /// Dial the preferred right.
     pub preferred: Option<Mono>,
     /// Dial a better right than ours.
-    pub better: Option<(Mono, DirectorId)>,
+    pub better: Option<(Mono, MemberId)>,
     /// Dial the right directly, which is reached through a tunnel.
     pub direct: Option<Mono>,
     /// Begin another search for a right: nobody was reached, and this director may not serve alone.

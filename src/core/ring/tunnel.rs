@@ -7,7 +7,7 @@
 use super::connection::{Conn, Tunnel};
 use super::{ConnId, Ring, Table};
 use crate::Mono;
-use homing_wire::ring::{Command, DirectorId, HOMING_ROLL, Role, Segment, SegmentContent};
+use homing_wire::ring::{Command, HOMING_ROLL, MemberId, Role, Segment, SegmentContent};
 
 /// How often the direct way is tried while the right is reached through a tunnel. Each try is one TCP connect.
 const DIRECT_PAUSE: u64 = 3 * Mono::SECOND;
@@ -16,7 +16,7 @@ const MAX_HOPS: u32 = 64;
 
 impl Ring {
     /// A director has not answered a dial. Tries to reach it through our left.
-    pub(super) fn dial_through_left(&mut self, to: DirectorId) {
+    pub(super) fn dial_through_left(&mut self, to: MemberId) {
         let is_tunnel_to_it = |conn: &Conn| conn.is_tunnel_to(to);
         let is_wanted = self
             .members
@@ -37,7 +37,7 @@ impl Ring {
     }
 
     /// Whether a connection to this director would replace our right: it is a better one, or the same and silent.
-    fn would_take_as_right(&self, to: DirectorId) -> bool {
+    fn would_take_as_right(&self, to: MemberId) -> bool {
         let Some(right) = self.right.and_then(|id| self.conns.get(id)) else {
             return true;
         };
@@ -63,7 +63,7 @@ impl Ring {
     }
 
     /// Whether our right is this director, through a tunnel.
-    pub(super) fn is_tunnelled(&self, to: DirectorId) -> bool {
+    pub(super) fn is_tunnelled(&self, to: MemberId) -> bool {
         let right = self.right.and_then(|id| self.conns.get(id));
         right.is_some_and(|conn| conn.is_tunnel_to(to))
     }

@@ -14,7 +14,7 @@ use crate::users::{
     WeakCopy, shard_of,
 };
 use crate::{BackendSlot, Mono, Refusal, UserHash, UserKey, Wall};
-use homing_wire::ring::{Command, DirectorId, HandUser, HandUsers, Hash, Order, Origin};
+use homing_wire::ring::{Command, HandUser, HandUsers, Hash, MemberId, Order, Origin};
 
 /// Users of lines of which a batch is made, so that the memory of one is fetched while others are looked
 /// at: what they cost is mostly the wait for it.
@@ -41,7 +41,7 @@ enum Kind {
 /// Where lines come from.
 struct Source {
     conn: ConnId,
-    director: Option<DirectorId>,
+    director: Option<MemberId>,
     /// Its number in entries; 0 without a director.
     number: u16,
     /// Whether a new user may be taken in.
@@ -209,7 +209,7 @@ impl Ring {
     }
 
     /// What was heard about a user in a USER line, for the others.
-    fn pass_on(&mut self, hearing: &UpdateResult, sender: Option<DirectorId>) {
+    fn pass_on(&mut self, hearing: &UpdateResult, sender: Option<MemberId>) {
         if let (Announcement::User(audience), Some(entry)) = (hearing.after_user(), hearing.stored)
         {
             self.tell_user(&entry, except(audience, sender));
@@ -266,7 +266,7 @@ impl Ring {
         from: ConnId,
         origin: Origin,
         (hash, host): (Hash, IpAddr),
-        except: Option<DirectorId>,
+        except: Option<MemberId>,
     ) {
         if !self.passes_weak(origin) {
             return;
@@ -315,7 +315,7 @@ impl Ring {
     }
 
     /// The number of a director in user entries; 0, which means us, when there are no more numbers.
-    pub(super) fn number_of(&mut self, director: DirectorId) -> u16 {
+    pub(super) fn number_of(&mut self, director: MemberId) -> u16 {
         let known = self.numbers.iter().position(|&known| known == director);
         let at = match known {
             Some(at) => at,
@@ -463,7 +463,7 @@ impl Ring {
         self.snapshot.backend(slot).map(|backend| backend.ip)
     }
 
-    pub(super) fn tell_user(&mut self, entry: &Entry, except: Option<DirectorId>) {
+    pub(super) fn tell_user(&mut self, entry: &Entry, except: Option<MemberId>) {
         let (Some(host), Some(hash)) = (
             self.address_of(entry.backend()),
             Hash::new(entry.key().hash.0),
@@ -520,7 +520,7 @@ impl Ring {
     }
 }
 
-fn except(audience: Recipients, sender: Option<DirectorId>) -> Option<DirectorId> {
+fn except(audience: Recipients, sender: Option<MemberId>) -> Option<MemberId> {
     match audience {
         Recipients::NotTheSender => sender,
         Recipients::Everybody => None,

@@ -14,7 +14,7 @@ use super::{
 use crate::Wall;
 use crate::backends::{MAX_BACKENDS, MAX_GONE};
 use homing_wire::health::{Kind, Mark, MarkLine, STEPS};
-use homing_wire::ring::{DirectorId, Drain, Stamps};
+use homing_wire::ring::{Drain, MemberId, Stamps};
 
 /// Kind and length.
 const SECTION_HEAD: usize = 8;
@@ -347,7 +347,7 @@ impl<'a> Payload<'a> {
             begun,
             moved,
             ip: self.address()?,
-            director: DirectorId {
+            director: MemberId {
                 ip: self.address()?,
                 port: self.u16()?,
             },
@@ -461,7 +461,7 @@ impl<'a> Payload<'a> {
         };
         let weight = Some(self.u32()?).filter(|weight| *weight != NO_WEIGHT);
         let (at, version) = (self.u64()?, self.u64()?);
-        let by = DirectorId {
+        let by = MemberId {
             ip: self.address()?,
             port: self.u16()?,
         };

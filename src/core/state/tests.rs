@@ -4,13 +4,13 @@ use proptest::prelude::*;
 
 use super::*;
 use homing_wire::health::Mark;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 fn marked(ip: IpAddr) -> MarkLine {
     MarkLine {
         ip,
         version: 1 << 40,
-        by: DirectorId {
+        by: MemberId {
             ip: "2001:db8::7".parse().unwrap(),
             port: 9090,
         },

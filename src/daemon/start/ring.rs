@@ -14,7 +14,7 @@ use homing_director::director_tls::Certificates;
 use homing_director::ring_io::{limits, standbys};
 use homing_net::clock;
 use homing_net::random;
-use homing_wire::ring::{DirectorId, Drain};
+use homing_wire::ring::{Drain, MemberId};
 
 /// Whom a director without others takes itself for; nobody can connect to port 0.
 const NOBODY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -69,8 +69,8 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     Ok(ring)
 }
 
-fn id(address: SocketAddr) -> DirectorId {
-    DirectorId {
+fn id(address: SocketAddr) -> MemberId {
+    MemberId {
         ip: address.ip(),
         port: address.port(),
     }

@@ -23,7 +23,7 @@ use homing_net::driver::Event;
 use homing_net::{Stream, peer, socket};
 use homing_wire::health::{HealthError, Line, MAX_LINE, MINOR};
 use homing_wire::line::Splitter;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// How long a connection may take until the other side has greeted.
 const GREETING: u64 = 10 * Mono::SECOND;
@@ -60,7 +60,7 @@ pub(super) struct Incoming {
     peer: IpAddr,
     lines: Splitter,
     /// `None`: it has not greeted.
-    from: Option<DirectorId>,
+    from: Option<MemberId>,
     /// Our greeting was sent.
     greeted: bool,
     heard: Mono,
@@ -69,7 +69,7 @@ pub(super) struct Incoming {
 /// All connections.
 #[derive(Default)]
 pub(super) struct Links {
-    pub out: BTreeMap<DirectorId, Outgoing>,
+    pub out: BTreeMap<MemberId, Outgoing>,
     /// By the owners of their sockets.
     pub incoming: BTreeMap<u32, Incoming>,
 }
@@ -217,7 +217,7 @@ impl Worker {
         }
     }
 
-    fn check_identity(&self, id: DirectorId, peer: IpAddr) -> Result<(), String> {
+    fn check_identity(&self, id: MemberId, peer: IpAddr) -> Result<(), String> {
         let Some(ring_view) = &self.ring_view else {
             return Err(String::new());
         };
@@ -255,7 +255,7 @@ impl Worker {
             .collect();
         old.iter().for_each(|conn| self.end_incoming(conn, ""));
         let others = ring_view.directors.iter().filter(|id| **id != ring_view.me);
-        let wanted: Vec<DirectorId> = match self.setup.port {
+        let wanted: Vec<MemberId> = match self.setup.port {
             Some(_) => others.copied().collect(),
             None => Vec::new(),
         };
@@ -286,7 +286,7 @@ impl Worker {
         }
     }
 
-    fn dial(&mut self, id: DirectorId, own: IpAddr) {
+    fn dial(&mut self, id: MemberId, own: IpAddr) {
         let to = SocketAddr::new(id.ip, self.setup.port.unwrap_or(0));
         let owner = self.next_token();
         let until = self.now.after(GREETING);
@@ -306,7 +306,7 @@ impl Worker {
         }
     }
 
-    fn give_up(&mut self, id: DirectorId, why: &str) {
+    fn give_up(&mut self, id: MemberId, why: &str) {
         let pause = REDIAL + self.random() % REDIAL;
         let Some(out) = self.links.out.get_mut(&id) else {
             return;
@@ -347,7 +347,7 @@ impl Worker {
     }
 
     /// TLS begins with the first byte, if there is any.
-    fn secure(&mut self, id: DirectorId) -> Result<(), String> {
+    fn secure(&mut self, id: MemberId) -> Result<(), String> {
         let conn = self.links.out.get_mut(&id).and_then(|it| it.conn.as_mut());
         if let (Some(certificates), Some((_, end))) = (&self.setup.certificates, conn) {
             end.begin_tls(director_tls::client(certificates, id.ip)?, &mut *self.io);
@@ -355,7 +355,7 @@ impl Worker {
         Ok(())
     }
 
-    fn serve_outgoing(&mut self, id: DirectorId) -> Result<(), String> {
+    fn serve_outgoing(&mut self, id: MemberId) -> Result<(), String> {
         let Some(out) = self.links.out.get_mut(&id) else {
             return Ok(());
         };
@@ -379,7 +379,7 @@ impl Worker {
     }
 
     /// Says to a director what is new.
-    fn tell(&mut self, id: DirectorId) {
+    fn tell(&mut self, id: MemberId) {
         let Some(out) = self.links.out.get_mut(&id) else {
             return;
         };
@@ -398,14 +398,14 @@ impl Worker {
             .out
             .iter()
             .filter(|(_, out)| out.already_sent.is_some());
-        let connected: Vec<DirectorId> = connected.map(|(id, _)| *id).collect();
+        let connected: Vec<MemberId> = connected.map(|(id, _)| *id).collect();
         connected.into_iter().for_each(|id| self.tell(id));
     }
 }
 
 impl Outgoing {
     /// Takes what a director that we have dialled has said; true: it has greeted just now.
-    fn read_greeting(&mut self, id: DirectorId, bytes: &[u8]) -> Result<bool, String> {
+    fn read_greeting(&mut self, id: MemberId, bytes: &[u8]) -> Result<bool, String> {
         let (already_sent, mut greeted, mut wrong) = (&mut self.already_sent, false, None);
         let cut = self.lines.feed(bytes, MAX_LINE, |line| {
             if already_sent.is_some() || wrong.is_some() {

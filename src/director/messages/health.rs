@@ -13,7 +13,7 @@ use homing_core::ring::Ticket;
 use homing_net::mailbox::Mailbox;
 use homing_settings::Config;
 use homing_wire::health::MarkLine;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// Tickets of our requests begin here, so that they are none of an operator's, nor of [`crate::host_names`]'.
 /// The list of backends shows the result of a request. Its answer only says that it is over.
@@ -50,8 +50,8 @@ pub struct HealthHandle {
     pub(crate) mailbox: Mailbox<Message>,
     pub(crate) rows: ArcSwap<Vec<Row>>,
     pub(crate) marks: ArcSwap<Vec<MarkLine>>,
-    pub(crate) silent: ArcSwap<Vec<DirectorId>>,
-    pub(crate) without_fence_command: ArcSwap<Vec<DirectorId>>,
+    pub(crate) silent: ArcSwap<Vec<MemberId>>,
+    pub(crate) without_fence_command: ArcSwap<Vec<MemberId>>,
     pub(crate) no_quorum: ArcSwapOption<NoQuorum>,
 }
 
@@ -82,12 +82,12 @@ impl HealthHandle {
     }
 
     /// Other directors that have voted and say nothing any more, as of a moment ago.
-    pub fn silent(&self) -> Arc<Vec<DirectorId>> {
+    pub fn silent(&self) -> Arc<Vec<MemberId>> {
         self.silent.load_full()
     }
 
     /// Directors that lack the fence command although others have it, as of a moment ago.
-    pub fn directors_without_fence_command(&self) -> Vec<DirectorId> {
+    pub fn directors_without_fence_command(&self) -> Vec<MemberId> {
         self.without_fence_command.load().to_vec()
     }
 

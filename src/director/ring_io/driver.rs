@@ -22,7 +22,7 @@ use homing_proxy::registry::Registry;
 use homing_settings::{Clients, Config, Listener, TagSettings};
 use homing_user_table::UserTable;
 use homing_wire::carry_over::{RingKnowledge, StoredBan, WaitingCommand};
-use homing_wire::ring::{DirectorId, HomeQuestion, LoginNews, QuietTest};
+use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
 use homing_wire::words::counted;
 
 /// The configuration in the units of the ring's state machine, which cannot read [`Config`] itself.
@@ -248,7 +248,7 @@ impl Table for SharedTable {
         self.mail.news.take()
     }
 
-    fn login_news(&mut self, origin: DirectorId, news: &LoginNews) {
+    fn login_news(&mut self, origin: MemberId, news: &LoginNews) {
         self.mail.hear(origin, news);
     }
 
@@ -333,7 +333,7 @@ impl Driver {
     }
 
     /// The log names a command as the cause of the sessions that it ends. `text`: the operator, a colon, and the command.
-    fn note_command(&self, text: &str, elsewhere: Option<DirectorId>) {
+    fn note_command(&self, text: &str, elsewhere: Option<MemberId>) {
         let Some((operator, words)) = text.split_once(": ") else {
             return;
         };
@@ -346,7 +346,7 @@ impl Driver {
     }
 }
 
-fn who(id: Option<DirectorId>) -> String {
+fn who(id: Option<MemberId>) -> String {
     id.map_or_else(
         || "none".to_owned(),
         |id| std::net::SocketAddr::new(id.ip, id.port).to_string(),

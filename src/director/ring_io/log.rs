@@ -7,14 +7,14 @@ use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::{Event, Level};
 use homing_core::say;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// The limits by cause.
 #[derive(Debug, Default)]
 pub(super) struct Log {
     limits: BTreeMap<&'static str, LogLimit>,
     /// Directors that could not be reached. They are tried every few seconds, for days perhaps.
-    unreachable: BTreeMap<DirectorId, Unreachable>,
+    unreachable: BTreeMap<MemberId, Unreachable>,
 }
 
 /// The line about a director that cannot be reached.
@@ -61,7 +61,7 @@ impl Log {
     }
 
     /// Why a director cannot be reached. The machine says that it cannot.
-    pub fn not_reached(&mut self, id: DirectorId, error: &io::Error) {
+    pub fn not_reached(&mut self, id: MemberId, error: &io::Error) {
         self.unreachable.entry(id).or_default().reason = format!(": {error}");
     }
 
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn a_director_that_is_down_costs_a_line_an_hour() {
-        let director = |last: u8| DirectorId {
+        let director = |last: u8| MemberId {
             ip: [10, 1, 0, last].into(),
             port: 9090,
         };

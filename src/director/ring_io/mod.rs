@@ -60,7 +60,7 @@ use homing_net::mailbox::Mailbox;
 use homing_net::socket;
 use homing_user_table::notes::Notes;
 use homing_wire::carry_over::RingKnowledge;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// Bytes read from a connection at once; one read is one input.
 const READ_SIZE: usize = 32 * 1024;
@@ -516,7 +516,7 @@ impl<M: Machine> RingIo<M> {
         }
     }
 
-    fn dial(&mut self, id: ConnId, director: DirectorId) {
+    fn dial(&mut self, id: ConnId, director: MemberId) {
         let to = SocketAddr::new(director.ip, director.port);
         let until = clock::mono().after(DIAL_LIMIT);
         // From our own address, by which the other director knows us.
@@ -535,7 +535,7 @@ impl<M: Machine> RingIo<M> {
 
     /// The machine says that a director cannot be reached, and this why.
     fn report_dial(&mut self, to: SocketAddr, error: &io::Error) {
-        let director = DirectorId {
+        let director = MemberId {
             ip: to.ip(),
             port: to.port(),
         };

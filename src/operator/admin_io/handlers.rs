@@ -15,13 +15,13 @@ use homing_director::messages::ring;
 use homing_net::sandbox;
 use homing_proxy::registry::ListPosition;
 use homing_wire::admin::{MailSessionRow, Presence, Reply, User};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// What a handler can reach.
 pub(super) struct Handlers<'a> {
     pub(super) setup: &'a Setup,
     /// This director's name, if the request has come through the ring.
-    pub(super) asked_as: Option<DirectorId>,
+    pub(super) asked_as: Option<MemberId>,
 }
 
 /// The first `limit` rows, and the cursor for the rest if there is any.
@@ -93,7 +93,7 @@ impl Handle<RingWhy> for Handlers<'_> {
 }
 
 impl Handlers<'_> {
-    fn me(&self) -> Result<DirectorId, ApiError> {
+    fn me(&self) -> Result<MemberId, ApiError> {
         let error = || ApiError::Invalid("this request is only for the ring".to_owned());
         self.asked_as.ok_or_else(error)
     }

@@ -11,7 +11,7 @@ use homing_core::Mono;
 use homing_core::ring::{QueryEvent, Ticket};
 use homing_director::messages::ring::Message;
 use homing_net::{clock, random};
-use homing_wire::ring::{DirectorId, Query, Segment};
+use homing_wire::ring::{MemberId, Query, Segment};
 
 /// How long answers are waited for. A director that runs answers within milliseconds for each hop.
 const ANSWER_TIMEOUT: u64 = 3 * Mono::SECOND;
@@ -82,7 +82,7 @@ impl AdminIo {
     }
 
     /// Another director gets no other request carried out. It learns that from an empty answer.
-    fn answer_query(&self, query: &Query, me: DirectorId) {
+    fn answer_query(&self, query: &Query, me: MemberId) {
         let request = serde_json::from_slice(&query.question).ok();
         if let Some(ApiRequest::RingHomes(request)) = request {
             return homes_query::answer(&self.setup, query.id, request);

@@ -12,7 +12,7 @@ use homing_mail::penalty::{Attempt, MAX_DELAY};
 use homing_net::clock;
 use homing_net::metrics::Counter;
 use homing_user_table::homes::Wake;
-use homing_wire::ring::{DirectorId, LoginNews, NewsKind, WrongPassword};
+use homing_wire::ring::{LoginNews, MemberId, NewsKind, WrongPassword};
 use parking_lot::Mutex;
 
 use super::SharedPenalties;
@@ -169,7 +169,7 @@ impl Registry {
     }
 
     /// Takes the news of another proxy. A director without mail listeners only passes it on.
-    pub fn hear(&self, origin: DirectorId, news: &LoginNews) {
+    pub fn hear(&self, origin: MemberId, news: &LoginNews) {
         let (Some(penalties), now) = (self.penalties.get(), clock::mono()) else {
             return;
         };

@@ -10,7 +10,7 @@ use super::Unexpected;
 use super::field::{address, ip_json, number, text};
 use crate::ip_text::ip_text;
 use crate::line::fields;
-use crate::ring::DirectorId;
+use crate::ring::MemberId;
 
 /// A connection of the ring, or a director without one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -164,7 +164,7 @@ pub enum DirectorRow {
     /// A connection to a director.
     Connection {
         /// Which.
-        director: DirectorId,
+        director: MemberId,
         /// What it is to us.
         kind: ConnKind,
         /// See above.
@@ -175,7 +175,7 @@ pub enum DirectorRow {
     /// This director.
     Ourselves {
         /// Its name in the ring.
-        director: DirectorId,
+        director: MemberId,
         /// See above.
         last_failed: u64,
         /// How the ring is.
@@ -186,7 +186,7 @@ pub enum DirectorRow {
     /// A director without a connection.
     Unconnected {
         /// Which.
-        director: DirectorId,
+        director: MemberId,
         /// It was removed.
         removed: bool,
         /// See above.
@@ -199,7 +199,7 @@ pub enum DirectorRow {
 impl DirectorRow {
     /// The row as a client of plain DIRECTOR-LIST reads it.
     pub fn peer(&self) -> Peer {
-        let known = |director: DirectorId, kind: &str, last_failed, peer| Peer {
+        let known = |director: MemberId, kind: &str, last_failed, peer| Peer {
             address: Some(director.ip),
             port: Some(director.port),
             kind: kind.to_owned(),

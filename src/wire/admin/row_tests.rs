@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::*;
-use crate::ring::DirectorId;
+use crate::ring::MemberId;
 use proptest::prelude::*;
 
 fn written(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
@@ -13,8 +13,8 @@ fn written(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     line
 }
 
-fn director() -> DirectorId {
-    DirectorId {
+fn director() -> MemberId {
+    MemberId {
         ip: IpAddr::from([127, 61, 0, 32]),
         port: 21090,
     }

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::line::{Splitter, escape_into};
-use crate::ring::DirectorId;
+use crate::ring::MemberId;
 
 fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
@@ -296,8 +296,8 @@ fn the_recorded_list_of_backends() {
     assert_eq!(removed, "::2\n");
 }
 
-fn director(host: &str, port: u16) -> DirectorId {
-    DirectorId { ip: ip(host), port }
+fn director(host: &str, port: u16) -> MemberId {
+    MemberId { ip: ip(host), port }
 }
 
 fn traffic(status: ConnStatus, numbers: [u64; 7]) -> Traffic {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::{Fields, HealthError, address, cut, director, push, text};
 use crate::ip_text::parse_lenient;
-use crate::ring::DirectorId;
+use crate::ring::MemberId;
 
 /// Which director may run the fence command. A tier has one such lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub struct FenceLock {
     /// Counts up with each change. Of two equal versions that of the higher director wins.
     pub version: u64,
     /// The director that has taken or released the lock.
-    pub by: DirectorId,
+    pub by: MemberId,
     /// The backend that is being fenced; `None`: the lock is free.
     pub backend: Option<IpAddr>,
     /// The time limit of the holder's command.
@@ -40,7 +40,7 @@ pub struct FenceResult {
     /// The number of the attempt, from 1.
     pub attempt: u32,
     /// The director that has made the attempt.
-    pub by: DirectorId,
+    pub by: MemberId,
     /// How it has ended.
     pub outcome: FenceOutcome,
 }

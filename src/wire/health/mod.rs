@@ -15,7 +15,7 @@ use std::net::IpAddr;
 
 use super::ip_text::{ip_text, parse_lenient};
 use super::line::{escape_into, fields, number, push_number, unescape};
-use super::ring::DirectorId;
+use super::ring::MemberId;
 
 pub use fence::{FenceLock, FenceOutcome, FenceResult};
 
@@ -96,7 +96,7 @@ pub struct MarkLine {
     /// Counts up with each change.
     pub version: u64,
     /// Who has made the change.
-    pub by: DirectorId,
+    pub by: MemberId,
     /// What is remembered.
     pub mark: Mark,
 }
@@ -109,7 +109,7 @@ pub enum Line {
         /// [`MINOR`] of the sender.
         minor: u32,
         /// Who it is in the director ring.
-        me: DirectorId,
+        me: MemberId,
     },
     /// What the sender says of a backend.
     Vote {
@@ -131,7 +131,7 @@ pub enum Line {
         /// It has both neighbours, or there are no others.
         joined: bool,
         /// Its neighbours, and whether they have said that they are Homing: [`MAX_NEIGHBOURS`] at most.
-        neighbours: Vec<(DirectorId, bool)>,
+        neighbours: Vec<(MemberId, bool)>,
     },
     /// The sender has checks, and orders what follows from them; for those that have greeted with [`KNOWS_ACTS`].
     Acts(bool),
@@ -274,7 +274,7 @@ impl Line {
     ///
     /// # Errors
     /// [`HealthError`].
-    pub fn parse_hello(line: &[u8]) -> Result<(u32, DirectorId), HealthError> {
+    pub fn parse_hello(line: &[u8]) -> Result<(u32, MemberId), HealthError> {
         match Line::parse(line) {
             Ok(Some(Line::Hello { minor, me })) => Ok((minor, me)),
             Err(error) => Err(error),
@@ -372,11 +372,11 @@ impl Fields<'_> {
         parsed.ok_or_else(|| self.wrong())
     }
 
-    fn director(&mut self) -> Result<DirectorId, HealthError> {
+    fn director(&mut self) -> Result<MemberId, HealthError> {
         let ip = self.address()?;
         let port = u16::try_from(self.short()?).ok().filter(|port| *port > 0);
         let port = port.ok_or_else(|| self.wrong())?;
-        Ok(DirectorId { ip, port })
+        Ok(MemberId { ip, port })
     }
 
     fn hello(mut self) -> Result<Line, HealthError> {
@@ -442,7 +442,7 @@ impl Fields<'_> {
             let ip = ip.ok_or_else(|| self.wrong())?;
             let port = u16::try_from(self.short()?).ok().filter(|port| *port > 0);
             let port = port.ok_or_else(|| self.wrong())?;
-            neighbours.push((DirectorId { ip, port }, self.flag()?));
+            neighbours.push((MemberId { ip, port }, self.flag()?));
         }
         Ok(Line::Ring { joined, neighbours })
     }
@@ -468,7 +468,7 @@ fn address(ip: IpAddr, out: &mut Vec<u8>) {
     text(&ip_text(ip), out);
 }
 
-fn director(id: DirectorId, out: &mut Vec<u8>) {
+fn director(id: MemberId, out: &mut Vec<u8>) {
     address(id.ip, out);
     push(id.port.into(), out);
 }

@@ -3,8 +3,8 @@
 use super::*;
 use proptest::prelude::*;
 
-fn any_director() -> impl Strategy<Value = DirectorId> {
-    (any::<IpAddr>(), 1..=u16::MAX).prop_map(|(ip, port)| DirectorId { ip, port })
+fn any_director() -> impl Strategy<Value = MemberId> {
+    (any::<IpAddr>(), 1..=u16::MAX).prop_map(|(ip, port)| MemberId { ip, port })
 }
 
 fn any_fence_line() -> impl Strategy<Value = Line> {
@@ -108,7 +108,7 @@ fn the_lines_of_the_page() {
         line.write(&mut out);
         String::from_utf8(out).unwrap()
     };
-    let me = DirectorId {
+    let me = MemberId {
         ip: [10, 1, 0, 2].into(),
         port: 9090,
     };

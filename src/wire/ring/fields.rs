@@ -7,7 +7,7 @@ use memchr::{memchr, memchr_iter};
 
 use super::error::shown;
 use super::usual::ipv4;
-use super::{DirectorId, Hash, Origin, RingError};
+use super::{Hash, MemberId, Origin, RingError};
 use crate::ip_text::parse_lenient;
 use crate::line::unescape;
 
@@ -122,8 +122,8 @@ impl<'a> Fields<'a> {
         self.typed(field, ip_of)
     }
 
-    pub(super) fn director(&mut self) -> Result<DirectorId, RingError> {
-        Ok(DirectorId {
+    pub(super) fn director(&mut self) -> Result<MemberId, RingError> {
+        Ok(MemberId {
             ip: self.ip("director's address")?,
             port: self.typed("director's port", port_of)?,
         })

@@ -2,7 +2,7 @@
 
 use super::fields::{Fields, u64_of};
 use super::query::{push_director, push_field, push_text};
-use super::{DirectorId, RingError};
+use super::{MemberId, RingError};
 
 /// Most bytes of a record's key: the longest mail address.
 pub const MAX_RECORD_KEY: usize = 320;
@@ -70,7 +70,7 @@ impl RecordLine {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HomesRound {
     /// The director that reads the result.
-    pub asker: DirectorId,
+    pub asker: MemberId,
     /// Which of its rounds it is.
     pub number: u32,
     /// As in [`super::MayMove::turns`].
@@ -82,11 +82,11 @@ pub struct HomesRound {
     /// The digest of the first director that places users.
     pub digest: Option<u64>,
     /// The first director with another digest.
-    pub differs: Option<DirectorId>,
+    pub differs: Option<MemberId>,
     /// The first director without `state_path`.
-    pub lacks_state: Option<DirectorId>,
+    pub lacks_state: Option<MemberId>,
     /// The first director that was met and does not know the line.
-    pub is_old: Option<DirectorId>,
+    pub is_old: Option<MemberId>,
     /// They take [`ROOM_FOR_QUESTIONS`] at most.
     pub questions: Vec<HomeQuestion>,
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::fields::Fields;
 use super::query::{push_director, push_field, push_text};
-use super::{DirectorId, RingError};
+use super::{MemberId, RingError};
 use crate::ip_text::ip_text;
 
 /// Most bytes of an account's name. With every byte escaped the line still fits.
@@ -14,7 +14,7 @@ pub const MAX_ACCOUNT: usize = 320;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoginLine {
     /// The proxy whose client it is about, or that answers.
-    pub origin: DirectorId,
+    pub origin: MemberId,
     /// Higher than that of the origin's earlier lines.
     pub number: u64,
     /// What it says.

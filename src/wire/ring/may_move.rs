@@ -2,7 +2,7 @@
 
 use super::fields::Fields;
 use super::query::{push_director, push_field, push_text};
-use super::{DirectorId, Hash, RingError};
+use super::{Hash, MemberId, RingError};
 
 /// Most users of a line. With the longest addresses, numbers and texts it still fits.
 pub const MAX_MAY_MOVE: usize = 50;
@@ -13,7 +13,7 @@ const MAX_TEXT: usize = 100;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MayMove {
     /// The director that asks, and reads the result.
-    pub asker: DirectorId,
+    pub asker: MemberId,
     /// Which of its questions it is.
     pub number: u32,
     /// How often the line has met a director that could not pass it on. It goes to the left after the first time, and to
@@ -31,7 +31,7 @@ pub struct MayMove {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Task {
     /// Where.
-    pub proxy: DirectorId,
+    pub proxy: MemberId,
     /// Whose it is.
     pub hash: Hash,
     /// For how long it has run.

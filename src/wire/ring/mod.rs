@@ -106,21 +106,21 @@ pub const MINOR_USER_TIME: u32 = 9;
 
 /// A director: two of them may share an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct DirectorId {
+pub struct MemberId {
     /// Address.
     pub ip: IpAddr,
     /// Port of its ring listener.
     pub port: u16,
 }
 
-impl Ord for DirectorId {
+impl Ord for MemberId {
     /// IPv4 before IPv6, then address bytes, then the port.
     fn cmp(&self, other: &Self) -> Ordering {
         ip_order(self.ip, other.ip).then(self.port.cmp(&other.port))
     }
 }
 
-impl PartialOrd for DirectorId {
+impl PartialOrd for MemberId {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
@@ -130,7 +130,7 @@ impl PartialOrd for DirectorId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// Issuer.
-    pub director: DirectorId,
+    pub director: MemberId,
     /// Counts the issuer's commands, from 1.
     pub seq: u32,
 }
@@ -158,7 +158,7 @@ pub enum Command<'a> {
     /// Second line of both sides.
     Me {
         /// Who the sender is.
-        id: DirectorId,
+        id: MemberId,
         /// The sender's clock.
         time: Option<u64>,
     },
@@ -198,22 +198,22 @@ pub enum Command<'a> {
         when: u64,
     },
     /// Go and connect to this director.
-    Connect(DirectorId),
+    Connect(MemberId),
     /// The sender closes, and why. Never parsed, only logged.
     Quit(Cow<'a, [u8]>),
     /// There is such a director.
-    Director(DirectorId),
+    Director(MemberId),
     /// `JOINED`: a director has joined the one that it dialled. The number is its own, another one each time.
     Joined {
         /// Who has.
-        director: DirectorId,
+        director: MemberId,
         /// Which time.
         number: u32,
     },
     /// `ORDERED`: an operator has given this director an order.
     Ordered {
         /// Where.
-        director: DirectorId,
+        director: MemberId,
         /// Higher with each order of that director.
         number: u32,
         /// Who and what, for people.
@@ -225,7 +225,7 @@ pub enum Command<'a> {
     /// director leaves out users who fail the test there, and its sender reads what is left.
     Quiet {
         /// Who asks.
-        director: DirectorId,
+        director: MemberId,
         /// Which of its questions it is.
         number: u32,
         /// What each user must pass.
@@ -236,11 +236,11 @@ pub enum Command<'a> {
     /// `NOT-ASKED`: a `QUIET` ends here, since the next director does not know the line. It goes back from left to left.
     NotAsked {
         /// Who has asked.
-        director: DirectorId,
+        director: MemberId,
         /// Which of its questions it is.
         number: u32,
         /// Who does not know the line.
-        by: DirectorId,
+        by: MemberId,
     },
     /// `MOVED`: the last move of a user, for a director that may have missed it.
     Moved(Moved),
@@ -263,7 +263,7 @@ pub enum Command<'a> {
     /// `LOGIN`: a password was wrong, or an account has logged in from an address.
     Login(LoginLine),
     /// This director must be forgotten.
-    DirectorRemove(DirectorId),
+    DirectorRemove(MemberId),
     /// A round of synchronisation.
     Sync(Sync),
     /// A user was created or refreshed. The sender may not know its time.
@@ -303,7 +303,7 @@ pub struct Drain {
     /// The backend.
     pub ip: IpAddr,
     /// The director that does it.
-    pub director: DirectorId,
+    pub director: MemberId,
     /// Higher with each line about this backend.
     pub number: u32,
     /// How it is; 0: it was cancelled.
@@ -447,7 +447,7 @@ pub struct Load {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sync {
     /// The director whose round it is.
-    pub director: DirectorId,
+    pub director: MemberId,
     /// Counts its rounds; another counter than [`Origin::seq`].
     pub seq: u32,
     /// Lowest minor version met so far. 0: a line of three fields, and to be forwarded as one.

@@ -2,7 +2,7 @@
 //! (docs/protocol/ring.md, queries). The ring does not look into either.
 
 use super::fields::Fields;
-use super::{DirectorId, RingError, Segment};
+use super::{MemberId, RingError, Segment};
 use crate::ip_text::ip_text;
 use crate::line::{escape_into, push_number};
 
@@ -10,7 +10,7 @@ use crate::line::{escape_into, push_number};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueryId {
     /// The director that asks.
-    pub asker: DirectorId,
+    pub asker: MemberId,
     /// Random, so that a new process does not repeat the numbers of the old one.
     pub number: u64,
 }
@@ -32,7 +32,7 @@ pub struct AnswerPart {
     /// The query that it answers.
     pub id: QueryId,
     /// The director that answers.
-    pub from: DirectorId,
+    pub from: MemberId,
     /// Counts the parts of one answer, from 0.
     pub index: u32,
     /// No part follows.
@@ -111,7 +111,7 @@ pub(super) fn push_text(text: &[u8], out: &mut Vec<u8>) {
     escape_into(text, out);
 }
 
-pub(super) fn push_director(director: DirectorId, out: &mut Vec<u8>) {
+pub(super) fn push_director(director: MemberId, out: &mut Vec<u8>) {
     out.push(b'\t');
     out.extend_from_slice(ip_text(director.ip).as_bytes());
     push_field(director.port.into(), out);

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::fields::{Fields, u32_of};
-use super::{DirectorId, Hash, RingError};
+use super::{Hash, MemberId, RingError};
 use crate::ip_text::ip_text;
 use crate::line::push_number;
 
@@ -18,7 +18,7 @@ pub const MAX_IDLE_SECONDS: u8 = 25;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fingerprint(pub u32);
 
-impl DirectorId {
+impl MemberId {
     /// The bytes whose CRC-32 is the [`Fingerprint`]: the address, then the port, both in network order.
     pub fn octets(self) -> Vec<u8> {
         let mut octets = match self.ip {
@@ -104,7 +104,7 @@ pub struct RollFlags {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RollCall {
     /// The director that has sent it, and reads the result.
-    pub caller: DirectorId,
+    pub caller: MemberId,
     /// Which of its roll calls it is.
     pub number: u32,
     /// The caller's hosts hash.

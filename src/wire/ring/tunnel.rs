@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use super::fields::Fields;
 use super::query::push_text;
-use super::{DirectorId, RingError};
+use super::{MemberId, RingError};
 use crate::ip_text::ip_text;
 use crate::line::push_number;
 
@@ -16,9 +16,9 @@ const MAX_ESCAPED: usize = 860;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Segment<'a> {
     /// The director that has opened the tunnel.
-    pub dialler: DirectorId,
+    pub dialler: MemberId,
     /// The director at its other end.
-    pub acceptor: DirectorId,
+    pub acceptor: MemberId,
     /// Which of the dialler's tunnels it is.
     pub number: u32,
     /// It goes from the acceptor to the dialler.
@@ -52,7 +52,7 @@ impl<'a> Segment<'a> {
     }
 
     /// The director that it is for.
-    pub fn recipient(&self) -> DirectorId {
+    pub fn recipient(&self) -> MemberId {
         match self.is_reply {
             true => self.dialler,
             false => self.acceptor,
@@ -60,7 +60,7 @@ impl<'a> Segment<'a> {
     }
 
     /// The director that it comes from.
-    pub fn sender(&self) -> DirectorId {
+    pub fn sender(&self) -> MemberId {
         match self.is_reply {
             true => self.acceptor,
             false => self.dialler,

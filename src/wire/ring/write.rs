@@ -6,10 +6,10 @@ use thiserror::Error;
 
 use super::query::push_text;
 use super::{
-    CONSISTENT_HASHING, Command, DirectorId, Drain, HOMING_FIELD, HOMING_QUERY, HOMING_QUIET,
-    HOMING_ROLL, HOMING_STAMPS, HOMING_TASKS, HOMING_USERS, HandUser, HandUsers, Host,
-    JOINING_FIELD, Load, MAJOR, MAX_LINE, MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS, MINOR_USER_TIME,
-    Moved, Order, Origin, PROTOCOL, RECALLS_FIELD, Settings, Sync, TLS_FIELD,
+    CONSISTENT_HASHING, Command, Drain, HOMING_FIELD, HOMING_QUERY, HOMING_QUIET, HOMING_ROLL,
+    HOMING_STAMPS, HOMING_TASKS, HOMING_USERS, HandUser, HandUsers, Host, JOINING_FIELD, Load,
+    MAJOR, MAX_LINE, MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS, MINOR_USER_TIME, MemberId, Moved,
+    Order, Origin, PROTOCOL, RECALLS_FIELD, Settings, Sync, TLS_FIELD,
 };
 use crate::ip_text::{Quad, ip_text};
 use crate::line::push_number;
@@ -158,7 +158,7 @@ impl Order<'_> {
     /// long on its way costs two other directors their connection.
     pub fn fits(&self) -> bool {
         let worst = Origin {
-            director: DirectorId {
+            director: MemberId {
                 ip: IpAddr::from([0xffff; 8]),
                 port: u16::MAX,
             },
@@ -261,12 +261,12 @@ fn push_version((minor, homing): (u32, u32), flags: [bool; 3], out: &mut Vec<u8>
     }
 }
 
-fn push_me(id: DirectorId, time: Option<u64>, out: &mut Vec<u8>) {
+fn push_me(id: MemberId, time: Option<u64>, out: &mut Vec<u8>) {
     named(b"ME", id, out);
     time.iter().for_each(|time| number(*time, out));
 }
 
-fn push_joined(director: super::DirectorId, count: u32, out: &mut Vec<u8>) {
+fn push_joined(director: super::MemberId, count: u32, out: &mut Vec<u8>) {
     named(b"JOINED", director, out);
     number(count.into(), out);
 }
@@ -277,7 +277,7 @@ fn push_ask(hash: super::Hash, tag: &[u8], out: &mut Vec<u8>) {
     push_text(tag, out);
 }
 
-fn push_ordered(director: super::DirectorId, count: u32, text: &[u8], out: &mut Vec<u8>) {
+fn push_ordered(director: super::MemberId, count: u32, text: &[u8], out: &mut Vec<u8>) {
     named(b"ORDERED", director, out);
     number(count.into(), out);
     push_text(text, out);
@@ -339,7 +339,7 @@ fn push_user(
 }
 
 fn push_quiet(
-    director: DirectorId,
+    director: MemberId,
     count: u32,
     test: super::QuietTest,
     users: &[super::Hash],
@@ -359,7 +359,7 @@ fn push_quiet(
     }
 }
 
-fn push_not_asked(director: DirectorId, count: u32, by: DirectorId, out: &mut Vec<u8>) {
+fn push_not_asked(director: MemberId, count: u32, by: MemberId, out: &mut Vec<u8>) {
     named(b"NOT-ASKED", director, out);
     number(count.into(), out);
     address(by.ip, out);
@@ -456,7 +456,7 @@ fn word(name: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(name);
 }
 
-fn named(name: &[u8], id: DirectorId, out: &mut Vec<u8>) {
+fn named(name: &[u8], id: MemberId, out: &mut Vec<u8>) {
     word(name, out);
     address(id.ip, out);
     number(id.port.into(), out);

@@ -10,7 +10,7 @@ use homing::wire::admin::{
     RemovedHost, Reply, RingStatus, Traffic, User, UserRow, handshake, parse,
 };
 use homing::wire::line::{Splitter, escape_into, fields, strip_cr};
-use homing::wire::ring::DirectorId;
+use homing::wire::ring::MemberId;
 use libfuzzer_sys::fuzz_target;
 
 // Input: the stream of a client. Its first line is the handshake, good or bad.
@@ -152,7 +152,7 @@ fn rows(data: &[u8]) {
     one_line(3, |out| user.write(out));
     directors(
         &bytes,
-        DirectorId {
+        MemberId {
             ip,
             port: small as u16,
         },
@@ -160,7 +160,7 @@ fn rows(data: &[u8]) {
     );
 }
 
-fn directors(bytes: &[u8; 24], director: DirectorId, number: u64) {
+fn directors(bytes: &[u8; 24], director: MemberId, number: u64) {
     let status = match bytes[21] % 4 {
         0 => ConnStatus::Receiving(number),
         1 => ConnStatus::Sending(number),

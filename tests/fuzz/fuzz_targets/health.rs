@@ -9,7 +9,7 @@ use homing::core::Mono;
 use homing::core::health::{Health, Policy};
 use homing::wire::health::{Line, MAX_LINE};
 use homing::wire::line::Splitter;
-use homing::wire::ring::DirectorId;
+use homing::wire::ring::MemberId;
 use libfuzzer_sys::fuzz_target;
 
 // Input: the stream of a director, its greeting included.
@@ -23,7 +23,7 @@ fuzz_target!(|data: &[u8]| {
         act: true,
         fence_limit: None,
     });
-    let from = DirectorId {
+    let from = MemberId {
         ip: [10, 0, 0, 1].into(),
         port: 9090,
     };

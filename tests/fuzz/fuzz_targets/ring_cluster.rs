@@ -7,7 +7,7 @@
 use homing::core::ring::{ConnId, FlushResult, Input, Kick, Now, Order, Output, Request, Tls};
 use homing::core::users::Decision;
 use homing::core::{Mono, TagId, UserKey, Wall};
-use homing::wire::ring::{DirectorId, Role};
+use homing::wire::ring::{MemberId, Role};
 use homing_fuzz::{Machine, Script, backend, director, user};
 use libfuzzer_sys::fuzz_target;
 
@@ -43,7 +43,7 @@ struct World {
     mono: u64,
     nodes: [Option<Machine>; NODES],
     links: Vec<Link>,
-    dialling: Vec<(usize, ConnId, DirectorId)>,
+    dialling: Vec<(usize, ConnId, MemberId)>,
     answers: Vec<(usize, Answer)>,
     /// Between a node and the next one nothing is delivered.
     blocked: [bool; NODES],

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use homing::core::ring::{ConnId, FlushResult, Input, Kick, Now, Order, Output, Request, Tls};
 use homing::core::{Mono, TagId, UserKey, Wall};
 use homing::wire::ring::{
-    AnswerPart, Command, DirectorId, HOMING, HandUser, HandUsers, Hash, Host, Load, Order as Line,
+    AnswerPart, Command, MemberId, HOMING, HandUser, HandUsers, Hash, Host, Load, Order as Line,
     Origin, Query, QueryId, Role, Stamps, Sync, Versions,
 };
 use homing_fuzz::{Machine, Script, backend, director, user};
@@ -278,7 +278,7 @@ impl World<'_> {
         backend(self.script.below(6))
     }
 
-    fn director(&mut self) -> DirectorId {
+    fn director(&mut self) -> MemberId {
         director(self.script.below(NAMES))
     }
 
@@ -434,7 +434,7 @@ impl World<'_> {
     }
 
     /// Somebody's round, or ours, with the hash of hosts that we have or another one.
-    fn sync(&mut self, director: DirectorId, seq: u32) -> Sync {
+    fn sync(&mut self, director: MemberId, seq: u32) -> Sync {
         let ours = self.machine.ring.backends().hosts_hash();
         let hosts_hash = if self.script.bool() { ours } else { seq };
         Sync {

@@ -12,7 +12,7 @@ use homing::core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing::core::user_hash::Template;
 use homing::core::users::{Decision, Note, SHARDS, Shard, shard_of};
 use homing::core::{Mono, Refusal, TagId, UserHash, UserKey, Via, Wall};
-use homing::wire::ring::{DirectorId, Role};
+use homing::wire::ring::{MemberId, Role};
 
 use crate::Reader;
 
@@ -36,8 +36,8 @@ const SLACK: usize = 256 << 10;
 const MOST_CONNS: usize = 128;
 
 /// The name of a director.
-pub fn director(node: usize) -> DirectorId {
-    DirectorId {
+pub fn director(node: usize) -> MemberId {
+    MemberId {
         ip: IpAddr::from([127, 0, 0, node as u8 + 1]),
         port: 9090,
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::after;
 use crate::Mono;
 use homing_wire::health::FenceLock;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// The holder starts its command within this time, or releases the lock. Directors repeat their news each second.
 pub(super) const START_WITHIN: Duration = Duration::from_secs(4);
@@ -24,7 +24,7 @@ pub(super) struct Lock {
     /// When this director learnt of that version.
     since: Mono,
     /// The other directors that are known to have that version.
-    confirmed_by: BTreeSet<DirectorId>,
+    confirmed_by: BTreeSet<MemberId>,
 }
 
 impl Lock {
@@ -34,7 +34,7 @@ impl Lock {
     }
 
     /// The holder, even if its time is over.
-    pub(super) fn holder(&self) -> Option<DirectorId> {
+    pub(super) fn holder(&self) -> Option<MemberId> {
         let taken = self.latest.filter(|lock| lock.backend.is_some());
         taken.map(|lock| lock.by)
     }
@@ -49,12 +49,12 @@ impl Lock {
     }
 
     /// Whether this other director has sent the latest version back.
-    pub(super) fn is_confirmed_by(&self, director: DirectorId) -> bool {
+    pub(super) fn is_confirmed_by(&self, director: MemberId) -> bool {
         self.confirmed_by.contains(&director)
     }
 
     /// Takes the lock for a command with this time limit.
-    pub(super) fn take(&mut self, me: DirectorId, backend: IpAddr, limit: Duration, now: Mono) {
+    pub(super) fn take(&mut self, me: MemberId, backend: IpAddr, limit: Duration, now: Mono) {
         let seconds = limit.as_millis().div_ceil(1000);
         let lock = FenceLock {
             version: self.next_version(),
@@ -66,7 +66,7 @@ impl Lock {
     }
 
     /// Releases the lock if this director holds it. Returns whether it did.
-    pub(super) fn release(&mut self, me: DirectorId, now: Mono) -> bool {
+    pub(super) fn release(&mut self, me: MemberId, now: Mono) -> bool {
         if self.holder() != Some(me) {
             return false;
         }
@@ -81,7 +81,7 @@ impl Lock {
     }
 
     /// Takes in the version that another director has. Returns whether it is new here.
-    pub(super) fn merge(&mut self, from: DirectorId, lock: FenceLock, now: Mono) -> bool {
+    pub(super) fn merge(&mut self, from: MemberId, lock: FenceLock, now: Mono) -> bool {
         let rank = |lock: FenceLock| (lock.version, lock.by);
         let is_new = self.latest.map(rank) < Some(rank(lock));
         if is_new {

@@ -27,7 +27,7 @@ use crate::ip_text::ip_text;
 use crate::pairs::PairRole;
 use crate::ring::Level;
 use homing_wire::health::{FenceLock, FenceOutcome, FenceResult};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 pub use status::FenceStatus;
 
@@ -72,7 +72,7 @@ impl Health {
     }
 
     /// Directors that act and lack the fence command, although others have it.
-    pub fn directors_without_fence_command(&self, now: Mono) -> Vec<DirectorId> {
+    pub fn directors_without_fence_command(&self, now: Mono) -> Vec<MemberId> {
         let Some(view) = self.view.as_ref() else {
             return Vec::new();
         };
@@ -181,7 +181,7 @@ impl Health {
     }
 
     /// The director at which the command may be running for this backend.
-    pub(super) fn fence_runs_at(&self, ip: IpAddr, now: Mono) -> Option<DirectorId> {
+    pub(super) fn fence_runs_at(&self, ip: IpAddr, now: Mono) -> Option<MemberId> {
         let lock = self.fence.lock.latest()?;
         let is_running = lock.backend == Some(ip) && self.is_fence_locked(now);
         is_running.then_some(lock.by)
@@ -198,7 +198,7 @@ impl Health {
             || now < self.fence.lock.free_at()
     }
 
-    pub(super) fn merge_fence_lock(&mut self, from: DirectorId, lock: FenceLock, now: Mono) {
+    pub(super) fn merge_fence_lock(&mut self, from: MemberId, lock: FenceLock, now: Mono) {
         if self.fence.lock.merge(from, lock, now) {
             self.news += 1;
         }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use crate::Mono;
 use crate::health::Marks;
 use homing_wire::health::{FenceOutcome, FenceResult};
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// A result, and when this director learnt of it.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ fn is_current(result: &FenceResult, marks: &Marks) -> bool {
     mark.is_some_and(|mark| mark.version == result.mark_version)
 }
 
-fn rank(result: &FenceResult) -> (u32, &FenceOutcome, DirectorId) {
+fn rank(result: &FenceResult) -> (u32, &FenceOutcome, MemberId) {
     (result.attempt, &result.outcome, result.by)
 }
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use crate::health::Obstacle;
 use crate::words::counted;
-use homing_wire::ring::DirectorId;
+use homing_wire::ring::MemberId;
 
 /// The state of a backend that must be fenced before its users move.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,13 +13,13 @@ pub enum FenceStatus {
     /// The command has not run yet.
     Waiting,
     /// The first attempt runs at this director.
-    Running(DirectorId),
+    Running(MemberId),
     /// The command has failed. This stays while it is repeated.
     Failed {
         /// How often it has run.
         attempts: u32,
         /// Where it has failed last.
-        at: DirectorId,
+        at: MemberId,
         /// The exit status and the output, or why it could not run.
         reason: String,
     },
@@ -38,7 +38,7 @@ impl FenceStatus {
 
 impl fmt::Display for FenceStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = |director: &DirectorId| SocketAddr::new(director.ip, director.port);
+        let name = |director: &MemberId| SocketAddr::new(director.ip, director.port);
         match self {
             FenceStatus::Waiting => f.write_str("the fence command is about to run"),
             FenceStatus::Running(at) => write!(f, "the fence command runs at {}", name(at)),

@@ -54,8 +54,8 @@ fn policy() -> Policy {
     }
 }
 
-fn director(n: usize) -> DirectorId {
-    DirectorId {
+fn director(n: usize) -> MemberId {
+    MemberId {
         ip: [10, 0, 0, 41 + n as u8].into(),
         port: 9090,
     }
@@ -150,7 +150,7 @@ impl World {
     }
 
     fn view(&self, at: usize) -> View {
-        let directors: BTreeSet<DirectorId> = (0..self.nodes.len()).map(director).collect();
+        let directors: BTreeSet<MemberId> = (0..self.nodes.len()).map(director).collect();
         let near = |other: &usize| {
             let node = &self.nodes[*other];
             *other != at && node.alive && node.ring == self.nodes[at].ring
@@ -158,7 +158,7 @@ impl World {
         let count = self.nodes.len();
         let right = (1..count).map(|n| (at + n) % count).find(near);
         let left = (1..count).map(|n| (at + count - n) % count).find(near);
-        let mut neighbours: Vec<(DirectorId, bool)> = [left, right]
+        let mut neighbours: Vec<(MemberId, bool)> = [left, right]
             .into_iter()
             .flatten()
             .map(|n| (director(n), true))

@@ -214,8 +214,8 @@ pub(super) struct World {
     pub(super) held_back: Option<(usize, &'static [&'static str])>,
 }
 
-pub(super) fn id(node: usize) -> DirectorId {
-    DirectorId {
+pub(super) fn id(node: usize) -> MemberId {
+    MemberId {
         ip: IpAddr::from([127, 0, 0, node as u8 + 1]),
         port: 9090,
     }
@@ -384,7 +384,7 @@ impl World {
         any
     }
 
-    fn dial(&mut self, node: usize, conn: ConnId, to: DirectorId) {
+    fn dial(&mut self, node: usize, conn: ConnId, to: MemberId) {
         let other = (0..self.nodes.len()).find(|&other| id(other) == to && self.nodes[other].up);
         let Some(other) = other else {
             return self.input(node, Input::DialFailed(conn));

@@ -299,7 +299,7 @@ fn who_is_not_connected_failed_lately_or_is_being_removed() {
     for n in [34, 35] {
         assert_eq!(row(n), Some(unconnected(n, false, failed)));
     }
-    let names: Vec<DirectorId> = listed
+    let names: Vec<MemberId> = listed
         .iter()
         .map(|row| match row {
             DirectorRow::Connection { director, .. }

@@ -217,7 +217,7 @@ fn an_added_director_is_not_waited_for_and_a_removed_one_is() {
 #[test]
 fn without_a_port_the_first_director_of_the_address_goes() {
     let (mut s, _, _) = between();
-    let sibling = |port| DirectorId { port, ..d(40) };
+    let sibling = |port| MemberId { port, ..d(40) };
     s.ask(1, &order(Order::AddDirector(sibling(9))));
     s.ask(2, &order(Order::AddDirector(sibling(8))));
     s.ask(3, &order(Order::RemoveDirectorAt(d(40).ip)));

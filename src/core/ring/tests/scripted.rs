@@ -64,8 +64,8 @@ pub(super) struct Scripted {
     pub(super) queries: Vec<QueryEvent>,
 }
 
-pub(super) fn d(n: u8) -> DirectorId {
-    DirectorId {
+pub(super) fn d(n: u8) -> MemberId {
+    MemberId {
         ip: IpAddr::from([127, 77, 0, n]),
         port: PORT,
     }
@@ -393,11 +393,11 @@ impl Scripted {
         self.ring.standing().synced
     }
 
-    pub(super) fn left(&self) -> Option<DirectorId> {
+    pub(super) fn left(&self) -> Option<MemberId> {
         self.ring.left()
     }
 
-    pub(super) fn right(&self) -> Option<DirectorId> {
+    pub(super) fn right(&self) -> Option<MemberId> {
         self.ring.right()
     }
 

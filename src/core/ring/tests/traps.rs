@@ -244,7 +244,7 @@ fn t16_an_me_must_be_of_its_own_address_and_listed() {
 #[test]
 fn t17_a_removed_director_does_not_shut_its_sibling_out() {
     let (mut s, ..) = between();
-    let sibling = DirectorId {
+    let sibling = MemberId {
         ip: d(31).ip,
         port: 17_791,
     };

@@ -188,7 +188,7 @@ impl Machine for Script {
 
 fn row() -> DirectorRow {
     DirectorRow::Ourselves {
-        director: DirectorId {
+        director: MemberId {
             ip: OWN.parse().unwrap(),
             port: 9090,
         },
@@ -314,7 +314,7 @@ fn dialling_succeeds_fails_and_cannot_begin() {
     let mut rig = Rig::new();
     let listener = TcpListener::bind((OWN, 0)).unwrap();
     let free = TcpListener::bind((OWN, 0)).unwrap();
-    let director = |listener: &TcpListener| DirectorId {
+    let director = |listener: &TcpListener| MemberId {
         ip: OWN.parse().unwrap(),
         port: listener.local_addr().unwrap().port(),
     };

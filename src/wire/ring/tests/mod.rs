@@ -41,8 +41,8 @@ fn written(command: &Command<'_>, versions: Versions) -> Vec<u8> {
     out
 }
 
-fn director(last: u8) -> DirectorId {
-    DirectorId {
+fn director(last: u8) -> MemberId {
+    MemberId {
         ip: [127, 77, 0, last].into(),
         port: 17790,
     }

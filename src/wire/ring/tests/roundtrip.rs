@@ -16,8 +16,8 @@ fn a_quiet_test() -> impl Strategy<Value = QuietTest> {
     ]
 }
 
-fn an_id() -> impl Strategy<Value = DirectorId> {
-    (any::<IpAddr>(), 1..=u16::MAX).prop_map(|(ip, port)| DirectorId { ip, port })
+fn an_id() -> impl Strategy<Value = MemberId> {
+    (any::<IpAddr>(), 1..=u16::MAX).prop_map(|(ip, port)| MemberId { ip, port })
 }
 
 fn an_origin() -> impl Strategy<Value = Origin> {
