@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use criterion::{Criterion, Throughput};
 use homing::core::ring::{ConnId, Input, Limits, Now, Output, Ring, Tls};
@@ -20,10 +21,10 @@ const USERS: u32 = 100_000;
 const TURN: u32 = 80;
 const STRIDE: u32 = 61_193;
 const LIMITS: Limits = Limits {
-    ping_idle: 30 * Mono::SECOND,
-    ping_max: 60 * Mono::SECOND,
-    kick_delay: 2 * Mono::SECOND,
-    move_limit: 30 * Mono::SECOND,
+    ping_idle: Duration::from_secs(30),
+    ping_max: Duration::from_mins(1),
+    kick_delay: Duration::from_secs(2),
+    move_limit: Duration::from_secs(30),
     max_parallel_moves: 100,
     max_parallel_kicks: 100,
     output_buffer: 10 << 20,

@@ -6,16 +6,12 @@ use std::time::Duration;
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, ClockNanosleepFlags, clock_gettime, clock_nanosleep};
 
+pub use homing_wire::time::nanos;
 use homing_wire::time::{Mono, Wall};
 
 fn read(clock: ClockId) -> (u64, u64) {
     let time = clock_gettime(clock).expect("every supported kernel has this clock");
     (time.tv_sec().unsigned_abs(), time.tv_nsec().unsigned_abs())
-}
-
-/// A time of the settings in nanoseconds, as the core counts. At most 584 years.
-pub fn nanos(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Monotonic time, for timeouts and latencies.

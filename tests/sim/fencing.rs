@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use homing_core::UserHash;
 use homing_core::ring::{Answer, Order, OrderError, Permission, RETRANSMIT, Request, RequestError};
+use homing_wire::time::nanos;
 
 use crate::bugs::Bug;
 use crate::node::backend_ip;
@@ -125,7 +126,7 @@ impl World {
 
     /// A proxy's sessions end without a reset that is known to arrive. It has written last at `last_write`.
     pub fn abandon_sessions(&mut self, n: usize, last_write: u64) {
-        let (now, until) = (self.now, last_write + RETRANSMIT);
+        let (now, until) = (self.now, last_write + nanos(RETRANSMIT));
         self.leftovers.retain(|it| now < it.until);
         let ended = self.sessions.extract_if(.., |_, it| it.at.node == n);
         let ended = ended.map(|(_, session)| Leftover { session, until });
@@ -147,7 +148,7 @@ impl World {
 
     /// The sessions whose bytes may still reach a backend.
     pub fn writers(&self) -> impl Iterator<Item = &Session> {
-        let is_leased = |it: &Session| self.now < self.lease_end(it.at.node) + RETRANSMIT;
+        let is_leased = |it: &Session| self.now < self.lease_end(it.at.node) + nanos(RETRANSMIT);
         let living = self.sessions.values();
         let living = living.filter(move |it| !self.options.fencing || is_leased(it));
         let left = self.leftovers.iter().filter(|it| self.now < it.until);

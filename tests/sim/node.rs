@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use homing_core::admission::has_room;
 use homing_core::homes::LocalHomes;
@@ -331,10 +332,10 @@ fn director(options: &Options) -> SnapshotBuilder {
 /// The settings of a process that starts now.
 pub fn limits(options: &Options, now: Now) -> Limits {
     Limits {
-        ping_idle: 30 * SECOND,
-        ping_max: 60 * SECOND,
-        kick_delay: 2 * SECOND,
-        move_limit: 30 * SECOND,
+        ping_idle: Duration::from_secs(30),
+        ping_max: Duration::from_mins(1),
+        kick_delay: Duration::from_secs(2),
+        move_limit: Duration::from_secs(30),
         max_parallel_moves: 100,
         max_parallel_kicks: 2,
         output_buffer: options.output_buffer,

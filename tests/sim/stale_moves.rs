@@ -2,6 +2,7 @@
 //! a session at the old backend there. No director may let the user in at the new one when the parts meet.
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 
 use homing_core::UserHash;
 use homing_core::ring::{Limits, Order};
@@ -206,7 +207,7 @@ fn a_fenced_director_does_not_announce_the_user_of_a_long_move() {
     assert_ends_on(&[OLD], 3, |scene, seed| {
         let world = &mut scene.world;
         let limits = Limits {
-            move_limit: 100 * SECOND,
+            move_limit: Duration::from_secs(100),
             ..limits(&world.options, world.nodes[2].clocks(world.now))
         };
         let ring = &mut world.nodes[2].process.as_mut().unwrap().ring;

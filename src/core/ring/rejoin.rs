@@ -4,139 +4,145 @@
 //! It has stood still, or its lease has expired. Either way the others may have moved users without it. It keeps what it
 //! knows as if that had been read from the state file, so everything that a complete ring says counts more.
 
-use super::event::Level;
-use super::{Event, Notice, Recall, Ring, Table};
-use crate::Mono;
-use crate::state::SavedBackend;
-use crate::users::{SHARDS, Shard};
-use homing_wire::ring::Stamps;
+use std::time::Duration;
+
+use super::Ring;
+use super::backends::Recall;
+use super::driver::{Event, Level, Notice, Permission, Table};
+use crate::users::Shard;
+use homing_wire::time::nanos;
 
 /// Neighbours give a silent director up 6 s after their PING at the earliest. It must have stopped by then.
-const STALL: u64 = 5 * Mono::SECOND;
+const STALL: Duration = Duration::from_secs(5);
 /// The driver may sleep for a second, so a shorter limit would find stalls that are none.
-const SHORTEST_STALL: u64 = 2 * Mono::SECOND;
+const SHORTEST_STALL: Duration = Duration::from_secs(2);
 /// Most users that are announced at once after a stall because the ring did not know them: half a megabyte. The rest
 /// are announced when they are refreshed.
 const MAX_UNKNOWN: usize = 65_536;
 
-/// How long this director's proxy may relay and log users in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Permission {
-    /// For ever: no other director counts on this one.
-    Always,
-    /// The driver feeds [`super::Input::Stalled`] if `stall` nanoseconds pass between two of its turns.
-    Watched {
-        /// The proxy may go on for so long from the beginning of the driver's turn.
-        stall: u64,
-        /// It must wait instead: the director is catching up.
-        is_paused: bool,
-    },
-    /// With fencing: until the lease expires. `None`: there is none.
-    Leased(Option<Mono>),
-}
-
 impl Ring {
     /// What the proxy may do. The driver asks at the end of each turn.
     pub fn permission(&self) -> Permission {
-        if let Some(lease) = &self.lease {
-            return Permission::Leased(lease.until(self.standing.handshaked));
+        let tier = &self.tier;
+        if tier.has_fencing() {
+            return Permission::Leased(tier.leases.until(&tier.mesh));
         }
-        if self.standing.synced && self.left.is_none() && self.right.is_none() {
+        if tier.is_synced() && !tier.mesh.has_neighbour() {
             return Permission::Always;
         }
-        let given_up = self.limits.ping_idle.saturating_sub(Mono::SECOND);
+        let given_up = tier
+            .limits()
+            .ping_idle
+            .saturating_sub(Duration::from_secs(1));
         Permission::Watched {
-            stall: given_up.clamp(SHORTEST_STALL, STALL),
-            is_paused: self.is_rejoining,
+            stall: nanos(given_up.clamp(SHORTEST_STALL, STALL)),
+            is_paused: tier.mesh.standing().is_rejoining(),
         }
     }
 
-    /// With fencing the lease decides: the others move nobody while it lasts.
-    pub(super) fn stalled<T: Table>(&mut self, time: u64, table: &mut T) {
-        let has_met_nobody = !self.standing.handshaked && self.conns.map.is_empty();
+    /// The driver has not had a turn for this long. With fencing the lease decides: the others move nobody while it lasts.
+    pub(super) fn stalled<T: Table>(&mut self, time: Duration, table: &mut T) {
+        let has_met_nobody = !self.tier.is_handshaked() && !self.tier.mesh.has_connection(|_| true);
         if matches!(self.permission(), Permission::Watched { .. }) && !has_met_nobody {
-            self.say(Event::Notice(Notice::Stalled(time / Mono::SECOND)));
+            self.tier
+                .mesh
+                .log(Event::Notice(Notice::Stalled(time.as_secs())));
             self.rejoin("Stood still, joining again", table);
         }
     }
 
+    /// The machine was suspended. Our clock has missed that time, so the roll calls under way are older than they seem.
+    pub(super) fn suspended(&mut self, time: Duration) {
+        self.tier.questions.roll_calls.abandon(|()| true);
+        self.tier.leases.suspended(time);
+    }
+
+    /// Fences this director if its lease has expired. Nothing that is known here counts against a majority any more then.
+    pub(super) fn check_lease<T: Table>(&mut self, table: &mut T) {
+        let tier = &mut self.tier;
+        let now = tier.now().mono;
+        if self.is_leaving
+            || tier
+                .leases
+                .until(&tier.mesh)
+                .is_none_or(|until| now < until)
+        {
+            return;
+        }
+        // The next lease may come before a mail thread has looked.
+        table.end_all_sessions();
+        tier.leases.expire(&mut tier.mesh);
+        // With an inherited lease this process is joining already, and its handshakes go on.
+        if tier.is_handshaked() {
+            tier.questions.roll_calls.abandon(|()| true);
+            self.moves.void_held(now, tier, table);
+            self.rejoin("Lease expired, joining again", table);
+        }
+    }
+
     /// What waits in the connections is old, and the handshakes on them spoke for a complete ring. So all are closed.
-    pub(super) fn rejoin<T: Table>(&mut self, why: &str, table: &mut T) {
-        for id in self.conns.ids(|_| true) {
-            self.close(id, why, Level::Debug);
+    fn rejoin<T: Table>(&mut self, why: &str, table: &mut T) {
+        self.tier.mesh.close_where(|_| true, why, Level::Debug);
+        self.follow_mesh(table);
+        let tier = &mut self.tier;
+        let now = tier.now();
+        tier.rounds.interrupt(&mut tier.mesh);
+        tier.mesh.standing_mut().begin_rejoining();
+        tier.mesh.members_mut().begin_grace(now.mono);
+        tier.mesh.members_mut().begin_search();
+        self.users.set_started(now.wall);
+        self.backend_lines.begin_rejoining(tier);
+        tier.close_pairs();
+        self.moves.release_all(tier, table);
+        tier.change_all_users(table, Shard::remember_all);
+    }
+
+    /// With fencing: what a director with a lease has told one without is outdated once it is gone.
+    pub(super) fn watch_informant<T: Table>(&mut self, table: &mut T) {
+        let tier = &mut self.tier;
+        if !tier.has_fencing() {
+            return;
         }
-        self.next_round();
-        self.become_unsynced();
-        self.standing.handshaked = false;
-        self.is_rejoining = true;
-        self.stale = true;
-        self.recall = Recall::NotYet;
-        self.started = self.now.wall;
-        (self.begun_alone, self.missed_flush) = (None, None);
-        self.members.begin_grace(self.now.mono);
-        self.members.begin_search();
-        let gone = self.director.backends().gone().collect();
-        self.recall_backends(self.saved_backends(), gone);
-        self.close_pairs();
-        self.release_all_moves(table);
-        self.remember_users(table);
-    }
-
-    fn saved_backends(&self) -> Vec<SavedBackend> {
-        let backends = self.director.backends();
-        let saved = backends.iter().map(|it| SavedBackend {
-            ip: it.ip,
-            name: it.name.clone(),
-            tag: backends.tag_name(it.tag).to_vec(),
-            vhosts: it.vhosts,
-            down: it.down,
-            mark: None,
-            last_updown_change: it.last_updown_change,
-            stamps: Stamps {
-                ordered: it.ordered.0,
-                emptied: it.emptied.0,
-            },
-        });
-        saved.collect()
-    }
-
-    /// From now on every user counts as read from the state file.
-    pub(super) fn remember_users<T: Table>(&mut self, table: &mut T) {
-        self.recent_lines.forget();
-        for shard in 0..SHARDS {
-            table.with(shard, Shard::remember_all);
+        let has_informant = tier.mesh.informant().is_some();
+        let had_informant = tier.leases.set_has_informant(has_informant);
+        if has_informant || tier.is_handshaked() {
+            return;
         }
+        if had_informant {
+            tier.change_all_users(table, Shard::remember_all);
+        }
+        self.moves.void_old(tier, table);
     }
 
-    /// The ring is synced again. Users that a complete ring has not named are left. After a stall they may have sessions
-    /// here, so the others must learn of them. After fencing they have none.
+    /// Once the ring is synced again, users are left that a complete ring has not named. After a stall they may have
+    /// sessions here, so the others must learn of them. After fencing they have none.
     pub(super) fn finish_rejoining<T: Table>(&mut self, table: &mut T) {
-        if !self.is_rejoining || !self.standing.handshaked {
+        let tier = &mut self.tier;
+        if !tier.mesh.standing().is_rejoining() || !tier.is_handshaked() {
             return;
         }
-        self.is_rejoining = false;
-        if self.lease.is_none() {
-            self.say(Event::Notice(Notice::CaughtUp));
+        tier.mesh.standing_mut().end_rejoining();
+        let has_fencing = tier.has_fencing();
+        if !has_fencing {
+            tier.mesh.log(Event::Notice(Notice::CaughtUp));
         }
-        if self.recall != Recall::Never {
+        if self.backend_lines.recall() != Recall::Never {
             return;
         }
-        let (now, snapshot) = (self.now.wall, self.fresh(table));
-        self.recent_lines.forget();
+        let now = tier.now().wall;
+        let snapshot = tier.fresh(table);
         let mut unknown = Vec::new();
-        for shard in 0..SHARDS {
-            table.with(shard, |shard| match self.lease {
-                Some(_) => shard.forget_remembered(),
-                None => {
-                    let living = shard.living(now, &snapshot).copied();
-                    let left = living.filter(|it| it.is_remembered() && !it.is_weak());
-                    unknown.extend(left.take(MAX_UNKNOWN - unknown.len()));
-                }
-            });
-        }
+        tier.change_all_users(table, |shard| {
+            if has_fencing {
+                return shard.forget_remembered();
+            }
+            let living = shard.living(now, &snapshot).copied();
+            let left = living.filter(|entry| entry.is_remembered() && !entry.is_weak());
+            unknown.extend(left.take(MAX_UNKNOWN - unknown.len()));
+        });
         table.displaced(None);
         for entry in unknown {
-            self.tell_user(&entry, None);
+            tier.announce_user(&entry, None);
         }
     }
 }

@@ -1,182 +1,85 @@
-//! Everything that happens because time passes (docs/protocol/ring.md, connections).
+//! The table of timers. A timer that is set here wakes the ring, so that its owner cannot forget to report it.
 
-use super::connection::Due;
-use super::event::Level;
-use super::{ConnId, Ring, Table};
 use crate::Mono;
-use homing_wire::ring::MemberId;
 
-/// A PONG that took longer is worth a line in the log.
-pub(super) const SLOW_PONG: u64 = 5 * Mono::SECOND;
-/// A confirmation that has not come back by then is not waited for in haste.
-const SOON: u64 = Mono::SECOND;
-/// How long a removed director is remembered at most.
-const PURGE: u64 = 30 * Mono::SECOND;
-
-/// Deadlines that belong to no connection.
-#[derive(Debug, Default)]
-pub(super) struct Timers {
+/// What is due when a timer expires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Timer {
     /// Look for a right again.
-    pub reconnect: Option<Mono>,
-    /// Dial the next one: who was dialled does not answer.
-    pub next_dial: Option<Mono>,
-    /// Dial the preferred right.
-    pub preferred: Option<Mono>,
-    /// Dial a better right than ours.
-    pub better: Option<(Mono, MemberId)>,
-    /// Dial the right directly, which is reached through a tunnel.
-    pub direct: Option<Mono>,
+    Reconnect,
+    /// Dial the next member, because the dialled one does not answer.
+    NextDial,
+    /// Dial the preferred right, whose place another member has.
+    PreferredRight,
+    /// Dial a better right that was dialled too recently.
+    BetterRight,
+    /// Dial the right directly while it is reached through a tunnel.
+    DirectWay,
     /// Begin another search for a right: nobody was reached, and this director may not serve alone.
-    pub search: Option<Mono>,
-    /// Answer operators that wait for confirmations.
-    pub receipts: Option<Mono>,
-    /// Go on with bulk resets.
-    pub reset: Option<Mono>,
-    /// Go on with drains.
-    pub drain: Option<Mono>,
-    /// Tell again of users that are being moved.
-    pub renewal: Option<Mono>,
-    /// Forget removed directors.
-    pub purge: Option<Mono>,
+    Search,
+    /// Forget removed members.
+    Purge,
+    /// Send our SYNC again.
+    ResendSync,
+    /// Announce the users again who are being moved.
+    Renewal,
+    /// Answer operators who wait for confirmations.
+    Receipts,
+    /// Give the flushes a turn.
+    Flushes,
+    /// Give the drains a turn.
+    Drains,
+    /// Check whether the commands that an upgrade has interrupted can be resumed.
+    CarriedCommands,
+    /// Compare the user maps.
+    CompareMaps,
+    /// Look for sessions of suspended users.
+    SuspendedSessions,
     /// Forget expired bans.
-    pub bans: Option<Mono>,
+    Bans,
+    /// Check whether the switch of a tag is over. It stays the last one: the table's size follows from it.
+    Switches,
 }
 
-impl Ring {
-    /// When [`super::Input::Tick`] is due; `None`: nothing will happen by itself.
+/// When each [`Timer`] expires.
+#[derive(Debug, Default)]
+pub(crate) struct TimerTable([Option<Mono>; Timer::Switches as usize + 1]);
+
+impl TimerTable {
+    pub fn get(&self, timer: Timer) -> Option<Mono> {
+        self.0[timer as usize]
+    }
+
+    /// `None` stops the timer.
+    pub fn set(&mut self, timer: Timer, at: impl Into<Option<Mono>>) {
+        self.0[timer as usize] = at.into();
+    }
+
+    pub fn stop(&mut self, timer: Timer) {
+        self.set(timer, None);
+    }
+
+    /// Sets a timer unless it runs. Returns when it expires.
+    pub fn start(&mut self, timer: Timer, at: Mono) -> Mono {
+        *self.0[timer as usize].get_or_insert(at)
+    }
+
+    /// Sets a timer unless it expires earlier.
+    pub fn advance(&mut self, timer: Timer, at: Mono) {
+        let running = self.start(timer, at);
+        self.set(timer, running.min(at));
+    }
+
+    pub fn is_due(&self, timer: Timer, now: Mono) -> bool {
+        self.get(timer).is_some_and(|at| at <= now)
+    }
+
+    /// Stops a timer if it has expired, and returns whether it has.
+    pub fn take_due(&mut self, timer: Timer, now: Mono) -> bool {
+        self.0[timer as usize].take_if(|at| *at <= now).is_some()
+    }
+
     pub fn next_deadline(&self) -> Option<Mono> {
-        let conns = self.conns.map.iter();
-        let conns = conns.map(|(&id, _)| self.due(id).map(|(at, _)| at));
-        let own = [
-            self.timers.reconnect,
-            self.timers.next_dial,
-            self.timers.preferred,
-            self.timers.better.map(|(at, _)| at),
-            self.timers.direct,
-            self.timers.search,
-            self.timers.receipts,
-            self.next_roll_call(),
-            self.returned_deadline(),
-            self.lease_deadline(),
-            self.hold_deadline(),
-            self.timers.purge,
-            self.timers.bans,
-            self.timers.reset,
-            self.timers.drain,
-            self.gentle.next_deadline(),
-            self.planned.next_deadline(),
-            self.homes.next_deadline(),
-            self.suspensions.next_deadline(),
-            self.timers.renewal,
-            self.failovers.next_deadline(),
-            self.switches.next_deadline(),
-            self.round.resend_at,
-            self.round.further_until(),
-            self.confirming.next_deadline(),
-            self.moves.next_deadline(),
-            self.requests.next_deadline(),
-        ];
-        conns.chain(own).flatten().min()
-    }
-
-    /// Whether lookups may be waiting for what other directors say, here or at one that joins: then lines
-    /// should go on without delay.
-    pub fn is_awaited(&self) -> bool {
-        let joining = !self.standing.handshaked || self.feeding;
-        let weak = self.confirming.newest();
-        let weak = weak.is_some_and(|at| self.now.mono.since(at) < SOON);
-        let is_moving = self.moves.moving() > 0 || self.planned.is_asking();
-        let is_asking = self.homes.is_asking() || self.switches.awaits_roll_call();
-        joining || !self.standing.synced || weak || is_moving || is_asking
-    }
-
-    fn due(&self, id: ConnId) -> Option<(Mono, Due)> {
-        let conn = self.conns.get(id)?;
-        let neighbour = self.left == Some(id) || self.right == Some(id);
-        Some(conn.deadline(neighbour, self.limits.ping_idle, self.limits.ping_max))
-    }
-
-    pub(super) fn arm_purge(&mut self) {
-        let at = self.now.mono.after(PURGE);
-        self.timers.purge.get_or_insert(at);
-    }
-
-    pub(super) fn tick<T: Table>(&mut self, table: &mut T) {
-        let now = self.now.mono;
-        let over = |timer: Option<Mono>| timer.is_some_and(|at| at <= now);
-        let ids: Vec<ConnId> = self.conns.map.keys().copied().collect();
-        for id in ids {
-            match self.due(id) {
-                Some((at, due)) if at <= now => self.connection_due(id, due),
-                _ => {}
-            }
-        }
-        if over(self.timers.purge) {
-            self.timers.purge = None;
-            self.members.purge();
-        }
-        if over(self.timers.search) {
-            self.timers.search = None;
-            self.members.begin_search();
-        }
-        self.dial_put_off();
-        if over(self.timers.preferred) {
-            self.dial_preferred();
-        }
-        if over(self.timers.reconnect) {
-            self.timers.reconnect = None;
-            // CONNECT may have brought one meanwhile.
-            if self.right.is_none() {
-                self.connect();
-            }
-        }
-        if over(self.round.resend_at) {
-            self.resend_sync();
-        }
-        if over(self.round.further_until()) {
-            self.end_further_rounds();
-            self.ask_whether_open();
-        }
-        self.take_returned_roll_call(table);
-        self.go_on_confirming(table);
-        self.moves_tick(table);
-        self.give_up_requests();
-    }
-
-    fn connection_due(&mut self, id: ConnId, due: Due) {
-        match due {
-            Due::Ping => self.ping(id),
-            Due::Probe => self.probe(id),
-            Due::Detour => {
-                let conn = self.conns.get_mut(id);
-                let to = conn.and_then(|conn| {
-                    conn.detoured = true;
-                    conn.director
-                });
-                if let Some(to) = to {
-                    self.dial_through_left(to);
-                }
-            }
-            Due::Knock => self.knock(id),
-            Due::Displaced => self.displace(id),
-            Due::Close(why, unreached) => {
-                // A tunnel to a director that is down: the dial before it is in the log.
-                let matches_nobody =
-                    |conn: &super::Conn| conn.tunnel.is_some() && !conn.introduced();
-                let level = if self.conns.get(id).is_some_and(matches_nobody) {
-                    Level::Debug
-                } else if unreached {
-                    Level::Warning
-                } else {
-                    Level::Info
-                };
-                let knocks_for = self.conns.get(id).and_then(|conn| conn.knocks_for);
-                if unreached && let Some(conn) = self.conns.get(id) {
-                    self.lost(conn.director, conn.established);
-                }
-                self.close(id, why, level);
-                self.nobody_there(knocks_for);
-            }
-        }
+        self.0.iter().flatten().copied().min()
     }
 }

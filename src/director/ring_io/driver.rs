@@ -29,10 +29,10 @@ use homing_wire::words::counted;
 pub fn limits(config: &Config) -> Limits {
     let number = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
     Limits {
-        ping_idle: clock::nanos(config.director_ping_idle_timeout),
-        ping_max: clock::nanos(config.director_ping_max_timeout),
-        kick_delay: clock::nanos(config.director_user_kick_delay),
-        move_limit: clock::nanos(config.move_timeout),
+        ping_idle: config.director_ping_idle_timeout,
+        ping_max: config.director_ping_max_timeout,
+        kick_delay: config.director_user_kick_delay,
+        move_limit: config.move_timeout,
         max_parallel_moves: number(config.director_max_parallel_moves),
         max_parallel_kicks: number(config.director_max_parallel_kicks),
         output_buffer: usize::try_from(config.director_output_buffer_size).unwrap_or(usize::MAX),

@@ -8,7 +8,7 @@ use homing_net::clock;
 use homing_user_table::UserTable;
 use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse};
 
-const _: () = assert!(FENCED_SEND_LIMIT.as_nanos() <= RETRANSMIT as u128);
+const _: () = assert!(FENCED_SEND_LIMIT.as_nanos() <= RETRANSMIT.as_nanos());
 
 /// The two clocks are read one after the other. A smaller change of their difference is no suspend.
 const SUSPEND: i64 = 50_000_000;

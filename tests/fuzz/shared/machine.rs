@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use homing::core::ring::{
     ConnId, Input, Kick, Limits, MAX_REQUESTS, Now, Output, Request, Ring, Table, Ticket, Tls,
@@ -19,10 +20,10 @@ use crate::Reader;
 /// Those of the defaults, but for a buffer and a number of kicks that a fuzzer can fill, and a flush
 /// script.
 pub const LIMITS: Limits = Limits {
-    ping_idle: 30 * Mono::SECOND,
-    ping_max: 60 * Mono::SECOND,
-    kick_delay: 2 * Mono::SECOND,
-    move_limit: 30 * Mono::SECOND,
+    ping_idle: Duration::from_secs(30),
+    ping_max: Duration::from_mins(1),
+    kick_delay: Duration::from_secs(2),
+    move_limit: Duration::from_secs(30),
     max_parallel_moves: 100,
     max_parallel_kicks: 2,
     output_buffer: 32 << 10,

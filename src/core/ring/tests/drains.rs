@@ -113,7 +113,7 @@ fn no_more_users_move_at_a_time_than_may() {
     s.ask(1, &drain(1, 1000));
     for _ in 0..40 {
         s.pass(1);
-        assert!(s.ring.moves.moving() <= 3);
+        assert!(s.ring.moves.running().moving() <= 3);
     }
     assert_eq!(shown(&s).state, DrainState::Full);
     assert_eq!(shown(&s).moved, 6, "three, and three more after 30 s");

@@ -2,7 +2,7 @@
 
 use super::scripted::*;
 use super::*;
-use crate::ring::flood::MOST_HANDED;
+use crate::ring::mesh::flood::MOST_HANDED;
 
 /// Why a connection was closed, as the log has it.
 fn why(s: &Scripted) -> Vec<String> {
@@ -54,7 +54,15 @@ fn two_million_lines_without_news_in_ten_seconds_are_too_many() {
 
 /// Points that lines cost, one read for all of them.
 fn price(s: &mut Scripted, conn: ConnId, lines: &[&str]) -> u64 {
-    let spent = |s: &Scripted| s.ring.conns.get(conn).expect("it is open").meter.spent();
+    let spent = |s: &Scripted| {
+        s.ring
+            .tier
+            .mesh
+            .connection(conn)
+            .expect("it is open")
+            .meter
+            .spent()
+    };
     let before = spent(s);
     s.batch(conn, lines);
     spent(s) - before
@@ -142,7 +150,7 @@ fn users_that_come_together_cost_a_point_each_where_they_are_no_news() {
 fn a_handshake_that_tells_of_more_users_than_there_can_be_is_over() {
     let (mut s, _, _) = between();
     let waits = s.met(31);
-    s.ring.conns.get_mut(waits).unwrap().tally.users = MOST_HANDED - 1;
+    s.ring.tier.mesh.connection_mut(waits).unwrap().tally.users = MOST_HANDED - 1;
     let user = |n: u32| format!("U\t{n}\t10.0.0.1\t{}", START);
     s.say(waits, &user(1));
     assert!(!s.is_closed(waits));

@@ -248,7 +248,7 @@ fn no_more_quiet_users_move_at_a_time_than_may() {
         max: Some(2),
     };
     world.request(0, 1, &gently(flush, 3600));
-    let moving = |world: &World| world.nodes[0].ring.moves.moving();
+    let moving = |world: &World| world.nodes[0].ring.moves.running().moving();
     let mut most = 0;
     for _ in 0..200 {
         world.pass(1);
@@ -336,7 +336,7 @@ fn a_question_of_a_director_that_has_gone_ends() {
     world.pass(60);
     world.lines.clear();
     // The ring of three closes, and the question is still there.
-    let left = world.nodes[2].ring.left.unwrap();
+    let left = world.nodes[2].ring.tier.mesh.left().unwrap();
     world.input(2, Input::Received(left, question.as_bytes()));
     world.settle();
     let told = world.lines.iter().filter(|it| it.2.starts_with("QUIET"));

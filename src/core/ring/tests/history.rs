@@ -194,7 +194,7 @@ fn a_director_that_restarts_counts_from_the_beginning_again() {
     s.say(left, &from("USER-KICK", 31, 1, "b"));
     assert_eq!(s.kicks.len(), 2, "its ME");
     s.say(left, &from("USER-KICK", 33, 1000, "c"));
-    let right = s.ring.right.unwrap();
+    let right = s.ring.tier.mesh.right().unwrap();
     s.pass(60);
     s.lost(right);
     s.say(left, &from("USER-KICK", 33, 1, "d"));

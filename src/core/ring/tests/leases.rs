@@ -16,7 +16,8 @@ fn upgraded(seconds: u64) -> World {
 }
 
 fn has_lease(world: &World) -> bool {
-    !world.nodes[0].ring.is_fenced()
+    let tier = &world.nodes[0].ring.tier;
+    !tier.leases.is_fenced(&tier.mesh)
 }
 
 #[test]
@@ -33,7 +34,8 @@ fn an_inherited_lease_expires_like_any_other() {
 
     // Its kernel may still retransmit, and no other director remembers a lease for as long.
     let mut flags = homing_wire::ring::RollFlags::default();
-    world.nodes[0].ring.sign_for_lease(&mut flags);
+    let tier = &world.nodes[0].ring.tier;
+    tier.leases.sign(&mut flags, &tier.mesh);
     assert!(flags.ending_others && flags.just_fenced);
 }
 

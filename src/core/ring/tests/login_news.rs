@@ -8,8 +8,20 @@ const ASK: &str = "192.0.2.7\tann\t0\t1";
 
 fn ring_with_right(level: u32) -> (Scripted, ConnId, ConnId) {
     let (mut s, left, right) = whole(&Setup::default());
-    s.ring.conns.get_mut(left).unwrap().homing = HOMING_LOGINS;
-    s.ring.conns.get_mut(right).unwrap().homing = level;
+    s.ring
+        .tier
+        .mesh
+        .connection_mut(left)
+        .unwrap()
+        .version
+        .homing = HOMING_LOGINS;
+    s.ring
+        .tier
+        .mesh
+        .connection_mut(right)
+        .unwrap()
+        .version
+        .homing = level;
     (s, left, right)
 }
 
@@ -36,11 +48,21 @@ fn news_goes_on_once_and_not_to_an_older_director() {
 #[test]
 fn a_neighbour_that_does_not_read_loses_news_and_not_its_connection() {
     let (mut s, left, right) = ring_with_right(HOMING_LOGINS);
-    s.ring.limits.output_buffer = 64 << 10;
+    let limits = Limits {
+        output_buffer: 64 << 10,
+        ..*s.ring.tier.limits()
+    };
+    s.ring.set_limits(limits);
     let lines = (1..3000).map(|number| from("LOGIN", 31, number, ASK) + "\n");
     let (bytes, now) = (String::from_iter(lines), s.now());
     s.ring
         .handle(Input::Received(left, bytes.as_bytes()), now, &mut s.users);
-    let waiting = s.ring.conns.get(right).expect("it is open").waiting();
+    let waiting = s
+        .ring
+        .tier
+        .mesh
+        .connection(right)
+        .expect("it is open")
+        .waiting();
     assert!((16_000..17_000).contains(&waiting), "{waiting}");
 }

@@ -11,7 +11,7 @@ use crate::homes::{HomeVerdict, LocalHomes};
 use crate::snapshot_builder::{Config, Seed};
 use crate::user_hash::Template;
 use crate::users::{Decision, Note, SHARDS, Shard, shard_of};
-use crate::{DelayReason, Refusal, TagId, UserHash, Via};
+use crate::{DelayReason, Mono, Refusal, TagId, UserHash, Via};
 use homing_wire::ring::HomeQuestion;
 
 mod connections;
@@ -244,10 +244,10 @@ fn machine(node: usize, nodes: usize, backends: u8, now: Now) -> Ring {
 
 pub(super) fn limits(node: usize) -> Limits {
     Limits {
-        ping_idle: 30 * Mono::SECOND,
-        ping_max: 60 * Mono::SECOND,
-        kick_delay: 2 * Mono::SECOND,
-        move_limit: 30 * Mono::SECOND,
+        ping_idle: Duration::from_secs(30),
+        ping_max: Duration::from_secs(60),
+        kick_delay: Duration::from_secs(2),
+        move_limit: Duration::from_secs(30),
         max_parallel_moves: 100,
         max_parallel_kicks: 100,
         output_buffer: 10 << 20,
@@ -540,8 +540,8 @@ impl Ring {
         now: Now,
         table: &mut T,
     ) -> Result<(), OrderError> {
-        self.now = now;
-        let done = self.carry_out_order(order, table);
+        self.tier.mesh.set_now(now);
+        let done = self.carry_out(order, Asker::Operator, table);
         self.settle(table);
         done
     }

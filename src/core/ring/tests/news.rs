@@ -65,7 +65,13 @@ fn who_does_not_know_the_form_gets_lines_of_one_user() {
     let (mut s, left, right) = between();
     let mut hashes = 100..;
     for (level, wanted) in [(0, 20), (HOMING_USERS - 1, 20), (HOMING_USERS, 1)] {
-        s.ring.conns.get_mut(right).unwrap().homing = level;
+        s.ring
+            .tier
+            .mesh
+            .connection_mut(right)
+            .unwrap()
+            .version
+            .homing = level;
         let lines: Vec<String> = { &mut hashes }.take(20).map(|n| s.user(n, 1, 0)).collect();
         let read: Vec<&str> = lines.iter().map(String::as_str).collect();
         s.batch(left, &read);
@@ -81,7 +87,13 @@ fn who_does_not_know_the_form_gets_lines_of_one_user() {
 #[test]
 fn nothing_overtakes_what_is_told_of_users() {
     let (mut s, left, right) = between();
-    s.ring.conns.get_mut(right).unwrap().homing = HOMING_USERS;
+    s.ring
+        .tier
+        .mesh
+        .connection_mut(right)
+        .unwrap()
+        .version
+        .homing = HOMING_USERS;
     let (first, last) = (s.user(1, 1, 0), s.user(2, 2, 0));
     let kick = from("USER-KICK", 31, 1, "a");
     s.batch(left, &[&first, &kick, &last, "NONSENSE"]);

@@ -420,8 +420,13 @@ fn a_flush_that_an_upgrade_has_interrupted_still_names_the_user_who_stays() {
     let first = emptied(&mut world, 0);
     let ring = &mut world.nodes[0].ring;
     let second = (1..=3).map(backend).find(|ip| *ip != first).unwrap();
-    ring.reset_backends(Ticket(1), [first, second].into(), 1, None)
-        .unwrap();
+    let order = crate::ring::commands::FlushOrder {
+        ticket: Ticket(1),
+        backends: vec![first, second],
+        max_moves: 1,
+        until: None,
+    };
+    ring.flushes.begin(order, 0, &mut ring.tier.mesh).unwrap();
     // A user on the second backend keeps the flush busy after it has given Ann up.
     let ben = UserHash(ANN + 1);
     world.order(0, Order::Move(ben, second)).unwrap();

@@ -7,8 +7,20 @@ use homing_wire::ring::{HOMING_QUERY, QueryId};
 /// .32 between .31, which reads queries, and .33 of this level.
 fn ring_with_right(level: u32) -> (Scripted, ConnId, ConnId) {
     let (mut s, left, right) = whole(&Setup::default());
-    s.ring.conns.get_mut(left).unwrap().homing = HOMING_QUERY;
-    s.ring.conns.get_mut(right).unwrap().homing = level;
+    s.ring
+        .tier
+        .mesh
+        .connection_mut(left)
+        .unwrap()
+        .version
+        .homing = HOMING_QUERY;
+    s.ring
+        .tier
+        .mesh
+        .connection_mut(right)
+        .unwrap()
+        .version
+        .homing = level;
     (s, left, right)
 }
 
@@ -54,7 +66,7 @@ fn a_long_answer_waits_for_a_neighbour_that_does_not_read() {
     let input = QueryInput::Answer(QueryId { asker, number: 7 }, &answer);
     let now = s.now();
     s.ring.handle(Input::Query(input), now, &mut s.users);
-    assert!(s.ring.conns.get(left).unwrap().waiting() < 10_000);
+    assert!(s.ring.tier.mesh.connection(left).unwrap().waiting() < 10_000);
     s.say(left, "PING");
     let lines = s.all(left);
     let pong = lines.iter().position(|it| it.starts_with("PONG"));

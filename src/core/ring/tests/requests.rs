@@ -428,7 +428,7 @@ fn a_reset_is_answered_when_all_users_were_looked_at() {
     // All are looked at once more when the others have had time to say who is there.
     s.pass(5);
     assert_eq!(s.answered_to(), [(3, Answer::Done), (5, Answer::Done)]);
-    assert!(s.kicks.len() > 5 && s.ring.moves.moving() > 5);
+    assert!(s.kicks.len() > 5 && s.ring.moves.running().moving() > 5);
 }
 
 #[test]

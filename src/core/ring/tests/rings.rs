@@ -264,7 +264,12 @@ fn a_joining_director_asks_for_users_that_it_does_not_know() {
     world.start(0);
     world.start(1);
     // Node 1 has not dialled it in vain a moment before it starts.
-    world.nodes[1].ring.members.note_program(id(2), false);
+    world.nodes[1]
+        .ring
+        .tier
+        .mesh
+        .members_mut()
+        .note_program(id(2), false);
     world.pass(60);
     world.login(0, 77);
     // Node 2 hears about the backends, and nothing more for the time being.
@@ -480,8 +485,8 @@ fn a_director_that_dials_again_and_again_has_one_connection() {
         world.input(1, Input::Accepted { conn, source });
         let greeting = b"VERSION\tdirector\t1\t9\nME\t127.0.0.1\t9090\n";
         world.input(1, Input::Received(conn, greeting));
-        let conns = world.nodes[1].ring.conns.map.values();
-        let taken = conns.filter(|conn| !conn.is_dialler());
+        let conns = world.nodes[1].ring.tier.mesh.connections();
+        let taken = conns.filter(|(_, conn)| !conn.is_dialler());
         assert_eq!(taken.count(), 1);
     }
 }
@@ -505,7 +510,7 @@ fn a_lookup_that_waits_for_a_confirmation_hears_that_none_is_needed() {
         (Some(DelayReason::Weak), Note::Confirm)
     );
     let line = format!("USER\t{hash}\t{home}\t{}\n", now.wall.0);
-    let right = world.nodes[0].ring.right.unwrap();
+    let right = world.nodes[0].ring.tier.mesh.right().unwrap();
     world.input(0, Input::Received(right, line.as_bytes()));
     world.input(0, Input::Notes(&[key(hash)]));
     world.settle();
@@ -535,7 +540,7 @@ fn recall(world: &mut World, node: usize) {
     ];
     let now = world.now();
     let ring = &mut world.nodes[node].ring;
-    ring.director.recall(&all, &[], now.wall).unwrap();
+    ring.tier.builder.recall(&all, &[], now.wall).unwrap();
     ring.recall_backends(all, vec![(backend(3), Wall(0))]);
 }
 

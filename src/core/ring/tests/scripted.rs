@@ -441,7 +441,7 @@ impl Scripted {
     }
 
     pub(super) fn move_state(&self, hash: u32) -> Option<State> {
-        self.ring.moves.state(key(hash))
+        self.ring.moves.running().state(key(hash))
     }
 
     /// A login here; what it notes is told.

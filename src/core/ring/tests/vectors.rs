@@ -297,7 +297,7 @@ fn the_recorded_handshake() {
     ];
     assert_eq!(s.all(right), [&[OWN_VERSION, me], &directors[..]].concat());
     // The recorded director counts its rounds from 0, of which two hosts made two.
-    s.ring.round.seq = 2;
+    *s.ring.tier.rounds.seq_mut() = 2;
     let peer = "ME\t127.77.0.22\t17790\t1795459389";
     s.say(right, VERSION);
     let told = [&BLOCK[..], &[OPTIONS, "DONE"]].concat();

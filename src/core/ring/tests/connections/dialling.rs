@@ -297,9 +297,13 @@ fn alone() -> Scripted {
 #[test]
 fn who_is_alone_tries_the_preferred_right_every_30_seconds() {
     let mut s = alone();
-    s.ring.members.note_program(d(33), false);
-    s.ring.timers.preferred = None;
-    s.ring.arm_preferred();
+    s.ring.tier.mesh.members_mut().note_program(d(33), false);
+    s.ring
+        .tier
+        .mesh
+        .timers_mut()
+        .stop(crate::ring::timers::Timer::PreferredRight);
+    s.ring.tier.mesh.arm_preferred();
     s.dials.clear();
     let mut times = Vec::new();
     for second in 0..70 {

@@ -41,7 +41,7 @@ fn an_me_of_one_that_sent_garbage_is_refused_for_a_minute() {
 #[test]
 fn without_a_left_an_me_makes_us_look_for_a_right() {
     let mut s = Scripted::started(&five(33));
-    s.ring.members.note_program(d(34), false);
+    s.ring.tier.mesh.members_mut().note_program(d(34), false);
     for _ in 0..30 {
         while let Some((conn, _)) = s.dials.pop_front() {
             s.input(Input::DialFailed(conn));

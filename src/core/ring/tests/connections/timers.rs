@@ -369,7 +369,7 @@ fn one_that_takes_many_users_in_is_left_to_it() {
     let slow = s.reached(33);
     let me = s.me(33);
     s.batch(slow, &["VERSION\tdirector\t1\t9\thoming=1", &me]);
-    let conn = s.ring.conns.get_mut(slow).unwrap();
+    let conn = s.ring.tier.mesh.connection_mut(slow).unwrap();
     conn.tally.added(1 << 20, 1 << 20);
     // Others are dialled while its handshake stands still.
     let again = |s: &mut Scripted| {

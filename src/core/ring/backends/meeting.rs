@@ -1,0 +1,127 @@
+//! The backends in a handshake (docs/protocol/ring.md, between Homing directors).
+//!
+//! A director of a complete ring knows better than one that joins. Where neither does, as after a power cut, each brings
+//! what it remembers, and the later command counts.
+
+use std::net::IpAddr;
+
+use super::{BackendLines, Fate, announce_gone, contradict, pass_on};
+use crate::Wall;
+use crate::backends::{HostLine, SURE};
+use crate::ring::driver::ConnId;
+use crate::ring::mesh::{Mesh, PeerConnection};
+use crate::ring::tier::{TierState, host_line};
+use homing_wire::ring::{Command, HOMING_ROLL, Host};
+
+impl BackendLines {
+    /// Sends all backends to a director that we have dialled. No other line may come between them.
+    pub fn offer(&self, id: ConnId, tier: &mut TierState) {
+        let mesh = &mut tier.mesh;
+        let backends = tier.builder.backends();
+        let is_complete = mesh.speaks_for_a_ring(id);
+        mesh.send_ahead(id, &Command::HostHandStart(is_complete));
+        for backend in backends.iter() {
+            mesh.send_ahead(id, &Command::HandHost(host_line(backends, backend)));
+        }
+        mesh.send_ahead(id, &Command::HostHandEnd(is_complete));
+        // Behind the block, in which only HOST may be.
+        for (ip, when) in backends.gone() {
+            mesh.send_ahead(id, &Command::HostGone { ip, when: when.0 });
+        }
+    }
+
+    /// HOST-HAND-START. Returns whether the peer's backends replace ours.
+    pub fn block_begins(&self, id: ConnId, is_theirs_complete: bool, tier: &mut TierState) -> bool {
+        let is_ours_complete = tier.mesh.speaks_for_a_ring(id);
+        let replaces_ours = is_theirs_complete && !is_ours_complete;
+        let ours = tier.builder.backends().iter().map(|backend| backend.ip);
+        if let Some(exchange) = tier.mesh.exchange_mut(id) {
+            exchange.ignores_backends = is_ours_complete && !is_theirs_complete;
+            exchange.unnamed_backends = replaces_ours.then(|| ours.collect());
+        }
+        replaces_ours
+    }
+
+    /// HOST in the block.
+    pub fn handed(&mut self, id: ConnId, host: &Host<'_>, tier: &mut TierState) {
+        let Some(peer) = tier
+            .mesh
+            .connection(id)
+            .filter(|peer| !peer.exchange.ignores_backends)
+        else {
+            return;
+        };
+        if let Err(error) = host.check_tag(peer.version.minor) {
+            return tier.mesh.refuse(id, &error);
+        }
+        let line = HostLine::from(host);
+        let exchange = tier.mesh.exchange_mut(id);
+        let merged = match exchange.and_then(|exchange| exchange.unnamed_backends.as_mut()) {
+            Some(unnamed) => {
+                unnamed.remove(&host.ip);
+                self.merge(&line, SURE, tier)
+            }
+            None => self.merge_by(&line, 0, compares_stamps(id, &tier.mesh), tier),
+        };
+        pass_on(merged, host.ip, None, tier.mesh.member_at(id), tier);
+    }
+
+    /// HOST-HAND-END. Returns whether the peer's backends have replaced ours.
+    pub fn block_ends(&mut self, id: ConnId, tier: &mut TierState) -> bool {
+        let Some(exchange) = tier.mesh.exchange_mut(id) else {
+            return false;
+        };
+        let unnamed = exchange.unnamed_backends.take();
+        let has_replaced = unnamed.is_some();
+        exchange.has_replaced_backends = has_replaced;
+        // The users of the other backends stay: news of them may have come before this block, and only once.
+        for ip in unnamed.into_iter().flatten() {
+            self.forget(ip, Fate::Removed, tier);
+        }
+        // Perhaps the peer can be asked for users from now on.
+        tier.mark_stale();
+        has_replaced
+    }
+
+    /// HOST-GONE. A director that joins a complete ring brings a later command forward when it has joined.
+    pub fn gone_received(&mut self, id: ConnId, ip: IpAddr, when: Wall, tier: &mut TierState) {
+        let now = tier.now().wall;
+        let when = when.min(now);
+        let Some(ordered) = tier.backends().find(ip).map(|backend| backend.ordered) else {
+            return tier.builder.change_backends().note_removal(ip, when, now);
+        };
+        let is_ignored = tier
+            .mesh
+            .connection(id)
+            .is_some_and(|peer| peer.exchange.ignores_backends);
+        if is_ignored || !compares_stamps(id, &tier.mesh) {
+            return;
+        }
+        // One that was removed and added in one second is there.
+        if ordered >= when {
+            return contradict(ip, tier);
+        }
+        let sender = tier.mesh.member_at(id);
+        if tier.is_handshaked() {
+            // The others in our ring follow only a command.
+            self.drop_backend(ip, Fate::Removed, None, sender, tier);
+            return;
+        }
+        self.forget(ip, Fate::Removed, tier);
+        tier.builder.change_backends().note_removal(ip, when, now);
+        announce_gone(ip, when, sender, tier);
+        tier.sync_ring();
+    }
+}
+
+/// Whether the later command about a backend counts in a handshake. Between complete rings only if the other director
+/// does the same: an older one takes our block as it comes.
+fn compares_stamps(id: ConnId, mesh: &Mesh) -> bool {
+    let compares = |peer: &PeerConnection| {
+        peer.version.homing >= HOMING_ROLL || peer.version.is_joining && !peer.is_established()
+    };
+    let standing = mesh.standing();
+    mesh.connection(id).is_some_and(compares)
+        || standing.recalls(mesh.now().mono)
+        || !standing.is_handshaked()
+}

@@ -1,0 +1,309 @@
+//! Backends: lines of other directors about them (docs/protocol/ring.md, hosts).
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `meeting` | the backends in a handshake, and whose count |
+//! | `recall`, `saved` | backends and users of before a restart; what is kept of them |
+//! | `commands` | operators' changes of one backend |
+
+use std::net::IpAddr;
+
+use super::driver::{Change, ConnId, Event, OrderError, Table};
+use super::tier::TierState;
+use crate::backends::{Announcer, BackendError, HostLine, Merged, NewerSide, SURE};
+use crate::users::{SHARDS, missed_flush};
+use crate::{BackendSlot, Mono, Wall};
+use homing_wire::ring::{Command, HOMING_STAMPS, Host, MemberId, Order, Origin};
+
+pub(crate) mod commands;
+mod meeting;
+mod recall;
+mod saved;
+
+pub use saved::Recall;
+use saved::SavedBackends;
+
+/// A slot is free when every shard was swept since its backend went: after the sweep that was under way, and the next.
+const SWEEPS: u8 = 2;
+
+/// What becomes of a backend whose users are forgotten.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Removed,
+    /// It stays in the list.
+    Emptied,
+}
+
+/// A slot that user entries may still name.
+#[derive(Debug)]
+struct RetiredSlot {
+    slot: BackendSlot,
+    sweeps_left: u8,
+}
+
+/// Keeps this director's list of backends in step with those of the others.
+#[derive(Debug)]
+pub(crate) struct BackendLines {
+    retired: Vec<RetiredSlot>,
+    recall: Recall,
+    /// Backends that were saved, which the ring must learn when it is complete.
+    saved: Option<SavedBackends>,
+    /// Backends have been emptied since the remembered users were saved.
+    has_emptied: bool,
+    /// When it was found that this director has missed a flush.
+    missed_flush: Option<Mono>,
+}
+
+impl BackendLines {
+    /// A director without others need not wait for anybody who knows better than its state file.
+    pub fn new(has_others: bool) -> BackendLines {
+        BackendLines {
+            retired: Vec::new(),
+            recall: if has_others {
+                Recall::NotYet
+            } else {
+                Recall::Now
+            },
+            saved: None,
+            has_emptied: false,
+            missed_flush: None,
+        }
+    }
+
+    /// HOST outside of a handshake. Without an origin its issuer is unknown, and it goes on in our name.
+    pub fn host_received(
+        &mut self,
+        id: ConnId,
+        host: &Host<'_>,
+        origin: Option<Origin>,
+        tier: &mut TierState,
+    ) {
+        let Some(peer) = tier.mesh.connection(id) else {
+            return;
+        };
+        if let Err(error) = host.check_tag(peer.version.minor) {
+            return tier.mesh.refuse(id, &error);
+        }
+        // Its changes after an agreement with us are newer than our list, however long other lines are under way.
+        let issuer = origin.and_then(|origin| tier.mesh.members().get(origin.director));
+        let agreed = issuer.map_or(0, |member| member.agreed);
+        let merged = self.merge(&HostLine::from(host), agreed, tier);
+        pass_on(merged, host.ip, origin, tier.mesh.member_at(id), tier);
+    }
+
+    /// Forgets the users of a backend and perhaps the backend itself, and tells the others. Without an origin the command
+    /// is ours. Returns false if the backend is unknown.
+    pub fn drop_backend(
+        &mut self,
+        ip: IpAddr,
+        fate: Fate,
+        origin: Option<Origin>,
+        sender: Option<MemberId>,
+        tier: &mut TierState,
+    ) -> bool {
+        let Some(ordered) = tier.backends().find(ip).map(|backend| backend.ordered) else {
+            return false;
+        };
+        let order = match fate {
+            Fate::Removed => Order::HostRemove(ip),
+            Fate::Emptied => Order::HostFlush(ip),
+        };
+        tier.mesh.forward(order, origin, sender);
+        self.forget(ip, fate, tier);
+        let now = tier.now().wall;
+        let backends = tier.builder.change_backends();
+        match fate {
+            Fate::Removed => backends.note_removal(ip, now.max(Wall(ordered.0 + 1)), now),
+            Fate::Emptied => backends.stamp_emptied(ip, now),
+        }
+        tier.sync_ring();
+        true
+    }
+
+    /// [`BackendLines::drop_backend`] at an operator's command. A change of the backend that is still on its way does not
+    /// matter then.
+    pub fn drop_by_command(
+        &mut self,
+        ip: IpAddr,
+        fate: Fate,
+        tier: &mut TierState,
+    ) -> Result<(), OrderError> {
+        match self.drop_backend(ip, fate, None, None, tier) {
+            true => Ok(()),
+            false => Err(BackendError::Unknown(ip).into()),
+        }
+    }
+
+    /// Forgets the users of every backend, with one SYNC behind them.
+    pub fn forget_all_users<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        let count = |counts: &[u32]| {
+            let counts = tier
+                .backends()
+                .iter()
+                .filter_map(|backend| counts.get(usize::from(backend.slot.0)));
+            counts.copied().map(u64::from).sum::<u64>()
+        };
+        let users = (0..SHARDS)
+            .map(|shard| table.with(shard, |shard| count(shard.users_per_backend())))
+            .sum();
+        tier.mesh.log(Event::Ordered(Change::AllForgotten(users)));
+        let all: Vec<IpAddr> = tier.backends().iter().map(|backend| backend.ip).collect();
+        tier.begin_batch();
+        for ip in all {
+            self.drop_backend(ip, Fate::Emptied, None, None, tier);
+        }
+        tier.end_batch();
+    }
+
+    /// Forgets the users of a backend and perhaps the backend itself, here only.
+    fn forget(&mut self, ip: IpAddr, fate: Fate, tier: &mut TierState) {
+        let backends = tier.builder.change_backends();
+        let slot = match fate {
+            Fate::Removed => backends.remove(ip).map(|backend| backend.slot),
+            Fate::Emptied => backends.drop_users(ip),
+        };
+        match slot {
+            Ok(slot) => self.retire(slot, tier),
+            Err(error) => tier.mesh.log(Event::Ignored(error.to_string())),
+        }
+        tier.mark_stale();
+    }
+
+    fn retire(&mut self, slot: BackendSlot, tier: &mut TierState) {
+        self.retired.push(RetiredSlot {
+            slot,
+            sweeps_left: SWEEPS,
+        });
+        tier.note_lost_users();
+    }
+
+    /// Every shard has been swept once more. Frees the slots that no entry can name now.
+    pub fn swept(&mut self, tier: &mut TierState) {
+        for retired in &mut self.retired {
+            retired.sweeps_left -= 1;
+        }
+        for free in self
+            .retired
+            .extract_if(.., |retired| retired.sweeps_left == 0)
+        {
+            let released = tier.builder.mark_backends().release_slot(free.slot);
+            debug_assert!(released.is_ok(), "only retired slots are kept here");
+        }
+    }
+
+    /// Takes what a line says of a backend. `None`: there is no room for it, which is logged. `agreed`: see
+    /// [`crate::backends::Backends::merge`].
+    fn merge(&mut self, line: &HostLine<'_>, agreed: u64, tier: &mut TierState) -> Option<Merged> {
+        // In a ring the next line counts, however old its command is: the other members would never agree with one that
+        // goes by stamps.
+        let is_in_a_ring = tier.is_handshaked() || self.recall == Recall::Never;
+        self.merge_by(line, agreed, !is_in_a_ring && agreed != SURE, tier)
+    }
+
+    /// As [`BackendLines::merge`]. `by_stamps`: the later command counts.
+    fn merge_by(
+        &mut self,
+        line: &HostLine<'_>,
+        agreed: u64,
+        by_stamps: bool,
+        tier: &mut TierState,
+    ) -> Option<Merged> {
+        // Repairs name hundreds of backends that are as they were. The snapshot is kept then.
+        if tier.backends().is_as_told(line) {
+            self.stamp(line, false, agreed, tier);
+            return Some(Merged::Unchanged);
+        }
+        let weight = match tier.backends().later(line) {
+            NewerSide::Ours if by_stamps => return Some(Merged::Older),
+            NewerSide::Theirs if by_stamps => SURE,
+            _ => agreed,
+        };
+        let merged =
+            match tier
+                .builder
+                .change_backends()
+                .merge(line, tier.mesh.has_neighbour(), weight)
+            {
+                Ok(merged) => merged,
+                Err(error) => {
+                    tier.mesh
+                        .log(Event::Ignored(format!("HOST line not followed: {error}")));
+                    return None;
+                }
+            };
+        self.stamp(line, merged != Merged::Unchanged, agreed, tier);
+        if let Merged::Changed { retired, .. } = merged {
+            tier.mark_stale();
+            if let Some(slot) = retired {
+                self.retire(slot, tier);
+            }
+        }
+        Some(merged)
+    }
+
+    /// A line was followed. Notes when its command was given.
+    fn stamp(&mut self, line: &HostLine<'_>, has_changed: bool, agreed: u64, tier: &mut TierState) {
+        let now = tier.now();
+        // A director that has begun alone serves, but others may remember later commands and moves.
+        let knows_a_ring = tier.is_handshaked() && !tier.mesh.standing().recalls(now.mono);
+        let Some((stamps, known)) = line.stamps.zip(tier.backends().find(line.ip)) else {
+            // A director that knows no stamps has changed it a moment ago, or brings its settings.
+            if has_changed && tier.is_handshaked() {
+                tier.builder.change_backends().stamp(line.ip, now.wall);
+            }
+            return;
+        };
+        if !knows_a_ring && stamps.emptied > known.emptied.0 {
+            self.has_emptied = true;
+        } else if knows_a_ring && missed_flush(known.emptied.0, stamps.emptied) {
+            self.missed_flush = Some(now.mono);
+        }
+        if let Some(new) =
+            tier.backends()
+                .new_stamps(line.ip, stamps, !knows_a_ring && agreed == SURE)
+        {
+            tier.builder.change_backends().set_stamps(line.ip, new);
+            tier.mark_stale();
+        }
+    }
+}
+
+/// Tells the others what has come of a line about a backend.
+fn pass_on(
+    merged: Option<Merged>,
+    ip: IpAddr,
+    origin: Option<Origin>,
+    sender: Option<MemberId>,
+    tier: &mut TierState,
+) {
+    match merged {
+        None | Some(Merged::Unchanged) => {}
+        Some(Merged::Older) => contradict(ip, tier),
+        Some(Merged::Changed { announcer, .. }) => {
+            match announcer {
+                Announcer::Origin => tier.announce_backend(ip, origin, sender),
+                Announcer::Ourselves => tier.announce_backend(ip, None, None),
+            }
+            tier.sync_ring();
+        }
+    }
+}
+
+/// A director has sent an outdated state of this backend. Sends the present one to all.
+fn contradict(ip: IpAddr, tier: &mut TierState) {
+    if tier.backends().find(ip).is_some() {
+        tier.announce_backend(ip, None, None);
+    } else if let Some(when) = tier.backends().gone_since(ip) {
+        announce_gone(ip, when, None, tier);
+    }
+}
+
+fn announce_gone(ip: IpAddr, when: Wall, except: Option<MemberId>, tier: &mut TierState) {
+    let mesh = &mut tier.mesh;
+    mesh.broadcast(&Command::HostGone { ip, when: when.0 }, except);
+    // Older directors know no such line, and no later command either.
+    let removal = Command::Order(mesh.own_origin(), Order::HostRemove(ip));
+    mesh.multicast(&removal, |peer| {
+        peer.version.homing < HOMING_STAMPS && peer.is_other_than(except)
+    });
+}

@@ -1,0 +1,134 @@
+//! Backends and users of before a restart. What a complete ring says counts more than they do, and the settings count
+//! less (docs/protocol/ring.md, a start with saved backends).
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use super::saved::{Recall, SavedBackends, as_saved};
+use super::{BackendLines, Fate};
+use crate::Wall;
+use crate::backends::{Merged, SURE};
+use crate::ring::driver::{Event, Table};
+use crate::ring::tier::TierState;
+use crate::state::SavedBackend;
+
+/// After this long two directors that have met have told each other all users.
+const MEETING: Duration = Duration::from_secs(10);
+
+impl BackendLines {
+    /// Whether users that were saved are taken in.
+    pub fn recall(&self) -> Recall {
+        self.recall
+    }
+
+    /// Whether the backends may still be those of an outdated state file.
+    pub fn has_saved(&self) -> bool {
+        self.saved.is_some()
+    }
+
+    /// The director's backends are these saved ones. `gone` had been removed.
+    pub fn remember(
+        &mut self,
+        mut backends: Vec<SavedBackend>,
+        gone: Vec<(IpAddr, Wall)>,
+        tier: &mut TierState,
+    ) {
+        if tier.is_handshaked() {
+            return;
+        }
+        // Others may begin with their settings. As if both had been changed a moment ago, the later change counts until
+        // the ring is told.
+        for backend in &mut backends {
+            backend.stamps.ordered = backend.stamps.ordered.min(tier.now().wall.0);
+            tier.builder.mark_backends().mark_ordered(backend.ip, true);
+        }
+        self.saved = Some(SavedBackends {
+            backends,
+            gone,
+            has_met_ring: false,
+        });
+    }
+
+    /// This director joins its ring again. Its backends count as saved ones from now on.
+    pub fn begin_rejoining(&mut self, tier: &mut TierState) {
+        self.recall = Recall::NotYet;
+        self.missed_flush = None;
+        let gone = tier.backends().gone().collect();
+        self.remember(as_saved(tier.backends()), gone, tier);
+    }
+
+    /// A director of a complete ring sends its backends. `has_stamps`: with the times of their commands.
+    pub fn ring_found(&mut self, has_stamps: bool) {
+        self.recall = Recall::Never;
+        match &mut self.saved {
+            Some(saved) if has_stamps => saved.has_met_ring = true,
+            saved => *saved = None,
+        }
+    }
+
+    /// Nobody was found. What was saved counts, until another director brings something later.
+    pub fn begin_alone(&self, tier: &mut TierState) {
+        if self.recall == Recall::NotYet && self.saved.is_some() {
+            let until = tier.now().mono + tier.user_expiry();
+            tier.mesh.standing_mut().set_begun_alone_until(Some(until));
+        }
+    }
+
+    /// The ring is synced, or this director is alone. No change of a backend is on its way any more.
+    pub fn ring_synced(&mut self, tier: &mut TierState) {
+        if self.recall == Recall::NotYet {
+            self.recall = Recall::Now;
+        }
+        tier.builder.mark_backends().all_synced();
+    }
+
+    /// Tells a new ring of backends as they were saved, where directors that had only their settings have changed them.
+    pub fn restore_saved(&mut self, tier: &mut TierState) {
+        let Some(saved) = self
+            .saved
+            .as_mut()
+            .filter(|_| tier.is_handshaked() && tier.is_synced())
+        else {
+            return;
+        };
+        saved.keep_later(tier.backends(), tier.now().wall);
+        // Changes in a row could undo each other.
+        let may_change = |saved: &mut SavedBackends| {
+            saved
+                .backends
+                .iter()
+                .all(|backend| tier.may_change(backend.ip))
+        };
+        let Some(saved) = self.saved.take_if(may_change) else {
+            return;
+        };
+        let count = saved.backends.len() + saved.gone.len();
+        if count > 0 {
+            tier.mesh.log(Event::Recalled(count));
+        }
+        for backend in saved.backends {
+            if let Some(Merged::Changed { .. }) = self.merge(&backend.as_line(), SURE, tier) {
+                tier.announce_backend(backend.ip, None, None);
+                tier.sync_ring();
+            }
+        }
+        for (ip, _) in saved.gone {
+            self.drop_backend(ip, Fate::Removed, None, None, tier);
+        }
+    }
+
+    /// Forgets the users that are remembered from before their backend was emptied. If this director has missed that,
+    /// others first say where they are now: sessions here that are elsewhere then end.
+    pub fn forget_emptied<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        let has_met =
+            |since: &mut _| tier.is_synced() && tier.now().mono.duration_since(*since) >= MEETING;
+        self.has_emptied |= self.missed_flush.take_if(has_met).is_some();
+        if std::mem::take(&mut self.has_emptied) {
+            let snapshot = tier.fresh(table);
+            tier.change_all_users(table, |shard| {
+                shard.forget_emptied(&snapshot);
+            });
+            table.displaced(None);
+        }
+    }
+}

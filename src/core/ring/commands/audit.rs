@@ -1,0 +1,45 @@
+//! Who has commanded what, for the logs of all directors (docs/protocol/ring.md, between Homing directors).
+
+use crate::ring::driver::{ConnId, Event};
+use crate::ring::mesh::Mesh;
+use homing_wire::ring::{Command, MemberId};
+
+/// The longest text that is sent, in bytes. With every byte escaped the line still fits.
+const TEXT_MAX: usize = 400;
+
+/// An operator has given this director a command.
+pub(crate) fn announce(text: &str, mesh: &mut Mesh) {
+    let director = mesh.me();
+    let now = mesh.now().wall;
+    let Some(member) = mesh.members_mut().get_mut(director) else {
+        return;
+    };
+    let line = Command::Ordered {
+        director,
+        number: member.next_ordered(now),
+        text: text.as_bytes()[..text.floor_char_boundary(TEXT_MAX)].into(),
+    };
+    mesh.broadcast(&line, None);
+}
+
+/// ORDERED: an operator has given another director a command.
+pub(crate) fn received(id: ConnId, director: MemberId, number: u32, text: &[u8], mesh: &mut Mesh) {
+    if director == mesh.me()
+        || !mesh
+            .members_mut()
+            .get_mut(director)
+            .is_some_and(|member| member.has_ordered(number))
+    {
+        return;
+    }
+    let text = &text[..text.len().min(TEXT_MAX)];
+    let line = Command::Ordered {
+        director,
+        number,
+        text: text.into(),
+    };
+    mesh.broadcast(&line, mesh.member_at(id));
+    // Nobody's line may look like several in our log.
+    let words = String::from_utf8_lossy(text).replace(char::is_control, " ");
+    mesh.log(Event::OrderedAt(director, words));
+}

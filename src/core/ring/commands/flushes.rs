@@ -1,0 +1,568 @@
+//! Flushes: the users of a backend are moved to where the hash ring would place them, a bounded number at a time
+//! (docs/protocol/ring.md, moves).
+
+use std::collections::{BTreeSet, VecDeque};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use super::grace::{Backlog, GracePeriod};
+use super::mover::{Mover, SHARDS_PER_TURN};
+use super::replies::Replies;
+use super::waitlist::Waitlist;
+use crate::ring::backends::{BackendLines, Fate};
+use crate::ring::driver::{Event, Kick, NOWHERE, OrderError, RequestError, Staying, Table, Ticket};
+use crate::ring::mesh::Mesh;
+use crate::ring::moves::leaving::{hashed_backend, still_on, users_of};
+use crate::ring::tier::questions::{Plan, QuietPurpose};
+use crate::ring::tier::{TierState, takes_users};
+use crate::ring::timers::Timer;
+use crate::users::{Entry, SHARDS};
+use crate::{Mono, UserHash, UserKey};
+use homing_wire::carry_over::{GracefulAction, WaitingCommand};
+use homing_wire::ring::{Hash, Order, Task};
+
+/// Most flushes at a time. An operator runs one, and each holds the users of a shard.
+const MAX_FLUSHES: usize = 16;
+
+/// Most users without another backend whose kicks are sent together at the end: some 60 bytes each for each neighbour,
+/// which are written at once. Further ones are kicked when they are found.
+const MAX_STRANDED: usize = 10_000;
+
+/// A user who is being confirmed on a backend that is emptied is looked at again after this long.
+const CONFIRMING: Duration = Duration::from_millis(500);
+/// The wait for what other directors may still say of users, if a SYNC of ours is lost.
+const HEARD_ALL: Duration = Duration::from_secs(5);
+/// Users who had something under way are looked at again after this long.
+const QUIET_PAUSE: Duration = Duration::from_secs(1);
+
+/// What a flush is asked to do.
+#[derive(Debug)]
+pub(crate) struct FlushOrder {
+    pub ticket: Ticket,
+    /// A backend that is not there has no users.
+    pub backends: Vec<IpAddr>,
+    /// Most users that move at a time, those of others included.
+    pub max_moves: usize,
+    /// Users move when their sessions are quiet, and at this time in any case. `None`: they do not wait.
+    pub until: Option<Mono>,
+}
+
+/// The flushes under way.
+#[derive(Debug, Default)]
+pub(crate) struct Flushes(Vec<BackendFlush>);
+
+impl Flushes {
+    /// Begins a flush. Its first step comes at the end of the input. `set_aside`: how many an upgrade has interrupted.
+    pub fn begin(
+        &mut self,
+        order: FlushOrder,
+        set_aside: usize,
+        mesh: &mut Mesh,
+    ) -> Result<(), RequestError> {
+        if self.0.len() + set_aside >= MAX_FLUSHES {
+            return Err(RequestError::Busy);
+        }
+        self.0.push(BackendFlush::new(order, mesh.now().mono));
+        // A graceful one may begin behind the turn of this input.
+        self.wake(mesh);
+        Ok(())
+    }
+
+    /// Gives the flushes a turn at once, if there are any.
+    pub fn wake(&self, mesh: &mut Mesh) {
+        let now = mesh.now().mono;
+        if !self.0.is_empty() {
+            mesh.timers_mut().set(Timer::Flushes, now);
+        }
+    }
+
+    fn find(&self, ticket: Ticket) -> Option<&BackendFlush> {
+        self.0.iter().find(|flush| flush.ticket == ticket)
+    }
+
+    /// Whether the flush of this ticket is at this backend now.
+    pub fn is_at(&self, ticket: Ticket, backend: IpAddr) -> bool {
+        self.find(ticket)
+            .is_some_and(|flush| flush.backends.front() == Some(&backend))
+    }
+
+    /// Most users that may move at a time for the flush of this ticket.
+    pub fn max_moves(&self, ticket: Ticket) -> usize {
+        self.find(ticket).map_or(0, |flush| flush.max_moves)
+    }
+
+    /// One more user of a graceful flush is on its way.
+    pub fn count_moved(&mut self, ticket: Ticket) {
+        if let Some(flush) = self.0.iter_mut().find(|flush| flush.ticket == ticket) {
+            flush.moved += 1;
+        }
+    }
+
+    /// Ends operators' flushes without an answer, and returns what is left of each. Health and host names begin theirs
+    /// again by themselves.
+    pub fn take_for_upgrade(&mut self, mesh: &mut Mesh) -> Vec<WaitingCommand> {
+        // Stranded users are half done: their kicks must still be sent.
+        let can_wait = |flush: &mut BackendFlush| {
+            flush.ticket < Ticket::FIRST_OF_HOST_NAMES && flush.stranded.is_empty()
+        };
+        let taken = self
+            .0
+            .extract_if(.., can_wait)
+            .map(BackendFlush::into_rest)
+            .collect();
+        if self.0.is_empty() {
+            mesh.timers_mut().stop(Timer::Flushes);
+        }
+        taken
+    }
+
+    /// Puts the backends that are being flushed into the next snapshot. They are saved with it, and the next process says
+    /// that they were.
+    pub fn show(&self, tier: &mut TierState) {
+        if self.0.is_empty() && tier.builder.flushing().is_empty() {
+            return;
+        }
+        let backends: BTreeSet<IpAddr> = self
+            .0
+            .iter()
+            .flat_map(|flush| &flush.backends)
+            .copied()
+            .collect();
+        if !backends.iter().eq(tier.builder.flushing()) {
+            tier.builder.set_flushing(backends.into_iter().collect());
+            tier.mark_stale();
+        }
+    }
+
+    /// Gives every flush a turn, and answers those that are over.
+    pub fn advance<T: Table>(
+        &mut self,
+        lines: &mut BackendLines,
+        replies: &mut Replies,
+        mover: &mut Mover<'_, T>,
+    ) {
+        if self.0.is_empty() {
+            return;
+        }
+        let tier = &mut *mover.tier;
+        tier.mesh.timers_mut().stop(Timer::Flushes);
+        if !tier.is_synced() {
+            // They would wait for as long as the partition lasts.
+            if tier.leases.is_fenced(&tier.mesh) {
+                let tickets = self.0.drain(..).map(|flush| flush.ticket);
+                replies.fail_all(tickets, OrderError::NoMajority, &mut tier.mesh);
+            }
+            return;
+        }
+        let mut shards = SHARDS_PER_TURN;
+        for mut flush in std::mem::take(&mut self.0) {
+            match flush.take_turn(&mut shards, lines, mover) {
+                true => flush.finish(replies, &mut mover.tier.mesh),
+                false => self.0.push(flush),
+            }
+        }
+        if !self.0.is_empty() {
+            // Another one comes first in the next turn.
+            self.0.rotate_left(1);
+        }
+    }
+}
+
+/// A pause of a flush. It ends between the two times, as soon as our SYNC is home.
+#[derive(Clone, Copy, Debug)]
+struct FlushPause {
+    earliest: Mono,
+    latest: Mono,
+}
+
+/// What the passes through the shards have found at the present backend.
+#[derive(Debug, Default)]
+struct Findings {
+    /// Somebody was there in this pass.
+    is_occupied: bool,
+    /// Somebody is being confirmed there.
+    is_confirming: bool,
+    /// The backend was looked at after all directors had learnt that it must be empty.
+    is_checked: bool,
+}
+
+/// One flush.
+#[derive(Debug)]
+struct BackendFlush {
+    ticket: Ticket,
+    /// Backends whose users must still be looked at, the first one just now.
+    backends: VecDeque<IpAddr>,
+    /// How many backends it began with.
+    backend_count: usize,
+    max_moves: usize,
+    begun: Mono,
+    until: Option<Mono>,
+    /// [`crate::backends::Backends::changes`] at the beginning of this pass.
+    changes_before: u64,
+    /// The next shard to be looked through.
+    shard: usize,
+    /// Users that were found in the last shard.
+    found: Vec<UserKey>,
+    /// Users who had nowhere to go.
+    stranded: Vec<UserHash>,
+    moved: u64,
+    findings: Findings,
+    pause: Option<FlushPause>,
+    /// Some users were only asked for in this pass.
+    has_active_users: bool,
+    /// The last pass had such users. The other backends have their turn before the next one.
+    yields: bool,
+    backlog: Backlog,
+    /// How many users have stayed when their wait was over, on the backends that it is done with.
+    staying: usize,
+    /// The backends that have such users.
+    not_emptied: Vec<IpAddr>,
+    /// The task of one such user, if a proxy has named one.
+    staying_task: Option<Task>,
+}
+
+impl BackendFlush {
+    fn new(order: FlushOrder, now: Mono) -> BackendFlush {
+        BackendFlush {
+            ticket: order.ticket,
+            backend_count: order.backends.len(),
+            backends: order.backends.into(),
+            max_moves: order.max_moves.max(1),
+            begun: now,
+            until: order.until,
+            changes_before: 0,
+            shard: 0,
+            found: Vec::new(),
+            stranded: Vec::new(),
+            moved: 0,
+            findings: Findings::default(),
+            pause: None,
+            has_active_users: false,
+            yields: false,
+            backlog: Backlog::default(),
+            staying: 0,
+            not_emptied: Vec::new(),
+            staying_task: None,
+        }
+    }
+
+    /// What is left of it, for the next process.
+    fn into_rest(self) -> WaitingCommand {
+        // Otherwise the result would not name the users who have stayed.
+        let backends = self.backends.into_iter().chain(self.not_emptied);
+        WaitingCommand {
+            ticket: self.ticket.0,
+            action: GracefulAction::Flush(backends.collect(), self.max_moves),
+            until: self.until.map(|until| until.0),
+            wait_left: Duration::ZERO,
+        }
+    }
+
+    fn finish(self, replies: &mut Replies, mesh: &mut Mesh) {
+        let took = mesh.now().mono.since(self.begun);
+        mesh.log(Event::ResetOver(self.moved, self.backend_count, took));
+        let result = match (self.staying, self.staying_task) {
+            (0, _) => Ok(()),
+            (count, Some(task)) => Err(OrderError::Stays(Box::new(Staying { count, task }))),
+            (_, None) => Err(OrderError::TasksUnknown),
+        };
+        replies.send(self.ticket, result.map_err(RequestError::Order), mesh);
+    }
+
+    /// Looks through at most `shards`. Returns whether the flush is over.
+    fn take_turn<T: Table>(
+        &mut self,
+        shards: &mut usize,
+        lines: &mut BackendLines,
+        mover: &mut Mover<'_, T>,
+    ) -> bool {
+        let now = mover.tier.now().mono;
+        self.put_down_backends_first(mover);
+        self.move_free_users(mover);
+        if self.is_paused(mover.tier) {
+            return false;
+        }
+        // A backend with only active users left waits. They may stay until the time is nearly over.
+        if std::mem::take(&mut self.yields) && self.backends.len() > 1 && self.stranded.is_empty() {
+            self.backends.rotate_left(1);
+            self.findings = Findings::default();
+        }
+        while *shards > 0 {
+            *shards -= 1;
+            let Some(&backend) = self.backends.front() else {
+                return true;
+            };
+            if !self.move_found_users(backend, mover) {
+                return false;
+            }
+            let list = mover.task_waits.get(Plan::Flush(self.ticket, backend));
+            if self.shard < SHARDS {
+                self.find_users(backend, mover);
+            } else if !self.has_active_users && list.is_some_and(|list| list.waiting() > 0) {
+                // Each answer brings a turn, but a question may be lost.
+                mover
+                    .tier
+                    .mesh
+                    .timers_mut()
+                    .start(Timer::Flushes, now + QUIET_PAUSE);
+                return false;
+            } else {
+                self.end_pass(backend, lines, mover);
+                if self.is_paused(mover.tier) {
+                    return false;
+                }
+            }
+        }
+        mover.tier.mesh.timers_mut().set(Timer::Flushes, now);
+        false
+    }
+
+    /// Users of a backend that is down must not wait for a task on another. That other one is begun again afterwards.
+    /// A ring without tasks keeps the order of its backends.
+    fn put_down_backends_first<T: Table>(&mut self, mover: &mut Mover<'_, T>) {
+        let is_up = |ip: &IpAddr| {
+            mover
+                .tier
+                .backends()
+                .find(*ip)
+                .is_none_or(|backend| !backend.down)
+        };
+        let Some(&backend) = self.backends.front() else {
+            return;
+        };
+        // Stranded users are half done: their kicks must still be sent.
+        if !mover.waits_for_tasks(backend)
+            || !self.stranded.is_empty()
+            || self.backends.iter().all(is_up)
+        {
+            return;
+        }
+        self.backends.make_contiguous().sort_by_key(is_up);
+        mover
+            .task_waits
+            .remove(Plan::Flush(self.ticket, backend), mover.tier);
+        self.found.clear();
+        self.shard = 0;
+        self.pause = None;
+        self.has_active_users = false;
+        self.findings = Findings::default();
+    }
+
+    /// The time of a graceful flush. It is nearly over when the users who are left on all its backends just fit in.
+    fn grace(&self, kick_delay: Duration) -> Option<GracePeriod> {
+        let per_backend = self
+            .backlog
+            .time(self.max_moves, kick_delay)
+            .saturating_add(QUIET_PAUSE);
+        let lead = per_backend.saturating_mul(self.backends.len() as u32);
+        Some(GracePeriod::new(self.begun, self.until?).with_lead(lead))
+    }
+
+    /// Returns false if some users must wait until a move ends, or an answer comes.
+    fn move_found_users<T: Table>(&mut self, backend: IpAddr, mover: &mut Mover<'_, T>) -> bool {
+        let grace = self.grace(mover.tier.limits().kick_delay);
+        let grace = grace.filter(|grace| !grace.is_over(mover.tier.now().mono));
+        let waits_for_tasks = grace.is_none() && mover.waits_for_tasks(backend);
+        while let Some(&key) = self.found.last() {
+            if waits_for_tasks {
+                let until = mover.end_of_wait();
+                let list = mover.task_waits.list(Plan::Flush(self.ticket, backend));
+                // They are asked for while others move, so the question costs no time.
+                if list.is_full(self.max_moves) {
+                    return false;
+                }
+                list.add(key, Some(until));
+            } else if !mover.has_room(self.max_moves) && mover.moves.running().state(key).is_none()
+            {
+                return false;
+            } else if let Some(grace) = grace {
+                // Whether it has gone is seen in the next pass.
+                self.has_active_users = true;
+                mover.propose(key, QuietPurpose::Flush(self.ticket, backend), &grace);
+            } else {
+                self.move_one(backend, key, mover);
+            }
+            self.found.pop();
+        }
+        true
+    }
+
+    /// Moves the users whose tasks have ended. If the backend has gone down, none waits any longer.
+    fn move_free_users<T: Table>(&mut self, mover: &mut Mover<'_, T>) {
+        let Some(&backend) = self.backends.front() else {
+            return;
+        };
+        let plan = Plan::Flush(self.ticket, backend);
+        if !mover.waits_for_tasks(backend)
+            && let Some(list) = mover.task_waits.take(plan, mover.tier)
+        {
+            self.found.extend(list.into_users());
+        }
+        while mover.has_room(self.max_moves)
+            && let Some(key) =
+                mover
+                    .task_waits
+                    .take_free(plan, self.max_moves, mover.tier.now().mono)
+        {
+            self.move_one(backend, key, mover);
+        }
+    }
+
+    /// Whether it waits for what others may still say of its backend's users. If so, its next turn is planned.
+    fn is_paused(&mut self, tier: &mut TierState) -> bool {
+        let now = tier.now().mono;
+        let Some(pause) = self.pause else {
+            return false;
+        };
+        // It goes on when the ring is synced.
+        if !tier.is_synced() {
+            return true;
+        }
+        if now >= pause.latest || now >= pause.earliest && !tier.rounds.has_further() {
+            self.pause = None;
+            return false;
+        }
+        let next = if now < pause.earliest {
+            pause.earliest
+        } else {
+            pause.latest
+        };
+        tier.mesh.timers_mut().advance(Timer::Flushes, next);
+        true
+    }
+
+    fn find_users<T: Table>(&mut self, backend: IpAddr, mover: &mut Mover<'_, T>) {
+        if self.shard == 0 {
+            self.changes_before = mover.tier.backends().changes();
+        }
+        let snapshot = mover.tier.fresh(mover.table);
+        let is_misplaced = |entry: &Entry, slot| snapshot.choose(entry.key()) != Some(slot);
+        self.found = users_of(backend, self.shard, is_misplaced, mover.tier, mover.table);
+        self.backlog.found(self.found.len());
+        self.shard += 1;
+    }
+
+    fn move_one<T: Table>(&mut self, backend: IpAddr, key: UserKey, mover: &mut Mover<'_, T>) {
+        // It may have gone, or come elsewhere, since it was found.
+        let Some(entry) = still_on(backend, key, mover.tier, mover.table) else {
+            return;
+        };
+        match hashed_backend(key, mover.tier) {
+            Some(to) if to == backend => {}
+            // Its confirmation would bring it back.
+            Some(_) if entry.is_weak() && mover.tier.mesh.right().is_some() => {
+                self.findings.is_occupied = true;
+                self.findings.is_confirming = true;
+            }
+            // One that is being moved there goes on to where it belongs.
+            Some(to) => {
+                self.findings.is_occupied = true;
+                self.moved += 1;
+                mover.moves.start(key, to, mover.tier, mover.table);
+            }
+            None => {
+                self.moved += 1;
+                // Also one that is being moved there: others may have let it in already.
+                if self.stranded.len() == MAX_STRANDED {
+                    kick_everywhere(key.hash, mover.tier);
+                } else {
+                    self.stranded.push(key.hash);
+                }
+                mover
+                    .moves
+                    .end_stranded(key, backend, mover.tier, mover.table);
+            }
+        }
+    }
+
+    /// All shards were looked through. Goes on to the next backend, or plans another pass.
+    fn end_pass<T: Table>(
+        &mut self,
+        backend: IpAddr,
+        lines: &mut BackendLines,
+        mover: &mut Mover<'_, T>,
+    ) {
+        let tier = &mut *mover.tier;
+        self.shard = 0;
+        self.backlog.passed(self.moved);
+        if std::mem::take(&mut self.has_active_users) {
+            self.yields = true;
+            let next = tier.now().mono + QUIET_PAUSE;
+            self.pause = Some(FlushPause {
+                earliest: next,
+                latest: next,
+            });
+            return;
+        }
+        let stranded = std::mem::take(&mut self.stranded);
+        if !stranded.is_empty() && self.changes_before != tier.backends().changes() {
+            // Others may have stayed while the backend could take users, and would be forgotten with their sessions. So
+            // all are looked at once more.
+            return;
+        }
+        let plan = Plan::Flush(self.ticket, backend);
+        let staying = mover.task_waits.get(plan).map_or(0, Waitlist::staying);
+        if !stranded.is_empty() {
+            // The kicks come behind HOST-FLUSH, or new sessions would be left behind. They come before SYNC, after which
+            // the users may be placed again.
+            tier.begin_batch();
+            // With fencing the users stay: one that is forgotten would be placed again without waiting for its sessions.
+            // The same holds for a user with a task.
+            if !tier.has_fencing() && staying == 0 {
+                lines.drop_backend(backend, Fate::Emptied, None, None, tier);
+            }
+            for user in stranded {
+                kick_everywhere(user, tier);
+            }
+            tier.end_batch();
+        }
+        if !self.must_look_again(backend, tier) {
+            self.findings = Findings::default();
+            self.backends.pop_front();
+            let task = mover
+                .task_waits
+                .take(plan, tier)
+                .and_then(|list| list.staying_task);
+            self.staying += staying;
+            self.not_emptied.extend((staying > 0).then_some(backend));
+            self.staying_task = task.or(self.staying_task.take());
+        }
+    }
+
+    /// Whether somebody may have come to a backend that must be empty since it was looked through: by a move, a
+    /// confirmation, or news that were on their way. When our SYNC is home, all lines that others have sent before it
+    /// passed them are here too.
+    fn must_look_again(&mut self, backend: IpAddr, tier: &mut TierState) -> bool {
+        let is_occupied = std::mem::take(&mut self.findings.is_occupied);
+        let is_confirming = std::mem::take(&mut self.findings.is_confirming);
+        let must_be_empty = tier
+            .backends()
+            .find(backend)
+            .is_some_and(|backend| !takes_users(backend));
+        let is_in_ring = tier.mesh.right().is_some();
+        let is_first = is_in_ring && !std::mem::replace(&mut self.findings.is_checked, true);
+        if !must_be_empty || !is_occupied && !is_first {
+            return false;
+        }
+        if is_in_ring && tier.is_synced() {
+            tier.begin_further_rounds();
+        }
+        let now = tier.now().mono;
+        self.pause = Some(FlushPause {
+            earliest: if is_confirming { now + CONFIRMING } else { now },
+            latest: now + HEARD_ALL,
+        });
+        true
+    }
+}
+
+/// Ends all sessions of a user hash, at all directors.
+fn kick_everywhere(user: UserHash, tier: &mut TierState) {
+    if let Some(hash) = Hash::new(user.0) {
+        tier.mesh.issue(Order::UserKickHash {
+            hash,
+            except: NOWHERE,
+        });
+        tier.begin_kick(Kick::Hash(user, NOWHERE));
+    }
+}

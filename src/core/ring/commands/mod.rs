@@ -1,0 +1,39 @@
+//! Operators' commands that wait: for a synced ring, for quiet sessions, for deliveries, or for an upgrade.
+//!
+//! Each type here keeps the commands that wait for one thing. `dispatch` decides what a command waits for, and runs it.
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `queue` | commands that wait for a synced ring, or for other kicks |
+//! | `replies` | their answers |
+//! | `graceful`, `grace` | commands that wait for quiet sessions; how long they do |
+//! | `quiet` | QUIET: which users are quiet at all proxies |
+//! | `task_waits`, `waitlist` | MAY-MOVE: moves that wait for deliveries and commands; the users of one |
+//! | `flushes` | all users of a backend move |
+//! | `mover` | how flushes and drains move a user |
+//! | `carried` | commands that an upgrade interrupts |
+//! | `audit` | who has commanded what, for the logs of all directors |
+
+pub(crate) mod audit;
+mod carried;
+mod flushes;
+mod grace;
+mod graceful;
+mod mover;
+mod queue;
+mod quiet;
+mod replies;
+mod task_waits;
+mod waitlist;
+
+pub(crate) use carried::CarriedCommands;
+pub(crate) use flushes::{FlushOrder, Flushes};
+pub(crate) use grace::Backlog;
+pub use grace::GracePeriod;
+pub(crate) use graceful::{GracefulCommand, GracefulCommands};
+pub(crate) use mover::{Mover, SHARDS_PER_TURN};
+pub use queue::MAX_REQUESTS;
+pub(crate) use queue::{Admission, CommandQueue};
+pub(crate) use quiet::{QuietAnswer, QuietLine, QuietQuestions, is_quiet};
+pub(crate) use replies::Replies;
+pub(crate) use task_waits::{TaskWaits, longest_wait};

@@ -1,0 +1,165 @@
+//! Commands that wait for a synced ring, or for other kicks (docs/protocol/admin.md, waiting).
+//!
+//! A command waits here until it may run. Once it has run, its answer may wait until the ring is synced again. Its
+//! operator may leave meanwhile: the command is carried out all the same.
+
+use std::collections::VecDeque;
+
+use crate::Mono;
+use crate::ring::driver::{Request, SYNC_LIMIT, Ticket};
+use crate::ring::tier::TierState;
+
+/// Most requests that wait, or are not answered yet. Each is a line of an operator's or a health check's
+/// connection, of which there are a few; anyone who opens thousands must not fill the memory.
+pub const MAX_REQUESTS: usize = 1024;
+
+/// What becomes of a new command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Admission {
+    RunsNow,
+    Queued,
+    /// It would have to wait, and may not.
+    Busy,
+}
+
+/// A command that waits for a synced ring.
+#[derive(Debug)]
+struct QueuedCommand {
+    ticket: Ticket,
+    request: Request,
+    until: Mono,
+}
+
+/// A command that has run, and whose answer waits for a synced ring.
+#[derive(Debug)]
+struct PendingAnswer {
+    ticket: Ticket,
+    until: Mono,
+}
+
+/// All queues are in order of arrival, and no command passes one that waits.
+#[derive(Debug, Default)]
+pub(crate) struct CommandQueue {
+    waiting: VecDeque<QueuedCommand>,
+    pending: VecDeque<PendingAnswer>,
+    kicks: VecDeque<(Ticket, Request)>,
+}
+
+impl CommandQueue {
+    fn len(&self) -> usize {
+        self.waiting.len() + self.pending.len() + self.kicks.len()
+    }
+
+    /// When a command has waited long enough.
+    pub fn next_deadline(&self) -> Option<Mono> {
+        let waiting = self.waiting.front().map(|first| first.until);
+        let pending = self.pending.front().map(|first| first.until);
+        [waiting, pending].into_iter().flatten().min()
+    }
+
+    pub fn check_invariants(&self, tier: &TierState) {
+        assert!(self.len() <= MAX_REQUESTS, "S7");
+        let is_idle = self.waiting.is_empty() || tier.rounds.has_further();
+        assert!(
+            !tier.is_synced() || (is_idle && self.pending.is_empty()),
+            "in a synced ring nobody waits until it is synced"
+        );
+    }
+
+    /// Queues a new command unless it may run now.
+    pub fn admit(&mut self, ticket: Ticket, request: &Request, tier: &mut TierState) -> Admission {
+        if self.waiting.is_empty() {
+            tier.rounds.reset_further_deadline();
+        }
+        let is_full = self.len() >= MAX_REQUESTS;
+        if request.is_kick() {
+            if self.kicks.is_empty() && tier.may_kick() {
+                return Admission::RunsNow;
+            }
+            if is_full || matches!(request, Request::KickNoWait(_)) {
+                return Admission::Busy;
+            }
+            self.kicks.push_back((ticket, request.clone()));
+            return Admission::Queued;
+        }
+        // One that runs now may have to wait for its answer.
+        if is_full && (request.needs_sync() || request.needs_sync_after()) {
+            return Admission::Busy;
+        }
+        if !request.needs_sync() || self.waiting.is_empty() && may_run(request, tier) {
+            return Admission::RunsNow;
+        }
+        self.waiting.push_back(QueuedCommand {
+            ticket,
+            request: request.clone(),
+            until: tier.now().mono + SYNC_LIMIT,
+        });
+        Admission::Queued
+    }
+
+    /// Whether a command that waits could run now.
+    pub fn has_ready(&self, tier: &TierState) -> bool {
+        self.is_first_ready(tier) || (!self.kicks.is_empty() && tier.may_kick())
+    }
+
+    fn is_first_ready(&self, tier: &TierState) -> bool {
+        self.waiting
+            .front()
+            .is_some_and(|first| may_run(&first.request, tier))
+    }
+
+    /// Takes the next command that has waited for a synced ring, if it may run.
+    pub fn take_ready(&mut self, tier: &mut TierState) -> Option<(Ticket, Request)> {
+        if !self.is_first_ready(tier) {
+            return None;
+        }
+        tier.rounds.reset_further_deadline();
+        self.waiting
+            .pop_front()
+            .map(|first| (first.ticket, first.request))
+    }
+
+    /// Whether commands wait for a synced ring.
+    pub fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Takes the next kick, if it may run.
+    pub fn take_kick(&mut self, tier: &TierState) -> Option<(Ticket, Request)> {
+        tier.may_kick().then(|| self.kicks.pop_front())?
+    }
+
+    /// A command has run. Its answer waits until the others agree to what it has changed.
+    pub fn defer_answer(&mut self, ticket: Ticket, now: Mono) {
+        self.pending.push_back(PendingAnswer {
+            ticket,
+            until: now + SYNC_LIMIT,
+        });
+    }
+
+    /// Takes all commands whose answers wait.
+    pub fn take_pending(&mut self) -> impl Iterator<Item = Ticket> {
+        self.pending.drain(..).map(|answer| answer.ticket)
+    }
+
+    /// Takes the commands that have waited too long, whether they have run or not.
+    pub fn take_overdue(&mut self, now: Mono) -> impl Iterator<Item = Ticket> {
+        let waiting = self.waiting.partition_point(|command| command.until <= now);
+        let pending = self.pending.partition_point(|answer| answer.until <= now);
+        let waiting = self.waiting.drain(..waiting).map(|command| command.ticket);
+        waiting.chain(self.pending.drain(..pending).map(|answer| answer.ticket))
+    }
+}
+
+/// Whether a command that needs a synced ring may run. A change of a backend need not wait until all know of the changes
+/// of other backends that were commanded here.
+fn may_run(request: &Request, tier: &TierState) -> bool {
+    let Some(ip) = request.changes_backend() else {
+        return tier.is_synced();
+    };
+    let is_free = tier
+        .backends()
+        .find(ip)
+        .is_none_or(|backend| !backend.desynced);
+    (tier.is_synced() || tier.rounds.is_for_commands() && is_free) && tier.may_change(ip)
+}

@@ -1,0 +1,82 @@
+//! What follows for all parts when the mesh changes, the ring is synced, or a roll call is home.
+
+use crate::ring::Ring;
+use crate::ring::driver::Table;
+use crate::ring::mesh::MeshEvent;
+use homing_wire::ring::RollCall;
+
+impl Ring {
+    /// Follows the changes of the mesh. It must be called after anything that may close a connection or find a neighbour,
+    /// before another part acts.
+    pub(in crate::ring) fn follow_mesh<T: Table>(&mut self, table: &T) {
+        while let Some(event) = self.tier.mesh.next_event() {
+            match event {
+                MeshEvent::NeighbourLost => {
+                    self.tier.doubt_majority();
+                    self.tier.rounds.interrupt(&mut self.tier.mesh);
+                }
+                MeshEvent::LeftFound => self.neighbour_found(),
+                MeshEvent::RightFound => {
+                    self.tier.rounds.release_parked(&mut self.tier.mesh, table);
+                    self.neighbour_found();
+                }
+                MeshEvent::MembersChanged => self.tier.doubt_majority(),
+                MeshEvent::Alone => {
+                    self.backend_lines.begin_alone(&mut self.tier);
+                    self.become_synced(table);
+                }
+            }
+        }
+    }
+
+    fn neighbour_found(&mut self) {
+        self.tier.doubt_majority();
+        if self.tier.mesh.has_both_neighbours() {
+            self.tier.begin_round();
+        }
+    }
+
+    /// All directors agree, or there are no others. Commands that wait to run do so at the end of the input.
+    pub(super) fn become_synced<T: Table>(&mut self, table: &T) {
+        let tier = &mut self.tier;
+        let was_synced = tier.is_synced();
+        let was_handshaked = tier.is_handshaked();
+        tier.rounds.complete(&mut tier.mesh);
+        if !was_synced {
+            tier.drains.check_drained_again(&mut tier.mesh);
+        }
+        self.backend_lines.ring_synced(tier);
+        for ticket in self.queue.take_pending() {
+            self.replies.send(ticket, Ok(()), &mut tier.mesh);
+        }
+        self.flushes.wake(&mut tier.mesh);
+        if !was_handshaked {
+            tier.leases.begin(&mut tier.mesh);
+            self.follow_mesh(table);
+        }
+    }
+
+    /// A roll call of ours has passed all directors that it could reach. The lease comes first: the others go by it.
+    pub(super) fn roll_call_is_home<T: Table>(&mut self, call: RollCall, table: &mut T) {
+        let tier = &mut self.tier;
+        let ending = self.moves.ending_sessions(tier, table);
+        let Some(outcome) = self.roll_calls.close(call, &ending, tier) else {
+            return;
+        };
+        let placed_users = tier.leases.may_place_users();
+        let renewal = tier.leases.renew(&outcome, &ending, &mut tier.mesh);
+        if tier.leases.may_place_users() != placed_users {
+            tier.mark_stale();
+        }
+        if tier.leases.is_backed() && tier.rounds.awaits_majority() && tier.may_be_synced() {
+            self.become_synced(table);
+        } else if !renewal.is_majority && tier.is_synced() {
+            tier.begin_round();
+        }
+        let tier = &mut self.tier;
+        self.moves.roll_call_is_home(&outcome, renewal, tier, table);
+        self.receipts.roll_call_is_home(&outcome, &tier.mesh);
+        tier.switches
+            .roll_call_is_home(&outcome, renewal, tier.leases.is_enabled(), &tier.mesh);
+    }
+}

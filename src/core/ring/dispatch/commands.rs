@@ -1,0 +1,276 @@
+//! Operators' commands: what each waits for, and which part carries it out.
+
+use std::net::IpAddr;
+
+use crate::backends::{BackendError, NewBackend};
+use crate::ring::Ring;
+use crate::ring::backends::Fate;
+use crate::ring::backends::commands::{SetWeight, add_named, set_down, set_weight};
+use crate::ring::commands::{Admission, FlushOrder};
+use crate::ring::drains;
+use crate::ring::driver::{
+    Asker, Change, Event, Kick, Order, OrderError, Request, RequestError, Table, Ticket,
+};
+use crate::ring::moves::UserMoves;
+use crate::ring::tier::questions::SingleMove;
+use crate::{Mono, UserHash};
+use homing_wire::ring::{Command, Hash, MemberId, Order as FloodedLine};
+
+impl Ring {
+    /// A new command. It runs now, or waits in the queue.
+    pub(in crate::ring) fn requested<T: Table>(
+        &mut self,
+        ticket: Ticket,
+        request: &Request,
+        table: &mut T,
+    ) {
+        match self.queue.admit(ticket, request, &mut self.tier) {
+            Admission::RunsNow => self.run(ticket, request, table),
+            Admission::Queued => {}
+            Admission::Busy => self.answer(ticket, Err(RequestError::Busy)),
+        }
+    }
+
+    /// Runs the commands of the queue that may run by now. Each change makes the next one wait for another round.
+    pub(super) fn run_queued<T: Table>(&mut self, table: &mut T) {
+        self.tier.begin_batch();
+        while let Some((ticket, request)) = self.queue.take_ready(&mut self.tier) {
+            self.run(ticket, &request, table);
+        }
+        self.tier.end_batch();
+        if self.tier.is_synced() && self.queue.has_waiting() {
+            self.tier.begin_further_rounds();
+        }
+        while let Some((ticket, request)) = self.queue.take_kick(&self.tier) {
+            self.run(ticket, &request, table);
+        }
+    }
+
+    /// Carries a command out, or hands it to the part that answers it later.
+    pub(super) fn run<T: Table>(&mut self, ticket: Ticket, request: &Request, table: &mut T) {
+        let begun = match request {
+            &Request::Order(Order::Move(user, to)) if self.move_waits(user, to, table) => {
+                self.plan_move(SingleMove { ticket, user, to })
+            }
+            Request::Order(order) | Request::KickNoWait(order) => {
+                let result = self.carry_out(order, ticket.asker(), table);
+                return self.answer_when_synced(
+                    ticket,
+                    request,
+                    result.map_err(RequestError::Order),
+                );
+            }
+            Request::ForgetAll => {
+                self.backend_lines.forget_all_users(&mut self.tier, table);
+                return self.answer(ticket, Ok(()));
+            }
+            Request::Record(change) => {
+                let result = self.records.change(change, &mut self.tier);
+                return self.answer(ticket, result.map_err(RequestError::Record));
+            }
+            Request::ResetUsers { host, max } => self.begin_flush(ticket, *host, *max, None),
+            Request::Gently(command) => self.begin_graceful(ticket, command, table),
+            Request::Failback(tag) => {
+                self.failovers
+                    .fail_back(ticket, tag, &mut self.records, &mut self.tier)
+            }
+            Request::Confirmations => self.receipts.add(ticket, &mut self.tier),
+        };
+        self.answer_if_failed(ticket, begun);
+    }
+
+    pub(super) fn answer(&mut self, ticket: Ticket, result: Result<(), RequestError>) {
+        self.replies.send(ticket, result, &mut self.tier.mesh);
+    }
+
+    /// Answers a command that could not begin. One that has begun is answered when it is over.
+    pub(in crate::ring) fn answer_if_failed(
+        &mut self,
+        ticket: Ticket,
+        begun: Result<(), RequestError>,
+    ) {
+        if begun.is_err() {
+            self.answer(ticket, begun);
+        }
+    }
+
+    /// Answers a command that has run, now or when all directors know what it has changed.
+    pub(super) fn answer_when_synced(
+        &mut self,
+        ticket: Ticket,
+        request: &Request,
+        result: Result<(), RequestError>,
+    ) {
+        match result.is_ok() && request.needs_sync_after() && !self.tier.is_synced() {
+            true => self.queue.defer_answer(ticket, self.tier.now().mono),
+            false => self.answer(ticket, result),
+        }
+    }
+
+    /// Begins to move the users of a backend, or of all, to where they belong.
+    pub(super) fn begin_flush(
+        &mut self,
+        ticket: Ticket,
+        backend: Option<IpAddr>,
+        max_moves: Option<usize>,
+        until: Option<Mono>,
+    ) -> Result<(), RequestError> {
+        let known = self.tier.backends();
+        let backends = match backend {
+            Some(ip) if known.find(ip).is_none() => {
+                return Err(OrderError::from(BackendError::Unknown(ip)).into());
+            }
+            Some(ip) => vec![ip],
+            None => known.iter().map(|backend| backend.ip).collect(),
+        };
+        let order = FlushOrder {
+            ticket,
+            backends,
+            max_moves: max_moves.unwrap_or(self.tier.limits().max_parallel_moves),
+            until,
+        };
+        self.flushes
+            .begin(order, self.carried.flushes(), &mut self.tier.mesh)
+    }
+
+    /// Carries out a command that waits for nothing more, and tells the others.
+    pub(in crate::ring) fn carry_out<T: Table>(
+        &mut self,
+        order: &Order,
+        by: Asker,
+        table: &mut T,
+    ) -> Result<(), OrderError> {
+        let tier = &mut self.tier;
+        match order {
+            Order::SetBackend { ip, tag, vhosts } | Order::UpdateBackend { ip, tag, vhosts } => {
+                let command = SetWeight {
+                    ip: *ip,
+                    tag: tag.as_deref(),
+                    vhosts: *vhosts,
+                    may_add: matches!(order, Order::SetBackend { .. }),
+                    by,
+                };
+                set_weight(command, tier)
+            }
+            Order::AddNamed {
+                ip,
+                name,
+                tag,
+                vhosts,
+            } => {
+                let new = NewBackend {
+                    ip: *ip,
+                    name: Some(name),
+                    tag,
+                    vhosts: *vhosts,
+                };
+                add_named(new, tier)
+            }
+            Order::Up(ip) => set_down(*ip, false, by, tier),
+            Order::Down(ip) => set_down(*ip, true, by, tier),
+            Order::Remove(ip) => self.backend_lines.drop_by_command(*ip, Fate::Removed, tier),
+            Order::ForgetUsers(ip) => self.backend_lines.drop_by_command(*ip, Fate::Emptied, tier),
+            Order::Drain(ip, rate) => drains::commands::begin(*ip, *rate, None, by, tier),
+            Order::CancelDrain(ip) => drains::commands::cancel(*ip, by, tier),
+            Order::Move(user, to) => self.move_user(*user, *to, table),
+            Order::KickUser(name) => {
+                self.kick(FloodedLine::UserKick(name.into()), Kick::User(name.clone()))
+            }
+            Order::KickAlt(field, value) => {
+                let line = FloodedLine::UserKickAlt {
+                    field: field.into(),
+                    value: value.into(),
+                };
+                self.kick(line, Kick::Alt(field.clone(), value.clone()))
+            }
+            &Order::KickHash(user, except) => match Hash::new(user.0) {
+                Some(hash) => self.kick(
+                    FloodedLine::UserKickHash { hash, except },
+                    Kick::Hash(user, except),
+                ),
+                None => Ok(()),
+            },
+            Order::AddDirector(member) => self.add_director(*member, table),
+            Order::RemoveDirector(member) => self.remove_director(*member, table),
+            Order::RemoveDirectorAt(ip) => {
+                let mut members = tier.mesh.members().iter().map(|member| member.id);
+                let first = members.find(|member| member.ip == *ip);
+                self.remove_director(first.ok_or(OrderError::UnknownDirector)?, table)
+            }
+        }
+    }
+
+    fn move_user<T: Table>(
+        &mut self,
+        user: UserHash,
+        to: IpAddr,
+        table: &mut T,
+    ) -> Result<(), OrderError> {
+        let (key, slot) = UserMoves::check_target(user, to, &mut self.tier, table)?;
+        self.overtake(user);
+        self.moves.order(key, slot, to, &mut self.tier, table)
+    }
+
+    fn kick(&mut self, line: FloodedLine<'_>, kick: Kick) -> Result<(), OrderError> {
+        if !line.fits() {
+            return Err(OrderError::TooLong);
+        }
+        self.tier.mesh.issue(line);
+        self.tier.begin_kick(kick);
+        Ok(())
+    }
+
+    fn add_director<T: Table>(&mut self, member: MemberId, table: &T) -> Result<(), OrderError> {
+        let tier = &mut self.tier;
+        if !tier.mesh.is_listed(member) {
+            tier.leases.require_majority(1, None, &tier.mesh)?;
+            tier.mesh
+                .add_member(member)
+                .map_err(|_| OrderError::TooManyDirectors)?;
+            self.follow_mesh(table);
+        }
+        Ok(())
+    }
+
+    fn remove_director<T: Table>(&mut self, member: MemberId, table: &T) -> Result<(), OrderError> {
+        let tier = &mut self.tier;
+        tier.leases.require_majority(0, Some(member), &tier.mesh)?;
+        if member == tier.mesh.me() {
+            // The others leave us, and nothing changes here before they do.
+            tier.mesh.log(Event::Ordered(Change::Removed(member)));
+            tier.mesh.broadcast(&Command::DirectorRemove(member), None);
+            tier.sync_ring();
+        } else if !self.remove_member(member, None, table) {
+            return Err(OrderError::UnknownDirector);
+        }
+        Ok(())
+    }
+
+    /// Removes another member, at a command here or at the line of `sender`. Returns false if it is not listed.
+    pub(super) fn remove_member<T: Table>(
+        &mut self,
+        member: MemberId,
+        sender: Option<MemberId>,
+        table: &T,
+    ) -> bool {
+        let is_removed = self.tier.mesh.remove_member(member, sender);
+        if is_removed {
+            self.follow_mesh(table);
+            self.tier.sync_ring();
+        }
+        is_removed
+    }
+
+    /// A later command about this user counts instead of all that wait.
+    pub(super) fn overtake(&mut self, user: UserHash) {
+        let carried = self.carried.take_user(user);
+        let mut overtaken: Vec<Ticket> = carried
+            .iter()
+            .map(|command| self.replies.note_unattended(command))
+            .collect();
+        overtaken.extend(self.graceful.drop_user(user));
+        overtaken.extend(self.task_waits.drop_user(user, &mut self.tier));
+        self.replies
+            .fail_all(overtaken, OrderError::Overtaken, &mut self.tier.mesh);
+    }
+}

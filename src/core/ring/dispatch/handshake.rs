@@ -1,0 +1,91 @@
+//! What two directors send each other when they meet (docs/protocol/ring.md, connections).
+//!
+//! Both send VERSION and ME, and then settings and records. The dialler goes on with its backends, drains, moves and
+//! users. Each ends with DONE.
+
+use crate::ring::Ring;
+use crate::ring::driver::{ConnId, Level, Table};
+use crate::ring::mesh::{PeerConnection, PeerVersion};
+use crate::ring::tier::{settings, takes_users};
+use crate::users::Shard;
+use homing_wire::ring::{Command, HOMING_STAMPS, MINOR_TAGS, Role};
+
+impl Ring {
+    pub(super) fn version_received(&mut self, id: ConnId, version: PeerVersion, offers_tls: bool) {
+        let tier = &mut self.tier;
+        if !tier.mesh.version_received(id, version, offers_tls) {
+            return;
+        }
+        let backends = tier.backends();
+        let uses_tags = backends
+            .iter()
+            .any(|backend| takes_users(backend) && !backends.tag_name(backend.tag).is_empty());
+        if version.minor < MINOR_TAGS && uses_tags {
+            let why = "Director version is too old for tags: there are backends with tags";
+            return tier.mesh.close(id, why, Level::Error);
+        }
+        settings::send(id, tier);
+        tier.mesh.send_joined(id);
+        self.records.send_all(id, tier);
+        if tier
+            .mesh
+            .connection(id)
+            .is_some_and(PeerConnection::is_dialler)
+        {
+            self.backend_lines.offer(id, tier);
+            self.feed.begin(id, &mut tier.mesh);
+            tier.drains.offer(id, &mut tier.mesh);
+        }
+    }
+
+    /// HOST-HAND-START. If the peer is in a complete ring and this director is not, what this one remembers gives way.
+    pub(super) fn backends_begin<T: Table>(
+        &mut self,
+        id: ConnId,
+        is_theirs_complete: bool,
+        table: &mut T,
+    ) {
+        let tier = &mut self.tier;
+        if !self
+            .backend_lines
+            .block_begins(id, is_theirs_complete, tier)
+        {
+            return;
+        }
+        self.backend_lines
+            .ring_found(tier.mesh.peer_knows(id, HOMING_STAMPS));
+        self.moves.forget_finished(tier);
+        // Users that the ring does not know were forgotten for a reason. Those of a director that rejoins may have sessions
+        // here, which must end if the ring has them elsewhere.
+        if !tier.mesh.standing().is_rejoining() {
+            tier.change_all_users(table, Shard::forget_remembered);
+            table.displaced(None);
+        }
+        // What commands of others have done here is gone with our backends. So a second copy is no duplicate, and may be on
+        // its way behind this block.
+        tier.mesh.members_mut().forget_orders();
+    }
+
+    /// HOST-HAND-END.
+    pub(super) fn backends_end<T: Table>(&mut self, id: ConnId, table: &mut T) {
+        if self.backend_lines.block_ends(id, &mut self.tier) {
+            self.moves.repeat_held(&mut self.tier, table);
+        }
+    }
+
+    pub(super) fn done_received<T: Table>(&mut self, id: ConnId, table: &mut T) {
+        let tier = &mut self.tier;
+        match tier.mesh.establish(id) {
+            Some(Role::Dialler) => tier.mesh.assign_right(id),
+            Some(Role::Acceptor) => {
+                // Logins see the peer's backends before it gets our DONE.
+                tier.refresh(table);
+                self.feed.repeat(id, tier);
+                tier.mesh.send(id, &Command::Done);
+                tier.mesh.announce_joiner(id);
+                tier.mesh.assign_left(id);
+            }
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,19 @@
+//! Which part of the ring handles what, and in which order the parts run. All of it is methods of [`super::Ring`].
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `settle` | the end of every input, ticks and deadlines |
+//! | `changes` | what follows when the mesh changes, the ring is synced, or a roll call is home |
+//! | `lines` | lines of other directors |
+//! | `handshake` | the lines of a handshake |
+//! | `commands` | operators' commands |
+//! | `graceful` | those that wait for quiet sessions |
+//! | `planned` | moves of one user that wait |
+
+mod changes;
+mod commands;
+mod graceful;
+mod handshake;
+mod lines;
+mod planned;
+mod settle;

@@ -1,0 +1,167 @@
+//! One drain.
+
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+
+use crate::ring::commands::Backlog;
+use crate::{Mono, UserKey, Wall};
+use homing_wire::ring::{Drain as DrainLine, MemberId};
+
+/// What a line has in place of a state if the drain is over.
+pub(super) const OVER: u32 = 0;
+/// States by their numbers, from 1 on.
+const STATES: [DrainState; 6] = [
+    DrainState::Draining,
+    DrainState::Full,
+    DrainState::Unsynced,
+    DrainState::Nowhere,
+    DrainState::Ending,
+    DrainState::Done,
+];
+
+/// How a drain is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DrainState {
+    /// Users leave at the rate that was asked for.
+    Draining,
+    /// They leave as others arrive: `director_max_parallel_moves` users are moving.
+    Full,
+    /// The ring is not synced: nobody leaves.
+    Unsynced,
+    /// No backend can take the next user: nobody leaves, and no session is ended.
+    Nowhere,
+    /// No user is left; sessions of the last ones are still being ended.
+    Ending,
+    /// No user is left.
+    Done,
+    /// Nobody leaves: the director that does it has said nothing for a while.
+    Waiting,
+}
+
+/// A drain, for those who look at it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Draining {
+    /// The backend.
+    pub ip: IpAddr,
+    /// Users a second.
+    pub rate: NonZeroU32,
+    /// How it is.
+    pub state: DrainState,
+    /// Users that have left, or are leaving.
+    pub moved: u64,
+    /// The backend's weight before; `None`: it had none then.
+    pub vhosts: Option<u32>,
+    /// When it began.
+    pub begun: Wall,
+    /// The director that does it.
+    pub director: MemberId,
+    /// Users leave when their sessions are quiet, and then in any case; `None`: they do not wait.
+    pub until: Option<Wall>,
+}
+
+/// A drain that is under way, done or over.
+#[derive(Debug)]
+pub(super) struct Drain {
+    pub shown: Draining,
+    /// The number of the last line about it.
+    pub number: u32,
+    /// When the last line about it came, or was written.
+    pub last_line: Mono,
+    /// It was cancelled, or its backend has gone or has a weight again. It is kept, so that older lines are recognised.
+    pub is_over: bool,
+    /// The backend's weight has been 0 since this director learnt of the drain.
+    pub has_no_weight: bool,
+    /// Others do not know yet that it is done.
+    pub is_unannounced: bool,
+    /// When this director goes on with it. `None`: it is over, or another director carries it out.
+    pub next_turn: Option<Mono>,
+    /// When the next user may leave.
+    pub next_user: Mono,
+    /// The next shard to be looked through.
+    pub shard: usize,
+    /// Users that were found in the last shard.
+    pub found: Vec<UserKey>,
+    pub backlog: Backlog,
+    /// Some users were found since the first shard.
+    pub is_occupied: bool,
+    /// It is done. This director only checks whether a user has come back, or is known to no other director.
+    pub only_checks: bool,
+}
+
+impl Drain {
+    pub fn new(shown: Draining, number: u32, now: Mono) -> Drain {
+        Drain {
+            shown,
+            number,
+            last_line: now,
+            is_over: false,
+            has_no_weight: false,
+            is_unannounced: false,
+            next_turn: None,
+            next_user: now,
+            shard: 0,
+            found: Vec::new(),
+            backlog: Backlog::default(),
+            is_occupied: false,
+            only_checks: false,
+        }
+    }
+
+    /// `None`: no director that we know writes this line.
+    pub fn from_line(line: &DrainLine, now: Mono) -> Option<Drain> {
+        let state = match line.state.checked_sub(1) {
+            None => DrainState::Done,
+            Some(at) => *STATES.get(at as usize)?,
+        };
+        let shown = Draining {
+            ip: line.ip,
+            rate: NonZeroU32::new(line.rate)?,
+            state,
+            moved: line.moved,
+            vhosts: line.vhosts,
+            begun: Wall(line.begun),
+            director: line.director,
+            until: Some(Wall(line.until)).filter(|until| until.0 > 0),
+        };
+        Some(Drain {
+            is_over: line.state == OVER,
+            ..Drain::new(shown, line.number, now)
+        })
+    }
+
+    pub fn line(&self) -> DrainLine {
+        let shown = &self.shown;
+        let state = (1..).zip(STATES).find(|(_, state)| *state == shown.state);
+        DrainLine {
+            ip: shown.ip,
+            director: shown.director,
+            number: self.number,
+            state: state
+                .filter(|_| !self.is_over)
+                .map_or(OVER, |(number, _)| number),
+            rate: shown.rate.get(),
+            vhosts: shown.vhosts,
+            begun: shown.begun.0,
+            moved: shown.moved,
+            until: shown.until.map_or(0, |until| until.0),
+        }
+    }
+
+    /// This director carries it out from the first user on, at this time.
+    pub fn begin(&mut self, at: Mono) {
+        self.next_user = at;
+        self.next_turn = Some(at);
+        self.shard = 0;
+        self.found.clear();
+        self.is_occupied = false;
+    }
+
+    pub fn end(&mut self) {
+        self.is_over = true;
+        self.next_turn = None;
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.is_over || self.shown.state == DrainState::Done
+    }
+}

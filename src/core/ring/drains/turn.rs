@@ -1,0 +1,197 @@
+//! A turn of the drains that this director carries out: users are found, and leave at the drain's rate.
+
+use std::time::Duration;
+
+use super::PAUSE;
+use super::drain::{Drain, DrainState};
+use super::lines::log_done;
+use crate::moves::Moving;
+use crate::ring::commands::{GracePeriod, Mover, SHARDS_PER_TURN};
+use crate::ring::driver::Table;
+use crate::ring::moves::leaving::{MoveStart, users_of};
+use crate::ring::tier::TierState;
+use crate::ring::tier::questions::{Plan, QuietPurpose};
+use crate::ring::timers::Timer;
+use crate::users::SHARDS;
+use crate::{Mono, UserKey, Wall};
+
+/// Users that could have left while the ring was busy elsewhere are made up for, but only those of this time. After a
+/// long wait they must not all leave at once.
+const CATCH_UP: Duration = Duration::from_millis(100);
+
+/// How soon a drain looks again when too many users are moving. A move takes `director_user_kick_delay` at least, which
+/// is seconds as a rule.
+const ROOM_PAUSE: Duration = Duration::from_millis(10);
+
+/// Gives every drain that is due a turn. During an upgrade nobody leaves, since the next process would not know of a
+/// move that begins now.
+pub(crate) fn advance<T: Table>(is_upgrading: bool, mover: &mut Mover<'_, T>) {
+    let now = mover.tier.now().mono;
+    if !mover.tier.mesh.timers().is_due(Timer::Drains, now) {
+        return;
+    }
+    mover.tier.end_void_drains();
+    let mut drains = std::mem::take(&mut mover.tier.drains);
+    let mut shards = SHARDS_PER_TURN;
+    for drain in drains
+        .0
+        .iter_mut()
+        .filter(|drain| drain.next_turn.is_some_and(|at| at <= now))
+    {
+        drain.next_turn = match is_upgrading {
+            true => Some(now + PAUSE),
+            false => drain.take_turn(&mut shards, mover),
+        };
+        drain.is_unannounced = drain.next_turn.is_none() && !drain.only_checks;
+    }
+    drains.announce_progress(&mut mover.tier.mesh);
+    if !drains.0.is_empty() {
+        // Another one comes first in the next turn.
+        drains.0.rotate_left(1);
+    }
+    drains.arm(&mut mover.tier.mesh);
+    mover.tier.drains = drains;
+}
+
+impl Drain {
+    /// Has as many users leave as may, and looks through at most `shards`. Returns when there is more to do. `None`: it
+    /// is done.
+    fn take_turn<T: Table>(
+        &mut self,
+        shards: &mut usize,
+        mover: &mut Mover<'_, T>,
+    ) -> Option<Mono> {
+        let now = mover.tier.now().mono;
+        if !mover.tier.is_synced() {
+            if !self.only_checks {
+                self.shown.state = DrainState::Unsynced;
+            }
+            return Some(now + PAUSE);
+        }
+        if !self.move_free_users(mover) {
+            return self.wait(DrainState::Full, now + ROOM_PAUSE);
+        }
+        self.next_user = self.next_user.max(now - CATCH_UP);
+        let grace = self.grace(mover.tier);
+        // The time for quiet sessions is nearly over, so nobody who is left waits for a turn.
+        let is_late = grace.is_some_and(|grace| grace.is_nearly_over(now));
+        let grace = grace.filter(|grace| !grace.is_over(now));
+        let pause = match is_late {
+            true => Duration::ZERO,
+            false => Duration::from_secs(1) / self.shown.rate.get(),
+        };
+        loop {
+            if let Some(&key) = self.found.last() {
+                if self.next_user > now && !is_late {
+                    return self.wait(DrainState::Draining, self.next_user);
+                }
+                if !mover.has_room(mover.tier.limits().max_parallel_moves) {
+                    return self.wait(DrainState::Full, now + ROOM_PAUSE);
+                }
+                match self.drain_one(key, grace, mover) {
+                    started @ (MoveStart::Moves | MoveStart::Asked) => {
+                        self.shown.moved += u64::from(started == MoveStart::Moves);
+                        self.next_user = self.next_user + pause;
+                    }
+                    MoveStart::Passed => {}
+                    MoveStart::Full => return self.wait(DrainState::Draining, now + ROOM_PAUSE),
+                    MoveStart::Nowhere => return self.wait(DrainState::Nowhere, now + PAUSE),
+                }
+                self.found.pop();
+            } else if self.shard == SHARDS {
+                return (!self.end_pass(mover)).then_some(now + PAUSE);
+            } else if *shards == 0 {
+                return Some(now);
+            } else {
+                *shards -= 1;
+                self.find_users(mover);
+            }
+        }
+    }
+
+    fn wait(&mut self, state: DrainState, until: Mono) -> Option<Mono> {
+        self.shown.state = state;
+        Some(until)
+    }
+
+    fn find_users<T: Table>(&mut self, mover: &mut Mover<'_, T>) {
+        self.found = users_of(
+            self.shown.ip,
+            self.shard,
+            |_, _| true,
+            mover.tier,
+            mover.table,
+        );
+        self.backlog.found(self.found.len());
+        self.is_occupied |= !self.found.is_empty();
+        self.only_checks &= !self.is_occupied;
+        self.shard += 1;
+    }
+
+    /// The time of a graceful drain on this director's clock. It is nearly over when the users who are left just fit in.
+    fn grace(&self, tier: &TierState) -> Option<GracePeriod> {
+        let now = tier.now();
+        let between = |from: Wall, to: Wall| Duration::from_secs(to.0.saturating_sub(from.0));
+        let since = now.mono - between(self.shown.begun, now.wall);
+        let until = now.mono + between(now.wall, self.shown.until?);
+        let limits = tier.limits();
+        let backlog = self
+            .backlog
+            .time(limits.max_parallel_moves, limits.kick_delay);
+        Some(GracePeriod::new(since, until).with_lead(backlog.saturating_add(PAUSE)))
+    }
+
+    fn drain_one<T: Table>(
+        &self,
+        key: UserKey,
+        grace: Option<GracePeriod>,
+        mover: &mut Mover<'_, T>,
+    ) -> MoveStart {
+        let backend = self.shown.ip;
+        if let Some(grace) = grace {
+            mover.propose(key, QuietPurpose::Drain(backend), &grace)
+        } else if mover.waits_for_tasks(backend) {
+            mover.ask_to_leave(backend, key, Some(mover.end_of_wait()))
+        } else {
+            mover.leave(backend, key)
+        }
+    }
+
+    /// Moves the users whose tasks have ended. Returns false if there is no room for all.
+    fn move_free_users<T: Table>(&mut self, mover: &mut Mover<'_, T>) -> bool {
+        let plan = Plan::Drain(self.shown.ip);
+        let most = mover.tier.limits().max_parallel_moves;
+        while mover.has_room(most) {
+            let Some(key) = mover
+                .task_waits
+                .take_free(plan, most, mover.tier.now().mono)
+            else {
+                return true;
+            };
+            self.shown.moved += u64::from(mover.leave(self.shown.ip, key) == MoveStart::Moves);
+        }
+        !mover.task_waits.has_free(plan)
+    }
+
+    /// All shards were looked through. Returns whether nobody is there any more, nor has sessions there. Otherwise they
+    /// must be looked through once more.
+    fn end_pass<T: Table>(&mut self, mover: &mut Mover<'_, T>) -> bool {
+        let is_leaving = |moving: Moving| moving.ours && moving.old == Some(self.shown.ip);
+        let has_sessions = mover.moves.running().iter().any(is_leaving);
+        self.shard = 0;
+        self.backlog.passed(self.shown.moved);
+        self.shown.state = if std::mem::take(&mut self.is_occupied) {
+            // Somebody may have come since, such as by a move.
+            DrainState::Draining
+        } else if has_sessions {
+            DrainState::Ending
+        } else {
+            DrainState::Done
+        };
+        let is_done = self.shown.state == DrainState::Done;
+        if is_done && !self.only_checks {
+            log_done(&self.shown, &mut mover.tier.mesh);
+        }
+        is_done
+    }
+}

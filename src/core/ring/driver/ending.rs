@@ -1,0 +1,49 @@
+//! How the sessions of users end who move or are kicked: by the driver, and by a flush script.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use crate::{UserHash, UserKey};
+
+/// The backend that a [`Kick::Hash`] spares when it must end all sessions.
+pub(crate) const NOWHERE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+
+/// Whose sessions end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Kick {
+    /// Those of a user hash, because it moves. [`crate::ring::Input::Kicked`] is the answer, whatever came of it.
+    Moved(UserKey),
+    /// Those of a user hash on all backends but this one.
+    Hash(UserHash, IpAddr),
+    /// Those of a login name.
+    User(Vec<u8>),
+    /// Those of a mailbox that Dovecot's login processes relay. Homing's own proxy ends its sessions gracefully instead.
+    AtDovecot(Vec<u8>),
+    /// Those whose passdb field has a value.
+    Alt(Vec<u8>, Vec<u8>),
+}
+
+/// What a flush script is told.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Flush {
+    /// The user.
+    pub key: UserKey,
+    /// Backend that it left.
+    pub old: IpAddr,
+    /// Whether that one was down when the move began.
+    pub old_down: bool,
+    /// Weight that it had then.
+    pub old_vhosts: u32,
+    /// Backend that it goes to.
+    pub new: IpAddr,
+    /// Host name of that one, if it has one.
+    pub new_name: Option<String>,
+}
+
+/// How a flush script ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FlushResult {
+    /// The user's backend processes are gone: no delay is needed.
+    Succeeded,
+    /// They may be there still, or the script could not be run.
+    Failed,
+}

@@ -1,0 +1,561 @@
+//! What happened in the ring, for the log.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+
+use super::notice::Notice;
+use super::order::Staying;
+use super::record_events::{HomesEvent, TagEvent};
+use crate::ip_text::ip_text;
+use crate::words::{Utc, counted};
+use crate::{Mono, UserHash, Wall};
+use homing_wire::ring::MemberId;
+
+/// How much an operator should mind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    /// Only while looking for something.
+    Debug,
+    /// The course of things.
+    Info,
+    /// Something that should not be so, and from which the ring recovers.
+    Warning,
+    /// Something that must be mended.
+    Error,
+}
+
+/// A setting that must be the same everywhere.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setting {
+    /// `director_username_hash`.
+    UsernameHash,
+    /// `director_user_expire`: theirs and ours, in seconds.
+    UserExpire(u32, u32),
+    /// `auth_master_user_separator`.
+    MasterUserSeparator,
+    /// The `standby` of some tag.
+    Standby,
+}
+
+impl fmt::Display for Setting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Setting::UsernameHash => f.write_str(
+                "director_username_hash differs: the same user is sent to different backends",
+            ),
+            Setting::UserExpire(theirs, ours) => write!(
+                f,
+                "director_user_expire differs ({theirs} s there, {ours} s here): users are forgotten while \
+                 others know them, and sent to different backends"
+            ),
+            Setting::Standby => f.write_str(
+                "the standby of a [[tag]] differs: users are sent to a standby that should have none",
+            ),
+            Setting::MasterUserSeparator => f.write_str(
+                "auth_master_user_separator differs: master users' sessions are sent to different backends",
+            ),
+        }
+    }
+}
+
+/// Something worth a line in the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// A neighbour was found.
+    Left(MemberId),
+    /// A neighbour was found.
+    Right(MemberId),
+    /// A connection was closed by us.
+    Closed {
+        /// Who was at the other end; `None`: it never said.
+        director: Option<MemberId>,
+        /// Where it came from, or was dialled.
+        address: IpAddr,
+        /// Why.
+        why: String,
+        /// Our neighbours did as they should, or it was they who are at fault.
+        level: Level,
+    },
+    /// A connection ended at the other end.
+    Lost {
+        /// Who was at the other end.
+        director: Option<MemberId>,
+        /// Where it came from, or was dialled.
+        address: IpAddr,
+        /// It was left or right.
+        neighbour: bool,
+    },
+    /// A peer says why it closes.
+    Quit(Option<MemberId>, String),
+    /// A director could not be connected to.
+    Unreachable(MemberId),
+    /// A connection was refused before a byte was read.
+    Refused(IpAddr, &'static str),
+    /// All directors agree; nanoseconds since the round began.
+    Synced(u64),
+    /// They may not.
+    NotSynced,
+    /// Nobody else can be reached, or nobody wants us: this one ended the connection before it said a word.
+    Alone(Option<MemberId>),
+    /// Two directors had placed a user differently.
+    TwoBackends {
+        /// The user.
+        hash: UserHash,
+        /// Where it was there.
+        theirs: IpAddr,
+        /// Where it is now.
+        winner: IpAddr,
+    },
+    /// A director's backends are others than ours, twice the same: all are told about again.
+    Repair(MemberId),
+    /// A change of the list of directors.
+    Member(MemberId, bool),
+    /// An operator's order was carried out.
+    Ordered(Change),
+    /// An operator has given another director an order: who and what.
+    OrderedAt(MemberId, String),
+    /// A line of a peer could not be followed.
+    Ignored(String),
+    /// The ring has come together without anybody who knows better: it is told about this many backends as they
+    /// were saved.
+    Recalled(usize),
+    /// A move took longer than 30 s.
+    MoveTimedOut(UserHash, String),
+    /// A bulk reset has ended: users moved, backends, nanoseconds.
+    ResetOver(u64, usize, u64),
+    /// A command has ended that an upgrade had set aside, perhaps without its operator: which one, and why it has failed.
+    Unattended(String, Option<String>),
+    /// A drain is over, no user is left: users moved, seconds.
+    DrainOver(IpAddr, u64, u64),
+    /// A drain has ended early, since its backend has gone or has a weight again: users moved.
+    DrainEnded(IpAddr, u64),
+    /// A flush or drain has left a user where it is. True: it tries again later.
+    Stays(Box<Staying>, bool),
+    /// A flush or drain has left this many users on a backend, because not all proxies have answered for them.
+    TasksUnknown(IpAddr, usize),
+    /// PONG took long, in nanoseconds.
+    SlowPong(MemberId, u64),
+    /// A peer's clock is elsewhere, by this many seconds.
+    Clock(MemberId, u64),
+    /// A setting that must be the same is not.
+    OtherSetting(MemberId, Setting),
+    /// From now on its times are corrected; this many seconds ahead.
+    Corrected(MemberId, i64),
+    /// A stall, a lease or a tunnel.
+    Notice(Notice),
+    /// Suspensions and user maps.
+    Homes(HomesEvent),
+    /// About the tag with this name, which has a standby.
+    Tag(String, TagEvent),
+}
+
+/// The source of an order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Asker {
+    /// By whatever tool.
+    #[default]
+    Operator,
+    /// The health of backends.
+    Health,
+}
+
+impl fmt::Display for Asker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Asker::Operator => "an operator",
+            Asker::Health => "health",
+        })
+    }
+}
+
+/// What an operator has changed, or health.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// A director is added to the ring.
+    Added(MemberId),
+    /// A director is removed from the ring.
+    Removed(MemberId),
+    /// A backend has another weight, or the same once more.
+    Vhosts {
+        /// The backend.
+        ip: IpAddr,
+        /// Its weight before, or what a new one would have had.
+        from: u32,
+        /// Its weight now.
+        to: u32,
+        /// Who wants that.
+        by: Asker,
+    },
+    /// A backend is put into service, or taken out.
+    UpDown {
+        /// The backend.
+        ip: IpAddr,
+        /// It is down now.
+        down: bool,
+        /// Its weight.
+        vhosts: u32,
+        /// When that changed before; 0: never.
+        since: Wall,
+        /// Who wants that.
+        by: Asker,
+    },
+    /// A backend is being drained, or at another rate: users a second.
+    Drains {
+        /// The backend.
+        ip: IpAddr,
+        /// Users a second.
+        rate: NonZeroU32,
+    },
+    /// A drain was ended by an operator.
+    DrainCancelled {
+        /// The backend.
+        ip: IpAddr,
+        /// The weight that it has again; `None`: it stays without.
+        vhosts: Option<u32>,
+    },
+    /// The users of all backends are forgotten; this many.
+    AllForgotten(u64),
+}
+
+impl Change {
+    fn level(self) -> Level {
+        match self {
+            Change::Added(_)
+            | Change::Removed(_)
+            | Change::Vhosts { .. }
+            | Change::UpDown { .. }
+            | Change::Drains { .. }
+            | Change::DrainCancelled { .. } => Level::Info,
+            Change::AllForgotten(_) => Level::Warning,
+        }
+    }
+
+    fn cause(self) -> &'static str {
+        match self {
+            Change::Added(_) | Change::Removed(_) => "directors",
+            Change::Vhosts { .. } => "vhosts",
+            Change::UpDown { .. } => "updown",
+            Change::Drains { .. } | Change::DrainCancelled { .. } => "drain",
+            Change::AllForgotten(_) => "forgotten",
+        }
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Change::Added(id) => write!(f, "an operator adds director {} to the ring", name(id)),
+            Change::Removed(id) => {
+                write!(f, "an operator removes director {} from the ring", name(id))
+            }
+            Change::Vhosts { ip, from, to, by } => write!(
+                f,
+                "{by} changes the weight of backend {} from {from} to {to}",
+                ip_text(ip)
+            ),
+            Change::UpDown {
+                ip,
+                down,
+                vhosts,
+                since,
+                by,
+            } => write!(
+                f,
+                "{by} takes backend {} {} (weight {vhosts}{})",
+                ip_text(ip),
+                if down { "down" } else { "up" },
+                before(since)
+            ),
+            Change::Drains { ip, rate } => write!(
+                f,
+                "an operator drains backend {}: {rate} a second",
+                ip_text(ip),
+                rate = counted(rate, "user")
+            ),
+            Change::DrainCancelled { ip, vhosts } => write!(
+                f,
+                "an operator ends the drain of backend {} (weight {})",
+                ip_text(ip),
+                vhosts.unwrap_or(0)
+            ),
+            Change::AllForgotten(users) => write!(
+                f,
+                "an operator had all {users} users of all backends forgotten: the same users may now \
+                 get sessions on two backends"
+            ),
+        }
+    }
+}
+
+impl Event {
+    /// How much it matters.
+    pub fn level(&self) -> Level {
+        match self {
+            Event::Left(_)
+            | Event::Right(_)
+            | Event::Synced(_)
+            | Event::NotSynced
+            | Event::Recalled(_)
+            | Event::ResetOver(..)
+            | Event::DrainOver(..)
+            | Event::Member(..) => Level::Info,
+            Event::Quit(..) | Event::OrderedAt(..) => Level::Info,
+            Event::Unattended(_, None) => Level::Info,
+            Event::Unattended(..) => Level::Error,
+            Event::Ordered(change) => change.level(),
+            Event::Homes(event) => event.level(),
+            Event::Notice(Notice::CaughtUp | Notice::LeaseGranted | Notice::PromiseHolds) => {
+                Level::Info
+            }
+            Event::Notice(Notice::PromiseVoid(_)) => Level::Error,
+            Event::Notice(Notice::LeaseExpired | Notice::CannotFence) => Level::Error,
+            Event::Notice(Notice::Stalled(_) | Notice::Unfenced | Notice::Tunnel(_)) => {
+                Level::Warning
+            }
+            Event::Tag(_, event) => event.level(),
+            Event::Closed { level, .. } => *level,
+            Event::Lost { neighbour, .. } => {
+                if *neighbour {
+                    Level::Warning
+                } else {
+                    Level::Info
+                }
+            }
+            Event::TwoBackends { .. } | Event::Repair(_) | Event::OtherSetting(..) => Level::Error,
+            Event::Unreachable(_)
+            | Event::Refused(..)
+            | Event::Alone(_)
+            | Event::Ignored(_)
+            | Event::MoveTimedOut(..)
+            | Event::DrainEnded(..)
+            | Event::Stays(..)
+            | Event::TasksUnknown(..)
+            | Event::SlowPong(..)
+            | Event::Clock(..)
+            | Event::Corrected(..) => Level::Warning,
+        }
+    }
+
+    /// A word for each kind, so that a flood of one does not hide another.
+    pub fn cause(&self) -> &'static str {
+        match self {
+            Event::Left(_) | Event::Right(_) => "neighbour",
+            Event::Closed { .. } => "closed",
+            Event::Lost { .. } => "lost",
+            Event::Quit(..) => "quit",
+            Event::Unreachable(_) => "unreachable",
+            Event::Refused(..) => "refused",
+            Event::Synced(_) | Event::NotSynced => "sync",
+            Event::Alone(_) => "alone",
+            Event::Recalled(_) => "recalled",
+            Event::TwoBackends { .. } => "two backends",
+            Event::Repair(_) => "repair",
+            Event::Member(..) => "member",
+            Event::Ordered(change) => change.cause(),
+            Event::Notice(Notice::Stalled(_) | Notice::CaughtUp) => "stall",
+            Event::Notice(Notice::Tunnel(_)) => "tunnel",
+            Event::Notice(_) => "fencing",
+            Event::Homes(_) => "homes",
+            Event::OrderedAt(..) => "order",
+            Event::Ignored(_) => "ignored",
+            Event::MoveTimedOut(..) => "move",
+            Event::Stays(..) | Event::TasksUnknown(..) => "stays",
+            Event::ResetOver(..) => "reset",
+            Event::Unattended(..) => "graceful",
+            Event::DrainOver(..) | Event::DrainEnded(..) => "drain",
+            Event::SlowPong(..) => "pong",
+            Event::Clock(..) | Event::Corrected(..) => "clock",
+            Event::OtherSetting(_, Setting::UsernameHash) => "username hash",
+            Event::OtherSetting(_, Setting::UserExpire(..)) => "user expire",
+            Event::OtherSetting(_, Setting::MasterUserSeparator) => "separator",
+            Event::OtherSetting(_, Setting::Standby) | Event::Tag(..) => "standby",
+        }
+    }
+}
+
+/// `address:port`, with brackets where the address has colons.
+fn name(id: MemberId) -> String {
+    let ip = ip_text(id.ip);
+    if id.ip.is_ipv6() {
+        format!("[{ip}]:{}", id.port)
+    } else {
+        format!("{ip}:{}", id.port)
+    }
+}
+
+fn whom(director: Option<MemberId>, address: IpAddr) -> String {
+    director.map_or_else(|| ip_text(address).to_string(), name)
+}
+
+/// `refuses`: who ends our connections at once.
+fn alone(refuses: Option<MemberId>) -> String {
+    match refuses {
+        None => "no other director can be reached: serving alone".to_owned(),
+        Some(id) => format!(
+            "serving alone: director {} ends our connections at once. Is this director's address in its \
+             director_servers?",
+            name(id)
+        ),
+    }
+}
+
+/// How a flush ended, and how long it took, in nanoseconds.
+fn moved(users: u64, backends: usize, took: u64) -> String {
+    let (users, backends) = (counted(users, "user"), counted(backends, "backend"));
+    format!("moved {users} of {backends} in {} ms", milliseconds(took))
+}
+
+/// When a state was changed before, if ever.
+fn before(since: Wall) -> String {
+    match since.0 {
+        0 => String::new(),
+        seconds => format!(", last changed at {}", Utc(seconds)),
+    }
+}
+
+/// How a drain ended; `seconds`: nobody is left, after so long.
+fn drained(ip: IpAddr, users: u64, seconds: Option<u64>) -> String {
+    let ip = ip_text(ip);
+    match seconds {
+        Some(seconds) => {
+            let users = counted(users, "user");
+            format!("backend {ip} is drained: {users} moved in {seconds} s")
+        }
+        None => format!(
+            "the drain of backend {ip} ends early, since it was removed or has a weight again; \
+             {users} moved",
+            users = counted(users, "user")
+        ),
+    }
+}
+
+fn placed_twice(hash: UserHash, theirs: IpAddr, winner: IpAddr) -> String {
+    format!(
+        "user hash {} was placed by two directors on different hosts: one said {}; it is now on {}",
+        hash.0,
+        ip_text(theirs),
+        ip_text(winner)
+    )
+}
+
+fn differs(id: MemberId, by: u64) -> String {
+    format!("director {}: its clock differs by {by} s", name(id))
+}
+
+fn corrected(id: MemberId, ahead: i64) -> String {
+    let side = if ahead > 0 { "ahead of" } else { "behind" };
+    format!(
+        "director {}: its clock is {} s {side} ours; its timestamps are adjusted for that. Correct the \
+         wrong clock (chronyc makestep)",
+        name(id),
+        ahead.unsigned_abs()
+    )
+}
+
+fn milliseconds(nanos: u64) -> u64 {
+    nanos / (Mono::SECOND / 1000)
+}
+
+impl HomesEvent {
+    fn level(&self) -> Level {
+        match self {
+            HomesEvent::MapsDiffer(_) | HomesEvent::Unsupported(_) => Level::Warning,
+            _ => Level::Info,
+        }
+    }
+}
+
+impl TagEvent {
+    fn level(&self) -> Level {
+        match self {
+            TagEvent::PrimariesServe | TagEvent::Switched => Level::Info,
+            TagEvent::FailedOver(_) => Level::Warning,
+            TagEvent::CannotFailOver(_) => Level::Error,
+        }
+    }
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Event::Left(id) => write!(f, "director {} is our left", name(*id)),
+            Event::Right(id) => write!(f, "director {} is our right", name(*id)),
+            Event::Closed {
+                director,
+                address,
+                why,
+                ..
+            } => write!(f, "director {}: closed: {why}", whom(*director, *address)),
+            Event::Lost {
+                director, address, ..
+            } => write!(f, "director {}: connection lost", whom(*director, *address)),
+            Event::Quit(Some(id), text) => write!(f, "director {} quits: {text}", name(*id)),
+            Event::Quit(None, text) => write!(
+                f,
+                "a director quits before it has identified itself: {text}"
+            ),
+            Event::Unreachable(id) => write!(f, "director {}: cannot connect", name(*id)),
+            Event::Refused(ip, why) => write!(f, "connection from {} refused: {why}", ip_text(*ip)),
+            Event::Synced(nanos) => write!(f, "ring is synced ({} ms)", milliseconds(*nanos)),
+            Event::NotSynced => f.write_str("ring is not synced"),
+            Event::Recalled(count) => write!(
+                f,
+                "backends that are not as they were saved: {count}; the ring is told what they were"
+            ),
+            Event::Alone(refuses) => f.write_str(&alone(*refuses)),
+            Event::TwoBackends {
+                hash,
+                theirs,
+                winner,
+            } => f.write_str(&placed_twice(*hash, *theirs, *winner)),
+            Event::Repair(id) => write!(
+                f,
+                "director {} has other backends: telling all of ours again",
+                name(*id)
+            ),
+            Event::Member(id, true) => write!(f, "director {} added to the ring", name(*id)),
+            Event::Member(id, false) => write!(f, "director {} removed from the ring", name(*id)),
+            Event::Ordered(change) => change.fmt(f),
+            Event::Notice(notice) => notice.fmt(f),
+            Event::Homes(event) => event.fmt(f),
+            Event::Tag(tag, event) => write!(f, "tag {tag}: {event}"),
+            Event::OrderedAt(id, text) => {
+                write!(f, "at director {}: admin client {text}", name(*id))
+            }
+            Event::Ignored(what) => f.write_str(what),
+            Event::MoveTimedOut(hash, state) => write!(
+                f,
+                "move of user hash {} took too long, in state {state}",
+                hash.0
+            ),
+            Event::ResetOver(users, hosts, took) => f.write_str(&moved(*users, *hosts, *took)),
+            Event::Unattended(what, why) => f.write_str(&unattended(what, why.as_deref())),
+            Event::DrainOver(ip, users, took) => f.write_str(&drained(*ip, *users, Some(*took))),
+            Event::DrainEnded(ip, users) => f.write_str(&drained(*ip, *users, None)),
+            Event::TasksUnknown(ip, users) => f.write_str(&tasks_unknown(*ip, *users)),
+            Event::Stays(who, false) => who.fmt(f),
+            Event::Stays(who, true) => write!(f, "{who}; the drain tries again later"),
+            Event::SlowPong(id, nanos) => write!(
+                f,
+                "director {}: PONG took {} ms",
+                name(*id),
+                milliseconds(*nanos)
+            ),
+            Event::Clock(id, by) => f.write_str(&differs(*id, *by)),
+            Event::OtherSetting(id, setting) => write!(f, "director {}: {setting}", name(*id)),
+            Event::Corrected(id, ahead) => f.write_str(&corrected(*id, *ahead)),
+        }
+    }
+}
+
+fn tasks_unknown(ip: IpAddr, users: usize) -> String {
+    format!(
+        "backend {ip} keeps {users} of its users: not all proxies have said whether a delivery or command is under way; \
+         check `homing ring status`"
+    )
+}
+
+fn unattended(what: &str, failure: Option<&str>) -> String {
+    format!("{what}: {}", failure.unwrap_or("done"))
+}

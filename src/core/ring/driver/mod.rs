@@ -1,0 +1,40 @@
+//! What the driver and the ring say to each other. These are values only: no decision is made here.
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `input`, `output` | what the driver tells the ring; what the driver must do |
+//! | `basics` | numbers of connections, the clocks, the proxy's permission to serve |
+//! | `table` | what the ring needs of the user table and of the proxy |
+//! | `limits` | what it needs of the settings |
+//! | `request`, `order` | operators' commands, and their results |
+//! | `query` | operators' questions to all directors |
+//! | `ending` | kicks and flush scripts |
+//! | `event`, `notice`, `record_events` | what happened, for the log |
+
+mod basics;
+mod ending;
+mod event;
+mod input;
+mod limits;
+mod notice;
+mod order;
+mod output;
+mod query;
+mod record_events;
+mod request;
+mod table;
+
+pub use basics::{ConnId, Now, Permission};
+pub(crate) use ending::NOWHERE;
+pub use ending::{Flush, FlushResult, Kick};
+pub use event::{Asker, Change, Event, Level, Setting};
+pub use input::Input;
+pub use limits::{Limits, Tls};
+pub use notice::Notice;
+pub use order::{Order, OrderError, Staying};
+pub use output::Output;
+pub use query::{QueryEvent, QueryInput};
+pub use record_events::{HomesEvent, TagEvent};
+pub(crate) use request::SYNC_LIMIT;
+pub use request::{Answer, FailbackError, Gently, Request, RequestError, Ticket};
+pub use table::{LocalTask, Table};

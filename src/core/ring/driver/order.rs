@@ -1,0 +1,224 @@
+//! Operators' commands that change backends, users or members, and why one is rejected.
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
+
+use thiserror::Error;
+
+use crate::UserHash;
+use crate::backends::BackendError;
+use crate::ip_text::ip_text;
+use homing_wire::admin::MAX_VHOSTS;
+use homing_wire::ring::{MemberId, Task};
+
+/// An operator's order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// Adds a backend, or gives a known one another weight.
+    SetBackend {
+        /// Its address.
+        ip: IpAddr,
+        /// Tag of a new one; a known one keeps its tag, which must be this one if it is given.
+        tag: Option<Vec<u8>>,
+        /// Weight; `None`: as it is, 100 for a new one.
+        vhosts: Option<u32>,
+    },
+    /// Adds a backend of a host name; nothing happens if it is known.
+    AddNamed {
+        /// Its address.
+        ip: IpAddr,
+        /// The host name.
+        name: String,
+        /// Its tag; empty for none.
+        tag: Vec<u8>,
+        /// Its weight.
+        vhosts: u32,
+    },
+    /// Gives a known backend another weight.
+    UpdateBackend {
+        /// Its address.
+        ip: IpAddr,
+        /// Must be its tag if it is given.
+        tag: Option<Vec<u8>>,
+        /// Weight; `None`: as it is, but the others are told about it.
+        vhosts: Option<u32>,
+    },
+    /// Puts a backend into service.
+    Up(IpAddr),
+    /// Takes a backend out of service; its users stay.
+    Down(IpAddr),
+    /// Removes a backend, and forgets its users.
+    Remove(IpAddr),
+    /// Forgets the users of a backend. Ends no sessions.
+    ForgetUsers(IpAddr),
+    /// Gives a backend no new users, and has its users leave it, this many a second, [`crate::ring::MAX_RATE`]
+    /// at most. Of a backend that is being drained, only the rate changes.
+    Drain(IpAddr, NonZeroU32),
+    /// Ends a drain, and gives the backend the weight that it had before.
+    CancelDrain(IpAddr),
+    /// Sends a user to another backend.
+    Move(UserHash, IpAddr),
+    /// Ends the sessions of a login name.
+    KickUser(Vec<u8>),
+    /// Ends the sessions whose passdb field has a value.
+    KickAlt(Vec<u8>, Vec<u8>),
+    /// Ends the sessions of a user hash on all backends but one.
+    KickHash(UserHash, IpAddr),
+    /// Adds a director to the ring, if it is not there. It is not dialled.
+    AddDirector(MemberId),
+    /// Removes a director from the ring.
+    RemoveDirector(MemberId),
+    /// Removes the first director in the list that has this address.
+    RemoveDirectorAt(IpAddr),
+}
+
+impl Order {
+    /// The backend to which it gives another weight or state. Such changes can cross; that a backend
+    /// goes, or its users, cannot.
+    pub(crate) fn changes_backend(&self) -> Option<IpAddr> {
+        match self {
+            Order::SetBackend { ip, .. }
+            | Order::UpdateBackend { ip, .. }
+            | Order::Up(ip)
+            | Order::Down(ip) => Some(*ip),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn removes_director(&self) -> bool {
+        matches!(self, Order::RemoveDirector(_) | Order::RemoveDirectorAt(_))
+    }
+
+    /// Whether it is one of those that end sessions and change nothing.
+    pub fn is_kick(&self) -> bool {
+        matches!(
+            self,
+            Order::KickUser(_) | Order::KickAlt(..) | Order::KickHash(..)
+        )
+    }
+}
+
+/// Why an order was not carried out. Nothing was changed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum OrderError {
+    /// The backend is not in the list, or does not fit.
+    #[error(transparent)]
+    Backend(#[from] BackendError),
+    /// [`MAX_VHOSTS`].
+    #[error("weight {0} is above {MAX_VHOSTS}")]
+    TooManyVhosts(u32),
+    /// The last change of this backend is still on its way round the ring.
+    #[error("backend {} is being updated: try again later", ip_text(*.0))]
+    Updating(IpAddr),
+    /// A backend's tag cannot be changed.
+    #[error("backend {} has another tag", ip_text(*.0))]
+    OtherTag(IpAddr),
+    /// The user is being moved.
+    #[error("user is being moved: try again later")]
+    Moving,
+    /// There is no such director.
+    #[error("director is not in the ring")]
+    UnknownDirector,
+    /// [`crate::members::MAX_MEMBERS`].
+    #[error("no room for another director")]
+    TooManyDirectors,
+    /// A backend cannot be drained.
+    #[error("no other backend of its tag can take the users of backend {}", ip_text(*.0))]
+    NobodyElse(IpAddr),
+    /// A user cannot move to a standby.
+    #[error(
+        "backend {} is a standby, and gets users only when all others of its tag are down: `homing down PRIMARY` \
+         switches the whole tag", ip_text(*.0)
+    )]
+    IsStandby(IpAddr),
+    /// A user cannot move to a primary after a failover.
+    #[error(
+        "the tag of backend {} has failed over to its standby: `homing failback TAG` switches the whole tag back",
+        ip_text(*.0)
+    )]
+    HasFailedOver(IpAddr),
+    /// There is no drain of this backend.
+    #[error("backend {} is not being drained", ip_text(*.0))]
+    NotDraining(IpAddr),
+    /// [`crate::ring::MAX_DRAINS`].
+    #[error("too many backends are being drained")]
+    TooManyDrains,
+    /// A director of the ring does not know [`homing_wire::ring::Command::Quiet`].
+    #[error(
+        "director {}:{} cannot say which sessions are quiet, since it is no Homing or an older one: upgrade it, or repeat \
+         the command without --gentle", ip_text(.0.ip), .0.port
+    )]
+    NotGentle(MemberId),
+    /// The question about quiet sessions has not come round the ring in time.
+    #[error(
+        "the other directors do not say which sessions are quiet: look at `homing ring status`, and try again"
+    )]
+    Unanswered,
+    /// A gentle order was not carried out, since a later one is about the same user.
+    #[error(
+        "another command for this user came meanwhile: `homing status USER` shows where the user is; repeat this command if \
+         it is still wanted"
+    )]
+    Overtaken,
+    /// A command has not failed, but its answer would come from a process that does not have the operator's connection.
+    #[error(
+        "not done yet: an upgrade has begun. The command goes on with its deadline, and the log will have its result"
+    )]
+    GoesOn,
+    /// A delivery or command has outlasted the wait. Other users of a flush have moved.
+    #[error(
+        "{0}. Wait until it has ended, or end its process on the backend, and then repeat the command"
+    )]
+    Stays(Box<Staying>),
+    /// No question has come round the ring in time.
+    #[error(
+        "a user was not moved, because not all proxies have said whether a delivery or command is under way. Check \
+         `homing ring status`, and repeat the command"
+    )]
+    TasksUnknown,
+    /// With fencing: this director is not in a ring with a majority, or does not know yet that it is.
+    #[error(
+        "this director is not part of a majority (director_fencing), or does not know it yet: try again in 10 s, or give \
+         the command to a director whose `homing ring status` shows a majority"
+    )]
+    NoMajority,
+    /// With fencing: the directors in the ring would be no majority of the changed list.
+    #[error(
+        "the directors in the ring would be no majority afterwards (director_fencing): start or remove those that are \
+         missing first, and keep at least two"
+    )]
+    LosesMajority,
+    /// Names so long that some director could not read the line.
+    #[error("the name is too long for the ring")]
+    TooLong,
+}
+
+/// Users who have not moved, because their tasks did not end in time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Staying {
+    /// How many.
+    pub count: usize,
+    /// The task of one of them.
+    pub task: Task,
+}
+
+impl fmt::Display for Staying {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (task, user) = (&self.task, &self.task.user);
+        match self.count {
+            1 => write!(f, "user {user} was not moved")?,
+            count => write!(f, "{count} users were not moved, among them {user}")?,
+        }
+        write!(
+            f,
+            ": `{}` has run for {} s at ",
+            task.activity, task.seconds
+        )?;
+        match task.proxy.port {
+            // A director without a ring has no address.
+            0 => f.write_str("this proxy"),
+            port => write!(f, "proxy {}", SocketAddr::new(task.proxy.ip, port)),
+        }
+    }
+}

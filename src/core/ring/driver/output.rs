@@ -1,0 +1,38 @@
+//! What the driver must do.
+
+use super::basics::ConnId;
+use super::ending::{Flush, Kick};
+use super::event::Event;
+use super::query::QueryEvent;
+use super::request::{Answer, Ticket};
+use crate::UserKey;
+use homing_wire::ring::MemberId;
+
+/// What the driver must do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Connect to this director, from our own address; [`crate::ring::Input::Connected`] or
+    /// [`crate::ring::Input::DialFailed`] is the answer.
+    Dial(ConnId, MemberId),
+    /// Begin TLS as its client: see [`homing_wire::ring::START_TLS`]. [`crate::ring::Input::Secured`] or
+    /// [`crate::ring::Input::Ended`] is the answer; nothing that comes before it is for the machine.
+    Secure(ConnId),
+    /// Try once more to write `rest`, without waiting, and close.
+    Close(ConnId, Vec<u8>),
+    /// End sessions. [`crate::ring::Input::Kicked`] or [`crate::ring::Input::KickOver`] is the answer.
+    Kick(Kick),
+    /// A kick that is no longer needed; its answer is ignored.
+    AbortKick(UserKey),
+    /// Run the flush script.
+    Flush(Flush),
+    /// Its result is no longer waited for.
+    AbortFlush(UserKey),
+    /// Lookups of this user that wait must be tried again. After a new snapshot all are anyway.
+    Wake(UserKey),
+    /// For who asked ([`crate::ring::Input::Request`]).
+    Answer(Ticket, Answer),
+    /// For the thread that asks and answers queries.
+    Query(Box<QueryEvent>),
+    /// For the log.
+    Event(Event),
+}

@@ -1,0 +1,188 @@
+//! What operators ask for, and the answers (docs/protocol/admin.md, waiting).
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use thiserror::Error;
+
+use super::event::Asker;
+use super::order::{Order, OrderError};
+use crate::UserHash;
+use crate::homes::Unsupported;
+use crate::records::{RecordChange, RecordError};
+use homing_wire::ring::MemberId;
+
+/// How long a synced ring is waited for: before a request runs, and once more after it.
+pub(crate) const SYNC_LIMIT: Duration = Duration::from_secs(30);
+
+/// A request, as its asker calls it: unique among those that are not answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Ticket(pub u64);
+
+impl Ticket {
+    /// Those from here on belong to the health of backends.
+    pub const FIRST_OF_HEALTH: Ticket = Ticket(0b11 << 62);
+
+    /// Those from here on belong to the host names of backends, or to health.
+    pub const FIRST_OF_HOST_NAMES: Ticket = Ticket(1 << 63);
+
+    pub(crate) fn asker(self) -> Asker {
+        match self >= Ticket::FIRST_OF_HEALTH {
+            true => Asker::Health,
+            false => Asker::Operator,
+        }
+    }
+}
+
+/// What can be asked for. Each is answered once, unless the process ends before.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request {
+    /// An order. A kick runs when fewer than [`crate::ring::Limits::max_parallel_kicks`] are under way; a move
+    /// when the user's deliveries and commands have ended; all others when the ring is synced.
+    Order(Order),
+    /// The users of a backend, or of all, are moved to where they belong. Answered when all were looked
+    /// at; some may be moving still.
+    ResetUsers {
+        /// The backend; `None`: all.
+        host: Option<IpAddr>,
+        /// Most users that move at a time, those of others included; `None`:
+        /// [`crate::ring::Limits::max_parallel_moves`].
+        max: Option<usize>,
+    },
+    /// The users of all backends are forgotten. Ends no sessions.
+    ForgetAll,
+    /// A kick that does not wait for others; any other order as [`Request::Order`] has it.
+    KickNoWait(Order),
+    /// One that waits for quiet sessions. It is answered when it is carried out; a drain when it has begun.
+    Gently(Gently),
+    /// Which directors have not ended the sessions of the moves and kicks before? [`Answer::Unconfirmed`] comes when all
+    /// that can be reached have, or after `move_timeout`.
+    Confirmations,
+    /// Sets or lifts a record. It is answered at once, before the disk and the other directors have it.
+    Record(RecordChange),
+    /// Gives a tag that has failed over back to its primaries. It is answered when they serve.
+    Failback(Vec<u8>),
+}
+
+/// An order that waits for quiet sessions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gently {
+    /// A move or kick of one user, a drain, or a bulk reset.
+    pub request: Box<Request>,
+    /// The user, if it is about one.
+    pub user: UserHash,
+    /// Then it is carried out in any case, in seconds from now.
+    pub seconds: u32,
+}
+
+/// What came of a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// It was carried out.
+    Done,
+    /// To [`Request::Confirmations`]: these have not confirmed.
+    Unconfirmed(Vec<MemberId>),
+    /// Not, or one does not know.
+    Failed(RequestError),
+}
+
+impl From<Result<(), RequestError>> for Answer {
+    fn from(result: Result<(), RequestError>) -> Answer {
+        result.map_or_else(Answer::Failed, |()| Answer::Done)
+    }
+}
+
+/// Why a request is not done.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum RequestError {
+    /// It was not carried out, and nothing was changed.
+    #[error(transparent)]
+    Order(#[from] OrderError),
+    /// The ring was not synced in time. Either it was not carried out, or it was and others may not have
+    /// heard about it yet.
+    #[error("the ring was not synced within {} s", SYNC_LIMIT.as_secs())]
+    TimedOut,
+    /// Too much is under way. Nothing was changed.
+    #[error("too many kicks or requests are under way: try again later")]
+    Busy,
+    /// The record was not set.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    /// The tag's primaries do not serve.
+    #[error(transparent)]
+    Failback(#[from] FailbackError),
+}
+
+/// Why a failback is not done.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum FailbackError {
+    /// There is nothing to lift.
+    #[error("it has not failed over: `homing status` shows the role of each backend")]
+    NotFailedOver,
+    /// It would fail over again at once, or have no backend.
+    #[error(
+        "no primary is up with a weight: repair one, and wait until `homing status` shows it as up. After `homing down` \
+         run `homing up --release`"
+    )]
+    NoPrimary,
+    /// Not all directors could keep the change.
+    #[error("{0}")]
+    Unsupported(Unsupported),
+    /// The record was set again before the switch was over.
+    #[error("it has failed over again, because its primaries went down")]
+    FailedOverAgain,
+    /// The record is lifted here.
+    #[error(
+        "the failback has begun, but not all directors have confirmed it. The tag's logins wait until they have: check \
+         `homing ring status`"
+    )]
+    Unconfirmed,
+}
+
+impl Request {
+    pub(crate) fn is_kick(&self) -> bool {
+        matches!(self, Request::Order(order) | Request::KickNoWait(order) if order.is_kick())
+    }
+
+    /// Whether it runs in a synced ring only. That a director is removed may be what the ring waits for.
+    pub(crate) fn needs_sync(&self) -> bool {
+        match self {
+            Request::Order(order) | Request::KickNoWait(order) => {
+                !order.is_kick() && !order.removes_director() && !matches!(order, Order::Move(..))
+            }
+            Request::ForgetAll | Request::Failback(_) => true,
+            Request::ResetUsers { .. } | Request::Confirmations | Request::Record(_) => false,
+            Request::Gently(order) => order.request.needs_sync(),
+        }
+    }
+
+    pub(crate) fn changes_backend(&self) -> Option<IpAddr> {
+        match self {
+            Request::Order(order) | Request::KickNoWait(order) => order.changes_backend(),
+            Request::ForgetAll
+            | Request::ResetUsers { .. }
+            | Request::Gently(_)
+            | Request::Confirmations
+            | Request::Failback(_)
+            | Request::Record(_) => None,
+        }
+    }
+
+    /// Whether its answer waits until the others agree to what it has changed.
+    pub(crate) fn needs_sync_after(&self) -> bool {
+        match self {
+            Request::Order(Order::AddDirector(_)) | Request::KickNoWait(Order::AddDirector(_)) => {
+                false
+            }
+            Request::Order(order) | Request::KickNoWait(order) => {
+                self.needs_sync() || order.removes_director()
+            }
+            Request::ForgetAll
+            | Request::ResetUsers { .. }
+            | Request::Gently(_)
+            | Request::Confirmations
+            | Request::Failback(_)
+            | Request::Record(_) => false,
+        }
+    }
+}

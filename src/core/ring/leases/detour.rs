@@ -1,0 +1,63 @@
+//! Roll calls in a ring with a director that is too old for them (docs/protocol/ring.md, older directors and fencing).
+//!
+//! Such a director cannot pass a roll call on. Its left sends the line back along the ring to its right, where it goes on
+//! as usual. The older director counts as present, so the others keep their leases. It serves unfenced itself.
+
+use super::terms::fingerprint;
+use crate::ring::driver::ConnId;
+use crate::ring::mesh::Mesh;
+use homing_wire::ring::{
+    Attendance, Command, HOMING_REMARKS, HOMING_ROLL, MAX_ROLL_DIRECTORS, RollCall, RollEntry,
+};
+
+/// A detour would go round for ever if the older director left the ring meanwhile.
+const MAX_HOPS: u8 = MAX_ROLL_DIRECTORS as u8;
+
+/// Sends a roll call in the form that the peer can read.
+pub(super) fn send(id: ConnId, call: RollCall, mesh: &mut Mesh) {
+    let call = match mesh.peer_knows(id, HOMING_REMARKS) {
+        true => call,
+        false => call.without_remarks(),
+    };
+    mesh.send(id, &Command::Roll(call));
+}
+
+/// Sends a roll call round our right, which is too old for it. Returns it if the left is too old as well.
+pub(super) fn begin(mut call: RollCall, mesh: &mut Mesh) -> Option<RollCall> {
+    list_if_older(mesh.right(), &mut call, mesh);
+    call.detour = Some(MAX_HOPS);
+    follow(call, mesh)
+}
+
+/// Passes a roll call on to the left if it is on a detour. Returns it if it has none, or if that ends here.
+pub(super) fn follow(mut call: RollCall, mesh: &mut Mesh) -> Option<RollCall> {
+    let Some(hops) = call.detour.take() else {
+        return Some(call);
+    };
+    let Some(left) = mesh
+        .left()
+        .filter(|&left| mesh.peer_knows(left, HOMING_REMARKS))
+    else {
+        list_if_older(mesh.left(), &mut call, mesh);
+        return Some(call);
+    };
+    call.detour = Some(hops.checked_sub(1)?);
+    send(left, call, mesh);
+    None
+}
+
+fn list_if_older(neighbour: Option<ConnId>, call: &mut RollCall, mesh: &Mesh) {
+    let older = neighbour.filter(|&id| !mesh.peer_knows(id, HOMING_ROLL));
+    let Some(director) = older.and_then(|id| mesh.member_at(id)).map(fingerprint) else {
+        return;
+    };
+    call.flags.unfenced = true;
+    call.directors.retain(|entry| entry.director != director);
+    if call.directors.len() < MAX_ROLL_DIRECTORS {
+        call.directors.push(RollEntry {
+            director,
+            attendance: Attendance::Older,
+            remark: None,
+        });
+    }
+}

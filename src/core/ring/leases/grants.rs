@@ -1,0 +1,163 @@
+//! The leases that this director has granted to others (docs/protocol/ring.md, fencing).
+//!
+//! Any two majorities share a director. So the directors of one majority together know of every lease, unless one of
+//! them has restarted.
+
+use std::collections::BTreeMap;
+
+use super::terms::{FENCED_AFTER, fingerprint};
+use crate::Mono;
+use homing_wire::carry_over::{GrantedLease, GrantedLeases};
+use homing_wire::ring::{Attendance, Fingerprint, MAX_IDLE_SECONDS, Remark, RollCall, RollEntry};
+
+/// The leases whose holders may still write to a backend.
+#[derive(Debug, Default)]
+pub(crate) struct Grants {
+    by_director: BTreeMap<Fingerprint, Grant>,
+    /// Until then leases may last that the process before this one has granted.
+    incomplete_until: Mono,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Grant {
+    /// When the director's last roll call has passed.
+    last: Mono,
+    /// When the last one has passed whose caller was ending sessions, or was too old to tell.
+    last_ending: Option<Mono>,
+    /// No roll call has passed. The process before this one may have granted a lease.
+    is_presumed: bool,
+}
+
+impl Grant {
+    fn remark(self, now: Mono) -> Remark {
+        if self.is_presumed {
+            return Remark::Presumed;
+        }
+        let is_valid = |granted: Mono| now.duration_since(granted) < FENCED_AFTER;
+        if self.last_ending.is_some_and(is_valid) {
+            return Remark::Ending;
+        }
+        let seconds = now.duration_since(self.last).as_secs();
+        Remark::Idle(
+            u8::try_from(seconds).map_or(MAX_IDLE_SECONDS, |idle| idle.min(MAX_IDLE_SECONDS)),
+        )
+    }
+}
+
+impl Grants {
+    /// The process before this one may have granted a lease to each of these directors.
+    pub fn presume(&mut self, directors: impl Iterator<Item = Fingerprint>, now: Mono) {
+        let grant = Grant {
+            last: now,
+            last_ending: None,
+            is_presumed: true,
+        };
+        self.by_director
+            .extend(directors.map(|director| (director, grant)));
+        self.incomplete_until = now + FENCED_AFTER;
+    }
+
+    /// Forgets what [`Grants::presume`] has entered: the process before has said what it has granted.
+    pub fn drop_presumed(&mut self) {
+        self.by_director.retain(|_, grant| !grant.is_presumed);
+        self.incomplete_until = Mono(0);
+    }
+
+    /// Returns the grants for the next process.
+    pub fn bequeath(&self) -> GrantedLeases {
+        let mut leases = Vec::new();
+        for (director, grant) in &self.by_director {
+            leases.push(GrantedLease {
+                director: director.0,
+                at: grant.last.0,
+                ending_at: grant.last_ending.map(|at| at.0),
+                is_presumed: grant.is_presumed,
+            });
+        }
+        GrantedLeases {
+            leases,
+            incomplete_until: self.incomplete_until.0,
+        }
+    }
+
+    /// Adds the grants of the process before to those of this one.
+    pub fn inherit(&mut self, granted: &GrantedLeases) {
+        self.incomplete_until = self.incomplete_until.max(Mono(granted.incomplete_until));
+        for lease in &granted.leases {
+            let inherited = Grant {
+                last: Mono(lease.at),
+                last_ending: lease.ending_at.map(Mono),
+                is_presumed: lease.is_presumed,
+            };
+            let grant = self.by_director.entry(Fingerprint(lease.director));
+            let grant = grant.or_insert(inherited);
+            grant.last = grant.last.max(inherited.last);
+            grant.last_ending = grant.last_ending.max(inherited.last_ending);
+            grant.is_presumed &= inherited.is_presumed;
+        }
+    }
+
+    /// Whether this process knows all leases that were granted in this director's name, and may still last.
+    pub fn are_complete(&self, now: Mono) -> bool {
+        self.incomplete_until <= now
+    }
+
+    /// This director passes on the roll call of another one, which may get a lease from it.
+    pub fn grant(&mut self, call: &RollCall, now: Mono) {
+        let caller = fingerprint(call.caller);
+        let is_ending = call.flags.caller_is_ending || !call.flags.has_remarks;
+        let before = self.by_director.get(&caller);
+        let grant = Grant {
+            last: now,
+            last_ending: match is_ending {
+                true => Some(now),
+                false => before.and_then(|grant| grant.last_ending),
+            },
+            is_presumed: false,
+        };
+        self.by_director.insert(caller, grant);
+    }
+
+    /// Enters this director in a roll call as `own`, and the holders of its grants that the line has not passed.
+    pub fn sign(&mut self, call: &mut RollCall, own: RollEntry, now: Mono) {
+        self.by_director
+            .retain(|_, grant| now.duration_since(grant.last) < FENCED_AFTER);
+        let is_own = |entry: &mut RollEntry| entry.director == own.director;
+        for entry in call.directors.extract_if(.., is_own) {
+            call.flags.has_lasting_sessions |= may_have_lasting_sessions(own.remark, entry.remark);
+        }
+        call.directors.push(own);
+        for (&director, grant) in &self.by_director {
+            let remark = Some(grant.remark(now));
+            let mut entries = call.directors.iter_mut();
+            match entries.find(|entry| entry.director == director) {
+                None => call.directors.push(RollEntry {
+                    director,
+                    attendance: Attendance::Leased,
+                    remark,
+                }),
+                Some(entry) if entry.attendance == Attendance::Leased => {
+                    entry.remark = more_cautious(entry.remark, remark);
+                }
+                Some(entry) => {
+                    call.flags.has_lasting_sessions |=
+                        may_have_lasting_sessions(entry.remark, remark);
+                }
+            }
+        }
+    }
+}
+
+/// A present director lists the sessions that it is ending. A new one cannot list those of the process before it.
+fn may_have_lasting_sessions(own: Option<Remark>, of_grant: Option<Remark>) -> bool {
+    own == Some(Remark::New) && of_grant == Some(Remark::Ending)
+}
+
+/// Of two remarks on an absent director, the one that lets it write for longer.
+fn more_cautious(first: Option<Remark>, second: Option<Remark>) -> Option<Remark> {
+    match first.zip(second) {
+        Some((Remark::Idle(first), Remark::Idle(second))) => Some(Remark::Idle(first.min(second))),
+        Some((Remark::Presumed, other) | (other, Remark::Presumed)) => Some(other),
+        _ => Some(Remark::Ending),
+    }
+}

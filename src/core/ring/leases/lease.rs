@@ -1,0 +1,444 @@
+//! `director_fencing`: a director serves only under a lease from a majority (docs/fencing.md; docs/protocol/ring.md,
+//! fencing).
+//!
+//! A roll call that has passed a majority is a lease. Any two majorities share a director, and that one lists every
+//! director whose roll call it has passed lately. So a majority knows who else may still serve, and waits for them.
+//!
+//! With fencing a director is handshaked exactly while it holds a lease, and synced only as part of a majority.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::old_writers::{Countdown, OldWriters, Witnesses};
+use super::outcome::{EndingSessions, RollOutcome, has_signed};
+use super::terms::{LEASE, MARGIN, RETRANSMIT, count_listed, fingerprint, is_majority};
+use crate::Mono;
+use crate::ring::driver::{Event, Level, Notice, OrderError};
+use crate::ring::mesh::{Mesh, PeerConnection};
+use crate::ring::tier::questions::OpenQuestions;
+use homing_wire::ring::{Attendance, Fingerprint, MemberId, Remark, RollFlags};
+
+/// A roll call that was sent longer ago says nothing of who is in the ring now: two have been lost since.
+const RECENT: Duration = Duration::from_secs(3);
+
+/// Fencing as operators see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FencingStatus {
+    /// Seconds that the lease still lasts, rounded up; 0: there is none.
+    pub lease_secs: u64,
+    /// Directors in the ring with this one, itself included.
+    pub present: usize,
+    /// Directors in the list.
+    pub directors: usize,
+    /// Directors outside of the ring that may still serve. Moves wait for them.
+    pub awaited: Vec<MemberId>,
+    /// Users whose moves wait for a roll call.
+    pub held_moves: usize,
+    /// Directors that serve without a lease: older ones, and those with fencing off. They make the promise void.
+    pub unfenced: Vec<MemberId>,
+}
+
+/// What follows from a roll call that is home.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Renewal {
+    /// It has passed a majority. Without fencing any ring counts as one.
+    pub is_majority: bool,
+    /// What it says of the sessions from before it.
+    pub writers: Option<OldWriters>,
+}
+
+/// This director's lease, and what its roll calls have shown. Without fencing it permits everything.
+#[derive(Debug, Default)]
+pub(crate) struct Leases(Option<Lease>);
+
+#[derive(Debug, Default)]
+struct Lease {
+    /// When the lease expires that a majority has granted to this process.
+    granted: Option<Mono>,
+    /// When the lease of the process before an upgrade expires. It covers the time until this one has joined.
+    inherited: Option<Mono>,
+    /// Until then the kernel may still send what was written under an earlier lease, or by an earlier process.
+    leftovers_until: Mono,
+    /// That lease has expired in this process, so no held move may wait for its sessions any more.
+    has_expired: bool,
+    /// Roll calls before this serial were sent with other neighbours or directors.
+    ring_since: u64,
+    /// Roll calls before this serial were sent with other backends.
+    backends_since: u64,
+    /// The ring as it is now has granted a lease.
+    is_backed: bool,
+    /// Every director that may serve has our backends, and we have the users that it placed by earlier ones.
+    places_users: bool,
+    /// The wait of new users for the directors that may serve by earlier backends.
+    backends_countdown: Countdown,
+    witnesses: Witnesses,
+    /// Roll calls from this serial on were sent behind all users that we have placed by earlier backends.
+    users_told_since: u64,
+    /// The last roll call gave no lease, because sessions were being ended and the line had not said so.
+    must_declare: bool,
+    /// Directors that were last seen serving without a lease.
+    unfenced: BTreeSet<MemberId>,
+    /// When the last roll call that came home was sent.
+    last_call: Mono,
+    /// The directors that the last roll call has passed.
+    present: BTreeSet<Fingerprint>,
+    /// The other directors that may hold a lease, by the last roll call.
+    awaited: BTreeSet<Fingerprint>,
+    /// Users came from a director with a lease, while this one has none.
+    has_informant: bool,
+    /// What is wrong with other directors, as it was logged last.
+    complaint: Option<Notice>,
+}
+
+impl Leases {
+    /// Switches fencing on, before any input.
+    pub fn enable(&mut self, mesh: &mut Mesh) {
+        self.0 = Some(Lease::new(mesh.now().mono));
+        mesh.standing_mut().require_majority();
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// When the lease expires. `None`: there is none, or fencing is off.
+    pub fn until(&self, mesh: &Mesh) -> Option<Mono> {
+        let lease = self.0.as_ref()?;
+        match mesh.standing().is_handshaked() {
+            true => lease.granted,
+            false => lease.inherited,
+        }
+    }
+
+    /// Whether fencing is on, and this director has no lease now.
+    pub fn is_fenced(&self, mesh: &Mesh) -> bool {
+        self.is_enabled()
+            && self
+                .until(mesh)
+                .is_none_or(|until| until <= mesh.now().mono)
+    }
+
+    /// Whether new users may be placed, as far as fencing has a say.
+    pub fn may_place_users(&self) -> bool {
+        self.0.as_ref().is_none_or(|lease| lease.places_users)
+    }
+
+    /// Whether a roll call of the ring as it is now has passed a majority.
+    pub fn is_backed(&self) -> bool {
+        self.0.as_ref().is_some_and(|lease| lease.is_backed)
+    }
+
+    /// Whether the ring as it is now has granted a lease that still lasts.
+    pub fn backs_ring(&self, now: Mono) -> bool {
+        let granted = self.0.as_ref().and_then(|lease| lease.granted);
+        self.is_backed() && granted.is_some_and(|until| now < until)
+    }
+
+    /// Whether a line that goes round the ring now passes every director that may serve.
+    pub fn reaches_all_that_serve(&self, now: Mono) -> bool {
+        let reaches_all =
+            |lease: &Lease| lease.is_backed && lease.awaited.is_empty() && lease.is_recent(now);
+        self.0.as_ref().is_none_or(reaches_all)
+    }
+
+    /// With fencing a command needs a majority, also of the list without `removed` and with `added` more directors.
+    pub fn require_majority(
+        &self,
+        added: usize,
+        removed: Option<MemberId>,
+        mesh: &Mesh,
+    ) -> Result<(), OrderError> {
+        let Some(lease) = &self.0 else {
+            return Ok(());
+        };
+        if !mesh.standing().is_handshaked() || !lease.is_backed || !lease.is_recent(mesh.now().mono)
+        {
+            return Err(OrderError::NoMajority);
+        }
+        let staying = || mesh.listed().filter(|&id| Some(id) != removed);
+        let present = staying().filter(|&id| lease.present.contains(&fingerprint(id)));
+        match is_majority(present.count(), staying().count() + added) {
+            true => Ok(()),
+            false => Err(OrderError::LosesMajority),
+        }
+    }
+
+    /// `None`: fencing is off.
+    pub fn status(&self, held_moves: usize, mesh: &Mesh) -> Option<FencingStatus> {
+        let lease = self.0.as_ref()?;
+        let now = mesh.now().mono;
+        let is_recent = lease.is_recent(now);
+        let is_awaited = |id: &MemberId| is_recent && lease.awaited.contains(&fingerprint(*id));
+        Some(FencingStatus {
+            lease_secs: self
+                .until(mesh)
+                .map_or(0, |at| at.since(now).div_ceil(Mono::SECOND)),
+            present: match is_recent {
+                true => count_listed(&lease.present, mesh),
+                false => 1,
+            },
+            directors: mesh.listed().count(),
+            awaited: mesh.listed().filter(is_awaited).collect(),
+            held_moves,
+            unfenced: self.unfenced().collect(),
+        })
+    }
+
+    /// The directors that were last seen serving without a lease.
+    pub fn unfenced(&self) -> impl Iterator<Item = MemberId> {
+        self.0.iter().flat_map(|lease| &lease.unfenced).copied()
+    }
+
+    /// Until when the kernel may still send what was written under an earlier lease, or by an earlier process.
+    pub fn leftovers_until(&self) -> Mono {
+        self.0
+            .as_ref()
+            .map_or(Mono(0), |lease| lease.leftovers_until)
+    }
+
+    /// The process before this one has handed over its sessions, and its lease with them.
+    pub fn inherit(&mut self, until: Mono) {
+        if let Some(lease) = &mut self.0 {
+            lease.inherited = Some(until);
+            lease.leftovers_until = Mono(0);
+        }
+    }
+
+    /// Takes [`Leases::leftovers_until`] and [`Leases::unfenced`] of the process before.
+    pub fn inherit_knowledge(
+        &mut self,
+        leftovers_until: Mono,
+        unfenced: impl Iterator<Item = MemberId>,
+    ) {
+        if let Some(lease) = &mut self.0 {
+            lease.leftovers_until = lease.leftovers_until.max(leftovers_until);
+            lease.unfenced.extend(unfenced);
+        }
+    }
+
+    /// The machine was suspended. Our clock has missed that time, and those of the others have not.
+    pub fn suspended(&mut self, time: Duration) {
+        if let Some(lease) = &mut self.0 {
+            lease.granted = lease.granted.map(|until| until - time);
+            lease.inherited = lease.inherited.map(|until| until - time);
+            lease.last_call = Mono(0);
+            lease.witnesses = Witnesses::default();
+        }
+    }
+
+    /// The lease has expired. What the roll calls have shown counts no more, unless the lease was an inherited one:
+    /// that process is joining already, and goes on.
+    pub fn expire(&mut self, mesh: &mut Mesh) {
+        let Some(lease) = &mut self.0 else {
+            return;
+        };
+        mesh.log(Event::Notice(Notice::LeaseExpired));
+        if mesh.standing().is_handshaked() {
+            *lease = Lease {
+                unfenced: std::mem::take(&mut lease.unfenced),
+                ..Lease::default()
+            };
+        }
+        lease.inherited = None;
+        lease.has_expired = true;
+        lease.leftovers_until = mesh.now().mono + RETRANSMIT;
+    }
+
+    /// This director has joined a ring. With fencing it has its first lease now, which a right without one must learn in
+    /// a new handshake.
+    pub fn begin(&self, mesh: &mut Mesh) {
+        if self.is_enabled() {
+            mesh.log(Event::Notice(Notice::LeaseGranted));
+            let was_told_less = |peer: &PeerConnection| {
+                peer.is_dialler() && peer.version.is_joining && peer.exchange.has_our_backends
+            };
+            mesh.close_where(
+                was_told_less,
+                "Lease granted, connecting again",
+                Level::Debug,
+            );
+        }
+    }
+
+    /// Notes whether a director with a lease informs this one. Returns whether one did before.
+    pub fn set_has_informant(&mut self, has_informant: bool) -> bool {
+        let lease = self.0.as_mut();
+        lease.is_some_and(|lease| std::mem::replace(&mut lease.has_informant, has_informant))
+    }
+
+    /// A neighbour, or the list of directors, has changed.
+    pub fn doubt_majority(&mut self, questions: &mut OpenQuestions) {
+        if let Some(lease) = &mut self.0 {
+            lease.is_backed = false;
+            lease.ring_since = questions.roll_calls.next_serial();
+            questions.urge_roll_call();
+        }
+    }
+
+    /// The backends have changed.
+    pub fn doubt_backends(&mut self, questions: &mut OpenQuestions) {
+        if let Some(lease) = &mut self.0 {
+            lease.places_users = false;
+            lease.backends_since = questions.roll_calls.next_serial();
+            lease.users_told_since = lease.backends_since;
+            lease.backends_countdown = Countdown::default();
+            questions.urge_roll_call();
+        }
+    }
+
+    /// Whether bytes of an earlier lease or process may still reach a backend, with a margin.
+    pub(super) fn is_new(&self, now: Mono) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|lease| now < lease.leftovers_until + MARGIN)
+    }
+
+    /// Sets the flags of a roll call that concern this director's lease.
+    pub fn sign(&self, flags: &mut RollFlags, mesh: &Mesh) {
+        let Some(lease) = &self.0 else {
+            flags.unfenced = true;
+            return;
+        };
+        let has_lease = mesh.standing().is_handshaked();
+        let has_leftovers = mesh.now().mono < lease.leftovers_until;
+        flags.has_holder |= has_lease;
+        flags.places_users |= has_lease && lease.places_users;
+        flags.ending_others |= has_leftovers;
+        flags.just_fenced |= has_leftovers && lease.has_expired;
+    }
+
+    /// The roll call with this serial is sent ahead of users that the others do not know yet.
+    pub(super) fn note_untold_users(&mut self, serial: u64) {
+        if let Some(lease) = &mut self.0 {
+            lease.users_told_since = serial + 1;
+        }
+    }
+
+    /// Whether our next roll call asks for a lease that also covers sessions that are being ended, or that the others do
+    /// not know yet. They wait for such a lease in full. So a new process asks for none: in a crash loop they would
+    /// wait for ever. Its first lease lasts until it is no longer new.
+    pub(super) fn declares_ending(&self, has_such_sessions: bool, now: Mono) -> bool {
+        let must_declare = |lease: &Lease| lease.must_declare || has_such_sessions;
+        !self.is_new(now) && self.0.as_ref().is_some_and(must_declare)
+    }
+
+    /// A roll call of ours is home. It extends the lease if it has passed a majority.
+    pub fn renew(
+        &mut self,
+        outcome: &RollOutcome,
+        ending: &EndingSessions,
+        mesh: &mut Mesh,
+    ) -> Renewal {
+        let is_fenced = self.is_fenced(mesh);
+        let Some(lease) = &mut self.0 else {
+            return Renewal {
+                is_majority: true,
+                writers: None,
+            };
+        };
+        let flags = outcome.call.flags;
+        let writers = lease.witnesses.old_writers(outcome, mesh);
+        lease.complain(outcome, mesh);
+        lease.note_unfenced(outcome, mesh);
+        lease.last_call = outcome.sent;
+        lease.present = outcome.present();
+        lease.present.extend(outcome.listed(Attendance::Older));
+        lease.awaited = outcome.listed(Attendance::Leased).collect();
+        let is_majority = !flags.cut_short
+            && is_majority(count_listed(&lease.present, mesh), mesh.listed().count());
+        let is_granted = is_majority && is_up_to_date(outcome, mesh);
+        lease.is_backed = is_granted && outcome.serial >= lease.ring_since;
+        if is_granted {
+            // The others must know of all sessions that the lease would prolong. A director without a lease has none,
+            // and one with other backends may have ignored a move.
+            let is_current = !flags.backends_differ && outcome.serial >= lease.users_told_since;
+            let has_declared_all =
+                flags.caller_is_ending || is_fenced || is_current && ending.is_empty();
+            lease.must_declare = !has_declared_all;
+            if has_declared_all {
+                lease.granted = lease.granted.max(Some(outcome.sent + LEASE));
+            }
+            lease.note_backends(outcome, writers);
+        }
+        Renewal {
+            is_majority,
+            writers,
+        }
+    }
+}
+
+impl Lease {
+    fn new(now: Mono) -> Lease {
+        Lease {
+            leftovers_until: now + RETRANSMIT,
+            ..Lease::default()
+        }
+    }
+
+    fn is_recent(&self, now: Mono) -> bool {
+        now.duration_since(self.last_call) < RECENT
+    }
+
+    /// Lets new users be placed if a roll call shows that no director serves by earlier backends.
+    fn note_backends(&mut self, outcome: &RollOutcome, writers: Option<OldWriters>) {
+        let flags = outcome.call.flags;
+        if outcome.serial < self.backends_since || flags.backends_differ {
+            return;
+        }
+        // Sessions that are being ended may be of users whom nobody knows any more.
+        let is_clear = outcome.is_complete() && !(flags.ending_others && flags.has_holder);
+        let is_silent = writers.is_some_and(|writers| self.backends_countdown.is_over(writers));
+        self.places_users |= is_clear || is_silent || flags.places_users;
+    }
+
+    /// Logs once that a roll call was cut short, or that a director has fencing off.
+    fn complain(&mut self, outcome: &RollOutcome, mesh: &mut Mesh) {
+        let flags = outcome.call.flags;
+        let has_older = outcome.listed(Attendance::Older).next().is_some();
+        let unfenced = (flags.unfenced && !has_older).then_some(Notice::Unfenced);
+        let complaint = flags.cut_short.then_some(Notice::CannotFence).or(unfenced);
+        let is_new = std::mem::replace(&mut self.complaint, complaint) != complaint;
+        if let Some(notice) = complaint.filter(|_| is_new) {
+            mesh.log(Event::Notice(notice));
+        }
+    }
+
+    /// Notes which directors serve without a lease. One that is absent stays what it was last.
+    fn note_unfenced(&mut self, outcome: &RollOutcome, mesh: &mut Mesh) {
+        let flags = outcome.call.flags;
+        if flags.cut_short {
+            return;
+        }
+        let is_unfenced = |id: &MemberId| {
+            let mut entries = outcome.call.directors.iter();
+            match entries.find(|entry| entry.director == fingerprint(*id)) {
+                Some(entry) if entry.attendance == Attendance::Older => true,
+                Some(entry) if entry.remark == Some(Remark::Unfenced) => true,
+                Some(entry) if has_signed(entry) && (flags.has_remarks || !flags.unfenced) => false,
+                _ => self.unfenced.contains(id),
+            }
+        };
+        let unfenced: BTreeSet<MemberId> = mesh.listed().filter(is_unfenced).collect();
+        for &added in unfenced.difference(&self.unfenced) {
+            mesh.log(Event::Notice(Notice::PromiseVoid(added)));
+        }
+        if unfenced.is_empty() && !self.unfenced.is_empty() {
+            mesh.log(Event::Notice(Notice::PromiseHolds));
+        }
+        self.unfenced = unfenced;
+    }
+}
+
+/// Whether this director knows all that any director with a lease may know. One without a lease must have been told by
+/// one with. If there is none in the ring, nobody holds moves any more, so all writes under earlier leases must be over.
+fn is_up_to_date(outcome: &RollOutcome, mesh: &Mesh) -> bool {
+    let flags = outcome.call.flags;
+    let left = mesh.left().and_then(|id| mesh.connection(id));
+    // While fencing is being switched on, nothing is promised yet.
+    mesh.standing().is_handshaked()
+        || flags.unfenced
+        || match flags.has_holder {
+            true => left.is_some_and(|peer| peer.exchange.has_replaced_backends),
+            false => outcome.is_complete() && !flags.just_fenced,
+        }
+}

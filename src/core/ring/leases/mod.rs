@@ -1,0 +1,29 @@
+//! Roll calls, and the leases that rest on them (docs/protocol/ring.md, roll calls).
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `terms` | how long a lease lasts, and who is a majority |
+//! | `lease` | this director's lease |
+//! | `grants` | the leases that it has granted to others |
+//! | `roll_calls`, `detour` | sending, signing and passing on a roll call; the way round an older director |
+//! | `outcome` | what a roll call says when it is home |
+//! | `old_writers` | how long a change waits for the leases of others |
+//! | `receipts` | operators who wait for a roll call |
+
+mod detour;
+mod grants;
+mod lease;
+mod old_writers;
+mod outcome;
+mod receipts;
+mod roll_calls;
+mod terms;
+
+pub use lease::FencingStatus;
+pub(crate) use lease::{Leases, Renewal};
+pub(crate) use old_writers::Countdown;
+pub(crate) use outcome::{EndingSessions, RollOutcome};
+pub(crate) use receipts::Receipts;
+pub(crate) use roll_calls::RollCalls;
+pub use terms::RETRANSMIT;
+pub(crate) use terms::{LEASE, can_call_roll};

@@ -1,0 +1,55 @@
+//! What a director says in a roll call, and what one says when it is home.
+
+use std::collections::BTreeSet;
+
+use crate::Mono;
+use homing_wire::ring::{Attendance, Fingerprint, Hash, RollCall, RollEntry};
+
+/// The sessions at this director that a change has outdated, and that are not over yet.
+#[derive(Debug)]
+pub(crate) struct EndingSessions {
+    pub users: Vec<Hash>,
+    /// There are some whose users are not known.
+    pub has_others: bool,
+}
+
+impl EndingSessions {
+    pub fn is_empty(&self) -> bool {
+        self.users.is_empty() && !self.has_others
+    }
+}
+
+/// Whether the roll call has passed the director of this entry.
+pub(super) fn has_signed(entry: &RollEntry) -> bool {
+    matches!(entry.attendance, Attendance::Present | Attendance::Busy)
+}
+
+/// A roll call of ours that is home.
+#[derive(Debug)]
+pub(crate) struct RollOutcome {
+    /// Counts our roll calls. The line has the lower 32 bits.
+    pub serial: u64,
+    pub sent: Mono,
+    pub home: Mono,
+    pub call: RollCall,
+}
+
+impl RollOutcome {
+    /// The directors that are listed in this way.
+    pub fn listed(&self, as_what: Attendance) -> impl Iterator<Item = Fingerprint> {
+        let listed = self.call.directors.iter();
+        let listed = listed.filter(move |entry| entry.attendance == as_what);
+        listed.map(|entry| entry.director)
+    }
+
+    /// The directors that the line has passed, the caller included.
+    pub fn present(&self) -> BTreeSet<Fingerprint> {
+        let present = self.listed(Attendance::Present);
+        present.chain(self.listed(Attendance::Busy)).collect()
+    }
+
+    /// Whether the line has passed every director that may hold a lease.
+    pub fn is_complete(&self) -> bool {
+        !self.call.flags.cut_short && self.listed(Attendance::Leased).next().is_none()
+    }
+}

@@ -1,0 +1,280 @@
+//! Roll calls (docs/protocol/ring.md, roll calls).
+//!
+//! A roll call goes from right to right, behind every line that was sent before it. When it is home, each director that it
+//! lists has followed all that the caller knew, and the caller all that those knew. Leases, held moves and receipts rest
+//! on that. A proxy that has left its tier says so by a flag in its own roll calls.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::detour;
+use super::grants::Grants;
+use super::outcome::{EndingSessions, RollOutcome, has_signed};
+use super::terms::{can_call_roll, fingerprint};
+use crate::Mono;
+use crate::ring::driver::{ConnId, Table};
+use crate::ring::mesh::Mesh;
+use crate::ring::moves::UserMoves;
+use crate::ring::tier::TierState;
+use homing_wire::ring::{
+    Attendance, MAX_ROLL_DIRECTORS, MAX_ROLL_USERS, MemberId, Remark, RollCall, RollEntry,
+    RollFlags,
+};
+
+/// The pause between roll calls that renew a lease, or that replace one that was lost.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The pause between roll calls while operators wait for them.
+const SHORT_PAUSE: Duration = Duration::from_millis(125);
+/// A proxy counts as having left for this long after its last roll call. A new process has not left, and sends none.
+const LEFT_FOR: Duration = PAUSE.saturating_mul(4);
+
+/// Sends this director's roll calls, and signs those of the others.
+#[derive(Debug, Default)]
+pub(crate) struct RollCalls {
+    last_sent: Mono,
+    grants: Grants,
+    /// Ours that found no other director to pass. It is home at the next tick.
+    returned: Option<RollCall>,
+    /// Those of others that wait for what they must not overtake, the newest of each.
+    parked: BTreeMap<MemberId, RollCall>,
+    /// Our proxy has left its tier.
+    has_left: bool,
+    /// Other proxies that have left, and when each said so last.
+    absent: BTreeMap<MemberId, Mono>,
+}
+
+impl RollCalls {
+    /// The leases that this director has granted, for an upgrade.
+    pub fn grants_mut(&mut self) -> &mut Grants {
+        &mut self.grants
+    }
+
+    /// The process before this one may have granted a lease to anybody.
+    pub fn presume_leases(&mut self, mesh: &Mesh) {
+        let all = mesh.members().iter().map(|member| fingerprint(member.id));
+        self.grants.presume(all, mesh.now().mono);
+    }
+
+    /// Our proxy has left its tier, or has joined it again.
+    pub fn set_has_left(&mut self, has_left: bool) {
+        self.has_left = has_left;
+    }
+
+    /// The directors whose proxies have left the tier, this one included.
+    pub fn absent_proxies(&self, mesh: &Mesh) -> BTreeSet<MemberId> {
+        let now = mesh.now().mono;
+        let others = self
+            .absent
+            .iter()
+            .filter(|(_, at)| now.duration_since(**at) < LEFT_FOR);
+        let own = self.has_left.then(|| mesh.me());
+        others.map(|(id, _)| *id).chain(own).collect()
+    }
+
+    /// When a roll call is sent or comes home by itself. `has_receipts`: operators wait for one.
+    pub fn next_deadline(
+        &self,
+        has_receipts: bool,
+        moves: &UserMoves,
+        tier: &TierState,
+    ) -> Option<Mono> {
+        match self.returned {
+            Some(_) => Some(tier.now().mono),
+            None => self.next_call(has_receipts, moves, tier),
+        }
+    }
+
+    /// When our next roll call is due. `None`: nobody needs one, or there is no way.
+    fn next_call(&self, has_receipts: bool, moves: &UserMoves, tier: &TierState) -> Option<Mono> {
+        let is_awaited = has_receipts || tier.switches.awaits_roll_call();
+        let is_needed = is_awaited || moves.held() > 0 || tier.has_fencing() || self.has_left;
+        let has_way =
+            || can_call_roll(&tier.mesh) || tier.has_fencing() && tier.mesh.right().is_some();
+        let pause = match is_awaited && tier.questions.roll_calls.is_empty() {
+            true => SHORT_PAUSE,
+            false => PAUSE,
+        };
+        (is_needed && has_way()).then(|| self.last_sent + pause)
+    }
+
+    /// Sends a roll call of ours if one is due. `has_receipts`: operators wait for one.
+    pub fn call<T: Table>(
+        &mut self,
+        has_receipts: bool,
+        moves: &UserMoves,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        let now = tier.now().mono;
+        let is_urgent = tier.questions.take_roll_call_urgency();
+        if !self
+            .next_call(has_receipts, moves, tier)
+            .is_some_and(|at| is_urgent || at <= now)
+        {
+            return;
+        }
+        let has_untold_users = tier.mesh.caught_up_right(table).is_none();
+        if has_untold_users {
+            tier.leases
+                .note_untold_users(tier.questions.roll_calls.next_serial());
+        }
+        let is_ending = tier.has_fencing() && !moves.ending_sessions(tier, table).is_empty();
+        self.last_sent = now;
+        let call = RollCall {
+            caller: tier.mesh.me(),
+            number: tier.questions.open_roll_call(now),
+            hosts_hash: tier.backends().hosts_hash(),
+            flags: RollFlags {
+                caller_has_left: self.has_left,
+                has_remarks: tier.has_fencing(),
+                caller_is_ending: tier
+                    .leases
+                    .declares_ending(is_ending || has_untold_users, now),
+                ..RollFlags::default()
+            },
+            directors: Vec::new(),
+            ending: Vec::new(),
+            detour: None,
+        };
+        self.pass_on(call, &mut tier.mesh);
+    }
+
+    /// Sends a roll call to the right, or round it if that director is too old.
+    fn pass_on(&mut self, call: RollCall, mesh: &mut Mesh) {
+        if let Some(right) = mesh.right().filter(|_| can_call_roll(mesh)) {
+            detour::send(right, call, mesh);
+        } else if let Some(call) = detour::begin(call, mesh).filter(|call| call.caller == mesh.me())
+        {
+            self.returned = Some(call);
+        }
+    }
+
+    /// Between older directors a roll call of ours goes nowhere. It counts at a tick, as if it had come over a
+    /// connection: what follows from it is then settled like any input.
+    pub fn take_returned(&mut self) -> Option<RollCall> {
+        self.returned.take()
+    }
+
+    /// ROLL. Returns it if it is ours, and home.
+    pub fn received(&mut self, id: ConnId, call: &RollCall, mesh: &mut Mesh) -> Option<RollCall> {
+        let from = match call.flags.cut_short || call.detour.is_some() {
+            true => mesh.right(),
+            false => mesh.left(),
+        };
+        if from != Some(id) || !mesh.is_listed(call.caller) {
+            return None;
+        }
+        let mut call = detour::follow(call.clone(), mesh)?;
+        if call.caller == mesh.me() {
+            return Some(call);
+        }
+        let me = fingerprint(mesh.me());
+        let is_me = |entry: &RollEntry| entry.director == me && has_signed(entry);
+        let signed_at = call.directors.iter().position(is_me);
+        // So a line whose caller has gone does not go round for ever, in either direction.
+        if !call.flags.cut_short {
+            self.note_absence(&call, mesh.now().mono);
+            if signed_at.is_none() {
+                self.parked.insert(call.caller, call);
+            }
+        } else if let Some(at) = signed_at {
+            call.directors.remove(at);
+            send_back(call, mesh);
+        }
+        None
+    }
+
+    fn note_absence(&mut self, call: &RollCall, now: Mono) {
+        self.absent
+            .retain(|id, at| *id != call.caller && now.duration_since(*at) < LEFT_FOR);
+        if call.flags.caller_has_left {
+            self.absent.insert(call.caller, now);
+        }
+    }
+
+    /// Signs the roll calls of others, and passes them on. Like SYNC they come behind all users that were placed by older
+    /// backends.
+    pub fn release_parked<T: Table>(
+        &mut self,
+        moves: &UserMoves,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        if tier.mesh.right().is_none() {
+            return self.parked.clear();
+        }
+        if tier.mesh.caught_up_right(table).is_none() {
+            return;
+        }
+        for call in std::mem::take(&mut self.parked).into_values() {
+            let mut signed = call.clone();
+            let has_way = can_call_roll(&tier.mesh) || call.flags.has_remarks;
+            if has_way && self.sign(&mut signed, &moves.ending_sessions(tier, table), tier) {
+                self.grants.grant(&call, tier.now().mono);
+                self.pass_on(signed, &mut tier.mesh);
+            } else {
+                send_back(call, &mut tier.mesh);
+            }
+        }
+    }
+
+    /// Signs a roll call of ours that is home. `None`: it is not waited for.
+    pub fn close(
+        &mut self,
+        mut call: RollCall,
+        ending: &EndingSessions,
+        tier: &mut TierState,
+    ) -> Option<RollOutcome> {
+        let question = tier.questions.close_roll_call(call.number)?;
+        self.sign(&mut call, ending, tier);
+        Some(RollOutcome {
+            serial: question.serial,
+            sent: question.sent,
+            home: tier.now().mono,
+            call,
+        })
+    }
+
+    /// Adds what this director has to say. Returns false if the line has no room for it.
+    fn sign(&mut self, call: &mut RollCall, ending: &EndingSessions, tier: &TierState) -> bool {
+        let own = RollEntry {
+            director: fingerprint(tier.mesh.me()),
+            attendance: match ending.is_empty() && !tier.switches.has_unsaved(&tier.builder) {
+                true => Attendance::Present,
+                false => Attendance::Busy,
+            },
+            remark: self.own_remark(tier),
+        };
+        self.grants.sign(call, own, tier.now().mono);
+        call.ending.extend(&ending.users);
+        call.ending.sort_unstable();
+        call.ending.dedup();
+        let has_unlisted = ending.has_others || call.ending.len() > MAX_ROLL_USERS;
+        call.flags.ending_others |= has_unlisted;
+        call.flags.has_lasting_sessions |= has_unlisted;
+        call.ending.truncate(MAX_ROLL_USERS);
+        call.flags.backends_differ |= call.hosts_hash != tier.backends().hosts_hash();
+        call.flags.switching |= tier.switches.is_under_way();
+        tier.leases.sign(&mut call.flags, &tier.mesh);
+        call.directors.len() <= MAX_ROLL_DIRECTORS
+    }
+
+    fn own_remark(&self, tier: &TierState) -> Option<Remark> {
+        let now = tier.now().mono;
+        if !tier.has_fencing() {
+            Some(Remark::Unfenced)
+        } else if tier.leases.is_new(now) {
+            Some(Remark::New)
+        } else {
+            (!self.grants.are_complete(now)).then_some(Remark::Restarted)
+        }
+    }
+}
+
+/// A roll call cannot go on, and returns to its caller from left to left.
+fn send_back(mut call: RollCall, mesh: &mut Mesh) {
+    call.flags.cut_short = true;
+    if let Some(left) = mesh.left() {
+        detour::send(left, call, mesh);
+    }
+}

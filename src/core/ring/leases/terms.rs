@@ -1,0 +1,42 @@
+//! How long a lease lasts, and who is a majority.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::ring::mesh::Mesh;
+use homing_wire::ring::{Fingerprint, HOMING_ROLL, MemberId};
+
+/// A lease lasts this long from the sending of its roll call. A ring closes round a dead director in 8 s, plus 1.5 s for
+/// each further one and a handshake. The others must not lose their leases meanwhile.
+pub(crate) const LEASE: Duration = Duration::from_secs(20);
+/// The kernel of a fenced proxy may retransmit for this long after its lease.
+pub const RETRANSMIT: Duration = Duration::from_secs(10);
+/// For clocks that run at different speeds, and for a write that began just before the end of a lease.
+pub(super) const MARGIN: Duration = Duration::from_secs(2);
+/// Bytes may reach a backend for this long after a lease or a process has ended.
+pub(super) const SILENT_AFTER: Duration = RETRANSMIT.saturating_add(MARGIN);
+/// A director counts as leased for this long after its roll call has passed.
+pub(super) const FENCED_AFTER: Duration = LEASE.saturating_add(SILENT_AFTER);
+
+/// What stands for a director in a roll call.
+pub(super) fn fingerprint(director: MemberId) -> Fingerprint {
+    Fingerprint(crc32fast::hash(&director.octets()))
+}
+
+/// One director is never a majority: it has no ring that a roll call could go round.
+pub(super) fn is_majority(present: usize, directors: usize) -> bool {
+    present > directors.max(2) / 2
+}
+
+/// How many listed directors are among `present`.
+pub(super) fn count_listed(present: &BTreeSet<Fingerprint>, mesh: &Mesh) -> usize {
+    mesh.listed()
+        .filter(|&id| present.contains(&fingerprint(id)))
+        .count()
+}
+
+/// Whether our right can be sent a roll call.
+pub(crate) fn can_call_roll(mesh: &Mesh) -> bool {
+    mesh.right()
+        .is_some_and(|right| mesh.peer_knows(right, HOMING_ROLL))
+}

@@ -1,0 +1,238 @@
+//! The first lines of a connection: VERSION, the start of TLS, and ME (docs/protocol/ring.md, connections).
+
+use std::net::IpAddr;
+
+use super::Mesh;
+use super::clocks::{CLOCK_DIFFERENCE, Correction};
+use super::connection::{PeerConnection, PeerVersion};
+use crate::Mono;
+use crate::ring::driver::{ConnId, Event, Level, Output, Tls};
+use homing_wire::line::Splitter;
+use homing_wire::ring::{Command, HOMING, MINOR, MINOR_OPTIONS, MemberId, Role, Stage};
+
+/// Most connections whose peer has not said who it is. Only listed addresses get so far. A director needs one, and a few
+/// more after it has lost some without our knowing.
+const MAX_STRANGERS: usize = 64;
+
+impl Mesh {
+    /// Why no connection is accepted from this address now.
+    pub(super) fn refusal_of(&self, source: IpAddr) -> Option<&'static str> {
+        let strangers = self
+            .connections
+            .values()
+            .filter(|peer| !peer.is_introduced());
+        if !self.members.admits(source) {
+            Some("it is not in the list of directors")
+        } else if strangers.count() >= MAX_STRANGERS {
+            Some("too many connections have not said who they are")
+        } else {
+            None
+        }
+    }
+
+    /// Somebody has connected to the ring listener.
+    pub fn accepted(&mut self, id: ConnId, source: IpAddr) {
+        if let Some(why) = self.refusal_of(source) {
+            self.log(Event::Refused(source, why));
+            self.emit(Output::Close(id, Vec::new()));
+            return;
+        }
+        let peer = PeerConnection::new(Role::Acceptor, source, None, self.now.mono);
+        self.connections.insert(id, peer);
+        self.introduce(id);
+    }
+
+    /// A dial has succeeded.
+    pub fn connected(&mut self, id: ConnId) {
+        if self
+            .connection(id)
+            .is_some_and(|peer| peer.knocks_for.is_some())
+        {
+            return self.close(id, "Its host is there", Level::Debug);
+        }
+        if self.is_answered_probe(id) {
+            return self.close(id, "Our right has answered meanwhile", Level::Debug);
+        }
+        let Some(peer) = self.connections.get_mut(id) else {
+            return;
+        };
+        peer.is_connected = true;
+        peer.last_input = self.now.mono;
+        peer.progress = self.now.mono;
+        if let Some(to) = peer.member {
+            // The tunnel's ME could replace this connection at the other end.
+            let is_needless =
+                |other: &PeerConnection| other.is_tunnel_to(to) && !other.is_established();
+            self.close_where(is_needless, "Reached directly", Level::Debug);
+        }
+        // Whether the other side knows TLS is in its first line.
+        if self.limits.tls == Tls::Off {
+            self.introduce(id);
+        }
+    }
+
+    /// TLS has begun with a director whose certificate was checked. Both sides greet again.
+    pub fn secured(&mut self, id: ConnId) {
+        let Some(peer) = self.connections.get_mut(id) else {
+            return;
+        };
+        peer.is_securing = false;
+        peer.is_secure = true;
+        peer.stage = Stage::Version;
+        peer.splitter = Splitter::default();
+        peer.last_input = self.now.mono;
+        peer.progress = self.now.mono;
+        self.introduce(id);
+    }
+
+    /// Sends VERSION and ME. A dialler adds all directors that it knows.
+    pub(super) fn introduce(&mut self, id: ConnId) {
+        let Some(peer) = self.connections.get_mut(id) else {
+            return;
+        };
+        peer.is_greeted = true;
+        let is_dialler = peer.is_dialler();
+        let offers_tls = self.limits.tls != Tls::Off && !peer.is_secure;
+        let version = Command::Version {
+            minor: MINOR,
+            homing: HOMING,
+            tls: offers_tls,
+            joining: !self.standing.is_handshaked(),
+            recalls: self.standing.recalls(self.now.mono),
+        };
+        let me = Command::Me {
+            id: self.me(),
+            time: Some(self.now.wall.0),
+        };
+        self.send(id, &version);
+        self.send(id, &me);
+        self.standing.mark_changed();
+        if is_dialler {
+            for member in self.listed().collect::<Vec<_>>() {
+                self.send(id, &Command::Director(member));
+            }
+        } else if offers_tls && let Some(peer) = self.connections.get_mut(id) {
+            // Broadcasts must not go out in clear text when the dialler is about to begin TLS.
+            peer.is_greeted = false;
+        }
+    }
+
+    /// VERSION. Returns whether the handshake goes on now: TLS may begin first, or the peer is rejected.
+    pub fn version_received(&mut self, id: ConnId, version: PeerVersion, offers_tls: bool) -> bool {
+        if !self.settle_tls(id, offers_tls) {
+            return false;
+        }
+        let Some(peer) = self.connections.get_mut(id) else {
+            return false;
+        };
+        peer.version = version;
+        if let Some(member) = peer.member {
+            self.members.note_program(member, version.homing > 0);
+        }
+        true
+    }
+
+    /// Decides about TLS now that the peer's first line is there. Returns whether the connection goes on as it is.
+    fn settle_tls(&mut self, id: ConnId, is_offered: bool) -> bool {
+        let Some(peer) = self.connections.get_mut(id) else {
+            return false;
+        };
+        if peer.is_secure {
+            return true;
+        }
+        // A dialler that has spoken, since TLS was off when it connected, cannot begin TLS any more.
+        let has_waited = peer.is_dialler() && !peer.is_greeted;
+        if has_waited && is_offered && self.limits.tls != Tls::Off {
+            peer.is_securing = true;
+            self.emit(Output::Secure(id));
+            return false;
+        }
+        if self.limits.tls == Tls::Required {
+            self.note_turned_away(id);
+            self.close(
+                id,
+                "no TLS, which director_ring_tls_required demands",
+                Level::Error,
+            );
+            return false;
+        }
+        peer.is_greeted = true;
+        if has_waited {
+            self.introduce(id);
+        }
+        true
+    }
+
+    /// ME.
+    pub fn me_received(&mut self, id: ConnId, who: MemberId, time: Option<u64>) {
+        let Some(peer) = self.connection(id) else {
+            return;
+        };
+        let role = peer.role;
+        let dialled = peer.member;
+        if let Some(time) = time {
+            // Of two lines about clocks that follow each other only the first is logged.
+            self.measure_clock(id, time, peer.since);
+            let apart = time.abs_diff(self.now.wall.0);
+            if apart > CLOCK_DIFFERENCE {
+                self.log(Event::Clock(who, apart));
+            }
+        }
+        match role {
+            Role::Acceptor => self.met(id, who),
+            Role::Dialler if dialled == Some(who) => {}
+            Role::Dialler => {
+                // A director that answers under another name will do so again.
+                if let Some(dialled) = dialled {
+                    self.note_unreached(dialled);
+                }
+                self.close(
+                    id,
+                    "Remote director says that it is another one",
+                    Level::Error,
+                );
+            }
+        }
+    }
+
+    /// A peer has shown its clock, after `since` of ours.
+    pub(super) fn measure_clock(&mut self, id: ConnId, time: u64, since: Mono) {
+        let Some(peer) = self.connections.get_mut(id) else {
+            return;
+        };
+        let ahead = peer.clock.measure(time, since, self.now);
+        if let Some((member, ahead)) = peer.member.zip(ahead) {
+            self.log(Event::Corrected(member, ahead));
+        }
+    }
+
+    /// What is added to the times that a peer says.
+    pub fn correction(&self, id: ConnId) -> Correction {
+        let peer = self.connection(id);
+        peer.map_or(Correction::default(), |peer| peer.clock.correction())
+    }
+
+    /// All our users are written to a director that we have dialled. Sends the end of the handshake.
+    pub fn send_done(&mut self, id: ConnId) {
+        let Some(peer) = self.connections.get_mut(id) else {
+            return;
+        };
+        peer.all_users_sent = Some(self.now.mono);
+        // An older peer cannot say whether it hashes consistently, and is never done.
+        if peer.version.minor >= MINOR_OPTIONS {
+            self.send(id, &Command::Options);
+            self.send(id, &Command::Done);
+        }
+    }
+
+    /// DONE. Returns which side of the connection this director is.
+    pub fn establish(&mut self, id: ConnId) -> Option<Role> {
+        let peer = self.connections.get_mut(id)?;
+        peer.established = Some(self.now.mono);
+        peer.exchange.ignores_backends = false;
+        if let Some(member) = peer.member.and_then(|who| self.members.get_mut(who)) {
+            member.reached();
+        }
+        Some(peer.role)
+    }
+}

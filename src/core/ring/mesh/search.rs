@@ -1,0 +1,246 @@
+//! The search for a right: who is dialled next and how soon, and being alone when nobody answers
+//! (docs/protocol/ring.md, dialling).
+
+use std::time::Duration;
+
+use super::connection::PeerConnection;
+use super::{Mesh, MeshEvent};
+use crate::Mono;
+use crate::members::Unreachable;
+use crate::ring::driver::{ConnId, Event, Level, Output};
+use crate::ring::timers::Timer;
+use homing_wire::ring::{MINOR, MemberId, Role};
+
+/// The pause between rounds of dialling in the first seconds.
+const GRACE_PAUSE: Duration = Duration::from_secs(1);
+/// The shortest time between two dials of one director. One that accepts a connection and closes it would be dialled
+/// without a pause otherwise.
+const DIAL_PAUSE: Duration = Duration::from_secs(1);
+
+impl Mesh {
+    /// Dials the next director while there is no right, and none that was dialled may still answer soon.
+    pub(super) fn find_right(&mut self) {
+        self.timers.stop(Timer::NextDial);
+        let is_wanted = self.right.is_none() && (self.is_searching || !self.is_settled_alone());
+        if !is_wanted || self.timers.get(Timer::Reconnect).is_some() {
+            return;
+        }
+        if self.answer_expected_until().is_none() {
+            self.connect();
+        }
+        self.timers
+            .set(Timer::NextDial, self.answer_expected_until());
+    }
+
+    /// Until when the directors that were dialled are waited for before the next one is dialled as well.
+    fn answer_expected_until(&self) -> Option<Mono> {
+        let dialled = self.connections.values().filter(|peer| peer.is_dialler());
+        let until = dialled.map(PeerConnection::answer_expected_until).max();
+        until.filter(|&until| until > self.now.mono)
+    }
+
+    /// Dials the best director that has not failed lately, and none twice before all others.
+    pub(super) fn connect(&mut self) {
+        let now = self.now.mono;
+        self.timers.stop(Timer::Reconnect);
+        let next = self
+            .members
+            .candidates(now)
+            .find(|&to| !self.is_dialled(to));
+        if let Some(next) = next {
+            return self.dial(next);
+        }
+        // They may answer late. Or somebody counts as not reached for what became of another connection.
+        if self.connections.any(PeerConnection::is_dialler) {
+            return;
+        }
+        match self.members.unreachable(now) {
+            Unreachable::TryAgain => self.timers.set(Timer::Reconnect, now + GRACE_PAUSE),
+            Unreachable::Alone if self.may_serve_alone() => self.go_alone(),
+            Unreachable::Alone => {
+                self.timers.start(Timer::Search, now + GRACE_PAUSE);
+            }
+        }
+    }
+
+    /// Dials a director, unless that is being done or was done a moment ago.
+    pub(super) fn dial(&mut self, to: MemberId) {
+        if !self.is_dialled(to) {
+            self.dial_again(to);
+        }
+    }
+
+    fn is_dialled(&self, to: MemberId) -> bool {
+        self.connections.any(|peer| {
+            let is_direct = peer.knocks_for.is_none() && peer.tunnel.is_none();
+            peer.is_dialler() && peer.member == Some(to) && is_direct
+        })
+    }
+
+    /// Dials a director even if there is a connection to it, unless that was done a moment ago.
+    pub(super) fn dial_again(&mut self, to: MemberId) {
+        let now = self.now.mono;
+        let Some(member) = self.members.get_mut(to) else {
+            return;
+        };
+        if let Some(from) = member.last_dialled.map(|last| last + DIAL_PAUSE)
+            && now < from
+        {
+            return self.timers.set(Timer::Reconnect, from);
+        }
+        member.dialled(now);
+        let expects_homing = member.homing;
+        if !self.is_tunnelled(to) {
+            self.members.restarted(to);
+        }
+        self.open_socket(to).expects_homing = expects_homing;
+    }
+
+    /// Has the driver connect to a member. Returns the new connection.
+    pub(super) fn open_socket(&mut self, to: MemberId) -> &mut PeerConnection {
+        let id = self.connections.next_id();
+        self.emit(Output::Dial(id, to));
+        let peer = PeerConnection::new(Role::Dialler, to.ip, Some(to), self.now.mono);
+        self.connections.insert(id, peer)
+    }
+
+    /// Dials a director that should be our right, in addition to the present one, and whether it could be reached before
+    /// or not. If it was dialled a moment ago, that is put off.
+    pub(super) fn dial_better(&mut self, to: MemberId) {
+        let now = self.now.mono;
+        let Some(member) = self
+            .members
+            .get(to)
+            .filter(|member| !member.sent_garbage_lately(now))
+        else {
+            return;
+        };
+        match member.last_dialled.map(|last| last + DIAL_PAUSE) {
+            Some(from) if from > now => {
+                self.better_right = Some(to);
+                self.timers.set(Timer::BetterRight, from);
+            }
+            _ => self.dial(to),
+        }
+    }
+
+    /// Whether there is a right, and this member would be a better one.
+    pub fn is_better_than_right(&self, member: MemberId) -> bool {
+        self.right_member()
+            .is_some_and(|right| self.members.is_better_right(member, right))
+    }
+
+    /// A dial has failed.
+    pub fn dial_failed(&mut self, id: ConnId) {
+        let Some(peer) = self.connections.remove(id) else {
+            return;
+        };
+        if let Some(member) = peer.member {
+            self.log(Event::Unreachable(member));
+            self.note_unreached(member);
+            if peer.knocks_for.is_none() && !peer.has_tried_tunnel {
+                self.dial_through_left(member);
+            }
+        }
+        if let Some(neighbour) = peer.knocks_for {
+            self.knock_failed(neighbour);
+        }
+    }
+
+    /// Not with fencing, and not apart from a left that is alive: a tunnel can close the ring through it.
+    pub fn may_serve_alone(&self) -> bool {
+        !self.standing.needs_majority() && !self.left_can_carry()
+    }
+
+    /// Nobody can be dialled. Those who dialled us are presumed to be gone as well: a ring that passes lines on in one
+    /// direction only would never be synced.
+    pub fn go_alone(&mut self) {
+        self.is_searching = false;
+        self.close_where(
+            PeerConnection::is_established,
+            "No right connection",
+            Level::Info,
+        );
+        if !self.standing.is_synced() || !self.standing.is_handshaked() {
+            let turned_away = self.turned_away.take();
+            self.log(Event::Alone(turned_away));
+        }
+        self.standing.set_min_version(MINOR);
+        self.events.push_back(MeshEvent::Alone);
+    }
+
+    /// A right was found, so no worse one is waited for.
+    pub(super) fn end_search(&mut self, right: MemberId) {
+        self.is_searching = false;
+        let is_worse =
+            |other: MemberId| other != right && self.members.is_better_right(right, other);
+        let is_needless = |peer: &PeerConnection| {
+            peer.is_dialler() && !peer.is_established() && peer.member.is_some_and(is_worse)
+        };
+        for id in self.connections.ids(is_needless) {
+            self.close(id, "We have a better right", Level::Debug);
+        }
+    }
+
+    /// Handles the timers of the search that have expired.
+    pub(super) fn tick_search(&mut self) {
+        let now = self.now.mono;
+        if self.timers.take_due(Timer::Search, now) {
+            self.members.begin_search();
+        }
+        // Without a right the search dials the best first.
+        if self.timers.take_due(Timer::BetterRight, now)
+            && let Some(to) = self.better_right.take()
+            && self.is_listed(to)
+            && self.is_better_than_right(to)
+        {
+            self.dial(to);
+        }
+        if self.timers.take_due(Timer::PreferredRight, now) {
+            self.dial_preferred();
+        }
+        // CONNECT may have brought a right meanwhile.
+        if self.timers.take_due(Timer::Reconnect, now) && self.right.is_none() {
+            self.connect();
+        }
+    }
+
+    /// Dials the best right while another one has its place. A director that is alone tries all others too.
+    fn dial_preferred(&mut self) {
+        let begins = self.right.is_none() && !self.is_searching && self.is_settled_alone();
+        if begins {
+            self.members.begin_search();
+            self.is_searching = true;
+        }
+        if (begins || self.right.is_some())
+            && let Some(preferred) = self.missing_preferred()
+        {
+            self.dial(preferred);
+        }
+        self.arm_preferred();
+    }
+
+    /// The preferred right, if it is not the right.
+    fn missing_preferred(&self) -> Option<MemberId> {
+        let preferred = self.members.preferred_right();
+        preferred.filter(|&preferred| self.right_member() != Some(preferred))
+    }
+
+    /// Plans the next dial of the preferred right, unless it is the right.
+    pub fn arm_preferred(&mut self) {
+        let Some(preferred) = self.missing_preferred() else {
+            return self.timers.stop(Timer::PreferredRight);
+        };
+        let now = self.now.mono;
+        let at = self
+            .members
+            .get(preferred)
+            .map_or(now, |member| member.try_again_at(now));
+        self.timers.start(Timer::PreferredRight, at);
+    }
+
+    /// Whether this director serves without a left, and nothing has happened since that would be a reason to dial.
+    pub fn is_settled_alone(&self) -> bool {
+        self.standing.is_synced() && self.standing.is_handshaked() && self.left.is_none()
+    }
+}

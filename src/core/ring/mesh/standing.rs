@@ -1,0 +1,141 @@
+//! Whether this director is in a complete ring, and whether that ring agrees.
+
+use crate::snapshot::RingState;
+use crate::{Mono, Wall};
+use homing_wire::ring::MINOR;
+
+/// This director's place in its ring.
+#[derive(Debug)]
+pub(crate) struct Standing {
+    is_handshaked: bool,
+    is_synced: bool,
+    is_open: bool,
+    sync_since: Option<Wall>,
+    min_version: u32,
+    is_rejoining: bool,
+    needs_majority: bool,
+    begun_alone_until: Option<Mono>,
+    /// The snapshot may no longer show this standing, or the connections.
+    has_changed: bool,
+}
+
+impl Standing {
+    /// A director without others is a complete ring from its start.
+    pub(super) fn at_start(has_others: bool, now: Wall) -> Standing {
+        let state = RingState::at_start(has_others, now);
+        Standing {
+            is_handshaked: state.handshaked,
+            is_synced: state.synced,
+            is_open: false,
+            sync_since: state.sync_since,
+            min_version: MINOR,
+            is_rejoining: false,
+            needs_majority: false,
+            begun_alone_until: None,
+            has_changed: false,
+        }
+    }
+
+    /// Whether this director has been in a complete ring since it started or rejoined.
+    pub fn is_handshaked(&self) -> bool {
+        self.is_handshaked
+    }
+
+    /// Whether our last SYNC is home, and nothing has changed since.
+    pub fn is_synced(&self) -> bool {
+        self.is_synced
+    }
+
+    /// When [`Standing::is_synced`] last changed.
+    pub fn sync_since(&self) -> Option<Wall> {
+        self.sync_since
+    }
+
+    /// Whether another director has reported a gap that is not known to be closed.
+    pub fn is_open(&self) -> bool {
+        self.is_open
+    }
+
+    pub fn set_open(&mut self, is_open: bool) {
+        self.is_open = is_open;
+        self.has_changed = true;
+    }
+
+    /// The lowest minor version of the protocol in the ring.
+    pub fn min_version(&self) -> u32 {
+        self.min_version
+    }
+
+    pub fn set_min_version(&mut self, minor: u32) {
+        self.has_changed |= self.min_version != minor;
+        self.min_version = minor;
+    }
+
+    /// Whether this director was in a ring, and joins it again.
+    pub fn is_rejoining(&self) -> bool {
+        self.is_rejoining
+    }
+
+    pub fn begin_rejoining(&mut self) {
+        self.is_handshaked = false;
+        self.is_rejoining = true;
+        self.begun_alone_until = None;
+        self.has_changed = true;
+    }
+
+    pub fn end_rejoining(&mut self) {
+        self.is_rejoining = false;
+    }
+
+    /// With fencing this director never serves alone.
+    pub fn require_majority(&mut self) {
+        self.needs_majority = true;
+    }
+
+    pub(super) fn needs_majority(&self) -> bool {
+        self.needs_majority
+    }
+
+    /// This director has begun alone with what it had saved. Until then users may be left that no other director has
+    /// compared with its own.
+    pub fn begun_alone_until(&self) -> Option<Mono> {
+        self.begun_alone_until
+    }
+
+    pub fn set_begun_alone_until(&mut self, until: Option<Mono>) {
+        self.begun_alone_until = until;
+    }
+
+    /// Whether [`Standing::begun_alone_until`] is still to come.
+    pub fn recalls(&self, now: Mono) -> bool {
+        self.begun_alone_until.is_some_and(|until| now < until)
+    }
+
+    pub(super) fn set_synced(&mut self, now: Wall) {
+        if !self.is_synced {
+            self.sync_since = Some(now);
+        }
+        self.is_synced = true;
+        self.is_handshaked = true;
+        self.set_open(false);
+    }
+
+    pub(super) fn set_unsynced(&mut self, now: Wall) {
+        self.is_synced = false;
+        self.sync_since = Some(now);
+        self.has_changed = true;
+    }
+
+    pub(super) fn mark_changed(&mut self) {
+        self.has_changed = true;
+    }
+
+    /// Whether a new snapshot may be needed.
+    pub fn has_changed(&self) -> bool {
+        self.has_changed
+    }
+
+    pub fn mark_published(&mut self) {
+        self.has_changed = false;
+    }
+}

@@ -1,0 +1,214 @@
+//! When a connection is pinged, probed or given up (docs/protocol/ring.md, connections).
+
+use std::time::Duration;
+
+use super::connection::PeerConnection;
+use crate::Mono;
+use crate::ring::driver::Limits;
+use homing_wire::ring::Role;
+
+/// The wait for a TCP connection. The kernel has asked three times by then.
+const DIAL_LIMIT: Duration = Duration::from_secs(4);
+/// A director that has not answered a dial by then is also dialled through the others. The kernel has asked twice.
+const TUNNEL_AFTER: Duration = Duration::from_millis(1100);
+
+/// The longest silence before ME.
+const ME_LIMIT: Duration = Duration::from_secs(10);
+/// The longest silence before the ME of a Homing director that we dialled. It says ME as soon as it accepts.
+const ME_LIMIT_HOMING: Duration = Duration::from_secs(4);
+/// The longest wait for ME, however many bytes come.
+const ME_LIMIT_IN_ALL: Duration = Duration::from_mins(1);
+/// A director that is dialled says ME within milliseconds. After this long the next one is dialled as well. The first
+/// that answers is taken, and replaced when a better one answers.
+const ANSWER: Duration = Duration::from_millis(1500);
+/// When a handshake has stalled for this long, the next director is dialled as well.
+const STANDSTILL: Duration = Duration::from_secs(6);
+
+/// The longest silence of a director that has dialled us: before its DONE, and while it waits to become our left.
+const ACCEPTOR_LIMIT: Duration = Duration::from_secs(40);
+/// The longest time without a byte in either direction, before the DONE of a director that we dialled.
+const DIALLER_LIMIT: Duration = Duration::from_secs(30);
+/// The wait for the DONE of a director that has been sent all users, however much it says: nobody else is dialled
+/// meanwhile. What kernels hold of those users is read within seconds.
+const DONE_LIMIT: Duration = Duration::from_mins(1);
+/// How long a peer that was sent CONNECT may stay.
+const LEAVE_LIMIT: Duration = Duration::from_secs(10);
+/// How long a left may stay when a better one has completed its handshake. One that lives is gone at once or after a
+/// second, whatever CONNECT makes it do.
+const DISPLACED_LIMIT: Duration = Duration::from_secs(4);
+
+/// The silence before a neighbour is pinged. A connection can vanish without a trace, and a PING costs forty bytes.
+const PING_SYNCED: Duration = Duration::from_secs(2);
+const PING_NOT_SYNCED: Duration = Duration::from_secs(1);
+/// A Homing director that is silent for this long after a PING is given up, whatever the settings allow. Changes of
+/// backends wait for it, and new users for them.
+const SILENT_HOMING: Duration = Duration::from_secs(6);
+/// [`SILENT_HOMING`] does not apply to a peer that was sent this many bytes since its last input: PING is behind them.
+const MUCH_UNHEARD: u64 = 256 << 10;
+
+/// After this silence behind a PING the connection may be dead although the director lives. A Homing director is
+/// dialled once more then, and again after as long. It is not given up before the other limits.
+const PROBE: Duration = Duration::from_secs(4);
+/// Replaces [`PROBE`] in a handshake with many users. PING is behind megabytes that only the peer's kernel has taken,
+/// and a second connection would begin again.
+const PROBE_AFTER_MUCH: Duration = Duration::from_secs(20);
+/// The bytes of a handshake from which [`PROBE_AFTER_MUCH`] applies. Two directors are done with fewer in a moment.
+const MUCH: u64 = 1 << 20;
+/// A silent Dovecot may only be busy. After this silence we check whether its host is there, and again after as long.
+const KNOCK: Duration = Duration::from_secs(3);
+/// The wait for the TCP connection of that check. The kernel has asked twice by then.
+const KNOCK_LIMIT: Duration = Duration::from_secs(3);
+
+/// What to do with a connection when its time has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Due {
+    Ping,
+    /// Dial its director once more.
+    Probe,
+    /// Dial its director through the others as well.
+    Tunnel,
+    /// Check whether its host is there.
+    Knock,
+    /// Close it if a better left waits for its place.
+    Displaced,
+    /// Close it with this text. Its director counts as not reached.
+    GiveUp(&'static str),
+    /// Close it with this text, without blaming its director.
+    Close(&'static str),
+}
+
+/// The next thing that is due for a connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timeout {
+    pub at: Mono,
+    pub due: Due,
+}
+
+impl Timeout {
+    fn new(at: Mono, due: Due) -> Timeout {
+        Timeout { at, due }
+    }
+
+    /// Returns `other` if it is due earlier.
+    fn or_earlier(self, other: Option<Timeout>) -> Timeout {
+        other.filter(|other| other.at < self.at).unwrap_or(self)
+    }
+}
+
+impl PeerConnection {
+    /// Until when a director that was dialled is the only one that is waited for.
+    pub(super) fn answer_expected_until(&self) -> Mono {
+        match self.is_introduced() {
+            true => self.progress + STANDSTILL,
+            // The dial before it has had that time.
+            false if self.tunnel.is_some() => self.since,
+            false => self.since + ANSWER,
+        }
+    }
+
+    pub(super) fn timeout(&self, is_neighbour: bool, limits: &Limits) -> Timeout {
+        let own = if !self.is_connected {
+            self.dial_timeout()
+        } else if !self.is_introduced() {
+            self.greeting_timeout()
+        } else if is_neighbour {
+            self.neighbour_timeout(limits)
+        } else {
+            self.handshake_timeout()
+        };
+        let stayed = Due::Close("CONNECT requested, but it stayed");
+        let leave = self
+            .sent_away
+            .map(|since| Timeout::new(since + LEAVE_LIMIT, stayed));
+        let close = self
+            .close_at
+            .map(|at| Timeout::new(at, Due::Close("CONNECT requested")));
+        let displaced = self
+            .displaced
+            .map(|since| Timeout::new(since + DISPLACED_LIMIT, Due::Displaced));
+        own.or_earlier(leave)
+            .or_earlier(close)
+            .or_earlier(displaced)
+    }
+
+    fn dial_timeout(&self) -> Timeout {
+        if self.expects_homing && !self.has_tried_tunnel {
+            return Timeout::new(self.since + TUNNEL_AFTER, Due::Tunnel);
+        }
+        let limit = match self.knocks_for {
+            Some(_) => KNOCK_LIMIT,
+            None => DIAL_LIMIT,
+        };
+        Timeout::new(self.since + limit, Due::GiveUp("Connect timeout"))
+    }
+
+    fn greeting_timeout(&self) -> Timeout {
+        let limit = match self.expects_homing {
+            true => ME_LIMIT_HOMING,
+            false => ME_LIMIT,
+        };
+        let at = (self.last_input + limit).min(self.since + ME_LIMIT_IN_ALL);
+        Timeout::new(at, Due::GiveUp("Handshake timeout"))
+    }
+
+    /// The handshake is not complete, or the peer waits to become a neighbour.
+    fn handshake_timeout(&self) -> Timeout {
+        let limit = match self.role {
+            Role::Acceptor => ACCEPTOR_LIMIT,
+            Role::Dialler => DIALLER_LIMIT,
+        };
+        let silent = self.progress + limit;
+        let users_sent = self.all_users_sent.filter(|_| !self.is_established());
+        let end = users_sent.map_or(silent, |at| silent.min(at + DONE_LIMIT));
+        let end = Timeout::new(end, Due::GiveUp("Handshake timeout"));
+        let Some(ping) = self.ping else {
+            return match self.may_be_probed() {
+                true => Timeout::new(self.progress + PING_SYNCED, Due::Ping),
+                false => end,
+            };
+        };
+        let pause = match self.tally.queued() {
+            ..MUCH => PROBE,
+            _ => PROBE_AFTER_MUCH,
+        };
+        end.or_earlier(self.next_probe(self.progress.max(ping), pause))
+    }
+
+    fn neighbour_timeout(&self, limits: &Limits) -> Timeout {
+        let Some(ping) = self.ping else {
+            let silence = match self.is_synced {
+                true => PING_SYNCED,
+                false => PING_NOT_SYNCED,
+            };
+            let silent = self.last_input + silence;
+            let at = self.clock.measure_at().map_or(silent, |at| at.min(silent));
+            return Timeout::new(at, Due::Ping);
+        };
+        let unheard = self.tally.queued() - self.queued_at_input;
+        let idle = match self.is_homing() && unheard < MUCH_UNHEARD {
+            true => limits.ping_idle.min(SILENT_HOMING),
+            false => limits.ping_idle,
+        };
+        let silent_since = self.last_input.max(ping);
+        let silent = Timeout::new(silent_since + idle, Due::GiveUp("Ping timeout"));
+        let unanswered = Timeout::new(ping + limits.ping_max, Due::GiveUp("Pong timeout"));
+        let check = match self.is_homing() {
+            true => self.next_probe(silent_since, PROBE),
+            false => Some(Timeout::new(
+                self.probed.unwrap_or(silent_since) + KNOCK,
+                Due::Knock,
+            )),
+        };
+        silent.or_earlier(Some(unanswered)).or_earlier(check)
+    }
+
+    /// Dialling a Homing director once more costs nothing but a handshake.
+    fn may_be_probed(&self) -> bool {
+        self.is_dialler() && self.is_homing()
+    }
+
+    fn next_probe(&self, silent_since: Mono, pause: Duration) -> Option<Timeout> {
+        let at = self.probed.unwrap_or(silent_since) + pause;
+        self.may_be_probed().then_some(Timeout::new(at, Due::Probe))
+    }
+}

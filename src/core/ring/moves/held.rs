@@ -1,0 +1,146 @@
+//! Moves that end only after a roll call (docs/protocol/ring.md, fencing).
+//!
+//! USER-KILLED passes only the directors that are in the ring, and `move_timeout` ends a move whatever is missing. With
+//! fencing that is not enough, so every move is held. Without it, only moves that a gap in the ring would cut short are.
+//!
+//! A held move may be unknown to the majority. So a director without a lease either tells the majority of it, or
+//! declares it void. It must never pass such a move on as a finished one.
+
+use std::time::Duration;
+
+use super::hold::Hold;
+use super::{UserMoves, let_user_in};
+use crate::ring::driver::Table;
+use crate::ring::leases::{Countdown, LEASE, Renewal, RollOutcome, can_call_roll};
+use crate::ring::tier::TierState;
+use crate::{Mono, UserKey};
+
+impl UserMoves {
+    /// How many moves are held.
+    pub fn held(&self) -> usize {
+        self.held.len()
+    }
+
+    /// How many moves have been held for more than `time`.
+    pub fn held_longer_than(&self, time: Duration, now: Mono) -> usize {
+        self.held
+            .values()
+            .filter(|hold| now.duration_since(hold.begun) > time)
+            .count()
+    }
+
+    /// When a step of a move is due, or a hold ends by itself.
+    pub fn next_deadline(&self, tier: &TierState) -> Option<Mono> {
+        // With fencing there may be many holds, and none has an end.
+        let holds = self.held.values().take_while(|_| !tier.has_fencing());
+        holds
+            .filter_map(|hold| hold.until)
+            .chain(self.running.next_deadline())
+            .min()
+    }
+
+    /// With fencing: a move begins, or gets another backend.
+    pub(super) fn hold(&mut self, key: UserKey, tier: &TierState) {
+        let hold = Hold {
+            first_roll_call: tier.questions.roll_calls.next_serial(),
+            begun: tier.now().mono,
+            until: None,
+            countdown: Countdown::default(),
+        };
+        self.held.insert(key, hold);
+    }
+
+    /// With fencing: forgets the held moves that began at `latest` or before. If the majority knows one, it tells this
+    /// director again before the next lease.
+    pub fn void_held<T: Table>(&mut self, latest: Mono, tier: &mut TierState, table: &mut T) {
+        for (&key, _) in self.held.iter().filter(|(_, hold)| hold.begun <= latest) {
+            self.log.remove(key);
+        }
+        self.release_where(|_, hold| hold.begun <= latest, tier, table);
+    }
+
+    /// With fencing, while no director with a lease informs this one. The issuer of an old move may be fenced by now,
+    /// and the move must not undo what the majority decides in a long partition.
+    pub fn void_old<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        let now = tier.now().mono;
+        if now >= Mono(0) + LEASE {
+            self.void_held(now - LEASE, tier, table);
+        }
+    }
+
+    /// Without fencing: holds all moves while there is a left and no right. Such a director cannot send USER-KILLED, and
+    /// would end its moves unconfirmed.
+    pub fn hold_at_gap<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        if tier.has_fencing() {
+            return;
+        }
+        if tier.mesh.right().is_none() && tier.mesh.left_can_carry() {
+            for moving in self.running.iter() {
+                self.held.entry(moving.key).or_insert(Hold {
+                    first_roll_call: tier.questions.roll_calls.next_serial(),
+                    begun: moving.since,
+                    until: Some(moving.since + tier.limits().move_limit),
+                    countdown: Countdown::default(),
+                });
+            }
+        } else if !can_call_roll(&tier.mesh) {
+            self.release_all(tier, table);
+        }
+        let now = tier.now().mono;
+        self.release_where(
+            |_, hold| hold.until.is_some_and(|until| until <= now),
+            tier,
+            table,
+        );
+    }
+
+    /// Releases the moves whose old sessions are over, by a roll call of ours.
+    pub fn roll_call_is_home<T: Table>(
+        &mut self,
+        outcome: &RollOutcome,
+        renewal: Renewal,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        let flags = outcome.call.flags;
+        if !tier.has_fencing() && flags.cut_short {
+            return self.release_all(tier, table);
+        }
+        // A director that does not know the new backend has ignored the move.
+        let has_passed_all = renewal.is_majority && outcome.is_complete() && !flags.backends_differ;
+        let is_clear = !flags.ending_others && (!tier.has_fencing() || has_passed_all);
+        let is_over = |key: &UserKey, hold: &mut Hold| {
+            if outcome.serial < hold.first_roll_call {
+                return false;
+            }
+            let is_ending = outcome
+                .call
+                .ending
+                .iter()
+                .any(|hash| hash.get() == key.hash.0);
+            let writers = renewal
+                .writers
+                .map(|writers| writers.while_ending(is_ending));
+            let is_silent = writers.is_some_and(|writers| hold.countdown.is_over(writers));
+            is_silent || is_clear && !is_ending
+        };
+        self.release_where(is_over, tier, table);
+    }
+
+    pub fn release_all<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        self.release_where(|_, _| true, tier, table);
+    }
+
+    fn release_where<T: Table>(
+        &mut self,
+        is_over: impl Fn(&UserKey, &mut Hold) -> bool,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        for (key, _) in self.held.extract_if(.., is_over) {
+            if self.running.state(key).is_none() {
+                let_user_in(key, tier, table);
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! The users of a backend that is being emptied: who they are, and where they go.
+
+use std::net::IpAddr;
+
+use crate::ring::driver::Table;
+use crate::ring::tier::TierState;
+use crate::users::Entry;
+use crate::{BackendSlot, UserKey};
+
+/// What became of one user who should leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MoveStart {
+    /// It is on its way.
+    Moves,
+    /// It is not there any more, or its move is under way.
+    Passed,
+    /// No backend can take it.
+    Nowhere,
+    /// All directors are asked whether its sessions are quiet, or its tasks have ended.
+    Asked,
+    /// Too many others are asked for.
+    Full,
+}
+
+/// The wanted users of a backend in one shard.
+pub(crate) fn users_of<T: Table>(
+    backend: IpAddr,
+    shard: usize,
+    wanted: impl Fn(&Entry, BackendSlot) -> bool,
+    tier: &mut TierState,
+    table: &mut T,
+) -> Vec<UserKey> {
+    tier.refresh(table);
+    let Some(slot) = tier.backends().find(backend).map(|backend| backend.slot) else {
+        return Vec::new();
+    };
+    table.with(shard, |shard| {
+        let living = shard.living(tier.now().wall, tier.snapshot());
+        let found = living.filter(|entry| entry.backend() == slot && wanted(entry, slot));
+        found.map(Entry::key).collect()
+    })
+}
+
+/// The entry of a user that was found on a backend, if it is still there.
+pub(crate) fn still_on<T: Table>(
+    backend: IpAddr,
+    key: UserKey,
+    tier: &mut TierState,
+    table: &mut T,
+) -> Option<Entry> {
+    tier.refresh(table);
+    let slot = tier.backends().find(backend)?.slot;
+    tier.peek(key, table)
+        .filter(|entry| entry.backend() == slot)
+}
+
+/// Where the hash ring places a user.
+pub(crate) fn hashed_backend(key: UserKey, tier: &TierState) -> Option<IpAddr> {
+    tier.address_of(tier.snapshot().choose(key)?)
+}
+
+/// Where a user goes who leaves a backend now, or why it does not leave.
+pub(crate) fn next_backend<T: Table>(
+    from: IpAddr,
+    key: UserKey,
+    tier: &mut TierState,
+    table: &mut T,
+) -> Result<IpAddr, MoveStart> {
+    if still_on(from, key, tier, table).is_none_or(|entry| entry.is_killing()) {
+        return Err(MoveStart::Passed);
+    }
+    hashed_backend(key, tier)
+        .filter(|&to| to != from)
+        .ok_or(MoveStart::Nowhere)
+}

@@ -1,0 +1,505 @@
+//! Moves, as far as lines and user entries have to do with them (docs/protocol/ring.md, moves). What becomes of one is
+//! decided by [`crate::moves`].
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `held`, `hold` | moves that end only after a roll call; what one of them waits for |
+//! | `missed`, `log` | moves that a director has missed; the last move of each user |
+//! | `leaving` | users who must leave a backend |
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use super::driver::{ConnId, Event, Flush, FlushResult, Kick, OrderError, Output, Table};
+use super::leases::EndingSessions;
+use super::mesh::{Mesh, PeerConnection};
+use super::tier::TierState;
+use super::timers::Timer;
+use crate::backends::{Backend, BackendError};
+use crate::moves::{Begin, Context, Effect, Moves, Old};
+use crate::users::{Ordered, shard_of};
+use crate::{BackendSlot, UserHash, UserKey};
+use homing_wire::ring::{Command, Hash, MemberId, Order, Origin};
+use homing_wire::time::nanos;
+
+mod held;
+mod hold;
+pub(crate) mod leaving;
+mod log;
+mod missed;
+
+use hold::Hold;
+use log::MoveLog;
+
+/// What USER-MOVE says.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MoveLine {
+    pub user: UserHash,
+    pub to: IpAddr,
+    /// Older directors send none.
+    pub stamp: Option<u64>,
+    /// `None`: its issuer is unknown, or this director.
+    pub origin: Option<Origin>,
+}
+
+/// All moves that this director takes part in.
+#[derive(Debug)]
+pub(crate) struct UserMoves {
+    running: Moves,
+    log: MoveLog,
+    /// Moves that wait for a roll call.
+    held: BTreeMap<UserKey, Hold>,
+    /// Moves that began while a director was joining us, and whether their USER-KILLED waits for it.
+    joiner_moves: BTreeMap<Hash, bool>,
+}
+
+impl UserMoves {
+    pub fn new() -> UserMoves {
+        UserMoves {
+            running: Moves::new(),
+            log: MoveLog::default(),
+            held: BTreeMap::new(),
+            joiner_moves: BTreeMap::new(),
+        }
+    }
+
+    /// The moves whose sessions are being ended, or that wait for other directors' USER-KILLED.
+    pub fn running(&self) -> &Moves {
+        &self.running
+    }
+
+    /// The sessions that this director is still ending, for whatever reason.
+    pub fn ending_sessions<T: Table>(&self, tier: &TierState, table: &mut T) -> EndingSessions {
+        let kicked = self.running.iter().filter(|moving| moving.state.has_kick());
+        let users = kicked.map(|moving| moving.key.hash).chain(table.ending());
+        EndingSessions {
+            users: users.filter_map(|hash| Hash::new(hash.0)).collect(),
+            has_others: tier.kicks.under_way() > 0 || tier.switches.has_sessions(),
+        }
+    }
+
+    /// USER-MOVE.
+    pub fn move_received<T: Table>(
+        &mut self,
+        id: ConnId,
+        line: MoveLine,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        if let Some(backend) = serving(line.to, tier, table) {
+            let key = UserKey {
+                tag: backend.tag,
+                hash: line.user,
+            };
+            self.follow(key, line, tier.mesh.member_at(id), tier, table);
+        }
+    }
+
+    /// Checks that an operator may move a user to this backend now. Returns the user's key and the backend's slot.
+    pub fn check_target<T: Table>(
+        user: UserHash,
+        to: IpAddr,
+        tier: &mut TierState,
+        table: &mut T,
+    ) -> Result<(UserKey, BackendSlot), OrderError> {
+        tier.require_majority()?;
+        tier.refresh(table);
+        let backend = tier.backends().find(to).ok_or(BackendError::Unknown(to))?;
+        tier.must_serve(backend)?;
+        if tier.snapshot().is_switching(backend.slot) {
+            return Err(OrderError::Moving);
+        }
+        let key = UserKey {
+            tag: backend.tag,
+            hash: user,
+        };
+        Ok((key, backend.slot))
+    }
+
+    /// Carries out an operator's move that has passed [`UserMoves::check_target`].
+    pub fn order<T: Table>(
+        &mut self,
+        key: UserKey,
+        slot: BackendSlot,
+        to: IpAddr,
+        tier: &mut TierState,
+        table: &mut T,
+    ) -> Result<(), OrderError> {
+        tier.recent_lines.forget();
+        let ordered = table.with(shard_of(key.hash), |shard| {
+            shard.order_move(key, slot, tier.now().wall, tier.snapshot())
+        });
+        match ordered {
+            Ordered::Busy => return Err(OrderError::Moving),
+            Ordered::There(entry) => tier.announce_user(&entry, None),
+            Ordered::Move => self.start(key, to, tier, table),
+        }
+        Ok(())
+    }
+
+    /// Begins a move of our own.
+    pub fn start<T: Table>(
+        &mut self,
+        key: UserKey,
+        to: IpAddr,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        let line = MoveLine {
+            user: key.hash,
+            to,
+            stamp: Some(self.log.next_stamp(tier.now().wall)),
+            origin: None,
+        };
+        self.follow(key, line, None, tier, table);
+    }
+
+    /// Points a user at another backend, tells the others, and has its sessions ended: in this order.
+    fn follow<T: Table>(
+        &mut self,
+        key: UserKey,
+        line: MoveLine,
+        sender: Option<MemberId>,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        let origin = line.origin.unwrap_or_else(|| tier.mesh.own_origin());
+        let snapshot = tier.fresh(table);
+        let new = self.log_move(key, line, tier, table);
+        let Some(slot) = tier.backends().find(new).map(|backend| backend.slot) else {
+            return;
+        };
+        let Some(hash) = Hash::new(key.hash.0) else {
+            return;
+        };
+        let from = tier.deciders.number_of(sender);
+        let room = table.room();
+        tier.recent_lines.forget();
+        let started = table.with(shard_of(key.hash), |shard| {
+            shard.start_move(key, slot, tier.now().wall, &snapshot, from, || room)
+        });
+        table.allow_new_tasks(key.hash);
+        let order = Order::UserMove {
+            hash,
+            host: line.to,
+            stamp: line.stamp,
+        };
+        tier.mesh.forward(order, Some(origin), sender);
+        if has_serving_joiner(tier) {
+            self.joiner_moves.entry(hash).or_insert(false);
+        }
+        // Without room for the user there is nothing to end here, but the others count on us.
+        let started = started.ok();
+        let old = started
+            .as_ref()
+            .and_then(|started| tier.backends().by_slot(started.old?));
+        let begin = Begin {
+            key,
+            // A move whose issuer is unknown is passed on in our name, but its sender leads it.
+            ours: sender.is_none(),
+            old: old.map(old_backend),
+            new,
+            kick: started.is_some_and(|started| started.kick),
+            alone: false,
+        };
+        // Sessions may be elsewhere than the table says, and a move that joins another one ends none.
+        let ends_none = !begin.kick || self.running.state(key).is_some();
+        if tier.has_fencing() {
+            self.hold(key, tier);
+            if ends_none {
+                tier.begin_kick(Kick::Hash(key.hash, new));
+            }
+        } else if ends_none {
+            table.displaced(Some(key.hash));
+        }
+        self.step(tier, table, |moves, context, effects| {
+            _ = moves.begin(begin, context, effects)
+        });
+    }
+
+    /// Ends the sessions of a user that no backend can take. The others are told nothing of it before HOST-FLUSH, and have
+    /// the user on its backend until then.
+    pub fn end_stranded<T: Table>(
+        &mut self,
+        key: UserKey,
+        backend: IpAddr,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        let snapshot = tier.fresh(table);
+        tier.recent_lines.forget();
+        let started = table.with(shard_of(key.hash), |shard| {
+            shard.start_kill(key, tier.now().wall, &snapshot)
+        });
+        let Some(old) = tier.backends().find(backend).filter(|_| started.is_some()) else {
+            return;
+        };
+        let begin = Begin {
+            key,
+            ours: true,
+            old: Some(old_backend(old)),
+            new: backend,
+            kick: true,
+            alone: true,
+        };
+        self.step(tier, table, |moves, context, effects| {
+            _ = moves.begin(begin, context, effects)
+        });
+    }
+
+    /// The driver has ended the sessions of a user who moves.
+    pub fn kicked<T: Table>(&mut self, key: UserKey, tier: &mut TierState, table: &mut T) {
+        self.step(tier, table, |moves, context, effects| {
+            moves.kicked(key, context, effects)
+        });
+    }
+
+    /// The flush script of a move has ended.
+    pub fn flushed<T: Table>(
+        &mut self,
+        key: UserKey,
+        result: FlushResult,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        let has_succeeded = result == FlushResult::Succeeded;
+        self.step(tier, table, |moves, context, effects| {
+            moves.flushed(key, has_succeeded, context, effects)
+        });
+    }
+
+    /// USER-KILLED. It may come from either side.
+    pub fn killed_received<T: Table>(&mut self, hash: Hash, tier: &mut TierState, table: &mut T) {
+        let user = UserHash(hash.get());
+        self.step(tier, table, |moves, context, effects| {
+            moves.killed(user, context, effects)
+        });
+    }
+
+    /// USER-KILLED-EVERYWHERE, for the first time.
+    pub fn killed_everywhere_received<T: Table>(
+        &mut self,
+        id: ConnId,
+        origin: Option<Origin>,
+        hash: Hash,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        let mut effects = Vec::new();
+        self.running
+            .killed_everywhere(UserHash(hash.get()), &context(&tier.mesh), &mut effects);
+        let mut is_forwarded = false;
+        for effect in effects {
+            if matches!(effect, Effect::ForwardKilledEverywhere) && !is_forwarded {
+                is_forwarded = true;
+                tier.mesh.forward(
+                    Order::UserKilledEverywhere(hash),
+                    origin,
+                    tier.mesh.member_at(id),
+                );
+            }
+            self.carry_out(effect, tier, table);
+        }
+    }
+
+    pub fn tick<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        self.step(tier, table, |moves, context, effects| {
+            moves.tick(context.now, effects)
+        });
+    }
+
+    /// Repeats the USER lines of moves. Users may expire sooner than a move ends. A director that has finished its part
+    /// would then forget the user, and place it by itself.
+    pub fn renew<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        if self.running.moving() == 0 || tier.user_expiry() / 3 >= tier.limits().move_limit {
+            return tier.mesh.timers_mut().stop(Timer::Renewal);
+        }
+        let now = tier.now();
+        let next = now.mono + tier.user_expiry() / 3;
+        if tier.mesh.timers_mut().start(Timer::Renewal, next) > now.mono {
+            return;
+        }
+        tier.mesh.timers_mut().set(Timer::Renewal, next);
+        let snapshot = tier.fresh(table);
+        tier.recent_lines.forget();
+        for key in self.running.iter().map(|moving| moving.key) {
+            let renewed = table.with(shard_of(key.hash), |shard| {
+                shard.renew_moving(key, now.wall, &snapshot)
+            });
+            if let Some(entry) = renewed {
+                tier.announce_user(&entry, None);
+            }
+        }
+    }
+
+    /// Ends the moves of users whose entries are gone with their backend.
+    pub fn forget_lost<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        if !tier.take_lost_users() {
+            return;
+        }
+        tier.refresh(table);
+        let moving = self.running.iter().map(|moving| moving.key);
+        let lost: Vec<UserKey> = moving
+            .filter(|&key| tier.peek(key, table).is_none())
+            .collect();
+        self.step(tier, table, |moves, _, effects| {
+            for key in lost {
+                moves.forget(key, effects);
+            }
+        });
+    }
+
+    /// Tells the running moves of an event, and carries out what follows.
+    fn step<T: Table>(
+        &mut self,
+        tier: &mut TierState,
+        table: &mut T,
+        event: impl FnOnce(&mut Moves, &Context, &mut Vec<Effect>),
+    ) {
+        let mut effects = Vec::new();
+        event(&mut self.running, &context(&tier.mesh), &mut effects);
+        for effect in effects {
+            self.carry_out(effect, tier, table);
+        }
+    }
+
+    fn carry_out<T: Table>(&mut self, effect: Effect, tier: &mut TierState, table: &mut T) {
+        match effect {
+            Effect::Kick(key) => tier.mesh.emit(Output::Kick(Kick::Moved(key))),
+            Effect::AbortKick(key) => tier.mesh.emit(Output::AbortKick(key)),
+            Effect::AbortFlush(key) => tier.mesh.emit(Output::AbortFlush(key)),
+            Effect::Killed(user) => {
+                if let Some(hash) = Hash::new(user.0) {
+                    self.pass_on_killed(hash, &mut tier.mesh);
+                }
+            }
+            Effect::KilledEverywhere(user) => {
+                if let Some(hash) = Hash::new(user.0) {
+                    tier.mesh.issue(Order::UserKilledEverywhere(hash));
+                }
+            }
+            // Only the receiver of the line knows its origin and its sender.
+            Effect::ForwardKilledEverywhere => {}
+            Effect::Flush { key, old, new } => {
+                let new_name = tier
+                    .backends()
+                    .find(new)
+                    .and_then(|backend| backend.name.clone());
+                tier.mesh.emit(Output::Flush(Flush {
+                    key,
+                    old: old.ip,
+                    old_down: old.down,
+                    old_vhosts: old.vhosts,
+                    new,
+                    new_name,
+                }));
+            }
+            Effect::Ended { key, timed_out } => {
+                if let Some(state) = timed_out {
+                    tier.mesh
+                        .log(Event::MoveTimedOut(key.hash, state.to_string()));
+                }
+                if !self.held.contains_key(&key) {
+                    let_user_in(key, tier, table);
+                }
+            }
+        }
+    }
+
+    /// Sends USER-KILLED to the right. A joining director serves the users that it has read, while USER-MOVE may still
+    /// be queued behind the others. So the line waits until that director is the right.
+    fn pass_on_killed(&mut self, hash: Hash, mesh: &mut Mesh) {
+        if let Some(waits) = self.joiner_moves.get_mut(&hash) {
+            *waits = true;
+        } else if let Some(right) = mesh.right() {
+            mesh.send(right, &Command::UserKilled(hash));
+        }
+    }
+
+    /// Sends the USER-KILLED lines that have waited for a joining director, once it has joined or gone.
+    pub fn release_joiner_moves(&mut self, tier: &mut TierState) {
+        if self.joiner_moves.is_empty() || has_serving_joiner(tier) {
+            return;
+        }
+        for (hash, waits) in std::mem::take(&mut self.joiner_moves) {
+            if waits {
+                self.pass_on_killed(hash, &mut tier.mesh);
+            }
+        }
+    }
+}
+
+fn context(mesh: &Mesh) -> Context {
+    let limits = mesh.limits();
+    Context {
+        now: mesh.now().mono,
+        has_right: mesh.right().is_some(),
+        kick_delay: nanos(limits.kick_delay),
+        limit: nanos(limits.move_limit),
+        flush_script: limits.flush_script,
+        all_homing: mesh.members().are_all_homing(),
+    }
+}
+
+fn old_backend(backend: &Backend) -> Old {
+    Old {
+        ip: backend.ip,
+        down: backend.down,
+        vhosts: backend.vhosts,
+    }
+}
+
+/// The backend with this address, if it may have users. A move to any other has crossed a switch, and is void.
+fn serving<T: Table>(ip: IpAddr, tier: &mut TierState, table: &mut T) -> Option<Backend> {
+    tier.refresh(table);
+    let backend = tier.backends().find(ip);
+    backend
+        .filter(|backend| tier.snapshot().serves(backend.slot))
+        .cloned()
+}
+
+/// Whether a director may serve by our handshake before its end. With fencing it has no lease yet.
+fn has_serving_joiner(tier: &TierState) -> bool {
+    let joins = |peer: &PeerConnection| {
+        peer.version.is_joining && peer.exchange.has_our_backends && !peer.is_established()
+    };
+    !tier.has_fencing() && tier.is_handshaked() && tier.mesh.has_connection(joins)
+}
+
+/// A user's move is over, and nothing holds it.
+fn let_user_in<T: Table>(key: UserKey, tier: &mut TierState, table: &mut T) {
+    let snapshot = tier.fresh(table);
+    tier.recent_lines.forget();
+    let renewed = table.with(shard_of(key.hash), |shard| {
+        shard.end_move(key, tier.now().wall, &snapshot)
+    });
+    // One that is weak is being announced anyhow.
+    if let Some(entry) = renewed.filter(|entry| !entry.is_weak()) {
+        tier.announce_user(&entry, None);
+    }
+    tier.mesh.emit(Output::Wake(key));
+}
+
+/// Two directors had placed a user differently. Its sessions end everywhere but at the winner.
+pub(crate) fn end_conflict(
+    user: UserHash,
+    theirs: BackendSlot,
+    winner: BackendSlot,
+    tier: &mut TierState,
+) {
+    let Some((theirs, winner)) = tier.address_of(theirs).zip(tier.address_of(winner)) else {
+        return;
+    };
+    tier.mesh.log(Event::TwoBackends {
+        hash: user,
+        theirs,
+        winner,
+    });
+    if let Some(hash) = Hash::new(user.0) {
+        tier.mesh.issue(Order::UserKickHash {
+            hash,
+            except: winner,
+        });
+    }
+    tier.begin_kick(Kick::Hash(user, winner));
+}

@@ -1,0 +1,342 @@
+//! HOMES: directors compare their user maps, and clear the way for a user whose home has changed
+//! (docs/protocol/ring.md, homes).
+//!
+//! No director knows the map of another one, and none keeps its own old map. So while digests differ, each login asks
+//! all directors for its user. That is exact whichever map is the newer one, and also after a restart.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use crate::Mono;
+use crate::homes::{HomeVerdict, HomesState, LocalHomes, MapAgreement, NO_MAP, Unsupported};
+use crate::ring::driver::{Event, HomesEvent, Kick, Table};
+use crate::ring::tier::TierState;
+use crate::ring::tier::questions::HomesSubject;
+use crate::ring::timers::Timer;
+use crate::users::{Entry, shard_of};
+use homing_wire::ring::{
+    Command, HOMING_HOMES, HomeQuestion, HomesRound, MemberId, Objection, ROOM_FOR_QUESTIONS,
+};
+
+/// How often the maps are compared. That also finds directors that have come or gone.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
+/// A question is repeated after this time while sessions are ending.
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
+/// Users whose sessions at Dovecot's processes were ended for a new tag. Beyond it all are forgotten, which costs each
+/// of them one more kick.
+const MAX_KICKED: usize = 65_536;
+
+/// The questions of logins that go into one line.
+#[derive(Default)]
+struct LoginQuestions {
+    /// The driver's number for each question.
+    logins: Vec<u64>,
+    questions: Vec<HomeQuestion>,
+    /// The bytes that they need in the line.
+    size: usize,
+}
+
+/// A login that must ask again.
+#[derive(Debug)]
+struct PausedLogin {
+    until: Mono,
+    number: u64,
+}
+
+/// A kick at Dovecot's login processes for a mailbox that has a new home.
+#[derive(Debug)]
+struct HomeKick {
+    tag: Vec<u8>,
+    /// The kick may take until then.
+    until: Mono,
+}
+
+/// This director's rounds of HOMES, and its part in those of the others.
+#[derive(Debug, Default)]
+pub(crate) struct HomeRounds {
+    local: LocalHomes,
+    /// Counts the signs that the maps may differ. Only a round that was sent after the last one shows that they agree.
+    doubts: u64,
+    /// The log has said that the maps differ.
+    is_difference_logged: bool,
+    paused: VecDeque<PausedLogin>,
+    /// By mailbox.
+    kicked: BTreeMap<Vec<u8>, HomeKick>,
+}
+
+impl HomeRounds {
+    pub fn next_deadline(&self) -> Option<Mono> {
+        self.paused.front().map(|login| login.until)
+    }
+
+    /// The map or the settings may have changed, or logins have questions.
+    pub fn look<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        let before = std::mem::replace(&mut self.local, table.local_homes());
+        tier.switches.set_has_state_path(self.local.has_state_path);
+        if self.local != before && (self.local.is_used || before.is_used) {
+            self.doubt_maps(MapAgreement::Unknown, tier);
+            let now = tier.now().mono;
+            tier.mesh.timers_mut().set(Timer::CompareMaps, now);
+        }
+        let mut line = LoginQuestions::default();
+        for (login, question) in table.take_home_questions() {
+            let Some(size) = question.size() else {
+                table.home_decided(login, HomeVerdict::Disputed);
+                continue;
+            };
+            if line.size + size > ROOM_FOR_QUESTIONS {
+                self.begin_round(std::mem::take(&mut line), tier, table);
+            }
+            line.size += size;
+            line.logins.push(login);
+            line.questions.push(question);
+        }
+        if !line.logins.is_empty() {
+            self.begin_round(line, tier, table);
+        }
+    }
+
+    /// A difference that is known stays in `status` until a round has shown otherwise.
+    fn doubt_maps(&mut self, maps: MapAgreement, tier: &mut TierState) {
+        self.doubts += 1;
+        let state = tier.builder.homes();
+        if !matches!(state.maps, MapAgreement::Differ(_)) {
+            set_state(HomesState { maps, ..state }, tier);
+        }
+        let next = tier.now().mono + COMPARE_INTERVAL;
+        tier.mesh.timers_mut().start(Timer::CompareMaps, next);
+    }
+
+    /// Has logins ask again whose round was lost or whose pause is over, and compares the maps if that is due.
+    pub fn advance<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        let now = tier.now().mono;
+        while let Some(lost) = tier.questions.homes.take_lost(now) {
+            for login in lost.subject.logins {
+                table.home_decided(login, HomeVerdict::AskAgain);
+            }
+        }
+        let due = self.paused.partition_point(|login| login.until <= now);
+        for login in self.paused.drain(..due) {
+            table.home_decided(login.number, HomeVerdict::AskAgain);
+        }
+        if !tier.mesh.timers_mut().take_due(Timer::CompareMaps, now) {
+            return;
+        }
+        if self.local.is_used || tier.builder.homes().maps != MapAgreement::Agree {
+            // Logins wait for the first result.
+            let interval = if tier.is_handshaked() {
+                COMPARE_INTERVAL
+            } else {
+                BUSY_PAUSE
+            };
+            tier.mesh
+                .timers_mut()
+                .set(Timer::CompareMaps, now + interval);
+        }
+        if tier.is_handshaked() {
+            self.begin_round(LoginQuestions::default(), tier, table);
+        }
+    }
+
+    fn begin_round<T: Table>(&mut self, line: LoginQuestions, tier: &mut TierState, table: &mut T) {
+        let subject = HomesSubject {
+            doubts: self.doubts,
+            logins: line.logins,
+        };
+        let round = HomesRound {
+            asker: tier.mesh.me(),
+            number: tier.questions.homes.open(subject, tier.mesh.now().mono),
+            turns: 0,
+            hops: 0,
+            ends_sessions: tier.builder.homes().unsupported.is_none(),
+            digest: None,
+            differs: None,
+            lacks_state: None,
+            is_old: None,
+            questions: line.questions,
+        };
+        self.pass_on(round, tier, table);
+    }
+
+    /// HOMES.
+    pub fn received<T: Table>(&mut self, round: &HomesRound, tier: &mut TierState, table: &mut T) {
+        if tier.mesh.is_home(round.asker, round.turns) {
+            self.round_is_home(round, tier, table);
+        } else if tier.mesh.may_go_on(round.hops, round.turns) {
+            self.pass_on(round.clone(), tier, table);
+        }
+    }
+
+    /// Adds what this director knows, and sends the line on.
+    fn pass_on<T: Table>(&mut self, mut round: HomesRound, tier: &mut TierState, table: &mut T) {
+        let me = tier.mesh.me();
+        if let Some(digest) = self.local.digest
+            && *round.digest.get_or_insert(digest) != digest
+        {
+            round.differs.get_or_insert(me);
+            self.doubt_maps(MapAgreement::Differ(round.asker), tier);
+        }
+        if !self.local.has_state_path {
+            round.lacks_state.get_or_insert(me);
+        }
+        let old = tier
+            .mesh
+            .neighbours()
+            .filter(|peer| peer.version.homing < HOMING_HOMES)
+            .last();
+        round.is_old = round.is_old.or(old.and_then(|peer| peer.member));
+        for question in &mut round.questions {
+            let objection = self.object_to(question, round.ends_sessions, tier, table);
+            question.objection = question.objection.max(objection);
+        }
+        round.hops += 1;
+        match tier
+            .mesh
+            .next_in_round(round.asker, &mut round.turns, HOMING_HOMES)
+        {
+            Some(next) => tier.mesh.send(next, &Command::Homes(round)),
+            None if round.asker == me => self.round_is_home(&round, tier, table),
+            None => {}
+        }
+    }
+
+    /// What this director has against a login at the question's tag. `ends`: sessions at other tags are ended.
+    fn object_to<T: Table>(
+        &mut self,
+        question: &HomeQuestion,
+        ends: bool,
+        tier: &mut TierState,
+        table: &mut T,
+    ) -> Objection {
+        if question.objection == Objection::Disputed || table.disputes_home(question) {
+            return Objection::Disputed;
+        }
+        let Some(tag) = &question.tag else {
+            return Objection::None;
+        };
+        let mailbox = &question.mailbox;
+        let is_busy = table.sessions_of(mailbox, Some(tag), ends) > 0;
+        let is_kicking = ends && self.end_unseen_sessions(mailbox, tag, tier, table);
+        // A director outside of the ring keeps its sessions until its lease has expired.
+        let may_be_unreachable = !tier.leases.reaches_all_that_serve(tier.now().mono)
+            && is_at_another_tag(mailbox, tag, |_| true, tier, table);
+        if is_busy || is_kicking {
+            Objection::Busy
+        } else if may_be_unreachable || tier.mesh.misses_right() || !tier.is_handshaked() {
+            Objection::Unsure
+        } else {
+            Objection::None
+        }
+    }
+
+    /// Ends the user's sessions at Dovecot's login processes, once for each new tag, if some may be at another tag. These
+    /// processes end all sessions of a name or none. Returns whether that is under way.
+    fn end_unseen_sessions<T: Table>(
+        &mut self,
+        mailbox: &[u8],
+        tag: &[u8],
+        tier: &mut TierState,
+        table: &mut T,
+    ) -> bool {
+        let now = tier.now().mono;
+        if let Some(kick) = self.kicked.get(mailbox).filter(|kick| kick.tag == tag) {
+            return now < kick.until && tier.kicks.under_way() > 0;
+        }
+        self.kicked.remove(mailbox);
+        if !is_at_another_tag(mailbox, tag, Entry::has_unseen_sessions, tier, table) {
+            return false;
+        }
+        if self.kicked.len() >= MAX_KICKED {
+            self.kicked.clear();
+        }
+        let kick = HomeKick {
+            tag: tag.to_vec(),
+            until: now + tier.limits().move_limit,
+        };
+        self.kicked.insert(mailbox.to_vec(), kick);
+        tier.begin_kick(Kick::AtDovecot(mailbox.to_vec()));
+        true
+    }
+
+    fn round_is_home<T: Table>(&mut self, round: &HomesRound, tier: &mut TierState, table: &mut T) {
+        let Some(own) = tier.questions.homes.close(round.number) else {
+            return;
+        };
+        let old = round.is_old.map(Unsupported::OldDirector);
+        let unsupported = old.or(round.lacks_state.map(Unsupported::NoStatePath));
+        if tier.is_handshaked() {
+            self.take_comparison(round.differs, unsupported, own.subject.doubts, tier);
+        }
+        for (at, number) in own.subject.logins.into_iter().enumerate() {
+            let objection = round.questions.get(at).map(|question| question.objection);
+            let verdict = match (objection, unsupported) {
+                (Some(Objection::None), _) => HomeVerdict::Clear,
+                (Some(Objection::Disputed), _) => HomeVerdict::Disputed,
+                (Some(Objection::Busy), Some(why)) => HomeVerdict::Unsupported(why),
+                _ => {
+                    let until = tier.now().mono + BUSY_PAUSE;
+                    self.paused.push_back(PausedLogin { until, number });
+                    continue;
+                }
+            };
+            table.home_decided(number, verdict);
+        }
+    }
+
+    /// Takes the result of a round. `doubts`: their count when it was sent.
+    fn take_comparison(
+        &mut self,
+        differs: Option<MemberId>,
+        unsupported: Option<Unsupported>,
+        doubts: u64,
+        tier: &mut TierState,
+    ) {
+        let before = tier.builder.homes();
+        let mut state = HomesState {
+            unsupported: unsupported.filter(|_| self.local.is_used),
+            ..before
+        };
+        if differs.is_some() || doubts == self.doubts {
+            state.maps = differs.map_or(MapAgreement::Agree, MapAgreement::Differ);
+            state.digest = self.local.digest.unwrap_or(NO_MAP);
+            if self.is_difference_logged != differs.is_some() {
+                self.is_difference_logged = differs.is_some();
+                let event = differs.map_or(HomesEvent::MapsAgree, HomesEvent::MapsDiffer);
+                tier.mesh.log(Event::Homes(event));
+            }
+        }
+        if let Some(why) = state.unsupported.filter(|_| before.unsupported.is_none()) {
+            tier.mesh.log(Event::Homes(HomesEvent::Unsupported(why)));
+        }
+        set_state(state, tier);
+    }
+}
+
+fn set_state(state: HomesState, tier: &mut TierState) {
+    if state != tier.builder.homes() {
+        tier.builder.set_homes(state);
+        tier.mark_stale();
+    }
+}
+
+/// Whether the user table has the hash of this mailbox under another tag, with an entry that `counts`.
+fn is_at_another_tag<T: Table>(
+    mailbox: &[u8],
+    tag: &[u8],
+    counts: fn(&Entry) -> bool,
+    tier: &TierState,
+    table: &mut T,
+) -> bool {
+    let snapshot = tier.snapshot();
+    let hash = snapshot.username_hash.hash(mailbox, &mut Vec::new());
+    let mut others = snapshot
+        .keys_of(hash)
+        .filter(|key| Some(key.tag) != snapshot.tag(tag));
+    table.with(shard_of(hash), |shard| {
+        others.any(|key| {
+            shard
+                .peek(key, tier.now().wall, snapshot)
+                .is_some_and(counts)
+        })
+    })
+}

@@ -1,0 +1,152 @@
+//! RECORD: all directors keep the same records, and end the sessions of suspended users.
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `homes` | the comparison of user maps |
+//! | `login_news` | wrong passwords at other proxies |
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::driver::{ConnId, Event, HomesEvent, Kick, Table};
+use super::tier::TierState;
+use super::timers::Timer;
+use crate::Mono;
+use crate::records::{RecordChange, RecordError, RecordKind};
+use homing_wire::ring::{Command, MemberId, RecordLine};
+
+mod homes;
+mod login_news;
+
+pub(crate) use homes::HomeRounds;
+pub(crate) use login_news::LoginNewsRelay;
+
+/// Sessions of suspended users are looked for again this often. An upgrade may bring some later.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Sessions at Dovecot's login processes are ended once more after this time. A lookup that was answered just before
+/// the suspension has its session by then.
+const SECOND_KICK: Duration = Duration::from_secs(2);
+/// Records of bans that have expired are removed this often. A ban ends in time without that.
+const BAN_SWEEP_INTERVAL: Duration = Duration::from_mins(1);
+
+/// A kick of a suspended user at Dovecot's login processes.
+#[derive(Debug)]
+struct SecondKick {
+    at: Mono,
+    mailbox: Vec<u8>,
+}
+
+/// Spreads changes of records, and does what follows from them.
+#[derive(Debug, Default)]
+pub(crate) struct RecordKeeper {
+    /// The mailboxes that this input has suspended.
+    newly_suspended: Vec<Vec<u8>>,
+    second_kicks: VecDeque<SecondKick>,
+}
+
+impl RecordKeeper {
+    pub fn next_deadline(&self) -> Option<Mono> {
+        self.second_kicks.front().map(|kick| kick.at)
+    }
+
+    /// Sets or lifts a record, here and at all directors. It is in force at once, and on disk a moment later.
+    pub fn change(
+        &mut self,
+        change: &RecordChange,
+        tier: &mut TierState,
+    ) -> Result<(), RecordError> {
+        let line = tier.builder.records().line_of(change, tier.now().wall)?;
+        self.take(&line, None, tier);
+        Ok(())
+    }
+
+    /// Sends all records to a peer. They are the first lines behind VERSION in both directions, so a director that joins
+    /// has them before it places a user.
+    pub fn send_all(&self, id: ConnId, tier: &mut TierState) {
+        for line in tier.builder.records().lines() {
+            tier.mesh.send(id, &Command::Record(line));
+        }
+    }
+
+    /// Takes a record that is news, and passes it on to all but its sender.
+    pub fn take(&mut self, line: &RecordLine, sender: Option<MemberId>, tier: &mut TierState) {
+        let records = tier.builder.records();
+        let Some(kind) = RecordKind::of(line.kind).filter(|_| records.is_news(line)) else {
+            return;
+        };
+        let was_in_force = records.get(kind, &line.key).is_some();
+        tier.builder.change_records().take(line);
+        tier.mark_stale();
+        tier.mesh.broadcast(&Command::Record(line.clone()), sender);
+        if kind != RecordKind::Suspension || was_in_force == line.value.is_some() {
+            return;
+        }
+        let user = String::from_utf8_lossy(&line.key).into_owned();
+        let event = match &line.value {
+            Some((_, why)) => {
+                self.newly_suspended.push(line.key.clone());
+                HomesEvent::Suspended(user, why.clone())
+            }
+            None => HomesEvent::Resumed(user),
+        };
+        tier.mesh.log(Event::Homes(event));
+    }
+
+    /// The file has this version of the records.
+    pub fn saved(&self, version: u64, tier: &mut TierState) {
+        tier.builder.change_records().set_saved(version);
+        tier.mark_stale();
+    }
+
+    pub fn forget_expired_bans(&self, tier: &mut TierState) {
+        let now = tier.now();
+        if tier.mesh.timers_mut().take_due(Timer::Bans, now.mono)
+            && tier.builder.records().has_expired(now.wall)
+        {
+            tier.builder.change_records().forget_expired(now.wall);
+            tier.mark_stale();
+        }
+        if tier.builder.records().count(RecordKind::Ban) > 0 {
+            tier.mesh
+                .timers_mut()
+                .start(Timer::Bans, now.mono + BAN_SWEEP_INTERVAL);
+        }
+    }
+
+    pub fn end_suspended_sessions<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        let now = tier.now().mono;
+        if tier.builder.records().count(RecordKind::Suspension) == 0 {
+            *self = RecordKeeper::default();
+            return tier.mesh.timers_mut().stop(Timer::SuspendedSessions);
+        }
+        // First the snapshot, then the sessions: either a login sees the suspension, or this sees its session.
+        let snapshot = tier.fresh(table);
+        let is_suspended = |mailbox: &[u8]| {
+            snapshot
+                .records
+                .get(RecordKind::Suspension, mailbox)
+                .is_some()
+        };
+        for mailbox in std::mem::take(&mut self.newly_suspended) {
+            if is_suspended(&mailbox) {
+                table.sessions_of(&mailbox, None, true);
+                tier.begin_kick(Kick::AtDovecot(mailbox.clone()));
+                let at = now + SECOND_KICK;
+                self.second_kicks.push_back(SecondKick { at, mailbox });
+            }
+        }
+        let due = self.second_kicks.partition_point(|kick| kick.at <= now);
+        for kick in self.second_kicks.drain(..due) {
+            if is_suspended(&kick.mailbox) {
+                tier.begin_kick(Kick::AtDovecot(kick.mailbox));
+            }
+        }
+        let timers = tier.mesh.timers_mut();
+        if timers.start(Timer::SuspendedSessions, now) <= now {
+            timers.set(Timer::SuspendedSessions, now + SEARCH_INTERVAL);
+            for (mailbox, _) in snapshot.records.all(RecordKind::Suspension) {
+                table.sessions_of(mailbox, None, true);
+            }
+        }
+    }
+}

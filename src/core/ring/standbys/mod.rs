@@ -1,0 +1,14 @@
+//! Tags that have a standby (docs/protocol/ring.md, standbys).
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `failovers` | when a tag goes to its standby, and back |
+//! | `switches` | the tags that are closed because they change sides |
+//! | `switching` | how their sessions end, and when they open again |
+
+mod failovers;
+mod switches;
+pub(crate) mod switching;
+
+pub(crate) use failovers::Failovers;
+pub(crate) use switches::Switches;

@@ -1,0 +1,90 @@
+//! The steps of a tag's switch at this director: its sessions at the other side end, and it opens again.
+
+use std::time::Duration;
+
+use super::switches::{backends_of, log_tag};
+use crate::ring::driver::{Kick, NOWHERE, Table, TagEvent};
+use crate::ring::leases::can_call_roll;
+use crate::ring::moves::UserMoves;
+use crate::ring::moves::leaving::hashed_backend;
+use crate::ring::tier::TierState;
+use crate::ring::timers::Timer;
+
+/// Deliveries and commands at a backend that is up may finish for this long. All logins of the tag wait meanwhile.
+const TASK_LIMIT: Duration = Duration::from_secs(5);
+/// How often a director looks whether its own sessions have ended.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// Takes the steps that are due in all switches.
+pub(crate) fn advance<T: Table>(moves: &mut UserMoves, tier: &mut TierState, table: &mut T) {
+    tier.refresh(table);
+    tier.mesh.timers_mut().stop(Timer::Switches);
+    moves.forget_lost(tier, table);
+    while tier.may_kick()
+        && let Some(key) = tier.switches.strays.pop_first()
+    {
+        // A late kick must spare the user's new sessions.
+        let home = hashed_backend(key, tier);
+        tier.begin_kick(Kick::Hash(key.hash, home.unwrap_or(NOWHERE)));
+    }
+    for tag in tier.switches.by_tag.keys().cloned().collect::<Vec<_>>() {
+        end_idle_sessions(&tag, tier, table);
+        open_tag(&tag, moves, tier, table);
+    }
+}
+
+/// Ends this proxy's sessions at the side of a tag that does not serve.
+fn end_idle_sessions<T: Table>(tag: &[u8], tier: &mut TierState, table: &mut T) {
+    let now = tier.now().mono;
+    let switch = tier.switches.by_tag.get(tag);
+    let Some(switch) = switch.filter(|switch| switch.end_sessions.is_some_and(|at| at <= now))
+    else {
+        return;
+    };
+    let is_early = now.duration_since(switch.begun) < TASK_LIMIT.min(tier.limits().move_limit / 2);
+    let mut has_tasks = false;
+    for backend in backends_of(tag, tier.backends()) {
+        if !tier.snapshot().serves(backend.slot) {
+            has_tasks |= table.end_sessions_at(backend.ip, is_early && !backend.down);
+        }
+    }
+    if let Some(switch) = tier.switches.by_tag.get_mut(tag) {
+        switch.end_sessions = has_tasks.then(|| now + LOOK);
+    }
+}
+
+/// Opens a tag if its switch is over, or else plans the next look.
+fn open_tag<T: Table>(tag: &[u8], moves: &UserMoves, tier: &mut TierState, table: &mut T) {
+    let now = tier.now().mono;
+    let is_synced = tier.is_synced();
+    let is_unsaved = tier.switches.is_unsaved(tag, &tier.builder);
+    let is_unfenced = !tier.has_fencing() && tier.is_handshaked();
+    let has_nobody_to_ask = is_unfenced && is_synced && !can_call_roll(&tier.mesh);
+    let is_done_alone = has_nobody_to_ask && moves.ending_sessions(tier, table).is_empty();
+    let Some(switch) = tier.switches.by_tag.get_mut(tag) else {
+        return;
+    };
+    // Without fencing `move_timeout` ends the wait, as it ends a move.
+    let until = is_unfenced.then(|| switch.begun + tier.mesh.limits().move_limit);
+    switch.is_clear |= is_done_alone || until.is_some_and(|until| until <= now);
+    if is_synced && !switch.is_called {
+        switch.is_called = true;
+        tier.questions.urge_roll_call();
+    }
+    if !switch.is_clear || is_unsaved || switch.end_sessions.is_some() {
+        let alone = has_nobody_to_ask.then(|| now + LOOK);
+        let waits = [alone, until].into_iter().filter(|_| !switch.is_clear);
+        for look in waits.chain([switch.end_sessions]).flatten() {
+            tier.mesh.timers_mut().advance(Timer::Switches, look);
+        }
+        return;
+    }
+    if switch.is_known {
+        log_tag(tag, TagEvent::Switched, &mut tier.mesh);
+        // Sessions that an upgrade has handed over meanwhile.
+        table.displaced(None);
+    }
+    tier.switches.by_tag.remove(tag);
+    tier.switches.show(&mut tier.builder);
+    tier.mark_stale();
+}

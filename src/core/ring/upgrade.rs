@@ -1,0 +1,194 @@
+//! What an upgrade keeps: a director's knowledge of the others, and its commands (docs/protocol/takeover.md).
+//!
+//! A process that starts must presume the worst: that any director may hold a lease from the process before, and that
+//! the missing ones are about to start. It finds out by waiting. The process that it takes over from has done that.
+//!
+//! The old process gives its knowledge after its last input, so it has granted no lease that the new one does not know.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::Ring;
+use super::commands::{FlushOrder, GracePeriod, GracefulCommand};
+use super::driver::{Order, Request, RequestError, Table};
+use super::tier::questions::SingleMove;
+use crate::records::Records;
+use crate::{Mono, UserHash, bans};
+use homing_wire::carry_over::{GracefulAction, RingKnowledge, StoredBan, WaitingCommand};
+use homing_wire::ring::MemberId;
+
+/// A resumed move may wait at least this long, so that a lost question can be repeated.
+const SHORTEST_WAIT: Duration = Duration::from_secs(5);
+
+fn address(director: MemberId) -> SocketAddr {
+    SocketAddr::new(director.ip, director.port)
+}
+
+fn director_at(address: SocketAddr) -> MemberId {
+    MemberId {
+        ip: address.ip(),
+        port: address.port(),
+    }
+}
+
+impl Ring {
+    /// Returns what the next process inherits. [`super::Input::Leave`] must be the next input.
+    ///
+    /// Commands that are carried out and not yet confirmed are answered: the next process must not repeat them.
+    pub fn bequeath(&mut self) -> RingKnowledge {
+        let mesh = &mut self.tier.mesh;
+        self.replies
+            .fail_all(self.queue.take_pending(), RequestError::TimedOut, mesh);
+        self.failovers.give_up(mesh);
+        let directors = || mesh.members().iter().map(|member| member.id);
+        let is_passed_over =
+            |director: &MemberId| *director != mesh.me() && mesh.is_better_than_right(*director);
+        RingKnowledge {
+            me: address(mesh.me()),
+            directors: directors().map(address).collect(),
+            unreachable: directors().filter(is_passed_over).map(address).collect(),
+            searches_since: mesh.members().grace_began().map(|since| since.0),
+            is_alone: mesh.right().is_none() && mesh.is_settled_alone(),
+            compares_until: mesh.standing().begun_alone_until().map(|until| until.0),
+            grants: self.roll_calls.grants_mut().bequeath(),
+            unfenced: self.tier.leases.unfenced().map(address).collect(),
+            leftovers_until: self.tier.leases.leftovers_until().0,
+            has_tasks: self.task_waits.is_needed(),
+        }
+    }
+
+    /// Takes what [`Ring::bequeath`] has returned in the process before. It counts from [`super::Input::Start`] on.
+    pub fn inherit(&mut self, knowledge: RingKnowledge) {
+        self.inherited = Some(knowledge);
+    }
+
+    /// The process before this one has handed over its sessions, and its lease with them. Before any input.
+    pub fn inherit_lease(&mut self, until: Mono) {
+        self.tier.leases.inherit(until);
+    }
+
+    /// Takes the bans of the process before, which may have had neither `state_path` nor a ring. Returns all records.
+    pub fn inherit_bans(&mut self, stored: &[StoredBan]) -> &Records {
+        for line in stored.iter().filter_map(bans::carried_over) {
+            self.records.take(&line, None, &mut self.tier);
+        }
+        self.tier.builder.records()
+    }
+
+    /// The commands that are set aside for the next process.
+    pub fn waiting_commands(&self) -> &[WaitingCommand] {
+        self.carried.all()
+    }
+
+    /// Takes the commands of the process before, and whether its proxy had left the tier. Before any input. The commands
+    /// wait for [`super::Input::Upgrading`].
+    pub fn inherit_commands(&mut self, commands: Vec<WaitingCommand>, has_left: bool) {
+        self.carried.inherit(commands);
+        self.roll_calls.set_has_left(has_left);
+        // Neighbours may connect, and send roll calls, before the old process has said which leases it has granted.
+        self.roll_calls.presume_leases(&self.tier.mesh);
+    }
+
+    /// The end of [`super::Input::Start`]. Without an inheritance this director begins as after a crash.
+    pub(super) fn begin_with_knowledge<T: Table>(&mut self, table: &T) {
+        let now = self.tier.now().mono;
+        self.tier.mesh.members_mut().begin_grace(now);
+        let Some(knowledge) = self.inherited.take() else {
+            return self.roll_calls.presume_leases(&self.tier.mesh);
+        };
+        if knowledge.has_tasks {
+            self.task_waits.set_needed();
+        }
+        let unfenced = knowledge.unfenced.iter().copied().map(director_at);
+        self.tier
+            .leases
+            .inherit_knowledge(Mono(knowledge.leftovers_until), unfenced);
+        if self.is_same_ring(&knowledge) {
+            self.roll_calls.grants_mut().drop_presumed();
+            self.inherit_search(&knowledge, table);
+        } else {
+            self.roll_calls.presume_leases(&self.tier.mesh);
+        }
+        self.roll_calls.grants_mut().inherit(&knowledge.grants);
+    }
+
+    /// False: the new settings name this director differently, or list one that the old process has never looked for.
+    fn is_same_ring(&self, knowledge: &RingKnowledge) -> bool {
+        let mut directors = self.members().iter().map(|member| address(member.id));
+        knowledge.me == address(self.tier.mesh.me())
+            && directors.all(|director| knowledge.directors.contains(&director))
+    }
+
+    /// Goes on with the search for the others where the old process has left it.
+    fn inherit_search<T: Table>(&mut self, knowledge: &RingKnowledge, table: &T) {
+        let mesh = &mut self.tier.mesh;
+        if let Some(since) = knowledge.searches_since {
+            mesh.members_mut().begin_grace(Mono(since));
+        }
+        for &unreachable in &knowledge.unreachable {
+            mesh.note_unreached(director_at(unreachable));
+        }
+        // The ring's listener is served before the start, so a director may have come back already.
+        let has_met_nobody =
+            !mesh.has_connection(|peer| peer.is_connected) && !mesh.standing().is_handshaked();
+        if knowledge.is_alone && has_met_nobody && mesh.may_serve_alone() {
+            mesh.go_alone();
+            self.follow_mesh(table);
+            self.tier
+                .mesh
+                .standing_mut()
+                .set_begun_alone_until(knowledge.compares_until.map(Mono));
+        }
+    }
+
+    /// Sets commands aside during an upgrade, and resumes them after it.
+    pub(super) fn carry_commands<T: Table>(&mut self, table: &T) {
+        if self.carried.is_upgrading() {
+            self.carried
+                .set_aside(self.flushes.take_for_upgrade(&mut self.tier.mesh));
+            self.carried
+                .set_aside(self.task_waits.take_for_upgrade(&mut self.tier));
+            self.carried.set_aside(self.graceful.take_for_upgrade());
+        }
+        while let Some(command) = self.carried.take_next(&mut self.tier, table) {
+            self.resume(command);
+        }
+    }
+
+    /// Has an interrupted command wait again for what it waited for.
+    pub(super) fn resume(&mut self, command: WaitingCommand) {
+        let now = self.tier.now().mono;
+        let ticket = self.replies.note_unattended(&command);
+        let until = command.until.map(Mono);
+        let (user, order) = match command.action {
+            GracefulAction::Flush(backends, max_moves) => {
+                let order = FlushOrder {
+                    ticket,
+                    backends,
+                    max_moves,
+                    until,
+                };
+                let begun = self
+                    .flushes
+                    .begin(order, self.carried.flushes(), &mut self.tier.mesh);
+                return self.answer_if_failed(ticket, begun);
+            }
+            GracefulAction::Move(user, to) if until.is_none() => {
+                let user = UserHash(user);
+                let until = now + command.wait_left.max(SHORTEST_WAIT);
+                return self
+                    .task_waits
+                    .add_single_move(SingleMove { ticket, user, to }, Some(until));
+            }
+            GracefulAction::Move(user, to) => (user, Order::Move(UserHash(user), to)),
+            GracefulAction::Kick(user, name) => (user, Order::KickUser(name)),
+        };
+        let waiting = GracefulCommand {
+            ticket,
+            request: Request::Order(order),
+            user: UserHash(user),
+            grace: GracePeriod::new(now, until.unwrap_or(now)),
+        };
+        self.graceful.add(waiting, now);
+    }
+}

@@ -1,0 +1,90 @@
+//! What the serving cores have noted about users, and ASK.
+//!
+//! A director that is still being sent all users serves already. It asks for those that it does not know
+//! (docs/protocol/ring.md, between Homing directors).
+
+use super::{AHEAD, UserLines};
+use crate::ring::driver::{Output, Table};
+use crate::ring::tier::TierState;
+use crate::users::{Announce, Decision, Entry, shard_of};
+use crate::{UserHash, UserKey, Via};
+use homing_wire::ring::{Command, Hash};
+
+impl UserLines {
+    /// Serving cores have noted something about these users.
+    pub fn notes<T: Table>(&mut self, keys: &[UserKey], tier: &mut TierState, table: &mut T) {
+        for keys in keys.chunks(AHEAD) {
+            table.fetch(keys.iter().copied());
+            for &key in keys {
+                self.noted(key, tier, table);
+            }
+        }
+    }
+
+    /// Notes about users of a shard were lost.
+    pub fn notes_lost<T: Table>(&mut self, shard: usize, tier: &mut TierState, table: &mut T) {
+        let noted: Vec<UserKey> = table.with(shard, |shard| {
+            let noted = shard.entries().filter(|entry| entry.is_queued());
+            noted.map(Entry::key).collect()
+        });
+        for key in noted {
+            self.noted(key, tier, table);
+        }
+    }
+
+    fn noted<T: Table>(&mut self, key: UserKey, tier: &mut TierState, table: &mut T) {
+        tier.refresh(table);
+        let announce = table.with(shard_of(key.hash), |shard| {
+            shard.announce(key, tier.now().wall, tier.snapshot())
+        });
+        match announce {
+            Announce::Nothing => {}
+            Announce::Settled => tier.mesh.emit(Output::Wake(key)),
+            Announce::Ask => ask(key, tier),
+            Announce::User(entry) => tier.announce_user(&entry, None),
+            Announce::Weak(entry) => self.confirming.ask(&entry, tier),
+        }
+    }
+
+    /// ASK: the user logs in at a director that is joining. To us it is a login like those of our own cores, and USER the
+    /// answer. While we must wait ourselves there is none, and that director asks again.
+    pub fn ask_received<T: Table>(
+        &mut self,
+        hash: Hash,
+        tag: &[u8],
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        let Some(tag) = tier.backends().tag_id(tag) else {
+            return;
+        };
+        let key = UserKey {
+            tag,
+            hash: UserHash(hash.get()),
+        };
+        let snapshot = tier.fresh(table);
+        let now = tier.now().wall;
+        let room = table.room();
+        let placed = table.with(shard_of(key.hash), |shard| {
+            // Its session is at the other director, which notes whether that can be seen.
+            let login = shard.login(Via::Proxy, key, now, &snapshot, || room);
+            // The answer below takes the place of the note.
+            shard.take_note(key);
+            let entry = shard.peek(key, now, &snapshot).copied();
+            entry.filter(|_| matches!(login.decision, Decision::Go(_)))
+        });
+        match placed {
+            // Even if nothing is new to others: the director that asks does not know it.
+            Some(entry) => tier.announce_user(&entry, None),
+            None => self.noted(key, tier, table),
+        }
+    }
+}
+
+/// A serving core waits for a user that nobody has told us of.
+fn ask(key: UserKey, tier: &mut TierState) {
+    if let Some((informant, hash)) = tier.mesh.informant().zip(Hash::new(key.hash.0)) {
+        let tag = tier.builder.backends().tag_name(key.tag).into();
+        tier.mesh.send(informant, &Command::Ask { hash, tag });
+    }
+}

@@ -1,0 +1,61 @@
+//! What the ring shows of itself to other threads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use super::drains::Draining;
+use super::leases::FencingStatus;
+use crate::moves::Moving;
+use crate::users::Entry;
+use crate::{Mono, Wall};
+use homing_wire::admin::DirectorRow;
+use homing_wire::ring::MemberId;
+
+/// What the ring knows of one user.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Whereabouts {
+    /// Its entry; `None`: it is unknown.
+    pub entry: Option<Entry>,
+    /// Who placed it, or moved it last; `None`: this director.
+    pub decider: Option<MemberId>,
+    /// Its move, and for how many seconds it has been under way.
+    pub moving: Option<(Moving, u64)>,
+    /// The drain of its backend.
+    pub drain: Option<Draining>,
+}
+
+/// The ring as this director sees it, for the health of backends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RingView {
+    /// Who we are.
+    pub me: MemberId,
+    /// All directors that are not removed, this one included.
+    pub directors: BTreeSet<MemberId>,
+    /// Our neighbours, and whether they have said that they are Homing.
+    pub neighbours: Vec<(MemberId, bool)>,
+    /// When each neighbour has said something last.
+    pub heard: Vec<(MemberId, Mono)>,
+    /// Directors that should be our neighbours, and are not: others have their places.
+    pub skipped: BTreeSet<MemberId>,
+    /// Directors whose proxies refuse mail clients after `homing leave`, this one included.
+    pub absent: BTreeSet<MemberId>,
+    /// When the others will refuse our certificate. Only the driver knows it.
+    pub certificate_expires: Option<Wall>,
+    /// The ring has been complete.
+    pub handshaked: bool,
+    /// Both neighbours are there, or there are no other directors.
+    pub joined: bool,
+    /// The right, if it is reached through other directors.
+    pub tunnel: Option<MemberId>,
+    /// `None`: fencing is off.
+    pub fencing: Option<FencingStatus>,
+    /// Users whose moves have been held for more than [`crate::availability::LONG_WAIT`].
+    pub overdue_moves: usize,
+    /// A neighbour whose `standby` settings differ.
+    pub other_standbys: Option<MemberId>,
+    /// Host names of backends.
+    pub names: BTreeMap<IpAddr, String>,
+}
+
+/// The rows of DIRECTOR-LIST, in their order.
+pub type Report = Vec<DirectorRow>;
