@@ -65,7 +65,12 @@ impl Three {
             let user_table = Arc::new(world::user_table(20));
             let ring = ring.expect("few directors");
             Node {
-                driver: Driver::new(ring, Arc::clone(&user_table), None, Arc::default()),
+                driver: Driver::new(
+                    ring,
+                    Arc::clone(&user_table),
+                    None,
+                    Arc::new(homing::proxy::registry::Registry::default()),
+                ),
                 user_table,
                 ends: HashMap::new(),
             }

@@ -16,7 +16,6 @@ pub mod director_tls;
 pub mod executor;
 pub mod health;
 pub mod host_names;
-pub mod listener;
 pub mod lookup_service;
 pub mod messages;
 pub mod pause;
@@ -28,3 +27,5 @@ mod serving_core;
 pub mod sessions;
 pub mod state;
 pub mod user_map;
+
+pub use homing_shared::listener;

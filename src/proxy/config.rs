@@ -9,35 +9,34 @@ use std::time::Duration;
 use homing_mail::dialogue::client::{Offer, UnlistedMechanism};
 use homing_mail::doveadm::DoveadmPasswords;
 use homing_mail::features::Features;
-use homing_mail::name::{Aliases, Rules};
+use homing_mail::name::Rules;
 use homing_mail::sasl::Mechanism;
 use homing_mail::session::Policy;
 use homing_mail::{Protocol, Secret};
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 
-use super::backend_link::BackendLink;
-use super::carry_over::InheritedServices;
-use super::certificates::Certificates;
-use super::client_authorities::{ClientAuthorities, CrlStatus};
-use super::origin::is_in;
-use super::own_certificate::{Pem, own_certificate};
-use super::password_check::PasswordCheck;
-use super::password_file::{doveadm_passwords, doveadm_warning};
-use super::penalties::SharedPenalties;
-use super::pool::{Group, ListenerSpec, Pool, group_of};
-use super::routed::{RoutedService, check_spool_dir};
-use super::secured::{self, Secured};
-use super::tickets::{self, TicketKeys};
-use super::tls;
-use crate::session_limit::{SessionLimit, mail_sessions};
+use crate::auth::doveadm_passwords::{doveadm_passwords, doveadm_warning};
+use crate::auth::password_check::PasswordCheck;
+use crate::auth::penalties::SharedPenalties;
+use crate::backend::link::BackendLink;
+use crate::backend::pool::{Group, ListenerSpec, Pool, group_of};
+use crate::backend::secured::{self, Secured};
+use crate::limits::session_limit::{SessionLimit, mail_sessions};
+use crate::listen::origin::is_in;
+use crate::routed::{RoutedService, check_spool_dir};
+use crate::tls;
+use crate::tls::certificates::Certificates;
+use crate::tls::client_authorities::{ClientAuthorities, CrlStatus};
+use crate::tls::own_certificate::{Pem, own_certificate};
+use crate::tls::tickets::{self, TicketKeys};
+use crate::upgrade::carry_over::InheritedServices;
 use homing_net::clock;
 use homing_net::io::UnixAddress;
 use homing_net::key_exchange::ServerConfigs;
 use homing_settings::mail::{serves_doveadm, serves_mail};
-use homing_settings::{
-    CertificateDemand, Config, Haproxy, ListenAddress, Listener, SharedConfig, text_file,
-};
+use homing_settings::{CertificateDemand, Config, Haproxy, ListenAddress, Listener, SharedConfig};
+pub use homing_shared::files::{SetupError, names};
 
 /// From the connect to the login, as in Dovecot.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(180);
@@ -45,47 +44,6 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(180);
 const BACKEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// More tries at a backend, as in Dovecot.
 const RECONNECTS: u8 = 3;
-/// Longest file of aliases: some millions of them.
-const MAX_ALIASES: u64 = 256 << 20;
-
-/// Why something that the configuration names cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum SetupError {
-    /// The setting, its file, and what is wrong with that.
-    #[error("{0} {1}: {2}")]
-    File(&'static str, PathBuf, String),
-    /// The files have only authorities that are too old to be understood.
-    #[error("ssl_client_ca_file: none of the certificates can be used")]
-    NoAuthority,
-    /// The list has suites only for the other type of key than this one.
-    #[error(
-        "ssl_cipher_list: it leaves no suite for an {0} certificate, so TLS 1.2 fails: add ECDHE-{0}-AES256-GCM-SHA384, \
-         or set ssl_min_protocol = \"TLSv1.3\""
-    )]
-    NoSuite(&'static str),
-    /// A listener asks for certificates that nothing can verify.
-    #[error("ssl_server_ca_file: it is missing, and a listener has client_certificate")]
-    NoClientAuthority,
-    /// An auth server needs the system's authorities.
-    #[error("mail_auth: {0}")]
-    AuthServer(Box<SetupError>),
-    /// The path does not fit into a socket's address.
-    #[error("{0} is too long")]
-    PathTooLong(PathBuf),
-    /// TLS for clients cannot be set up.
-    #[error("TLS for clients cannot be set up: the system gives no random numbers")]
-    ServerTls,
-    /// There is no thread outside the sandbox.
-    #[error("cannot create a thread to read the files: {0}")]
-    NoThread(std::io::Error),
-}
-
-impl SetupError {
-    /// The file of the setting `key` is at fault.
-    pub fn file(key: &'static str, path: &Path, what: impl ToString) -> SetupError {
-        SetupError::File(key, path.into(), what.to_string())
-    }
-}
 
 /// Makes the `Service` of each listener, again whenever a reload or a backend changes what is served.
 pub struct ServiceBuilder {
@@ -286,37 +244,6 @@ pub fn check_auth(settings: &Config) -> Result<Vec<String>, SetupError> {
 /// Why not, and how to make one.
 pub fn check_ticket_secrets(settings: &Config) -> Result<(), SetupError> {
     tickets::read_secrets(settings).map(drop)
-}
-
-/// Which names are one mailbox.
-///
-/// # Errors
-/// The file of aliases cannot be used: which line is wrong, and what would be right.
-pub fn names(settings: &Config) -> Result<Rules, SetupError> {
-    let separator = settings.auth_master_user_separator;
-    let rules = Rules {
-        default_domain: settings.auth_default_domain.clone(),
-        master_separator: separator.map(char::from),
-        detail_delimiters: settings.recipient_delimiter.clone(),
-        translation: settings.auth_username_translation.clone(),
-        aliases: Arc::default(),
-        refuses_master_logins: !settings.mail_master_logins,
-    };
-    let Some(file) = settings
-        .username_alias_file
-        .as_deref()
-        .filter(|_| serves_mail(settings))
-    else {
-        return Ok(rules);
-    };
-    let fault = |what: String| SetupError::file("username_alias_file", file, what);
-    let text = text_file::read(file, MAX_ALIASES);
-    let text = text.map_err(|what| fault(format!("it {what}")))?;
-    let aliases = Aliases::parse(&text, &rules).map_err(|error| fault(error.to_string()))?;
-    Ok(Rules {
-        aliases: Arc::new(aliases),
-        ..rules
-    })
 }
 
 /// A sentence for each line of the alias file that has no effect.

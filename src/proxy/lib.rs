@@ -3,103 +3,44 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | [`maintenance`] | an operator takes the proxy out of its tier |
-//! | [`banned`] | the ring's bans |
 //! | [`config`] | from the configuration to what each listener serves |
-//! | `proxy_headers` | load balancers, until they have named their client |
-//! | `password_check`, `checks` | who checks passwords if not the backend, and how they are asked |
-//! | `connection`, `context` | one client, its backend, and the relay between them; what they need of their thread |
-//! | `closing_backends` | connections to backends whose session has ended, until the backend closes them too |
-//! | [`counts`], `waiting_logins` | what has become of logins; which are stalled now |
-//! | `handover` | sessions and logins in an upgrade |
-//! | [`password_file`] | the passwords of doveadm and of health checks |
-//! | [`carry_over`] | bans, penalties, keys and capabilities in an upgrade |
-//! | [`kept_file`] | files for the next process |
-//! | [`login_times`] | how long logins take |
-//! | `login_turns` | how many logins of one user wait for a backend |
-//! | `backend_turns` | how many logins are in progress at one backend |
-//! | `link` | the seam: what goes into a mail thread, and what comes out |
-//! | `listeners` | which listeners the threads accept from, and what is served there |
-//! | `balance` | how threads give each other connections |
-//! | `offers` | what Dovecot's auth offers clients |
-//! | `origin` | where a client comes from |
-//! | `own_certificate` | that of a proxy whose settings have none |
-//! | `penalties` | when a login has its password checked, how long a wrong one delays it, and which accounts are under attack |
-//! | `home_gate`, `placement` | which tag a mailbox has, and whether it is suspended; where it lives |
-//! | `pool` | backends of one listener alone |
+//! | `listen` | the listeners, and where their clients come from |
+//! | `worker` | one thread's loop and its timers |
+//! | `connection` | one client, its backend, and the relay between them |
 //! | `routed` | clients of LMTP, doveadm and quota-status, who name users without a login |
-//! | [`registry`] | the live sessions |
-//! | [`session_limit`] | how many clients this machine has room for |
-//! | `budget` | one thread's memory for buffers |
-//! | `unreachable` | backends that this proxy cannot connect to |
-//! | `shutdown` | how sessions end with their process |
-//! | `capability_probes`, `common_offer` | what backends offer; what clients are offered of that |
-//! | `secured` | which backends have had TLS |
-//! | `accept_pause` | listening sockets that accept nobody for a while |
-//! | [`tls`], `tickets` | TLS towards clients and backends; the keys of session tickets |
-//! | [`certificates`], [`certificate_set`], [`certificate_files`] | renewals; the choice for a client; the files |
-//! | [`upstream`] | one connection to a backend, for logins, health checks and probes |
-//! | `client_authorities` | the CAs and CRLs of clients' certificates |
-//! | [`backend_kicks`] | ends the processes that users have left at a backend, through its doveadm port |
-//! | `backend_link` | how backends are reached, and which certificates they must have |
-//! | `token`, `timers` | what each socket belongs to; when a connection has something to do |
+//! | `placement` | which tag a mailbox has, and where it lives |
+//! | [`registry`] | the live sessions, and the way to end them |
+//! | `backend` | how backends are reached, what they offer, and how their connections are closed |
+//! | [`tls`] | certificates and session tickets for clients |
+//! | `auth` | who checks passwords, and what a wrong one costs |
+//! | `limits` | how much one client, user or backend may take |
+//! | `metrics` | what has become of logins |
+//! | `upgrade` | sessions, logins and state that go to the next process |
 //! | `test_builds` | a guard that only test builds can switch off |
-//! | `worker` | one thread's loop |
 //!
 //! Each serving core has one thread with a driver ([`homing_net::driver`]). All accept from the same listeners. A
 //! thread that has more connections than another one gives it new ones.
 
-mod accept_pause;
-pub mod backend_kicks;
-mod backend_link;
-mod backend_turns;
-mod balance;
-pub mod banned;
-mod budget;
-mod capability_probes;
-pub mod carry_over;
-pub mod certificate_files;
-pub mod certificate_set;
-pub mod certificates;
-mod checks;
-mod client_authorities;
-mod closing_backends;
-mod common_offer;
+mod auth;
+mod backend;
 pub mod config;
 mod connection;
-mod context;
-pub mod counts;
-mod handover;
-mod home_gate;
-pub mod kept_file;
-mod link;
-mod listeners;
-pub mod login_times;
-mod login_turns;
-pub mod maintenance;
-mod offers;
-mod origin;
-mod own_certificate;
-mod password_check;
-pub mod password_file;
-mod penalties;
+mod limits;
+mod listen;
+mod metrics;
 mod placement;
-mod pool;
-mod proxy_headers;
 pub mod registry;
 mod routed;
-mod secured;
-pub mod session_limit;
-mod shutdown;
 mod test_builds;
-mod tickets;
-mod timers;
 pub mod tls;
-mod token;
-mod unreachable;
-pub mod upstream;
-mod waiting_logins;
+mod upgrade;
 mod worker;
+
+pub use limits::{banned, session_limit};
+pub use listen::maintenance;
+pub use metrics::{counts, login_times};
+pub use tls::{certificate_files, certificates};
+pub use upgrade::{Handover, Predecessor, carry_over};
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -115,16 +56,11 @@ use ipnet::IpNet;
 use parking_lot::Mutex;
 use socket2::SockRef;
 
-use crate::certificate_files::Content;
-use crate::session_limit::SessionLimit;
-use backend_kicks::DoveadmAccess;
-use balance::Balance;
-use capability_probes::CapabilityProbes;
-use certificates::Certificates;
-use config::{ProxyFiles, Service, ServiceBuilder, SetupError};
-use counts::ThreadLoad;
-use handover::InheritedSessions;
-pub use handover::{Handover, Predecessor};
+use crate::limits::session_limit::SessionLimit;
+use crate::tls::certificate_files::Content;
+use backend::capability_probes::CapabilityProbes;
+use backend::kicks::DoveadmAccess;
+use config::{ProxyFiles, ServiceBuilder, SetupError};
 use homing_core::Mono;
 use homing_core::user_hash::Template;
 use homing_net::mailbox::Mailbox;
@@ -132,14 +68,19 @@ use homing_net::process_channel::Channel;
 use homing_net::tcp;
 use homing_net::threads::{self, Cpus};
 use homing_net::{clock, driver};
-use homing_settings::{Certificate, Config, SharedConfig};
+use homing_settings::{Certificate, Config, ListenerKind, SharedConfig};
+use homing_shared::listener::{self, BoundListener};
 use homing_user_table::UserTable;
-use link::{CommandQueue, ThreadCommand, ThreadLink};
-use listeners::Listeners;
+use listen::listeners::Listeners;
+use metrics::counts::ThreadLoad;
 use placement::Placement;
 use registry::Registry;
-use shutdown::Retirement;
+use tls::certificates::Certificates;
+use upgrade::InheritedSessions;
 use worker::Worker;
+use worker::balance::Balance;
+use worker::link::{CommandQueue, ThreadCommand, ThreadLink};
+use worker::shutdown::Retirement;
 
 /// Starts the mail thread of a core, pinned to that core's CPU.
 pub type SpawnMail = fn(usize, Box<dyn FnOnce() + Send>) -> io::Result<JoinHandle<()>>;
@@ -294,8 +235,8 @@ impl MailThreads {
     /// Connections have what their listener has: that saves these calls for each.
     fn prepare(&self, fd: &OwnedFd) -> io::Result<&Listeners> {
         if !SockRef::from(fd).local_addr()?.is_unix() {
-            backend_link::keep_alive(fd);
-            tcp::set_send_limit(fd.as_fd(), backend_link::SEND_LIMIT);
+            backend::link::keep_alive(fd);
+            tcp::set_send_limit(fd.as_fd(), backend::link::SEND_LIMIT);
             tcp::bound_unsent(fd.as_fd());
             SockRef::from(fd).set_tcp_nodelay(true)?;
         }
@@ -538,6 +479,24 @@ impl MailThreads {
     fn duplicates_before_end(&self) -> u64 {
         let so_far = || self.registry.routed.duplicates();
         *self.duplicates_before_end.get_or_init(so_far)
+    }
+}
+
+impl listener::Service for MailThreads {
+    fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
+        match listener.kind {
+            ListenerKind::Mail(protocol) => {
+                MailThreads::listen(self, number, listener.fd, protocol)
+            }
+            ListenerKind::Routed(protocol) => {
+                self.listen_routed(number, listener.fd, protocol, listener.gate.0)
+            }
+            _ => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
+
+    fn unlisten(&self, number: usize) {
+        MailThreads::unlisten(self, number);
     }
 }
 

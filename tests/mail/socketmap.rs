@@ -30,9 +30,12 @@ impl Asker {
         let snapshot = Arc::new(backends.snapshot(RingState::alone()));
         let config = SharedConfig::new(loaded.unwrap().settings);
         let user_table = Arc::new(UserTable::new(snapshot, config, 1).unwrap());
-        UserMapLoader::new(Arc::clone(&user_table), Arc::default())
-            .start(None)
-            .unwrap();
+        UserMapLoader::new(
+            Arc::clone(&user_table),
+            Arc::new(homing::proxy::registry::Registry::default()),
+        )
+        .start(None)
+        .unwrap();
         Asker(user_table)
     }
 

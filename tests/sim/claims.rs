@@ -1,4 +1,4 @@
-//! Logins through Homing's own proxy, with the decisions that `src/proxy/placement.rs` takes from `core` too. The proxy
+//! Logins through Homing's own proxy, with the decisions that `src/proxy/placement/mod.rs` takes from `core` too. The proxy
 //! chooses a backend and writes nothing. When that has accepted the password, the user is claimed for it, or the login
 //! is repeated where the user lives.
 

@@ -35,6 +35,7 @@ use homing_director::privileges::{self, PrivilegeError};
 use homing_director::ring_io::Driver;
 use homing_director::user_map::UserMapLoader;
 use homing_net::clock;
+use homing_proxy::registry::Registry;
 use homing_proxy::{self as proxy, MailThreads};
 use homing_settings::{
     Config, KickService, ListenAddress, Listener, ListenerKind, Loaded, LogFormat, MailServer,
@@ -424,7 +425,10 @@ fn serve(
         master: None,
     };
     let control = Control {
-        user_map: UserMapLoader::new(Arc::clone(lookups.user_table()), Arc::default()),
+        user_map: UserMapLoader::new(
+            Arc::clone(lookups.user_table()),
+            Arc::new(Registry::default()),
+        ),
         lookups,
         driver,
         own: Arc::default(),

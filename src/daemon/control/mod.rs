@@ -252,7 +252,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         port: control.health_port,
         certificates: control.certificates,
         marks: control.marks,
-        registry: Arc::clone(&handles.own),
+        registry: handles.own.clone(),
         user_table: Arc::clone(lookups.user_table()),
         ring: ring.mailbox(),
         handle: Arc::clone(&handles.health),
@@ -363,7 +363,7 @@ fn start_ring(
 ) -> Result<RingThread, StartError> {
     let setup = ring_io::ring_thread::Setup {
         driver,
-        own: Arc::clone(&handles.own),
+        own: handles.own.clone(),
         learnt,
         saved,
         notes: Arc::clone(lookups.user_table().notes()),

@@ -103,7 +103,7 @@ pub(super) fn direct(
     let has_relays = origin.before.iter().any(|it| !it.relays.is_empty());
     let serves_dovecot = has_relays || all.any(|(kind, _)| kind.clients() == Clients::Dovecot);
     let (lookups, driver, certificates) = start_tier(&shared, serves_dovecot, kept.ring, &own)?;
-    let user_map = UserMapLoader::new(Arc::clone(lookups.user_table()), Arc::clone(&own));
+    let user_map = UserMapLoader::new(Arc::clone(lookups.user_table()), own.clone());
     user_map
         .start(origin.map_file.take())
         .map_err(Refused::config)?;
@@ -198,7 +198,7 @@ pub fn start_tier(
         ring,
         Arc::clone(lookups.user_table()),
         certificates.clone(),
-        Arc::clone(own),
+        own.clone(),
     );
     Ok((lookups, driver, certificates))
 }

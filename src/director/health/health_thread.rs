@@ -32,10 +32,10 @@ use homing_net::random;
 use homing_net::sandbox::{self, Files};
 use homing_net::threads::{self, Cpus};
 use homing_net::wiping_allocator::wipe_freed_memory;
-use homing_proxy::config::SetupError;
-use homing_proxy::registry::Registry;
-use homing_proxy::upstream::UpstreamError;
 use homing_settings::{Config, HealthCheck};
+use homing_shared::backend::UpstreamError;
+use homing_shared::files::SetupError;
+use homing_shared::local_proxy::LocalProxy;
 use homing_user_table::UserTable;
 use homing_wire::health::MarkLine;
 
@@ -62,7 +62,7 @@ pub struct Setup {
     /// The snapshot and the user table.
     pub user_table: Arc<UserTable>,
     /// Kicks users at a backend before it returns.
-    pub registry: Arc<Registry>,
+    pub registry: Arc<dyn LocalProxy>,
     /// Of the ring thread, which carries requests out.
     pub ring: Arc<Mailbox<ring::Message>>,
     /// Where others leave messages.

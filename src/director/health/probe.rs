@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use homing_mail::health_check::HealthDialogue;
 use homing_net::TlsPeer;
-use homing_proxy::upstream::{RunningInquiry, UpstreamError};
+use homing_shared::backend::{RunningInquiry, UpstreamError};
 
 use homing_core::health::Probe;
 

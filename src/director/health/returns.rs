@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use homing_core::Mono;
 use homing_core::health::{Health, Kind, Step};
 use homing_core::ring::{Order, Request};
-use homing_proxy::backend_kicks::ReturnCheck;
+use homing_shared::local_proxy::ReturnCheck;
 
 use super::Setup;
 
@@ -29,7 +29,7 @@ impl PendingReturns {
                 return true;
             };
             let snapshot = setup.user_table.snapshot();
-            let check = setup.registry.kick_before_return(backend, &snapshot);
+            let check = setup.registry.check_before_return(backend, &snapshot);
             self.0.insert(backend, check);
             false
         });

@@ -15,12 +15,9 @@ use homing_net::clock;
 use homing_net::driver::Driver;
 use homing_net::sandbox::run_unconfined;
 use homing_net::trust::certificates;
-use homing_proxy::certificate_files::{Mark, mark};
-use homing_proxy::config::SetupError;
-use homing_proxy::password_file::read_password;
-use homing_proxy::tls;
-use homing_proxy::upstream::{InquiryRoute, ProxyHeader, RunningInquiry, UpstreamTls};
 use homing_settings::{CheckTls, HealthCheck};
+use homing_shared::backend::{InquiryRoute, ProxyHeader, RunningInquiry, UpstreamTls};
+use homing_shared::files::{Mark, SetupError, mark, read_password, tls_client};
 
 /// A check that can be made.
 #[derive(Debug)]
@@ -111,7 +108,7 @@ fn marks(check: &HealthCheck) -> Vec<Mark> {
 }
 
 fn client(check: &HealthCheck) -> Result<Arc<ClientConfig>, SetupError> {
-    let with = |roots| tls::client(&check.tls_policy, check.tls_certificate.as_ref(), roots);
+    let with = |roots| tls_client(&check.tls_policy, check.tls_certificate.as_ref(), roots);
     let mut client = match (&check.tls_ca, check.tls_verify) {
         (Some(file), true) => {
             let fault = |what: &dyn std::fmt::Display| SetupError::file("tls_ca", file, what);

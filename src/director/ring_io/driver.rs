@@ -18,8 +18,8 @@ use homing_core::user_hash::cut_master_user;
 use homing_core::users::Shard;
 use homing_core::{Mono, Refusal, UserHash, UserKey};
 use homing_net::{clock, random};
-use homing_proxy::registry::Registry;
 use homing_settings::{Clients, Config, Listener, TagSettings};
+use homing_shared::local_proxy::LocalProxy;
 use homing_user_table::UserTable;
 use homing_wire::carry_over::{RingKnowledge, StoredBan, WaitingCommand};
 use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
@@ -142,15 +142,15 @@ struct SharedTable {
     /// Since the last snapshot was published not all notes were told that may be older.
     behind: bool,
     /// Sessions of Homing's own proxy.
-    mail: Arc<Registry>,
+    mail: Arc<dyn LocalProxy>,
 }
 
 impl Table for SharedTable {
     fn publish(&mut self, snapshot: &Arc<Snapshot>) {
-        self.mail.banned.follow(&snapshot.records);
+        self.mail.follow_bans(&snapshot.records);
         let previous = self.user_table.snapshot();
         self.user_table.publish(Arc::clone(snapshot));
-        self.mail.kick_after_returns(&previous, snapshot);
+        self.mail.snapshot_published(&previous, snapshot);
         self.published = true;
         self.behind = true;
     }
@@ -173,20 +173,15 @@ impl Table for SharedTable {
     }
 
     fn is_quiet(&mut self, user: UserHash, test: QuietTest, ends: bool) -> bool {
-        match ends {
-            true => self.mail.mark_if_quiet(user, test),
-            false => self.mail.is_quiet(user, test),
-        }
+        self.mail.passes_quiet_test(user, test, ends)
     }
 
     fn take_quiet_inquiries(&mut self, most: usize) -> Vec<UserHash> {
-        self.mail.inquiries.take(most)
+        self.mail.take_quiet_inquiries(most)
     }
 
     fn quiet_inquiry_answered(&mut self, user: UserHash, is_silent: bool) {
-        self.mail
-            .inquiries
-            .answer(user, is_silent, homing_net::clock::mono());
+        self.mail.answer_quiet_inquiry(user, is_silent);
     }
 
     fn serves_tasks(&self) -> bool {
@@ -194,11 +189,11 @@ impl Table for SharedTable {
     }
 
     fn stop_new_tasks(&mut self, user: UserHash) -> Option<homing_core::ring::LocalTask> {
-        self.mail.close_gate(user)
+        self.mail.stop_new_tasks(user)
     }
 
     fn allow_new_tasks(&mut self, user: UserHash) {
-        self.mail.open_gate(user);
+        self.mail.allow_new_tasks(user);
     }
 
     fn knows_all_tasks(&self) -> bool {
@@ -206,15 +201,15 @@ impl Table for SharedTable {
     }
 
     fn ending(&mut self) -> Vec<UserHash> {
-        self.mail.ending()
+        self.mail.ending_users()
     }
 
     fn displaced(&mut self, user: Option<UserHash>) {
-        self.mail.check_places(user);
+        self.mail.end_misplaced(user);
     }
 
     fn end_all_sessions(&mut self) {
-        self.mail.end(&self.mail.sessions.all());
+        self.mail.end_all_sessions();
     }
 
     fn local_homes(&self) -> LocalHomes {
@@ -241,19 +236,19 @@ impl Table for SharedTable {
     }
 
     fn sessions_of(&mut self, mailbox: &[u8], keep_tag: Option<&[u8]>, ends: bool) -> usize {
-        self.mail.end_named(mailbox, keep_tag, ends)
+        self.mail.sessions_of(mailbox, keep_tag, ends)
     }
 
     fn take_login_news(&mut self) -> Vec<LoginNews> {
-        self.mail.news.take()
+        self.mail.take_login_news()
     }
 
     fn login_news(&mut self, origin: MemberId, news: &LoginNews) {
-        self.mail.hear(origin, news);
+        self.mail.apply_login_news(origin, news);
     }
 
     fn end_sessions_at(&mut self, backend: IpAddr, spares_tasks: bool) -> bool {
-        self.mail.end_at_backend(backend, spares_tasks)
+        self.mail.end_sessions_at(backend, spares_tasks)
     }
 
     fn room(&self) -> Result<(), Refusal> {
@@ -289,9 +284,9 @@ impl Driver {
         ring: Ring,
         user_table: Arc<UserTable>,
         certificates: Option<Arc<Certificates>>,
-        mail: Arc<Registry>,
+        mail: Arc<dyn LocalProxy>,
     ) -> Driver {
-        mail.banned.follow(&ring.snapshot().records);
+        mail.follow_bans(&ring.snapshot().records);
         Driver {
             ring,
             certificates,
@@ -316,10 +311,7 @@ impl Driver {
 
     /// See [`Ring::inherit_bans`]. They are in force before the first client is accepted.
     pub fn inherit_bans(&mut self, stored: &[StoredBan]) {
-        self.table
-            .mail
-            .banned
-            .follow(self.ring.inherit_bans(stored));
+        self.table.mail.follow_bans(self.ring.inherit_bans(stored));
     }
 
     /// This process takes over from one whose lease ends at this moment of the boot clock.
@@ -342,7 +334,7 @@ impl Driver {
             None => operator.to_owned(),
         };
         let mail = &self.table.mail;
-        mail.note_command((&operator, words), self.ring.snapshot());
+        mail.note_operator_command(&operator, words, self.ring.snapshot());
     }
 }
 

@@ -33,7 +33,7 @@ use homing_net::driver::{self, Event, take_turns};
 use homing_net::mailbox::Mailbox;
 use homing_net::sandbox::{self, Files};
 use homing_net::threads::cpu_of_ring;
-use homing_proxy::registry::Registry;
+use homing_shared::local_proxy::LocalProxy;
 use homing_user_table::notes::Notes;
 use homing_wire::carry_over::{RingKnowledge, WaitingCommand};
 
@@ -50,7 +50,7 @@ pub struct Setup {
     /// The machine.
     pub driver: Driver,
     /// The sessions of Homing's own proxy.
-    pub own: Arc<Registry>,
+    pub own: Arc<dyn LocalProxy>,
     /// Sessions that are there already.
     pub learnt: Vec<DovecotSession>,
     /// Users that were saved.
@@ -102,11 +102,12 @@ impl RingThread {
         let wake = move || own_mailbox.send(Message::Input(Input::Homes));
         user_table.homes.attach_ring(Arc::new(wake));
         let own_mailbox = Arc::clone(&mailbox);
-        let wake = move || own_mailbox.send(Message::Input(Input::LoginNews));
-        setup.own.news.attach_ring(Arc::new(wake));
+        let on_news = move || own_mailbox.send(Message::Input(Input::LoginNews));
         let own_mailbox = Arc::clone(&mailbox);
-        let wake = move || own_mailbox.send(Message::Input(Input::QuietInquiries));
-        setup.own.inquiries.attach_ring(Arc::new(wake));
+        let on_inquiry = move || own_mailbox.send(Message::Input(Input::QuietInquiries));
+        setup
+            .own
+            .attach_ring(Arc::new(on_news), Arc::new(on_inquiry));
         let permission = ring.machine.permission();
         ring.permit = Some(PermitKeeper::new(Arc::clone(&user_table), permission));
         ring.health = Some(setup.health);

@@ -17,9 +17,9 @@ use homing_core::sessions::Names;
 use homing_core::{UserHash, UserKey};
 use homing_net::mailbox::Mailbox;
 use homing_net::threads::{self, Cpus};
-use homing_proxy::registry::Registry;
 use homing_settings::mail::serves_only_mail;
 use homing_settings::{Config, FlushUri, KickService, SharedConfig};
+use homing_shared::local_proxy::SessionKicks;
 
 mod flush;
 mod listing;
@@ -101,7 +101,7 @@ impl Sessions {
     /// Out of descriptors or threads.
     pub fn start(
         config: SharedConfig,
-        own: Arc<Registry>,
+        own: Arc<dyn SessionKicks>,
         answers: Answers,
         homes: Homes,
     ) -> io::Result<Sessions> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::say;
@@ -24,8 +24,8 @@ use homing_net::driver::{self, Event, Sock};
 use homing_net::io::UnixAddress;
 use homing_net::mailbox::Mailbox;
 use homing_net::sandbox::{self, Files};
-use homing_proxy::registry::{LiveSession, Registry};
 use homing_settings::{KickService, SharedConfig};
+use homing_shared::local_proxy::{KickedSessions, SessionKicks};
 
 /// The owner of the service's connection. The numbers of processes that are told begin with 1.
 const SERVICE: u32 = 0;
@@ -40,7 +40,7 @@ const FAILED_PAUSE: u64 = 100_000_000;
 struct Unfinished {
     ticket: Ticket,
     kick: Kick,
-    left: Vec<Weak<LiveSession>>,
+    left: Box<dyn KickedSessions>,
     /// It is not waited for any longer. `None`: the ring takes back the kick of a move.
     until: Option<Mono>,
 }
@@ -48,7 +48,7 @@ struct Unfinished {
 pub(super) struct Thread {
     config: SharedConfig,
     /// The sessions of Homing's own proxy.
-    own: Arc<Registry>,
+    own: Arc<dyn SessionKicks>,
     answers: Answers,
     homes: Homes,
     mailbox: Arc<Mailbox<Message>>,
@@ -75,7 +75,7 @@ pub(super) struct Thread {
 impl Thread {
     pub fn new(
         config: SharedConfig,
-        own: Arc<Registry>,
+        own: Arc<dyn SessionKicks>,
         answers: Answers,
         homes: Homes,
         mailbox: Arc<Mailbox<Message>>,
@@ -179,8 +179,7 @@ impl Thread {
                     let is_it = |it: &mut Unfinished| it.ticket == ticket;
                     for it in self.unfinished.extract_if(.., is_it) {
                         // The user is let in elsewhere now.
-                        let left = it.left.iter().filter_map(Weak::upgrade);
-                        self.own.end(&left.collect::<Vec<_>>());
+                        it.left.end_now();
                     }
                     self.kicks.remove(&KickId(ticket.0));
                     self.feed(Input::Abort(KickId(ticket.0)));
@@ -198,8 +197,7 @@ impl Thread {
     }
 
     fn kick(&mut self, ticket: Ticket, kick: Kick) {
-        let left = self.own.kick(&kick);
-        if !left.is_empty() {
+        if let Some(left) = Arc::clone(&self.own).begin_kick(&kick) {
             let until = clock::mono().after(clock::nanos(self.config.load().move_timeout));
             let until = (!matches!(kick, Kick::Moved(_))).then_some(until);
             return self.unfinished.push(Unfinished {
@@ -215,10 +213,8 @@ impl Thread {
     /// Goes on with kicks whose sessions at Homing's own proxy have ended.
     fn finish_kicks(&mut self) {
         let now = clock::mono();
-        let is_over = |it: &mut Unfinished| {
-            it.left.retain(|live| live.strong_count() > 0);
-            it.left.is_empty() || it.until.is_some_and(|until| until <= now)
-        };
+        let is_over =
+            |it: &mut Unfinished| it.left.are_gone() || it.until.is_some_and(|until| until <= now);
         let over: Vec<Unfinished> = self.unfinished.extract_if(.., is_over).collect();
         for it in over {
             self.kick_others(it.ticket, it.kick);

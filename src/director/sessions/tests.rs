@@ -12,9 +12,19 @@ use tempfile::TempDir;
 use super::*;
 use homing_core::{Mono, TagId, UserHash};
 use homing_net::clock;
+use homing_shared::local_proxy::KickedSessions;
 
 /// Longer than anything takes that works.
 const LIMIT: Duration = Duration::from_secs(10);
+
+/// A proxy without clients.
+struct NoSessions;
+
+impl SessionKicks for NoSessions {
+    fn begin_kick(self: Arc<Self>, _: &Kick) -> Option<Box<dyn KickedSessions>> {
+        None
+    }
+}
 
 struct Rig {
     dir: TempDir,
@@ -35,7 +45,7 @@ impl Rig {
         Rig {
             sessions: Sessions::start(
                 SharedConfig::new(config),
-                Arc::default(),
+                Arc::new(NoSessions),
                 answer,
                 Arc::new(|_| None),
             )

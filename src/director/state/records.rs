@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use thiserror::Error;
 
 use homing_core::records::{RecordFileError, Records};
-use homing_proxy::kept_file;
+use homing_shared::files::kept_file;
 
 /// Why a start cannot have its records. Without them it might serve a suspended user, or an outdated primary.
 #[derive(Debug, Error)]

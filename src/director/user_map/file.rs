@@ -108,7 +108,7 @@ impl MapFile {
 
 /// Those of logins, for the map at `path`.
 pub(super) fn rules(config: &Config, path: &Path) -> Result<Rules, UserMapError> {
-    homing_proxy::config::names(config).map_err(|cause| UserMapError::new(path.display(), cause))
+    homing_shared::files::names(config).map_err(|cause| UserMapError::new(path.display(), cause))
 }
 
 fn parse(file: &File, mut parser: MapParser) -> Result<MapTable, RefusalCause> {

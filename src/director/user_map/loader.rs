@@ -16,9 +16,9 @@ use homing_mail::user_map::{MapChanges, MovedUser};
 use homing_net::clock;
 use homing_net::sandbox;
 use homing_net::threads::{self, Cpus};
-use homing_proxy::registry::Registry;
 use homing_settings::Config;
 use homing_settings::user_map::{SocketmapServer, UserMapSource};
+use homing_shared::local_proxy::LocalProxy;
 use homing_user_table::UserTable;
 use homing_user_table::homes::UserMap;
 use homing_wire::metrics::Exposition;
@@ -74,7 +74,7 @@ impl LoaderState {
 /// The one place where the map in force changes.
 pub struct UserMapLoader {
     user_table: Arc<UserTable>,
-    sessions: Arc<Registry>,
+    sessions: Arc<dyn LocalProxy>,
     /// Never held while a file is read.
     state: Mutex<LoaderState>,
     turn_ended: Condvar,
@@ -98,7 +98,7 @@ pub struct PreparedMap {
 
 impl UserMapLoader {
     /// Without a map.
-    pub fn new(user_table: Arc<UserTable>, sessions: Arc<Registry>) -> Arc<UserMapLoader> {
+    pub fn new(user_table: Arc<UserTable>, sessions: Arc<dyn LocalProxy>) -> Arc<UserMapLoader> {
         Arc::new(UserMapLoader {
             user_table,
             sessions,
@@ -360,7 +360,9 @@ impl PreparedMap {
             // The next map waits for this.
             let turn = turn;
             let [old, new] = [old, map].map(|it| it.as_ref().map(LoadedMap::shared));
-            turn.0.sessions.map_changed(old.as_deref(), new.as_deref());
+            turn.0
+                .sessions
+                .user_map_changed(old.as_deref(), new.as_deref());
         };
         if let Err(error) = threads::spawn("user-map", Cpus::All, end_sessions) {
             tracing::error!(

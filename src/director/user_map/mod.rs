@@ -23,9 +23,9 @@ use connection::SocketmapConnection;
 use homing_core::homes::Unsupported;
 use homing_core::snapshot::Snapshot;
 use homing_mail::user_map::{KnownTags, MapChanges, MapFault, MovedUser};
-use homing_proxy::config::SetupError;
 use homing_settings::Config;
 use homing_settings::user_map::UserMapSource;
+use homing_shared::files::SetupError;
 use homing_user_table::UserTable;
 use homing_wire::text::BrokenUtf16;
 

@@ -82,7 +82,7 @@ impl Stage {
             state_disk: Arc::default(),
             user_map: homing_director::user_map::UserMapLoader::new(
                 Arc::clone(&user_table),
-                Arc::default(),
+                Arc::new(homing_proxy::registry::Registry::default()),
             ),
             ring_history: Arc::default(),
             health: Arc::new(homing_director::messages::health::HealthHandle::new().unwrap()),

@@ -11,13 +11,13 @@ use super::handshake::{Handshake, choose_records};
 use super::{
     CONNECT_TIMEOUT, Conn, FENCED, GONE, SessionContext, Side, Stage, checked, relay, since,
 };
-use crate::login_turns::Progress;
+use crate::limits::login_turns::Progress;
 use crate::placement::{Claimed, UserBackend};
-use crate::token::Token;
-use crate::upstream::{ProxyHeader, Upstream};
+use crate::worker::token::Token;
 use homing_net::tcp::{self, has_closed};
 use homing_net::{TlsErrorKind, TlsPeer};
 use homing_settings::BackendTls;
+use homing_shared::backend::{ProxyHeader, Upstream};
 use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse};
 use homing_wire::home::HomeFault;
 

@@ -6,8 +6,8 @@ use homing_mail::log::BackendFailureKind;
 use homing_mail::session::Destination;
 
 use super::{Conn, Login, SessionContext, Stage, since};
-use crate::backend_turns::BackendTurn;
-use crate::link::ThreadCommand;
+use crate::limits::backend_turns::BackendTurn;
+use crate::worker::link::ThreadCommand;
 
 /// Where a login stands with `mail_backend_max_logins`.
 #[derive(Default)]

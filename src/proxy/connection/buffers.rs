@@ -7,8 +7,8 @@ use homing_net::{Stream, clock, tcp};
 use serde::{Deserialize, Serialize};
 
 use super::{Conn, SessionContext, Side, Stage};
-use crate::backend_link::SEND_LIMIT;
-use crate::budget::{Budget, Charge, DEEP_COST, NARROW_COST, WIDE_COST};
+use crate::backend::link::SEND_LIMIT;
+use crate::limits::budget::{Budget, Charge, DEEP_COST, NARROW_COST, WIDE_COST};
 
 /// While this many bytes wait for one side of a session, nothing more is read from the other.
 const MAX_WAITING: usize = 64 * 1024;

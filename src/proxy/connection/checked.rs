@@ -11,9 +11,9 @@ use homing_settings::{BackendTls, Config};
 use jiff::Timestamp;
 
 use super::{Conn, SessionContext, Stage, since};
-use crate::Service;
-use crate::backend_link::BackendLink;
-use crate::checks::Ticket;
+use crate::auth::checks::Ticket;
+use crate::backend::link::BackendLink;
+use crate::config::Service;
 use crate::placement::{Placement, UserBackend};
 use homing_core::{Mono, UserKey};
 

@@ -9,8 +9,8 @@ use homing_net::TlsError;
 
 use super::handshake::{Handshake, HandshakeFailure};
 use super::{Conn, Login, SessionContext, Side, Stage, since};
-use crate::link::ThreadCommand;
-use crate::penalties::{PasswordTurn, TurnAnswer};
+use crate::auth::penalties::{PasswordTurn, TurnAnswer};
+use crate::worker::link::ThreadCommand;
 
 impl Conn {
     /// The client has sent something, and this is what TLS has made of it.

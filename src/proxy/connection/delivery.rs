@@ -7,8 +7,8 @@ use homing_net::tcp;
 
 use super::closing::untaken;
 use super::{Conn, SessionContext, Stage};
-use crate::backend_link::{SEND_LIMIT, keep_alive, probe_window};
-use crate::closing_backends::ResetReason;
+use crate::backend::closing::ResetReason;
+use crate::backend::link::{SEND_LIMIT, keep_alive, probe_window};
 
 /// From this age on the kernel looks whether a session's backend is still there. Short sessions are spared the calls.
 pub(super) const LASTING: u64 = 10 * Mono::SECOND;

@@ -13,8 +13,8 @@ use homing_net::{Stream, tcp};
 
 use super::closing::{Closing, LINGER_TIMEOUT, untaken};
 use super::{Conn, FENCED, GONE, SessionContext, Side, Stage, checked, since};
-use crate::closing_backends::{EndedConnection, ResetReason, reset};
-use crate::unreachable::is_silence;
+use crate::backend::closing::{EndedConnection, ResetReason, reset};
+use crate::backend::unreachable::is_silence;
 
 const BY_CLIENT: &str = "Disconnected by client";
 /// Scripts match these words, whatever the cause.

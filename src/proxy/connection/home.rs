@@ -8,7 +8,7 @@ use homing_wire::home::HomeFailure;
 
 use super::{Login, SessionContext, checked, since};
 use crate::config::Service;
-use crate::home_gate::{Closed, HomeGate, Wanted};
+use crate::placement::home_gate::{Closed, HomeGate, Wanted};
 use crate::placement::{Claimed, UserBackend};
 
 impl Login {

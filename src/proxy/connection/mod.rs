@@ -46,24 +46,24 @@ pub(crate) use self::moving::Departing;
 use self::relay::Relay;
 use self::successor::Asked;
 pub(crate) use self::timer::FOUND_BY_SWEEP;
-use super::Service;
-use super::budget::Budget;
-use super::checks::Ticket;
-use super::context::SessionContext;
-use super::counts::TurnedAway;
-use super::home_gate::HomeGate;
-use super::login_turns::Turn;
-use super::origin::{Peer, origin};
-use super::penalties::PasswordTurn;
-use super::registry::SessionGuard;
-use super::timers::Timer;
-use super::token::Token;
-use super::upstream::Upstream;
-use super::waiting_logins::WaitingLoginGuard;
-use crate::backend_link::BackendLink;
+use crate::auth::checks::Ticket;
+use crate::auth::penalties::PasswordTurn;
+use crate::backend::link::BackendLink;
+use crate::config::Service;
+use crate::limits::budget::Budget;
+use crate::limits::login_turns::Turn;
+use crate::listen::origin::{Peer, origin};
+use crate::metrics::counts::TurnedAway;
+use crate::metrics::waiting_logins::WaitingLoginGuard;
+use crate::placement::home_gate::HomeGate;
+use crate::registry::SessionGuard;
+use crate::worker::context::SessionContext;
+use crate::worker::timers::Timer;
+use crate::worker::token::Token;
 use homing_core::Mono;
 use homing_net::driver::Driver;
 use homing_net::{Stream, tcp};
+use homing_shared::backend::Upstream;
 
 /// A backend that does not answer at all by then is tried again, or another one in its place: three of TCP's own tries.
 pub(crate) const CONNECT_TIMEOUT: u64 = 10 * Mono::SECOND;
@@ -181,7 +181,7 @@ impl Conn {
         context: &mut SessionContext<'_>,
     ) -> io::Result<Conn> {
         let implicit = service.implicit_tls;
-        let protection = crate::origin::protection(&service.config, &peer, implicit);
+        let protection = crate::listen::origin::protection(&service.config, &peer, implicit);
         let mut origin = origin(peer, &service.config);
         origin.certificate = handshake::before_handshake(service.client_certificate);
         let policy = Arc::clone(&service.policy);
@@ -484,6 +484,6 @@ pub(super) fn since(now: Mono) -> Duration {
 /// With the TLS state and the driver's slots, which have their own tests, these are most of an idle session.
 #[test]
 fn an_idle_session_does_not_grow() {
-    let sizes = [size_of::<Conn>(), size_of::<super::registry::LiveSession>()];
+    let sizes = [size_of::<Conn>(), size_of::<crate::registry::LiveSession>()];
     assert!(sizes[0] <= 248 && sizes[1] <= 168, "{sizes:?}");
 }

@@ -22,10 +22,10 @@ use super::relay::Relay;
 use super::timer::PlaceState;
 use super::{Conn, SessionContext, Stage};
 use crate::config::Service;
-use crate::handover::Parcel;
-use crate::timers::Timer;
-use crate::token::Token;
-use crate::upstream::Upstream;
+use crate::upgrade::Parcel;
+use crate::worker::timers::Timer;
+use crate::worker::token::Token;
+use homing_shared::backend::Upstream;
 
 /// [`homing_wire::takeover::SESSION_FORMAT`] goes up with any change of this, of [`Scanner`] or of [`Stream::export`].
 #[derive(Serialize, Deserialize)]

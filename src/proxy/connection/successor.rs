@@ -8,9 +8,9 @@ use homing_wire::takeover::{MailboxAnswer, MailboxQuestion, PlaceAnswer, PlaceQu
 
 use super::{Conn, Login, SessionContext, Stage, checked};
 use crate::config::Service;
-use crate::handover::{Asker, Outgoing, Successor};
 use crate::placement::{Claimed, UserBackend};
 use crate::registry::SessionGuard;
+use crate::upgrade::{Asker, Outgoing, Successor};
 
 /// A login's last question.
 pub(super) struct Asked {

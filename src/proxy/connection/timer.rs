@@ -8,7 +8,7 @@ use super::ending::MOVED_IN_STALL;
 use super::{Conn, SessionContext, Stage, since};
 use crate::placement::PlaceCheck;
 use crate::test_builds::keeps_moved_sessions;
-use crate::timers::Timer;
+use crate::worker::timers::Timer;
 
 /// How often a login, or a session with something under way, is looked after.
 const BUSY_CHECK_INTERVAL: u64 = Mono::SECOND;

@@ -53,9 +53,9 @@ impl Registry {
     /// - keep the guard until the backend has answered or is gone, also if the client has left. It keeps none between
     ///   requests, since a planned move waits for every guard.
     /// - not come here while it has a guard for the same user hash: the second would wait for the first.
-    /// - on [`crate::link::ThreadCommand::Kick`] close the backend's connection, and then drop the guard. Only a
+    /// - on [`crate::worker::link::ThreadCommand::Kick`] close the backend's connection, and then drop the guard. Only a
     ///   move that does not wait sends one, and it is never graceful. An operator's `kick` spares tasks.
-    /// - check the place on [`crate::link::ThreadCommand::CheckPlace`], and refresh the user, as for a login's session.
+    /// - check the place on [`crate::worker::link::ThreadCommand::CheckPlace`], and refresh the user, as for a login's session.
     ///
     /// Both commands carry the key in `owner`.
     pub(crate) fn enter_task(

@@ -126,7 +126,7 @@ fn a_session_that_has_just_ended_is_no_silence() {
 #[test]
 fn a_login_in_progress_is_no_silence() {
     let registry = Registry::default();
-    let mut turn = crate::login_turns::Turn::default();
+    let mut turn = crate::limits::login_turns::Turn::default();
     let source = (UserHash(7), "2001:db8::1".parse().unwrap(), false);
     turn.ask(&registry.login_turns, source, Mono(0));
     for test in [QuietTest::Silence, QuietTest::NoSession] {

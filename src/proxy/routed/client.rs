@@ -23,12 +23,12 @@ use super::pending_dials::PendingDial;
 use super::spool::Message;
 use super::stall::{STALL_SECONDS, Stall};
 use super::{Env, RoutedService};
-use crate::budget::{Charge, NARROW_COST};
 use crate::connection::{Closing, since, untaken};
-use crate::origin::{self, origin};
+use crate::limits::budget::{Charge, NARROW_COST};
+use crate::listen::origin::{self, origin};
 use crate::registry::ListPosition;
-use crate::timers::Timer;
-use crate::token::Token;
+use crate::worker::timers::Timer;
+use crate::worker::token::Token;
 
 /// While this many bytes wait for a peer, nothing more is read for it.
 pub(super) const MAX_WAITING: usize = 48 * 1024;

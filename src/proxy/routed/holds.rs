@@ -22,7 +22,7 @@ use super::client::Client;
 use super::passdb::Answer;
 use super::{Env, KEY_MARK};
 use crate::connection::{FENCED, routed};
-use crate::home_gate::{self, Closed, HomeGate};
+use crate::placement::home_gate::{self, Closed, HomeGate};
 use crate::placement::{Claimed, PlaceCheck, Placement, UserBackend};
 use crate::registry::{Extras, SessionGuard, SessionInfo};
 

@@ -18,12 +18,12 @@ use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse};
 use super::Env;
 use super::backend_slots::BackendSlot;
 use super::client::Client;
-use crate::backend_link::keep_alive;
-use crate::closing_backends::EndedConnection;
+use crate::backend::closing::EndedConnection;
+use crate::backend::link::keep_alive;
+use crate::backend::unreachable::is_silence;
 use crate::connection::{CONNECT_TIMEOUT, FENCED, backend_tls, untaken};
-use crate::token::Token;
-use crate::unreachable::is_silence;
-use crate::upstream::{ProxyHeader, Upstream};
+use crate::worker::token::Token;
+use homing_shared::backend::{ProxyHeader, Upstream};
 
 /// How long a backend may take to close after its goodbye.
 const PARTING: u64 = 5 * Mono::SECOND;

@@ -10,8 +10,8 @@ use homing_core::snapshot::Snapshot;
 use homing_mail::lmtp::Utf8Probe;
 use homing_net::clock;
 
-use crate::listeners::Listeners;
-use crate::upstream::inquire_all;
+use crate::listen::listeners::Listeners;
+use homing_shared::backend::inquire_all;
 
 /// A backend is asked again after this time, or after the second if it has not answered.
 const INTERVALS: [u64; 2] = [600 * Mono::SECOND, 30 * Mono::SECOND];

@@ -14,7 +14,7 @@ use homing_net::io::UnixAddress;
 use homing_wire::auth::MAX_LINE;
 use homing_wire::line::Splitter;
 
-use crate::token::Token;
+use crate::worker::token::Token;
 
 /// How long a lookup may take. Then the connection is given up, with all its lookups.
 const TIMEOUT: u64 = 30 * Mono::SECOND;

@@ -14,9 +14,9 @@ use homing_settings::Config;
 use homing_settings::mail_auth::MailAuth;
 use ipnet::IpNet;
 
-use crate::backend_link::BackendLink;
+use crate::backend::link::BackendLink;
 use crate::config::ServiceBuilder;
-use crate::origin::may_name;
+use crate::listen::origin::may_name;
 
 /// Properties of a listener that a reload does not change.
 #[derive(Clone, Debug)]

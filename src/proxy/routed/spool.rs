@@ -10,7 +10,7 @@ use super::Env;
 use super::client::{Client, MAX_WAITING};
 use super::counts::SpoolShare;
 use super::spool_files::{Done, Job, Spooled};
-use crate::budget::WIDE_COST;
+use crate::limits::budget::WIDE_COST;
 
 /// One message may have this part of `lmtp_spool_memory`.
 const MEMORY_PARTS: u64 = 8;

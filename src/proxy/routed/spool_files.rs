@@ -20,7 +20,7 @@ use homing_mail::routed::{RoutedProtocol, SpoolError, UpstreamId};
 use homing_net::sandbox::{self, Files};
 use homing_settings::Config;
 
-use crate::link::{CommandQueue, ThreadCommand, ThreadLink};
+use crate::worker::link::{CommandQueue, ThreadCommand, ThreadLink};
 
 /// Bytes of discarded messages that may wait for one thread. Only a disk that hangs reaches this limit.
 const MAX_ABANDONED: usize = 16 << 20;

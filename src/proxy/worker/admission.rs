@@ -20,12 +20,12 @@ use socket2::SockRef;
 use super::Worker;
 use crate::config::Served;
 use crate::connection::{Conn, since};
-use crate::counts::TurnedAway;
-use crate::link::ThreadCommand;
-use crate::origin::{Peer, is_in};
-use crate::proxy_headers::Known;
+use crate::limits::session_limit::SessionLimit;
+use crate::listen::origin::{Peer, is_in};
+use crate::listen::proxy_headers::Known;
+use crate::metrics::counts::TurnedAway;
 use crate::routed::RoutedService;
-use crate::session_limit::SessionLimit;
+use crate::worker::link::ThreadCommand;
 
 /// Connections of one thread before their login. More would only wait longer at the backends.
 const MAX_PREAUTH_CONNECTIONS: usize = 4096;
@@ -212,7 +212,7 @@ impl Worker {
             return;
         }
         let is_unlimited =
-            link.penalties.is_unlimited(ip) || crate::origin::may_name(&service.config, ip);
+            link.penalties.is_unlimited(ip) || crate::listen::origin::may_name(&service.config, ip);
         let is_narrow = self.thread.budget.starts_narrow();
         if is_narrow {
             tcp::narrow(fd.as_fd());

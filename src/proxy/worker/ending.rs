@@ -9,12 +9,12 @@ use homing_net::clock;
 
 use super::Worker;
 use super::moving::Departures;
-use crate::accept_pause::AcceptPause;
 use crate::connection::{Conn, GracefulStep};
-use crate::context::SessionContext;
-use crate::link::KickCommand;
+use crate::listen::accept_pause::AcceptPause;
 use crate::routed::client_key;
-use crate::shutdown::{Retirement, Retiring};
+use crate::worker::context::SessionContext;
+use crate::worker::link::KickCommand;
+use crate::worker::shutdown::{Retirement, Retiring};
 
 /// Ends a session, and says why in the log.
 type EndSession = fn(&mut Conn, &mut SessionContext<'_>);

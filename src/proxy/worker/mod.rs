@@ -8,15 +8,26 @@
 //! | `moving` | sessions that go to the next process, or come from the last |
 //! | `permit` | pauses and fencing |
 //! | `sweep` | sessions that are not where their user lives |
+//! | `link` | the seam: what goes into a mail thread, and what comes out |
+//! | `context` | what a connection needs of its thread |
+//! | `token`, `timers` | what each socket belongs to; when its owner has something to do |
+//! | `balance` | how threads give each other connections |
+//! | `shutdown` | the pace at which sessions end with their process |
 
 mod admission;
+pub(crate) mod balance;
 mod closing;
+pub(crate) mod context;
 mod ending;
+pub(crate) mod link;
 mod moving;
 mod permit;
+pub(crate) mod shutdown;
 mod sweep;
 #[cfg(test)]
 mod tests;
+pub(crate) mod timers;
+pub(crate) mod token;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -28,23 +39,23 @@ use crossbeam::channel::Sender;
 use homing_mail::login_slots::{LoginSlots, WaitsFor};
 use slab::Slab;
 
-use super::accept_pause::AcceptPause;
-use super::balance::Balance;
-use super::budget::Budget;
-use super::checks::Checks;
-use super::closing_backends::ClosingBackends;
-use super::connection::{Conn, Side, since};
-use super::context::{HandshakeQueue, SessionContext, ThreadResources};
-use super::counts::ThreadLoad;
-use super::link::{KickCommand, ThreadCommand, ThreadLink};
-use super::placement::{MOST_RENAMED, Placement};
-use super::proxy_headers::Arrivals;
-use super::shutdown::Retiring;
-use super::timers::{Timer, TimerQueue};
-use super::token::Token;
+use crate::auth::checks::Checks;
+use crate::backend::closing::ClosingBackends;
 use crate::config::Served;
-use crate::handover::Portion;
+use crate::connection::{Conn, Side, since};
+use crate::limits::budget::Budget;
+use crate::listen::accept_pause::AcceptPause;
+use crate::listen::proxy_headers::Arrivals;
+use crate::metrics::counts::ThreadLoad;
+use crate::placement::{MOST_RENAMED, Placement};
 use crate::routed::{RoutedClients, client_key};
+use crate::upgrade::Portion;
+use crate::worker::balance::Balance;
+use crate::worker::context::{HandshakeQueue, SessionContext, ThreadResources};
+use crate::worker::link::{KickCommand, ThreadCommand, ThreadLink};
+use crate::worker::shutdown::Retiring;
+use crate::worker::timers::{Timer, TimerQueue};
+use crate::worker::token::Token;
 use admission::Newcomers;
 use homing_core::Mono;
 use homing_core::log_limit::LogLimit;

@@ -7,10 +7,10 @@ use homing_core::Mono;
 use homing_net::wiping_allocator::make_slot;
 
 use super::Worker;
-use crate::closing_backends::{ResetReason, reset};
+use crate::backend::closing::{ResetReason, reset};
 use crate::connection::{Conn, Departing};
-use crate::handover::{Outgoing, PORTION, Parcel, Portion, crash_point};
-use crate::link::{KickCommand, ThreadCommand};
+use crate::upgrade::{Outgoing, PORTION, Parcel, Portion, crash_point};
+use crate::worker::link::{KickCommand, ThreadCommand};
 
 /// A portion is complete when the driver holds this many bytes for it.
 const PORTION_BYTES: usize = 4 << 20;

@@ -15,7 +15,7 @@ use homing_net::clock;
 use super::Worker;
 use crate::connection::Conn;
 use crate::registry::ListPosition;
-use crate::timers::TICK;
+use crate::worker::timers::TICK;
 
 /// Sessions that the sweep visits in a second. That takes about a quarter of a percent of a core.
 const RATE: u64 = 5000;

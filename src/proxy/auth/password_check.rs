@@ -1,0 +1,90 @@
+//! The service that checks the passwords of clients, with what was read from its files.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use homing_mail::{Secret, nginx};
+use rustls::ClientConfig;
+use zeroize::Zeroizing;
+
+use crate::backend::link::{BackendLink, public};
+use crate::config::SetupError;
+use homing_net::io::UnixAddress;
+use homing_net::{Tls, TlsError};
+use homing_settings::mail_auth::{AuthServer, AuthServerAddress, MailAuth};
+use homing_settings::{Config, text_file};
+
+/// Longest file of headers: servers take no more.
+const MAX_HEADERS: u64 = 4096;
+
+/// Who is asked whether a password is right.
+#[derive(Clone)]
+pub enum PasswordCheck {
+    /// The backend alone.
+    Backend,
+    /// Dovecot's auth.
+    Dovecot(UnixAddress),
+    /// A server that speaks as those of nginx's mail module.
+    Server(Arc<Server>),
+}
+
+/// An auth server.
+pub struct Server {
+    pub(crate) address: AuthServer,
+    /// Further headers for it.
+    pub(crate) headers: Secret,
+    /// For TLS by the system's authorities. `None`: there is no TLS, or the configuration names authorities.
+    client: Option<Arc<ClientConfig>>,
+}
+
+impl PasswordCheck {
+    /// # Errors
+    /// A path is too long, the system has no authorities, or the file of headers cannot be used.
+    pub(crate) fn of(config: &Config) -> Result<PasswordCheck, SetupError> {
+        Ok(match &config.mail_auth {
+            MailAuth::Backend => PasswordCheck::Backend,
+            MailAuth::Dovecot => {
+                let path = &config.auth_login_path;
+                let too_long = || SetupError::PathTooLong(path.clone());
+                PasswordCheck::Dovecot(UnixAddress::new(path).ok_or_else(too_long)?)
+            }
+            MailAuth::Server(server) => {
+                let has_tls = matches!(server.place, AuthServerAddress::Tcp { tls: true, .. });
+                let client = (has_tls && !config.verifies_backends())
+                    .then(|| public(config))
+                    .transpose();
+                PasswordCheck::Server(Arc::new(Server {
+                    address: server.clone(),
+                    headers: headers(config.mail_auth_header_file.as_deref())?,
+                    client: client.map_err(|error| SetupError::AuthServer(error.into()))?,
+                }))
+            }
+        })
+    }
+
+    /// Whether somebody else than the backend is asked first.
+    pub(crate) fn is_asked(&self) -> bool {
+        !matches!(self, PasswordCheck::Backend)
+    }
+}
+
+fn headers(file: Option<&Path>) -> Result<Secret, SetupError> {
+    let Some(file) = file else {
+        return Ok(Secret::default());
+    };
+    let fault = |what: String| SetupError::file("mail_auth_header_file", file, what);
+    let text = text_file::read(file, MAX_HEADERS).map_err(|what| fault(format!("it {what}")))?;
+    nginx::headers(&Zeroizing::new(text)).map_err(fault)
+}
+
+impl Server {
+    /// TLS with it at `ip`, by a verified certificate.
+    ///
+    /// # Errors
+    /// Its name is none that a certificate can have.
+    pub(crate) fn tls(&self, ip: IpAddr, link: &BackendLink) -> Result<Tls, TlsError> {
+        let config = self.client.clone().unwrap_or_else(|| link.client());
+        Tls::client(config, ip, Some(&self.address.host))
+    }
+}

@@ -1,0 +1,483 @@
+//! A thread that asks backends what they offer: clients are offered a capability, or a mechanism that Homing cannot
+//! translate, only if all backends in service have it. The first clients of a process wait for the first answers,
+//! unless an upgrade has carried the last ones over. A tag that is down keeps its say.
+
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::mem::replace;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
+use homing_mail::Protocol;
+use homing_mail::capability_probe::{CapabilityProbe, Offered, Trust};
+use homing_wire::words::counted;
+
+use crate::auth::offers::Offers;
+use crate::auth::password_check::PasswordCheck;
+use crate::backend::common_offer::TagOffers;
+use crate::backend::link::BackendLink;
+use crate::backend::pool::Group;
+use crate::backend::secured::Secured;
+use crate::backend::unreachable::Unreachable;
+use crate::config::{Common, ServiceBuilder};
+use crate::listen::listeners::Listeners;
+use crate::registry::Registry;
+use crate::routed::{Utf8Offers, take_saved_duplicates};
+use crate::tls::certificate_files::Mark;
+use homing_core::Mono;
+use homing_core::snapshot::BackendView;
+use homing_net::sandbox::{self, Files};
+use homing_net::threads::{self, Cpus};
+use homing_net::{TlsPeer, clock};
+use homing_shared::backend::{InquiryResult, ProxyHeader, UpstreamError, inquire_all};
+use homing_user_table::{SnapshotCache, UserTable};
+
+/// How often the list of backends is looked at.
+const BACKEND_SCAN_INTERVAL: Duration = Duration::from_secs(2);
+/// A backend that has answered is asked again after this time, one that has not after [`RETRY_INTERVAL`]. One that
+/// refuses the connection costs no time, and is asked at the next scan: it may be starting.
+const RECHECK_INTERVAL: u64 = 600 * Mono::SECOND;
+const RETRY_INTERVAL: u64 = 30 * Mono::SECOND;
+/// How long a backend may take.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Backends asked at a time.
+const MAX_CONCURRENT_PROBES: usize = 8;
+/// The same while clients wait at the start.
+const MAX_FIRST_PROBES: usize = 64;
+/// How long clients wait at the start for all backends, and then for the first one of a group that has been silent.
+const FIRST_TIMEOUTS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3)];
+
+/// The thread. It ends soon after this is dropped.
+pub(crate) struct CapabilityProbes {
+    _stop: Sender<()>,
+}
+
+impl CapabilityProbes {
+    /// # Errors
+    /// Out of threads.
+    pub fn start(
+        user_table: &Arc<UserTable>,
+        listeners: Arc<Listeners>,
+        secured: Arc<Secured>,
+        registry: Arc<Registry>,
+        unreachable: Arc<Unreachable>,
+    ) -> io::Result<CapabilityProbes> {
+        let (stop, stopped) = bounded(0);
+        let snapshot = user_table.cache();
+        let user_table = Arc::clone(user_table);
+        let work = move || {
+            Worker {
+                tags: TagOffers::inheriting(listeners.with_services(|it| it.offers.clone())),
+                link: listeners.link(),
+                snapshot,
+                user_table,
+                listeners,
+                secured,
+                known: BTreeMap::new(),
+                counted: BTreeMap::new(),
+                refused: Vec::new(),
+                registry,
+                unreachable,
+                offers: Offers::default(),
+                utf8: Utf8Offers::default(),
+            }
+            .work(&stopped);
+        };
+        threads::spawn("mail-probe", Cpus::All, work)?;
+        Ok(CapabilityProbes { _stop: stop })
+    }
+}
+
+/// What a backend said last, and when it is asked again.
+struct ProbedBackend {
+    offered: Option<Offered>,
+    /// Our address, as the backend sees it.
+    own: Option<IpAddr>,
+    /// TLS with it has failed then, or it has not greeted. The log has said so.
+    is_unusable: bool,
+    next: Mono,
+}
+
+type Target = (Protocol, SocketAddr);
+
+struct Worker {
+    snapshot: SnapshotCache,
+    user_table: Arc<UserTable>,
+    listeners: Arc<Listeners>,
+    secured: Arc<Secured>,
+    known: BTreeMap<(IpAddr, u16), ProbedBackend>,
+    tags: TagOffers,
+    /// By which `known` was asked.
+    link: Arc<BackendLink>,
+    /// How many backends of each group had answered at the last log line.
+    counted: BTreeMap<Group, usize>,
+    /// Files of authorities that cannot be used, as they were then.
+    refused: Vec<Mark>,
+    registry: Arc<Registry>,
+    unreachable: Arc<Unreachable>,
+    /// Those of Dovecot's auth.
+    offers: Offers,
+    utf8: Utf8Offers,
+}
+
+impl Worker {
+    fn work(mut self, stopped: &Receiver<()>) {
+        // It looks for changes in directories of CA certificates.
+        sandbox::confine(Files::Listings, None);
+        self.look_first();
+        let mut refused_for_clients = Vec::new();
+        loop {
+            self.renew_authorities();
+            crate::tls::client_authorities::renew(&self.listeners, &mut refused_for_clients);
+            crate::tls::client_authorities::check_crls(&self.listeners, &self.registry.crls);
+            self.listeners.with_services(|it| it.tickets.expire());
+            self.offers.look(&self.listeners, PROBE_TIMEOUT);
+            self.unreachable.probe(&self.listeners.link());
+            self.look(stopped);
+            self.utf8
+                .look(&self.listeners, self.snapshot.load(), FIRST_TIMEOUTS[0]);
+            self.secured.save_unconfined(clock::mono());
+            let duplicates = take_saved_duplicates(self.listeners.link().config());
+            self.registry.routed.count_duplicates(duplicates);
+            if stopped.recv_timeout(BACKEND_SCAN_INTERVAL) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
+        }
+    }
+
+    /// Learns what to offer while the first clients wait, and lets them in.
+    fn look_first(&mut self) {
+        self.offers.look(&self.listeners, FIRST_TIMEOUTS[0]);
+        self.utf8
+            .look(&self.listeners, self.snapshot.load(), FIRST_TIMEOUTS[0]);
+        let mut waiting: Vec<Group> = self.listeners.groups().into_keys().collect();
+        for timeout in FIRST_TIMEOUTS {
+            let deadline = clock::mono().after(clock::nanos(timeout));
+            let targets = waiting.iter().flat_map(|group| self.backends(group));
+            let targets = Vec::from_iter(targets.collect::<BTreeSet<Target>>());
+            for some in targets.chunks(MAX_FIRST_PROBES) {
+                let left = Duration::from_nanos(deadline.since(clock::mono()));
+                if !left.is_zero() {
+                    self.ask(some, left);
+                }
+            }
+            self.tell();
+            // Behind an auth service the mechanisms do not depend on backends.
+            let asks_backends = matches!(self.listeners.password_check(), PasswordCheck::Backend);
+            let is_late = clock::mono() >= deadline;
+            waiting.retain(|group| asks_backends && is_late && self.answers(group).is_empty());
+            self.listeners.release(|group| waiting.contains(group));
+        }
+        self.listeners.release(|_| false);
+        // The others have not had their whole time.
+        let silent = self.known.values_mut().filter(|it| it.offered.is_none());
+        silent.for_each(|it| it.next = Mono(0));
+        let targets = self.targets();
+        self.settle_trust(&targets);
+        self.tell_trust();
+    }
+
+    /// Reads the files of authorities again that have changed.
+    fn renew_authorities(&mut self) {
+        let link = self.listeners.link();
+        let Some(marks) = link.news().filter(|marks| *marks != self.refused) else {
+            return;
+        };
+        match link.again() {
+            Ok(new) => {
+                self.listeners.change(|config| {
+                    // A reload may have been faster.
+                    let is_known = Arc::ptr_eq(&config.link, &link);
+                    if is_known {
+                        config.link = Arc::new(new);
+                    }
+                    is_known
+                });
+                tracing::info!("the CA certificates for backends were reloaded");
+                self.known.values_mut().for_each(|it| it.next = Mono(0));
+            }
+            Err(error) => {
+                tracing::error!("the CA certificates for backends were not reloaded: {error}");
+                self.refused = marks;
+            }
+        }
+    }
+
+    fn look(&mut self, stopped: &Receiver<()>) {
+        let old = replace(&mut self.link, self.listeners.link());
+        // A reload may have changed how a tag is reached.
+        if !Arc::ptr_eq(&old, &self.link) && (old.has_tags() || self.link.has_tags()) {
+            self.known.values_mut().for_each(|it| it.next = Mono(0));
+        }
+        let targets = self.targets();
+        let is_there = |(ip, port): &(IpAddr, u16)| {
+            let address = SocketAddr::new(*ip, *port);
+            targets.iter().any(|(_, known)| *known == address)
+        };
+        let before = self.known.len();
+        self.known.retain(|key, _| is_there(key));
+        let has_gone = self.known.len() < before;
+        let counts = &self.registry.counts;
+        counts.forget_times(|ip| targets.iter().any(|(_, known)| known.ip() == ip));
+        let now = clock::mono();
+        let is_due = |(_, to): &&Target| {
+            let known = self.known.get(&(to.ip(), to.port()));
+            known.is_none_or(|known| now >= known.next)
+        };
+        let due: Vec<Target> = targets.iter().filter(is_due).copied().collect();
+        for (index, some) in due.chunks(MAX_CONCURRENT_PROBES).enumerate() {
+            // Anyone who stops the process does not wait for all.
+            if stopped.try_recv() != Err(TryRecvError::Empty) {
+                return;
+            }
+            // Each chunk with a dead backend takes seconds, and logins must not wait for all of them.
+            if index > 0 {
+                self.unreachable.probe(&self.listeners.link());
+            }
+            self.ask(some, PROBE_TIMEOUT);
+            self.settle_trust(some);
+            self.secured.save_unconfined(clock::mono());
+        }
+        // Backends that are down may have been removed.
+        if has_gone || !due.is_empty() || self.tags.has_absent() {
+            self.tell();
+            self.tell_trust();
+        }
+    }
+
+    /// All backends that clients may get.
+    fn targets(&mut self) -> Vec<Target> {
+        let groups = self.listeners.groups();
+        let all: BTreeSet<Target> = groups.keys().flat_map(|it| self.backends(it)).collect();
+        all.into_iter().collect()
+    }
+
+    fn backends(&mut self, group: &Group) -> Vec<Target> {
+        let (protocol, own) = (group.0, &group.1);
+        if !own.is_empty() {
+            return own.iter().map(|to| (protocol, *to)).collect();
+        }
+        let (link, snapshot) = (self.listeners.link(), Arc::clone(self.snapshot.load()));
+        let port = |ip| link.to(ip, &snapshot).config().backend_port(protocol);
+        let backends = &snapshot.backends;
+        let users = LazyCell::new(|| self.user_table.counted_per_backend(backends.len()));
+        // Users of a backend that is being emptied log in there until they have left.
+        let serves = |(slot, backend): &(usize, &BackendView)| {
+            !backend.shown.down && (backend.shown.vhosts > 0 || users[*slot] > 0)
+        };
+        let slots = backends.iter().enumerate();
+        slots
+            .filter_map(|(slot, backend)| Some((slot, backend.as_ref()?)))
+            .filter(serves)
+            .map(|(_, backend)| (protocol, SocketAddr::new(backend.ip, port(backend.ip))))
+            .collect()
+    }
+
+    /// How a service is reached. The backends of a listener have no tag.
+    fn link_to(&mut self, address: SocketAddr) -> Arc<BackendLink> {
+        let general = self.listeners.link();
+        let is_pooled = || {
+            self.listeners
+                .groups()
+                .keys()
+                .any(|it| it.1.contains(&address))
+        };
+        let own = general.own(address.ip(), self.snapshot.load()).cloned();
+        own.filter(|_| !is_pooled()).unwrap_or(general)
+    }
+
+    /// Asks these services at the same time.
+    fn probe(&mut self, targets: &[Target], timeout: Duration) -> Vec<InquiryResult<Offered>> {
+        let link = self.listeners.link();
+        let probe = |&(protocol, address): &Target| {
+            let own = self.link_to(address);
+            let route = own.route(address, self.host_name(&own, address.ip()));
+            (CapabilityProbe::new(protocol), route)
+        };
+        inquire_all(
+            targets.iter().map(probe),
+            |to| link.socket_from(None, to),
+            timeout,
+        )
+        .unwrap_or_else(|error| {
+            let failure = |_| Err(UpstreamError::Connect(error.kind().into()));
+            targets.iter().map(failure).collect()
+        })
+    }
+
+    /// Finds out whether backends trust this proxy where their answers do not show it.
+    fn settle_trust(&mut self, targets: &[Target]) {
+        let mut open = Vec::new();
+        for &(protocol, to) in targets {
+            let link = self.link_to(to);
+            let Some(offered) = self.offered(to) else {
+                continue;
+            };
+            if link.header(ProxyHeader::Local) != ProxyHeader::None {
+                // Each login says who comes, before the backend decides whom it trusts.
+                offered.trust = Trust::Yes;
+            } else if protocol == Protocol::Imap
+                && offered.trust == Trust::Unknown
+                && offered.is_dovecot
+            {
+                let pop3 = link.config().backend_port(Protocol::Pop3);
+                open.push((to, SocketAddr::new(to.ip(), pop3)));
+            }
+        }
+        for some in open.chunks(MAX_FIRST_PROBES) {
+            // Before 2.4 Dovecot shows it only in its POP3 greeting.
+            let others = Vec::from_iter(some.iter().map(|(_, pop3)| (Protocol::Pop3, *pop3)));
+            for ((to, _), other) in some.iter().zip(self.probe(&others, PROBE_TIMEOUT)) {
+                if let (Some(offered), Ok((other, _))) = (self.offered(*to), other) {
+                    offered.trust = match other.trust {
+                        Trust::Yes => Trust::Yes,
+                        _ => Trust::No,
+                    };
+                }
+            }
+        }
+    }
+
+    /// What a backend has said last.
+    fn offered(&mut self, to: SocketAddr) -> Option<&mut Offered> {
+        self.known.get_mut(&(to.ip(), to.port()))?.offered.as_mut()
+    }
+
+    /// What the backends of a group have said, as far as they have answered.
+    fn answers(&mut self, group: &Group) -> Vec<(IpAddr, Common)> {
+        let targets = self.backends(group);
+        let offered = |(_, to): &Target| {
+            let offered = self.known.get(&(to.ip(), to.port()))?.offered.as_ref()?;
+            Some((to.ip(), Common::of(offered)))
+        };
+        targets.iter().filter_map(offered).collect()
+    }
+
+    fn ask(&mut self, some: &[Target], timeout: Duration) {
+        let answers = self.probe(some, timeout);
+        let now = clock::mono();
+        for ((protocol, to), answer) in some.iter().zip(answers) {
+            let next = now.after(match &answer {
+                Ok(_) => RECHECK_INTERVAL,
+                Err(UpstreamError::Connect(it))
+                    if it.kind() == io::ErrorKind::ConnectionRefused =>
+                {
+                    0
+                }
+                Err(_) => RETRY_INTERVAL,
+            });
+            let link = self.link_to(*to);
+            let known = self
+                .known
+                .entry((to.ip(), to.port()))
+                .or_insert(ProbedBackend {
+                    offered: None,
+                    own: None,
+                    is_unusable: false,
+                    next,
+                });
+            known.next = next;
+            let why = match &answer {
+                Err(UpstreamError::Tls(error)) => Some(error.explain(TlsPeer::Backend)),
+                // The first probes of a process are cut short.
+                Err(error @ UpstreamError::NoGreeting) if timeout == PROBE_TIMEOUT => {
+                    Some(error.to_string())
+                }
+                _ => None,
+            };
+            let was_unusable = replace(&mut known.is_unusable, why.is_some());
+            if let Some(why) = why.filter(|_| !was_unusable) {
+                let name = protocol.name();
+                tracing::error!("{name} at {to}: no password goes there: {why}");
+            }
+            match answer {
+                Ok((offered, own)) => {
+                    known.own = own;
+                    if offered.starttls || link.route(*to, None).has_implicit_tls {
+                        self.secured.note(*to);
+                    }
+                    known.offered = Some(offered);
+                }
+                // Health checks, and logins that fail, say that a backend is bad.
+                Err(why) => tracing::debug!(
+                    "{} at {to} does not list its capabilities: {why}",
+                    protocol.name()
+                ),
+            }
+        }
+    }
+
+    /// Names backends to which all clients seem to be one.
+    fn tell_trust(&self) {
+        let mut trust: BTreeMap<IpAddr, Trust> = BTreeMap::new();
+        for ((ip, _), known) in &self.known {
+            let Some(offered) = &known.offered else {
+                continue;
+            };
+            let all = trust.entry(*ip).or_default();
+            *all = match (*all, offered.trust) {
+                (Trust::No, _) | (_, Trust::No) => Trust::No,
+                (known, Trust::Unknown) => known,
+                (_, now) => now,
+            };
+            let was = self.registry.counts.trust().get(ip).copied();
+            if let (Trust::No, Some(own)) = (offered.trust, known.own)
+                && was != Some(Trust::No)
+            {
+                tracing::warn!(
+                    "backend {ip} does not trust this proxy: all clients share one address there, and one brute \
+                     force attack delays everybody. Add to its Dovecot: login_trusted_networks = {own}"
+                );
+            }
+        }
+        let own = |((ip, _), known): (&(IpAddr, u16), &ProbedBackend)| Some((*ip, known.own?));
+        let own = self.known.iter().filter_map(own).collect();
+        if trust != self.registry.counts.trust() {
+            let count = |is: Trust| trust.values().filter(|it| **it == is).count();
+            tracing::info!(
+                "of {} {} trust this proxy, {} do not, and {} do not show it",
+                counted(trust.len(), "backend"),
+                count(Trust::Yes),
+                count(Trust::No),
+                count(Trust::Unknown)
+            );
+        }
+        self.registry.counts.set_trust(trust, own);
+    }
+
+    fn host_name(&mut self, link: &BackendLink, backend: IpAddr) -> Option<Box<str>> {
+        let mut pools = self.listeners.groups().into_values().flatten();
+        let own = pools.find_map(|pool| pool.host_name(backend));
+        own.or_else(|| link.name(self.snapshot.load().host_name(backend)))
+    }
+
+    fn tell(&mut self) {
+        for group in self.listeners.groups().into_keys() {
+            let known = self.answers(&group);
+            // While no backend answers, the last offer is still the best guess.
+            if known.is_empty() {
+                continue;
+            }
+            let count = known.len();
+            let common = self.tags.common(&group, known, self.snapshot.load());
+            let names: Vec<&str> = common.mechanisms.iter().map(|it| it.name()).collect();
+            let change = |config: &mut ServiceBuilder| config.offer(group.clone(), common.clone());
+            let has_other_count = self.counted.insert(group.clone(), count) != Some(count);
+            if self.listeners.change(change) || has_other_count {
+                tracing::info!(
+                    "{}: mechanisms in addition to PLAIN and LOGIN that the {} in service can use: {}",
+                    group.0.name(),
+                    counted(count, "backend"),
+                    if names.is_empty() {
+                        "none".to_owned()
+                    } else {
+                        names.join(" ")
+                    }
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! The steps in which one connection to a backend is closed.
+//!
+//! Without TLS the backend's process has the socket itself, so its close shows that it has ended. With TLS Dovecot's
+//! login process stands between them. It answers a close at once, whatever the process behind it does, and passes it on
+//! as abruptly as a reset. So on such a connection the open commands are answered first, and IDLE is ended.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use homing_core::log_limit::left_out;
+use homing_mail::Secret;
+use homing_mail::log::shown;
+use homing_mail::scanner::{END_OF_IDLE, Outstanding, Scanner};
+use homing_net::driver::{Driver, Event};
+use homing_net::{Stream, tcp};
+
+use super::ClosingContext;
+use super::resets::{ResetReason, reset};
+use crate::backend::unreachable::is_silence;
+use crate::connection::untaken;
+use crate::registry::SessionGuard;
+
+/// A backend that has sent this many bytes more is in a long response. Its next write fails, and ends its process.
+const MAX_AWAITED_BYTES: usize = 1 << 20;
+
+/// A connection that its owner has done with.
+pub(crate) struct EndedConnection {
+    pub stream: Stream,
+    pub backend: SocketAddr,
+    /// The sessions that have used it. They stay in the registry until it is closed.
+    pub sessions: Vec<Arc<SessionGuard>>,
+    /// What follows its commands. `None`: it has no login, or its sending side is being closed already.
+    pub scanner: Option<Scanner>,
+    /// False: TLS has had its close_notify, or must end without one as the client's has.
+    pub sends_close_notify: bool,
+    /// Its user may be logged in at another backend already.
+    pub is_superseded: bool,
+}
+
+/// What has become of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    Open,
+    /// The backend has closed it.
+    Closed,
+    /// It must be reset.
+    Reset(ResetReason),
+}
+
+enum Step {
+    /// No response is awaited, and the last bytes are still to be sent.
+    Finishing,
+    /// The backend has TLS, and may still owe responses. It has sent `received` bytes since the end of the session.
+    Responses {
+        scanner: Scanner,
+        received: usize,
+    },
+    /// The driver still has bytes for the backend. The sending side is closed behind them.
+    Flushing,
+    HalfClosed,
+}
+
+pub(super) struct ClosingConnection {
+    stream: Stream,
+    backend: SocketAddr,
+    sessions: Vec<Arc<SessionGuard>>,
+    step: Step,
+    sends_close_notify: bool,
+    /// No further command may reach the backend.
+    is_superseded: bool,
+    /// The backend has acknowledged every command.
+    is_delivered: bool,
+    /// The backend's close will not show that its process has ended.
+    is_end_in_doubt: bool,
+}
+
+impl ClosingConnection {
+    pub fn new(ended: EndedConnection, io: &dyn Driver) -> ClosingConnection {
+        let step = match ended.scanner.filter(|_| ended.stream.has_tls()) {
+            Some(scanner) => Step::Responses {
+                scanner,
+                received: 0,
+            },
+            None => Step::Finishing,
+        };
+        ClosingConnection {
+            is_delivered: untaken(&ended.stream, io) == 0,
+            stream: ended.stream,
+            backend: ended.backend,
+            sessions: ended.sessions,
+            step,
+            sends_close_notify: ended.sends_close_notify,
+            is_superseded: ended.is_superseded,
+            is_end_in_doubt: false,
+        }
+    }
+
+    pub fn backend(&self) -> SocketAddr {
+        self.backend
+    }
+
+    /// Whether a command may still reach the backend. Until none can, [`ClosingConnection::advance`] must run in every
+    /// tick, to see a move that has not waited.
+    pub fn may_send_commands(&self) -> bool {
+        !self.is_delivered || matches!(self.step, Step::Responses { .. })
+    }
+
+    /// The user may be logged in at another backend. [`ClosingConnection::advance`] must follow.
+    pub fn forbid_commands(&mut self) {
+        self.is_superseded = true;
+    }
+
+    pub fn happened(&mut self, event: Event, context: &mut ClosingContext<'_>) -> Progress {
+        match event {
+            Event::Ended(_, Some(error)) if is_silence(&error) => {
+                return Progress::Reset(ResetReason::Timeout);
+            }
+            Event::Ended(..) => return Progress::Closed,
+            Event::Received(_) => self.follow_responses(context.io),
+            _ => {}
+        }
+        self.advance(context)
+    }
+
+    /// Takes each step that is possible now.
+    pub fn advance(&mut self, context: &mut ClosingContext<'_>) -> Progress {
+        self.is_delivered = self.is_delivered || untaken(&self.stream, context.io) == 0;
+        if self.may_send_commands() {
+            let mut sessions = self.sessions.iter();
+            self.is_superseded |= sessions.any(|session| is_served_elsewhere(session, context));
+        }
+        if self.is_superseded && !self.is_delivered {
+            return Progress::Reset(ResetReason::Moved);
+        }
+        self.await_responses(context.io);
+        if matches!(self.step, Step::Finishing) {
+            if self.sends_close_notify && self.stream.is_ready() {
+                self.stream.finish(context.io);
+            }
+            self.step = Step::Flushing;
+        }
+        if matches!(self.step, Step::Flushing) && self.stream.half_close(context.io) {
+            self.step = Step::HalfClosed;
+        }
+        context.io.read(self.stream.sock);
+        Progress::Open
+    }
+
+    /// Shows the received bytes to the scanner, while a response is awaited.
+    fn follow_responses(&mut self, io: &mut dyn Driver) {
+        let Step::Responses { scanner, received } = &mut self.step else {
+            return;
+        };
+        let is_followed = self.stream.open(io).is_ok_and(|plain| {
+            *received += plain.len();
+            scanner.scan_backend(&plain).is_ok()
+        });
+        let has_ended = self.stream.has_finished() || self.stream.fault().is_some();
+        if !is_followed || has_ended || *received > MAX_AWAITED_BYTES {
+            self.step = Step::Finishing;
+        }
+    }
+
+    /// Leaves [`Step::Responses`] if no response is to come.
+    fn await_responses(&mut self, io: &mut dyn Driver) {
+        let Step::Responses { scanner, .. } = &mut self.step else {
+            return;
+        };
+        match scanner.outstanding() {
+            Outstanding::Nothing => self.step = Step::Finishing,
+            Outstanding::Response => {}
+            Outstanding::Idle if !self.is_superseded => {
+                let mut line = Secret::new(END_OF_IDLE.to_vec());
+                // The scanner objects only to the names of commands.
+                let _ = scanner.scan_client(&mut line);
+                self.stream.send(line, io);
+                self.is_delivered = false;
+            }
+            Outstanding::Idle | Outstanding::Unknown => {
+                self.is_end_in_doubt = true;
+                self.step = Step::Finishing;
+            }
+        }
+    }
+
+    /// Closes the socket after the backend has.
+    pub fn close(self, context: &mut ClosingContext<'_>) {
+        // The kernel would retransmit for minutes, and the user may have another backend by then.
+        if !self.is_delivered && untaken(&self.stream, context.io) > 0 {
+            tcp::abort(context.io.fd(self.stream.sock));
+        }
+        context.io.close(self.stream.sock);
+        for session in self.sessions.iter().filter(|_| self.is_end_in_doubt) {
+            // In a suspension the user's other sessions may still be finishing their commands.
+            if is_leaving(session, context) && session.live().cause_by_name().is_none() {
+                context.registry.kick_at_backend(session.share());
+            }
+        }
+    }
+
+    /// Resets the connection. The backend's process may survive that, so a user who leaves is kicked there.
+    pub fn reset(self, reason: ResetReason, context: &mut ClosingContext<'_>) {
+        let socket = context.io.fd(self.stream.sock);
+        if reason == ResetReason::Timeout && tcp::delivery(socket).is_unanswered {
+            context.registry.unreachable.suspect(self.backend);
+        }
+        reset(socket, reason);
+        context.io.close(self.stream.sock);
+        // A fenced proxy sends nothing to any backend.
+        let may_kick = reason != ResetReason::Lease;
+        for session in self.sessions.iter().filter(|_| may_kick) {
+            if is_leaving(session, context) {
+                context.registry.kick_at_backend(session.share());
+            }
+        }
+    }
+
+    /// `suppressed`: how many such lines were left out before this one.
+    pub fn log_reset(&self, reason: ResetReason, suppressed: u64) {
+        let live = self.sessions.first().map(|session| session.live());
+        let whose = live.map_or_else(String::new, |live| {
+            let user = shown(&live.about.user);
+            format!(": user=<{user}>, session=<{}>", live.position.id)
+        });
+        let backend = self.backend;
+        let more = left_out(suppressed);
+        tracing::warn!("reset the connection to {backend}: {reason}{whose}{more}");
+    }
+}
+
+/// Whether the user of a session may log in at another backend by now: it has moved, and no move waits for the session.
+fn is_served_elsewhere(session: &SessionGuard, context: &mut ClosingContext<'_>) -> bool {
+    let user = context.placement.user_of(&session.live().about);
+    user.filter(|_| context.knows_homes).is_some_and(|user| {
+        context.placement.has_left(user, session.backend()) && !context.placement.is_moving(user)
+    })
+}
+
+/// Whether the user of a session is leaving its backend. An operator's `kick` leaves the user there.
+fn is_leaving(session: &SessionGuard, context: &mut ClosingContext<'_>) -> bool {
+    let live = session.live();
+    let user = context.placement.user_of(&live.about);
+    let has_moved = user
+        .filter(|_| context.knows_homes)
+        .is_some_and(|user| context.placement.has_left(user, session.backend()));
+    has_moved || live.is_kicked() && !live.is_unwanted()
+}

@@ -1,0 +1,208 @@
+//! Connections to backends whose session has ended, until the backend has closed them too.
+//!
+//! Dovecot's imap process can survive a reset in IDLE, with the mailbox's index files open. On NFS that damages the
+//! mailbox when the user returns. So the proxy closes its sending side, and reads until the backend closes. The session
+//! stays in the registry meanwhile, which is what a move waits for.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `connection` | the steps in which one connection is closed |
+//! | `resets` | why a connection is reset instead, for the log and the metrics |
+//! | `unresponsive` | failed backends that close nothing, for which a failover does not wait long |
+
+mod connection;
+mod resets;
+mod unresponsive;
+
+use std::time::Duration;
+
+use homing_core::Mono;
+use homing_core::log_limit::LogLimit;
+use homing_net::clock::nanos;
+use homing_net::driver::{Driver, Event};
+use homing_user_table::permit::Lapse;
+use slab::Slab;
+
+pub(crate) use self::connection::EndedConnection;
+use self::connection::{ClosingConnection, Progress};
+pub(crate) use self::resets::{ResetReason, reset, write_reset_metrics};
+use self::unresponsive::UnresponsiveBackends;
+use crate::placement::Placement;
+use crate::registry::Registry;
+use crate::worker::timers::{Timer, TimerQueue};
+use crate::worker::token::Token;
+
+/// How long a backend may take to accept the last bytes and close. Slow storage can pause its process for seconds. With
+/// the time for a last command and for a kick by doveadm, a move still ends within the default of `move_timeout`.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for a backend that is down, and has let its last connections time out. A failover moves a hundred users at a
+/// time, and each hundred would otherwise wait the whole timeout for a frozen machine.
+const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// What a closing connection needs of its thread, for one event.
+pub(crate) struct ClosingContext<'a> {
+    pub io: &'a mut dyn Driver,
+    pub placement: &'a mut Placement,
+    pub registry: &'a Registry,
+    /// False after an upgrade: this process's user table is out of date.
+    pub knows_homes: bool,
+    pub now: Mono,
+}
+
+struct Entry {
+    connection: ClosingConnection,
+    /// When it is reset.
+    deadline: Mono,
+    timer: Timer,
+}
+
+/// The closing connections of one mail thread. They count against the limit of connections, and none outlives
+/// [`CLOSE_TIMEOUT`].
+pub(crate) struct ClosingBackends {
+    entries: Slab<Entry>,
+    timers: TimerQueue,
+    unresponsive: UnresponsiveBackends,
+    log_limit: LogLimit,
+}
+
+impl ClosingBackends {
+    pub fn new(now: Mono) -> ClosingBackends {
+        ClosingBackends {
+            entries: Slab::new(),
+            timers: TimerQueue::new(now),
+            unresponsive: UnresponsiveBackends::default(),
+            log_limit: LogLimit::default(),
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Takes over a connection that is established, and whose end the driver has not reported.
+    pub fn close(&mut self, ended: EndedConnection, context: &mut ClosingContext<'_>) {
+        let key = self.entries.vacant_key();
+        let backend = ended.backend;
+        let token = Token::ClosingBackend(key);
+        context.io.reassign(ended.stream.sock, token.into());
+        let is_hopeless = self.unresponsive.contains(backend.ip(), context.now)
+            && context.placement.is_down(backend.ip());
+        let timeout = match is_hopeless {
+            true => UNRESPONSIVE_TIMEOUT,
+            false => CLOSE_TIMEOUT,
+        };
+        self.entries.insert(Entry {
+            connection: ClosingConnection::new(ended, context.io),
+            deadline: context.now.after(nanos(timeout)),
+            timer: Timer::OFF,
+        });
+        let connection = &mut self.entries[key].connection;
+        let progress = match context.placement.permit().lapse() {
+            Some(Lapse::Fence) => Progress::Reset(ResetReason::Lease),
+            _ if context.registry.unreachable.contains(backend) => {
+                Progress::Reset(ResetReason::Timeout)
+            }
+            Some(Lapse::Pause) => {
+                connection.forbid_commands();
+                connection.advance(context)
+            }
+            None => connection.advance(context),
+        };
+        self.settle(key, progress, context);
+    }
+
+    /// Handles an event of the socket with this key in its [`Token::ClosingBackend`].
+    pub fn happened(&mut self, key: usize, event: Event, context: &mut ClosingContext<'_>) {
+        if let Some(entry) = self.entries.get_mut(key) {
+            let progress = entry.connection.happened(event, context);
+            self.settle(key, progress, context);
+        }
+    }
+
+    /// Whether [`ClosingBackends::expire_next`] has something to do.
+    pub fn has_work(&self, now: Mono) -> bool {
+        self.timers.is_due(now)
+    }
+
+    /// Handles the next timer that has expired. False: there is none.
+    pub fn expire_next(&mut self, context: &mut ClosingContext<'_>) -> bool {
+        let Some((key, timer)) = self.timers.pop(context.now) else {
+            return false;
+        };
+        let entry = self.entries.get_mut(key);
+        if let Some(entry) = entry.filter(|entry| entry.timer == timer) {
+            entry.timer = Timer::OFF;
+            let progress = match context.now >= entry.deadline {
+                true => Progress::Reset(ResetReason::Timeout),
+                false => entry.connection.advance(context),
+            };
+            self.settle(key, progress, context);
+        }
+        true
+    }
+
+    /// Resets all connections, since the lease has expired.
+    pub fn fence(&mut self, context: &mut ClosingContext<'_>) {
+        for key in self.keys() {
+            self.settle(key, Progress::Reset(ResetReason::Lease), context);
+        }
+    }
+
+    /// Call it after a stall of the proxy, before the driver runs again. The other proxies may have moved any user
+    /// meanwhile, so no further command may reach a backend. The stall does not count against the backends' time.
+    pub fn after_stall(&mut self, context: &mut ClosingContext<'_>) {
+        for key in self.keys() {
+            let entry = &mut self.entries[key];
+            entry.deadline = context.now.after(nanos(CLOSE_TIMEOUT));
+            entry.connection.forbid_commands();
+            let progress = entry.connection.advance(context);
+            self.settle(key, progress, context);
+        }
+    }
+
+    /// Resets at `deadline` those connections that are still open then.
+    pub fn end_by(&mut self, deadline: Mono) {
+        for (key, entry) in &mut self.entries {
+            entry.deadline = entry.deadline.min(deadline);
+            self.timers.arm(&mut entry.timer, key, entry.deadline);
+        }
+    }
+
+    fn keys(&self) -> Vec<usize> {
+        self.entries.iter().map(|(key, _)| key).collect()
+    }
+
+    /// Arms the timer of a connection, or closes its socket and then releases its sessions.
+    fn settle(&mut self, key: usize, progress: Progress, context: &mut ClosingContext<'_>) {
+        match progress {
+            Progress::Open => {
+                let entry = &mut self.entries[key];
+                let due = match entry.connection.may_send_commands() {
+                    true => context.now.after(1),
+                    false => entry.deadline,
+                };
+                self.timers.arm(&mut entry.timer, key, due);
+            }
+            Progress::Closed => {
+                let connection = self.entries.remove(key).connection;
+                self.unresponsive.note_close(connection.backend().ip());
+                connection.close(context);
+            }
+            Progress::Reset(reason) => {
+                let connection = self.entries.remove(key).connection;
+                if reason == ResetReason::Timeout {
+                    let backend = connection.backend().ip();
+                    self.unresponsive.note_timeout(backend, context.now);
+                }
+                if let Some(left_out) = self.log_limit.allow(context.now) {
+                    connection.log_reset(reason, left_out);
+                }
+                connection.reset(reason, context);
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Ends the processes that users have left behind at a backend, through its doveadm port (docs/doveadm.md).
+//!
+//! A process can survive a reset connection, and keeps its mailbox open beside the user's new backend. One thread works
+//! at all backends at once, in rounds. A round is one connection: `who`, then a `kick` for each listed user who must go.
+//! Names come only from that list, since the backend may know a user by another name than the client has typed.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `access` | the port, password and TLS of a backend |
+//! | `places` | whether a user lives at a backend |
+//! | `queue` | the work at one backend: whom to kick, and how long to wait |
+//! | `report` | the log and the metrics |
+//! | `returns` | backends that come back into service |
+//! | `round` | one connection |
+//! | `sweep` | the search for all users of a backend who live elsewhere |
+//! | `worker` | the thread's loop |
+
+mod access;
+mod places;
+mod queue;
+mod report;
+mod returns;
+mod round;
+mod sweep;
+mod worker;
+
+use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwapOption;
+use homing_net::mailbox::Mailbox;
+
+use crate::registry::{LiveSession, Registry};
+pub(crate) use access::DoveadmAccess;
+use returns::ReturnGuard;
+
+/// What the thread is asked to do.
+enum KickRequest {
+    /// Kick the user of this session, and keep the session until the user's processes are gone.
+    Leaving(Arc<LiveSession>),
+    /// Kick all users of this backend who live elsewhere, and keep the guard until their processes are gone.
+    Return(IpAddr, Option<ReturnGuard>),
+}
+
+/// The way to the thread, which starts when a doveadm port is first configured.
+#[derive(Default)]
+pub(crate) struct BackendKicks {
+    /// `None`: no backend has a doveadm port, or another process has taken over.
+    access: ArcSwapOption<DoveadmAccess>,
+    requests: OnceLock<Arc<Mailbox<KickRequest>>>,
+}
+
+impl BackendKicks {
+    /// Where requests for a backend of this tag go. `None`: its doveadm port or password is not configured.
+    fn requests_for(&self, tag: &[u8]) -> Option<&Mailbox<KickRequest>> {
+        let access = self.access.load();
+        let is_reached = access.as_ref()?.reaches(tag);
+        self.requests.get().map(Arc::as_ref).filter(|_| is_reached)
+    }
+}
+
+impl Registry {
+    /// Kicks the user of a session at its backend. Call it after a reset of the backend's connection, if the user is
+    /// leaving that backend. It does not block.
+    ///
+    /// A move is confirmed when its sessions are dropped. So `session` is kept until the user's processes are gone, for
+    /// some seconds at most. It is dropped at once without a doveadm port, and if the ring has not placed the user.
+    pub fn kick_at_backend(&self, session: Arc<LiveSession>) {
+        let tag = session.about.tag.as_deref();
+        if let Some(requests) = tag.and_then(|tag| self.backend_kicks.requests_for(tag)) {
+            requests.send(KickRequest::Leaving(session));
+        }
+    }
+
+    /// Applies the settings of a start or a reload. Only control calls it, since it may start the thread.
+    pub(crate) fn configure_backend_kicks(self: &Arc<Self>, access: Option<DoveadmAccess>) {
+        let kicks = &self.backend_kicks;
+        if access.is_some()
+            && kicks.requests.get().is_none()
+            && let Some(user_table) = self.user_table.get()
+        {
+            match worker::start(self, user_table) {
+                Ok(requests) => drop(kicks.requests.set(requests)),
+                Err(error) => tracing::error!("users cannot be kicked at backends: {error}"),
+            }
+        }
+        kicks.access.store(access.map(Arc::new));
+    }
+}

@@ -1,0 +1,459 @@
+//! How backends are reached, and by which certificates they are known.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
+use socket2::{SockRef, TcpKeepalive};
+
+use homing_core::snapshot::Snapshot;
+use homing_mail::check::Route;
+use homing_net::sandbox::run_unconfined;
+use homing_net::trust::certificates;
+use homing_settings::mail::{serves_mail, uses_backend_doveadm};
+use homing_settings::{BackendTls, Config};
+use homing_shared::backend::{InquiryRoute, ProxyHeader, UpstreamTls};
+use homing_shared::files::{Mark, SetupError, mark, tls_client};
+
+/// Most files of a directory that are read. Debian's has some three hundred.
+const MAX_FILES: usize = 10_000;
+
+/// Where systems have the authorities of public servers.
+const PUBLIC: &str = "/etc/ssl/certs";
+
+/// After so long without a sign of life the kernel asks whether a client or backend is still there.
+const KEEPALIVE: Duration = Duration::from_secs(300);
+/// It asks again after this time, and this often in all. An end that has vanished is noticed after seven minutes.
+const PROBE_INTERVAL: Duration = Duration::from_secs(30);
+const PROBES: u32 = 4;
+/// The same seven minutes while data waits for that end, when the kernel sends no keepalive.
+pub(crate) const SEND_LIMIT: Duration = Duration::from_mins(7);
+
+/// How backends are reached: ports, source addresses, the PROXY header and authorities.
+///
+/// A tag with settings of its own has a link of its own, which [`BackendLink::to`] finds.
+#[derive(Debug)]
+pub struct BackendLink {
+    /// The version whose files were read.
+    config: Config,
+    /// `None`: it is for all backends whose tag has no settings.
+    tag: Option<Box<str>>,
+    tags: BTreeMap<Box<[u8]>, Arc<BackendLink>>,
+    /// How often a source address was chosen.
+    chosen: AtomicUsize,
+    /// Of the files, before they were read. Those of the tags are among them.
+    marks: Vec<Mark>,
+    client: Arc<ClientConfig>,
+    /// The same without verification, for the field `any-cert` of Dovecot's auth.
+    unverified: Arc<ClientConfig>,
+}
+
+/// `ssl_client_ca_file` and `ssl_client_ca_dir`.
+type Authorities<'c> = (Option<&'c Path>, Option<&'c Path>);
+
+fn authorities(config: &Config) -> Authorities<'_> {
+    let (file, dir) = (&config.ssl_client_ca_file, &config.ssl_client_ca_dir);
+    (file.as_deref(), dir.as_deref())
+}
+
+/// Whether a link is used at all. If not, its files are not read.
+fn dials_backends(config: &Config) -> bool {
+    serves_mail(config) || uses_backend_doveadm(config)
+}
+
+fn has_same_tls(one: &Config, other: &Config) -> bool {
+    authorities(one) == authorities(other)
+        && one.tls_policy() == other.tls_policy()
+        && one.certificate_for_backends() == other.certificate_for_backends()
+}
+
+impl BackendLink {
+    /// Reads the files of authorities, if any backend is dialled.
+    ///
+    /// # Errors
+    /// One cannot be used.
+    pub fn of(config: &Config) -> Result<BackendLink, SetupError> {
+        let tags = Vec::from_iter(config.own_tags());
+        let marks = marks(tags.iter().map(|(_, own)| own).chain([config]));
+        let mut general = BackendLink::new(config.clone(), None, None)?;
+        for (tag, own) in tags {
+            let is_twin = |it: &&BackendLink| has_same_tls(&it.config, &own);
+            let mut known = general.tags.values().map(Arc::as_ref);
+            let twin = Some(&general).filter(is_twin).or(known.find(is_twin));
+            let link = BackendLink::new(own, Some(&tag.name), twin)?;
+            general
+                .tags
+                .insert(tag.name.as_bytes().into(), Arc::new(link));
+        }
+        Ok(BackendLink { marks, ..general })
+    }
+
+    /// `twin` has the same settings of TLS, and has read their files.
+    fn new(
+        config: Config,
+        tag: Option<&str>,
+        twin: Option<&BackendLink>,
+    ) -> Result<BackendLink, SetupError> {
+        let (file, dir) = authorities(&config);
+        let (client, unverified) = match twin {
+            Some(twin) => (twin.client(), Arc::clone(&twin.unverified)),
+            None => {
+                let verifies = config.verifies_backends() && dials_backends(&config);
+                let roots = verifies.then(|| roots(file, dir)).transpose()?;
+                clients_of(&config, roots)?
+            }
+        };
+        Ok(BackendLink {
+            config,
+            tag: tag.map(Box::from),
+            tags: BTreeMap::new(),
+            chosen: AtomicUsize::new(0),
+            marks: Vec::new(),
+            client,
+            unverified,
+        })
+    }
+
+    /// The settings of the backends that it reaches.
+    pub(crate) fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// The tag that it is for.
+    pub(crate) fn tag(&self) -> Option<&str> {
+        self.tag.as_deref()
+    }
+
+    /// Whether any tag has a link of its own.
+    pub(crate) fn has_tags(&self) -> bool {
+        !self.tags.is_empty()
+    }
+
+    /// Whether `holds` is true of its settings, or of those of a tag.
+    pub(crate) fn any(&self, holds: impl Fn(&Config) -> bool) -> bool {
+        self.configs().any(holds)
+    }
+
+    fn configs(&self) -> impl Iterator<Item = &Config> {
+        let tags = self.tags.values().map(|it| &it.config);
+        tags.chain([&self.config])
+    }
+
+    /// The link of the tag that a backend has now. `None`: this one applies.
+    pub(crate) fn own(&self, backend: IpAddr, snapshot: &Snapshot) -> Option<&Arc<BackendLink>> {
+        if !self.has_tags() {
+            return None;
+        }
+        let mut backends = snapshot.backends.iter().flatten();
+        let tag = backends.find(|it| it.ip == backend)?.shown.tag;
+        let (name, _) = snapshot.tags.iter().find(|(_, id)| **id == tag)?;
+        self.tags.get(name)
+    }
+
+    /// The link by which a backend of the director is reached.
+    pub(crate) fn to(&self, backend: IpAddr, snapshot: &Snapshot) -> &BackendLink {
+        self.own(backend, snapshot).map_or(self, Arc::as_ref)
+    }
+
+    /// The link whose [`BackendLink::tag`] this is.
+    pub(crate) fn of_tag(&self, tag: Option<&str>) -> &BackendLink {
+        let own = tag.and_then(|it| self.tags.get(it.as_bytes()));
+        own.map_or(self, Arc::as_ref)
+    }
+
+    /// What has changed in the files since they were read; `None`: nothing.
+    pub(crate) fn news(&self) -> Option<Vec<Mark>> {
+        let marks = marks(self.configs());
+        (marks != self.marks).then_some(marks)
+    }
+
+    /// Reads the files again.
+    ///
+    /// # Errors
+    /// As [`BackendLink::of`].
+    pub(crate) fn again(&self) -> Result<BackendLink, SetupError> {
+        let config = self.config.clone();
+        run_unconfined(move || BackendLink::of(&config)).map_err(SetupError::NoThread)?
+    }
+
+    /// `header` if backends expect one.
+    pub(crate) fn header(&self, header: ProxyHeader) -> ProxyHeader {
+        if self.config.mail_backend_haproxy {
+            header
+        } else {
+            ProxyHeader::None
+        }
+    }
+
+    /// How a capability probe reaches a backend whose certificate must have `name`.
+    pub(crate) fn route(&self, address: SocketAddr, name: Option<Box<str>>) -> InquiryRoute {
+        let mode = self.config.backend_tls_at(address.port());
+        InquiryRoute {
+            address,
+            header: self.header(ProxyHeader::Local),
+            tls: (mode != BackendTls::None).then(|| self.tls(address.ip(), name)),
+            has_implicit_tls: mode == BackendTls::Implicit,
+        }
+    }
+
+    /// A socket that can be connected to a backend, from this address. `None`: from the next of `login_source_ips`.
+    ///
+    /// # Errors
+    /// Out of descriptors, or one of our addresses is not there.
+    pub(crate) fn socket_from(
+        &self,
+        source: Option<IpAddr>,
+        to: SocketAddr,
+    ) -> io::Result<OwnedFd> {
+        let source = source.or_else(|| self.source(to.ip()));
+        homing_net::socket(source, to)
+    }
+
+    /// The next of our addresses for a backend.
+    fn source(&self, backend: IpAddr) -> Option<IpAddr> {
+        let is_usable = |own: &&IpAddr| own.is_ipv4() == backend.is_ipv4();
+        let usable = self.config.login_source_ips.iter().filter(is_usable);
+        let count = usable.clone().count();
+        let turn = self.chosen.fetch_add(1, Ordering::Relaxed);
+        usable.copied().nth(turn.checked_rem(count)?)
+    }
+
+    /// For TLS by the certificates that are right here.
+    pub(crate) fn client(&self) -> Arc<ClientConfig> {
+        Arc::clone(&self.client)
+    }
+
+    /// The name that a backend of the director must have in its certificate. `host`: its own, if it has one.
+    pub(crate) fn name(&self, host: Option<Box<str>>) -> Option<Box<str>> {
+        let common = self.config.mail_backend_tls_name.as_deref().map(Box::from);
+        common.or(host)
+    }
+
+    /// TLS with a backend whose certificate must have `name`, or else its address.
+    pub(crate) fn tls(&self, ip: IpAddr, name: Option<Box<str>>) -> UpstreamTls {
+        UpstreamTls {
+            config: self.client(),
+            ip,
+            name,
+        }
+    }
+
+    /// As [`BackendLink::tls`]. What the auth service has said in `route` comes first.
+    pub(crate) fn tls_by_route(
+        &self,
+        ip: IpAddr,
+        route: Option<&Route>,
+        name: impl FnOnce() -> Option<Box<str>>,
+    ) -> UpstreamTls {
+        let own = route.and_then(|it| it.name.as_deref()).map(Box::from);
+        let mut tls = self.tls(ip, own.or_else(name));
+        if route.is_some_and(|it| it.any_cert) {
+            tls.config = Arc::clone(&self.unverified);
+        }
+        tls
+    }
+}
+
+/// TLS with a server whose certificate comes from one of the system's authorities.
+///
+/// # Errors
+/// The system has none.
+pub(crate) fn public(config: &Config) -> Result<Arc<ClientConfig>, SetupError> {
+    client_of(config, Some(roots(None, Some(PUBLIC.as_ref()))?))
+}
+
+/// Has the kernel notice an end that is gone. Clients' connections have it from their listener. Those to backends get it
+/// some seconds after the login, which has a time limit of its own.
+pub(crate) fn keep_alive(fd: &impl AsFd) {
+    let keepalive = TcpKeepalive::new()
+        .with_time(KEEPALIVE)
+        .with_interval(PROBE_INTERVAL)
+        .with_retries(PROBES);
+    // A phone that is gone keeps its user's place a little longer without it.
+    let _ = SockRef::from(fd).set_tcp_keepalive(&keepalive);
+}
+
+/// Probes a backend every second, until [`keep_alive`]. With fencing the kernel has no bytes for a closed window, so it
+/// sends no window probes. These take their place: they find a lost window update and a backend that is gone.
+pub(crate) fn probe_window(fd: &impl AsFd) {
+    let second = Duration::from_secs(1);
+    let keepalive = TcpKeepalive::new().with_time(second).with_interval(second);
+    // The usual keepalive finds both, later.
+    let _ = SockRef::from(fd).set_tcp_keepalive(&keepalive);
+}
+
+fn marks<'c>(configs: impl Iterator<Item = &'c Config>) -> Vec<Mark> {
+    let files = |(file, dir): Authorities<'_>| {
+        let files = dir.map(files_in).and_then(Result::ok).unwrap_or_default();
+        file.map(Path::to_owned).into_iter().chain(files)
+    };
+    let configs = Vec::from_iter(configs);
+    let distinct = BTreeSet::from_iter(configs.iter().map(|it| authorities(it)));
+    let own = BTreeSet::from_iter(
+        configs
+            .iter()
+            .filter_map(|it| it.certificate_for_backends()),
+    );
+    let own = own.into_iter().flat_map(|it| [it.cert, it.key]);
+    distinct
+        .into_iter()
+        .flat_map(files)
+        .chain(own)
+        .map(mark)
+        .collect()
+}
+
+fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(dir)?.take(MAX_FILES);
+    let mut files = entries
+        .map(|entry| entry.map(|it| it.path()))
+        .collect::<io::Result<Vec<_>>>()?;
+    files.retain(|path| path.is_file());
+    files.sort();
+    Ok(files)
+}
+
+fn client_of(
+    config: &Config,
+    authorities: Option<Vec<CertificateDer<'static>>>,
+) -> Result<Arc<ClientConfig>, SetupError> {
+    let certificate = config
+        .certificate_for_backends()
+        .filter(|_| dials_backends(config));
+    tls_client(&config.tls_policy(), certificate.as_ref(), authorities).map(Arc::new)
+}
+
+/// TLS that verifies by `authorities`, and the same without verification. Homing's key is read once.
+fn clients_of(
+    config: &Config,
+    authorities: Option<Vec<CertificateDer<'static>>>,
+) -> Result<(Arc<ClientConfig>, Arc<ClientConfig>), SetupError> {
+    let unverified = client_of(config, None)?;
+    if authorities.is_none() {
+        return Ok((Arc::clone(&unverified), unverified));
+    }
+    let mut client = tls_client(&config.tls_policy(), None, authorities)?;
+    client.client_auth_cert_resolver = Arc::clone(&unverified.client_auth_cert_resolver);
+    Ok((Arc::new(client), unverified))
+}
+
+fn roots(
+    file: Option<&Path>,
+    dir: Option<&Path>,
+) -> Result<Vec<CertificateDer<'static>>, SetupError> {
+    let mut all = Vec::new();
+    if let Some(file) = file {
+        let fault = |what| SetupError::file("ssl_client_ca_file", file, what);
+        all = certificates(file).map_err(fault)?;
+    }
+    if let Some(dir) = dir {
+        let fault = |what: &str| SetupError::file("ssl_client_ca_dir", dir, what);
+        let files = files_in(dir).map_err(|error| fault(&error.to_string()))?;
+        // Others lie there too, as a README or lists of revoked certificates.
+        let found: Vec<_> = files
+            .iter()
+            .filter_map(|file| certificates(file).ok())
+            .flatten()
+            .collect();
+        if found.is_empty() {
+            return Err(fault("there is no certificate in its files"));
+        }
+        all.extend(found);
+    }
+    // A directory often has each under several names.
+    all.sort_by(|one, other| one.as_ref().cmp(other.as_ref()));
+    all.dedup();
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use homing_kit::authority::Pem;
+    use homing_settings::{ListenAddress, Listener, ListenerKind};
+
+    fn write(dir: &Path, name: &str) -> PathBuf {
+        let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+        let file = dir.join(name);
+        fs::write(&file, made.cert.pem()).unwrap();
+        file
+    }
+
+    #[test]
+    fn connections_have_what_their_listener_has() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        keep_alive(&listener);
+        let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let accepted = listener.accept().unwrap().0;
+        let accepted = SockRef::from(&accepted);
+        assert!(accepted.keepalive().unwrap());
+        assert_eq!(accepted.tcp_keepalive_time().unwrap(), KEEPALIVE);
+        let interval = accepted.tcp_keepalive_interval().unwrap();
+        let probes = accepted.tcp_keepalive_retries().unwrap();
+        assert_eq!((interval, probes), (PROBE_INTERVAL, PROBES));
+    }
+
+    #[test]
+    fn our_addresses_take_turns_and_get_their_port_last() {
+        let own = ["127.0.0.2", "::1", "127.0.0.3"].map(|it| it.parse().unwrap());
+        let from = |own: &[IpAddr]| {
+            let login_source_ips = own.to_vec();
+            BackendLink::of(&Config {
+                login_source_ips,
+                ..Config::default()
+            })
+            .unwrap()
+        };
+        let link = from(&own);
+        let backend = "127.0.0.1:143".parse().unwrap();
+        let bound = |_| {
+            let socket = link.socket_from(None, backend).unwrap();
+            let address = SockRef::from(&socket).local_addr().unwrap();
+            address.as_socket().unwrap().to_string()
+        };
+        let [one, two, three] = [0; 3].map(bound);
+        assert_eq!([one.as_str(), &two], ["127.0.0.2:0", "127.0.0.3:0"]);
+        assert_eq!(one, three);
+        let link = from(&own[1..2]);
+        assert_eq!(link.source(backend.ip()), None, "it has another family");
+    }
+
+    #[test]
+    fn authorities_come_from_a_file_and_a_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let one = write(dir.path(), "one");
+        fs::copy(&one, dir.path().join("1234abcd.0")).unwrap();
+        write(dir.path(), "two");
+        fs::write(dir.path().join("README"), "Debian's").unwrap();
+        assert_eq!(roots(Some(&one), Some(dir.path())).unwrap().len(), 2);
+        let kind = ListenerKind::Mail(homing_mail::Protocol::Imap);
+        let place = ListenAddress::Tcp(([127, 0, 0, 1], 143).into());
+        let mut config = Config {
+            ssl_client_ca_file: Some(one),
+            ssl_client_ca_dir: Some(dir.path().to_owned()),
+            listeners: vec![Listener::new(kind, place, 0)],
+            ..Config::default()
+        };
+        let link = BackendLink::of(&config).unwrap();
+        assert_eq!(link.news(), None);
+        write(dir.path(), "three");
+        assert!(link.news().is_some());
+        assert_eq!(link.again().unwrap().news(), None);
+
+        config.ssl_client_ca_file = Some(dir.path().join("README"));
+        let error = BackendLink::of(&config).unwrap_err().to_string();
+        assert!(
+            error.starts_with("ssl_client_ca_file /")
+                && error.ends_with("it has no certificate in PEM or DER format"),
+            "{error}"
+        );
+    }
+}

@@ -1,0 +1,21 @@
+//! The proxy's side towards the backends. [`homing_shared::backend`] opens the connections.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `link` | the settings by which backends are reached, and which certificates they must have |
+//! | `pool` | backends of one listener alone |
+//! | `secured` | which backends have had TLS |
+//! | `unreachable` | backends that this proxy cannot connect to |
+//! | `capability_probes` | asks backends what they offer |
+//! | `common_offer` | what clients are offered of that |
+//! | `closing` | connections whose session has ended, until the backend closes them too |
+//! | `kicks` | ends the processes that users have left at a backend, through its doveadm port |
+
+pub(crate) mod capability_probes;
+pub(crate) mod closing;
+pub(crate) mod common_offer;
+pub(crate) mod kicks;
+pub(crate) mod link;
+pub(crate) mod pool;
+pub(crate) mod secured;
+pub(crate) mod unreachable;

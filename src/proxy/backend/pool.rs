@@ -1,0 +1,165 @@
+//! The backends of one listener alone. Their users are not in the user table: any backend that answers will do.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use homing_mail::Protocol;
+use homing_mail::log::{BackendFailureKind, Event};
+
+use homing_core::Mono;
+use homing_settings::{Haproxy, OwnBackend};
+
+/// How long one that has not answered is left out while others are there.
+const REST: u64 = 30 * Mono::SECOND;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Pool {
+    all: Vec<Member>,
+    /// How often one was chosen.
+    turn: AtomicUsize,
+}
+
+/// Properties of a listener that neither a reload nor its backends change.
+#[derive(Clone, Debug)]
+pub(crate) struct ListenerSpec {
+    pub protocol: Protocol,
+    /// Where all of its readers have connected to; `None`: it has several addresses.
+    pub local: Option<SocketAddr>,
+    /// TLS begins with the first byte.
+    pub implicit_tls: bool,
+    /// Its own backends; `None`: those of the director.
+    pub pool: Option<Arc<Pool>>,
+    /// Whether load balancers name their clients there.
+    pub haproxy: Haproxy,
+    /// Whether clients are asked for a certificate.
+    pub client_certificate: homing_settings::CertificateDemand,
+    /// Its own `ssl_options`; `None`: the global ones.
+    pub ssl_options: Option<homing_settings::SslOptions>,
+}
+
+/// Backends that must offer the same: a protocol's, and which ones if they are not the director's.
+pub(crate) type Group = (Protocol, Vec<SocketAddr>);
+
+impl ListenerSpec {
+    /// The backends that its readers may get.
+    pub fn group(&self) -> Group {
+        group_of(self.protocol, self.pool.as_deref())
+    }
+}
+
+pub(crate) fn group_of(protocol: Protocol, pool: Option<&Pool>) -> Group {
+    (
+        protocol,
+        pool.into_iter().flat_map(Pool::addresses).collect(),
+    )
+}
+
+#[derive(Debug)]
+struct Member {
+    backend: OwnBackend,
+    /// It is left out until then, in monotonic nanoseconds.
+    rests_until: AtomicU64,
+}
+
+impl Pool {
+    /// `None`: the listener has none of its own.
+    pub fn of(backends: &[OwnBackend]) -> Option<Pool> {
+        let member = |backend: &OwnBackend| Member {
+            backend: backend.clone(),
+            rests_until: AtomicU64::new(0),
+        };
+        (!backends.is_empty()).then(|| Pool {
+            all: backends.iter().map(member).collect(),
+            turn: AtomicUsize::new(0),
+        })
+    }
+
+    /// The next in turn of those that answer; if none does, the one that has rested longest.
+    pub fn choose(&self, now: Mono) -> Option<SocketAddr> {
+        let rests = |it: &Member| it.rests_until.load(Ordering::Relaxed);
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed) % self.all.len().max(1);
+        let (before, after) = self.all.split_at(turn);
+        let in_turn = || after.iter().chain(before);
+        let chosen = in_turn().find(|it| rests(it) <= now.0);
+        let chosen = chosen.or_else(|| in_turn().min_by_key(|it| rests(it)));
+        chosen.map(|it| it.backend.address)
+    }
+
+    /// Learns from what has become of a login.
+    pub fn note(&self, event: &Event, now: Mono) {
+        let (backend, until) = match event {
+            Event::Started { backend, .. } => (backend, 0),
+            Event::Again {
+                backend, trouble, ..
+            }
+            | Event::Failed {
+                backend, trouble, ..
+            } if !matches!(
+                trouble,
+                BackendFailureKind::Placement | BackendFailureKind::Other
+            ) =>
+            {
+                (backend, now.after(REST).0)
+            }
+            _ => return,
+        };
+        let mut members = self.all.iter();
+        if let Some(it) = members.find(|it| Some(it.backend.address) == *backend) {
+            it.rests_until.store(until, Ordering::Relaxed);
+        }
+    }
+
+    /// Where they are.
+    pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> + '_ {
+        self.all.iter().map(|it| it.backend.address)
+    }
+
+    /// The name by which an address was configured.
+    pub fn host_name(&self, ip: IpAddr) -> Option<Box<str>> {
+        let mut members = self.all.iter();
+        let found = members.find(|it| it.backend.address.ip() == ip)?;
+        found.backend.name.as_deref().map(Box::from)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn those_that_answer_take_turns() {
+        let addresses = [1, 2, 3].map(|host| SocketAddr::from(([10, 0, 0, host], 587)));
+        let backends = addresses.map(|address| OwnBackend {
+            address,
+            name: None,
+        });
+        let pool = Pool::of(&backends).unwrap();
+        let [one, two, three] = addresses;
+        let next = |seconds: u64| pool.choose(Mono(seconds * Mono::SECOND)).unwrap();
+        assert_eq!([next(1), next(1), next(1), next(1)], [one, two, three, one]);
+        let fail = |backend, seconds: u64| {
+            let failed = Event::Failed {
+                backend: Some(backend),
+                trouble: BackendFailureKind::Connection,
+                why: String::new(),
+                is_provokable: false,
+            };
+            pool.note(&failed, Mono(seconds * Mono::SECOND));
+        };
+        fail(two, 2);
+        assert_eq!([next(2), next(2), next(2)], [three, three, one]);
+        fail(one, 3);
+        fail(three, 4);
+        assert_eq!([next(5), next(5)], [two, two], "it has rested longest");
+        assert_eq!(next(33), one, "its rest is over");
+        let started = Event::Started {
+            backend: Some(three),
+            after: std::time::Duration::ZERO,
+            reconnects: 0,
+        };
+        pool.note(&started, Mono(5 * Mono::SECOND));
+        assert_eq!([next(6), next(6)], [three, three]);
+    }
+}

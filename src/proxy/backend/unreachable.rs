@@ -1,0 +1,170 @@
+//! Backends that this proxy cannot connect to. Logins there fail at once, so that their clients try another proxy.
+//!
+//! A timeout of one connection only raises a suspicion. The probe thread decides by a connection of its own, and tries
+//! until the backend answers again. A backend that is slow still completes the TCP handshake.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use homing_core::Mono;
+use homing_mail::health_check::{HealthDialogue, Protocol};
+use homing_net::clock;
+use parking_lot::Mutex;
+
+use crate::backend::link::BackendLink;
+use homing_shared::backend::{InquiryRoute, ProxyHeader, UpstreamError, inquire_all};
+
+/// The time for a probe's connection: the first packet, and two retransmissions.
+const PROBE_LIMIT: Duration = Duration::from_millis(3500);
+/// A backend that nobody has needed for this long is forgotten. It may have been removed.
+const UNUSED_BACKEND_TTL: u64 = 120 * Mono::SECOND;
+/// Backends that are probed, each with a descriptor. Logins at further ones wait for their own timeout.
+const MAX_SUSPECTS: usize = 64;
+
+/// Shared by all mail threads, the probe thread and `homing status`.
+#[derive(Debug, Default)]
+pub struct Unreachable {
+    /// Each with the last time that a login or a session has needed it.
+    suspects: Mutex<BTreeMap<SocketAddr, Mono>>,
+    confirmed: ArcSwap<BTreeSet<SocketAddr>>,
+}
+
+/// Whether this error of a connection says that packets get no answer.
+pub(crate) fn is_silence(error: &io::Error) -> bool {
+    use ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
+    matches!(
+        error.kind(),
+        TimedOut | HostUnreachable | NetworkUnreachable
+    )
+}
+
+/// For the log: why a probe has failed, and what to check. `kind` is one that [`is_silence`] accepts.
+fn failure_message(backend: SocketAddr, kind: ErrorKind) -> String {
+    let (cause, remedy) = match kind {
+        ErrorKind::NetworkUnreachable => (
+            "network is unreachable",
+            "this host's interfaces and routes",
+        ),
+        ErrorKind::HostUnreachable => (
+            "no route to host",
+            "that the backend's host is up, and the routes and firewalls to it",
+        ),
+        _ => (
+            "connection timed out",
+            "that the backend's host is up, and that no firewall drops the packets",
+        ),
+    };
+    format!(
+        "this proxy cannot connect to {backend} ({cause}): logins there fail at once. Check {remedy}"
+    )
+}
+
+/// Those whose packets get no answer, each with its error.
+fn silent_backends(
+    suspects: &BTreeSet<SocketAddr>,
+    link: &BackendLink,
+) -> BTreeMap<SocketAddr, ErrorKind> {
+    if suspects.is_empty() {
+        return BTreeMap::new();
+    }
+    let connect = |&address| {
+        let route = InquiryRoute {
+            address,
+            header: ProxyHeader::None,
+            tls: None,
+            has_implicit_tls: false,
+        };
+        (HealthDialogue::new(Protocol::Tcp, false, None), route)
+    };
+    let results = inquire_all(
+        suspects.iter().map(connect),
+        |to| link.socket_from(None, to),
+        PROBE_LIMIT,
+    );
+    let silence = |(&to, result)| match result {
+        Err(UpstreamError::TimedOut) => Some((to, ErrorKind::TimedOut)),
+        Err(UpstreamError::Connect(error)) if is_silence(&error) => Some((to, error.kind())),
+        _ => None,
+    };
+    // A lack of descriptors says nothing against a backend.
+    suspects
+        .iter()
+        .zip(results.unwrap_or_default())
+        .filter_map(silence)
+        .collect()
+}
+
+impl Unreachable {
+    /// The backends at which logins of at least one protocol fail at once.
+    pub fn backends(&self) -> BTreeSet<IpAddr> {
+        self.confirmed.load().iter().map(SocketAddr::ip).collect()
+    }
+
+    /// Whether a login at this backend fails at once.
+    pub(crate) fn contains(&self, backend: SocketAddr) -> bool {
+        let is_confirmed = self.confirmed.load().contains(&backend);
+        if is_confirmed {
+            self.suspect(backend);
+        }
+        is_confirmed
+    }
+
+    /// Packets to this backend got no answer.
+    pub(crate) fn suspect(&self, backend: SocketAddr) {
+        let mut suspects = self.suspects.lock();
+        if suspects.len() < MAX_SUSPECTS || suspects.contains_key(&backend) {
+            suspects.insert(backend, clock::mono());
+        }
+    }
+
+    /// Connects to each suspect, and waits for that.
+    pub(crate) fn probe(&self, link: &BackendLink) {
+        let now = clock::mono();
+        let suspects: BTreeSet<SocketAddr> = {
+            let mut suspects = self.suspects.lock();
+            suspects.retain(|_, needed| now.since(*needed) < UNUSED_BACKEND_TTL);
+            suspects.keys().copied().collect()
+        };
+        let failures = silent_backends(&suspects, link);
+        let silent: BTreeSet<SocketAddr> = failures.keys().copied().collect();
+        let is_cleared = |it: &SocketAddr| suspects.contains(it) && !silent.contains(it);
+        self.suspects.lock().retain(|it, _| !is_cleared(it));
+        let before = self.confirmed.swap(silent.clone().into());
+        for backend in silent.difference(&before) {
+            tracing::error!("{}", failure_message(*backend, failures[backend]));
+        }
+        for backend in before
+            .difference(&silent)
+            .filter(|it| suspects.contains(it))
+        {
+            tracing::info!("this proxy reaches {backend} again");
+        }
+    }
+}
+
+#[test]
+fn the_log_names_the_cause_and_a_remedy() {
+    for (code, cause, remedy) in [
+        (
+            nix::libc::ETIMEDOUT,
+            "(connection timed out)",
+            "no firewall drops",
+        ),
+        (nix::libc::EHOSTUNREACH, "(no route to host)", "host is up"),
+        (
+            nix::libc::ENETUNREACH,
+            "(network is unreachable)",
+            "interfaces and routes",
+        ),
+    ] {
+        let error = io::Error::from_raw_os_error(code);
+        let line = failure_message(([192, 0, 2, 1], 143).into(), error.kind());
+        assert!(
+            is_silence(&error) && line.contains(cause) && line.contains(remedy),
+            "{line}"
+        );
+    }
+}

@@ -1,0 +1,15 @@
+//! How much one client, user or backend may take.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `session_limit` | how many clients this machine has room for |
+//! | `budget` | one thread's memory for buffers |
+//! | `login_turns` | how many logins of one user wait for a backend |
+//! | `backend_turns` | how many logins are in progress at one backend |
+//! | `banned` | the ring's bans |
+
+pub(crate) mod backend_turns;
+pub mod banned;
+pub(crate) mod budget;
+pub(crate) mod login_turns;
+pub mod session_limit;

@@ -1,0 +1,91 @@
+//! An operator takes this proxy out of its tier for a while: nobody listens any more, so that load balancers send readers
+//! elsewhere, and sessions may end meanwhile.
+
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+
+use crate::listen::listeners::Listeners;
+use crate::worker::shutdown::Retirement;
+use homing_core::Mono;
+use homing_net::clock;
+use homing_wire::admin::{Presence, Reply};
+use homing_wire::carry_over::Leave;
+
+/// How operators reach the listeners.
+#[derive(Default)]
+pub struct Maintenance {
+    listeners: OnceLock<Arc<Listeners>>,
+    /// When the last `leave` ends the last sessions.
+    until: Mutex<Option<Mono>>,
+}
+
+impl Maintenance {
+    /// The listeners of the one mail proxy in this process.
+    pub(crate) fn attach(&self, listeners: &Arc<Listeners>) {
+        // Only the first call counts.
+        let _ = self.listeners.set(Arc::clone(listeners));
+    }
+
+    /// Carries out an order. NOTFOUND: there is no mail proxy; TRYAGAIN: the log says why.
+    pub fn change(&self, order: Presence) -> Reply {
+        let Some(listeners) = self.listeners.get() else {
+            return Reply::NotFound;
+        };
+        let done = match order {
+            Presence::Leave(within) => {
+                let end = |seconds| clock::mono().after(u64::from(seconds) * Mono::SECOND);
+                self.close(listeners, within.map(end))
+            }
+            Presence::Join => listeners.reopen(),
+        };
+        match done {
+            Ok(()) => Reply::Ok,
+            Err(error) => {
+                tracing::error!("the mail proxy's listeners: {error}");
+                Reply::TryAgain
+            }
+        }
+    }
+
+    /// What the next process must know. `None`: the proxy is in its tier.
+    pub(crate) fn leave(&self) -> Option<Leave> {
+        let until = self.until.lock().map(|it| it.0);
+        (self.is_open() == Some(false)).then_some(Leave { until })
+    }
+
+    /// Goes on with the `leave` of the process before. To be called before the first listener is added.
+    pub fn stay_out(&self, leave: Leave) {
+        let Some(listeners) = self.listeners.get() else {
+            return;
+        };
+        match self.close(listeners, leave.until.map(Mono)) {
+            Ok(()) => tracing::info!("upgrade: mail clients are refused until `homing join`"),
+            Err(error) => tracing::error!("the mail proxy's listeners: {error}"),
+        }
+    }
+
+    fn close(&self, listeners: &Listeners, until: Option<Mono>) -> std::io::Result<()> {
+        *self.until.lock() = until;
+        listeners.close(until.map(ending))
+    }
+
+    /// Whether mail readers are accepted; `None`: there is no mail proxy.
+    pub fn is_open(&self) -> Option<bool> {
+        self.listeners.get().map(|it| it.are_open())
+    }
+
+    /// Whether clients still wait for their greeting after the start, until backends have said what they offer.
+    pub fn holds_greetings(&self) -> bool {
+        self.listeners.get().is_some_and(|it| it.are_held())
+    }
+}
+
+/// Readers can log in again at once, through another proxy.
+fn ending(until: Mono) -> Retirement {
+    Retirement {
+        since: clock::mono(),
+        until,
+        can_reconnect: true,
+    }
+}

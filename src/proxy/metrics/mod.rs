@@ -1,0 +1,11 @@
+//! What operators learn of logins.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `counts` | what has become of them |
+//! | `login_times` | how long they take |
+//! | `waiting_logins` | which are stalled now |
+
+pub mod counts;
+pub mod login_times;
+pub(crate) mod waiting_logins;

@@ -1,0 +1,347 @@
+//! Where a mailbox lives: the one place where the proxy meets the user table and the hash ring.
+
+pub(crate) mod home_gate;
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use homing_mail::session::{Claim, Destination};
+
+use crate::backend::link::BackendLink;
+use crate::backend::secured::Secured;
+use crate::registry::{LiveSession, Registry, SessionInfo};
+use crate::worker::link::ThreadLink;
+use homing_core::failures::{Failure, Reason};
+use homing_core::kick_cause::{KickCause, KickedSession};
+use homing_core::snapshot::Snapshot;
+use homing_core::users::{Home, Verdict};
+use homing_core::{DelayReason, Mono, Refusal, TagId, UserHash, UserKey, Via};
+use homing_net::clock;
+use homing_user_table::permit::{Lapse, Permit};
+use homing_user_table::{SnapshotCache, UserTable};
+use homing_wire::takeover::PlaceAnswer;
+
+/// Sessions that end in a round because their mailboxes have other names or homes. All at once would hold up the others of
+/// their thread, and come back in a storm.
+pub(crate) const MOST_RENAMED: usize = 500;
+
+/// A thread's view of the user table.
+pub(super) struct Placement {
+    user_table: Arc<UserTable>,
+    snapshot: SnapshotCache,
+    scratch: Vec<u8>,
+    registry: Arc<Registry>,
+    secured: Arc<Secured>,
+    /// How many more sessions may be found renamed in this round.
+    renamed_left: usize,
+}
+
+/// Where a mailbox is.
+pub(super) enum UserBackend {
+    /// There.
+    At(Destination),
+    /// The user is being moved, or this proxy does not know yet where it lives: ask again soon.
+    Moving,
+    /// Nobody can say.
+    Nowhere,
+}
+
+/// What became of a claim.
+pub(super) enum Claimed {
+    /// It is decided.
+    Now(Claim),
+    /// The ring is not synced, or asks whether the place is right: ask again soon.
+    Later,
+}
+
+impl From<UserBackend> for PlaceAnswer {
+    fn from(found: UserBackend) -> PlaceAnswer {
+        match found {
+            UserBackend::At(place) => PlaceAnswer::At(place.address.ip()),
+            UserBackend::Moving => PlaceAnswer::Moving,
+            UserBackend::Nowhere => PlaceAnswer::Refused,
+        }
+    }
+}
+
+impl From<Claimed> for PlaceAnswer {
+    fn from(claimed: Claimed) -> PlaceAnswer {
+        match claimed {
+            Claimed::Now(Claim::Granted) => PlaceAnswer::Granted,
+            Claimed::Now(Claim::Elsewhere(place)) => PlaceAnswer::At(place.address.ip()),
+            Claimed::Now(Claim::Moving) => PlaceAnswer::Moving,
+            Claimed::Now(Claim::Refused | Claim::Full(_)) => PlaceAnswer::Refused,
+            Claimed::Later => PlaceAnswer::Later,
+        }
+    }
+}
+
+/// Whether a session is still where its user lives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PlaceCheck {
+    /// It is.
+    Here,
+    /// The user has moved.
+    Elsewhere,
+    /// The user is forgotten, and cannot be entered again yet.
+    Undecided,
+}
+
+impl Placement {
+    pub fn new(user_table: &Arc<UserTable>, link: &ThreadLink) -> Placement {
+        Placement {
+            snapshot: user_table.cache(),
+            user_table: Arc::clone(user_table),
+            scratch: Vec::new(),
+            registry: Arc::clone(&link.registry),
+            secured: Arc::clone(&link.secured),
+            renamed_left: MOST_RENAMED,
+        }
+    }
+
+    /// The user of a mailbox without a tag.
+    pub fn key(&mut self, mailbox: &[u8]) -> UserKey {
+        let template = Arc::clone(&self.snapshot.load().username_hash);
+        UserKey {
+            tag: TagId(0),
+            hash: template.hash(mailbox, &mut self.scratch),
+        }
+    }
+
+    /// The user of a mailbox in a group of backends. `None`: no backend ever had this tag.
+    pub fn key_with(&mut self, tag: &[u8], mailbox: &[u8]) -> Option<UserKey> {
+        let hash = self.key(mailbox).hash;
+        self.identity(tag, hash)
+    }
+
+    /// The same by the hash of the mailbox.
+    pub fn identity(&mut self, tag: &[u8], hash: UserHash) -> Option<UserKey> {
+        let tag = self.snapshot.load().tag(tag)?;
+        Some(UserKey { tag, hash })
+    }
+
+    /// The user of a session. `None`: the ring has not placed it.
+    pub fn user_of(&mut self, session: &SessionInfo) -> Option<UserKey> {
+        self.identity(session.tag.as_deref()?, session.hash)
+    }
+
+    /// Whether an operator or the health checks have marked a backend as down.
+    pub fn is_down(&mut self, backend: IpAddr) -> bool {
+        let mut backends = self.snapshot.load().backends.iter().flatten();
+        backends.any(|known| known.ip == backend && known.shown.down)
+    }
+
+    /// A backend that was not chosen here.
+    pub fn at(&self, address: SocketAddr) -> Destination {
+        let starttls = self.secured.starttls(address);
+        Destination { address, starttls }
+    }
+
+    /// The same for one that is reached by `link`.
+    pub fn at_by(&self, link: &BackendLink, address: SocketAddr) -> Destination {
+        let starttls = self.secured.starttls_by(link.config(), address);
+        Destination { address, starttls }
+    }
+
+    /// The link of a backend whose tag has settings of its own.
+    pub fn own_link<'l>(
+        &mut self,
+        general: &'l BackendLink,
+        backend: IpAddr,
+    ) -> Option<&'l Arc<BackendLink>> {
+        general.own(backend, self.snapshot.load())
+    }
+
+    /// Where a user lives, or would live. Writes nothing.
+    pub fn peek(&mut self, key: UserKey, port: u16) -> UserBackend {
+        if self.registry.are_logins_held() {
+            return UserBackend::Moving;
+        }
+        let snapshot = Arc::clone(self.snapshot.load());
+        let known = self.user_table.peek(key, clock::wall(), &snapshot);
+        match Home::of(known.as_ref(), key, &snapshot) {
+            Home::At(backend) => UserBackend::At(self.at((backend, port).into())),
+            Home::Wait(_) => UserBackend::Moving,
+            Home::Nowhere => UserBackend::Nowhere,
+        }
+    }
+
+    /// Why the ring gives this mailbox no backend now, for operators. `None`: it gives one. Writes nothing.
+    pub fn obstacle(&mut self, tag: &[u8], mailbox: &[u8]) -> Option<Reason> {
+        if self.permit().lapse() == Some(Lapse::Fence) {
+            return Some(Reason::Fenced);
+        }
+        let Some(key) = self.key_with(tag, mailbox) else {
+            return Some(Reason::Refused(Refusal::NoSuchTag));
+        };
+        let snapshot = self.snapshot.load();
+        let known = self.user_table.peek(key, clock::wall(), snapshot);
+        match Home::of(known.as_ref(), key, snapshot) {
+            Home::At(_) => None,
+            Home::Wait(reason) => Some(Reason::TimedOut(reason)),
+            Home::Nowhere => Some(Reason::TimedOut(DelayReason::NoBackend)),
+        }
+    }
+
+    /// Whether a user lives elsewhere than at `backend`, or is being moved. Writes nothing.
+    pub fn has_left(&mut self, key: UserKey, backend: IpAddr) -> bool {
+        let snapshot = self.snapshot.load();
+        let known = self.user_table.peek(key, clock::wall(), snapshot);
+        // Not by `Home`, which waits while this director joins its ring.
+        let slot = known
+            .map(|entry| entry.backend())
+            .or_else(|| snapshot.choose(key));
+        let home = slot.and_then(|slot| snapshot.backend(slot));
+        known.is_some_and(|entry| entry.is_killing()) || home.is_some_and(|it| it.ip != backend)
+    }
+
+    /// Whether the user table has this user.
+    pub fn has_entry(&mut self, key: UserKey) -> bool {
+        let snapshot = self.snapshot.load();
+        self.user_table.peek(key, clock::wall(), snapshot).is_some()
+    }
+
+    /// Whether a move of this user is under way, which ends with a kick.
+    pub fn is_moving(&mut self, key: UserKey) -> bool {
+        let known = self
+            .user_table
+            .peek(key, clock::wall(), self.snapshot.load());
+        known.is_some_and(|entry| entry.is_killing())
+    }
+
+    /// Why the ring ends a session. `key`: its user, if the ring has placed it.
+    pub fn kick_cause(
+        &mut self,
+        key: Option<UserKey>,
+        live: &LiveSession,
+        now: Mono,
+    ) -> Option<KickCause> {
+        if let Some(cause) = live.cause_by_name() {
+            return Some(KickCause::named(cause));
+        }
+        let (session, snapshot) = (&live.about, self.snapshot.load());
+        let known = key.and_then(|key| self.user_table.peek(key, clock::wall(), snapshot));
+        let home = known.and_then(|entry| snapshot.backend(entry.backend()));
+        let kicked = KickedSession {
+            user: session.hash,
+            name: self.registry.sessions.naming().hash(&session.user),
+            backend: key.map(|_| session.backend),
+            home: home.map(|it| it.ip),
+            is_moving: known.is_some_and(|entry| entry.is_killing()),
+        };
+        self.registry.commands.lock().cause(kicked, snapshot, now)
+    }
+
+    /// Enters a user whom `backend` has accepted, by the rules of a lookup.
+    pub fn claim(&mut self, key: UserKey, backend: IpAddr, port: u16, now: Mono) -> Claimed {
+        // A snapshot that is replaced each time is no reason to ask for ever.
+        for _ in 0..8 {
+            let snapshot = Arc::clone(self.snapshot.load());
+            let login = self
+                .user_table
+                .login(Via::Proxy, key, clock::wall(), now, &snapshot);
+            let Some(login) = login else {
+                continue;
+            };
+            return Claimed::Now(match Verdict::of(login.decision, backend, &snapshot) {
+                Verdict::Granted => Claim::Granted,
+                Verdict::Elsewhere(home) => Claim::Elsewhere(self.at((home, port).into())),
+                Verdict::Moving => Claim::Moving,
+                Verdict::Refused => Claim::Refused,
+                Verdict::Later(_) => return Claimed::Later,
+            });
+        }
+        Claimed::Later
+    }
+
+    /// Looks after a session at `backend`. `refresh`: it keeps its user's place.
+    pub fn look_after(
+        &mut self,
+        key: UserKey,
+        backend: IpAddr,
+        refresh: bool,
+        now: Mono,
+    ) -> PlaceCheck {
+        let (snapshot, wall) = (self.snapshot.load(), clock::wall());
+        let known = self.user_table.peek(key, wall, snapshot);
+        let Some(entry) = known else {
+            // Forgotten while the session lives: it is entered again, here if that is still right.
+            return match self.claim(key, backend, 0, now) {
+                Claimed::Now(Claim::Elsewhere(_)) => PlaceCheck::Elsewhere,
+                Claimed::Now(Claim::Granted) => PlaceCheck::Here,
+                _ => PlaceCheck::Undecided,
+            };
+        };
+        if let Some(home) = snapshot.backend(entry.backend())
+            && home.ip != backend
+        {
+            return PlaceCheck::Elsewhere;
+        }
+        if refresh {
+            self.user_table
+                .keep_identity_alive(Via::Proxy, key, wall, snapshot);
+        }
+        PlaceCheck::Here
+    }
+
+    /// The snapshot as it is now.
+    pub fn snapshot(&mut self) -> Arc<Snapshot> {
+        Arc::clone(self.snapshot.load())
+    }
+
+    /// Whether there is neither a map nor a suspension.
+    pub fn are_homes_idle(&mut self) -> bool {
+        self.user_table.homes.is_idle(self.snapshot.load())
+    }
+
+    /// What all threads share.
+    pub fn user_table(&self) -> &UserTable {
+        &self.user_table
+    }
+
+    /// Whether [`Placement::is_renamed`] may find more sessions in this round.
+    pub fn may_rename(&self) -> bool {
+        self.renamed_left > 0
+    }
+
+    /// Once a second.
+    pub fn begin_round(&mut self) {
+        self.renamed_left = MOST_RENAMED;
+    }
+
+    /// Whether the rules for names give a session's mailbox another name since it began, so that new logins may have
+    /// another backend. `seen`: which rules it was last asked about. Later rounds find those that are too many for one.
+    pub fn is_renamed(&mut self, session: &SessionInfo, seen: &mut u32) -> bool {
+        let naming = self.registry.sessions.naming();
+        if self.renamed_left == 0 || std::mem::replace(seen, naming.version) == naming.version {
+            return false;
+        }
+        let is_renamed = session.tag.is_some()
+            && session.follows_rules
+            && self.key(&naming.rules.mailbox(&session.user)).hash != session.hash;
+        self.renamed_left -= usize::from(is_renamed);
+        is_renamed
+    }
+
+    /// The host name of a backend, if it was configured by one.
+    pub fn host_name(&mut self, backend: IpAddr) -> Option<Box<str>> {
+        self.snapshot.load().host_name(backend)
+    }
+
+    /// Until when this proxy may relay.
+    pub fn permit(&self) -> &Permit {
+        &self.user_table.permit
+    }
+
+    /// A login has failed.
+    pub fn failed(&self, failure: Failure, now: Mono) {
+        let mut failures = self.user_table.failures.lock();
+        failures.add(failure, clock::wall(), now);
+    }
+
+    /// The age at which a session refreshes its user, in nanoseconds. The sweep comes up to an eighth of the expiry later,
+    /// and the ring takes a user for recent only during the first half.
+    pub fn refresh_every(&mut self) -> u64 {
+        self.snapshot.load().expiry.seconds() * Mono::SECOND / 8 * 3
+    }
+}

@@ -1,0 +1,216 @@
+//! The certificates that clients get now: renewals, the log, and the default for clients without SNI.
+
+use std::collections::{BTreeSet, HashSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+
+use crate::tls::certificate_files::{CertificateFileError, Content, star};
+use crate::tls::certificate_set::{CertificateSet, date};
+use homing_core::Wall;
+use homing_core::availability::CertificateWarning;
+use homing_net::chain::CertificateFacts;
+use homing_net::{clock, trust};
+use homing_settings::Certificate;
+use homing_shared::files::kept_file;
+
+/// Where Debian, Red Hat and SUSE keep the CAs that the system trusts.
+const ROOT_BUNDLES: [&str; 3] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+];
+/// Most earlier defaults that are remembered.
+const MAX_DEFAULTS: usize = 16;
+/// Names of a certificate in its log line.
+const LOGGED_NAMES: usize = 5;
+
+/// What the status and the metrics show of the certificates.
+#[derive(Debug, Default)]
+pub struct CertificateStatus {
+    /// When the first of them expires. `None`: there is only the self-signed one.
+    pub expires: Option<Wall>,
+    /// What is wrong with them.
+    pub warnings: BTreeSet<CertificateWarning>,
+    /// The set that this is about, and how many of its dates had passed.
+    basis: (Weak<CertificateSet>, usize),
+}
+
+/// Makes certificates of the files' contents, as a start would.
+pub fn parse(contents: &[Content]) -> (CertificateSet, Vec<CertificateFileError>) {
+    let none = CertificateSet::default();
+    CertificateSet::of(contents, &none, system_roots, clock::wall())
+}
+
+fn system_roots() -> HashSet<String> {
+    let bundles = ROOT_BUNDLES.map(Path::new).into_iter();
+    let roots = bundles.flat_map(trust::certificates).flatten();
+    let subject = |root| Some(CertificateFacts::of(&root)?.subject);
+    roots.filter_map(subject).collect()
+}
+
+/// What clients get.
+#[derive(Debug)]
+pub struct Certificates {
+    /// Serves until the configured files have been read, and if there are none.
+    self_signed: CertificateSet,
+    configured: ArcSwap<CertificateSet>,
+    pairs: Vec<Certificate>,
+    /// Files that have been the default for clients without SNI, the oldest first. The first that is there serves.
+    defaults: Mutex<Vec<PathBuf>>,
+    /// Where these names are kept for the next process.
+    default_file: Option<PathBuf>,
+}
+
+impl Certificates {
+    /// Begins with the self-signed certificate.
+    pub fn new(
+        self_signed: CertificateSet,
+        pairs: Vec<Certificate>,
+        default_file: Option<PathBuf>,
+    ) -> Certificates {
+        let text: String = default_file.iter().flat_map(fs::read_to_string).collect();
+        Certificates {
+            self_signed,
+            configured: ArcSwap::default(),
+            pairs,
+            defaults: Mutex::new(text.lines().map(PathBuf::from).collect()),
+            default_file,
+        }
+    }
+
+    /// The configured certificates that are in use.
+    pub(crate) fn in_use(&self) -> Arc<CertificateSet> {
+        self.configured.load_full()
+    }
+
+    /// The configured files.
+    pub fn pairs(&self) -> &[Certificate] {
+        &self.pairs
+    }
+
+    /// Takes what is in the files for handshakes from now on. Faults and new certificates are logged.
+    pub fn renew(&self, mut contents: Vec<Content>) {
+        let mut defaults = self.defaults.lock();
+        // Only a pattern leaves the default open.
+        let pattern = self.pairs.first().filter(|it| star(&it.cert).is_some());
+        let place = |file: &PathBuf| {
+            let is_it =
+                |it: &Content| it.pair.cert == *file && pattern.is_some_and(|pair| it.is_of(pair));
+            contents.iter().position(is_it)
+        };
+        if let Some(at) = defaults.iter().find_map(place) {
+            contents[..=at].rotate_right(1);
+        }
+        let before = self.configured.load_full();
+        let (set, faults) = CertificateSet::of(&contents, &before, system_roots, clock::wall());
+        for error in faults {
+            tracing::error!("the certificate for mail clients stays as it was: {error}");
+        }
+        let Some(first) = set.iter().next() else {
+            return;
+        };
+        if pattern.is_some() && !defaults.contains(&first.file) {
+            defaults.truncate(MAX_DEFAULTS - 1);
+            defaults.push(first.file.clone());
+            self.keep_defaults(&defaults);
+        }
+        if before.iter().next().is_some_and(|it| it.file != first.file) {
+            let file = first.file.display();
+            tracing::warn!("clients without SNI get the certificate {file} from now on");
+        }
+        log_new(&set, &before);
+        self.configured.store(Arc::new(set));
+    }
+
+    fn keep_defaults(&self, defaults: &[PathBuf]) {
+        let lines: Vec<_> = defaults
+            .iter()
+            .map(|it| format!("{}\n", it.display()))
+            .collect();
+        if let Some(file) = &self.default_file
+            && let Err(error) = kept_file::write(file, lines.concat().as_bytes(), 0o644)
+        {
+            let file = file.display();
+            tracing::warn!("{file}: {error}: a restart may change the default certificate");
+        }
+    }
+
+    /// Logs the warnings that `before` has not had. They change with the time too. `None`: `before` still holds.
+    pub fn status(&self, before: &CertificateStatus) -> Option<CertificateStatus> {
+        let (set, now) = (self.configured.load_full(), clock::wall());
+        let basis = (Arc::downgrade(&set), set.dates_passed(now));
+        if basis.0.ptr_eq(&before.basis.0) && basis.1 == before.basis.1 {
+            return None;
+        }
+        let warnings = set.warnings(now);
+        for warning in warnings.difference(&before.warnings) {
+            tracing::warn!("{warning}");
+        }
+        let expires = set.expires();
+        Some(CertificateStatus {
+            expires,
+            warnings,
+            basis,
+        })
+    }
+
+    /// A file whose good certificate only this process still has, and what is wrong with it.
+    pub fn unusable_renewal(&self) -> Option<(PathBuf, String)> {
+        let set = self.configured.load();
+        let (old, why) = set.kept(clock::wall()).next()?;
+        Some((old.file.clone(), why))
+    }
+}
+
+fn log_new(set: &CertificateSet, before: &CertificateSet) {
+    let known = before.iter().map(|one| (&one.file, &one.key.cert));
+    let known: HashSet<_> = known.collect();
+    for (at, one) in set.iter().enumerate() {
+        if known.contains(&(&one.file, &one.key.cert)) {
+            continue;
+        }
+        let names = match one.names.split_at_checked(LOGGED_NAMES) {
+            Some((first, more @ [_, ..])) => format!("{} and {} more", first.join(" "), more.len()),
+            _ if one.names.is_empty() => "no DNS name".to_owned(),
+            _ => one.names.join(" "),
+        };
+        let (file, expires) = (one.file.display(), date(one.expires));
+        let role = if at == 0 { " (default)" } else { "" };
+        tracing::info!("certificate {file}{role} for {names} expires {expires}");
+    }
+    tracing::info!("certificates for mail clients: {}", set.iter().count());
+}
+
+impl ResolvesServerCert for Certificates {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let schemes = hello.signature_schemes();
+        let can_sign = |key: &CertifiedKey| key.key.choose_scheme(schemes).is_some();
+        let configured = self.configured.load();
+        let set = match configured.is_empty() {
+            true => &self.self_signed,
+            false => &configured,
+        };
+        let one = set.choose(hello.server_name(), can_sign, clock::wall())?;
+        Some(Arc::clone(&one.key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_default_is_read() {
+        let file = "../../tests/golden/state/state.default-cert";
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+        let certificates = Certificates::new(CertificateSet::default(), Vec::new(), Some(file));
+        let stored = "/etc/letsencrypt/live/mail.example.org/fullchain.pem";
+        assert_eq!(*certificates.defaults.lock(), [Path::new(stored)]);
+    }
+}

@@ -1,0 +1,217 @@
+//! The CAs and CRLs by which the certificates of mail clients are verified.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use homing_core::Wall;
+use homing_core::availability::{CertificateDefect, CertificateWarning};
+use homing_net::client_chain::{ClientTrust, Crl};
+use homing_net::key_exchange::ServerConfigs;
+use homing_net::sandbox::run_unconfined;
+use homing_net::trust::read_bytes;
+use homing_net::{clock, pem};
+use homing_settings::{CertificateDemand, Config};
+use homing_wire::text;
+use homing_wire::tls::TlsPolicy;
+use rustls::ServerConfig;
+use rustls::pki_types::CertificateRevocationListDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::server::NoServerSessionStorage;
+
+use crate::config::SetupError;
+use crate::listen::listeners::Listeners;
+use crate::tls::POLICY_IS_VALID;
+use crate::tls::certificate_set::date;
+use crate::tls::certificates::Certificates;
+use homing_shared::files::{Mark, mark};
+
+const CA_FILE: &str = "ssl_server_ca_file";
+const CRL_FILE: &str = "ssl_server_crl_file";
+/// Longest file. The CRL of a large CA has several megabytes.
+const MAX_FILE: usize = 64 << 20;
+/// The first byte of a CRL in DER.
+const SEQUENCE: u8 = 0x30;
+
+type CrlDer = CertificateRevocationListDer<'static>;
+
+/// What the files held when they were read.
+#[derive(Debug)]
+pub(crate) struct ClientAuthorities {
+    trust: Arc<ClientTrust>,
+    /// Of the files, before they were read.
+    marks: Vec<Mark>,
+    /// The file of each CRL, in the order in which `trust` has got them.
+    crl_files: Vec<PathBuf>,
+}
+
+/// What the status and the metrics show of the CRLs.
+#[derive(Debug, Default)]
+pub struct CrlStatus {
+    /// When the first of them expires. `None`: none is in use.
+    pub expires: Option<Wall>,
+    /// Those that have expired.
+    pub warnings: BTreeSet<CertificateWarning>,
+}
+
+impl CrlStatus {
+    pub(crate) fn of(authorities: Option<&ClientAuthorities>, now: Wall) -> CrlStatus {
+        let mut status = CrlStatus::default();
+        let Some(authorities) = authorities else {
+            return status;
+        };
+        for (index, crl) in authorities.trust.crls_in_use(now.0) {
+            let expires = Wall(crl.expires);
+            status.expires = Some(status.expires.map_or(expires, |first| first.min(expires)));
+            if expires <= now {
+                status.warnings.insert(CertificateWarning {
+                    file: authorities.crl_files[index].display().to_string(),
+                    defect: CertificateDefect::ExpiredCrl {
+                        on: date(expires),
+                        issuer: crl.issuer_text.clone(),
+                    },
+                });
+            }
+        }
+        status
+    }
+}
+
+fn marks(config: &Config) -> Vec<Mark> {
+    let files = [&config.ssl_server_ca_file, &config.ssl_server_crl_file];
+    files.into_iter().flatten().cloned().map(mark).collect()
+}
+
+/// The CRLs among the blocks of a file in PEM.
+fn pem_crls(key: &'static str, file: &Path, bytes: &[u8]) -> Result<Vec<CrlDer>, SetupError> {
+    let fault = |what: &str| SetupError::file(key, file, what);
+    let text = text::utf8_secret(bytes.to_vec().into()).map_err(|it| fault(&it.to_string()))?;
+    let crls: Result<Vec<CrlDer>, _> = CrlDer::pem_slice_iter(&text).collect();
+    crls.map_err(|_| fault("a PEM block is truncated or damaged: copy the file again"))
+}
+
+fn usable(key: &'static str, file: &Path, crls: Vec<CrlDer>) -> Result<Vec<Crl>, SetupError> {
+    let what = "a CRL cannot be used: it must be a complete one of version 2, as `openssl ca -gencrl` makes it with crlnumber";
+    let parsed: Option<Vec<Crl>> = crls.iter().map(|der| Crl::parse(der)).collect();
+    parsed.ok_or_else(|| SetupError::file(key, file, what))
+}
+
+fn read_crl_file(file: &Path) -> Result<Vec<Crl>, SetupError> {
+    let bytes = read_bytes(file, MAX_FILE).map_err(|why| SetupError::file(CRL_FILE, file, why))?;
+    let crls = match bytes.first() {
+        Some(&SEQUENCE) => vec![bytes.to_vec().into()],
+        _ => pem_crls(CRL_FILE, file, &bytes)?,
+    };
+    if crls.is_empty() {
+        return Err(SetupError::file(
+            CRL_FILE,
+            file,
+            "it has no CRL in PEM or DER format",
+        ));
+    }
+    usable(CRL_FILE, file, crls)
+}
+
+impl ClientAuthorities {
+    /// Reads the files. `None`: no listener asks for certificates.
+    ///
+    /// # Errors
+    /// A file is not set or cannot be used, or there is no CRL though one is required.
+    pub fn of(config: &Config) -> Result<Option<Arc<ClientAuthorities>>, SetupError> {
+        let mut demands = config.listeners.iter().map(|it| it.client_certificate);
+        if demands.all(|it| it == CertificateDemand::No) {
+            return Ok(None);
+        }
+        let marks = marks(config);
+        let file = config
+            .ssl_server_ca_file
+            .as_deref()
+            .ok_or(SetupError::NoClientAuthority)?;
+        let fault = |what: &dyn std::fmt::Display| SetupError::file(CA_FILE, file, what);
+        let bytes = read_bytes(file, MAX_FILE).map_err(|why| fault(&why))?;
+        let cas = pem::certificates(&bytes).map_err(|why| fault(&why))?;
+        let mut crls = Vec::new();
+        let mut crl_files = Vec::new();
+        if let Some(file) = config.ssl_server_crl_file.as_deref() {
+            crls = read_crl_file(file)?;
+            crl_files.resize(crls.len(), file.to_path_buf());
+        }
+        crls.extend(usable(CA_FILE, file, pem_crls(CA_FILE, file, &bytes)?)?);
+        crl_files.resize(crls.len(), file.to_path_buf());
+        if crls.is_empty() && config.ssl_server_require_crl {
+            return Err(fault(
+                &"it has no CRL: set ssl_server_crl_file, or ssl_server_require_crl = false",
+            ));
+        }
+        let trust = ClientTrust::new(&cas, crls, config.ssl_server_require_crl)
+            .ok_or_else(|| fault(&"none of its certificates can be used"))?;
+        Ok(Some(Arc::new(ClientAuthorities {
+            trust: Arc::new(trust),
+            marks,
+            crl_files,
+        })))
+    }
+
+    /// TLS that asks for a certificate. It resumes no session, so each connection meets the CRLs of the moment.
+    pub fn server(
+        &self,
+        demand: CertificateDemand,
+        certificates: &Arc<Certificates>,
+        policy: &TlsPolicy,
+    ) -> ServerConfigs {
+        let verifier = self.trust.verifier(demand == CertificateDemand::Required);
+        let configure = |provider| {
+            let mut config = ServerConfig::builder_with_provider(provider)
+                .with_safe_default_protocol_versions()?
+                .with_client_cert_verifier(Arc::clone(&verifier))
+                .with_cert_resolver(certificates.clone());
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+            Ok(config)
+        };
+        ServerConfigs::with_policy(policy, configure).expect(POLICY_IS_VALID)
+    }
+}
+
+/// Brings `shown` up to date, and logs new warnings.
+pub(crate) fn check_crls(listeners: &Listeners, shown: &ArcSwap<CrlStatus>) {
+    let authorities = listeners.with_services(|it| it.client_authorities.clone());
+    let status = Arc::new(CrlStatus::of(authorities.as_deref(), clock::wall()));
+    let before = shown.swap(Arc::clone(&status));
+    for warning in status.warnings.difference(&before.warnings) {
+        tracing::warn!("{warning}");
+    }
+}
+
+/// Reads the files again if they have changed. `refused`: the marks of the last files that could not be used.
+pub(crate) fn renew(listeners: &Listeners, refused: &mut Vec<Mark>) {
+    let (config, old) =
+        listeners.with_services(|it| (Arc::clone(&it.config), it.client_authorities.clone()));
+    let Some(old) = old else {
+        return;
+    };
+    let marks = marks(&config);
+    if marks == old.marks || marks == *refused {
+        return;
+    }
+    let own = Arc::clone(&config);
+    let read = run_unconfined(move || ClientAuthorities::of(&own));
+    match read.map_err(SetupError::NoThread).flatten() {
+        Ok(new) => {
+            listeners.change(|services| {
+                // A reload may have been faster.
+                let is_current = Arc::ptr_eq(&services.config, &config);
+                if is_current {
+                    services.client_authorities = new;
+                }
+                is_current
+            });
+            tracing::info!("the CAs and CRLs for clients were reloaded");
+        }
+        Err(error) => {
+            tracing::error!("the CAs and CRLs for clients were not reloaded: {error}");
+            *refused = marks;
+        }
+    }
+}

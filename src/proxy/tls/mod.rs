@@ -1,0 +1,105 @@
+//! TLS towards clients, by the policy of the settings.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `certificates` | renewals |
+//! | `certificate_set` | the choice for a client |
+//! | `certificate_files` | the files |
+//! | `own_certificate` | that of a proxy whose settings have none |
+//! | `client_authorities` | the CAs and CRLs of clients' certificates |
+//! | `tickets` | the keys of session tickets |
+
+pub mod certificate_files;
+pub mod certificate_set;
+pub mod certificates;
+pub(crate) mod client_authorities;
+pub(crate) mod own_certificate;
+pub(crate) mod tickets;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use homing_mail::hello::{groups, is_of_wolfssl};
+use homing_net::key_exchange::{ServerConfigs, allowed_by};
+use homing_settings::{Config, SslOptions};
+use homing_wire::tls::TlsPolicy;
+use rustls::{ServerConfig, SignatureAlgorithm};
+
+use crate::config::{ServiceBuilder, SetupError};
+use crate::tls::certificate_set::CertificateSet;
+use crate::tls::certificates::Certificates;
+use crate::tls::tickets::{TicketKeys, Ticketer};
+
+/// Why a provider can be used.
+pub(super) const POLICY_IS_VALID: &str = "the settings leave a suite and a group";
+
+/// TLS for clients. A resumed session needs no signature, and in TLS 1.2 no key exchange either.
+pub(super) fn server(
+    certificates: &Arc<Certificates>,
+    tickets: &Arc<TicketKeys>,
+    policy: &TlsPolicy,
+) -> ServerConfigs {
+    let configure = |provider| {
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth()
+            .with_cert_resolver(certificates.clone());
+        config.ticketer = Ticketer::new(tickets, policy);
+        // A client has several connections, and each of them brings one.
+        config.send_tls13_tickets = 1;
+        Ok(config)
+    };
+    ServerConfigs::with_policy(policy, configure).expect(POLICY_IS_VALID)
+}
+
+impl ServiceBuilder {
+    /// The `ssl_options` of the listener with this address. `None`: it has none of its own.
+    pub(super) fn ssl_options(&self, listener: Option<SocketAddr>) -> Option<SslOptions> {
+        self.listener(listener?)?.ssl_options
+    }
+
+    /// TLS that asks for no certificate, for a listener with these options of its own and these ALPN names.
+    pub(super) fn server_with(&self, options: Option<SslOptions>, names: &[&str]) -> ServerConfigs {
+        let server = self.server.with_alpn(names);
+        match options.unwrap_or(self.config.ssl_options) {
+            SslOptions::None => server,
+            SslOptions::NoTicket => server.without_tickets(),
+        }
+    }
+}
+
+/// The configuration for the client that has sent this ClientHello.
+///
+/// wolfSSL gets no ticket in TLS 1.3. Common builds of it close the connection if a ticket's nonce has more than 8
+/// bytes, and rustls always sends 32.
+pub(super) fn for_hello(configs: &ServerConfigs, hello: &[u8]) -> Arc<ServerConfig> {
+    let mut config = configs.for_groups(groups(hello).into_iter());
+    if is_of_wolfssl(hello) {
+        Arc::make_mut(&mut config).send_tls13_tickets = 0;
+    }
+    config
+}
+
+/// Whether `ssl_cipher_list` leaves a suite for one of the certificates in `set`, or for the self-signed one.
+///
+/// # Errors
+/// No client could use TLS 1.2, though `ssl_min_protocol` allows it.
+pub fn check_suites(config: &Config, set: &CertificateSet) -> Result<(), SetupError> {
+    let mut keys = Vec::from_iter(set.iter().map(|it| it.key.key.algorithm()));
+    if config.ssl_server_cert_file.is_empty() {
+        keys.push(SignatureAlgorithm::ECDSA);
+    }
+    let mut suites = allowed_by(&config.tls_policy()).cipher_suites.clone();
+    suites.retain(|it| it.tls13().is_none());
+    let fits = |key: &SignatureAlgorithm| {
+        suites
+            .iter()
+            .any(|it| it.usable_for_signature_algorithm(*key))
+    };
+    match keys.first() {
+        None => Ok(()),
+        Some(_) if suites.is_empty() || keys.iter().any(fits) => Ok(()),
+        Some(SignatureAlgorithm::RSA) => Err(SetupError::NoSuite("RSA")),
+        Some(_) => Err(SetupError::NoSuite("ECDSA")),
+    }
+}

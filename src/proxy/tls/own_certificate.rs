@@ -1,0 +1,144 @@
+//! The certificate that Homing signs itself while the settings have none. It stays the same: who has accepted it once is not
+//! asked again after a restart or an upgrade.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use homing_net::{clock, pem};
+use homing_settings::Certificate;
+use rustls::pki_types::ServerName;
+use zeroize::Zeroizing;
+
+use crate::tls::certificate_files::Content;
+use crate::tls::certificate_set::CertificateSet;
+use homing_shared::files::kept_file;
+
+/// A certificate and its key.
+pub(crate) type Pem = Zeroizing<String>;
+
+/// One for `name`, and its PEM: that of `file`, else the `inherited` one, else a new one. It is left in `file`.
+///
+/// # Errors
+/// Out of random numbers.
+pub(crate) fn own_certificate(
+    name: &str,
+    file: Option<&Path>,
+    inherited: Option<Pem>,
+) -> Result<(CertificateSet, Pem), rcgen::Error> {
+    // No certificate is for a host name such as `12345`.
+    let is_name = matches!(ServerName::try_from(name), Ok(ServerName::DnsName(_)));
+    let name = if is_name { name } else { "localhost" };
+    let file = match file.map(|file| read(name, file)) {
+        Some(Ok(Some(kept))) => return Ok(kept),
+        Some(Err(error)) => {
+            let file = file.unwrap_or(Path::new("")).display();
+            tracing::warn!("{file}: {error}: until a restart clients see another certificate");
+            None
+        }
+        _ => file,
+    };
+    let pem = match inherited.filter(|pem| set_of(Path::new(""), pem).is_for(name)) {
+        Some(pem) => pem,
+        None => {
+            let made = rcgen::generate_simple_self_signed([name.to_owned()])?;
+            let key = pem::of_key(made.signing_key.serialized_der());
+            Zeroizing::new(pem::of_certificate(made.cert.der()) + &key)
+        }
+    };
+    if let Some(file) = file
+        && let Err(error) = kept_file::write(file, pem.as_bytes(), 0o600)
+    {
+        let file = file.display();
+        tracing::warn!("{file}: {error}: after a restart clients see another certificate");
+    }
+    Ok((set_of(file.unwrap_or(Path::new("")), &pem), pem))
+}
+
+/// `None`: there is none, or it is for another name.
+fn read(name: &str, file: &Path) -> io::Result<Option<(CertificateSet, Pem)>> {
+    let pem = match fs::read(file) {
+        Ok(pem) => Zeroizing::new(pem),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    let pem = std::str::from_utf8(&pem).unwrap_or_default();
+    let set = set_of(file, pem);
+    Ok(set.is_for(name).then(|| (set, Pem::new(pem.to_owned()))))
+}
+
+fn set_of(file: &Path, pem: &str) -> CertificateSet {
+    let content = Content {
+        pair: Certificate {
+            cert: file.to_owned(),
+            key: file.to_owned(),
+        },
+        found: false,
+        files: Ok((pem.into(), pem.into())),
+    };
+    let none = CertificateSet::default();
+    CertificateSet::of(&[content], &none, Default::default, clock::wall()).0
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    fn own_certificate(name: &str, file: Option<&Path>) -> Result<CertificateSet, rcgen::Error> {
+        super::own_certificate(name, file, None).map(|(set, _)| set)
+    }
+
+    #[test]
+    fn an_inherited_one_serves_only_for_its_name() {
+        let pem = |name, inherited| super::own_certificate(name, None, inherited).unwrap().1;
+        let first = pem("mail.example.org", None);
+        assert!(pem("mail.example.org", Some(first.clone())) == first);
+        assert!(pem("imap.example.org", Some(first.clone())) != first);
+    }
+
+    #[test]
+    fn the_certificate_of_a_release_stays_in_use() {
+        let released = include_str!("../../tests/golden/state/state.pem");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("state.pem");
+        fs::write(&file, released).unwrap();
+        let set = own_certificate("mail.example.org", Some(&file)).unwrap();
+        assert!(set.is_for("mail.example.org"));
+        assert_eq!(fs::read_to_string(&file).unwrap(), released);
+    }
+
+    #[test]
+    fn it_stays_until_the_machine_has_another_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("homing.pem");
+        let made = |name: &str| {
+            let set = own_certificate(name, Some(&file)).unwrap();
+            assert!(set.is_for(name));
+            fs::read_to_string(&file).unwrap()
+        };
+        let first = made("mail.example.org");
+        let mode = fs::metadata(&file).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
+        assert_eq!(made("mail.example.org"), first);
+        assert_ne!(made("imap.example.org"), first);
+        for odd in ["12345", "10.0.0.1", "web-"] {
+            let set = || own_certificate(odd, Some(&file)).unwrap();
+            assert!(set().is_for("localhost"), "{odd}");
+            let kept = fs::read_to_string(&file).unwrap();
+            set();
+            assert_eq!(fs::read_to_string(&file).unwrap(), kept, "{odd}");
+        }
+        fs::write(&file, "not a certificate").unwrap();
+        assert!(made("imap.example.org").starts_with("-----BEGIN"));
+        // One that cannot be read stays.
+        fs::remove_file(&file).unwrap();
+        fs::create_dir(&file).unwrap();
+        assert!(own_certificate("a", Some(&file)).is_ok());
+        assert!(file.is_dir());
+        let nowhere = dir.path().join("missing/homing.pem");
+        assert!(own_certificate("a", Some(&nowhere)).is_ok());
+        assert!(own_certificate("a", None).is_ok());
+    }
+}

@@ -1,0 +1,437 @@
+//! The new process's side, on a thread of its own.
+
+use std::collections::BTreeMap;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use homing_core::{Mono, UserHash, UserKey};
+use homing_mail::Protocol;
+use homing_mail::routed::RoutedProtocol;
+use homing_net::clock;
+use homing_net::process_channel::{Channel, ChannelError, Frame};
+use homing_net::sandbox::{self, Files};
+use homing_wire::takeover::{
+    self, Fault, Kind, MailSession, MailboxAnswer, MailboxQuestion, MovedPortion, PlaceAnswer,
+    decode, encode,
+};
+
+use super::answers::OpenQuestion;
+use super::homes::{BackendSource, learn};
+use super::old_process::AT_ONCE;
+use super::{Asker, LIMIT, Outgoing, PAUSE, Parcel, Portion, crash_point};
+use crate::config::Service;
+use crate::listen::listeners::Listeners;
+use crate::placement::{PlaceCheck, Placement, UserBackend};
+use crate::registry::{Extras, Registry, SessionGuard, SessionInfo, SessionProtocol};
+use crate::worker::link::{ThreadCommand, ThreadLink};
+
+/// How often it is looked whether users have moved. With many sessions that takes at most a tenth of the time.
+const ROUND: u64 = Mono::SECOND;
+/// How often the old process is sent the permit, which lasts 2 s at least.
+const RENEWAL: u64 = Mono::SECOND / 2;
+
+/// A session of the old process.
+struct InheritedSession {
+    /// `None`: its user is not placed.
+    key: Option<UserKey>,
+    entered: SessionGuard,
+    refreshed: Mono,
+    /// As in [`Placement::is_renamed`].
+    names_seen: u32,
+    /// The old process was told to end it.
+    is_ending: bool,
+}
+
+/// The sessions that are still in the process before this one.
+pub(crate) struct InheritedSessions {
+    channel: Channel,
+    placement: Placement,
+    /// That of the last thread. The keys in its commands are the old process's numbers.
+    link: ThreadLink,
+    /// `None`: this process serves no mail, and has asked for no session.
+    listeners: Option<Arc<Listeners>>,
+    /// The next process looks after users.
+    is_succeeded: Arc<AtomicBool>,
+    sessions: BTreeMap<u64, InheritedSession>,
+    /// What is known already of sessions that are still to come.
+    homes: BTreeMap<u64, BackendSource>,
+    mailboxes: BTreeMap<u64, Vec<u8>>,
+    questions: Vec<OpenQuestion>,
+    services: BTreeMap<Protocol, Arc<Service>>,
+    /// Portions that have come. The mail threads get them in turn.
+    portions: usize,
+    next_round: Mono,
+    next_renewal: Mono,
+    /// The end of the last permit that was sent.
+    sent_until: u64,
+    /// The old process has listed all its tasks.
+    knows_all: bool,
+    /// Users that operators have kicked before that.
+    kicked: Vec<Vec<u8>>,
+}
+
+impl InheritedSessions {
+    pub fn new(
+        channel: Channel,
+        (placement, link): (Placement, ThreadLink),
+        listeners: Option<Arc<Listeners>>,
+        is_succeeded: Arc<AtomicBool>,
+    ) -> InheritedSessions {
+        InheritedSessions {
+            channel,
+            placement,
+            link,
+            listeners,
+            is_succeeded,
+            sessions: BTreeMap::new(),
+            homes: BTreeMap::new(),
+            mailboxes: BTreeMap::new(),
+            questions: Vec::new(),
+            services: BTreeMap::new(),
+            portions: 0,
+            next_round: Mono(0),
+            next_renewal: Mono(0),
+            sent_until: 0,
+            knows_all: false,
+            kicked: Vec::new(),
+        }
+    }
+
+    /// Until the old process has none, or `stop`.
+    pub fn look_after(mut self, stop: &AtomicBool) {
+        sandbox::confine(Files::None, None);
+        while !stop.load(Ordering::Relaxed) {
+            match self.turn() {
+                Ok(()) => {}
+                Err(ChannelError::Ended) => break,
+                Err(error) => {
+                    // It ends them all when it finds that nobody listens.
+                    tracing::error!("upgrade: mail clients of the old process: {error}");
+                    break;
+                }
+            }
+        }
+        if !self.knows_all {
+            self.link.registry.set_misses_tasks(false);
+        }
+        self.link.registry.predecessor.set(false, false);
+    }
+
+    fn turn(&mut self) -> Result<(), ChannelError> {
+        self.channel
+            .wait_beside(Some(self.link.commands.as_fd()), PAUSE)?;
+        self.channel.allow(LIMIT);
+        if self.channel.has_more(Duration::ZERO)? {
+            let frame = self.channel.receive()?;
+            self.heed(frame)?;
+        }
+        let mut ends = Vec::new();
+        for command in self.link.commands.take() {
+            match command {
+                ThreadCommand::Kick(kick) if kick.is_graceful && self.channel.knows_mailboxes => {
+                    self.log_cause(kick.key, clock::mono());
+                    self.tell(Kind::EndGracefully, &vec![kick.key])?;
+                }
+                ThreadCommand::Kick(kick) => ends.push(kick.key),
+                ThreadCommand::KickUnlisted(name) => self.kicked.push(name),
+                ThreadCommand::Adopted(sender) => self.tell(Kind::Adopted, &sender)?,
+                ThreadCommand::Answered(asker, answer) => self.tell_answer(asker.serial, answer)?,
+                _ => {}
+            }
+        }
+        self.answer_questions()?;
+        if self.knows_all {
+            self.kick_unlisted();
+        }
+        self.link
+            .registry
+            .predecessor
+            .coming
+            .store(self.sessions.len(), Ordering::Relaxed);
+        let now = clock::mono();
+        // Read before the sessions are looked at. After a lapse they all are, before they may go on.
+        let own = self.placement.permit();
+        let (until, is_lease) = (own.until(), own.is_lease());
+        let renews = self.channel.knows_permits && now >= self.next_renewal;
+        let has_lapsed = renews && self.sent_until <= clock::boot();
+        if (now >= self.next_round || has_lapsed) && !self.is_succeeded.load(Ordering::Relaxed) {
+            ends.extend(self.displaced(now));
+            self.next_round = now.after(ROUND.max(10 * clock::mono().since(now)));
+        }
+        if !ends.is_empty() {
+            self.end(&ends, now)?;
+        }
+        if renews {
+            (self.next_renewal, self.sent_until) = (now.after(RENEWAL), until);
+            self.tell(Kind::Permit, &takeover::Permit { until, is_lease })?;
+        }
+        Ok(())
+    }
+
+    /// No session has moved before the list was whole, so those of this process are of later logins.
+    fn kick_unlisted(&mut self) {
+        let registry = &self.link.registry;
+        for name in self.kicked.drain(..) {
+            let mut meant = registry.sessions.of_name(&name);
+            meant.retain(|it| it.owner().0 == self.link.thread && !it.about.protocol.is_task());
+            Registry::mark_unwanted(&meant);
+            registry.end(&meant);
+        }
+    }
+
+    fn end(&mut self, numbers: &[u64], now: Mono) -> Result<(), ChannelError> {
+        let is_unwanted = |number: &&u64| {
+            self.sessions
+                .get(number)
+                .is_some_and(|it| it.entered.live().is_unwanted())
+        };
+        let unwanted = Vec::from_iter(numbers.iter().filter(is_unwanted));
+        if !unwanted.is_empty() && self.link.registry.predecessor.may_send() {
+            self.tell(Kind::Unwanted, &unwanted)?;
+        }
+        numbers
+            .iter()
+            .for_each(|&number| self.log_cause(number, now));
+        self.tell(Kind::EndSessions, &numbers)
+    }
+
+    /// An old process that has ended may have left frames, with sessions in them. So only a receive reports its end.
+    fn tell(&mut self, kind: Kind, payload: &impl serde::Serialize) -> Result<(), ChannelError> {
+        match self.channel.send(kind, &encode(payload), &[]) {
+            Err(ChannelError::Ended) => Ok(()),
+            sent => sent,
+        }
+    }
+
+    fn heed(&mut self, frame: Frame) -> Result<(), ChannelError> {
+        match frame.kind {
+            Kind::Homes => learn(&mut self.homes, decode(frame.kind, &frame.payload)?),
+            Kind::Sessions => {
+                let sessions: Vec<MailSession> = decode(frame.kind, &frame.payload)?;
+                let is_last = sessions.len() < AT_ONCE;
+                sessions.into_iter().for_each(|it| self.enter(it));
+                if is_last && !std::mem::replace(&mut self.knows_all, true) {
+                    self.link.registry.set_misses_tasks(false);
+                    crash_point("listed");
+                }
+            }
+            Kind::Ended => {
+                for number in decode::<Vec<u64>>(frame.kind, &frame.payload)? {
+                    self.sessions.remove(&number);
+                }
+            }
+            Kind::Moved => self.take_portion(frame)?,
+            Kind::Mailboxes => {
+                let named: Vec<(u64, Vec<u8>)> = decode(frame.kind, &frame.payload)?;
+                self.mailboxes.extend(named);
+            }
+            Kind::Question => {
+                let (serial, place) = decode(frame.kind, &frame.payload)?;
+                let question = MailboxQuestion {
+                    place,
+                    mailbox: Vec::new(),
+                    is_fixed: false,
+                };
+                self.take_question(serial, question);
+            }
+            Kind::MailboxQuestion => {
+                let (serial, question) = decode(frame.kind, &frame.payload)?;
+                self.take_question(serial, question);
+            }
+            Kind::Settled => self.link.registry.predecessor.set(true, false),
+            kind => return Err(ChannelError::OutOfTurn(kind)),
+        }
+        Ok(())
+    }
+
+    fn take_portion(&mut self, mut frame: Frame) -> Result<(), Fault> {
+        crash_point("received");
+        let (damaged, portion) = (
+            Fault::Damaged(frame.kind),
+            decode(frame.kind, &frame.payload),
+        );
+        let MovedPortion { sender, sessions } = portion?;
+        let listeners = self.listeners.as_ref().ok_or(damaged)?;
+        let mut arrived = Vec::new();
+        for (number, state) in sessions {
+            let entered = self.sessions.remove(&number).ok_or(damaged)?.entered;
+            let SessionProtocol::Login(protocol) = entered.live().about.protocol else {
+                return Err(damaged);
+            };
+            let mut socket = || frame.descriptors.pop_front().ok_or(damaged);
+            let parcel = Parcel {
+                entered,
+                state: state.to_vec().into(),
+                sockets: [socket()?, socket()?],
+            };
+            let service = self.services.entry(protocol);
+            let service = service.or_insert_with(|| listeners.service_for_sessions(protocol));
+            arrived.push((parcel, Arc::clone(service)));
+        }
+        self.portions += 1;
+        let adopt = ThreadCommand::Adopt(Portion {
+            sessions: arrived,
+            sender,
+        });
+        self.link
+            .registry
+            .command(self.portions % self.link.thread, adopt);
+        Ok(())
+    }
+
+    fn take_question(&mut self, serial: u64, mut question: MailboxQuestion) {
+        let session = question.place.session.and_then(|it| self.sessions.get(&it));
+        let live = session.map(|it| it.entered.share());
+        if let Some(live) = live.as_ref().filter(|_| question.mailbox.is_empty()) {
+            let naming = self.link.registry.sessions.naming();
+            question.mailbox = live.mailbox(&naming.rules).into_owned();
+        }
+        let open = OpenQuestion::new(serial, question, live, clock::mono());
+        self.questions.push(open);
+    }
+
+    /// If a third process has taken over by now, that is asked in turn.
+    fn answer_questions(&mut self) -> Result<(), ChannelError> {
+        for mut open in std::mem::take(&mut self.questions) {
+            let (serial, is_succeeded) = (open.serial, self.is_succeeded.load(Ordering::Relaxed));
+            if let Some(successor) = self.link.successor.get() {
+                open.question.place.session = open.live.as_ref().map(|it| it.position.number);
+                let (thread, key) = (self.link.thread, 0);
+                let asker = Asker {
+                    thread,
+                    key,
+                    serial,
+                };
+                successor.send(Outgoing::Question(asker, open.question, open.live));
+            } else if is_succeeded {
+                self.tell_answer(serial, Ok((open.question.place.tag, PlaceAnswer::Refused)))?;
+            } else {
+                match open.answer(&mut self.placement, &self.link, clock::mono()) {
+                    Some(answer) => self.tell_answer(serial, answer)?,
+                    None => self.questions.push(open),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn tell_answer(&mut self, serial: u64, answer: MailboxAnswer) -> Result<(), ChannelError> {
+        if self.channel.knows_mailboxes {
+            return self.tell(Kind::MailboxAnswer, &(serial, answer));
+        }
+        let answer = answer.map_or(PlaceAnswer::Refused, |(_, it)| it);
+        self.tell(Kind::Answer, &(serial, answer))
+    }
+
+    /// The mailbox of a session, if it may not follow from its name. An older process does not say it. Then the hash
+    /// shows which form of the name it is, or that it is another name.
+    fn mailbox(&mut self, session: &MailSession) -> Option<Vec<u8>> {
+        if self.channel.knows_mailboxes || session.follows_rules {
+            return self.mailboxes.remove(&session.number);
+        }
+        let naming = self.link.registry.sessions.naming();
+        let (rules, user) = (&naming.rules, &session.user);
+        let mut forms = [rules.mailbox(user), rules.without_master(user)].into_iter();
+        let fitting = forms.find(|it| naming.hash_of_mailbox(it).0 == session.hash);
+        Some(fitting.unwrap_or_default())
+    }
+
+    /// The old process logs the end of the session, but only this one knows the cause.
+    fn log_cause(&mut self, number: u64, now: Mono) {
+        let Some(session) = self.sessions.get_mut(&number) else {
+            return;
+        };
+        let live = session.entered.live();
+        if !std::mem::replace(&mut session.is_ending, true)
+            && let Some(cause) = self.placement.kick_cause(session.key, live, now)
+        {
+            let (user, id) = (live.row().user, &live.position.id);
+            tracing::info!(
+                "upgrade: ending a session of the old process (cause: {cause}): user=<{user}>, session=<{id}>"
+            );
+        }
+    }
+
+    fn enter(&mut self, session: MailSession) {
+        let (hash, mailbox) = (UserHash(session.hash), self.mailbox(&session));
+        let usual = BackendSource {
+            tag: Some(Vec::new()),
+            is_relayed: false,
+        };
+        let BackendSource { tag, is_relayed } = self.homes.remove(&session.number).unwrap_or(usual);
+        let key = tag
+            .as_deref()
+            .and_then(|tag| self.placement.identity(tag, hash));
+        let mut activity = session.protocol.splitn(2, ' ');
+        let (protocol, command) = (activity.next(), activity.next());
+        let protocol = protocol.and_then(SessionProtocol::of);
+        let about = SessionInfo {
+            protocol: protocol.unwrap_or(Protocol::Imap.into()),
+            hash,
+            tag: tag.map(Into::into),
+            is_relayed,
+            user: session.user.into(),
+            follows_rules: session.follows_rules,
+            client: session.client,
+            backend: session.backend.ip(),
+            port: session.backend.port(),
+            tls: session.tls,
+        };
+        let (owner, since) = ((self.link.thread, session.number), Mono(session.since));
+        let registry = &self.link.registry;
+        let mailbox = mailbox.as_deref();
+        let entered = registry.enter_with(
+            owner,
+            (about, Extras { command, mailbox }),
+            &session.id,
+            since,
+        );
+        entered.touch(Mono(session.active), session.bytes.0, session.bytes.1);
+        let inherited = InheritedSession {
+            key,
+            entered,
+            // Its user may be near expiry.
+            refreshed: Mono(0),
+            // The old process may have had other rules.
+            names_seen: u32::MAX,
+            is_ending: false,
+        };
+        self.sessions.insert(session.number, inherited);
+    }
+
+    /// Sessions whose users live elsewhere by now, or may.
+    fn displaced(&mut self, now: Mono) -> Vec<u64> {
+        let every = self.placement.refresh_every();
+        self.placement.begin_round();
+        let mut displaced = Vec::new();
+        for (&number, session) in &mut self.sessions {
+            let refresh = now.since(session.refreshed) >= every;
+            if refresh {
+                session.refreshed = now;
+            }
+            let (Some(key), about) = (session.key, &session.entered.live().about) else {
+                continue;
+            };
+            // Anyone can choose the name in a quota check or a RCPT. Logins and commands always had an entry.
+            let may_be_unknown = matches!(
+                about.protocol,
+                SessionProtocol::Task(RoutedProtocol::Lmtp | RoutedProtocol::QuotaStatus)
+            );
+            let placement = &mut self.placement;
+            let has_left = match may_be_unknown && !placement.has_entry(key) {
+                _ if placement.is_renamed(about, &mut session.names_seen) => true,
+                // `peek` waits while this process joins its ring: the entry may still come.
+                true => {
+                    matches!(placement.peek(key, 0), UserBackend::At(it) if it.address.ip() != about.backend)
+                }
+                false => {
+                    placement.look_after(key, about.backend, refresh, now) == PlaceCheck::Elsewhere
+                }
+            };
+            displaced.extend(has_left.then_some(number));
+        }
+        displaced
+    }
+}

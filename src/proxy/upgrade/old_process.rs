@@ -1,0 +1,314 @@
+//! The old process's side. It has left the ring, so the new one renews its permit and decides where users live.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::os::fd::AsFd;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use homing_core::Mono;
+use homing_net::clock;
+use homing_net::process_channel::{Channel, ChannelError, Frame};
+use homing_user_table::UserTable;
+use homing_user_table::permit::Lapse;
+use homing_wire::takeover::{
+    self, Kind, MailboxAnswer, MailboxQuestion, MovedPortion, PlaceAnswer, decode, encode,
+};
+
+use super::homes::frames;
+use super::{Asker, LIMIT, Outgoing, PAUSE, Parcel, Successor};
+use crate::registry::{LiveSession, Registry};
+use crate::worker::link::{ThreadCommand, ThreadLink};
+
+/// How often it looks which sessions have begun or ended. With many of them it looks more rarely, and spends at most a
+/// tenth of its time on that.
+const LOOK: u64 = Mono::SECOND / 4;
+/// Sessions in a frame of the list.
+pub(super) const AT_ONCE: usize = 1000;
+
+/// With fencing, a new process counts as dead if it has been silent for this long, and the lease is as near its end.
+/// Another one can still save the sessions then.
+const LEASE_MARGIN: u64 = 3 * Mono::SECOND;
+
+type OpenQuestion = (Asker, MailboxQuestion, Option<Arc<LiveSession>>);
+
+/// The mail clients of a process that another one has taken over from. If that dies, a third one can take its place.
+pub struct Handover {
+    link: ThreadLink,
+    user_table: Arc<UserTable>,
+    /// Mail threads that still have sessions from before the takeover.
+    full_threads: usize,
+    /// Threads that may send no portion now, and since when: their last one is on its way, or the list is.
+    portions: BTreeMap<usize, Mono>,
+    questions: BTreeMap<u64, OpenQuestion>,
+    last_question: u64,
+    /// What is still to be sent.
+    waiting: VecDeque<Outgoing>,
+    /// The sessions that the new process knows, by their numbers.
+    known: BTreeMap<u64, Weak<LiveSession>>,
+    /// A permit counts a moment after it has come: sessions that were to end before it are gone by then.
+    renewed: Option<(Mono, takeover::Permit)>,
+    /// When the last frame came.
+    heard: Mono,
+    next_look: Mono,
+    /// Sessions that were sent.
+    moved: usize,
+}
+
+impl Handover {
+    /// `link`: that of the last thread, whose number is the count of mail threads.
+    pub(crate) fn new(link: &ThreadLink, user_table: &Arc<UserTable>) -> Handover {
+        let full_threads = link.successor.get().map_or(0, |_| link.thread);
+        Handover {
+            full_threads,
+            link: link.clone(),
+            user_table: Arc::clone(user_table),
+            portions: (0..full_threads).map(|it| (it, Mono(0))).collect(),
+            questions: BTreeMap::new(),
+            last_question: 0,
+            waiting: VecDeque::new(),
+            known: BTreeMap::new(),
+            renewed: None,
+            heard: Mono(0),
+            next_look: Mono(0),
+            moved: 0,
+        }
+    }
+
+    /// Lists all sessions for a new process. A portion that was sent to another one before is lost.
+    ///
+    /// # Errors
+    /// It is gone.
+    pub fn begin(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
+        let permit = &self.user_table.permit;
+        if !channel.knows_permits && !permit.is_lease() {
+            permit.set(u64::MAX, Lapse::Pause);
+        }
+        channel.read_while_sending();
+        let open = std::mem::take(&mut self.questions).into_values();
+        self.waiting
+            .extend(open.map(|(asker, question, live)| Outgoing::Question(asker, question, live)));
+        self.link.registry.close_all_gates();
+        (self.known, self.moved) = (BTreeMap::new(), 0);
+        channel.allow(LIMIT);
+        let all = self.link.registry.sessions.all();
+        self.announce(channel, &all)?;
+        // A frame that is not full tells the new process that it knows all.
+        if all.len().is_multiple_of(AT_ONCE) {
+            channel.send(Kind::Sessions, &encode(&Vec::<u64>::new()), &[])?;
+        }
+        for thread in std::mem::take(&mut self.portions).into_keys() {
+            self.link.registry.command(thread, ThreadCommand::Departed);
+        }
+        self.heard = clock::mono();
+        self.next_look = self.heard.after(LOOK);
+        Ok(())
+    }
+
+    /// How many sessions have moved, once all have that were there at the takeover and can.
+    pub fn moved(&self) -> Option<usize> {
+        (self.full_threads == 0 && self.portions.is_empty() && self.waiting.is_empty())
+            .then_some(self.moved)
+    }
+
+    /// Tells the new process that systemd knows it as the main process now.
+    ///
+    /// # Errors
+    /// It is gone.
+    pub fn settle(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
+        channel.allow(LIMIT);
+        channel.send(Kind::Settled, &[], &[])
+    }
+
+    /// Waits a moment, and does what is due.
+    ///
+    /// # Errors
+    /// The new process is gone, hangs, or knows nothing of sessions: nobody can have them ended any more.
+    pub fn turn(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
+        let successor = Arc::clone(&self.link.successor);
+        if !channel.has_more(Duration::ZERO)? {
+            channel.wait_beside(successor.get().map(AsFd::as_fd), PAUSE)?;
+        }
+        self.listen(channel)?;
+        self.waiting
+            .extend(successor.get().map(Successor::take).unwrap_or_default());
+        while let Some(message) = self.waiting.pop_front() {
+            match message {
+                Outgoing::Portion(thread, parcels) => {
+                    self.send_portion(channel, thread, parcels)?
+                }
+                Outgoing::Question(asker, question, live) => {
+                    self.ask(channel, (asker, question, live))?
+                }
+                Outgoing::Emptied => self.full_threads -= 1,
+            }
+            self.listen(channel)?;
+        }
+        let now = clock::mono();
+        let (permit, is_late) = (&self.user_table.permit, |&at| {
+            now.since(at) > clock::nanos(LIMIT)
+        });
+        let lease_ends = permit.is_lease() && permit.until() < clock::boot() + LEASE_MARGIN;
+        let is_silent = self.moved().is_none() && now.since(self.heard) > LEASE_MARGIN;
+        if lease_ends && is_silent || self.portions.values().any(is_late) {
+            return Err(ChannelError::TooLate);
+        }
+        match now >= self.next_look {
+            true => self.look(channel, now),
+            false => Ok(()),
+        }
+    }
+
+    /// Takes the frames that have come, and renews the permit. Long work calls it between two frames.
+    fn listen(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
+        channel.allow(LIMIT);
+        while channel.has_more(Duration::ZERO)? {
+            self.heed(channel.receive()?)?;
+            self.heard = clock::mono();
+        }
+        if let Some((_, new)) = self.renewed.take_if(|(from, _)| clock::mono() >= *from) {
+            let lapse = if new.is_lease {
+                Lapse::Fence
+            } else {
+                Lapse::Pause
+            };
+            self.user_table.permit.set(new.until, lapse);
+        }
+        Ok(())
+    }
+
+    fn heed(&mut self, frame: Frame) -> Result<(), ChannelError> {
+        let registry = &self.link.registry;
+        match frame.kind {
+            Kind::EndSessions | Kind::EndGracefully | Kind::Unwanted => {
+                let numbers: Vec<u64> = decode(frame.kind, &frame.payload)?;
+                let live = |number| self.known.get(number)?.upgrade();
+                let meant = Vec::from_iter(numbers.iter().filter_map(live));
+                match frame.kind {
+                    Kind::Unwanted => Registry::mark_unwanted(&meant),
+                    kind => registry.send_kicks(&meant, kind == Kind::EndGracefully),
+                }
+            }
+            Kind::Permit => {
+                let from = clock::mono().after(clock::nanos(PAUSE));
+                self.renewed = Some((from, decode(frame.kind, &frame.payload)?));
+            }
+            Kind::Adopted => {
+                let thread = decode::<u32>(frame.kind, &frame.payload)? as usize;
+                if self.portions.remove(&thread).is_some() {
+                    registry.command(thread, ThreadCommand::Departed);
+                }
+            }
+            Kind::Answer => {
+                let (number, answer): (u64, PlaceAnswer) = decode(frame.kind, &frame.payload)?;
+                self.pass_answer(number, |it| Ok((it.place.tag, answer)));
+            }
+            Kind::MailboxAnswer => {
+                let (number, answer): (u64, MailboxAnswer) = decode(frame.kind, &frame.payload)?;
+                self.pass_answer(number, |_| answer);
+            }
+            kind => return Err(ChannelError::OutOfTurn(kind)),
+        }
+        Ok(())
+    }
+
+    fn pass_answer(&mut self, number: u64, answer: impl FnOnce(MailboxQuestion) -> MailboxAnswer) {
+        if let Some((asker, question, _)) = self.questions.remove(&number) {
+            let answered = ThreadCommand::Answered(asker, answer(question));
+            self.link.registry.command(asker.thread, answered);
+        }
+    }
+
+    /// Lists those sessions that the new process does not know yet.
+    fn announce(
+        &mut self,
+        channel: &mut Channel,
+        sessions: &[Arc<LiveSession>],
+    ) -> Result<(), ChannelError> {
+        for some in sessions.chunks(AT_ONCE) {
+            let is_new = |live: &&Arc<LiveSession>| {
+                self.known
+                    .insert(live.position.number, Arc::downgrade(live))
+                    .is_none()
+            };
+            let new = Vec::from_iter(some.iter().filter(is_new).cloned());
+            let named = new.iter();
+            let named = named.filter_map(|it| Some((it.position.number, it.kept_mailbox()?)));
+            let mailboxes = Vec::from_iter(named);
+            if channel.knows_mailboxes && !mailboxes.is_empty() {
+                channel.send(Kind::Mailboxes, &encode(&mailboxes), &[])?;
+            }
+            let (homes, new) = frames(&new);
+            // An older process does not know this frame, nor the setting without which there is none.
+            if !homes.is_empty() {
+                channel.send(Kind::Homes, &encode(&homes), &[])?;
+            }
+            if !new.is_empty() {
+                channel.send(Kind::Sessions, &encode(&new), &[])?;
+            }
+            self.listen(channel)?;
+        }
+        Ok(())
+    }
+
+    /// Once the frame is whole, this process never touches these sessions again. Nobody uses a part of a frame, so after a
+    /// failure they wait for the next process.
+    fn send_portion(
+        &mut self,
+        channel: &mut Channel,
+        thread: usize,
+        parcels: Vec<Parcel>,
+    ) -> Result<(), ChannelError> {
+        let live = Vec::from_iter(parcels.iter().map(|it| it.entered.share()));
+        let sessions = parcels
+            .iter()
+            .map(|it| (it.entered.number(), &it.state[..]));
+        let portion = encode(&MovedPortion {
+            sender: thread as u32,
+            sessions: sessions.collect(),
+        });
+        let sockets = Vec::from_iter(parcels.iter().flat_map(|it| &it.sockets).map(AsFd::as_fd));
+        let sent = self.announce(channel, &live);
+        if let Err(error) = sent.and_then(|()| channel.send(Kind::Moved, &portion, &sockets)) {
+            self.waiting.push_front(Outgoing::Portion(thread, parcels));
+            return Err(error);
+        }
+        super::crash_point("sent");
+        self.portions.insert(thread, clock::mono());
+        self.moved += parcels.len();
+        live.iter()
+            .for_each(|it| _ = self.known.remove(&it.position.number));
+        Ok(())
+    }
+
+    fn ask(&mut self, channel: &mut Channel, open: OpenQuestion) -> Result<(), ChannelError> {
+        self.last_question += 1;
+        let (number, question, live) = (self.last_question, open.1.clone(), open.2.clone());
+        self.questions.insert(number, open);
+        self.announce(channel, live.as_slice())?;
+        if channel.knows_mailboxes {
+            return channel.send(Kind::MailboxQuestion, &encode(&(number, question)), &[]);
+        }
+        // An older process has no suspensions.
+        if question.is_fixed {
+            self.pass_answer(number, |it| Ok((it.place.tag, PlaceAnswer::Granted)));
+            return Ok(());
+        }
+        channel.send(Kind::Question, &encode(&(number, question.place)), &[])
+    }
+
+    /// Tells which sessions have begun, and which have ended.
+    fn look(&mut self, channel: &mut Channel, now: Mono) -> Result<(), ChannelError> {
+        let all = self.link.registry.sessions.all();
+        self.announce(channel, &all)?;
+        let live = BTreeSet::from_iter(all.iter().map(|it| it.position.number));
+        let ended = self
+            .known
+            .extract_if(.., |number, _| !live.contains(number));
+        let ended = Vec::from_iter(ended.map(|(number, _)| number));
+        self.next_look = now.after(LOOK.max(10 * clock::mono().since(now)));
+        match ended.is_empty() {
+            true => Ok(()),
+            false => channel.send(Kind::Ended, &encode(&ended), &[]),
+        }
+    }
+}

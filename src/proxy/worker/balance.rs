@@ -1,0 +1,126 @@
+//! The threads of the proxy as they see each other: a mailbox each, and connections that one gives to another.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use crossbeam::queue::SegQueue;
+use crossbeam::utils::CachePadded;
+
+use crate::config::Served;
+use crate::limits::session_limit::SessionLimit;
+use crate::worker::link::CommandQueue;
+use homing_core::Mono;
+use homing_net::mailbox::Mailbox;
+use homing_net::spread::{Load, place};
+
+/// A connection, what is served there, and when it was accepted.
+type Accepted = (OwnedFd, Served, Mono);
+
+struct Member {
+    mailbox: CommandQueue,
+    load: Load,
+    /// Connections before their login that can make room.
+    logins: AtomicUsize,
+    given: SegQueue<Accepted>,
+}
+
+/// The loads and the queues of all mail threads.
+pub(crate) struct Balance {
+    members: Box<[CachePadded<Member>]>,
+    limit: SessionLimit,
+}
+
+impl Balance {
+    /// For `count` threads, which together serve at most as many connections as the limit allows.
+    pub fn new(count: usize, limit: SessionLimit) -> io::Result<Balance> {
+        let member = |_| -> io::Result<CachePadded<Member>> {
+            Ok(CachePadded::new(Member {
+                mailbox: Arc::new(Mailbox::new()?),
+                load: Load::default(),
+                logins: AtomicUsize::new(0),
+                given: SegQueue::new(),
+            }))
+        };
+        let members = (0..count).map(member).collect::<io::Result<_>>()?;
+        Ok(Balance { members, limit })
+    }
+
+    pub fn threads(&self) -> usize {
+        self.members.len()
+    }
+
+    /// Where messages for a thread are left.
+    pub fn mailbox(&self, thread: usize) -> &CommandQueue {
+        &self.members[thread].mailbox
+    }
+
+    /// Says how many connections a thread has, and how many of these can make room.
+    pub fn count(&self, thread: usize, connections: usize, logins: usize) {
+        let member = &self.members[thread];
+        member.load.set(connections);
+        member
+            .logins
+            .store(logins + member.given.len(), Ordering::Relaxed);
+    }
+
+    /// The limit of connections, if it is reached.
+    pub fn is_full(&self) -> Option<SessionLimit> {
+        (self.connections() >= self.limit.most).then_some(self.limit)
+    }
+
+    pub fn limit(&self) -> SessionLimit {
+        self.limit
+    }
+
+    /// Each thread's share of the memory that the connections leave for buffers.
+    pub fn buffer_share(&self) -> usize {
+        self.limit.buffers(self.connections()) / self.members.len()
+    }
+
+    fn connections(&self) -> usize {
+        self.members.iter().map(|member| member.load.get()).sum()
+    }
+
+    /// Chooses the thread that has to make room: the one with most connections that can. `None`: there is none.
+    pub fn make_room(&self) -> Option<usize> {
+        let logins = |member: &Member| member.logins.load(Ordering::Relaxed);
+        let members = self.members.iter().enumerate();
+        let (busiest, member) = members.max_by_key(|(_, member)| logins(member))?;
+        // Each login makes room once, though its thread may count late.
+        let less = |count: usize| count.checked_sub(1);
+        let taken = member
+            .logins
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        taken.is_ok().then_some(busiest)
+    }
+
+    /// Gives a connection that `thread`, which has `own`, has accepted to one with fewer. `None`: it was given.
+    pub fn keep(
+        &self,
+        (thread, own): (usize, usize),
+        fd: OwnedFd,
+        served: &Served,
+        arrived: Mono,
+    ) -> Option<OwnedFd> {
+        let to = place(thread, own, self.members.iter().map(|member| &member.load));
+        if to == thread {
+            return Some(fd);
+        }
+        let member = &self.members[to];
+        member.load.send();
+        member.logins.fetch_add(1, Ordering::Relaxed);
+        member.given.push((fd, served.clone(), arrived));
+        member.mailbox.wake();
+        None
+    }
+
+    /// The next connection that another thread has given to this one, which has `own`.
+    pub fn take(&self, thread: usize, own: usize) -> Option<Accepted> {
+        let member = &self.members[thread];
+        let given = member.given.pop()?;
+        member.load.arrive(own + 1);
+        Some(given)
+    }
+}

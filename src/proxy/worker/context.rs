@@ -1,0 +1,103 @@
+//! What a connection needs of its thread.
+
+use std::collections::VecDeque;
+
+use crate::auth::checks::Checks;
+use crate::backend::closing::{ClosingBackends, ClosingContext, EndedConnection};
+use crate::limits::budget::Budget;
+use crate::placement::Placement;
+use crate::worker::link::ThreadLink;
+use homing_core::Mono;
+use homing_net::driver::{self, Driver};
+
+/// The parts of a mail thread that its connections share.
+pub(crate) struct ThreadResources {
+    pub io: driver::Any,
+    pub placement: Placement,
+    pub checks: Checks,
+    pub budget: Budget,
+    pub handshakes: HandshakeQueue,
+    pub closing: ClosingBackends,
+    pub link: ThreadLink,
+    /// False after an upgrade: the user table is out of date, and the new process looks after places.
+    pub knows_homes: bool,
+}
+
+impl ThreadResources {
+    pub fn context(&mut self, now: Mono) -> SessionContext<'_> {
+        SessionContext {
+            io: &mut *self.io,
+            placement: &mut self.placement,
+            checks: &mut self.checks,
+            budget: &mut self.budget,
+            handshakes: &mut self.handshakes,
+            closing: &mut self.closing,
+            link: &self.link,
+            knows_homes: self.knows_homes,
+            now,
+        }
+    }
+
+    /// The closing connections, and what they need of the thread.
+    pub fn closing_context(&mut self, now: Mono) -> (&mut ClosingBackends, ClosingContext<'_>) {
+        let context = ClosingContext {
+            io: &mut *self.io,
+            placement: &mut self.placement,
+            registry: &self.link.registry,
+            knows_homes: self.knows_homes,
+            now,
+        };
+        (&mut self.closing, context)
+    }
+}
+
+/// [`ThreadResources`], lent to one connection for one event.
+pub(crate) struct SessionContext<'w> {
+    pub io: &'w mut dyn Driver,
+    pub placement: &'w mut Placement,
+    pub checks: &'w mut Checks,
+    pub budget: &'w mut Budget,
+    pub handshakes: &'w mut HandshakeQueue,
+    pub closing: &'w mut ClosingBackends,
+    pub link: &'w ThreadLink,
+    pub knows_homes: bool,
+    pub now: Mono,
+}
+
+impl SessionContext<'_> {
+    /// See [`ClosingBackends::close`].
+    pub fn close_backend(&mut self, ended: EndedConnection) {
+        let mut context = ClosingContext {
+            io: self.io,
+            placement: self.placement,
+            registry: &self.link.registry,
+            knows_homes: self.knows_homes,
+            now: self.now,
+        };
+        self.closing.close(ended, &mut context);
+    }
+}
+
+/// Connections whose TLS handshake waits for the CPU. Those that have begun come first: their work would be lost.
+#[derive(Debug, Default)]
+pub(crate) struct HandshakeQueue {
+    begun: VecDeque<usize>,
+    new: VecDeque<usize>,
+}
+
+impl HandshakeQueue {
+    pub fn push(&mut self, connection: usize, is_new: bool) {
+        match is_new {
+            true => self.new.push_back(connection),
+            false => self.begun.push_back(connection),
+        }
+    }
+
+    pub fn pop(&mut self) -> Option<usize> {
+        self.begun.pop_front().or_else(|| self.new.pop_front())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.begun.is_empty() && self.new.is_empty()
+    }
+}

@@ -1,0 +1,119 @@
+//! The seam between the mail threads and the rest of the process.
+//!
+//! | direction | what | type |
+//! |---|---|---|
+//! | in | configuration | [`Served`], one for each listener |
+//! | in | commands | [`ThreadCommand`] |
+//! | out | events: a session begins, a backend is silent or has had TLS, a password is wrong | [`ThreadLink`] |
+//! | out | counters | [`Counts`] |
+//!
+//! Only the snapshot and the user table are read directly, by `placement`.
+
+use std::net::IpAddr;
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, OnceLock};
+
+use crossbeam::channel::Sender;
+use homing_core::Mono;
+use homing_net::mailbox::Mailbox;
+use homing_user_table::homes::Wake;
+use homing_wire::takeover::MailboxAnswer;
+
+use crate::auth::penalties::SharedPenalties;
+use crate::backend::secured::Secured;
+use crate::config::Served;
+use crate::limits::login_turns::LoginTurns;
+use crate::listen::accept_pause::AcceptPause;
+use crate::metrics::counts::Counts;
+use crate::registry::Registry;
+use crate::routed::Spooled;
+use crate::upgrade::{Asker, Portion, Successor};
+use crate::worker::shutdown::Retirement;
+
+/// Ends a session. It may have ended already, and its key may be another one's by now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct KickCommand {
+    /// The session's key in its thread.
+    pub key: u64,
+    /// [`SessionGuard::number`].
+    pub number: u64,
+    /// The session may first complete its user's action.
+    pub is_graceful: bool,
+}
+
+/// A command for one mail thread.
+pub(crate) enum ThreadCommand {
+    /// Accept from this listener, which has this number from now on.
+    Listen(usize, OwnedFd, Served),
+    /// New connections of this listener get this service.
+    Serve(usize, Served),
+    /// Stop accepting from a listener.
+    Unlisten(usize),
+    /// Stop accepting from all listeners, then drop the pause. Sessions end as given; `None`: they go on.
+    Close(Arc<AcceptPause>, Option<Retirement>),
+    /// Sessions go on again.
+    Reopen,
+    /// Stop accepting from all listeners, then drop the sender.
+    Pause(Sender<()>),
+    /// End a session.
+    Kick(KickCommand),
+    /// Check whether the session with this key is where its user lives. `None`: all sessions.
+    CheckPlace(Option<usize>),
+    /// End a connection before its login: another thread needs room for a client that has arrived at this time.
+    MakeRoom(Mono),
+    /// This connection's turn at the password check, or at its backend, may have come. Or its user's home is known.
+    Wake(usize),
+    /// The spool's thread has done a job.
+    Spooled(Spooled),
+    /// End sessions gracefully, and the thread with the last one. It answers when no session can begin any more.
+    Retire(Retirement, Sender<()>),
+    /// The next process is ready for this thread's next portion.
+    Departed,
+    /// The next process has answered a question.
+    Answered(Asker, MailboxAnswer),
+    /// Go on with these sessions of the last process.
+    Adopt(Portion),
+    /// For the last thread: the portion of this sender is adopted.
+    Adopted(u32),
+    /// For the last thread: an operator has kicked this user, whose sessions the old process may not have listed yet.
+    KickUnlisted(Vec<u8>),
+    /// Answer, for the watchdog.
+    Alive(Sender<()>),
+    /// Close everything, and end.
+    Leave,
+}
+
+/// Where a thread takes its commands from.
+pub(crate) type CommandQueue = Arc<Mailbox<ThreadCommand>>;
+
+/// One thread's end of the seam.
+#[derive(Clone)]
+pub(crate) struct ThreadLink {
+    /// Its place in [`Registry::attach`].
+    pub thread: usize,
+    pub commands: CommandQueue,
+    pub registry: Arc<Registry>,
+    /// Which backends have had TLS.
+    pub secured: Arc<Secured>,
+    pub penalties: Arc<SharedPenalties>,
+    /// How many logins wait for a backend.
+    pub turns: Arc<LoginTurns>,
+    /// Set once another process has taken over that takes sessions.
+    pub successor: Arc<OnceLock<Successor>>,
+}
+
+impl ThreadLink {
+    pub fn counts(&self) -> &Counts {
+        &self.registry.counts
+    }
+
+    pub fn is_banned(&self, client: IpAddr) -> bool {
+        self.registry.banned.has(client)
+    }
+
+    /// What sends [`ThreadCommand::Wake`] with this key to this thread.
+    pub fn waker(&self, key: usize) -> Wake {
+        let commands = Arc::clone(&self.commands);
+        Arc::new(move || commands.send(ThreadCommand::Wake(key)))
+    }
+}
