@@ -6,7 +6,9 @@
 //! | [`config`] | from the configuration to what each listener serves |
 //! | `listen` | the listeners, and where their clients come from |
 //! | `worker` | one thread's loop and its timers |
-//! | `connection` | one client, its backend, and the relay between them |
+//! | `connection` | the stages of a client that logs in |
+//! | `login` | such a client until a backend has accepted it |
+//! | `relay` | its session |
 //! | `routed` | clients of LMTP, doveadm and quota-status, who name users without a login |
 //! | `placement` | which tag a mailbox has, and where it lives |
 //! | [`registry`] | the live sessions, and the way to end them |
@@ -27,9 +29,11 @@ pub mod config;
 mod connection;
 mod limits;
 mod listen;
+mod login;
 mod metrics;
 mod placement;
 pub mod registry;
+mod relay;
 mod routed;
 mod test_builds;
 pub mod tls;
@@ -171,7 +175,7 @@ impl MailThreads {
                 .sessions
                 .set_name_rules(services.names.clone(), &template);
             registry.attach_penalties(&services.penalties);
-            connection::FOUND_BY_SWEEP.publish();
+            relay::FOUND_BY_SWEEP.publish();
         }
         let limit = services.as_ref().map(|it| it.limit);
         let (mailboxes, threads) = start_workers(&link, limit, user_table, spawn)?;

@@ -13,6 +13,7 @@ use nix::sys::signal::Signal;
 
 use crate::backend::{Backend, OFFER};
 use crate::client::Client;
+use crate::lmtp_backend::{Tier, codes, envelope};
 use crate::rig::{SOON, Site, wait_until};
 use crate::stage::{Ground, Stage, give, lone, open_to_all};
 
@@ -23,11 +24,7 @@ pub const GREETING: &[u8] = b"VERSION\t1\t2\nMECH\tPLAIN\tplaintext\nMECH\tXOAUT
 /// a test can end it. Only `gold` has a tag, and only `hasty` does not wait.
 /// The backend hangs up after the first login of `once`.
 pub fn start(path: &Path) -> Receiver<UnixStream> {
-    // A proxy that runs already must not find the socket before it has its mode.
-    let new = path.with_extension("new");
-    let listener = UnixListener::bind(&new).unwrap();
-    std::fs::set_permissions(&new, PermissionsExt::from_mode(0o777)).unwrap();
-    std::fs::rename(&new, path).unwrap();
+    let listener = listen(path);
     let (asked, connections) = channel();
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
@@ -37,6 +34,15 @@ pub fn start(path: &Path) -> Receiver<UnixStream> {
         }
     });
     connections
+}
+
+/// A proxy that runs already must not find the socket before it has its mode.
+fn listen(path: &Path) -> UnixListener {
+    let new = path.with_extension("new");
+    let listener = UnixListener::bind(&new).unwrap();
+    std::fs::set_permissions(&new, PermissionsExt::from_mode(0o777)).unwrap();
+    std::fs::rename(&new, path).unwrap();
+    listener
 }
 
 fn serve(mut stream: &UnixStream, asked: &Sender<UnixStream>) -> std::io::Result<()> {
@@ -97,6 +103,31 @@ fn logins_wait_while_auth_is_started_again() {
     assert!(answer.starts_with(text), "{answer}");
     let answer = reader.ask("b LOGIN ann x");
     assert!(answer.starts_with("b OK"), "{answer}");
+}
+
+#[test]
+fn recipients_wait_while_auth_is_started_again() {
+    let (tier, site) = Tier::new(1);
+    open_to_all(&site);
+    let proxy = site.set("mail_auth", "\"dovecot\"").start();
+    let mut client = tier.connect();
+    assert_eq!(envelope(&mut client, &["ann"]), ["451"], "auth stays away");
+
+    client.send(b"RCPT TO:<ben>\r\n");
+    thread::sleep(Duration::from_millis(1500));
+    let userdb = listen(&proxy.site.path("auth-userdb"));
+    thread::spawn(move || {
+        let mut stream = &userdb.accept()?.0;
+        stream.write_all(b"VERSION\t1\t1\nSPID\t7\n")?;
+        for line in BufReader::new(stream).lines() {
+            if let ["PASS", id, user, ..] = Vec::from_iter(line?.split('\t'))[..] {
+                writeln!(stream, "PASS\t{id}\tuser={user}\tproxy")?;
+            }
+        }
+        std::io::Result::Ok(())
+    });
+    assert_eq!(codes(&mut client, 1), ["250"]);
+    assert!(tier.backends[0].has_read("<ben>"));
 }
 
 #[test]

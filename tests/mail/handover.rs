@@ -328,6 +328,56 @@ fn logins_under_way_finish_where_the_newest_process_places_their_users() {
     assert_eq!(listed.matches("\"protocol\"").count(), 3);
 }
 
+/// The old process has left the ring, so only a kick from the newest one tells it of the move.
+#[test]
+fn a_login_of_an_old_process_sends_nothing_to_the_backend_that_its_user_has_left() {
+    let ground = Ground::new(2, |at, address| Backend::start(address, OFFER, at));
+    let site = lone(ground.site).set("shutdown_timeout", "\"1 hour\"");
+    open_to_all(&site);
+    let mut line = Line::start(site);
+    let move_to = |site: &Site, user, at: u8| {
+        let backend = ground.network.address(11 + at).to_string();
+        assert_eq!(order(site, &["move", user, &backend]).0, 0);
+    };
+    let users = ["early", "late", "stays"];
+    for user in users {
+        move_to(&line.site, user, 0);
+    }
+    let mut clients = users.map(|_| Client::connect(ground.imap).0);
+    let left = &ground.backends[0];
+    let door = left.hold_greetings();
+    let mut begin_login = |at: usize| {
+        let before = left.ungreeted();
+        clients[at].send_raw(format!("a LOGIN {} secret\r\n", users[at]).as_bytes());
+        wait_until("the login waits for the greeting", || {
+            left.ungreeted() > before
+        });
+    };
+    begin_login(0);
+    let old = [line.succeed(), line.succeed()];
+    begin_login(1);
+    begin_login(2);
+    let _at_new_backend = ["early", "late"].map(|user| {
+        move_to(&line.site, user, 1);
+        let mut client = Client::connect(ground.imap).0;
+        let answer = client.ask(&format!("a LOGIN {user} secret"));
+        assert!(answer.ends_with("Logged in at 1"), "{answer}");
+        client
+    });
+    let listed = order(&line.site, &["sessions", "--json"]).1;
+    assert!(!listed.contains("stays"), "no session yet: {listed}");
+    drop(door);
+    for (client, at) in clients.iter_mut().zip([1, 1, 0]) {
+        let answer = client.line();
+        assert!(answer.ends_with(&format!("Logged in at {at}")), "{answer}");
+    }
+    assert_eq!(
+        users.map(|user| left.count_read(&format!("LOGIN \"{user}\""))),
+        [0, 0, 1]
+    );
+    old.into_iter().for_each(|pid| line.wait_end(pid));
+}
+
 /// Only a plain backend's close can be trusted to be its own.
 #[test]
 fn a_moved_client_gets_no_close_notify_if_its_backend_has_sent_none() {

@@ -16,7 +16,9 @@ use homing_net::driver::Driver;
 use homing_net::sandbox::run_unconfined;
 use homing_net::trust::certificates;
 use homing_settings::{CheckTls, HealthCheck};
-use homing_shared::backend::{InquiryRoute, ProxyHeader, RunningInquiry, UpstreamTls};
+use homing_shared::backend::{
+    DialPlan, Dialer, ProxyHeader, RunningInquiry, SourceAddresses, TlsPlan, UpstreamTls,
+};
 use homing_shared::files::{Mark, SetupError, mark, read_password, tls_client};
 
 /// A check that can be made.
@@ -81,21 +83,29 @@ impl Target {
     ) -> io::Result<RunningInquiry<HealthDialogue>> {
         let check = &self.check;
         let name = check.tls_name.as_deref().or(name).map(Box::from);
-        let config = self.renewed_client();
-        let route = InquiryRoute {
-            address: (ip, check.port).into(),
+        let tls = self
+            .renewed_client()
+            .map(|config| UpstreamTls { config, name });
+        let plan = DialPlan {
+            backend: ip,
+            port: check.port,
+            source: check.source,
             header: match check.haproxy {
                 Some(true) => ProxyHeader::Local,
                 _ => ProxyHeader::None,
             },
-            tls: config.map(|config| UpstreamTls { config, ip, name }),
-            has_implicit_tls: check.tls == CheckTls::Yes,
+            tls: match tls {
+                Some(tls) if check.tls == CheckTls::Yes => TlsPlan::Implicit(tls),
+                Some(tls) => TlsPlan::OnRequest(tls),
+                None => TlsPlan::Never,
+            },
         };
         let starttls = check.tls == CheckTls::StartTls;
         let dialogue = HealthDialogue::new(check.protocol, starttls, self.login.as_ref());
-        let socket = homing_net::socket(check.source, route.address)?;
+        let sources = SourceAddresses::default();
+        let dialer = Dialer::for_inquiries(&sources);
         let deadline = now.after(clock::nanos(check.timeout));
-        RunningInquiry::start(dialogue, socket, route, deadline, owner, io)
+        RunningInquiry::start(dialogue, dialer, plan, deadline, owner, io)
     }
 }
 

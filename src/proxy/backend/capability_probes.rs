@@ -18,7 +18,7 @@ use homing_wire::words::counted;
 use crate::auth::offers::Offers;
 use crate::auth::password_check::PasswordCheck;
 use crate::backend::common_offer::TagOffers;
-use crate::backend::link::BackendLink;
+use crate::backend::link::{BackendLink, Caller};
 use crate::backend::pool::Group;
 use crate::backend::secured::Secured;
 use crate::backend::unreachable::Unreachable;
@@ -32,7 +32,8 @@ use homing_core::snapshot::BackendView;
 use homing_net::sandbox::{self, Files};
 use homing_net::threads::{self, Cpus};
 use homing_net::{TlsPeer, clock};
-use homing_shared::backend::{InquiryResult, ProxyHeader, UpstreamError, inquire_all};
+use homing_settings::BackendTls;
+use homing_shared::backend::{InquiryResult, UpstreamError, inquire_all};
 use homing_user_table::{SnapshotCache, UserTable};
 
 /// How often the list of backends is looked at.
@@ -294,18 +295,17 @@ impl Worker {
         let link = self.listeners.link();
         let probe = |&(protocol, address): &Target| {
             let own = self.link_to(address);
-            let route = own.route(address, self.host_name(&own, address.ip()));
-            (CapabilityProbe::new(protocol), route)
+            let plan = own.plan(address, Caller::Homing, || {
+                self.host_name(&own, address.ip())
+            });
+            (CapabilityProbe::new(protocol), plan)
         };
-        inquire_all(
-            targets.iter().map(probe),
-            |to| link.socket_from(None, to),
-            timeout,
+        inquire_all(targets.iter().map(probe), link.inquiry_dialer(), timeout).unwrap_or_else(
+            |error| {
+                let failure = |_| Err(UpstreamError::Connect(error.kind().into()));
+                targets.iter().map(failure).collect()
+            },
         )
-        .unwrap_or_else(|error| {
-            let failure = |_| Err(UpstreamError::Connect(error.kind().into()));
-            targets.iter().map(failure).collect()
-        })
     }
 
     /// Finds out whether backends trust this proxy where their answers do not show it.
@@ -316,7 +316,7 @@ impl Worker {
             let Some(offered) = self.offered(to) else {
                 continue;
             };
-            if link.header(ProxyHeader::Local) != ProxyHeader::None {
+            if link.config().mail_backend_haproxy {
                 // Each login says who comes, before the backend decides whom it trusts.
                 offered.trust = Trust::Yes;
             } else if protocol == Protocol::Imap
@@ -396,7 +396,8 @@ impl Worker {
             match answer {
                 Ok((offered, own)) => {
                     known.own = own;
-                    if offered.starttls || link.route(*to, None).has_implicit_tls {
+                    let mode = link.config().backend_tls_at(to.port());
+                    if offered.starttls || mode == BackendTls::Implicit {
                         self.secured.note(*to);
                     }
                     known.offered = Some(offered);

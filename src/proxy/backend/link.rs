@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rustls::ClientConfig;
@@ -20,8 +19,14 @@ use homing_net::sandbox::run_unconfined;
 use homing_net::trust::certificates;
 use homing_settings::mail::{serves_mail, uses_backend_doveadm};
 use homing_settings::{BackendTls, Config};
-use homing_shared::backend::{InquiryRoute, ProxyHeader, UpstreamTls};
+
+use super::tls_choice::tls_mode;
+use homing_mail::origin::Origin;
+use homing_shared::backend::{
+    DialPlan, Dialer, ProxyHeader, SourceAddresses, TlsPlan, UpstreamTls,
+};
 use homing_shared::files::{Mark, SetupError, mark, tls_client};
+use homing_user_table::permit::Permit;
 
 /// Most files of a directory that are read. Debian's has some three hundred.
 const MAX_FILES: usize = 10_000;
@@ -37,6 +42,15 @@ const PROBES: u32 = 4;
 /// The same seven minutes while data waits for that end, when the kernel sends no keepalive.
 pub(crate) const SEND_LIMIT: Duration = Duration::from_mins(7);
 
+/// For whom a backend is dialled.
+#[derive(Clone, Copy)]
+pub(crate) enum Caller<'a> {
+    /// A client, with what the auth service has said of its backend.
+    Client(&'a Origin, Option<&'a Route>),
+    /// Homing itself, for a probe or a kick.
+    Homing,
+}
+
 /// How backends are reached: ports, source addresses, the PROXY header and authorities.
 ///
 /// A tag with settings of its own has a link of its own, which [`BackendLink::to`] finds.
@@ -47,8 +61,7 @@ pub struct BackendLink {
     /// `None`: it is for all backends whose tag has no settings.
     tag: Option<Box<str>>,
     tags: BTreeMap<Box<[u8]>, Arc<BackendLink>>,
-    /// How often a source address was chosen.
-    chosen: AtomicUsize,
+    sources: SourceAddresses,
     /// Of the files, before they were read. Those of the tags are among them.
     marks: Vec<Mark>,
     client: Arc<ClientConfig>,
@@ -112,10 +125,10 @@ impl BackendLink {
             }
         };
         Ok(BackendLink {
+            sources: SourceAddresses::new(config.login_source_ips.clone()),
             config,
             tag: tag.map(Box::from),
             tags: BTreeMap::new(),
-            chosen: AtomicUsize::new(0),
             marks: Vec::new(),
             client,
             unverified,
@@ -184,46 +197,54 @@ impl BackendLink {
         run_unconfined(move || BackendLink::of(&config)).map_err(SetupError::NoThread)?
     }
 
-    /// `header` if backends expect one.
-    pub(crate) fn header(&self, header: ProxyHeader) -> ProxyHeader {
-        if self.config.mail_backend_haproxy {
-            header
-        } else {
-            ProxyHeader::None
-        }
+    /// The dialer for clients' connections. Call it on the general link, whose source addresses count for all tags.
+    pub(crate) fn client_dialer<'a>(&'a self, permit: &'a Permit) -> Dialer<'a> {
+        Dialer::for_clients(&self.sources, permit)
     }
 
-    /// How a capability probe reaches a backend whose certificate must have `name`.
-    pub(crate) fn route(&self, address: SocketAddr, name: Option<Box<str>>) -> InquiryRoute {
-        let mode = self.config.backend_tls_at(address.port());
-        InquiryRoute {
-            address,
-            header: self.header(ProxyHeader::Local),
-            tls: (mode != BackendTls::None).then(|| self.tls(address.ip(), name)),
-            has_implicit_tls: mode == BackendTls::Implicit,
-        }
+    /// The dialer for probes and kicks. Call it on the general link.
+    pub(crate) fn inquiry_dialer(&self) -> Dialer<'_> {
+        Dialer::for_inquiries(&self.sources)
     }
 
-    /// A socket that can be connected to a backend, from this address. `None`: from the next of `login_source_ips`.
-    ///
-    /// # Errors
-    /// Out of descriptors, or one of our addresses is not there.
-    pub(crate) fn socket_from(
+    /// How a service of a backend is reached for `caller`. `name` gives the name that its certificate must have, unless
+    /// the auth service has named one.
+    pub(crate) fn plan(
         &self,
-        source: Option<IpAddr>,
-        to: SocketAddr,
-    ) -> io::Result<OwnedFd> {
-        let source = source.or_else(|| self.source(to.ip()));
-        homing_net::socket(source, to)
-    }
-
-    /// The next of our addresses for a backend.
-    fn source(&self, backend: IpAddr) -> Option<IpAddr> {
-        let is_usable = |own: &&IpAddr| own.is_ipv4() == backend.is_ipv4();
-        let usable = self.config.login_source_ips.iter().filter(is_usable);
-        let count = usable.clone().count();
-        let turn = self.chosen.fetch_add(1, Ordering::Relaxed);
-        usable.copied().nth(turn.checked_rem(count)?)
+        service: SocketAddr,
+        caller: Caller<'_>,
+        name: impl FnOnce() -> Option<Box<str>>,
+    ) -> DialPlan {
+        let route = match caller {
+            Caller::Client(_, route) => route,
+            Caller::Homing => None,
+        };
+        let header = match caller {
+            _ if !self.config.mail_backend_haproxy => ProxyHeader::None,
+            Caller::Client(origin, _) => ProxyHeader::Client(origin.client, origin.local),
+            Caller::Homing => ProxyHeader::Local,
+        };
+        let verification = || {
+            let given_name = route.and_then(|route| route.name.as_deref());
+            UpstreamTls {
+                config: match route.is_some_and(|route| route.any_cert) {
+                    true => Arc::clone(&self.unverified),
+                    false => self.client(),
+                },
+                name: given_name.map(Box::from).or_else(name),
+            }
+        };
+        let tls = match tls_mode(route, &self.config, service.port()) {
+            BackendTls::None => TlsPlan::Never,
+            BackendTls::Auto | BackendTls::StartTls => TlsPlan::OnRequest(verification()),
+            BackendTls::Implicit => TlsPlan::Implicit(verification()),
+        };
+        DialPlan {
+            source: route.and_then(|route| route.source),
+            header,
+            tls,
+            ..DialPlan::plain(service)
+        }
     }
 
     /// For TLS by the certificates that are right here.
@@ -235,30 +256,6 @@ impl BackendLink {
     pub(crate) fn name(&self, host: Option<Box<str>>) -> Option<Box<str>> {
         let common = self.config.mail_backend_tls_name.as_deref().map(Box::from);
         common.or(host)
-    }
-
-    /// TLS with a backend whose certificate must have `name`, or else its address.
-    pub(crate) fn tls(&self, ip: IpAddr, name: Option<Box<str>>) -> UpstreamTls {
-        UpstreamTls {
-            config: self.client(),
-            ip,
-            name,
-        }
-    }
-
-    /// As [`BackendLink::tls`]. What the auth service has said in `route` comes first.
-    pub(crate) fn tls_by_route(
-        &self,
-        ip: IpAddr,
-        route: Option<&Route>,
-        name: impl FnOnce() -> Option<Box<str>>,
-    ) -> UpstreamTls {
-        let own = route.and_then(|it| it.name.as_deref()).map(Box::from);
-        let mut tls = self.tls(ip, own.or_else(name));
-        if route.is_some_and(|it| it.any_cert) {
-            tls.config = Arc::clone(&self.unverified);
-        }
-        tls
     }
 }
 
@@ -399,31 +396,6 @@ mod tests {
         let interval = accepted.tcp_keepalive_interval().unwrap();
         let probes = accepted.tcp_keepalive_retries().unwrap();
         assert_eq!((interval, probes), (PROBE_INTERVAL, PROBES));
-    }
-
-    #[test]
-    fn our_addresses_take_turns_and_get_their_port_last() {
-        let own = ["127.0.0.2", "::1", "127.0.0.3"].map(|it| it.parse().unwrap());
-        let from = |own: &[IpAddr]| {
-            let login_source_ips = own.to_vec();
-            BackendLink::of(&Config {
-                login_source_ips,
-                ..Config::default()
-            })
-            .unwrap()
-        };
-        let link = from(&own);
-        let backend = "127.0.0.1:143".parse().unwrap();
-        let bound = |_| {
-            let socket = link.socket_from(None, backend).unwrap();
-            let address = SockRef::from(&socket).local_addr().unwrap();
-            address.as_socket().unwrap().to_string()
-        };
-        let [one, two, three] = [0; 3].map(bound);
-        assert_eq!([one.as_str(), &two], ["127.0.0.2:0", "127.0.0.3:0"]);
-        assert_eq!(one, three);
-        let link = from(&own[1..2]);
-        assert_eq!(link.source(backend.ip()), None, "it has another family");
     }
 
     #[test]

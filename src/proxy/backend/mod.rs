@@ -3,6 +3,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | `link` | the settings by which backends are reached, and which certificates they must have |
+//! | `tls_choice` | when TLS with a backend begins |
 //! | `pool` | backends of one listener alone |
 //! | `secured` | which backends have had TLS |
 //! | `unreachable` | backends that this proxy cannot connect to |
@@ -18,4 +19,5 @@ pub(crate) mod kicks;
 pub(crate) mod link;
 pub(crate) mod pool;
 pub(crate) mod secured;
+pub(crate) mod tls_choice;
 pub(crate) mod unreachable;

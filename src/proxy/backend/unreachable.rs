@@ -15,7 +15,7 @@ use homing_net::clock;
 use parking_lot::Mutex;
 
 use crate::backend::link::BackendLink;
-use homing_shared::backend::{InquiryRoute, ProxyHeader, UpstreamError, inquire_all};
+use homing_shared::backend::{DialPlan, UpstreamError, inquire_all};
 
 /// The time for a probe's connection: the first packet, and two retransmissions.
 const PROBE_LIMIT: Duration = Duration::from_millis(3500);
@@ -71,17 +71,14 @@ fn silent_backends(
         return BTreeMap::new();
     }
     let connect = |&address| {
-        let route = InquiryRoute {
-            address,
-            header: ProxyHeader::None,
-            tls: None,
-            has_implicit_tls: false,
-        };
-        (HealthDialogue::new(Protocol::Tcp, false, None), route)
+        (
+            HealthDialogue::new(Protocol::Tcp, false, None),
+            DialPlan::plain(address),
+        )
     };
     let results = inquire_all(
         suspects.iter().map(connect),
-        |to| link.socket_from(None, to),
+        link.inquiry_dialer(),
         PROBE_LIMIT,
     );
     let silence = |(&to, result)| match result {

@@ -1,6 +1,8 @@
 //! Where a mailbox lives: the one place where the proxy meets the user table and the hash ring.
 
+pub(crate) mod confirm;
 pub(crate) mod home_gate;
+pub(crate) mod moved;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -186,13 +188,7 @@ impl Placement {
     /// Whether a user lives elsewhere than at `backend`, or is being moved. Writes nothing.
     pub fn has_left(&mut self, key: UserKey, backend: IpAddr) -> bool {
         let snapshot = self.snapshot.load();
-        let known = self.user_table.peek(key, clock::wall(), snapshot);
-        // Not by `Home`, which waits while this director joins its ring.
-        let slot = known
-            .map(|entry| entry.backend())
-            .or_else(|| snapshot.choose(key));
-        let home = slot.and_then(|slot| snapshot.backend(slot));
-        known.is_some_and(|entry| entry.is_killing()) || home.is_some_and(|it| it.ip != backend)
+        moved::has_left(&self.user_table, snapshot, key, backend)
     }
 
     /// Whether the user table has this user.

@@ -56,6 +56,10 @@ impl LocalProxy for Registry {
     }
 
     fn snapshot_published(&self, previous: &Snapshot, current: &Snapshot) {
+        // A user without an entry follows the hash ring, and no move announces that.
+        if !Arc::ptr_eq(&previous.backends, &current.backends) {
+            self.kick_misplaced_logins(None);
+        }
         self.kick_after_returns(previous, current);
     }
 

@@ -4,7 +4,9 @@ mod expiring;
 mod index;
 mod inquiries;
 mod local_proxy;
+mod logins;
 mod named;
+mod owner;
 mod quiet;
 mod session;
 mod tasks;
@@ -42,9 +44,12 @@ use crate::upgrade::Predecessor;
 use crate::worker::link::{CommandQueue, KickCommand, ThreadCommand};
 pub use index::SessionIndex;
 pub use inquiries::QuietInquiries;
+pub(crate) use logins::LoginGuard;
+use logins::PendingLogins;
+pub(crate) use owner::SessionOwner;
 use quiet::QuietMarks;
 use session::GracefulEnd;
-pub(crate) use session::{Extras, SessionGuard};
+pub(crate) use session::{Extras, PENDING_LOGIN, SessionGuard};
 pub use session::{ListPosition, LiveSession, SessionInfo, SessionProtocol};
 use tasks::Gates;
 
@@ -53,6 +58,8 @@ use tasks::Gates;
 pub struct Registry {
     /// The clients that are logged in.
     pub sessions: SessionIndex,
+    /// The clients that are logging in at a backend.
+    pub(crate) logins: Arc<PendingLogins>,
     /// The results of logins.
     pub counts: Counts,
     /// Logins that are stalled now.
@@ -157,18 +164,23 @@ impl Registry {
     #[cfg(test)]
     pub(crate) fn enter(
         self: &Arc<Self>,
-        owner: (usize, u64),
+        owner: (usize, usize),
         about: SessionInfo,
         id: &str,
         since: Mono,
     ) -> SessionGuard {
-        self.enter_with(owner, (about, Extras::default()), id, since)
+        self.enter_with(
+            tests::owner(owner.0, owner.1),
+            (about, Extras::default()),
+            id,
+            since,
+        )
     }
 
-    /// A session has begun at `since`, and lasts as long as the guard. `owner`: its thread, and its key there.
+    /// A session has begun at `since`, and lasts as long as the guard.
     pub(crate) fn enter_with(
         self: &Arc<Self>,
-        owner: (usize, u64),
+        owner: SessionOwner,
         (about, extras): (SessionInfo, Extras<'_>),
         id: &str,
         since: Mono,
@@ -184,6 +196,30 @@ impl Registry {
         SessionGuard { live, registry }
     }
 
+    /// A login has been given a backend. Its owner confirms the place before it connects, and leaves the backend when
+    /// it is kicked.
+    pub(crate) fn enter_login(
+        &self,
+        owner: SessionOwner,
+        about: SessionInfo,
+        id: &str,
+        since: Mono,
+    ) -> LoginGuard {
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        self.logins
+            .enter(LiveSession::new(owner, about, (id, number), since))
+    }
+
+    /// Kicks the logins of a user, or of all, that the user table has elsewhere or as being moved. Returns them.
+    pub(crate) fn kick_misplaced_logins(&self, user: Option<UserHash>) -> Vec<Arc<LiveSession>> {
+        let Some(table) = self.user_table.get() else {
+            return Vec::new();
+        };
+        let misplaced = self.logins.misplaced(user, table);
+        self.send_kicks(&misplaced, false);
+        misplaced
+    }
+
     /// Which names are one mailbox. `None`: no mail is served.
     pub fn names(&self) -> Option<Rules> {
         self.presence.is_open()?;
@@ -197,7 +233,7 @@ impl Registry {
         commands.note(command, |name| naming.hash(name), snapshot, clock::mono());
     }
 
-    /// Ends the sessions that the ring means, and returns them. The kick is complete when they are gone.
+    /// Ends the sessions and logins that the ring means, and returns them. The kick is complete when they are gone.
     pub fn kick(&self, kick: &Kick) -> Vec<Weak<LiveSession>> {
         let meant = match kick {
             Kick::Moved(_) | Kick::Hash(..) if keeps_moved_sessions() => Vec::new(),
@@ -230,7 +266,14 @@ impl Registry {
         self.unmark(kick, &graceful);
         self.send_kicks(&others, false);
         self.send_kicks(&graceful, true);
-        graceful.iter().chain(&others).map(Arc::downgrade).collect()
+        let logins = match kick {
+            Kick::Moved(UserKey { hash, .. }) | Kick::Hash(hash, _) => {
+                self.kick_misplaced_logins(Some(*hash))
+            }
+            Kick::User(_) | Kick::Alt(..) | Kick::AtDovecot(_) => Vec::new(),
+        };
+        let kicked = graceful.iter().chain(&others).chain(&logins);
+        kicked.map(Arc::downgrade).collect()
     }
 
     /// Uses up the marks of the users whom a kick means. A move also ends the sessions that began behind it.
@@ -246,14 +289,16 @@ impl Registry {
 
     /// Has the threads check the sessions of a user, or of all, against the user table. Those elsewhere end.
     pub fn check_places(&self, user: Option<UserHash>) {
+        self.kick_misplaced_logins(user);
+        // Inherited sessions are checked every second.
         let Some(user) = user else {
-            // Inherited sessions are checked every second.
             let own = 0..self.last_thread();
             return own.for_each(|it| self.command(it, ThreadCommand::CheckPlace(None)));
         };
         for live in self.sessions.of_hash(user) {
-            let (thread, key) = live.owner();
-            self.command(thread, ThreadCommand::CheckPlace(Some(key as usize)));
+            if let SessionOwner::Thread { thread, client } = live.owner() {
+                self.command(thread, ThreadCommand::CheckPlace(Some(client)));
+            }
         }
     }
 
@@ -290,13 +335,23 @@ impl Registry {
         for live in sessions {
             // In this order: see `LiveSession::move_to`.
             live.is_kicked.store(true, Ordering::SeqCst);
-            let ((thread, key), number) = (live.owner(), live.position.number);
-            let kick = KickCommand {
-                key,
-                number,
-                is_graceful,
-            };
-            self.command(thread, ThreadCommand::Kick(kick));
+            match live.owner() {
+                SessionOwner::Thread { thread, client } => {
+                    let kick = KickCommand {
+                        client,
+                        number: live.position.number,
+                        is_graceful,
+                    };
+                    self.command(thread, ThreadCommand::Kick(kick));
+                }
+                SessionOwner::Predecessor { number } => {
+                    let kick = ThreadCommand::KickInherited {
+                        number,
+                        is_graceful,
+                    };
+                    self.command(self.last_thread(), kick);
+                }
+            }
         }
     }
 }

@@ -16,6 +16,7 @@ use homing_wire::admin::MailSessionRow;
 use homing_wire::takeover::MailSession;
 
 use super::Registry;
+use super::owner::SessionOwner;
 
 /// Where a session is compressed nobody sees the end of a line. A backend that has said the last word and has been silent
 /// for so long has nothing more to say.
@@ -28,6 +29,9 @@ const MAX_COMMAND: usize = 40;
 /// as an older one may take.
 const LONG_TASK: u64 = 10 * Mono::SECOND;
 
+/// What marks a pending login among the sessions that an upgrade lists.
+pub(crate) const PENDING_LOGIN: &str = "login";
+
 /// What is spoken in a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionProtocol {
@@ -35,6 +39,8 @@ pub enum SessionProtocol {
     Login(Protocol),
     /// One delivery, command or quota check: see `Registry::enter_task`.
     Task(RoutedProtocol),
+    /// A client is logging in at a backend. No list of sessions has it.
+    PendingLogin(Protocol),
 }
 
 impl SessionProtocol {
@@ -43,7 +49,9 @@ impl SessionProtocol {
     /// As in settings, logs and metrics.
     pub fn name(self) -> &'static str {
         match self {
-            SessionProtocol::Login(protocol) => protocol.name(),
+            SessionProtocol::Login(protocol) | SessionProtocol::PendingLogin(protocol) => {
+                protocol.name()
+            }
             SessionProtocol::Task(protocol) => protocol.name(),
         }
     }
@@ -61,7 +69,9 @@ impl SessionProtocol {
 
     pub(super) fn index(self) -> usize {
         match self {
-            SessionProtocol::Login(protocol) => protocol as usize,
+            SessionProtocol::Login(protocol) | SessionProtocol::PendingLogin(protocol) => {
+                protocol as usize
+            }
             SessionProtocol::Task(protocol) => Protocol::ALL.len() + protocol as usize,
         }
     }
@@ -180,20 +190,13 @@ pub struct LiveSession {
     to_backend: AtomicU64,
     to_client: AtomicU64,
     extras: Option<Box<KeptExtras>>,
-    /// The thread that serves it, and in the lower [`KEY_BITS`] its key there.
+    /// A packed [`SessionOwner`].
     owner: AtomicU64,
-}
-
-/// A key may be the number of a session in the process before this one.
-const KEY_BITS: u32 = 48;
-
-fn pack_owner((thread, key): (usize, u64)) -> u64 {
-    (thread as u64) << KEY_BITS | key
 }
 
 impl LiveSession {
     pub(super) fn new(
-        owner: (usize, u64),
+        owner: SessionOwner,
         about: SessionInfo,
         (id, number): (&str, u64),
         since: Mono,
@@ -213,20 +216,18 @@ impl LiveSession {
             to_backend: AtomicU64::new(0),
             to_client: AtomicU64::new(0),
             extras: None,
-            owner: AtomicU64::new(pack_owner(owner)),
+            owner: AtomicU64::new(owner.pack()),
         }
     }
 
-    /// The thread that serves it, and its key there.
-    pub(crate) fn owner(&self) -> (usize, u64) {
-        let owner = self.owner.load(Ordering::SeqCst);
-        ((owner >> KEY_BITS) as usize, owner & ((1 << KEY_BITS) - 1))
+    /// Who ends it when it is kicked.
+    pub(crate) fn owner(&self) -> SessionOwner {
+        SessionOwner::unpack(self.owner.load(Ordering::SeqCst))
     }
 
-    /// Another thread serves it from now on. Either a kick sees that, or this returns the kick: whether it is graceful.
-    pub(crate) fn move_to(&self, thread: usize, key: u64) -> Option<bool> {
-        self.owner
-            .store(pack_owner((thread, key)), Ordering::SeqCst);
+    /// It has another owner from now on. Either a kick sees that, or this returns the kick: whether it is graceful.
+    pub(crate) fn move_to(&self, owner: SessionOwner) -> Option<bool> {
+        self.owner.store(owner.pack(), Ordering::SeqCst);
         let is_kicked = self.is_kicked.load(Ordering::SeqCst);
         is_kicked.then(|| self.ends_gracefully())
     }
@@ -285,11 +286,12 @@ impl LiveSession {
         }
     }
 
-    /// The protocol, and behind a space the command if there is one.
+    /// The protocol, and behind a space the command if there is one. That of a pending login is `login`.
     pub fn activity(&self) -> String {
         let protocol = self.about.protocol.name();
-        self.command()
-            .map_or_else(|| protocol.to_owned(), |it| format!("{protocol} {it}"))
+        let is_pending = matches!(self.about.protocol, SessionProtocol::PendingLogin(_));
+        let command = self.command().or(is_pending.then_some(PENDING_LOGIN));
+        command.map_or_else(|| protocol.to_owned(), |it| format!("{protocol} {it}"))
     }
 
     /// When bytes last went either way.

@@ -12,7 +12,7 @@ use homing_core::{Mono, UserHash};
 use homing_mail::routed::RoutedProtocol;
 use homing_net::clock;
 
-use super::{Extras, Registry, SessionGuard, SessionInfo};
+use super::{Extras, Registry, SessionGuard, SessionInfo, SessionOwner};
 
 /// How long a question closes a gate. The ring moves the user within 3 s, or asks again.
 const CLOSED_FOR: u64 = 5 * Mono::SECOND;
@@ -57,10 +57,10 @@ impl Registry {
     ///   move that does not wait sends one, and it is never graceful. An operator's `kick` spares tasks.
     /// - check the place on [`crate::worker::link::ThreadCommand::CheckPlace`], and refresh the user, as for a login's session.
     ///
-    /// Both commands carry the key in `owner`.
+    /// Both commands carry the token in `owner`.
     pub(crate) fn enter_task(
         self: &Arc<Self>,
-        owner: (usize, u64),
+        owner: SessionOwner,
         (about, extras): (SessionInfo, Extras<'_>),
         id: &str,
         since: Mono,

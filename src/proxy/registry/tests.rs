@@ -12,6 +12,7 @@ use super::index::SHARDS;
 use homing_wire::ring::QuietTest;
 
 use super::*;
+use crate::worker::token::Token;
 
 fn template() -> Arc<Template> {
     Arc::new(Template::parse("%Lu", &|_| None).unwrap())
@@ -154,7 +155,7 @@ fn a_kick_goes_to_the_thread_that_has_the_session() {
     let _ben = registry.enter((0, 11), about("ben", 8, 1), "SID", Mono(5));
     registry.end(&registry.sessions.of_hash(UserHash(7)));
     let kick = |is_graceful| KickCommand {
-        key: 10,
+        client: Token::Client(10),
         number: ann.number(),
         is_graceful,
     };
@@ -276,7 +277,7 @@ fn a_name_that_is_no_text_is_found_as_it_is_shown() {
 #[test]
 fn a_session_without_a_place_goes_on_when_its_user_moves() {
     let (registry, kicks) = with_threads();
-    let ended = || kicks().iter().map(|it| it.1.key).collect::<Vec<_>>();
+    let ended = || kicks().iter().map(|it| key_of(&it.1)).collect::<Vec<_>>();
     let placed = about("ann", 7, 1);
     let relayed = SessionInfo {
         tag: None,
@@ -297,7 +298,7 @@ fn purge(registry: &Arc<Registry>, user: &str) -> Option<SessionGuard> {
     };
     let (command, mailbox) = (Some("purge\n"), None);
     registry.enter_task(
-        (1, 4),
+        owner(1, 4),
         (about, Extras { command, mailbox }),
         "SID",
         clock::mono(),
@@ -329,7 +330,7 @@ fn a_kick_spares_a_task_and_a_move_ends_it_at_once() {
     assert!(registry.kick(&Kick::User(b"ann".into())).is_empty());
     assert!(registry.mark_if_quiet(ann, QuietTest::Silence));
     registry.kick(&Kick::Hash(ann, [10, 0, 0, 2].into()));
-    assert!(matches!(kicks()[..], [(1, kick)] if kick.key == 4 && !kick.is_graceful));
+    assert!(matches!(kicks()[..], [(1, kick)] if key_of(&kick) == 4 && !kick.is_graceful));
 }
 
 /// A map of two lines at most: the tag of `ann`, and that of everybody else.
@@ -383,12 +384,12 @@ fn sessions_end_gracefully_and_once_by_the_full_name_of_their_mailbox() {
     ];
     let all = usual.map(|it| (it, Extras::default())).into_iter();
     let all = all.chain([named("alias", "ann"), named("ann", "twin")]);
-    let enter = |(key, it)| registry.enter_with((0, key), it, "SID", Mono(5));
+    let enter = |(key, it)| registry.enter_with(owner(0, key), it, "SID", Mono(5));
     let _sessions = Vec::from_iter((0..).zip(all).map(enter));
     let _task = purge(&registry, "ann").unwrap();
     let ended = || {
         let all = kicks().into_iter().inspect(|it| assert!(it.1.is_graceful));
-        BTreeSet::from_iter(all.map(|it| it.1.key))
+        BTreeSet::from_iter(all.map(|it| key_of(&it.1)))
     };
     assert_eq!(
         (registry.end_named(b"ann", None, false), ended()),
@@ -423,10 +424,23 @@ fn a_new_map_ends_in_portions_only_sessions_that_the_old_one_has_placed() {
     registry.map_changed(Some(&second), Some(&TwoLines(Some("old"), "new")));
     let ended = [1, 1, 9].map(|most| {
         registry.end_rehomed(most);
-        kicks().pop().map(|it| it.1.key)
+        kicks().pop().map(|it| key_of(&it.1))
     });
     assert!(
         matches!(ended, [Some(1), Some(2), None] | [Some(2), Some(1), None]),
         "{ended:?}"
     );
+}
+
+/// The client with this key in this thread.
+pub(super) fn owner(thread: usize, key: usize) -> SessionOwner {
+    let client = Token::Client(key);
+    SessionOwner::Thread { thread, client }
+}
+
+fn key_of(kick: &KickCommand) -> usize {
+    match kick.client {
+        Token::Client(key) => key,
+        other => panic!("{other:?}"),
+    }
 }

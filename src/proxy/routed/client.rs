@@ -16,18 +16,19 @@ use homing_net::driver::{self, Driver};
 use homing_net::{Stream, Tls, TlsError, TlsPeer, clock, tcp};
 use rustls::ServerConnection;
 
-use super::holds::Hold;
-use super::links::Link;
+use super::context::RoutedContext;
+use super::hold::Hold;
+use super::link::RoutedLink;
 use super::own_sessions::PAGES_A_TURN;
 use super::pending_dials::PendingDial;
+use super::service::RoutedService;
 use super::spool::Message;
 use super::stall::{STALL_SECONDS, Stall};
-use super::{Env, RoutedService};
-use crate::connection::{Closing, since, untaken};
+use crate::connection::lingering::{Lingering, untaken};
 use crate::limits::budget::{Charge, NARROW_COST};
 use crate::listen::origin::{self, origin};
 use crate::registry::ListPosition;
-use crate::worker::timers::Timer;
+use crate::worker::timers::{Timer, since};
 use crate::worker::token::Token;
 
 /// While this many bytes wait for a peer, nothing more is read for it.
@@ -46,7 +47,7 @@ enum State {
         has_hello: bool,
     },
     /// The dialogue has closed it, and its last bytes are on their way.
-    Closing(Closing),
+    Closing(Lingering),
 }
 
 /// A client with all its users and backends.
@@ -70,7 +71,7 @@ pub(super) struct Client {
     pub holds: BTreeMap<HoldId, Hold>,
     /// The holds that have a place, by their user. Without it each recipient of a message would search all others.
     pub holds_by_user: BTreeSet<(UserKey, HoldId)>,
-    pub links: BTreeMap<UpstreamId, Link>,
+    pub links: BTreeMap<UpstreamId, RoutedLink>,
     pub pending_dials: Vec<PendingDial>,
     pub message: Option<Message>,
     /// `proxy list` has come this far.
@@ -117,7 +118,7 @@ impl Client {
         })
     }
 
-    pub fn begin(&mut self, env: &mut Env<'_>) {
+    pub fn begin(&mut self, env: &mut RoutedContext<'_>) {
         if let Some(stream) = self.stream.as_ref().filter(|_| env.budget.starts_narrow()) {
             tcp::narrow(env.io.fd(stream.sock));
         }
@@ -128,7 +129,7 @@ impl Client {
     }
 
     /// Gives the dialogue an event. [`Client::settle`] carries out what follows.
-    pub fn tell(&mut self, event: Event<'_>, env: &mut Env<'_>) {
+    pub fn tell(&mut self, event: Event<'_>, env: &mut RoutedContext<'_>) {
         match self.state {
             // The dialogue has not begun, so this is the end of the client or of the service.
             State::Handshake { is_first: true, .. } => self.close_socket(env.io),
@@ -140,7 +141,7 @@ impl Client {
     }
 
     /// Something has happened to the client's socket.
-    pub fn happened(&mut self, event: driver::Event, env: &mut Env<'_>) {
+    pub fn happened(&mut self, event: driver::Event, env: &mut RoutedContext<'_>) {
         let Some(stream) = &mut self.stream else {
             return;
         };
@@ -170,7 +171,7 @@ impl Client {
     }
 
     /// Takes what TLS has made of the client's bytes.
-    fn opened(&mut self, opened: Result<Secret, TlsError>, env: &mut Env<'_>) {
+    fn opened(&mut self, opened: Result<Secret, TlsError>, env: &mut RoutedContext<'_>) {
         match opened {
             Ok(plain) if plain.is_empty() => {}
             Ok(plain) => self.tell(Event::Received(Peer::Client, &plain), env),
@@ -186,13 +187,13 @@ impl Client {
         }
     }
 
-    fn finished(&mut self, env: &mut Env<'_>) {
+    fn finished(&mut self, env: &mut RoutedContext<'_>) {
         if !std::mem::replace(&mut self.has_finished, true) && matches!(self.state, State::Open) {
             self.tell(Event::Finished(Peer::Client), env);
         }
     }
 
-    fn lost(&mut self, env: &mut Env<'_>) {
+    fn lost(&mut self, env: &mut RoutedContext<'_>) {
         self.close_socket(env.io);
         if !matches!(self.state, State::Closing(_)) {
             self.tell(Event::ClientLost, env);
@@ -214,7 +215,7 @@ impl Client {
     }
 
     /// Only clients of `allow` come here, so their handshakes wait in no queue.
-    fn shake_hands(&mut self, bytes: &[u8], env: &mut Env<'_>) {
+    fn shake_hands(&mut self, bytes: &[u8], env: &mut RoutedContext<'_>) {
         let (
             Some(stream),
             State::Handshake {
@@ -259,7 +260,7 @@ impl Client {
         }
     }
 
-    fn act(&mut self, action: Action, env: &mut Env<'_>) {
+    fn act(&mut self, action: Action, env: &mut RoutedContext<'_>) {
         match action {
             Action::Send(Peer::Client, bytes) if self.out.is_empty() => self.out = bytes,
             Action::Send(Peer::Client, bytes) => self.out.extend_from_slice(&bytes),
@@ -298,17 +299,17 @@ impl Client {
         }
     }
 
-    fn with_link(&mut self, id: UpstreamId, act: impl FnOnce(&mut Link)) {
+    fn with_link(&mut self, id: UpstreamId, act: impl FnOnce(&mut RoutedLink)) {
         if let Some(link) = self.links.get_mut(&id) {
             act(link);
         }
     }
 
-    fn close(&mut self, env: &mut Env<'_>) {
+    fn close(&mut self, env: &mut RoutedContext<'_>) {
         if !matches!(self.state, State::Closing(_)) {
             self.flush(env.io);
             self.stream.iter_mut().for_each(|it| it.finish(env.io));
-            self.state = State::Closing(Closing::new(true, env.now));
+            self.state = State::Closing(Lingering::new(true, env.now));
         }
     }
 
@@ -318,7 +319,7 @@ impl Client {
     }
 
     /// The time for requests is over.
-    pub fn stop(&mut self, env: &mut Env<'_>) {
+    pub fn stop(&mut self, env: &mut RoutedContext<'_>) {
         self.tell(Event::Stop, env);
         self.carry_out(env);
         self.close(env);
@@ -327,7 +328,7 @@ impl Client {
         }
     }
 
-    fn carry_out(&mut self, env: &mut Env<'_>) {
+    fn carry_out(&mut self, env: &mut RoutedContext<'_>) {
         while let Some(action) = self.context.actions.pop_front() {
             self.act(action, env);
         }
@@ -335,7 +336,7 @@ impl Client {
     }
 
     /// Carries out the dialogue's actions, and asks for what is to come next. True: it is over, and all is given back.
-    pub fn settle(&mut self, env: &mut Env<'_>) -> bool {
+    pub fn settle(&mut self, env: &mut RoutedContext<'_>) -> bool {
         self.carry_out(env);
         self.go_on_listing(env);
         // After a stall the places are checked first, and that settles each client again.
@@ -380,7 +381,7 @@ impl Client {
         is_over
     }
 
-    fn go_on_listing(&mut self, env: &mut Env<'_>) {
+    fn go_on_listing(&mut self, env: &mut RoutedContext<'_>) {
         for _ in 0..PAGES_A_TURN {
             let has_room = |it: &Stream| env.io.has_room(it.sock, MAX_WAITING);
             if self.listing.is_none() || !self.stream.as_ref().is_some_and(has_room) {
@@ -398,7 +399,7 @@ impl Client {
             Reading::No => return false,
             Reading::Yes => None,
             Reading::For(Peer::Client) => self.stream.as_ref().map(|it| it.sock),
-            Reading::For(Peer::Upstream(id)) => self.links.get(&id).map(Link::sock),
+            Reading::For(Peer::Upstream(id)) => self.links.get(&id).map(RoutedLink::sock),
         };
         sock.is_none_or(|sock| io.has_room(sock, MAX_WAITING))
     }
@@ -427,7 +428,7 @@ impl Client {
         let own = self.stream.as_ref().and_then(|_| match &self.state {
             State::Open => self.stall.as_ref().map(|it| it.due),
             State::Handshake { until, .. } => Some(*until),
-            State::Closing(closing) => Some(closing.due),
+            State::Closing(closing) => Some(closing.due()),
         });
         let dialogue = self.dialogue_due().map(|at| at.max(now.after(1)));
         let holds = self.holds.values().filter_map(|it| it.next_due(now));
@@ -447,7 +448,7 @@ impl Client {
     }
 
     /// Its timer has expired.
-    pub fn tick(&mut self, env: &mut Env<'_>) {
+    pub fn tick(&mut self, env: &mut RoutedContext<'_>) {
         match (&mut self.state, &self.stream) {
             (State::Handshake { until, .. }, Some(_)) if env.now >= *until => {
                 self.log(Level::Info, "the TLS handshake has timed out");

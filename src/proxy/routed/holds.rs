@@ -2,168 +2,60 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
-use homing_core::failures::{Failure, Reason, Trouble};
-use homing_core::{Mono, UserKey, Via};
+use homing_core::failures::Failure;
+use homing_core::{UserKey, Via};
 use homing_mail::check::Route;
 use homing_mail::dialogue::backend::StartTls;
 use homing_mail::dovecot::passdb::Found;
 use homing_mail::log::Level;
-use homing_mail::name::{Rules, split_detail};
+use homing_mail::name::split_detail;
 use homing_mail::routed::{
     Event, FailureSource, HoldId, Outcome, Place, RoutedProtocol, Target, Unplaced, Wanted,
 };
 use homing_mail::session::{Claim, Destination};
 use homing_net::clock::nanos;
-use homing_user_table::permit::Lapse;
-use homing_wire::home::{HomeFailure, HomeFault};
+use homing_shared::backend::FENCED;
+use homing_wire::home::HomeFailure;
+use homing_wire::takeover::PlaceAnswer;
 
 use super::client::Client;
-use super::passdb::Answer;
-use super::{Env, KEY_MARK};
-use crate::connection::{FENCED, routed};
+use super::context::RoutedContext;
+use super::hold::{Held, Hold, HoldState, TableEntry};
+use super::link::RoutedLink;
+use super::passdb::{PassdbAnswer, PassdbQuestion};
+use crate::backend::tls_choice::with_starttls;
+use crate::placement::confirm::{SecondLook, TableAccess};
 use crate::placement::home_gate::{self, Closed, HomeGate};
-use crate::placement::{Claimed, PlaceCheck, Placement, UserBackend};
+use crate::placement::{Claimed, UserBackend};
 use crate::registry::{Extras, SessionGuard, SessionInfo};
+use crate::worker::token::Token;
 
-/// How often the place of a request that lasts is checked. A move reaches it sooner, as a kick.
-const CHECK_INTERVAL: u64 = Mono::SECOND;
 /// How long the entry of a user may wait for the ring.
-const KEEP_TIMEOUT: u64 = 10 * Mono::SECOND;
+const KEEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a hold waits for its user's home at least. A quota check has no patience of its own, and 10 s in all.
-const HOME_TIMEOUT: u64 = 8 * Mono::SECOND;
+const HOME_TIMEOUT: Duration = Duration::from_secs(8);
 const MOVED: &str = "the user was moved to another backend";
 
-/// One user of a client.
-pub(super) struct Hold {
-    wanted: Wanted,
-    /// What Dovecot's auth has said. The default: nothing.
-    found: Found,
-    gate: HomeGate,
-    /// Why the user has not reached its home.
-    fault: Option<HomeFault>,
-    /// What the dialogue has named as the cause of a failure.
-    source: Option<FailureSource>,
-    state: State,
-}
-
-enum State {
-    /// The lookup with this number is under way.
-    Lookup(u32),
-    /// The user is being moved, or its home is not known yet. It has waited since then.
-    Waiting(Mono),
-    Held(Box<Held>),
-    /// It has no place, or has lost the one at this backend.
-    Void(Option<SocketAddr>),
-}
-
-struct Held {
-    /// Shared by the client's holds for one mailbox.
-    session: Arc<SessionGuard>,
-    /// `None`: the passdb has named the backend.
-    key: Option<UserKey>,
-    target: Target,
-    entry: Entry,
-    checked: Mono,
-}
-
-/// What the user table has of a hold.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Entry {
-    Nothing,
-    /// The ring cannot enter the user yet. It is asked until then.
-    Wanted(Mono),
-    /// The user was entered or refreshed then.
-    Made(Mono),
-}
-
-impl Hold {
-    fn held(&self) -> Option<&Held> {
-        match &self.state {
-            State::Held(held) => Some(held),
-            _ => None,
-        }
-    }
-
-    /// The user's name, which the passdb may have changed, and the mailbox by which the user is placed.
-    fn user_and_mailbox(&self, names: &Rules) -> (&[u8], Vec<u8>) {
-        match self.found.user.is_empty() {
-            true => (&self.wanted.user, names.mailbox(&self.wanted.user)),
-            false => (&self.found.user, names.without_master(&self.found.user)),
-        }
-    }
-
-    fn tag(&self) -> &[u8] {
-        self.gate.tag().unwrap_or(&self.found.tag)
-    }
-
-    /// Why its request has failed.
-    fn failure_reason(&self, names: &Rules, placement: &mut Placement) -> Reason {
-        match (self.fault, self.source, &self.state) {
-            (Some(fault), ..) => Reason::Home(fault),
-            (_, Some(FailureSource::Request), _) => Reason::ClientRequest,
-            (_, Some(FailureSource::Spool), _) => Reason::Spool,
-            (_, None, State::Held(_)) => Reason::Backend(Trouble::Connection),
-            (_, None, _) => placement
-                .obstacle(self.tag(), &self.user_and_mailbox(names).1)
-                .unwrap_or(Reason::Backend(Trouble::Placement)),
-        }
-    }
-
-    pub fn target(&self) -> Option<&Target> {
-        self.held().map(|it| &it.target)
-    }
-
-    /// Its session, if that is at this backend.
-    pub fn session_at(&self, backend: SocketAddr) -> Option<Arc<SessionGuard>> {
-        let held = self.held().filter(|held| held.target.address == backend)?;
-        Some(Arc::clone(&held.session))
-    }
-
-    pub fn next_due(&self, now: Mono) -> Option<Mono> {
-        match &self.state {
-            State::Waiting(_) => Some(now.after(1)),
-            State::Held(held) if matches!(held.entry, Entry::Wanted(_)) => Some(now.after(1)),
-            State::Held(held) => Some(held.checked.after(CHECK_INTERVAL)),
-            State::Lookup(_) | State::Void(_) => None,
-        }
-    }
-}
-
-impl Held {
-    /// Whether the user still lives here. It refreshes a user who is entered.
-    fn is_in_place(&mut self, env: &mut Env<'_>) -> bool {
-        self.checked = env.now;
-        let (Some(key), true) = (self.key, env.knows_homes) else {
-            return true;
-        };
-        let backend = self.session.backend();
-        let Entry::Made(refreshed) = &mut self.entry else {
-            return !env.placement.has_left(key, backend);
-        };
-        let refresh = env.now.since(*refreshed) >= env.placement.refresh_every();
-        if refresh {
-            *refreshed = env.now;
-        }
-        env.placement.look_after(key, backend, refresh, env.now) != PlaceCheck::Elsewhere
-    }
-}
-
 impl Client {
-    pub fn hold(&mut self, id: HoldId, wanted: Wanted, env: &mut Env<'_>) {
-        let mut state = Ok(State::Waiting(env.now));
+    pub fn hold(&mut self, id: HoldId, wanted: Wanted, env: &mut RoutedContext<'_>) {
+        let mut state = Ok(HoldState::Waiting(env.now));
         if let Some(address) = &self.service.passdb {
             let (user, service) = self.lookup_name(&wanted.user);
-            let question = (&user[..], service, &self.context.origin);
-            let asked = env
-                .common
-                .passdb
-                .ask(address, (self.key, id), question, env.io, env.now);
-            state = asked.map(State::Lookup);
+            let question = PassdbQuestion {
+                client: self.key,
+                hold: id,
+                user: &user,
+                service,
+                origin: &self.context.origin,
+            };
+            let asked = env.common.passdb.ask(address, &question, env.io, env.now);
+            state = asked.map(HoldState::Lookup);
         }
         let (state, failure) = match state {
             Ok(state) => (state, None),
-            Err(why) => (State::Void(None), Some(why)),
+            Err(why) => (HoldState::Void(None), Some(why)),
         };
         let found = Found::default();
         self.holds.insert(
@@ -195,11 +87,11 @@ impl Client {
     }
 
     /// The passdb has answered.
-    pub fn looked_up(&mut self, answer: Answer, env: &mut Env<'_>) {
+    pub fn looked_up(&mut self, answer: PassdbAnswer, env: &mut RoutedContext<'_>) {
         let hold = self.holds.get_mut(&answer.hold);
-        let Some(hold) =
-            hold.filter(|it| matches!(it.state, State::Lookup(number) if number == answer.number))
-        else {
+        let Some(hold) = hold.filter(
+            |hold| matches!(hold.state, HoldState::Lookup(number) if number == answer.number),
+        ) else {
             return;
         };
         match answer.found {
@@ -212,43 +104,45 @@ impl Client {
                         ..Route::default()
                     };
                 }
-                (hold.found, hold.state) = (found, State::Waiting(env.now));
+                hold.found = found;
+                hold.state = HoldState::Waiting(env.now);
                 self.place(answer.hold, env);
             }
             Err(why) => {
-                hold.state = State::Void(None);
+                hold.state = HoldState::Void(None);
                 self.tell(Event::Placed(answer.hold, Err(why)), env);
             }
         }
     }
 
     /// Looks for the place of a hold that waits for one.
-    fn place(&mut self, id: HoldId, env: &mut Env<'_>) {
+    fn place(&mut self, id: HoldId, env: &mut RoutedContext<'_>) {
         let Some(Hold {
-            state: State::Waiting(since),
+            state: HoldState::Waiting(since),
             gate,
             ..
         }) = self.holds.get_mut(&id)
         else {
             return;
         };
-        let (waited, mut gate) = (env.now.since(*since), std::mem::take(gate));
+        let waited = env.now.since(*since);
+        let mut gate = std::mem::take(gate);
         let hold = &self.holds[&id];
         let entered = self.enter(hold, &mut gate, env);
         let patience = match gate.is_pending() {
-            true => nanos(hold.wanted.patience).max(HOME_TIMEOUT),
+            true => nanos(hold.wanted.patience.max(HOME_TIMEOUT)),
             false => nanos(hold.wanted.patience),
         };
         let (state, result) = match entered {
             Err(Unplaced::Moving) if waited < patience && env.knows_homes => {
-                self.holds.entry(id).and_modify(|it| it.gate = gate);
+                self.holds.entry(id).and_modify(|hold| hold.gate = gate);
                 return;
             }
             Err(Unplaced::Moving) if gate.is_pending() => {
                 let why = Unplaced::NotHome(HomeFailure::timed_out());
-                (State::Void(None), Err(why))
+                (HoldState::Void(None), Err(why))
             }
-            Err(why) => (State::Void(None), Err(why)),
+            Err(why) => (HoldState::Void(None), Err(why)),
             Ok(held) => {
                 let is_other = |name: &Vec<u8>| {
                     !name.is_empty() && *name != self.lookup_name(&hold.wanted.user).0
@@ -263,27 +157,51 @@ impl Client {
                         && held.key.is_some_and(|key| !env.placement.has_entry(key)),
                 };
                 self.holds_by_user.extend(held.key.map(|key| (key, id)));
-                (State::Held(Box::new(held)), Ok(place))
+                (HoldState::Held(Box::new(held)), Ok(place))
             }
         };
         let fault = match &result {
             Err(Unplaced::NotHome(failure)) => Some(failure.fault),
             _ => None,
         };
-        let change = |it: &mut Hold| (it.state, it.gate, it.fault) = (state, gate, fault);
-        self.holds.entry(id).and_modify(change);
+        if let Some(hold) = self.holds.get_mut(&id) {
+            hold.state = state;
+            hold.gate = gate;
+            hold.fault = fault;
+        }
         self.tell(Event::Placed(id, result), env);
     }
 
     /// Enters the session of a hold at its user's backend.
-    fn enter(&self, hold: &Hold, gate: &mut HomeGate, env: &mut Env<'_>) -> Result<Held, Unplaced> {
-        if env.placement.permit().lapse() == Some(Lapse::Fence) {
+    fn enter(
+        &self,
+        hold: &Hold,
+        gate: &mut HomeGate,
+        env: &mut RoutedContext<'_>,
+    ) -> Result<Held, Unplaced> {
+        if self
+            .service
+            .link
+            .client_dialer(env.placement.permit())
+            .is_fenced()
+        {
             return Err(Unplaced::Failed(FENCED.to_owned()));
         }
-        let (found, origin) = (&hold.found, &self.context.origin);
+        let found = &hold.found;
+        let origin = &self.context.origin;
         let (user, mailbox) = hold.user_and_mailbox(&self.service.names);
         let hash = env.placement.key(&mailbox).hash;
-        let tag = self.pass_gate((&mailbox, found), gate, env)?;
+        let wanted = home_gate::Wanted {
+            mailbox: &mailbox,
+            tag: &found.tag,
+            is_fixed: found.route.host.is_some(),
+        };
+        let thread = env.link;
+        let wake = || thread.waker(Token::RoutedClient(self.key));
+        let tag: Box<[u8]> = gate
+            .pass(wanted, wake, env.placement, env.now)
+            .map_err(unplaced)?
+            .into();
         let (key, backend) = match found.route.host {
             Some(host) => (None, host),
             None => {
@@ -295,7 +213,7 @@ impl Client {
         let about = SessionInfo {
             protocol: self.service.spec.protocol.into(),
             hash,
-            tag: key.map(|_| tag.clone()),
+            tag: key.map(|_| tag),
             is_relayed: false,
             user: user.into(),
             // New rules for names end no task: it ends by itself, and a delivery that is cut off comes twice.
@@ -305,50 +223,43 @@ impl Client {
             port: target.address.port(),
             tls: origin.tls,
         };
-        let session = self.session((about, key), (hold, &mailbox), env);
-        let session = session.ok_or(Unplaced::Moving)?;
-        // A move changes the user table, and then looks for sessions: either this sees the move, or the move the session.
-        // So it is with a suspension, and with a new map.
-        if self.pass_gate((&mailbox, found), gate, env)? != tag
-            || key.is_some() && home(key, env)? != backend
+        let extras = Extras {
+            command: hold.wanted.command.as_deref(),
+            mailbox: Some(&mailbox),
+        };
+        let session = self
+            .session(about, key, extras, env)
+            .ok_or(Unplaced::Moving)?;
+        let look = SecondLook {
+            entered: session.live(),
+            access: TableAccess::Peek,
+        };
+        match look
+            .confirm(gate, wanted, wake, env.placement, env.now)
+            .map_err(unplaced)?
         {
-            return Err(Unplaced::Moving);
+            PlaceAnswer::Granted => {}
+            PlaceAnswer::Refused => return Err(no_backend()),
+            PlaceAnswer::At(_) | PlaceAnswer::Moving | PlaceAnswer::Later => {
+                return Err(Unplaced::Moving);
+            }
         }
         Ok(Held {
             session,
             key,
             target,
-            entry: Entry::Nothing,
+            entry: TableEntry::Nothing,
             checked: env.now,
         })
-    }
-
-    /// The tag of a mailbox. Until that is known, the user counts as moving.
-    fn pass_gate(
-        &self,
-        (mailbox, found): (&[u8], &Found),
-        gate: &mut HomeGate,
-        env: &mut Env<'_>,
-    ) -> Result<Box<[u8]>, Unplaced> {
-        let wanted = home_gate::Wanted {
-            mailbox,
-            tag: &found.tag,
-            is_fixed: found.route.host.is_some(),
-        };
-        let wake = || env.link.waker(self.key | KEY_MARK as usize);
-        match gate.pass(wanted, wake, env.placement, env.now) {
-            Ok(tag) => Ok(tag.into()),
-            Err(Closed::Pending) => Err(Unplaced::Moving),
-            Err(Closed::Refused(failure)) => Err(Unplaced::NotHome(failure)),
-        }
     }
 
     /// The task that the client has for this mailbox, or a new one. `None`: none may begin now.
     fn session(
         &self,
-        (about, key): (SessionInfo, Option<UserKey>),
-        (hold, mailbox): (&Hold, &[u8]),
-        env: &Env<'_>,
+        about: SessionInfo,
+        key: Option<UserKey>,
+        extras: Extras<'_>,
+        env: &RoutedContext<'_>,
     ) -> Option<Arc<SessionGuard>> {
         let mut has_sibling = false;
         let all_of = |key| (key, HoldId(0))..=(key, HoldId(u64::MAX));
@@ -357,16 +268,16 @@ impl Client {
             if let Some(held) = self.holds.get(id).and_then(Hold::held)
                 && held.session.backend() == about.backend
             {
-                if held.session.live().mailbox(&self.service.names) == mailbox {
+                if Some(&*held.session.live().mailbox(&self.service.names)) == extras.mailbox {
                     return Some(Arc::clone(&held.session));
                 }
                 has_sibling = true;
             }
         }
-        let (command, mailbox) = (hold.wanted.command.as_deref(), Some(mailbox));
-        let task = (about, Extras { command, mailbox });
-        let owner = (env.link.thread, self.key as u64 | KEY_MARK);
-        let (registry, id) = (&env.link.registry, &self.context.origin.session);
+        let task = (about, extras);
+        let owner = env.link.owner(Token::RoutedClient(self.key));
+        let registry = &env.link.registry;
+        let id = &self.context.origin.session;
         // A planned move that waits for another name of this hash must not hold up the rest of its message.
         match has_sibling {
             true => Some(Arc::new(registry.enter_with(owner, task, id, env.now))),
@@ -375,8 +286,9 @@ impl Client {
     }
 
     /// How a backend is reached: as the passdb has said, else by the settings of its tag.
-    pub fn target(&self, backend: IpAddr, route: &Route, env: &mut Env<'_>) -> Target {
-        let (general, spec) = (&self.service.link, &self.service.spec);
+    pub fn target(&self, backend: IpAddr, route: &Route, env: &mut RoutedContext<'_>) -> Target {
+        let general = &self.service.link;
+        let spec = &self.service.spec;
         let link = env.placement.own_link(general, backend).unwrap_or(general);
         let config = link.config();
         // The settings refuse a Unix socket without a port for backends.
@@ -390,7 +302,7 @@ impl Client {
             _ => StartTls::IfOffered,
         };
         let Destination { starttls, .. } =
-            routed(Some(route), config, Destination { address, starttls });
+            with_starttls(Some(route), config, Destination { address, starttls });
         Target {
             address,
             starttls,
@@ -399,9 +311,9 @@ impl Client {
         }
     }
 
-    pub fn keep(&mut self, id: HoldId, env: &mut Env<'_>) {
+    pub fn keep(&mut self, id: HoldId, env: &mut RoutedContext<'_>) {
         let Some(Hold {
-            state: State::Held(held),
+            state: HoldState::Held(held),
             ..
         }) = self.holds.get_mut(&id)
         else {
@@ -419,47 +331,52 @@ impl Client {
             (Claimed::Now(Claim::Moving), _) if is_command => MOVED,
             // A move that has begun since finds the session, and ends it if it does not wait.
             (Claimed::Now(Claim::Granted | Claim::Moving), _) => {
-                held.entry = Entry::Made(env.now);
+                held.entry = TableEntry::Made(env.now);
                 return self.tell(Event::Kept(id), env);
             }
             (Claimed::Now(Claim::Elsewhere(_)), _) => MOVED,
             (Claimed::Now(_), _) => {
                 "the user table takes no new user; see user_table_limit and new_user_rate"
             }
-            (Claimed::Later, Entry::Wanted(until)) if env.now >= until => "the ring is not synced",
-            (Claimed::Later, Entry::Wanted(_)) => return,
-            (Claimed::Later, _) => return held.entry = Entry::Wanted(env.now.after(KEEP_TIMEOUT)),
+            (Claimed::Later, TableEntry::Wanted(until)) if env.now >= until => {
+                "the ring is not synced"
+            }
+            (Claimed::Later, TableEntry::Wanted(_)) => return,
+            (Claimed::Later, _) => {
+                return held.entry = TableEntry::Wanted(env.now.after(nanos(KEEP_TIMEOUT)));
+            }
         };
         self.revoke(backend, why, env);
     }
 
-    pub fn tick_holds(&mut self, env: &mut Env<'_>) {
-        let is_due = |(_, hold): &(&HoldId, &Hold)| {
+    pub fn tick_holds(&mut self, env: &mut RoutedContext<'_>) {
+        let is_due = |hold: &Hold| {
             hold.next_due(env.now)
-                .is_some_and(|at| at <= env.now.after(1))
+                .is_some_and(|due| due <= env.now.after(1))
         };
-        for id in Vec::from_iter(self.holds.iter().filter(is_due).map(|(id, _)| *id)) {
+        let due = self.holds.iter().filter(|entry| is_due(entry.1));
+        for id in Vec::from_iter(due.map(|entry| *entry.0)) {
             match self
                 .holds
                 .get(&id)
-                .map(|it| it.held().map(|held| held.entry))
+                .map(|hold| hold.held().map(|held| held.entry))
             {
                 Some(None) => self.place(id, env),
-                Some(Some(Entry::Wanted(_))) => self.keep(id, env),
+                Some(Some(TableEntry::Wanted(_))) => self.keep(id, env),
                 _ => self.check_place(id, env),
             }
         }
     }
 
-    pub fn check_places(&mut self, env: &mut Env<'_>) {
+    pub fn check_places(&mut self, env: &mut RoutedContext<'_>) {
         for id in Vec::from_iter(self.holds.keys().copied()) {
             self.check_place(id, env);
         }
     }
 
-    fn check_place(&mut self, id: HoldId, env: &mut Env<'_>) {
+    fn check_place(&mut self, id: HoldId, env: &mut RoutedContext<'_>) {
         let Some(Hold {
-            state: State::Held(held),
+            state: HoldState::Held(held),
             ..
         }) = self.holds.get_mut(&id)
         else {
@@ -468,10 +385,10 @@ impl Client {
         let links = self
             .links
             .values()
-            .filter(|it| it.address() == held.target.address);
+            .filter(|link| link.address() == held.target.address);
         let bytes = (
-            links.map(|it| it.sent()).sum(),
-            self.stream.as_ref().map_or(0, |it| it.sent),
+            links.map(RoutedLink::sent).sum(),
+            self.stream.as_ref().map_or(0, |client| client.sent),
         );
         if held.session.live().bytes() != bytes {
             held.session.touch(env.now, bytes.0, bytes.1);
@@ -483,38 +400,38 @@ impl Client {
     }
 
     /// A move ends the session with this number.
-    pub fn kick(&mut self, number: u64, env: &mut Env<'_>) {
+    pub fn kick(&mut self, number: u64, env: &mut RoutedContext<'_>) {
         let mut all = self.holds.values().filter_map(Hold::held);
-        if let Some(held) = all.find(|it| it.session.number() == number) {
+        if let Some(held) = all.find(|held| held.session.number() == number) {
             self.revoke(held.session.backend(), MOVED, env);
         }
     }
 
-    pub fn fence(&mut self, env: &mut Env<'_>) {
+    pub fn fence(&mut self, env: &mut RoutedContext<'_>) {
         let held = self
             .holds
             .values()
             .filter_map(Hold::target)
-            .map(|it| it.address);
-        for backend in Vec::from_iter(held.chain(self.links.values().map(|it| it.address()))) {
+            .map(|target| target.address);
+        for backend in Vec::from_iter(held.chain(self.links.values().map(RoutedLink::address))) {
             self.revoke(backend.ip(), FENCED, env);
         }
     }
 
     /// Closes the client's connections to a backend. Its sessions there end when the backend has closed them too.
-    fn revoke(&mut self, backend: IpAddr, why: &'static str, env: &mut Env<'_>) {
+    fn revoke(&mut self, backend: IpAddr, why: &'static str, env: &mut RoutedContext<'_>) {
         let failures = self.abort_links(backend, why, env);
         let mut revoked = Vec::new();
         for (id, hold) in &mut self.holds {
             if let Some(address) = hold
                 .target()
-                .map(|it| it.address)
-                .filter(|it| it.ip() == backend)
+                .map(|target| target.address)
+                .filter(|address| address.ip() == backend)
             {
                 if let Some(key) = hold.held().and_then(|held| held.key) {
                     self.holds_by_user.remove(&(key, *id));
                 }
-                hold.state = State::Void(Some(address));
+                hold.state = HoldState::Void(Some(address));
                 revoked.push(Event::Revoked(*id, why));
             }
         }
@@ -530,7 +447,13 @@ impl Client {
     }
 
     /// Empty `words` are not logged.
-    pub fn release(&mut self, id: HoldId, outcome: Outcome, words: &str, env: &mut Env<'_>) {
+    pub fn release(
+        &mut self,
+        id: HoldId,
+        outcome: Outcome,
+        words: &str,
+        env: &mut RoutedContext<'_>,
+    ) {
         let Some(hold) = self.holds.remove(&id) else {
             return;
         };
@@ -540,9 +463,9 @@ impl Client {
         let protocol = self.service.spec.protocol;
         env.link.registry.routed.count(protocol, outcome);
         let backend = match &hold.state {
-            State::Held(held) => Some(held.target.address),
-            State::Void(backend) => *backend,
-            State::Lookup(_) | State::Waiting(_) => None,
+            HoldState::Held(held) => Some(held.target.address),
+            HoldState::Void(backend) => *backend,
+            HoldState::Lookup(_) | HoldState::Waiting(_) => None,
         };
         let level = match outcome {
             Outcome::Ok | Outcome::Refused | Outcome::Cancelled => Level::Info,
@@ -568,7 +491,7 @@ impl Client {
                 protocol: protocol.name().to_owned(),
                 client: Some(who.client.to_canonical()),
                 server: Some(who.local.to_canonical()),
-                backend: backend.map(|it| it.ip()),
+                backend: backend.map(|address| address.ip()),
                 via: Via::Proxy,
             };
             env.placement.failed(failure, env.now);
@@ -577,7 +500,7 @@ impl Client {
         }
     }
 
-    pub fn release_all(&mut self, env: &mut Env<'_>) {
+    pub fn release_all(&mut self, env: &mut RoutedContext<'_>) {
         while let Some(&id) = self.holds.keys().next() {
             self.release(id, Outcome::Cancelled, "", env);
         }
@@ -585,12 +508,22 @@ impl Client {
 }
 
 /// Where a user lives, or would live. `None`: no backend ever had the user's tag.
-fn home(key: Option<UserKey>, env: &mut Env<'_>) -> Result<IpAddr, Unplaced> {
+fn home(key: Option<UserKey>, env: &mut RoutedContext<'_>) -> Result<IpAddr, Unplaced> {
     match key.map_or(UserBackend::Nowhere, |key| env.placement.peek(key, 0)) {
         UserBackend::At(place) => Ok(place.address.ip()),
         UserBackend::Moving => Err(Unplaced::Moving),
-        UserBackend::Nowhere => Err(Unplaced::Failed(
-            "no backend is in service for this user".to_owned(),
-        )),
+        UserBackend::Nowhere => Err(no_backend()),
+    }
+}
+
+fn no_backend() -> Unplaced {
+    Unplaced::Failed("no backend is in service for this user".to_owned())
+}
+
+/// Why a hold has no place while its user's home is closed. Until the home is known, the user counts as moving.
+fn unplaced(closed: Closed) -> Unplaced {
+    match closed {
+        Closed::Pending => Unplaced::Moving,
+        Closed::Refused(failure) => Unplaced::NotHome(failure),
     }
 }

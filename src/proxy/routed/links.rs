@@ -1,167 +1,66 @@
-//! A client's connections to backends.
+//! How a routed client opens and closes its connections to backends.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::AsFd;
+use std::os::fd::BorrowedFd;
 
-use homing_core::Mono;
-use homing_mail::Secret;
 use homing_mail::check::Route;
 use homing_mail::routed::{
     Event, HoldId, Peer, RoutedProtocol, Target, UpstreamFailure, UpstreamId,
 };
-use homing_net::driver::{self, Driver, Sock};
-use homing_net::{TlsPeer, tcp};
-use homing_settings::BackendTls;
-use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse};
+use homing_net::clock::nanos;
+use homing_net::{TlsPeer, driver, tcp};
+use homing_shared::backend::{CONNECT_TIMEOUT, DialError, DialOptions, FENCED, Opening, TlsPlan};
 
-use super::Env;
-use super::backend_slots::BackendSlot;
 use super::client::Client;
+use super::context::RoutedContext;
+use super::hold::Hold;
+use super::link::RoutedLink;
 use crate::backend::closing::EndedConnection;
-use crate::backend::link::keep_alive;
+use crate::backend::link::{Caller, keep_alive};
 use crate::backend::unreachable::is_silence;
-use crate::connection::{CONNECT_TIMEOUT, FENCED, backend_tls, untaken};
+use crate::connection::lingering::close_at_once;
 use crate::worker::token::Token;
-use homing_shared::backend::{ProxyHeader, Upstream};
 
-/// How long a backend may take to close after its goodbye.
-const PARTING: u64 = 5 * Mono::SECOND;
-/// Shorter pieces are joined with their neighbours: the copy costs less than another packet.
-const SHORT: usize = 16 * 1024;
-
-/// One connection to a backend.
-pub(super) struct Link {
-    upstream: Upstream,
-    /// Its index in `Common::links`.
-    token: usize,
-    target: Target,
-    /// What is sent when all actions are done, and the proxy may relay.
-    out: Vec<Vec<u8>>,
-    /// Its share of `lmtp_backend_max_connections`.
-    pub slot: Option<BackendSlot>,
-    /// The dialogue knows that it is connected.
-    is_announced: bool,
-    /// Nothing more comes from it.
-    has_finished: bool,
-    /// Its sending side is closed once all is sent.
-    is_finishing: bool,
-    /// The dialogue has done with it. It is closed then at the latest.
-    parts_by: Option<Mono>,
-    /// Its goodbye is read only when the thread is awake anyway. That spares a delivery two of nine wake-ups.
-    is_left_unread: bool,
-}
-
-impl Link {
-    pub fn sock(&self) -> Sock {
-        self.upstream.sock
-    }
-
-    pub fn address(&self) -> SocketAddr {
-        self.target.address
-    }
-
-    pub fn sent(&self) -> u64 {
-        self.upstream.sent
-    }
-
-    pub fn is_parting(&self) -> bool {
-        self.parts_by.is_some()
-    }
-
-    pub fn next_due(&self, now: Mono) -> Option<Mono> {
-        if self.is_left_unread {
-            Some(now.after(1))
-        } else {
-            self.parts_by
-        }
-    }
-
-    pub fn queue(&mut self, bytes: Vec<u8>) {
-        match self.out.last_mut() {
-            Some(last)
-                if last.len() + bytes.len() <= 2 * SHORT && last.len().min(bytes.len()) < SHORT =>
-            {
-                last.extend_from_slice(&bytes);
-            }
-            _ => self.out.push(bytes),
-        }
-    }
-
-    /// Whether fewer than `most` bytes wait for it. If not, an event follows.
-    pub fn has_room(&mut self, most: usize, io: &mut dyn Driver) -> bool {
-        if self.out.iter().map(Vec::len).sum::<usize>() >= SHORT {
-            self.flush(io);
-        }
-        io.has_room(self.sock(), most)
-    }
-
-    pub fn flush(&mut self, io: &mut dyn Driver) {
-        if let Some(slot) = self.slot.as_mut().filter(|_| !self.out.is_empty()) {
-            slot.set_unanswered(true);
-        }
-        for bytes in self.out.drain(..) {
-            self.upstream.send(Secret::new(bytes), io);
-        }
-        self.is_finishing = self.is_finishing && !self.upstream.half_close(io);
-    }
-
-    pub fn finish(&mut self, io: &mut dyn Driver) {
-        self.flush(io);
-        self.upstream.finish(io);
-        self.is_finishing = true;
-    }
-
-    fn part(&mut self, env: &Env<'_>) {
-        let patience = if self.has_finished { 0 } else { PARTING };
-        (self.parts_by, self.is_left_unread) = (Some(env.now.after(patience)), true);
-        if let Some(slot) = self.slot.take() {
-            slot.complete(env.now);
-        }
-    }
-
-    /// `is_wanted`: the dialogue reads from it. `streams`: its answers may be long.
-    pub fn listen(&self, is_wanted: bool, streams: bool, io: &mut dyn Driver) {
-        let is_wanted = is_wanted || self.upstream.is_handshaking() || self.is_parting();
-        if !is_wanted || self.is_left_unread || self.has_finished || !self.upstream.is_connected() {
-            return;
-        }
-        match streams || self.is_parting() {
-            true => io.read_ahead(self.sock()),
-            false => io.read(self.sock()),
-        }
-    }
+/// Sets the socket options for a doveadm command, which may be silent for hours. Other requests have timeouts.
+fn prepare_for_command(socket: BorrowedFd<'_>) {
+    keep_alive(&socket);
+    tcp::bound_unsent(socket);
 }
 
 impl Client {
-    pub fn dial(&mut self, id: UpstreamId, hold: HoldId, env: &mut Env<'_>) {
-        let target = self.holds.get(&hold).and_then(|it| it.target()).cloned();
+    pub fn dial(&mut self, id: UpstreamId, hold: HoldId, env: &mut RoutedContext<'_>) {
+        let target = self.holds.get(&hold).and_then(Hold::target).cloned();
         let target = target.ok_or(UpstreamFailure::Aborted("the user has no place any more"));
         self.dial_backend(id, target, env);
     }
 
     /// The dialogue has said goodbye to an upstream.
-    pub fn part(&mut self, id: UpstreamId, env: &Env<'_>) {
-        self.links
-            .values_mut()
-            .for_each(|it| it.is_left_unread = false);
-        self.links
-            .get_mut(&id)
-            .into_iter()
-            .for_each(|it| it.part(env));
+    pub fn part(&mut self, id: UpstreamId, env: &RoutedContext<'_>) {
+        self.read_all_goodbyes();
+        if let Some(link) = self.links.get_mut(&id) {
+            link.part(env.now);
+        }
+    }
+
+    /// The thread is awake anyway, so the goodbyes that were left unread cost no wake-up now.
+    fn read_all_goodbyes(&mut self) {
+        for link in self.links.values_mut() {
+            link.is_left_unread = false;
+        }
     }
 
     /// Tells the dialogue of the backends in service.
-    pub fn list_backends(&mut self, env: &mut Env<'_>) {
+    pub fn list_backends(&mut self, env: &mut RoutedContext<'_>) {
         let snapshot = env.placement.snapshot();
         let in_service = snapshot
             .backends
             .iter()
             .flatten()
-            .filter(|it| !it.shown.down);
+            .filter(|backend| !backend.shown.down);
         let route = Route::default();
         let targets = in_service
-            .map(|it| self.target(it.ip, &route, env))
+            .map(|backend| self.target(backend.ip, &route, env))
             .collect();
         self.tell(Event::Backends(targets), env);
     }
@@ -170,7 +69,7 @@ impl Client {
         &mut self,
         id: UpstreamId,
         target: Result<Target, UpstreamFailure>,
-        env: &mut Env<'_>,
+        env: &mut RoutedContext<'_>,
     ) {
         match target.and_then(|target| self.connect(id, target, env)) {
             Ok(link) => drop(self.links.insert(id, link)),
@@ -179,11 +78,8 @@ impl Client {
     }
 
     /// Whether one more connection to this backend may begin.
-    fn admit(&self, address: SocketAddr, env: &Env<'_>) -> Result<(), UpstreamFailure> {
+    fn admit(&self, address: SocketAddr, env: &RoutedContext<'_>) -> Result<(), UpstreamFailure> {
         let registry = &env.link.registry;
-        if env.placement.permit().lapse() == Some(Lapse::Fence) {
-            return Err(UpstreamFailure::Aborted(FENCED));
-        }
         if registry.unreachable.contains(address) {
             return Err(UpstreamFailure::Connect(
                 "this proxy cannot reach the backend".to_owned(),
@@ -193,7 +89,7 @@ impl Client {
             .common
             .balance
             .is_full()
-            .filter(|_| self.links.values().any(|it| !it.is_parting()))
+            .filter(|_| self.links.values().any(|link| !link.is_parting()))
         {
             return Err(UpstreamFailure::Connect(format!(
                 "{} allows no more connections",
@@ -207,52 +103,45 @@ impl Client {
         &self,
         id: UpstreamId,
         target: Target,
-        env: &mut Env<'_>,
-    ) -> Result<Link, UpstreamFailure> {
-        let (address, protocol) = (target.address, self.service.spec.protocol);
+        env: &mut RoutedContext<'_>,
+    ) -> Result<RoutedLink, UpstreamFailure> {
+        let address = target.address;
         self.admit(address, env)?;
-        let place = env.common.links.vacant_entry();
-        let token = place.key();
-        let dialled = self
-            .service
-            .link
-            .socket_from(target.route.source, address)
-            .and_then(|fd| {
-                // The others have timeouts. A command may be silent for hours.
-                if protocol == RoutedProtocol::Doveadm {
-                    keep_alive(&fd);
-                    tcp::bound_unsent(fd.as_fd());
-                }
-                if env.placement.permit().is_lease() {
-                    tcp::set_send_limit(fd.as_fd(), FENCED_SEND_LIMIT);
-                }
-                let until = env.now.after(CONNECT_TIMEOUT);
-                Upstream::dial(
-                    fd,
-                    address,
-                    until,
-                    Token::RoutedBackend(token).into(),
-                    env.io,
-                )
-            });
-        let upstream = dialled.map_err(|error| UpstreamFailure::Connect(error.to_string()))?;
-        place.insert((self.key, id));
-        Ok(Link {
-            upstream,
-            token,
-            target,
-            out: Vec::new(),
-            slot: None,
-            is_announced: false,
-            has_finished: false,
-            is_finishing: false,
-            parts_by: None,
-            is_left_unread: false,
-        })
+        let protocol = self.service.spec.protocol;
+        let of_tag = self.service.link.of_tag(target.tag.as_deref());
+        let caller = Caller::Client(&self.context.origin, Some(&target.route));
+        let mut plan = of_tag.plan(address, caller, || {
+            of_tag.name(env.placement.host_name(address.ip()))
+        });
+        // Dovecot's quota-status has no TLS.
+        if protocol == RoutedProtocol::QuotaStatus {
+            plan.tls = TlsPlan::Never;
+        }
+        let entry = env.common.links.vacant_entry();
+        let token = entry.key();
+        let options = DialOptions {
+            token: Token::RoutedBackend(token).into(),
+            connect_by: env.now.after(nanos(CONNECT_TIMEOUT)),
+            prepare: (protocol == RoutedProtocol::Doveadm).then_some(prepare_for_command),
+        };
+        let dialer = self.service.link.client_dialer(env.placement.permit());
+        let upstream = dialer
+            .dial(plan, options, env.io)
+            .map_err(|error| match error {
+                DialError::Fenced => UpstreamFailure::Aborted(FENCED),
+                DialError::Io(error) => UpstreamFailure::Connect(error.to_string()),
+            })?;
+        entry.insert((self.key, id));
+        Ok(RoutedLink::new(upstream, token, address))
     }
 
     /// Something has happened to the socket of an upstream.
-    pub fn link_happened(&mut self, id: UpstreamId, event: driver::Event, env: &mut Env<'_>) {
+    pub fn link_happened(
+        &mut self,
+        id: UpstreamId,
+        event: driver::Event,
+        env: &mut RoutedContext<'_>,
+    ) {
         let Some(link) = self.links.get_mut(&id) else {
             return;
         };
@@ -282,37 +171,29 @@ impl Client {
         }
     }
 
-    fn link_connected(&mut self, id: UpstreamId, env: &mut Env<'_>) {
+    fn link_connected(&mut self, id: UpstreamId, env: &mut RoutedContext<'_>) {
         let Some(link) = self.links.get_mut(&id) else {
             return;
         };
-        let origin = &self.context.origin;
-        let own = self.service.link.of_tag(link.target.tag.as_deref());
-        let header = own.header(ProxyHeader::Client(origin.client, origin.local));
-        link.upstream.connected(header, env.io);
-        let tls = backend_tls(
-            Some(&link.target.route),
-            own.config(),
-            link.address().port(),
-        );
-        // Dovecot's quota-status has no TLS.
-        link.is_announced = tls != BackendTls::Implicit
-            || self.service.spec.protocol == RoutedProtocol::QuotaStatus;
-        match link.is_announced {
-            true => self.tell(Event::Connected(id), env),
-            false => self.start_link_tls(id, &[], env),
+        match link.upstream.connected(env.io) {
+            Ok(Opening::Plain) => {
+                link.is_announced = true;
+                self.tell(Event::Connected(id), env);
+            }
+            Ok(Opening::Handshake) => {}
+            Err(error) => self.link_failed(id, error.to_string(), env),
         }
     }
 
     /// Takes what the driver has received, or the `kept` bytes behind a command that begins TLS.
-    fn link_received(&mut self, id: UpstreamId, kept: Option<&[u8]>, env: &mut Env<'_>) {
+    fn link_received(&mut self, id: UpstreamId, kept: Option<&[u8]>, env: &mut RoutedContext<'_>) {
         let Some(link) = self.links.get_mut(&id) else {
             return;
         };
         let input = link.upstream.receive(kept, env.io);
         let has_finished = link.upstream.has_finished();
         let later_fault = link.upstream.fault();
-        let has_answered = input.plain.as_ref().is_ok_and(|it| !it.is_empty());
+        let has_answered = input.plain.as_ref().is_ok_and(|plain| !plain.is_empty());
         if let Some(slot) = link.slot.as_mut().filter(|_| has_answered) {
             slot.set_unanswered(false);
         }
@@ -335,15 +216,15 @@ impl Client {
         }
     }
 
-    fn link_finished(&mut self, id: UpstreamId, env: &mut Env<'_>) {
-        if let Some(link) = self.links.get_mut(&id).filter(|it| !it.has_finished) {
+    fn link_finished(&mut self, id: UpstreamId, env: &mut RoutedContext<'_>) {
+        if let Some(link) = self.links.get_mut(&id).filter(|link| !link.has_finished) {
             link.has_finished = true;
             self.tell(Event::Finished(Peer::Upstream(id)), env);
         }
     }
 
-    fn link_failed(&mut self, id: UpstreamId, why: String, env: &mut Env<'_>) {
-        let failure = match self.links.get(&id).is_some_and(|it| it.is_announced) {
+    fn link_failed(&mut self, id: UpstreamId, why: String, env: &mut RoutedContext<'_>) {
+        let failure = match self.links.get(&id).is_some_and(|link| link.is_announced) {
             true => UpstreamFailure::Lost(why),
             false => UpstreamFailure::Connect(why),
         };
@@ -351,16 +232,12 @@ impl Client {
         self.tell(Event::Failed(id, failure), env);
     }
 
-    pub fn start_link_tls(&mut self, id: UpstreamId, behind: &[u8], env: &mut Env<'_>) {
+    pub fn start_link_tls(&mut self, id: UpstreamId, behind: &[u8], env: &mut RoutedContext<'_>) {
         let Some(link) = self.links.get_mut(&id) else {
             return;
         };
         link.flush(env.io);
-        let own = self.service.link.of_tag(link.target.tag.as_deref());
-        let ip = link.address().ip();
-        let name = || own.name(env.placement.host_name(ip));
-        let tls = own.tls_by_route(ip, Some(&link.target.route), name);
-        match link.upstream.start_tls(tls, env.io) {
+        match link.upstream.start_tls(env.io) {
             Ok(()) if behind.is_empty() => {}
             Ok(()) => self.link_received(id, Some(behind), env),
             Err(error) => self.link_failed(id, error.to_string(), env),
@@ -369,8 +246,8 @@ impl Client {
 
     /// Closes a connection in order. The sessions at its backend stay registered until the backend has closed it too.
     /// What the driver has not been given yet is dropped.
-    pub fn close_link(&mut self, id: UpstreamId, env: &mut Env<'_>) {
-        let is_open = |link: &Link| link.upstream.is_connected() && !link.has_finished;
+    pub fn close_link(&mut self, id: UpstreamId, env: &mut RoutedContext<'_>) {
+        let is_open = |link: &RoutedLink| link.upstream.is_connected() && !link.has_finished;
         if !self.links.get(&id).is_some_and(is_open) {
             return self.drop_link(id, env);
         }
@@ -392,16 +269,13 @@ impl Client {
 
     /// Closes a connection that has failed, or that the backend has had its time to close. What the backend has not
     /// acknowledged is dropped: its user may have another backend soon.
-    fn drop_link(&mut self, id: UpstreamId, env: &mut Env<'_>) {
+    fn drop_link(&mut self, id: UpstreamId, env: &mut RoutedContext<'_>) {
         if let Some(link) = self.take_link(id, env) {
-            if untaken(&link.upstream, env.io) > 0 {
-                tcp::abort(env.io.fd(link.sock()));
-            }
-            env.io.close(link.sock());
+            close_at_once(&link.upstream, env.io);
         }
     }
 
-    fn take_link(&mut self, id: UpstreamId, env: &mut Env<'_>) -> Option<Link> {
+    fn take_link(&mut self, id: UpstreamId, env: &mut RoutedContext<'_>) -> Option<RoutedLink> {
         let link = self.links.remove(&id)?;
         env.common.links.remove(link.token);
         Some(link)
@@ -412,31 +286,28 @@ impl Client {
         &mut self,
         backend: IpAddr,
         why: &'static str,
-        env: &mut Env<'_>,
+        env: &mut RoutedContext<'_>,
     ) -> Vec<Event<'static>> {
-        let meant = self
-            .links
-            .iter()
-            .filter(|(_, it)| it.address().ip() == backend);
         let mut events = Vec::new();
-        for (id, is_parting) in Vec::from_iter(meant.map(|(id, it)| (*id, it.is_parting()))) {
+        for id in self.links_where(|link| link.address().ip() == backend) {
+            if !self.links[&id].is_parting() {
+                events.push(Event::Failed(id, UpstreamFailure::Aborted(why)));
+            }
             self.close_link(id, env);
-            events
-                .extend((!is_parting).then_some(Event::Failed(id, UpstreamFailure::Aborted(why))));
         }
         events
     }
 
-    pub fn tick_links(&mut self, env: &mut Env<'_>) {
-        self.links
-            .values_mut()
-            .for_each(|it| it.is_left_unread = false);
-        let late = self
-            .links
-            .iter()
-            .filter(|(_, it)| it.parts_by.is_some_and(|at| at <= env.now));
-        for id in Vec::from_iter(late.map(|(id, _)| *id)) {
+    /// Closes the connections whose backend has had its time after the goodbye.
+    pub fn tick_links(&mut self, env: &mut RoutedContext<'_>) {
+        self.read_all_goodbyes();
+        for id in self.links_where(|link| link.is_overdue(env.now)) {
             self.drop_link(id, env);
         }
+    }
+
+    fn links_where(&self, is_meant: impl Fn(&RoutedLink) -> bool) -> Vec<UpstreamId> {
+        let meant = self.links.iter().filter(|entry| is_meant(entry.1));
+        meant.map(|entry| *entry.0).collect()
     }
 }

@@ -5,8 +5,9 @@
 //! | `service` | what a listener serves, and which dialogue a client gets |
 //! | `client` | one client: its socket, and the actions of its dialogue |
 //! | `stall` | finds a client that has stopped reading |
-//! | `holds` | the places of its users, and their sessions |
-//! | `links` | its connections to backends |
+//! | `context` | what it needs of its thread |
+//! | `hold`, `holds` | the place and session of one of its users; how it gets and loses them |
+//! | `link`, `links` | one of its connections to backends; how it opens and closes them |
 //! | `backend_slots`, `pending_dials` | how many deliveries a backend gets; those that wait for a stalled one |
 //! | `spool`, `spool_files` | its message; the thread that writes and reads large ones |
 //! | `passdb` | lookups at Dovecot's auth |
@@ -17,9 +18,12 @@
 
 mod backend_slots;
 mod client;
+mod context;
 mod counts;
 mod duplicates_file;
+mod hold;
 mod holds;
+mod link;
 mod links;
 mod offers;
 mod own_sessions;
@@ -35,20 +39,17 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use homing_core::Mono;
-use homing_mail::routed::{Event, RoutedProtocol, UpstreamId};
-use homing_net::driver::{self, Driver};
+use homing_mail::routed::{Event, RoutedProtocol};
+use homing_net::driver;
 use slab::Slab;
 
-use crate::backend::closing::{ClosingBackends, ClosingContext, EndedConnection};
-use crate::limits::budget::Budget;
 use crate::listen::origin::Peer;
-use crate::placement::Placement;
 use crate::worker::balance::Balance;
 use crate::worker::context::ThreadResources;
-use crate::worker::link::ThreadLink;
-use crate::worker::timers::{Timer, TimerQueue};
+use crate::worker::timers::Timer;
 use crate::worker::token::Token;
 use client::Client;
+use context::{RoutedContext, RoutedResources};
 pub(crate) use counts::RoutedCounts;
 pub(crate) use duplicates_file::{save_duplicates, take_saved_duplicates};
 pub(crate) use offers::Utf8Offers;
@@ -57,58 +58,14 @@ pub(crate) use service::{RoutedService, RoutedSpec};
 use spool_files::SpoolFiles;
 pub(crate) use spool_files::{Spooled, check_spool_dir};
 
-/// Marks the key of a routed client in the registry, which also has the keys of logins.
-const KEY_MARK: u64 = 1 << 31;
-
 /// How long deliveries may keep the old process of an upgrade beyond `shutdown_timeout`. Their own timeouts end them
 /// sooner, unless a backend goes on answering: this is the highest `lmtp_backend_timeout`.
 pub(crate) const DELIVERY_GRACE: u64 = 3600 * Mono::SECOND;
 
-/// The routed client that a key of the registry names. `None`: it names a login's connection.
-pub(crate) fn client_key(key: u64) -> Option<usize> {
-    (key & KEY_MARK != 0).then_some((key & !KEY_MARK) as usize)
-}
-
-/// What the routed clients of one thread have in common.
-struct Common {
-    /// The client and the upstream of each [`Token::RoutedBackend`].
-    links: Slab<(usize, UpstreamId)>,
-    passdb: Passdb,
-    files: SpoolFiles,
-    balance: Arc<Balance>,
-}
-
-/// All that a client needs of its thread, for one event.
-struct Env<'a> {
-    io: &'a mut dyn Driver,
-    placement: &'a mut Placement,
-    budget: &'a mut Budget,
-    closing: &'a mut ClosingBackends,
-    link: &'a ThreadLink,
-    knows_homes: bool,
-    common: &'a mut Common,
-    now: Mono,
-}
-
-impl Env<'_> {
-    /// See [`ClosingBackends::close`].
-    fn close_backend(&mut self, ended: EndedConnection) {
-        let mut context = ClosingContext {
-            io: self.io,
-            placement: self.placement,
-            registry: &self.link.registry,
-            knows_homes: self.knows_homes,
-            now: self.now,
-        };
-        self.closing.close(ended, &mut context);
-    }
-}
-
 /// The routed clients of one thread.
 pub(crate) struct RoutedClients {
     clients: Slab<Client>,
-    common: Common,
-    timers: TimerQueue,
+    common: RoutedResources,
     /// Results of the spool's thread. They wait for the loop, since they may lead to a write to a backend.
     spooled: VecDeque<Spooled>,
     /// When requests that are still under way are ended.
@@ -118,16 +75,15 @@ pub(crate) struct RoutedClients {
 }
 
 impl RoutedClients {
-    pub fn new(balance: &Arc<Balance>, now: Mono) -> RoutedClients {
+    pub fn new(balance: &Arc<Balance>) -> RoutedClients {
         RoutedClients {
             clients: Slab::new(),
-            common: Common {
+            common: RoutedResources {
                 links: Slab::new(),
                 passdb: Passdb::default(),
                 files: SpoolFiles::default(),
                 balance: Arc::clone(balance),
             },
-            timers: TimerQueue::new(now),
             spooled: VecDeque::new(),
             last_moment: None,
             deliveries_until: Mono(0),
@@ -145,14 +101,16 @@ impl RoutedClients {
     }
 
     /// Whether [`RoutedClients::next_chore`] has something to do.
-    pub fn has_work(&self, now: Mono) -> bool {
-        !self.spooled.is_empty() || self.common.passdb.has_answers() || self.timers.is_due(now)
+    pub fn has_work(&self) -> bool {
+        !self.spooled.is_empty() || self.common.passdb.has_answers()
     }
 
     /// A client that is allowed has connected.
     pub fn begin(
         &mut self,
-        (fd, service, peer): (OwnedFd, Arc<RoutedService>, Peer),
+        fd: OwnedFd,
+        service: Arc<RoutedService>,
+        peer: Peer,
         thread: &mut ThreadResources,
         now: Mono,
     ) {
@@ -183,7 +141,7 @@ impl RoutedClients {
                     });
                 }
             }
-            _ => self.common.passdb.happened(&event, &mut *thread.io),
+            _ => self.common.passdb.handle_event(&event, &mut *thread.io),
         }
     }
 
@@ -191,7 +149,7 @@ impl RoutedClients {
         self.spooled.push_back(result);
     }
 
-    /// Takes the next result of the spool or the passdb, or the next timer. False: there is none.
+    /// Takes the next result of the spool or the passdb. False: there is none.
     pub fn next_chore(&mut self, thread: &mut ThreadResources, now: Mono) -> bool {
         if let Some(result) = self.spooled.pop_front() {
             self.with_client(result.client, thread, now, |client, env| {
@@ -201,18 +159,25 @@ impl RoutedClients {
             self.with_client(answer.client, thread, now, |client, env| {
                 client.looked_up(answer, env)
             });
-        } else if let Some((key, timer)) = self.timers.pop(now) {
-            if let Some(client) = self.clients.get_mut(key).filter(|it| it.timer == timer) {
-                client.timer = Timer::OFF;
-                self.with_client(key, thread, now, Client::tick);
-            }
         } else {
             return false;
         }
         true
     }
 
-    /// Ten times a second.
+    /// Handles an expired entry of the thread's timers, unless the client has another timer by now.
+    pub fn expire(&mut self, key: usize, timer: Timer, thread: &mut ThreadResources, now: Mono) {
+        if let Some(client) = self
+            .clients
+            .get_mut(key)
+            .filter(|client| client.timer == timer)
+        {
+            client.timer = Timer::OFF;
+            self.with_client(key, thread, now, Client::tick);
+        }
+    }
+
+    /// Call it ten times a second, for the passdb and for the end of service.
     pub fn tick(&mut self, thread: &mut ThreadResources, now: Mono) {
         self.common.passdb.tick(&mut *thread.io, now);
         if self.last_moment.take_if(|at| now >= *at).is_some() {
@@ -290,7 +255,7 @@ impl RoutedClients {
         &mut self,
         thread: &mut ThreadResources,
         now: Mono,
-        act: impl Fn(&mut Client, &mut Env<'_>),
+        act: impl Fn(&mut Client, &mut RoutedContext<'_>),
     ) {
         for key in Vec::from_iter(self.clients.iter().map(|(key, _)| key)) {
             self.with_client(key, thread, now, &act);
@@ -303,16 +268,17 @@ impl RoutedClients {
         key: usize,
         thread: &mut ThreadResources,
         now: Mono,
-        act: impl FnOnce(&mut Client, &mut Env<'_>),
+        act: impl FnOnce(&mut Client, &mut RoutedContext<'_>),
     ) {
         let Some(client) = self.clients.get_mut(key) else {
             return;
         };
-        let env = &mut Env {
+        let env = &mut RoutedContext {
             io: &mut *thread.io,
             placement: &mut thread.placement,
             budget: &mut thread.budget,
             closing: &mut thread.closing,
+            timers: &mut thread.timers,
             link: &thread.link,
             knows_homes: thread.knows_homes,
             common: &mut self.common,
@@ -322,7 +288,9 @@ impl RoutedClients {
         if client.settle(env) {
             self.clients.remove(key);
         } else if let Some(due) = client.next_due(now) {
-            self.timers.arm(&mut client.timer, key, due);
+            thread
+                .timers
+                .arm(&mut client.timer, Token::RoutedClient(key), due);
         }
     }
 }

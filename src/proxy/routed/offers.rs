@@ -10,6 +10,7 @@ use homing_core::snapshot::Snapshot;
 use homing_mail::lmtp::Utf8Probe;
 use homing_net::clock;
 
+use crate::backend::link::Caller;
 use crate::listen::listeners::Listeners;
 use homing_shared::backend::inquire_all;
 
@@ -42,12 +43,14 @@ impl Utf8Offers {
             let route = |ip| {
                 let link = link.to(ip, snapshot);
                 let address = SocketAddr::new(ip, link.config().lmtp_backend_port);
-                link.route(address, link.name(snapshot.host_name(ip)))
+                link.plan(address, Caller::Homing, || {
+                    link.name(snapshot.host_name(ip))
+                })
             };
             let probes = due
                 .iter()
                 .map(|(ip, _)| (Utf8Probe::default(), route(**ip)));
-            let answers = inquire_all(probes, |to| link.socket_from(None, to), timeout);
+            let answers = inquire_all(probes, link.inquiry_dialer(), timeout);
             for ((_, known), answer) in due.into_iter().zip(answers.unwrap_or_default()) {
                 let next = now.after(INTERVALS[usize::from(answer.is_err())]);
                 *known = (answer.ok().map(|(has, _)| has).or(known.0), next);

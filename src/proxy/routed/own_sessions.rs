@@ -3,8 +3,8 @@
 use homing_core::ring::Kick;
 use homing_mail::routed::{Event, OwnCommand};
 
-use super::Env;
 use super::client::Client;
+use super::context::RoutedContext;
 use crate::registry::{ListPosition, LiveSession};
 
 /// Sessions in one page of a list, and pages in one turn. Other clients are served between turns.
@@ -12,7 +12,7 @@ const PAGE: usize = 256;
 pub(super) const PAGES_A_TURN: usize = 16;
 
 impl Client {
-    pub fn run_own(&mut self, command: OwnCommand, env: &mut Env<'_>) {
+    pub fn run_own(&mut self, command: OwnCommand, env: &mut RoutedContext<'_>) {
         let OwnCommand::Kick(users) = command else {
             return self.listing = Some(ListPosition::default());
         };
@@ -22,7 +22,7 @@ impl Client {
     }
 
     /// Gives the dialogue the next page of its list.
-    pub fn list_next(&mut self, env: &mut Env<'_>) {
+    pub fn list_next(&mut self, env: &mut RoutedContext<'_>) {
         let Some(after) = self.listing.take() else {
             return;
         };

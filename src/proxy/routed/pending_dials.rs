@@ -2,9 +2,9 @@
 
 use homing_mail::routed::{Event, HoldId, RoutedProtocol, UpstreamFailure, UpstreamId};
 
-use super::Env;
 use super::backend_slots::{Admission, BackendSlot};
 use super::client::Client;
+use super::context::RoutedContext;
 
 /// A delivery that has its slot, and no connection yet. It needs no cancelling: it ends when its hold has no place.
 pub(super) struct PendingDial {
@@ -15,7 +15,12 @@ pub(super) struct PendingDial {
 
 impl Client {
     /// Connects to the backend of a hold. A delivery needs a slot there, and may have to wait for its admission.
-    pub fn dial_when_admitted(&mut self, upstream: UpstreamId, hold: HoldId, env: &mut Env<'_>) {
+    pub fn dial_when_admitted(
+        &mut self,
+        upstream: UpstreamId,
+        hold: HoldId,
+        env: &mut RoutedContext<'_>,
+    ) {
         let is_delivery = self.service.spec.protocol == RoutedProtocol::Lmtp;
         let target = self.holds.get(&hold).and_then(|held| held.target());
         let Some(target) = target.filter(|_| is_delivery) else {
@@ -35,13 +40,13 @@ impl Client {
     }
 
     /// Asks again for the admission of each delivery that waits.
-    pub fn tick_dials(&mut self, env: &mut Env<'_>) {
+    pub fn tick_dials(&mut self, env: &mut RoutedContext<'_>) {
         for dial in std::mem::take(&mut self.pending_dials) {
             self.try_dial(dial, env);
         }
     }
 
-    fn try_dial(&mut self, mut dial: PendingDial, env: &mut Env<'_>) {
+    fn try_dial(&mut self, mut dial: PendingDial, env: &mut RoutedContext<'_>) {
         let hold = self.holds.get(&dial.hold);
         if hold.and_then(|held| held.target()).is_none() {
             // It fails, and tells the dialogue so.

@@ -6,8 +6,8 @@ use std::mem::take;
 use homing_mail::routed::{Event, SpoolError, UpstreamId};
 use homing_net::tcp;
 
-use super::Env;
 use super::client::{Client, MAX_WAITING};
+use super::context::RoutedContext;
 use super::counts::SpoolShare;
 use super::spool_files::{Done, Job, Spooled};
 use crate::limits::budget::WIDE_COST;
@@ -61,7 +61,7 @@ impl Message {
     }
 
     /// Frees the memory and the file at once: others may need them while the client goes on sending.
-    fn fail(&mut self, error: SpoolError, env: &mut Env<'_>) {
+    fn fail(&mut self, error: SpoolError, env: &mut RoutedContext<'_>) {
         self.error.get_or_insert(error);
         self.share.clear();
         if take(&mut self.has_file) {
@@ -72,7 +72,7 @@ impl Message {
 }
 
 impl Client {
-    fn message(&mut self, env: &mut Env<'_>) -> &mut Message {
+    fn message(&mut self, env: &mut RoutedContext<'_>) -> &mut Message {
         self.message.get_or_insert_with(|| Message {
             number: env.common.files.next_number(),
             share: SpoolShare::new(&env.link.registry.routed),
@@ -86,7 +86,7 @@ impl Client {
         })
     }
 
-    pub fn store(&mut self, bytes: Vec<u8>, env: &mut Env<'_>) {
+    pub fn store(&mut self, bytes: Vec<u8>, env: &mut RoutedContext<'_>) {
         let (most, memory) = (
             self.service.config.lmtp_spool_limit,
             self.service.config.lmtp_spool_memory,
@@ -118,7 +118,7 @@ impl Client {
     }
 
     /// Gives the spool's thread what the message has in memory.
-    fn write(&mut self, env: &mut Env<'_>) {
+    fn write(&mut self, env: &mut RoutedContext<'_>) {
         let Some(message) = &mut self.message else {
             return;
         };
@@ -133,7 +133,7 @@ impl Client {
         }
     }
 
-    pub fn seal(&mut self, env: &mut Env<'_>) {
+    pub fn seal(&mut self, env: &mut RoutedContext<'_>) {
         let message = self.message(env);
         message.is_sealing = true;
         if message.has_file && message.held > 0 {
@@ -142,7 +142,7 @@ impl Client {
         self.tell_if_sealed(env);
     }
 
-    fn tell_if_sealed(&mut self, env: &mut Env<'_>) {
+    fn tell_if_sealed(&mut self, env: &mut RoutedContext<'_>) {
         if let Some(message) = self
             .message
             .as_mut()
@@ -157,7 +157,7 @@ impl Client {
         }
     }
 
-    pub fn replay(&mut self, id: UpstreamId, env: &mut Env<'_>) {
+    pub fn replay(&mut self, id: UpstreamId, env: &mut RoutedContext<'_>) {
         if let (Some(message), Some(link)) = (&mut self.message, self.links.get(&id)) {
             message.replays.insert(id, Replay::default());
             // The kernel would take megabytes for a backend that hangs.
@@ -168,7 +168,7 @@ impl Client {
     }
 
     /// Gives the dialogue the next piece for a backend that has room, or the end. False: there is none now.
-    pub fn replay_next(&mut self, env: &mut Env<'_>) -> bool {
+    pub fn replay_next(&mut self, env: &mut RoutedContext<'_>) -> bool {
         let Some(message) = self.message.as_mut().filter(|it| !it.replays.is_empty()) else {
             return false;
         };
@@ -218,7 +218,7 @@ impl Client {
     }
 
     /// The spool's thread has done a job.
-    pub fn spooled(&mut self, spooled: Spooled, env: &mut Env<'_>) {
+    pub fn spooled(&mut self, spooled: Spooled, env: &mut RoutedContext<'_>) {
         let is_meant = |it: &&mut Message| it.number == spooled.message && it.error.is_none();
         let Some(message) = self.message.as_mut().filter(is_meant) else {
             return;
@@ -241,7 +241,7 @@ impl Client {
         self.tell_if_sealed(env);
     }
 
-    pub fn discard(&mut self, env: &mut Env<'_>) {
+    pub fn discard(&mut self, env: &mut RoutedContext<'_>) {
         if let Some(message) = self.message.take().filter(|it| it.has_file) {
             env.common.files.close(message.number, message.unwritten);
         }

@@ -7,6 +7,7 @@ use homing_wire::home::HomeFailure;
 use homing_wire::takeover::{MailboxAnswer, MailboxQuestion, PlaceAnswer};
 
 use crate::placement::Placement;
+use crate::placement::confirm::{SecondLook, TableAccess};
 use crate::placement::home_gate::{Closed, HomeGate, Wanted};
 use crate::registry::LiveSession;
 use crate::worker::link::ThreadLink;
@@ -59,7 +60,9 @@ impl OpenQuestion {
         };
         let passed = match mailbox.is_empty() {
             true => Ok(wanted.tag),
-            false => self.gate.pass(wanted, || link.waker(0), placement, now),
+            false => self
+                .gate
+                .pass(wanted, || link.question_waker(), placement, now),
         };
         let live = self.live.as_deref();
         let tag = match passed {
@@ -78,8 +81,10 @@ impl OpenQuestion {
             _ if *is_fixed => PlaceAnswer::Granted,
             (None, _) => PlaceAnswer::Refused,
             (Some(key), None) => placement.peek(key, 0).into(),
-            (Some(_), Some(live)) if live.about.tag.as_deref() != Some(tag) => PlaceAnswer::Moving,
-            (Some(key), Some(live)) => placement.claim(key, live.about.backend, 0, now).into(),
+            (Some(_), Some(entered)) => {
+                let access = TableAccess::Claim;
+                SecondLook { entered, access }.confirm_under(tag, placement, now)
+            }
         };
         Some(Ok((tag.to_vec(), answer)))
     }

@@ -24,7 +24,10 @@ use super::{Asker, LIMIT, Outgoing, PAUSE, Parcel, Portion, crash_point};
 use crate::config::Service;
 use crate::listen::listeners::Listeners;
 use crate::placement::{PlaceCheck, Placement, UserBackend};
-use crate::registry::{Extras, Registry, SessionGuard, SessionInfo, SessionProtocol};
+use crate::registry::{
+    Extras, LoginGuard, PENDING_LOGIN, Registry, SessionGuard, SessionInfo, SessionOwner,
+    SessionProtocol,
+};
 use crate::worker::link::{ThreadCommand, ThreadLink};
 
 /// How often it is looked whether users have moved. With many sessions that takes at most a tenth of the time.
@@ -48,13 +51,15 @@ struct InheritedSession {
 pub(crate) struct InheritedSessions {
     channel: Channel,
     placement: Placement,
-    /// That of the last thread. The keys in its commands are the old process's numbers.
+    /// That of the last thread.
     link: ThreadLink,
     /// `None`: this process serves no mail, and has asked for no session.
     listeners: Option<Arc<Listeners>>,
     /// The next process looks after users.
     is_succeeded: Arc<AtomicBool>,
     sessions: BTreeMap<u64, InheritedSession>,
+    /// The logins that it has at backends, by its numbers.
+    logins: BTreeMap<u64, LoginGuard>,
     /// What is known already of sessions that are still to come.
     homes: BTreeMap<u64, BackendSource>,
     mailboxes: BTreeMap<u64, Vec<u8>>,
@@ -86,6 +91,7 @@ impl InheritedSessions {
             listeners,
             is_succeeded,
             sessions: BTreeMap::new(),
+            logins: BTreeMap::new(),
             homes: BTreeMap::new(),
             mailboxes: BTreeMap::new(),
             questions: Vec::new(),
@@ -130,11 +136,14 @@ impl InheritedSessions {
         let mut ends = Vec::new();
         for command in self.link.commands.take() {
             match command {
-                ThreadCommand::Kick(kick) if kick.is_graceful && self.channel.knows_mailboxes => {
-                    self.log_cause(kick.key, clock::mono());
-                    self.tell(Kind::EndGracefully, &vec![kick.key])?;
+                ThreadCommand::KickInherited {
+                    number,
+                    is_graceful: true,
+                } if self.channel.knows_mailboxes => {
+                    self.log_cause(number, clock::mono());
+                    self.tell(Kind::EndGracefully, &vec![number])?;
                 }
-                ThreadCommand::Kick(kick) => ends.push(kick.key),
+                ThreadCommand::KickInherited { number, .. } => ends.push(number),
                 ThreadCommand::KickUnlisted(name) => self.kicked.push(name),
                 ThreadCommand::Adopted(sender) => self.tell(Kind::Adopted, &sender)?,
                 ThreadCommand::Answered(asker, answer) => self.tell_answer(asker.serial, answer)?,
@@ -175,7 +184,10 @@ impl InheritedSessions {
         let registry = &self.link.registry;
         for name in self.kicked.drain(..) {
             let mut meant = registry.sessions.of_name(&name);
-            meant.retain(|it| it.owner().0 == self.link.thread && !it.about.protocol.is_task());
+            meant.retain(|it| {
+                matches!(it.owner(), SessionOwner::Predecessor { .. })
+                    && !it.about.protocol.is_task()
+            });
             Registry::mark_unwanted(&meant);
             registry.end(&meant);
         }
@@ -220,6 +232,7 @@ impl InheritedSessions {
             Kind::Ended => {
                 for number in decode::<Vec<u64>>(frame.kind, &frame.payload)? {
                     self.sessions.remove(&number);
+                    self.logins.remove(&number);
                 }
             }
             Kind::Moved => self.take_portion(frame)?,
@@ -367,8 +380,14 @@ impl InheritedSessions {
         let mut activity = session.protocol.splitn(2, ' ');
         let (protocol, command) = (activity.next(), activity.next());
         let protocol = protocol.and_then(SessionProtocol::of);
+        let protocol = match protocol.unwrap_or(Protocol::Imap.into()) {
+            SessionProtocol::Login(protocol) if command == Some(PENDING_LOGIN) => {
+                SessionProtocol::PendingLogin(protocol)
+            }
+            protocol => protocol,
+        };
         let about = SessionInfo {
-            protocol: protocol.unwrap_or(Protocol::Imap.into()),
+            protocol,
             hash,
             tag: tag.map(Into::into),
             is_relayed,
@@ -379,8 +398,20 @@ impl InheritedSessions {
             port: session.backend.port(),
             tls: session.tls,
         };
-        let (owner, since) = ((self.link.thread, session.number), Mono(session.since));
+        let owner = SessionOwner::Predecessor {
+            number: session.number,
+        };
+        let since = Mono(session.since);
         let registry = &self.link.registry;
+        if let SessionProtocol::PendingLogin(_) = protocol {
+            let login = registry.enter_login(owner, about, &session.id, since);
+            self.logins.insert(session.number, login);
+            // Its user may have been moved before this process knew of it.
+            if !self.is_succeeded.load(Ordering::Relaxed) {
+                registry.kick_misplaced_logins(Some(hash));
+            }
+            return;
+        }
         let mailbox = mailbox.as_deref();
         let entered = registry.enter_with(
             owner,
@@ -401,7 +432,7 @@ impl InheritedSessions {
         self.sessions.insert(session.number, inherited);
     }
 
-    /// Sessions whose users live elsewhere by now, or may.
+    /// Sessions and logins whose users live elsewhere by now, or may.
     fn displaced(&mut self, now: Mono) -> Vec<u64> {
         let every = self.placement.refresh_every();
         self.placement.begin_round();
@@ -431,6 +462,13 @@ impl InheritedSessions {
                 }
             };
             displaced.extend(has_left.then_some(number));
+        }
+        for (&number, login) in &self.logins {
+            let about = &login.live().about;
+            let user = self.placement.user_of(about);
+            if user.is_some_and(|user| self.placement.has_left(user, about.backend)) {
+                displaced.push(number);
+            }
         }
         displaced
     }

@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use homing_core::Mono;
+use homing_core::{Mono, UserHash};
 use homing_net::clock;
 use homing_net::process_channel::{Channel, ChannelError, Frame};
 use homing_user_table::UserTable;
@@ -90,7 +90,7 @@ impl Handover {
         self.link.registry.close_all_gates();
         (self.known, self.moved) = (BTreeMap::new(), 0);
         channel.allow(LIMIT);
-        let all = self.link.registry.sessions.all();
+        let all = self.sessions_and_logins();
         self.announce(channel, &all)?;
         // A frame that is not full tells the new process that it knows all.
         if all.len().is_multiple_of(AT_ONCE) {
@@ -218,6 +218,15 @@ impl Handover {
         }
     }
 
+    /// All that a move must end here. The new process waits for each of them until it is reported as ended.
+    fn sessions_and_logins(&self) -> Vec<Arc<LiveSession>> {
+        let registry = &self.link.registry;
+        // Logins first: one that succeeds meanwhile has its session before it leaves their list.
+        let mut all = registry.logins.of(None);
+        all.extend(registry.sessions.all());
+        all
+    }
+
     /// Lists those sessions that the new process does not know yet.
     fn announce(
         &mut self,
@@ -284,7 +293,14 @@ impl Handover {
         self.last_question += 1;
         let (number, question, live) = (self.last_question, open.1.clone(), open.2.clone());
         self.questions.insert(number, open);
-        self.announce(channel, live.as_slice())?;
+        // The new process enters them before it answers. So either the answer shows a move, or the move finds them.
+        let mut entered = self
+            .link
+            .registry
+            .logins
+            .of(Some(UserHash(question.place.hash)));
+        entered.extend(live);
+        self.announce(channel, &entered)?;
         if channel.knows_mailboxes {
             return channel.send(Kind::MailboxQuestion, &encode(&(number, question)), &[]);
         }
@@ -298,7 +314,7 @@ impl Handover {
 
     /// Tells which sessions have begun, and which have ended.
     fn look(&mut self, channel: &mut Channel, now: Mono) -> Result<(), ChannelError> {
-        let all = self.link.registry.sessions.all();
+        let all = self.sessions_and_logins();
         self.announce(channel, &all)?;
         let live = BTreeSet::from_iter(all.iter().map(|it| it.position.number));
         let ended = self

@@ -18,11 +18,14 @@ use homing_net::{clock, refusal, tcp};
 use socket2::SockRef;
 
 use super::Worker;
+use super::timers::since;
 use crate::config::Served;
-use crate::connection::{Conn, since};
+use crate::connection::Connection;
+use crate::connection::buffers::Width;
 use crate::limits::session_limit::SessionLimit;
 use crate::listen::origin::{Peer, is_in};
 use crate::listen::proxy_headers::Known;
+use crate::login::Login;
 use crate::metrics::counts::TurnedAway;
 use crate::routed::RoutedService;
 use crate::worker::link::ThreadCommand;
@@ -89,7 +92,7 @@ impl Worker {
 
     /// A listener has accepted a connection.
     pub(super) fn accepted(&mut self, number: usize, fd: OwnedFd, now: Mono) {
-        let Some(service) = self.listeners.get(&number).cloned() else {
+        let Some(service) = self.listeners.get(number).cloned() else {
             return;
         };
         if let Served::Routed(routed) = &service
@@ -164,7 +167,7 @@ impl Worker {
     /// Clients of `allow` need no slot, and wait in no queue.
     fn serve_routed(&mut self, fd: OwnedFd, service: Arc<RoutedService>) {
         let (served, now) = (Served::Routed(Arc::clone(&service)), clock::mono());
-        if self.retiring.is_some() || self.is_closed {
+        if !self.state.is_open() {
             return say_full(&fd, &served);
         }
         if self.thread.budget.is_exceeded() {
@@ -175,8 +178,7 @@ impl Worker {
             None => Some((ON_PATH, ON_PATH)),
         };
         if let Some(peer) = addresses.map(Peer::direct) {
-            self.routed
-                .begin((fd, service, peer), &mut self.thread, now);
+            self.routed.begin(fd, service, peer, &mut self.thread, now);
         }
     }
 
@@ -186,7 +188,7 @@ impl Worker {
             Served::Routed(service) => return self.serve_routed(fd, Arc::clone(service)),
         };
         // Another process may have taken over: it serves the client's next try.
-        if self.retiring.is_some() {
+        if self.state.is_exiting() {
             return;
         }
         // A client that has gone already is nobody's concern.
@@ -253,7 +255,7 @@ impl Worker {
             && let Some(key) = self.thread.handshakes.pop()
         {
             self.heed_permit();
-            self.with_conn(key, now, Conn::shake_hands);
+            self.with_conn(key, now, Connection::shake_hands);
             now = clock::mono();
         }
     }
@@ -294,20 +296,23 @@ impl Worker {
         make_slot(&mut self.conns);
         let place = self.conns.vacant_entry();
         let key = place.key();
-        let Ok(conn) = Conn::begin(fd, key, service, peer, &mut self.thread.context(now)) else {
+        let width = if is_narrow {
+            Width::Narrow
+        } else {
+            Width::Initial
+        };
+        let Ok(login) = Login::new(fd, key, service, peer, width, &mut self.thread.context(now))
+        else {
             return;
         };
-        let conn = place.insert(conn);
+        place.insert(Connection::Login(login));
         self.keys_used = self.keys_used.max(key + 1);
-        if is_narrow {
-            conn.note_narrow();
-        }
         let slots = match takes_slot {
             true => &mut self.login_slots,
             false => &mut self.unlimited_logins,
         };
         slots.enter(key, client, since(arrived), since(now));
-        self.settle(key, now);
+        self.with_login(key, now, Login::drive);
     }
 
     /// Ten times a second: held logins and slow connections make room for clients that wait, or for memory.
@@ -375,8 +380,8 @@ impl Worker {
     /// Closes a connection before its login, at once: a client that takes no last words would keep the room.
     pub(super) fn evict(&mut self, key: usize, now: Mono) {
         if let Some(conn) = self.conns.get_mut(key) {
-            conn.make_way(&mut self.thread.context(now));
-            self.remove(key);
+            conn.update_login(&mut self.thread.context(now), Login::evict);
+            self.remove(key, now);
         }
     }
 

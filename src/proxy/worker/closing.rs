@@ -1,8 +1,7 @@
-//! A thread's part in closing the connections to backends: their timers, and the wait for the last of them.
+//! A thread's part in closing the connections to backends: the wait for the last of them.
 
 use std::time::Duration;
 
-use homing_core::Mono;
 use homing_net::clock::{self, nanos};
 use homing_user_table::permit::Lapse;
 
@@ -15,20 +14,12 @@ use crate::worker::token::Token;
 const LAST_CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Worker {
-    /// Handles the next timer of a closing connection. False: none has expired.
-    pub(super) fn closing_chore(&mut self, now: Mono) -> bool {
-        if !self.thread.closing.has_work(now) {
-            return false;
-        }
-        self.heed_permit();
-        let (closing, mut context) = self.thread.closing_context(now);
-        closing.expire_next(&mut context)
-    }
-
     /// Waits until the backends have closed the connections of the last sessions. Nothing else is served any more.
     pub(super) fn await_last_backends(&mut self) {
         let deadline = clock::mono().after(nanos(LAST_CLOSE_TIMEOUT));
-        self.thread.closing.end_by(deadline);
+        self.thread
+            .closing
+            .end_by(deadline, &mut self.thread.timers);
         while !self.thread.closing.is_empty() {
             let lapse = self.thread.placement.permit().lapse();
             let (closing, mut context) = self.thread.closing_context(clock::mono());
@@ -37,7 +28,7 @@ impl Worker {
                 Some(Lapse::Pause) => closing.after_stall(&mut context),
                 None => {}
             }
-            closing.end_by(deadline);
+            closing.end_by(deadline, context.timers);
             // After a failure of the kernel the deadline ends the loop.
             let _ = context.io.wait(Duration::from_nanos(TICK));
             context.now = clock::mono();
@@ -46,7 +37,11 @@ impl Worker {
                     closing.happened(key, event, &mut context);
                 }
             }
-            while closing.expire_next(&mut context) {}
+            while let Some((owner, timer)) = context.timers.pop(context.now) {
+                if let Token::ClosingBackend(key) = owner {
+                    closing.expire(key, timer, &mut context);
+                }
+            }
             // A command that stayed in the queue would end each wait at once.
             drop(self.thread.link.commands.take());
         }

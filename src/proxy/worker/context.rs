@@ -1,12 +1,14 @@
 //! What a connection needs of its thread.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use crate::auth::checks::Checks;
 use crate::backend::closing::{ClosingBackends, ClosingContext, EndedConnection};
 use crate::limits::budget::Budget;
 use crate::placement::Placement;
 use crate::worker::link::ThreadLink;
+use crate::worker::timers::{TimerQueue, since};
 use homing_core::Mono;
 use homing_net::driver::{self, Driver};
 
@@ -18,6 +20,7 @@ pub(crate) struct ThreadResources {
     pub budget: Budget,
     pub handshakes: HandshakeQueue,
     pub closing: ClosingBackends,
+    pub timers: TimerQueue,
     pub link: ThreadLink,
     /// False after an upgrade: the user table is out of date, and the new process looks after places.
     pub knows_homes: bool,
@@ -32,6 +35,7 @@ impl ThreadResources {
             budget: &mut self.budget,
             handshakes: &mut self.handshakes,
             closing: &mut self.closing,
+            timers: &mut self.timers,
             link: &self.link,
             knows_homes: self.knows_homes,
             now,
@@ -43,6 +47,7 @@ impl ThreadResources {
         let context = ClosingContext {
             io: &mut *self.io,
             placement: &mut self.placement,
+            timers: &mut self.timers,
             registry: &self.link.registry,
             knows_homes: self.knows_homes,
             now,
@@ -59,17 +64,24 @@ pub(crate) struct SessionContext<'w> {
     pub budget: &'w mut Budget,
     pub handshakes: &'w mut HandshakeQueue,
     pub closing: &'w mut ClosingBackends,
+    pub timers: &'w mut TimerQueue,
     pub link: &'w ThreadLink,
     pub knows_homes: bool,
     pub now: Mono,
 }
 
 impl SessionContext<'_> {
+    /// The time of the event, as the pure dialogues count it.
+    pub fn time(&self) -> Duration {
+        since(self.now)
+    }
+
     /// See [`ClosingBackends::close`].
     pub fn close_backend(&mut self, ended: EndedConnection) {
         let mut context = ClosingContext {
             io: self.io,
             placement: self.placement,
+            timers: self.timers,
             registry: &self.link.registry,
             knows_homes: self.knows_homes,
             now: self.now,

@@ -25,17 +25,18 @@ use crate::config::Served;
 use crate::limits::login_turns::LoginTurns;
 use crate::listen::accept_pause::AcceptPause;
 use crate::metrics::counts::Counts;
-use crate::registry::Registry;
+use crate::registry::{Registry, SessionOwner};
 use crate::routed::Spooled;
 use crate::upgrade::{Asker, Portion, Successor};
 use crate::worker::shutdown::Retirement;
+use crate::worker::token::Token;
 
-/// Ends a session. It may have ended already, and its key may be another one's by now.
+/// Ends a session, or takes a login off its backend. That may be over already, and its token may be another one's by now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct KickCommand {
-    /// The session's key in its thread.
-    pub key: u64,
-    /// [`SessionGuard::number`].
+    /// The session's client in its thread.
+    pub client: Token,
+    /// The number of its entry in the registry.
     pub number: u64,
     /// The session may first complete its user's action.
     pub is_graceful: bool,
@@ -57,12 +58,12 @@ pub(crate) enum ThreadCommand {
     Pause(Sender<()>),
     /// End a session.
     Kick(KickCommand),
-    /// Check whether the session with this key is where its user lives. `None`: all sessions.
-    CheckPlace(Option<usize>),
+    /// Check whether this client's sessions are where their users live. `None`: all sessions.
+    CheckPlace(Option<Token>),
     /// End a connection before its login: another thread needs room for a client that has arrived at this time.
     MakeRoom(Mono),
     /// This connection's turn at the password check, or at its backend, may have come. Or its user's home is known.
-    Wake(usize),
+    Wake(Token),
     /// The spool's thread has done a job.
     Spooled(Spooled),
     /// End sessions gracefully, and the thread with the last one. It answers when no session can begin any more.
@@ -77,6 +78,10 @@ pub(crate) enum ThreadCommand {
     Adopted(u32),
     /// For the last thread: an operator has kicked this user, whose sessions the old process may not have listed yet.
     KickUnlisted(Vec<u8>),
+    /// For the last thread: have the old process end the session or login that has this number there.
+    KickInherited { number: u64, is_graceful: bool },
+    /// For the last thread: the home of a user in a question may be known.
+    HomeKnown,
     /// Answer, for the watchdog.
     Alive(Sender<()>),
     /// Close everything, and end.
@@ -111,9 +116,23 @@ impl ThreadLink {
         self.registry.banned.has(client)
     }
 
-    /// What sends [`ThreadCommand::Wake`] with this key to this thread.
-    pub fn waker(&self, key: usize) -> Wake {
+    /// What sends [`ThreadCommand::Wake`] for this client to this thread.
+    pub fn waker(&self, client: Token) -> Wake {
         let commands = Arc::clone(&self.commands);
-        Arc::new(move || commands.send(ThreadCommand::Wake(key)))
+        Arc::new(move || commands.send(ThreadCommand::Wake(client)))
+    }
+
+    /// What sends [`ThreadCommand::HomeKnown`] to this thread.
+    pub fn question_waker(&self) -> Wake {
+        let commands = Arc::clone(&self.commands);
+        Arc::new(move || commands.send(ThreadCommand::HomeKnown))
+    }
+
+    /// This thread as the owner of a client's sessions.
+    pub fn owner(&self, client: Token) -> SessionOwner {
+        SessionOwner::Thread {
+            thread: self.thread,
+            client,
+        }
     }
 }

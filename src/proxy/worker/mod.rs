@@ -2,10 +2,12 @@
 //!
 //! | module | what it does |
 //! |---|---|
+//! | `accepting` | the listeners of one thread |
 //! | `admission` | new clients, their slots and their TLS handshakes |
 //! | `closing` | connections to backends whose session has ended |
 //! | `ending` | kicks, `homing leave`, the end of the process |
-//! | `moving` | sessions that go to the next process, or come from the last |
+//! | `service_state` | how far the thread is from the end of its service |
+//! | `moving`, `departures` | sessions that go to the next process, or come from the last |
 //! | `permit` | pauses and fencing |
 //! | `sweep` | sessions that are not where their user lives |
 //! | `link` | the seam: what goes into a mail thread, and what comes out |
@@ -14,14 +16,17 @@
 //! | `balance` | how threads give each other connections |
 //! | `shutdown` | the pace at which sessions end with their process |
 
+mod accepting;
 mod admission;
 pub(crate) mod balance;
 mod closing;
 pub(crate) mod context;
+mod departures;
 mod ending;
 pub(crate) mod link;
 mod moving;
 mod permit;
+mod service_state;
 pub(crate) mod shutdown;
 mod sweep;
 #[cfg(test)]
@@ -29,63 +34,64 @@ mod tests;
 pub(crate) mod timers;
 pub(crate) mod token;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::mem::take;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam::channel::Sender;
-use homing_mail::login_slots::{LoginSlots, WaitsFor};
-use slab::Slab;
-
-use crate::auth::checks::Checks;
-use crate::backend::closing::ClosingBackends;
-use crate::config::Served;
-use crate::connection::{Conn, Side, since};
-use crate::limits::budget::Budget;
-use crate::listen::accept_pause::AcceptPause;
-use crate::listen::proxy_headers::Arrivals;
-use crate::metrics::counts::ThreadLoad;
-use crate::placement::{MOST_RENAMED, Placement};
-use crate::routed::{RoutedClients, client_key};
-use crate::upgrade::Portion;
-use crate::worker::balance::Balance;
-use crate::worker::context::{HandshakeQueue, SessionContext, ThreadResources};
-use crate::worker::link::{KickCommand, ThreadCommand, ThreadLink};
-use crate::worker::shutdown::Retiring;
-use crate::worker::timers::{Timer, TimerQueue};
-use crate::worker::token::Token;
-use admission::Newcomers;
 use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
-use homing_core::ring::GracePeriod;
-use homing_net::clock;
+use homing_mail::login_slots::{LoginSlots, WaitsFor};
+use homing_net::clock::{self, nanos};
 use homing_net::driver::{self, Event, WindowedDriver};
 use homing_net::sandbox::{self, Files};
 use homing_net::wiping_allocator::wipe_freed_memory;
-use moving::Departures;
-use sweep::Sweep;
+use slab::Slab;
+
+use self::accepting::ThreadListeners;
+use self::admission::Newcomers;
+use self::balance::Balance;
+use self::context::{HandshakeQueue, SessionContext, ThreadResources};
+use self::link::{KickCommand, ThreadCommand, ThreadLink};
+use self::service_state::{DrainCause, ServiceState};
+use self::shutdown::GracefulKick;
+use self::sweep::Sweep;
+use self::timers::{Timer, TimerQueue, since};
+use self::token::Token;
+use crate::auth::checks::Checks;
+use crate::backend::closing::ClosingBackends;
+use crate::config::Served;
+use crate::connection::Connection;
+use crate::connection::buffers::Side;
+use crate::limits::budget::Budget;
+use crate::listen::proxy_headers::Arrivals;
+use crate::login::{Login, LoginEnd};
+use crate::metrics::counts::ThreadLoad;
+use crate::placement::{MOST_RENAMED, Placement};
+use crate::relay::{Relay, RelayEnd};
+use crate::routed::RoutedClients;
+use crate::upgrade::Portion;
 
 /// How often the thread publishes its load, and sees to its connection to the auth service.
-const HOUSEKEEPING_INTERVAL: u64 = Mono::SECOND;
+const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for kicks, timers and checks in one turn of the loop. The rest waits, so that sessions are served between.
-const HOUSEKEEPING_BUDGET: u64 = 2 * Mono::SECOND / 1000;
+const HOUSEKEEPING_BUDGET: Duration = Duration::from_millis(2);
 /// While handshakes wait, events are taken until there is none, for at most this long. One wait brings only a part of
 /// them, with io_uring as few as twenty, and a session's event may be behind thousands of ClientHellos.
-const EVENTS_FIRST: u64 = Mono::SECOND / 100;
+const EVENTS_FIRST: Duration = Duration::from_millis(10);
 /// Pause after a failure of the kernel.
-const FAILED_PAUSE: u64 = Mono::SECOND / 20;
+const FAILED_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct Worker {
     thread: ThreadResources,
     balance: Arc<Balance>,
-    listeners: BTreeMap<usize, Served>,
-    conns: Slab<Conn>,
+    listeners: ThreadListeners,
+    conns: Slab<Connection>,
     routed: RoutedClients,
     /// No connection ever had this key, or a higher one.
     keys_used: usize,
-    timers: TimerQueue,
     sweep: Sweep,
     /// Sessions that are to end.
     kicks: VecDeque<KickCommand>,
@@ -96,7 +102,7 @@ pub(super) struct Worker {
     /// Logins from networks without limits. They need no slot, and go only when memory is short.
     unlimited_logins: LoginSlots,
     /// Logins whose turn may have come, and clients whose user's home is known.
-    woken: Vec<usize>,
+    woken: Vec<Token>,
     /// The last ban that this thread knows.
     last_ban: u64,
     next_tick: Mono,
@@ -106,20 +112,8 @@ pub(super) struct Worker {
     /// The lease has lapsed, and all sessions were ended for that.
     is_fenced: bool,
     log: LogLimit,
-    /// No more clients come, and the thread ends with the last one.
-    retiring: Option<Retiring>,
-    left: bool,
-    /// An operator has taken the proxy out of its tier: held until no listener is left, and how sessions end.
-    accept_pause: Option<Arc<AcceptPause>>,
-    emptying: Option<Retiring>,
-    /// The same, until it is back: Unix sockets still bring clients.
-    is_closed: bool,
-    /// Another process may be about to take over: held until no listener is left.
-    pausing: Option<Sender<()>>,
-    /// Sessions that end when nothing is under way in them, and the time for that.
-    ending: Vec<(KickCommand, GracePeriod)>,
-    /// Another process takes the sessions.
-    departures: Option<Departures>,
+    state: ServiceState,
+    graceful_kicks: Vec<GracefulKick>,
     /// Sessions of the process before this one.
     portions: VecDeque<Portion>,
 }
@@ -146,16 +140,16 @@ impl Worker {
                 checks: Checks::default(),
                 budget: Budget::new(balance.limit().is_strict),
                 handshakes: HandshakeQueue::default(),
-                closing: ClosingBackends::new(now),
+                closing: ClosingBackends::default(),
+                timers: TimerQueue::new(now),
                 link,
                 knows_homes: true,
             },
             balance: Arc::clone(balance),
-            listeners: BTreeMap::new(),
+            listeners: ThreadListeners::default(),
             conns: Slab::new(),
-            routed: RoutedClients::new(balance, now),
+            routed: RoutedClients::new(balance),
             keys_used: 0,
-            timers: TimerQueue::new(now),
             sweep,
             kicks: VecDeque::new(),
             arrivals: Arrivals::default(),
@@ -169,14 +163,8 @@ impl Worker {
             last_run: clock::boot(),
             is_fenced: false,
             log: LogLimit::default(),
-            retiring: None,
-            left: false,
-            accept_pause: None,
-            emptying: None,
-            is_closed: false,
-            pausing: None,
-            ending: Vec::new(),
-            departures: None,
+            state: ServiceState::Open,
+            graceful_kicks: Vec::new(),
             portions: VecDeque::new(),
         }
     }
@@ -185,10 +173,10 @@ impl Worker {
         wipe_freed_memory();
         sandbox::confine(Files::None, self.thread.io.ring());
         self.resize_budget();
-        while !self.left {
+        while !self.state.is_stopped() {
             if let Err(error) = self.turn() {
                 tracing::error!("the mail proxy cannot wait for its connections: {error}");
-                clock::sleep_until(clock::mono().after(FAILED_PAUSE));
+                clock::sleep_until(clock::mono().after(nanos(FAILED_PAUSE)));
             }
         }
         if !self.routed.is_empty() {
@@ -196,7 +184,7 @@ impl Worker {
             // io_uring sends their last answers only now.
             let _ = self.thread.io.wait(Duration::ZERO);
         }
-        self.unlisten_all();
+        self.listeners.stop_all(&mut *self.thread.io);
         self.dismiss_newcomers();
         let context = &mut self.thread.context(clock::mono());
         for mut conn in self.conns.drain() {
@@ -212,46 +200,41 @@ impl Worker {
             || !self.woken.is_empty()
             || !self.kicks.is_empty()
             || !self.portions.is_empty()
-            || self.departures.as_ref().is_some_and(Departures::has_work)
+            || self.state.has_work()
             || self.has_checks()
-            || self
-                .retiring
-                .iter()
-                .chain(&self.emptying)
-                .any(Retiring::is_under_way)
-            || self.timers.is_due(start)
-            || self.routed.has_work(start)
-            || self.thread.closing.has_work(start)
+            || self.thread.timers.is_due(start)
+            || self.routed.has_work()
             || self.next_queue().is_some();
         let longest = match self.connections() == 0 && self.arrivals.is_empty() {
-            _ if has_work || self.left => 0,
-            true if self.retiring.is_none() => Mono::SECOND,
-            _ => self.next_tick.since(start),
+            _ if has_work => Duration::ZERO,
+            true if !self.state.is_exiting() => HOUSEKEEPING_INTERVAL,
+            _ => Duration::from_nanos(self.next_tick.since(start)),
         };
         let (mut now, mut had_events) = self.poll(longest)?;
-        let end = now.after(EVENTS_FIRST);
+        let end = now.after(nanos(EVENTS_FIRST));
         while had_events && now < end && !self.thread.handshakes.is_empty() {
-            (now, had_events) = self.poll(0)?;
+            (now, had_events) = self.poll(Duration::ZERO)?;
         }
         if now >= self.next_tick {
-            self.next_tick = self.timers.next_tick(now);
+            self.next_tick = self.thread.timers.next_tick(now);
             self.tick(now);
         }
         self.adopt(now);
         self.depart(now);
         self.do_chores(now);
-        for key in take(&mut self.woken) {
-            match client_key(key as u64) {
-                Some(client) => {
+        for client in take(&mut self.woken) {
+            match client {
+                Token::Client(key) => self.with_login(key, now, Login::drive),
+                Token::RoutedClient(key) => {
                     self.heed_permit();
-                    self.routed.wake(client, &mut self.thread, now);
+                    self.routed.wake(key, &mut self.thread, now);
                 }
-                None => self.with_conn(key, now, Conn::drive),
+                other => unreachable!("{other:?} waits for no turn"),
             }
         }
         while let Some((ticket, verdict)) = self.thread.checks.next_verdict() {
-            self.with_conn(ticket.conn, now, |conn, context| {
-                conn.judged(ticket, verdict, context)
+            self.with_login(ticket.conn, now, |login, context| {
+                login.handle_verdict(ticket, verdict, context)
             });
         }
         self.admit();
@@ -260,12 +243,13 @@ impl Worker {
     }
 
     /// Waits for events and handles them. Returns when the wait has ended, and whether there was any.
-    fn poll(&mut self, longest: u64) -> io::Result<(Mono, bool)> {
+    fn poll(&mut self, longest: Duration) -> io::Result<(Mono, bool)> {
         self.heed_stall();
-        self.thread.io.wait(Duration::from_nanos(longest))?;
+        self.thread.io.wait(longest)?;
         self.heed_stall();
-        let (now, mut had_events) = (clock::mono(), false);
-        while !self.left
+        let now = clock::mono();
+        let mut had_events = false;
+        while !self.state.is_stopped()
             && let Some(event) = self.thread.io.next()
         {
             self.heed_permit();
@@ -306,7 +290,7 @@ impl Worker {
                 return self.accepted(number, fd, now);
             }
             Event::Refused(error) => return self.cannot_accept(&error, now),
-            Event::Unlistened(number) => return self.unlistened(number),
+            Event::Unlistened(number) => return self.listeners.remove(number),
             Event::Connected(token)
             | Event::Received(token)
             | Event::Readable(token)
@@ -333,27 +317,20 @@ impl Worker {
                 return;
             }
         };
-        self.with_conn(key, now, |conn, context| match event {
-            Event::Received(_) => conn.received(side, context),
-            Event::Readable(_) => conn.splice(side, context),
-            Event::Connected(_) => conn.connected(context),
-            Event::WriteClosed(_) => conn.ended(side, None, context),
-            Event::Ended(_, error) => conn.ended(side, error, context),
-            // There may be room for more.
-            _ => {}
+        self.with_conn(key, now, |conn, context| {
+            conn.handle_event(side, event, context)
         });
     }
 
     /// Kicks, timers, checks of places and the end of service take turns, so that none starves in a storm.
     fn do_chores(&mut self, mut now: Mono) {
-        let end = now.after(HOUSEKEEPING_BUDGET);
-        while self.kick_next(Conn::kick, now)
+        let end = now.after(nanos(HOUSEKEEPING_BUDGET));
+        while self.kick_next(Relay::kick, now)
             | self.expire_next(now)
             | self.routed_chore(now)
-            | self.closing_chore(now)
             | self.check_next(now)
-            | self.retire_next(now)
-            | self.empty_next(now)
+            | self.drain_next(DrainCause::Exit, now)
+            | self.drain_next(DrainCause::Leave, now)
         {
             now = clock::mono();
             if now >= end {
@@ -364,7 +341,7 @@ impl Worker {
 
     /// False: the routed clients have nothing to do.
     fn routed_chore(&mut self, now: Mono) -> bool {
-        self.routed.has_work(now) && {
+        self.routed.has_work() && {
             self.heed_permit();
             self.routed.next_chore(&mut self.thread, now)
         }
@@ -372,13 +349,28 @@ impl Worker {
 
     /// False: no timer has expired.
     fn expire_next(&mut self, now: Mono) -> bool {
-        let Some((key, timer)) = self.timers.pop(now) else {
+        let Some((owner, timer)) = self.thread.timers.pop(now) else {
             return false;
         };
-        if let Some(conn) = self.conns.get_mut(key).filter(|it| it.timer == timer) {
-            conn.timer = Timer::OFF;
-            self.heed_permit();
-            self.with_conn(key, now, Conn::tick);
+        match owner {
+            Token::Client(key) => {
+                let client = self.conns.get_mut(key).and_then(Connection::client_mut);
+                if let Some(client) = client.filter(|client| client.timer == timer) {
+                    client.timer = Timer::OFF;
+                    self.heed_permit();
+                    self.with_conn(key, now, Connection::tick);
+                }
+            }
+            Token::RoutedClient(key) => {
+                self.heed_permit();
+                self.routed.expire(key, timer, &mut self.thread, now);
+            }
+            Token::ClosingBackend(key) => {
+                self.heed_permit();
+                let (closing, mut context) = self.thread.closing_context(now);
+                closing.expire(key, timer, &mut context);
+            }
+            other => unreachable!("{other:?} has no timer"),
         }
         true
     }
@@ -401,14 +393,14 @@ impl Worker {
     }
 
     fn begin_round(&mut self, now: Mono) {
-        self.next_round = now.after(HOUSEKEEPING_INTERVAL);
+        self.next_round = now.after(nanos(HOUSEKEEPING_INTERVAL));
         let thread = &mut self.thread;
         thread.placement.begin_round();
         thread.link.registry.end_rehomed(MOST_RENAMED);
         if thread.link.thread == 0 {
             thread.link.penalties.expire(since(now));
         }
-        for served in self.listeners.values() {
+        for served in self.listeners.services() {
             if let Served::Login(service) = served {
                 thread.checks.prepare(service, &mut *thread.io, now);
             }
@@ -430,16 +422,9 @@ impl Worker {
     }
 
     /// It walks all connections in one turn, so it is only for fencing and for the time after a stall.
-    fn for_each(
-        &mut self,
-        now: Mono,
-        is_meant: impl Fn(&Conn) -> bool,
-        act: impl Fn(&mut Conn, &mut SessionContext<'_>),
-    ) {
+    fn with_each(&mut self, now: Mono, act: impl Fn(&mut Connection, &mut SessionContext<'_>)) {
         for key in 0..self.keys_used {
-            if self.conns.get(key).is_some_and(&is_meant) {
-                self.with_conn(key, now, &act);
-            }
+            self.with_conn(key, now, &act);
         }
     }
 
@@ -448,7 +433,7 @@ impl Worker {
         &mut self,
         key: usize,
         now: Mono,
-        act: impl FnOnce(&mut Conn, &mut SessionContext<'_>),
+        act: impl FnOnce(&mut Connection, &mut SessionContext<'_>),
     ) {
         if let Some(conn) = self.conns.get_mut(key) {
             act(conn, &mut self.thread.context(now));
@@ -456,41 +441,79 @@ impl Worker {
         }
     }
 
+    /// Runs a handler of the login with this key, if there still is one.
+    fn with_login(
+        &mut self,
+        key: usize,
+        now: Mono,
+        handler: impl FnOnce(&mut Login, &mut SessionContext<'_>) -> ControlFlow<LoginEnd>,
+    ) {
+        self.with_conn(key, now, |conn, context| {
+            conn.update_login(context, handler)
+        });
+    }
+
+    /// Runs a handler of the session with this key, if there still is one.
+    fn with_relay(
+        &mut self,
+        key: usize,
+        now: Mono,
+        handler: impl FnOnce(&mut Relay, &mut SessionContext<'_>) -> ControlFlow<RelayEnd>,
+    ) {
+        self.with_conn(key, now, |conn, context| {
+            conn.update_relay(context, handler)
+        });
+    }
+
     /// Accounts for a connection, and asks for what it waits for now; or forgets it.
     fn settle(&mut self, key: usize, now: Mono) {
-        let (conn, ThreadResources { io, budget, .. }) = (&mut self.conns[key], &mut self.thread);
+        let conn = &mut self.conns[key];
+        let ThreadResources {
+            io, budget, timers, ..
+        } = &mut self.thread;
         if conn.is_over(&**io) {
-            return self.remove(key);
+            return self.remove(key, now);
         }
         let waits_for = conn.waits_for();
+        let had_slot = conn
+            .client_mut()
+            .is_some_and(|client| client.buffers.is_charged_as_login());
         for slots in [&mut self.login_slots, &mut self.unlimited_logins] {
             match waits_for {
                 Some(waits_for) => slots.update(key, waits_for, since(now)),
-                None if conn.was_login() => slots.leave(key),
+                None if had_slot => slots.leave(key),
                 None => {}
             }
         }
-        if waits_for.is_some() {
-            self.login_slots.set_aside(key, conn.is_in_backend_queue());
-        }
         conn.account(&**io, budget);
-        let is_short = || budget.is_full_of_logins() || budget.is_exceeded();
-        if conn.is_heavy_login() && waits_for != Some(WaitsFor::Server) && is_short() {
-            return self.evict(key, now);
+        if let Some(waits_for) = waits_for {
+            self.login_slots
+                .set_aside(key, conn.as_login().is_some_and(Login::is_in_backend_queue));
+            let is_heavy = conn
+                .client_mut()
+                .is_some_and(|client| client.buffers.is_heavy_login());
+            if is_heavy
+                && waits_for != WaitsFor::Server
+                && (budget.is_full_of_logins() || budget.is_exceeded())
+            {
+                return self.evict(key, now);
+            }
         }
         conn.listen(&mut **io, budget);
-        if let Some(departures) = self.departures.as_mut().filter(|_| conn.can_move()) {
+        if let Some(departures) = self.state.departures_mut()
+            && conn.as_relay().is_some_and(Relay::can_move)
+        {
             departures.note(key);
         }
-        if let Some(due) = conn.next_due(now) {
-            self.timers.arm(&mut conn.timer, key, due);
+        if let Some(due) = conn.next_due(now)
+            && let Some(client) = conn.client_mut()
+        {
+            timers.arm(&mut client.timer, Token::Client(key), due);
         }
     }
 
-    fn remove(&mut self, key: usize) {
-        self.conns
-            .remove(key)
-            .close(&mut self.thread.context(Mono(0)));
+    fn remove(&mut self, key: usize, now: Mono) {
+        self.conns.remove(key).close(&mut self.thread.context(now));
         self.login_slots.leave(key);
         self.unlimited_logins.leave(key);
     }
@@ -499,33 +522,38 @@ impl Worker {
         for command in self.thread.link.commands.take() {
             match command {
                 ThreadCommand::Listen(number, fd, service) => {
-                    self.listeners.insert(number, service);
-                    self.thread.io.listen(number, fd);
+                    self.listeners
+                        .add(number, fd, service, &mut *self.thread.io)
                 }
                 ThreadCommand::Serve(number, service) => {
                     if let Served::Routed(newer) = &service {
                         self.routed.reloaded(newer, &mut self.thread, clock::mono());
                     }
-                    if let Some(served) = self.listeners.get_mut(&number) {
-                        *served = service;
-                    }
+                    self.listeners.set_service(number, service);
                 }
                 ThreadCommand::Unlisten(number) => self.thread.io.unlisten(number),
-                ThreadCommand::Close(accept_pause, ending) => self.close(accept_pause, ending),
-                ThreadCommand::Reopen => self.reopen(),
-                ThreadCommand::Pause(pausing) => self.pause(pausing),
+                ThreadCommand::Close(accept_pause, ending) => self.leave_tier(accept_pause, ending),
+                ThreadCommand::Reopen => {
+                    self.state.join_tier();
+                    self.routed.reopen();
+                }
+                ThreadCommand::Pause(pausing) => self
+                    .listeners
+                    .stop_all_and_drop(pausing, &mut *self.thread.io),
                 ThreadCommand::Kick(kick) => self.kicks.push_back(kick),
-                ThreadCommand::CheckPlace(key) => {
-                    let routed = key.map(|key| client_key(key as u64));
-                    if routed != Some(None) {
-                        self.routed
-                            .check_places(routed.flatten(), &mut self.thread, clock::mono());
-                    }
-                    self.plan_check(key);
+                ThreadCommand::CheckPlace(Some(Token::Client(key))) => self.plan_check(Some(key)),
+                ThreadCommand::CheckPlace(Some(Token::RoutedClient(key))) => {
+                    self.routed
+                        .check_places(Some(key), &mut self.thread, clock::mono());
+                }
+                ThreadCommand::CheckPlace(_) => {
+                    self.routed
+                        .check_places(None, &mut self.thread, clock::mono());
+                    self.plan_check(None);
                 }
                 ThreadCommand::Spooled(result) => self.routed.spooled(result),
                 ThreadCommand::MakeRoom(arrived) => self.newcomers.owe(arrived),
-                ThreadCommand::Wake(key) => self.woken.push(key),
+                ThreadCommand::Wake(client) => self.woken.push(client),
                 ThreadCommand::Retire(how, done) => {
                     // Clients that are accepted get their greeting.
                     self.serve_given();
@@ -534,22 +562,26 @@ impl Worker {
                     // Anyone who does not wait for it needs no answer.
                     let _ = done.send(());
                 }
-                ThreadCommand::Departed => self
-                    .departures
-                    .iter_mut()
-                    .for_each(|it| it.is_waiting = false),
+                ThreadCommand::Departed => {
+                    if let Some(departures) = self.state.departures_mut() {
+                        departures.resume();
+                    }
+                }
                 ThreadCommand::Answered(asker, answer) => {
                     let key = asker.key as usize;
-                    if let Some(conn) = self.conns.get_mut(key) {
-                        conn.answered(asker.serial, answer);
+                    if let Some(Connection::Login(login)) = self.conns.get_mut(key) {
+                        login.set_successor_answer(asker.serial, answer);
+                        self.woken.push(Token::Client(key));
                     }
-                    self.woken.push(key);
                 }
                 ThreadCommand::Adopt(portion) => self.portions.push_back(portion),
                 // For the thread of inherited sessions.
-                ThreadCommand::Adopted(_) | ThreadCommand::KickUnlisted(_) => {}
+                ThreadCommand::Adopted(_)
+                | ThreadCommand::KickUnlisted(_)
+                | ThreadCommand::KickInherited { .. }
+                | ThreadCommand::HomeKnown => {}
                 ThreadCommand::Alive(answer) => _ = answer.try_send(()),
-                ThreadCommand::Leave => self.left = true,
+                ThreadCommand::Leave => self.state = ServiceState::Stopped,
             }
         }
         self.serve_given();

@@ -7,7 +7,8 @@ use homing_user_table::permit::Lapse;
 use nix::poll::PollFlags;
 
 use super::Worker;
-use crate::connection::Conn;
+use crate::connection::Connection;
+use crate::relay::Relay;
 
 /// How often a paused thread looks at the permit, in milliseconds.
 const PAUSED_POLL: u8 = 5;
@@ -21,7 +22,7 @@ impl Worker {
         let mut lapse = self.thread.placement.permit().lapse();
         if lapse == Some(Lapse::Pause) {
             // The driver is not asked: io_uring would send what it was given before the pause.
-            while lapse == Some(Lapse::Pause) && !self.left {
+            while lapse == Some(Lapse::Pause) && !self.state.is_stopped() {
                 let _ = wait(&*self.thread.link.commands, PollFlags::POLLIN, PAUSED_POLL);
                 self.kick_all();
                 lapse = self.thread.placement.permit().lapse();
@@ -30,7 +31,7 @@ impl Worker {
         }
         let is_fenced = lapse.is_some();
         if !std::mem::replace(&mut self.is_fenced, is_fenced) && is_fenced {
-            self.for_each(clock::mono(), |_| true, Conn::fence);
+            self.with_each(clock::mono(), Connection::fence);
             self.routed.fence(&mut self.thread, clock::mono());
             let (closing, mut context) = self.thread.closing_context(clock::mono());
             closing.fence(&mut context);
@@ -49,7 +50,7 @@ impl Worker {
 
     fn kick_all(&mut self) {
         self.read_commands();
-        while self.kick_next(Conn::kick_after_stall, clock::mono()) {}
+        while self.kick_next(Relay::kick_after_stall, clock::mono()) {}
     }
 
     /// Carries out the kicks that wait, and ends each connection to a backend whose user lives elsewhere by now.
@@ -58,12 +59,7 @@ impl Worker {
         self.routed
             .check_places(None, &mut self.thread, clock::mono());
         if self.thread.knows_homes {
-            self.for_each(clock::mono(), Conn::is_relay, Conn::end_if_misplaced);
-            self.for_each(clock::mono(), Conn::is_login, |conn, context| {
-                if conn.leave_old_backend(context) {
-                    conn.drive(context);
-                }
-            });
+            self.with_each(clock::mono(), Connection::check_after_stall);
         }
         let (closing, mut context) = self.thread.closing_context(clock::mono());
         closing.after_stall(&mut context);

@@ -6,7 +6,16 @@ use std::ops::Range;
 use homing_core::Mono;
 use homing_core::ring::GracePeriod;
 
-use crate::connection::GracefulStep;
+use crate::relay::GracefulStep;
+
+/// A kicked session that ends when its user's action is complete.
+pub(crate) struct GracefulKick {
+    /// Its key in the thread's table.
+    pub key: usize,
+    /// Its number in the registry, since the key may be another connection's by now.
+    pub number: u64,
+    pub grace: GracePeriod,
+}
 
 /// How threads end their sessions when the process is about to end.
 #[derive(Clone, Copy, Debug)]

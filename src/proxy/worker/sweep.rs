@@ -2,7 +2,7 @@
 //!
 //! A move reaches its sessions as a kick, and the ring names users that it has displaced without one. Four more changes
 //! are noticed here: a backend's users are forgotten, the ring closes again, the clock is set, and the rules for names
-//! change. The slow sweep is the safety net behind all of that. It also refreshes the users of idle sessions.
+//! change. The slow sweep is the safety net behind all of that, for logins too. It also refreshes the users of idle sessions.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,8 +13,9 @@ use homing_core::snapshot::Snapshot;
 use homing_net::clock;
 
 use super::Worker;
-use crate::connection::Conn;
-use crate::registry::ListPosition;
+use super::token::Token;
+use crate::registry::{ListPosition, LiveSession, SessionOwner};
+use crate::relay::Relay;
 use crate::worker::timers::TICK;
 
 /// Sessions that the sweep visits in a second. That takes about a quarter of a percent of a core.
@@ -147,18 +148,21 @@ impl Worker {
         }
         let (may_rename, sweep) = (self.may_rename(), &mut self.sweep);
         if let Some(key) = sweep.touched.pop() {
-            self.with_conn(key, now, Conn::check_for_event);
+            self.with_relay(key, now, Relay::check_for_event);
         } else if let Some((backend, after)) = sweep.forgotten.pop() {
             let link = &self.thread.link;
             let page = link
                 .registry
                 .sessions
                 .page((None, Some(backend)), &after, PAGE);
-            let own = page
-                .iter()
-                .map(|live| live.owner())
-                .filter(|it| it.0 == link.thread);
-            sweep.touched.extend(own.map(|(_, key)| key as usize));
+            let own_key = |live: &Arc<LiveSession>| match live.owner() {
+                SessionOwner::Thread {
+                    thread,
+                    client: Token::Client(key),
+                } if thread == link.thread => Some(key),
+                _ => None,
+            };
+            sweep.touched.extend(page.iter().filter_map(own_key));
             sweep
                 .forgotten
                 .extend(page.last().map(|last| (backend, last.position.clone())));

@@ -18,8 +18,8 @@ use homing_user_table::UserTable;
 use nix::poll::PollFlags;
 
 use crate::config::ServiceBuilder;
-use crate::connection::FOUND_BY_SWEEP;
 use crate::registry::Registry;
+use crate::relay::FOUND_BY_SWEEP;
 use crate::{MailThreads, SpawnMail};
 
 const BACKENDS: [[u8; 4]; 2] = [[127, 0, 0, 1], [127, 0, 0, 2]];

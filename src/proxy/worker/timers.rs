@@ -1,12 +1,20 @@
-//! The timers of a mail thread's connections. An idle session has none, so it costs no CPU time.
+//! The timers of a mail thread's clients and closing backends. An idle session has none, so it costs no CPU time.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::time::Duration;
 
 use homing_core::Mono;
 
+use super::token::Token;
+
 /// The resolution of timers. A login that waits for a move or for its turn asks again this often.
 pub(crate) const TICK: u64 = Mono::SECOND / 10;
+
+/// A moment as the pure dialogues count it: the time since the start of the monotonic clock.
+pub(crate) fn since(now: Mono) -> Duration {
+    Duration::from_nanos(now.0)
+}
 
 /// A connection's own record of its timer, in ticks. A queue entry counts only while it equals this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,12 +40,12 @@ impl TimerQueue {
         }
     }
 
-    /// Has the timer of connection `key` expire in the first tick at or after `due`, unless it expires earlier anyway.
-    pub fn arm(&mut self, timer: &mut Timer, key: usize, due: Mono) {
+    /// Has the timer of `owner` expire in the first tick at or after `due`, unless it expires earlier anyway.
+    pub fn arm(&mut self, timer: &mut Timer, owner: Token, due: Mono) {
         let tick = u32::try_from(due.since(self.start).div_ceil(TICK)).unwrap_or(u32::MAX);
         if tick < timer.0 {
             *timer = Timer(tick);
-            self.heap.push(Reverse((tick, key as u32)));
+            self.heap.push(Reverse((tick, owner.into())));
         }
     }
 
@@ -52,14 +60,14 @@ impl TimerQueue {
         first.is_some_and(|Reverse((tick, _))| u64::from(*tick) <= now.since(self.start) / TICK)
     }
 
-    /// The next expired entry: a connection, and the timer that it must still have.
-    pub fn pop(&mut self, now: Mono) -> Option<(usize, Timer)> {
-        let Reverse((tick, key)) = self.is_due(now).then(|| self.heap.pop())??;
+    /// The next expired entry: its owner, and the timer that it must still have.
+    pub fn pop(&mut self, now: Mono) -> Option<(Token, Timer)> {
+        let Reverse((tick, owner)) = self.is_due(now).then(|| self.heap.pop())??;
         // The room of a storm of logins is given back.
         if self.heap.is_empty() {
             self.heap.shrink_to(1024);
         }
-        Some((key as usize, Timer(tick)))
+        Some((owner.into(), Timer(tick)))
     }
 }
 
@@ -67,15 +75,16 @@ impl TimerQueue {
 fn timers_expire_in_order_never_early_and_only_the_earliest_counts() {
     let at = |ticks: u64| Mono(5 + ticks * TICK);
     let mut queue = TimerQueue::new(at(0));
+    let owners = [Token::Client(7), Token::RoutedClient(7)];
     let mut timers = [Timer::OFF; 2];
-    queue.arm(&mut timers[0], 0, at(9));
-    queue.arm(&mut timers[1], 1, at(4).after(1));
-    queue.arm(&mut timers[0], 0, at(2));
-    queue.arm(&mut timers[0], 0, at(3));
+    queue.arm(&mut timers[0], owners[0], at(9));
+    queue.arm(&mut timers[1], owners[1], at(4).after(1));
+    queue.arm(&mut timers[0], owners[0], at(2));
+    queue.arm(&mut timers[0], owners[0], at(3));
     let mut expired = |ticks| {
         let all = std::iter::from_fn(|| queue.pop(at(ticks)));
-        let valid = all.filter(|(key, timer)| timers[*key] == *timer);
-        valid.map(|(key, _)| key).collect::<Vec<_>>()
+        let index = |entry| (0..2).find(|&at| (owners[at], timers[at]) == entry);
+        all.filter_map(index).collect::<Vec<_>>()
     };
     assert_eq!(
         [1, 4, 5, 99].map(&mut expired),

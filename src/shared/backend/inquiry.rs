@@ -2,57 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
-use std::os::fd::{AsFd, OwnedFd};
+use std::net::IpAddr;
+use std::os::fd::AsFd;
 use std::time::Duration;
 
 use homing_core::Mono;
-use homing_mail::backend_dialogue::{Awaited, DialogueError, Inquiry, Progress};
+use homing_mail::backend_dialogue::{Awaited, Inquiry, Progress};
+use homing_net::clock;
 use homing_net::driver::{self, Driver, Event};
 use homing_net::wake::Wake;
-use homing_net::{TlsError, clock};
 use socket2::SockRef;
 
-use super::upstream::{ProxyHeader, Upstream, UpstreamTls};
-
-/// Why an inquiry has no answer.
-#[derive(Debug, thiserror::Error)]
-pub enum UpstreamError {
-    /// There was no connection.
-    #[error(transparent)]
-    Connect(io::Error),
-    /// The backend has ended the connection.
-    #[error("it has closed the connection")]
-    Closed,
-    /// The time is over.
-    #[error("it is too slow")]
-    TimedOut,
-    /// The time is over, and the backend has not greeted on a connection without TLS.
-    #[error(
-        "it accepts connections and sends no greeting: it hangs, or this port has TLS from the first byte and needs \
-         mail_backend_tls = \"implicit\""
-    )]
-    NoGreeting,
-    /// TLS has failed.
-    #[error(transparent)]
-    Tls(#[from] TlsError),
-    /// The backend does not speak as it should.
-    #[error(transparent)]
-    Dialogue(#[from] DialogueError),
-}
-
-/// How an inquiry reaches its backend.
-#[derive(Clone, Debug)]
-pub struct InquiryRoute {
-    /// Where the backend listens.
-    pub address: SocketAddr,
-    /// What it expects first.
-    pub header: ProxyHeader,
-    /// For TLS from the first byte, or after STARTTLS. `None`: the inquiry never asks for TLS.
-    pub tls: Option<UpstreamTls>,
-    /// TLS begins with the first byte.
-    pub has_implicit_tls: bool,
-}
+use super::dialer::{DialOptions, Dialer};
+use super::plan::DialPlan;
+use super::upstream::{Opening, Upstream, UpstreamError};
 
 /// An inquiry that is under way. Its owner closes the socket, and ends it at its deadline.
 pub struct RunningInquiry<T> {
@@ -62,7 +25,6 @@ pub struct RunningInquiry<T> {
     pub inquiry: T,
     /// When it has failed.
     pub deadline: Mono,
-    route: InquiryRoute,
 }
 
 impl<T: Inquiry> RunningInquiry<T> {
@@ -72,30 +34,28 @@ impl<T: Inquiry> RunningInquiry<T> {
     /// The kernel refuses to try.
     pub fn start(
         mut inquiry: T,
-        socket: OwnedFd,
-        route: InquiryRoute,
+        dialer: Dialer<'_>,
+        plan: DialPlan,
         deadline: Mono,
         token: u32,
         io: &mut dyn Driver,
     ) -> io::Result<RunningInquiry<T>> {
-        if (route.has_implicit_tls || route.tls.is_none())
+        let options = DialOptions {
+            token,
+            // The deadline comes first, so that the owner can say what is missing.
+            connect_by: deadline.after(Mono::SECOND),
+            prepare: None,
+        };
+        let upstream = dialer.dial(plan, options, io)?;
+        if !upstream.may_start_tls()
             && let Some(dialogue) = inquiry.dialogue()
         {
             dialogue.forgo_starttls();
         }
-        // The deadline comes first, so that the owner can say what is missing.
-        let upstream = Upstream::dial(
-            socket,
-            route.address,
-            deadline.after(Mono::SECOND),
-            token,
-            io,
-        )?;
         Ok(RunningInquiry {
             upstream,
             inquiry,
             deadline,
-            route,
         })
     }
 
@@ -127,10 +87,9 @@ impl<T: Inquiry> RunningInquiry<T> {
     }
 
     fn connected(&mut self, io: &mut dyn Driver) -> Result<Option<T::Answer>, UpstreamError> {
-        self.upstream.connected(self.route.header, io);
-        match self.route.has_implicit_tls {
-            true => self.start_tls(io),
-            false => self.advance(&[], io),
+        match self.upstream.connected(io)? {
+            Opening::Plain => self.advance(&[], io),
+            Opening::Handshake => Ok(None),
         }
     }
 
@@ -162,15 +121,9 @@ impl<T: Inquiry> RunningInquiry<T> {
         }
         match progress {
             Progress::Pending => Ok(None),
-            Progress::StartTls => self.start_tls(io),
+            Progress::StartTls => self.upstream.start_tls(io).map(|()| None),
             Progress::Done(answer) => Ok(Some(answer)),
         }
-    }
-
-    fn start_tls(&mut self, io: &mut dyn Driver) -> Result<Option<T::Answer>, UpstreamError> {
-        let tls = self.route.tls.take().ok_or(DialogueError::NoTls)?;
-        self.upstream.start_tls(tls, io)?;
-        Ok(None)
     }
 }
 
@@ -182,18 +135,18 @@ pub type InquiryResult<A> = Result<(A, Option<IpAddr>), UpstreamError>;
 /// # Errors
 /// Out of descriptors or memory: nothing is known of the backends.
 pub fn inquire_all<T: Inquiry>(
-    inquiries: impl IntoIterator<Item = (T, InquiryRoute)>,
-    socket: impl Fn(SocketAddr) -> io::Result<OwnedFd>,
+    inquiries: impl IntoIterator<Item = (T, DialPlan)>,
+    dialer: Dialer<'_>,
     limit: Duration,
 ) -> io::Result<Vec<InquiryResult<T::Answer>>> {
     // Epoll needs no locked memory, which the serving threads may be short of.
     let wake = Wake::new()?;
     let io = &mut *driver::by_epoll(wake.as_fd())?;
     let deadline = clock::mono().after(clock::nanos(limit));
-    let (mut results, mut running) = (Vec::new(), BTreeMap::new());
-    for (token, (inquiry, route)) in (0..).zip(inquiries) {
-        let started = socket(route.address)
-            .and_then(|fd| RunningInquiry::start(inquiry, fd, route, deadline, token, io));
+    let mut results = Vec::new();
+    let mut running = BTreeMap::new();
+    for (token, (inquiry, plan)) in (0..).zip(inquiries) {
+        let started = RunningInquiry::start(inquiry, dialer, plan, deadline, token, io);
         results.push(Err(match started {
             Ok(started) => {
                 running.insert(token, started);
@@ -218,7 +171,7 @@ pub fn inquire_all<T: Inquiry>(
             if let Some(result) = inquiry.handle(event, io) {
                 let sock = inquiry.upstream.sock;
                 let own = SockRef::from(&io.fd(sock)).local_addr().ok();
-                let own = own.and_then(|it| Some(it.as_socket()?.ip()));
+                let own = own.and_then(|address| Some(address.as_socket()?.ip()));
                 results[token as usize] = result.map(|answer| (answer, own));
                 running.remove(&token);
                 io.close(sock);
@@ -226,8 +179,11 @@ pub fn inquire_all<T: Inquiry>(
         }
     }
     for (token, mut late) in running {
-        let awaited = late.inquiry.dialogue().and_then(|it| it.awaited());
-        let is_plain = late.route.tls.is_some() && !late.route.has_implicit_tls;
+        let awaited = late
+            .inquiry
+            .dialogue()
+            .and_then(|dialogue| dialogue.awaited());
+        let is_plain = late.upstream.may_start_tls();
         if late.upstream.is_connected() && is_plain && awaited == Some(Awaited::Greeting) {
             results[token as usize] = Err(UpstreamError::NoGreeting);
         }

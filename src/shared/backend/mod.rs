@@ -1,9 +1,25 @@
-//! The one way to a backend.
+//! The one way to a backend, for logins, deliveries, commands, health checks and probes.
+//!
+//! The greeting and the capabilities are read by the pure [dialogue](homing_mail::backend_dialogue) of the caller.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `plan` | how a backend is to be reached: port, PROXY header, TLS |
+//! | `sources` | this host's addresses, from which backends are dialled in turn |
+//! | `dialer` | opens a connection by a plan, if the lease allows that |
+//! | `upstream` | one connection: sends the header, and begins TLS |
+//! | `inquiry` | runs a health check or a probe on such a connection |
 
+mod dialer;
 mod inquiry;
+mod plan;
+mod sources;
 #[cfg(test)]
 mod tests;
 mod upstream;
 
-pub use inquiry::{InquiryResult, InquiryRoute, RunningInquiry, UpstreamError, inquire_all};
-pub use upstream::{ProxyHeader, Upstream, UpstreamInput, UpstreamTls};
+pub use dialer::{CONNECT_TIMEOUT, DialError, DialOptions, Dialer, FENCED};
+pub use inquiry::{InquiryResult, RunningInquiry, inquire_all};
+pub use plan::{DialPlan, ProxyHeader, TlsPlan, UpstreamTls};
+pub use sources::SourceAddresses;
+pub use upstream::{Opening, Upstream, UpstreamError, UpstreamInput};

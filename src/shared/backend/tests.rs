@@ -1,7 +1,8 @@
-//! Inquiries over real sockets, with a backend that follows a script.
+//! The dialer and inquiries over real sockets, with a backend that follows a script.
 
 use std::io::{self, Read, Write};
 use std::net::TcpListener;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -10,9 +11,12 @@ use homing_kit::tls_client::verifying;
 use homing_mail::capability_probe::{CapabilityProbe, Offered};
 use homing_mail::sasl::Mechanism;
 use homing_mail::{Protocol, proxy_protocol};
-use homing_net::TlsErrorKind;
+use homing_net::wake::Wake;
+use homing_net::{TlsErrorKind, clock, driver};
+use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse, Permit};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use socket2::SockRef;
 
 use super::*;
 
@@ -31,7 +35,7 @@ fn follow(peer: &mut (impl Read + Write), script: &[(&[u8], &str)]) -> io::Resul
 }
 
 /// A POP3 backend that expects a PROXY header, and offers other mechanisms before TLS than after it.
-fn backend(has_implicit_tls: bool) -> (InquiryRoute, JoinHandle<io::Result<()>>) {
+fn backend(has_implicit_tls: bool) -> (DialPlan, JoinHandle<io::Result<()>>) {
     let made = rcgen::generate_simple_self_signed([NAME.to_owned()]).unwrap();
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
     let client = verifying(vec![made.cert.der().clone()]).unwrap();
@@ -65,30 +69,38 @@ fn backend(has_implicit_tls: bool) -> (InquiryRoute, JoinHandle<io::Result<()>>)
     };
     let tls = UpstreamTls {
         config: client.into(),
-        ip: address.ip(),
         name: Some(NAME.into()),
     };
-    let route = InquiryRoute {
-        address,
+    let route = DialPlan {
         header: ProxyHeader::Local,
-        tls: Some(tls),
-        has_implicit_tls,
+        tls: match has_implicit_tls {
+            true => TlsPlan::Implicit(tls),
+            false => TlsPlan::OnRequest(tls),
+        },
+        ..DialPlan::plain(address)
     };
     (route, thread::spawn(serve))
 }
 
-fn probe(routes: Vec<InquiryRoute>, limit: Duration) -> Vec<InquiryResult<Offered>> {
+fn probe(routes: Vec<DialPlan>, limit: Duration) -> Vec<InquiryResult<Offered>> {
     let probes = routes
         .into_iter()
         .map(|route| (CapabilityProbe::new(Protocol::Pop3), route));
-    inquire_all(probes, |to| homing_net::socket(None, to), limit).unwrap()
+    inquire_all(
+        probes,
+        Dialer::for_inquiries(&SourceAddresses::default()),
+        limit,
+    )
+    .unwrap()
 }
 
 #[test]
 fn several_upstreams_on_one_driver_each_have_their_own_result() {
     let [(starttls, first), (implicit, second), (mut misnamed, third)] =
         [false, true, false].map(backend);
-    misnamed.tls.as_mut().unwrap().name = Some("other.test".into());
+    if let TlsPlan::OnRequest(tls) = &mut misnamed.tls {
+        tls.name = Some("other.test".into());
+    }
     let mut results = probe(vec![starttls, implicit, misnamed], LIMIT);
     let error = results.pop().unwrap().unwrap_err();
     assert!(
@@ -111,12 +123,46 @@ fn several_upstreams_on_one_driver_each_have_their_own_result() {
 fn a_backend_that_never_greets_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let route = InquiryRoute {
-        address,
-        header: ProxyHeader::None,
-        tls: None,
-        has_implicit_tls: false,
-    };
+    let route = DialPlan::plain(address);
     let results = probe(vec![route], Duration::from_millis(50));
     assert!(matches!(results[..], [Err(UpstreamError::TimedOut)]));
+}
+
+/// Dials a new listener on loopback. Returns the source address and the send limit of the socket.
+fn dial(dialer: Dialer<'_>) -> Result<(String, Option<Duration>), DialError> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let wake = Wake::new()?;
+    let io = &mut *driver::by_epoll(wake.as_fd())?;
+    let options = DialOptions {
+        token: 1,
+        connect_by: clock::mono().after(clock::nanos(LIMIT)),
+        prepare: None,
+    };
+    let upstream = dialer.dial(DialPlan::plain(listener.local_addr()?), options, io)?;
+    let limit = SockRef::from(&io.fd(upstream.sock)).tcp_user_timeout()?;
+    Ok((listener.accept()?.1.ip().to_string(), limit))
+}
+
+#[test]
+fn only_connections_for_clients_depend_on_the_lease() {
+    let sources = SourceAddresses::default();
+    let permit = Permit::default();
+    let for_clients = Dialer::for_clients(&sources, &permit);
+    assert_eq!(dial(for_clients).unwrap().1, None, "without fencing");
+    permit.set(u64::MAX - 2, Lapse::Fence);
+    assert_eq!(dial(for_clients).unwrap().1, Some(FENCED_SEND_LIMIT));
+    permit.set(0, Lapse::Fence);
+    assert!(matches!(dial(for_clients), Err(DialError::Fenced)));
+    assert_eq!(dial(Dialer::for_inquiries(&sources)).unwrap().1, None);
+}
+
+#[test]
+fn source_addresses_of_the_backends_family_take_turns() {
+    let sources_of = |all: &[&str]| {
+        let sources = SourceAddresses::new(all.iter().map(|ip| ip.parse().unwrap()).collect());
+        [(); 3].map(|()| dial(Dialer::for_inquiries(&sources)).unwrap().0)
+    };
+    let used = sources_of(&["127.0.0.2", "::1", "127.0.0.3"]);
+    assert_eq!(used, ["127.0.0.2", "127.0.0.3", "127.0.0.2"]);
+    assert_eq!(sources_of(&["::1"]), ["127.0.0.1"; 3]);
 }

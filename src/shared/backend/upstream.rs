@@ -1,37 +1,50 @@
 //! One connection to a backend.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::mem::take;
+use std::net::IpAddr;
 use std::ops::{Deref, DerefMut};
-use std::os::fd::OwnedFd;
-use std::sync::Arc;
 
-use homing_core::Mono;
+use homing_mail::backend_dialogue::DialogueError;
 use homing_mail::{Secret, proxy_protocol};
 use homing_net::driver::Driver;
 use homing_net::{Stream, Tls, TlsError};
-use rustls::ClientConfig;
 
-/// What a backend is told before anything else.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProxyHeader {
-    /// Nothing: it expects no header.
-    None,
-    /// The connection is Homing's own.
-    Local,
-    /// The client's address, and the address to which it has connected.
-    Client(SocketAddr, SocketAddr),
+use super::plan::{DialPlan, ProxyHeader, TlsPlan};
+
+/// Why a connection to a backend has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum UpstreamError {
+    /// There was no connection.
+    #[error(transparent)]
+    Connect(io::Error),
+    /// The backend has ended the connection.
+    #[error("it has closed the connection")]
+    Closed,
+    /// The time is over.
+    #[error("it is too slow")]
+    TimedOut,
+    /// The time is over, and the backend has not greeted on a connection without TLS.
+    #[error(
+        "it accepts connections and sends no greeting: it hangs, or this port has TLS from the first byte and needs \
+         mail_backend_tls = \"implicit\""
+    )]
+    NoGreeting,
+    /// TLS has failed.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The backend does not speak as it should.
+    #[error(transparent)]
+    Dialogue(#[from] DialogueError),
 }
 
-/// How a backend's certificate is judged.
-#[derive(Clone, Debug)]
-pub struct UpstreamTls {
-    /// Has the authorities, or accepts any certificate.
-    pub config: Arc<ClientConfig>,
-    /// The backend's address. The certificate must have it if there is no name.
-    pub ip: IpAddr,
-    /// The name that the certificate must have.
-    pub name: Option<Box<str>>,
+/// What a connection is ready for once the backend has accepted it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Opening {
+    /// The dialogue begins now.
+    Plain,
+    /// TLS is being made. The dialogue begins with [`UpstreamInput::is_secured`].
+    Handshake,
 }
 
 /// What the bytes of a backend have brought.
@@ -49,62 +62,71 @@ enum Phase {
     Open,
 }
 
-/// One connection to a backend. It refers to no owner, so a session may have several.
+/// One connection to a backend, from the [`Dialer`](super::Dialer). It refers to no owner, so a client may have several.
 ///
-/// It dereferences to its [`Stream`], by which the owner sends, relays and closes.
+/// It dereferences to its [`Stream`], by which the owner sends and closes.
 pub struct Upstream {
     stream: Stream,
     phase: Phase,
+    /// The address that was dialled.
+    peer: IpAddr,
+    header: ProxyHeader,
+    /// [`TlsPlan::Never`] once TLS has begun.
+    tls: TlsPlan,
 }
 
 impl Upstream {
-    /// Connects a socket from [`homing_net::socket`]. The driver reports the result to `token`, by `until` at the latest.
-    ///
-    /// # Errors
-    /// The kernel refuses to try.
-    pub fn dial(
-        socket: OwnedFd,
-        to: SocketAddr,
-        until: Mono,
-        token: u32,
-        io: &mut dyn Driver,
-    ) -> io::Result<Upstream> {
-        let stream = Stream::new(io.dial(socket, to, until, token)?);
-        Ok(Upstream {
+    pub(super) fn new(stream: Stream, peer: IpAddr, plan: DialPlan) -> Upstream {
+        Upstream {
             stream,
             phase: Phase::Connecting,
-        })
+            peer,
+            header: plan.header,
+            tls: plan.tls,
+        }
     }
 
-    /// One whose handshake, if any, another process has made.
-    pub fn resumed(stream: Stream) -> Upstream {
-        let phase = Phase::Open;
-        Upstream { stream, phase }
-    }
-
-    /// For [`Upstream::resumed`] in another process, or for its close.
+    /// All that a relay or a close needs of it.
     pub fn into_stream(self) -> Stream {
         self.stream
     }
 
-    /// The backend has accepted the connection. Sends the header, which precedes TLS.
-    pub fn connected(&mut self, header: ProxyHeader, io: &mut dyn Driver) {
-        self.phase = Phase::Open;
-        let addresses = match header {
-            ProxyHeader::None => return,
-            ProxyHeader::Local => None,
-            ProxyHeader::Client(client, local) => Some((client, local)),
-        };
-        self.stream
-            .send(Secret::new(proxy_protocol::write(addresses)), io);
-    }
-
-    /// Begins the handshake: right after [`Upstream::connected`], or after STARTTLS.
+    /// The backend has accepted the connection. Sends the PROXY header, and begins TLS if the plan says so.
     ///
     /// # Errors
     /// No certificate can have the expected name.
-    pub fn start_tls(&mut self, tls: UpstreamTls, io: &mut dyn Driver) -> Result<(), TlsError> {
-        let client = Tls::client(tls.config, tls.ip, tls.name.as_deref())?;
+    pub fn connected(&mut self, io: &mut dyn Driver) -> Result<Opening, UpstreamError> {
+        self.phase = Phase::Open;
+        let header = match self.header {
+            ProxyHeader::None => None,
+            ProxyHeader::Local => Some(proxy_protocol::write(None)),
+            ProxyHeader::Client(client, local) => {
+                Some(proxy_protocol::write(Some((client, local))))
+            }
+        };
+        if let Some(header) = header {
+            self.stream.send(Secret::new(header), io);
+        }
+        match self.tls {
+            TlsPlan::Implicit(_) => self.start_tls(io).map(|()| Opening::Handshake),
+            TlsPlan::OnRequest(_) | TlsPlan::Never => Ok(Opening::Plain),
+        }
+    }
+
+    /// Whether the plan allows STARTTLS, and TLS has not begun.
+    pub fn may_start_tls(&self) -> bool {
+        matches!(self.tls, TlsPlan::OnRequest(_))
+    }
+
+    /// Begins the handshake, after the dialogue has agreed on STARTTLS.
+    ///
+    /// # Errors
+    /// The plan has no TLS, or no certificate can have the expected name.
+    pub fn start_tls(&mut self, io: &mut dyn Driver) -> Result<(), UpstreamError> {
+        let (TlsPlan::OnRequest(tls) | TlsPlan::Implicit(tls)) = take(&mut self.tls) else {
+            return Err(DialogueError::NoTls.into());
+        };
+        let client = Tls::client(tls.config, self.peer, tls.name.as_deref())?;
         self.stream.begin_tls(client, io);
         self.phase = Phase::Handshake;
         Ok(())

@@ -7,8 +7,9 @@ use homing_mail::check::{About, Verdict};
 use homing_mail::nginx;
 use homing_mail::sasl::Credentials;
 
-use super::{Ticket, ended, refused};
+use super::{Ticket, ended};
 use crate::auth::password_check::Server;
+use crate::auth::reconnect::refused;
 use crate::config::Service;
 use homing_core::Mono;
 use homing_net::Stream;

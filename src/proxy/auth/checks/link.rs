@@ -2,29 +2,27 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::time::Duration;
 
 use homing_mail::check::{About, Verdict};
 use homing_mail::dovecot::Client;
 use homing_mail::sasl::Credentials;
 
-use super::{Ticket, Verdicts, ended, number, refused};
+use super::{Ticket, Verdicts, ended, number};
+use crate::auth::reconnect::{ConnectAttempt, Reconnect};
 use homing_core::Mono;
 use homing_net::clock;
 use homing_net::driver::{Driver, Event, Sock};
 use homing_net::io::UnixAddress;
 use homing_net::random::seed;
 
-/// Between two tries to connect.
-const DIAL_PAUSE: u64 = Mono::SECOND;
-/// Auth is back within this time when it is restarted. Logins wait for it.
-const PATIENCE: u64 = 5 * Mono::SECOND;
 /// For all that auth says first, as in Dovecot.
-const HANDSHAKE_LIMIT: u64 = 30 * Mono::SECOND;
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(30);
 /// A connection that nobody needs is closed then, as in Dovecot.
 const IDLE: u64 = 60 * Mono::SECOND;
 
-/// See the module.
-pub(super) struct Link {
+/// One thread's connection to Dovecot's `auth-login`.
+pub(super) struct AuthConnection {
     address: UnixAddress,
     owner: u32,
     sock: Option<Sock>,
@@ -32,25 +30,22 @@ pub(super) struct Link {
     tickets: BTreeMap<u32, Ticket>,
     /// Answers that do not come from auth.
     own: Vec<(Ticket, Verdict)>,
-    dialled: Option<Mono>,
-    /// Since when somebody waits for a connection.
-    wanted: Option<Mono>,
+    reconnect: Reconnect,
     used: Mono,
     is_over: bool,
 }
 
-impl Link {
+impl AuthConnection {
     /// One that is dialled with the first question.
-    pub fn new(address: UnixAddress, owner: u32) -> Link {
-        Link {
+    pub fn new(address: UnixAddress, owner: u32) -> AuthConnection {
+        AuthConnection {
             address,
             owner,
             sock: None,
             client: client(),
             tickets: BTreeMap::new(),
             own: Vec::new(),
-            dialled: None,
-            wanted: None,
+            reconnect: Reconnect::default(),
             used: Mono(0),
             is_over: false,
         }
@@ -77,7 +72,7 @@ impl Link {
         self.tickets.insert(id, ticket);
         self.used = now;
         if self.sock.is_none() {
-            self.wanted.get_or_insert(now);
+            self.reconnect.begin_wait(now);
             self.dial(io, now);
         }
         self.flush(io);
@@ -133,12 +128,11 @@ impl Link {
     }
 
     pub fn tick(&mut self, io: &mut dyn Driver, now: Mono) {
-        let dialled = self.dialled.unwrap_or(now);
         if self.sock.is_none() && !self.tickets.is_empty() {
             self.dial(io, now);
         } else if self.sock.is_some()
             && !self.client.is_ready()
-            && now.since(dialled) >= HANDSHAKE_LIMIT
+            && self.reconnect.since_attempt(now) >= HANDSHAKE_LIMIT
         {
             self.lost("it does not list its capabilities", io);
         }
@@ -170,26 +164,13 @@ impl Link {
     }
 
     fn dial(&mut self, io: &mut dyn Driver, now: Mono) {
-        if self.dialled.is_some_and(|at| now.since(at) < DIAL_PAUSE) {
-            return;
-        }
-        self.dialled = Some(now);
-        let connected = self.address.connect();
-        match connected.and_then(|fd| io.adopt(fd, self.owner)) {
-            Ok(sock) => {
+        match self.reconnect.attempt(&self.address, self.owner, io, now) {
+            ConnectAttempt::Connected(sock) => {
                 self.sock = Some(sock);
-                self.wanted = None;
-                io.read(sock);
                 self.flush(io);
             }
-            Err(error) => {
-                if self
-                    .wanted
-                    .is_some_and(|since| now.since(since) >= PATIENCE)
-                {
-                    self.fail(&format!("cannot connect: {}", refused(&error)));
-                }
-            }
+            ConnectAttempt::Pending => {}
+            ConnectAttempt::Failed(why) => self.fail(&why),
         }
     }
 
@@ -211,7 +192,7 @@ impl Link {
         self.tell(&mut verdicts);
         self.own.extend(verdicts);
         self.client = client();
-        self.wanted = None;
+        self.reconnect.end_wait();
         let path = self.address.path().display();
         let verdict = Verdict::Failed(format!("Dovecot's auth at {path}: {why}"));
         let tickets = take(&mut self.tickets);
@@ -221,9 +202,9 @@ impl Link {
 }
 
 /// Nothing of what waits.
-impl std::fmt::Debug for Link {
+impl std::fmt::Debug for AuthConnection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Link({})", self.address.path().display())
+        write!(f, "AuthConnection({})", self.address.path().display())
     }
 }
 

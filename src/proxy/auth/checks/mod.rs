@@ -6,7 +6,6 @@
 //! | `call` | an auth server over HTTP, by a connection for each question |
 
 use std::collections::{HashMap, VecDeque};
-use std::io;
 use std::sync::Arc;
 
 use homing_mail::check::{About, Request, Verdict};
@@ -25,7 +24,7 @@ mod call;
 mod link;
 
 use call::Call;
-use link::Link;
+use link::AuthConnection;
 
 /// Numbers of processes are below.
 const LEAST_NUMBER: u32 = 1 << 30;
@@ -40,12 +39,12 @@ pub(crate) struct Ticket {
 
 /// Who is asked.
 enum Peer {
-    Link(Box<Link>),
+    Link(Box<AuthConnection>),
     Call(Call),
 }
 
 impl Peer {
-    fn link_to(&self, address: &UnixAddress) -> Option<&Link> {
+    fn link_to(&self, address: &UnixAddress) -> Option<&AuthConnection> {
         match self {
             Peer::Link(link) if link.is_to(address) => Some(link),
             _ => None,
@@ -125,13 +124,13 @@ impl Checks {
     }
 
     /// The connection to Dovecot's auth there.
-    fn link(&mut self, address: &UnixAddress) -> (usize, &mut Link) {
+    fn link(&mut self, address: &UnixAddress) -> (usize, &mut AuthConnection) {
         let known = self.peers.iter();
         let mut known = known.filter(|(_, peer)| peer.link_to(address).is_some());
         let key = known.next().map(|(key, _)| key).unwrap_or_else(|| {
             let entry = self.peers.vacant_entry();
             let key = entry.key();
-            let link = Link::new(address.clone(), Token::Auth(key).into());
+            let link = AuthConnection::new(address.clone(), Token::Auth(key).into());
             entry.insert(Peer::Link(Box::new(link)));
             key
         });
@@ -224,13 +223,5 @@ fn ended(event: &Event) -> String {
     match event {
         Event::Ended(_, Some(error)) => error.to_string(),
         _ => "connection closed".to_owned(),
-    }
-}
-
-/// A unix socket whose backlog is full takes nobody now.
-fn refused(error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::WouldBlock => "too many connections wait there".to_owned(),
-        _ => error.to_string(),
     }
 }

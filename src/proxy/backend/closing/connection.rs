@@ -17,7 +17,7 @@ use homing_net::{Stream, tcp};
 use super::ClosingContext;
 use super::resets::{ResetReason, reset};
 use crate::backend::unreachable::is_silence;
-use crate::connection::untaken;
+use crate::connection::lingering::untaken;
 use crate::registry::SessionGuard;
 
 /// A backend that has sent this many bytes more is in a long response. Its next write fails, and ends its process.

@@ -43,6 +43,7 @@ const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_millis(250);
 pub(crate) struct ClosingContext<'a> {
     pub io: &'a mut dyn Driver,
     pub placement: &'a mut Placement,
+    pub timers: &'a mut TimerQueue,
     pub registry: &'a Registry,
     /// False after an upgrade: this process's user table is out of date.
     pub knows_homes: bool,
@@ -58,23 +59,14 @@ struct Entry {
 
 /// The closing connections of one mail thread. They count against the limit of connections, and none outlives
 /// [`CLOSE_TIMEOUT`].
+#[derive(Default)]
 pub(crate) struct ClosingBackends {
     entries: Slab<Entry>,
-    timers: TimerQueue,
     unresponsive: UnresponsiveBackends,
     log_limit: LogLimit,
 }
 
 impl ClosingBackends {
-    pub fn new(now: Mono) -> ClosingBackends {
-        ClosingBackends {
-            entries: Slab::new(),
-            timers: TimerQueue::new(now),
-            unresponsive: UnresponsiveBackends::default(),
-            log_limit: LogLimit::default(),
-        }
-    }
-
     pub fn len(&self) -> usize {
         self.entries.len()
     }
@@ -123,16 +115,8 @@ impl ClosingBackends {
         }
     }
 
-    /// Whether [`ClosingBackends::expire_next`] has something to do.
-    pub fn has_work(&self, now: Mono) -> bool {
-        self.timers.is_due(now)
-    }
-
-    /// Handles the next timer that has expired. False: there is none.
-    pub fn expire_next(&mut self, context: &mut ClosingContext<'_>) -> bool {
-        let Some((key, timer)) = self.timers.pop(context.now) else {
-            return false;
-        };
+    /// Handles an expired entry of the thread's timers, unless the connection has another timer by now.
+    pub fn expire(&mut self, key: usize, timer: Timer, context: &mut ClosingContext<'_>) {
         let entry = self.entries.get_mut(key);
         if let Some(entry) = entry.filter(|entry| entry.timer == timer) {
             entry.timer = Timer::OFF;
@@ -142,7 +126,6 @@ impl ClosingBackends {
             };
             self.settle(key, progress, context);
         }
-        true
     }
 
     /// Resets all connections, since the lease has expired.
@@ -165,10 +148,10 @@ impl ClosingBackends {
     }
 
     /// Resets at `deadline` those connections that are still open then.
-    pub fn end_by(&mut self, deadline: Mono) {
+    pub fn end_by(&mut self, deadline: Mono, timers: &mut TimerQueue) {
         for (key, entry) in &mut self.entries {
             entry.deadline = entry.deadline.min(deadline);
-            self.timers.arm(&mut entry.timer, key, entry.deadline);
+            timers.arm(&mut entry.timer, Token::ClosingBackend(key), entry.deadline);
         }
     }
 
@@ -185,7 +168,9 @@ impl ClosingBackends {
                     true => context.now.after(1),
                     false => entry.deadline,
                 };
-                self.timers.arm(&mut entry.timer, key, due);
+                context
+                    .timers
+                    .arm(&mut entry.timer, Token::ClosingBackend(key), due);
             }
             Progress::Closed => {
                 let connection = self.entries.remove(key).connection;

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use homing_mail::doveadm::{DoveadmClient, DoveadmPasswords};
@@ -12,11 +11,11 @@ use homing_settings::Config;
 use homing_settings::mail::uses_backend_doveadm;
 
 use crate::auth::doveadm_passwords::doveadm_passwords;
-use crate::backend::link::BackendLink;
+use crate::backend::link::{BackendLink, Caller};
 use crate::backend::secured::Secured;
+use crate::backend::tls_choice::with_starttls;
 use crate::config::ServiceBuilder;
-use crate::connection::routed;
-use homing_shared::backend::InquiryRoute;
+use homing_shared::backend::{DialPlan, Dialer};
 
 /// The ports, passwords and TLS of all backends, in one version of the configuration.
 pub(crate) struct DoveadmAccess {
@@ -26,10 +25,10 @@ pub(crate) struct DoveadmAccess {
 }
 
 /// All that a connection to one backend needs.
-pub(super) struct DoveadmDial {
+pub(super) struct DoveadmDial<'a> {
     pub client: DoveadmClient,
-    pub socket: OwnedFd,
-    pub route: InquiryRoute,
+    pub dialer: Dialer<'a>,
+    pub plan: DialPlan,
 }
 
 impl DoveadmAccess {
@@ -71,23 +70,23 @@ impl DoveadmAccess {
     /// Prepares a connection. `host_name`: that of the backend, if it was configured by one.
     ///
     /// # Errors
-    /// The tag has no port or no password, or there is no socket.
+    /// The tag has no port or no password.
     pub(super) fn dial(
         &self,
         backend: IpAddr,
         tag: &[u8],
         host_name: Option<Box<str>>,
-    ) -> io::Result<DoveadmDial> {
+    ) -> io::Result<DoveadmDial<'_>> {
         let unconfigured = || io::Error::other("its port or password is not configured");
         let (link, port) = self.link_and_port(tag).ok_or_else(unconfigured)?;
         let address = SocketAddr::new(backend, port);
         let starttls = self.secured.starttls_by(link.config(), address);
-        let destination = routed(None, link.config(), Destination { address, starttls });
+        let destination = with_starttls(None, link.config(), Destination { address, starttls });
         let passwords = Arc::clone(&self.passwords);
         Ok(DoveadmDial {
             client: DoveadmClient::new(passwords, link.tag(), destination.starttls),
-            socket: self.link.socket_from(None, address)?,
-            route: link.route(address, link.name(host_name)),
+            dialer: self.link.inquiry_dialer(),
+            plan: link.plan(address, Caller::Homing, || link.name(host_name)),
         })
     }
 

@@ -79,8 +79,8 @@ impl Round {
         Ok(Round {
             running: RunningInquiry::start(
                 dial.client,
-                dial.socket,
-                dial.route,
+                dial.dialer,
+                dial.plan,
                 deadline,
                 token,
                 io,

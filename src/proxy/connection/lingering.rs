@@ -1,28 +1,30 @@
 //! The end of a connection: the client still gets what was sent to it.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use homing_core::Mono;
-use homing_net::Stream;
+use homing_net::clock::nanos;
 use homing_net::driver::Driver;
 use homing_net::io::unconfirmed;
+use homing_net::{Stream, tcp};
 
 /// How long a client that has no session may take for the last words.
-const LAST_WORDS: u64 = 30 * Mono::SECOND;
+const LAST_WORDS: Duration = Duration::from_secs(30);
 /// After this long without taking anything the client of a session is gone. It may be reading a long message until then.
-pub(super) const LINGER_TIMEOUT: u64 = 120 * Mono::SECOND;
-/// How often that is looked at.
-const PAUSE: u64 = 5 * Mono::SECOND;
+pub(crate) const LINGER_TIMEOUT: Duration = Duration::from_secs(120);
+/// How often a session's client is checked for progress.
+const PAUSE: Duration = Duration::from_secs(5);
 /// Fewer bytes are with the client in a moment, as the answer to its LOGOUT. The kernel delivers them after the close.
 const FEW: usize = 16 * 1024;
 
 /// A client whose last bytes are on their way.
 #[derive(Debug)]
-pub(crate) struct Closing {
+pub(crate) struct Lingering {
     /// The client was logged in.
     was_session: bool,
     /// It is looked at again then.
-    pub due: Mono,
+    due: Mono,
     /// What the client had not taken by then.
     left: usize,
     /// When it had last taken something.
@@ -36,16 +38,30 @@ pub(crate) fn untaken(end: &Stream, io: &dyn Driver) -> usize {
     io.waiting(end.sock) + unconfirmed(io.fd(end.sock))
 }
 
-impl Closing {
+/// Closes a backend's connection without waiting. What the backend has not acknowledged is dropped: the kernel would
+/// retransmit that for minutes, and the user may have another backend by then.
+pub(crate) fn close_at_once(backend: &Stream, io: &mut dyn Driver) {
+    if untaken(backend, io) > 0 {
+        tcp::abort(io.fd(backend.sock));
+    }
+    io.close(backend.sock);
+}
+
+impl Lingering {
     /// `was_session`: the client was logged in.
-    pub fn new(was_session: bool, now: Mono) -> Closing {
-        Closing {
+    pub fn new(was_session: bool, now: Mono) -> Lingering {
+        Lingering {
             was_session,
-            due: now.after(if was_session { PAUSE } else { LAST_WORDS }),
+            due: now.after(nanos(if was_session { PAUSE } else { LAST_WORDS })),
             left: usize::MAX,
             since: now,
             is_slow: Cell::new(false),
         }
+    }
+
+    /// When [`Lingering::tick`] has something to do.
+    pub fn due(&self) -> Mono {
+        self.due
     }
 
     /// Whether the connection can be closed. What a client has sent meanwhile, and nobody has read, would have the kernel
@@ -83,9 +99,10 @@ impl Closing {
         }
         let left = untaken(client, io);
         if left < self.left {
-            (self.left, self.since) = (left, now);
+            self.left = left;
+            self.since = now;
         }
-        self.due = now.after(PAUSE);
-        left == 0 || now.since(self.since) >= LINGER_TIMEOUT
+        self.due = now.after(nanos(PAUSE));
+        left == 0 || now.since(self.since) >= nanos(LINGER_TIMEOUT)
     }
 }

@@ -5,13 +5,16 @@ use homing_core::failures::{Failure, Reason, Trouble};
 use homing_core::{DelayReason, Via};
 use homing_mail::log::{BackendFailureKind, Event, Level, TLS_REQUIRED};
 
-use super::{Login, SessionContext, checked, since};
+use super::route;
+use super::state::Login;
 use crate::config::Service;
 use crate::placement::Placement;
+use crate::worker::context::SessionContext;
 
 impl Login {
-    /// Tells what has happened to the session since the last time.
-    pub(super) fn report(&mut self, service: &Service, context: &mut SessionContext<'_>) {
+    /// Logs and counts what has happened in the dialogue since the last call.
+    pub(super) fn report_events(&mut self, context: &mut SessionContext<'_>) {
+        let service = &self.client.service;
         let protocol = service.policy.protocol;
         let name = protocol.process_name();
         for event in self.session.take_events() {
@@ -45,13 +48,13 @@ impl Login {
 
     /// Counts the login for the status while it has waited for its user's place for more than [`LONG_WAIT`]. A wait
     /// for the backend's answer is not counted: a wrong password causes that too.
-    pub(super) fn report_wait(&mut self, service: &Service, context: &mut SessionContext<'_>) {
-        let is_long = |asked| since(context.now).saturating_sub(asked) > LONG_WAIT;
-        if !self.waits_for_placement() || !self.session.asked().is_some_and(is_long) {
+    pub(super) fn report_wait(&mut self, context: &mut SessionContext<'_>) {
+        let is_long = |asked| context.time().saturating_sub(asked) > LONG_WAIT;
+        if self.undecided.is_none() || !self.session.asked().is_some_and(is_long) {
             self.stalled = None;
             return;
         }
-        let obstacle = self.obstacle(service, context.placement);
+        let obstacle = self.obstacle(&self.client.service, context.placement);
         let reason = obstacle.unwrap_or(Reason::Backend(Trouble::Placement));
         if self.stalled.as_ref().map(|guard| guard.reason()) != Some(reason) {
             let counts = &context.link.registry.waiting_logins;
@@ -61,18 +64,17 @@ impl Login {
 
     /// What keeps the login from its backend now; `None`: nothing that is known here.
     fn obstacle(&self, service: &Service, placement: &mut Placement) -> Option<Reason> {
-        let (attempt, gate) = &self.home;
-        if gate.is_pending() && *attempt == self.session.attempts() {
+        if self.home.is_pending(&self.session) {
             return Some(Reason::TimedOut(DelayReason::Home));
         }
-        let is_fixed = checked::is_fixed(&self.session, service);
+        let is_fixed = route::is_fixed(&self.session, service);
         placement
             .obstacle(self.session.tag(), self.session.mailbox())
             .filter(|reason| !is_fixed || *reason == Reason::Fenced)
-            .or(self.turn.is_waiting().then_some(Reason::ClientRequest))
+            .or(self.user_turn.is_waiting().then_some(Reason::ClientRequest))
     }
 
-    /// `None`: the login has not failed, or another try follows.
+    /// The entry for `homing why`. `None`: the login has not failed, or another try follows.
     fn failure(
         &self,
         event: &Event,

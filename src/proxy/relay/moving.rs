@@ -9,23 +9,19 @@ use homing_core::Mono;
 use homing_mail::Secret;
 use homing_mail::sasl::{Mechanism, Passed};
 use homing_mail::scanner::Scanner;
+use homing_net::Stream;
 use homing_net::driver::{Detached, Driver};
-use homing_net::{Stream, tcp};
-use homing_user_table::permit::FENCED_SEND_LIMIT;
 use homing_wire::takeover::{Fault, Kind, decode, encode};
 use serde::{Deserialize, Serialize};
 
-use super::buffers::{Buffers, Width};
 use super::delivery::DeliveryWatch;
-use super::ending::ClientFlow;
-use super::relay::Relay;
-use super::timer::PlaceState;
-use super::{Conn, SessionContext, Stage};
+use super::session::{BackendClose, ClientFlow, PlaceState, Relay};
 use crate::config::Service;
+use crate::connection::buffers::{Buffers, Width};
+use crate::connection::client_end::ClientEnd;
 use crate::upgrade::Parcel;
-use crate::worker::timers::Timer;
+use crate::worker::context::SessionContext;
 use crate::worker::token::Token;
-use homing_shared::backend::Upstream;
 
 /// [`homing_wire::takeover::SESSION_FORMAT`] goes up with any change of this, of [`Scanner`] or of [`Stream::export`].
 #[derive(Serialize, Deserialize)]
@@ -63,40 +59,41 @@ pub(crate) enum ArrivalError {
 
 /// A session that has left its thread's table, while the driver gives up its sockets.
 pub(crate) struct Departing {
-    conn: Conn,
+    relay: Relay,
     ends: [Option<Detached>; 2],
 }
 
-impl Conn {
+impl Relay {
     /// Whether another process can go on with it. One that is about to end stays.
     pub fn can_move(&self) -> bool {
-        let (Stage::Relay(relay), Some(backend)) = (&self.stage, &self.backend) else {
-            return false;
-        };
-        !self.has_finished
-            && !relay.ends_gracefully
-            && !relay.entered.is_kicked()
-            && self.client.is_movable()
-            && backend.is_movable()
+        !self.client.has_finished()
+            && !self.ends_gracefully
+            && !self.entered.is_kicked()
+            && self.sockets().iter().all(Stream::is_movable)
     }
 
-    /// Only for one that [`Conn::can_move`].
+    /// Bytes that the driver holds for it, which would move with it.
+    pub fn buffered(&self, io: &dyn Driver) -> usize {
+        self.sockets().iter().map(|end| io.buffered(end.sock)).sum()
+    }
+
+    /// Begins the way to the next process, for a session that [`Relay::can_move`].
     pub fn depart(mut self, context: &mut SessionContext<'_>) -> Departing {
-        self.charge(0, false, context.budget);
+        self.client.buffers.release(context.budget);
         Departing {
-            conn: self,
+            relay: self,
             ends: [None, None],
         }
     }
 
     /// Ends a session that has lost a connection on its way out. A backend that is still there is closed in order.
     fn close_detached_backend(mut self, detached: Detached, context: &mut SessionContext<'_>) {
-        let token = Token::Backend(self.key());
-        if let Some(backend) = self.backend.as_mut().filter(|_| !detached.is_broken)
+        let token = Token::Backend(self.client.key());
+        if !detached.is_broken
             && let Ok(sock) = context.io.attach(detached, token.into(), true)
         {
-            backend.sock = sock;
-            self.leave_stage(Stage::Over, false, context);
+            self.backend.sock = sock;
+            self.close_backend(BackendClose::InOrder, context);
         }
     }
 
@@ -106,30 +103,32 @@ impl Conn {
         key: usize,
         service: Arc<Service>,
         context: &mut SessionContext<'_>,
-    ) -> Result<Conn, ArrivalError> {
+    ) -> Result<Relay, ArrivalError> {
         let Parcel {
             entered,
             state,
             sockets: [client_fd, backend_fd],
         } = parcel;
         let moved: MovedSession<'_> = decode(Kind::Moved, &state)?;
-        if context.placement.permit().is_lease() {
-            tcp::set_send_limit(backend_fd.as_fd(), FENCED_SEND_LIMIT);
-        }
+        let dialer = service.link.client_dialer(context.placement.permit());
+        dialer.limit_to_lease(backend_fd.as_fd());
         let client = moved.ends[0].attach(client_fd, Token::Client(key), context.io)?;
         let backend = moved.ends[1].attach(backend_fd, Token::Backend(key), context.io);
         let backend = backend.inspect_err(|_| context.io.close(client.sock))?;
         let about = &entered.live().about;
+        let buffers = Buffers::new(moved.width, client.sent + backend.sent);
         let relay = Relay {
-            key: context.placement.user_of(about),
+            client: ClientEnd::new(service, key, client, buffers),
+            backend,
+            delivery: DeliveryWatch::default(),
+            user: context.placement.user_of(about),
             typed: moved.typed.map(|name| Box::new(name.into())),
             mechanism: mechanism(moved.mechanism),
             local: moved.local,
             refreshed: moved.refreshed,
             place: PlaceState::Settled,
-            // The other process may have had other rules for names, and another limit for the socket.
+            // The other process may have had other rules for names.
             names_seen: u32::MAX,
-            is_kept_alive: false,
             ends_gracefully: false,
             client_flow: match moved.is_unused {
                 true => ClientFlow::Unused,
@@ -138,25 +137,12 @@ impl Conn {
             scanner: moved.scanner,
             entered,
         };
-        let conn = Conn {
-            service,
-            key: key as u32,
-            buffers: Buffers::resumed(moved.width, client.sent + backend.sent),
-            client,
-            has_finished: false,
-            is_gone: false,
-            is_truncated: false,
-            backend: Some(Upstream::resumed(backend)),
-            delivery: DeliveryWatch::default(),
-            timer: Timer::OFF,
-            stage: Stage::Relay(relay),
-        };
-        conn.note_activity(Mono(moved.active));
-        Ok(conn)
+        relay.note_activity(Mono(moved.active));
+        Ok(relay)
     }
 }
 
-/// Only the log needs it.
+/// The mechanism with this name. Only the log needs it, so an unknown one is no error.
 fn mechanism(name: &str) -> Mechanism {
     let passed = || Passed::of(name.as_bytes(), false).map(Mechanism::Passed);
     Mechanism::of(name.as_bytes())
@@ -164,7 +150,15 @@ fn mechanism(name: &str) -> Mechanism {
         .unwrap_or(Mechanism::APOP)
 }
 
-impl MovedEnd<'_> {
+impl<'a> MovedEnd<'a> {
+    fn of(stream: &'a [u8], detached: &'a Detached) -> MovedEnd<'a> {
+        MovedEnd {
+            stream,
+            unread: &detached.unread,
+            unsent: &detached.unsent,
+        }
+    }
+
     fn attach(
         &self,
         fd: OwnedFd,
@@ -188,7 +182,7 @@ impl MovedEnd<'_> {
 impl Departing {
     /// False: the kernel still works on a socket. Ask again after the next wait.
     pub fn detach(&mut self, io: &mut dyn Driver) -> bool {
-        for (end, stream) in self.ends.iter_mut().zip(self.conn.ends()) {
+        for (end, stream) in self.ends.iter_mut().zip(self.relay.sockets().iter()) {
             if end.is_none() {
                 *end = io.detach(stream.sock);
             }
@@ -198,29 +192,25 @@ impl Departing {
 
     /// After [`Departing::detach`]. `None`: a connection has failed meanwhile, and the session is over.
     pub fn pack(self, context: &mut SessionContext<'_>) -> Option<Parcel> {
-        let (conn, [Some(client), Some(backend)]) = (self.conn, self.ends) else {
+        let relay = self.relay;
+        let [Some(client), Some(backend)] = self.ends else {
             return None;
         };
         if client.is_broken || backend.is_broken {
             let side = if client.is_broken { "client" } else { "server" };
             let how = format!("Disconnected by {side}");
-            conn.log_end(&how, None::<&str>, context.now);
-            conn.close_detached_backend(backend, context);
+            relay.log_end(&how, None, context.now);
+            relay.close_detached_backend(backend, context);
             return None;
         }
-        let width = conn.buffers.width();
-        let Stage::Relay(relay) = conn.stage else {
-            return None;
-        };
-        let streams = [conn.client.export()?, conn.backend?.into_stream().export()?];
-        let ends = [(&streams[0], &client), (&streams[1], &backend)];
+        let width = relay.client.buffers.width();
+        let streams = [relay.client.stream.export()?, relay.backend.export()?];
         let state = encode(&MovedSession {
-            ends: ends.map(|(stream, detached)| MovedEnd {
-                stream,
-                unread: &detached.unread,
-                unsent: &detached.unsent,
-            }),
-            typed: relay.typed.as_deref().map(|it| &**it),
+            ends: [
+                MovedEnd::of(&streams[0], &client),
+                MovedEnd::of(&streams[1], &backend),
+            ],
+            typed: relay.typed.as_deref().map(|name| &**name),
             mechanism: relay.mechanism.name(),
             local: relay.local,
             refreshed: relay.refreshed,

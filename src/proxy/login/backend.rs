@@ -1,0 +1,191 @@
+//! A login's connection to its backend.
+
+use std::io;
+use std::ops::ControlFlow;
+
+use homing_mail::log::BackendFailureKind;
+use homing_mail::session::{BackendManner, Destination};
+use homing_net::clock::nanos;
+use homing_net::{TlsErrorKind, TlsPeer, tcp};
+use homing_shared::backend::{
+    CONNECT_TIMEOUT, DialError, DialOptions, FENCED, Opening, ProxyHeader, UpstreamError,
+};
+
+use super::backend_queue::BackendAdmission;
+use super::handshake::{Handshake, choose_records};
+use super::route;
+use super::state::{Login, LoginEnd};
+use crate::backend::link::Caller;
+use crate::backend::unreachable::is_silence;
+use crate::connection::buffers::{Side, Width};
+use crate::worker::context::SessionContext;
+use crate::worker::token::Token;
+
+impl Login {
+    /// The backend has accepted the connection.
+    pub fn backend_connected(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<LoginEnd> {
+        match self
+            .backend
+            .as_mut()
+            .map(|backend| backend.connected(context.io))
+        {
+            None => {}
+            Some(Ok(Opening::Plain)) => self.session.connected(),
+            Some(Ok(Opening::Handshake)) => self.await_backend_tls(Ok(()), context),
+            Some(Err(error)) => self.await_backend_tls(Err(error), context),
+        }
+        self.drive(context)
+    }
+
+    /// Connects to a place that is confirmed, or waits in that backend's queue.
+    pub(super) fn connect(&mut self, place: Destination, context: &mut SessionContext<'_>) {
+        if context.link.registry.unreachable.contains(place.address) {
+            let why = "connection failed: this proxy cannot reach the backend";
+            // A listener's own backends stand in for each other.
+            return match self.client.service.pool {
+                Some(_) => {
+                    self.backend_lost(why.to_owned(), BackendFailureKind::Connection, context)
+                }
+                None => self
+                    .session
+                    .fail(why, BackendFailureKind::Connection, context.time()),
+            };
+        }
+        match self.queue.ask(place, self.client.token(), context) {
+            BackendAdmission::AtOnce => self.dial(place, context),
+            BackendAdmission::AfterWait => {
+                self.session.leave_queue(context.time());
+                if self.has_password_turn(context) {
+                    self.dial(place, context);
+                }
+            }
+            // Other logins of its address may be for other backends.
+            BackendAdmission::Waits { is_first: true } => self.password.step_aside(),
+            // It keeps the turn at the password check now, or it would lose each turn while it waits for the other.
+            BackendAdmission::Waits { is_first: false } => {}
+        }
+    }
+
+    fn dial(&mut self, place: Destination, context: &mut SessionContext<'_>) {
+        let service = &*self.client.service;
+        let backend = place.address.ip();
+        let link = route::own_link(&self.session, service, context.placement, backend)
+            .unwrap_or(&service.link);
+        let caller = Caller::Client(self.session.origin(), self.session.route());
+        let plan = link.plan(place.address, caller, || {
+            let pooled = service
+                .pool
+                .as_ref()
+                .and_then(|pool| pool.host_name(backend));
+            pooled.or_else(|| link.name(context.placement.host_name(backend)))
+        });
+        self.session.set_manner(BackendManner {
+            speaks_as_client: plan.header != ProxyHeader::None,
+            needs_smtp_auth: link.config().mail_backend_smtp_auth,
+        });
+        let is_narrow = self.client.buffers.width() == Width::Narrow;
+        let options = DialOptions {
+            token: Token::Backend(self.client.key()).into(),
+            connect_by: context.now.after(nanos(CONNECT_TIMEOUT)),
+            prepare: is_narrow.then_some(tcp::start_narrow),
+        };
+        let dialer = service.link.client_dialer(context.placement.permit());
+        match dialer.dial(plan, options, context.io) {
+            Ok(upstream) => self.backend = Some(upstream),
+            Err(DialError::Fenced) => {
+                self.session
+                    .fail(FENCED, BackendFailureKind::Placement, context.time())
+            }
+            Err(DialError::Io(error)) => {
+                let why = format!("connection failed: {error}");
+                self.backend_lost(why, BackendFailureKind::Connection, context);
+            }
+        }
+    }
+
+    /// The backend has agreed to STARTTLS.
+    pub(super) fn start_backend_tls(&mut self, context: &mut SessionContext<'_>) {
+        if let Some(backend) = &mut self.backend {
+            let started = backend.start_tls(context.io);
+            self.await_backend_tls(started, context);
+        }
+    }
+
+    /// The dialogue goes on when the handshake that has `started` is complete.
+    fn await_backend_tls(
+        &mut self,
+        started: Result<(), UpstreamError>,
+        context: &mut SessionContext<'_>,
+    ) {
+        if let Err(error) = started {
+            self.backend_lost(error.to_string(), BackendFailureKind::Other, context);
+        } else if let Some(backend) = &mut self.backend {
+            choose_records(backend, &self.client.service.config);
+            self.handshakes[Side::Backend as usize] = Some(Handshake::default());
+        }
+    }
+
+    /// Takes what the driver has received from the backend, or the `kept` bytes of a handshake.
+    pub(super) fn read_backend(&mut self, kept: Option<&[u8]>, context: &mut SessionContext<'_>) {
+        let Some(backend) = &mut self.backend else {
+            return;
+        };
+        let input = backend.receive(kept, context.io);
+        let handshake = &mut self.handshakes[Side::Backend as usize];
+        if input.is_secured {
+            *handshake = None;
+            if let Some(address) = self.session.backend() {
+                context.link.secured.note(address);
+            }
+            self.session.backend_secured();
+        }
+        match input.plain {
+            Ok(plain) if plain.is_empty() => {}
+            Ok(plain) => self.session.from_backend(&plain, context.time()),
+            Err(fault) if fault.kind() == TlsErrorKind::UntrustedPeer => {
+                *handshake = None;
+                self.session
+                    .backend_distrusted(fault.explain(TlsPeer::Backend), context.time());
+            }
+            Err(fault) => self.backend_lost(
+                fault.explain(TlsPeer::Backend),
+                BackendFailureKind::Other,
+                context,
+            ),
+        }
+    }
+
+    /// The backend has closed the connection, or that has failed with `error`.
+    pub(super) fn backend_ended(
+        &mut self,
+        error: Option<&io::Error>,
+        context: &mut SessionContext<'_>,
+    ) {
+        if let Some(backend) = self
+            .session
+            .backend()
+            .filter(|_| error.is_some_and(is_silence))
+        {
+            context.link.registry.unreachable.suspect(backend);
+        }
+        let why = match error {
+            Some(error) => format!("connection failed: {error}"),
+            None => "connection closed by the backend".to_owned(),
+        };
+        self.backend_lost(why, BackendFailureKind::Connection, context);
+    }
+
+    /// Leaves the backend. The dialogue tries again after a pause, or gives up.
+    pub(super) fn backend_lost(
+        &mut self,
+        why: String,
+        kind: BackendFailureKind,
+        context: &mut SessionContext<'_>,
+    ) {
+        self.hang_up(context.io);
+        if self.session.is_connecting() {
+            self.password.step_aside();
+        }
+        self.session.backend_failed(why, kind, context.time());
+    }
+}

@@ -1,0 +1,83 @@
+//! A login's turn at its backend. Its dialogue counts as connecting while it waits, so it follows a move.
+
+use std::sync::Arc;
+
+use homing_mail::session::{Destination, Session};
+
+use crate::limits::backend_turns::BackendTurn;
+use crate::worker::context::SessionContext;
+use crate::worker::link::ThreadCommand;
+use crate::worker::token::Token;
+
+/// Whether a login may connect to its backend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BackendAdmission {
+    /// It may, and has not had to wait.
+    AtOnce,
+    /// It may, after a wait.
+    AfterWait,
+    /// It waits. `is_first`: no wait of this login has ended with its turn before.
+    Waits { is_first: bool },
+}
+
+/// Where a login stands with `mail_backend_max_logins`.
+#[derive(Default)]
+pub(super) struct BackendQueue {
+    turn: Option<BackendTurn>,
+    /// Where it goes when its turn has come. `None`: it has not had to wait.
+    waits_for: Option<Destination>,
+    /// When it first asked. It keeps that rank after a move, a failed try, or a wait for the password check.
+    since: Option<u64>,
+    /// It has waited, and its turn has come once.
+    has_had_turn: bool,
+}
+
+impl BackendQueue {
+    /// Asks for the turn at `place`. If the login has to wait, `client` is woken for it.
+    pub fn ask(
+        &mut self,
+        place: Destination,
+        client: Token,
+        context: &SessionContext<'_>,
+    ) -> BackendAdmission {
+        if self.turn.is_none() {
+            let turns = &context.link.registry.backend_turns;
+            let first_asked = *self.since.get_or_insert(context.now.0);
+            self.turn = BackendTurn::take(turns, place.address, first_asked, || {
+                let mailbox = Arc::clone(&context.link.commands);
+                Box::new(move || mailbox.send(ThreadCommand::Wake(client)))
+            });
+        }
+        if self.turn.as_mut().is_some_and(BackendTurn::is_waiting) {
+            self.waits_for = Some(place);
+            return BackendAdmission::Waits {
+                is_first: !self.has_had_turn,
+            };
+        }
+        if self.waits_for.take().is_none() {
+            return BackendAdmission::AtOnce;
+        }
+        self.has_had_turn = true;
+        BackendAdmission::AfterWait
+    }
+
+    /// The backend for whose turn `session` waits.
+    pub fn waits_for(&self, session: &Session) -> Option<Destination> {
+        self.waits_for.filter(|_| session.is_connecting())
+    }
+
+    /// The login has left its backend, or that backend's queue.
+    pub fn leave(&mut self) {
+        self.turn = None;
+    }
+
+    /// Gives up the turn, unless `session` is at the backend or waits for it.
+    pub fn return_turn(&mut self, session: &Session) {
+        if !session.needs_turn() {
+            *self = BackendQueue::default();
+        } else if !session.is_at_backend() {
+            self.turn = None;
+            self.waits_for = None;
+        }
+    }
+}

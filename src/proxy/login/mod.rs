@@ -1,0 +1,33 @@
+//! A client from its greeting until a backend has accepted it. [`homing_mail::session`] has the dialogues.
+//!
+//! Each handler of [`Login`] returns whether the login goes on. Its owner makes the next stage of a [`LoginEnd`].
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `state` | the login, and what its thread asks of it |
+//! | `drive` | carries out the actions of the dialogue |
+//! | `client` | what the client sends, and its TLS |
+//! | `place` | finds the user's backend, confirms and claims it, and follows a move |
+//! | `backend` | the connection to that backend |
+//! | `report` | the log, the metrics and the list of failures |
+//! | `password` | the turn at the password check, and the question to the auth service |
+//! | `handshake` | the bytes of a TLS handshake that wait for the CPU |
+//! | `home` | the search for the user's home |
+//! | `route` | the backend, port and STARTTLS that follow from the settings and the auth service |
+//! | `backend_queue` | the turn at a busy backend |
+//! | `successor` | questions to the process that has taken over |
+
+mod backend;
+mod backend_queue;
+mod client;
+mod drive;
+mod handshake;
+mod home;
+mod password;
+mod place;
+mod report;
+mod route;
+mod state;
+mod successor;
+
+pub(crate) use state::{Login, LoginEnd};

@@ -1,0 +1,370 @@
+//! Where a login goes. It finds the user's backend, enters the registry there, confirms the place, and connects. After
+//! the backend's OK it claims the place. A move in between reaches it as a kick.
+
+use std::net::SocketAddr;
+use std::ops::ControlFlow;
+
+use homing_mail::log::{BackendFailureKind, elements};
+use homing_mail::session::{Claim, Destination};
+use homing_net::tcp::has_closed;
+use homing_shared::backend::FENCED;
+use homing_wire::home::{HomeFailure, HomeFault};
+use homing_wire::takeover::PlaceAnswer;
+
+use super::home::wanted;
+use super::route;
+use super::state::{Login, LoginEnd, Undecided};
+use crate::limits::login_turns::Progress;
+use crate::placement::confirm::{SecondLook, TableAccess};
+use crate::placement::home_gate::Closed;
+use crate::placement::{Placement, UserBackend};
+use crate::registry::{Extras, SessionGuard, SessionInfo, SessionProtocol};
+use crate::worker::context::SessionContext;
+
+impl Login {
+    /// Whether the user is being moved, or lives at another backend than the login's, by this process's user table.
+    pub fn is_misplaced(&self, context: &mut SessionContext<'_>) -> bool {
+        self.pending.as_ref().is_some_and(|pending| {
+            let about = &pending.live().about;
+            let user = context.placement.user_of(about);
+            user.is_some_and(|user| context.placement.has_left(user, about.backend))
+        })
+    }
+
+    /// Leaves a backend that is not the user's any more, so that it gets no more of the login. The login begins again at
+    /// the new backend if that is known, and else after a pause.
+    pub fn follow_user(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<LoginEnd> {
+        if self.undecided == Some(Undecided::Claim) {
+            self.hang_up(context.io);
+            self.session.claimed(Claim::Moving, context.time());
+            return self.drive(context);
+        }
+        let old_backend = self.session.backend();
+        if context.knows_homes
+            && let UserBackend::At(home) = route::place(
+                &self.session,
+                &self.client.service,
+                context.placement,
+                context.now,
+            )
+        {
+            self.session.relocate(home);
+        }
+        if self.session.backend() == old_backend {
+            self.leave_for_move(context);
+        }
+        self.drive(context)
+    }
+
+    fn leave_for_move(&mut self, context: &mut SessionContext<'_>) {
+        let why = "no answer yet, and the user is being moved".to_owned();
+        self.backend_lost(why, BackendFailureKind::Placement, context);
+    }
+
+    /// Asks again what placement could not decide.
+    pub(super) fn ask_placement_again(&mut self, context: &mut SessionContext<'_>) {
+        match self.undecided.take() {
+            None => {}
+            Some(Undecided::Place) => self.place(context),
+            Some(Undecided::Confirmation(place)) => self.confirm(place, context),
+            Some(Undecided::Claim) => {
+                let backend = self.backend.as_ref();
+                match backend.is_none_or(|backend| has_closed(context.io.fd(backend.sock))) {
+                    true => self.backend_ended(None, context),
+                    false => self.claim(context),
+                }
+            }
+        }
+    }
+
+    /// Finds the backend of the login, when its turn has come.
+    pub(super) fn place(&mut self, context: &mut SessionContext<'_>) {
+        let now = context.time();
+        if !self.session.awaits_place() {
+            return;
+        }
+        if self
+            .client
+            .service
+            .link
+            .client_dialer(context.placement.permit())
+            .is_fenced()
+        {
+            return self
+                .session
+                .fail(FENCED, BackendFailureKind::Placement, now);
+        }
+        if !self.has_user_turn(context) {
+            self.undecided = Some(Undecided::Place);
+            return;
+        }
+        match self.find_backend(context) {
+            Ok(UserBackend::At(place)) => {
+                if self.has_password_turn(context) {
+                    self.session.placed(Some(place), now);
+                }
+            }
+            // A guess at a name without a home waits for its turn like any other.
+            Err(failure) => {
+                if failure.fault != HomeFault::NoHome || self.has_password_turn(context) {
+                    self.session.refuse_home(failure, now);
+                }
+            }
+            Ok(UserBackend::Nowhere) => self.session.placed(None, now),
+            Ok(UserBackend::Moving) => {
+                self.undecided = Some(Undecided::Place);
+                self.password.step_aside();
+            }
+        }
+    }
+
+    /// Whether few enough logins of this user wait for a backend.
+    fn has_user_turn(&mut self, context: &mut SessionContext<'_>) -> bool {
+        let client = self.client_ip().to_canonical();
+        let user = context.placement.key(self.session.mailbox()).hash;
+        let is_unlimited = context.link.penalties.is_unlimited(client);
+        let progress = self.user_turn.ask(
+            &context.link.turns,
+            (user, client, is_unlimited),
+            context.now,
+        );
+        if let Progress::Stuck(count) = progress {
+            let name = self.client.service.policy.protocol.process_name();
+            let who = elements(self.session.credentials(), self.session.origin());
+            tracing::warn!(
+                "{name}: {count} logins of this user wait for a backend, and none is answered - the backend hangs, or \
+                 proxies appear to be looping?: {who}"
+            );
+        }
+        progress == Progress::Begins
+    }
+
+    /// Where the user is logged in. Until the home is known, or the next process has answered, the user counts as moving.
+    fn find_backend(
+        &mut self,
+        context: &mut SessionContext<'_>,
+    ) -> Result<UserBackend, HomeFailure> {
+        let service = &*self.client.service;
+        let session = &mut self.session;
+        let link = context.link;
+        if service.pool.is_some() {
+            // A listener's own backends relay outbound mail and open no mailbox, so no home is searched.
+        } else if let Some(successor) = link.successor.get() {
+            let answer = self.question.ask(
+                successor,
+                self.client.key(),
+                wanted(session, service),
+                None,
+                context,
+            );
+            let Some((tag, answer)) = answer.transpose()? else {
+                return Ok(UserBackend::Moving);
+            };
+            session.set_home(&tag);
+            match answer {
+                PlaceAnswer::Granted => {}
+                PlaceAnswer::At(backend) => {
+                    return Ok(UserBackend::At(route::destination(
+                        session,
+                        service,
+                        context.placement,
+                        backend,
+                    )));
+                }
+                PlaceAnswer::Refused => return Ok(UserBackend::Nowhere),
+                PlaceAnswer::Moving | PlaceAnswer::Later => return Ok(UserBackend::Moving),
+            }
+        } else {
+            let gate = self.home.gate(session);
+            let wake = || link.waker(self.client.token());
+            match gate.pass(
+                wanted(session, service),
+                wake,
+                context.placement,
+                context.now,
+            ) {
+                Ok(_) => {}
+                Err(Closed::Pending) => return Ok(UserBackend::Moving),
+                Err(Closed::Refused(failure)) => return Err(failure),
+            }
+            if let Some(tag) = gate.tag() {
+                session.set_home(tag);
+            }
+        }
+        Ok(route::place(
+            session,
+            service,
+            context.placement,
+            context.now,
+        ))
+    }
+
+    /// The dialogue has chosen a backend. The login enters the registry there before anything is sent.
+    pub(super) fn enter_at(&mut self, place: Destination, context: &mut SessionContext<'_>) {
+        if route::is_fixed(&self.session, &self.client.service) {
+            return self.connect(place, context);
+        }
+        self.pending = None;
+        self.question.forget();
+        let protocol = SessionProtocol::PendingLogin(self.client.service.policy.protocol);
+        if let Some(about) = self.describe(protocol, place.address, context.placement) {
+            let owner = context.link.owner(self.client.token());
+            let id = &self.session.origin().session;
+            self.pending = Some(
+                context
+                    .link
+                    .registry
+                    .enter_login(owner, about, id, context.now),
+            );
+        }
+        self.confirm(place, context);
+    }
+
+    /// Connects if `place` is still the user's backend.
+    fn confirm(&mut self, place: Destination, context: &mut SessionContext<'_>) {
+        if !self.session.is_connecting() {
+            return;
+        }
+        match self.look_again(TableAccess::Peek, context) {
+            None | Some(Ok(PlaceAnswer::Later)) => {
+                self.undecided = Some(Undecided::Confirmation(place))
+            }
+            Some(Ok(PlaceAnswer::Granted)) => self.connect(place, context),
+            Some(Ok(_)) => self.leave_for_move(context),
+            Some(Err(failure)) => self.session.refuse_home(failure, context.time()),
+        }
+    }
+
+    /// The backend has accepted the user.
+    pub(super) fn backend_accepted(&mut self, context: &mut SessionContext<'_>) {
+        self.password.step_aside();
+        let most = self.client.service.config.mail_max_userip_connections;
+        let client = self.client_ip();
+        let user = self.user_hash(context.placement);
+        let is_limited = most > 0 && !context.link.penalties.is_unlimited(client);
+        if is_limited && context.link.registry.sessions.count_from(user, client) >= most {
+            self.session.claimed(Claim::Full(most), context.time());
+        } else if self.client.service.pool.is_some() {
+            self.session.claimed(Claim::Granted, context.time());
+        } else {
+            self.claim(context);
+        }
+    }
+
+    /// Enters the session in the registry, and then the user in the table.
+    fn claim(&mut self, context: &mut SessionContext<'_>) {
+        if self.entered.is_none() {
+            self.entered = self.enter_session(context);
+        }
+        let Some(answer) = self.look_again(TableAccess::Claim, context) else {
+            // The next process knows the session by its number, so it stays in the registry.
+            self.undecided = Some(Undecided::Claim);
+            return;
+        };
+        if !matches!(answer, Ok(PlaceAnswer::Granted)) {
+            self.entered = None;
+        }
+        let claim = match answer {
+            Err(failure) => return self.session.refuse_home(failure, context.time()),
+            Ok(PlaceAnswer::Later) => return self.undecided = Some(Undecided::Claim),
+            Ok(PlaceAnswer::Granted) => Claim::Granted,
+            Ok(PlaceAnswer::Moving) => Claim::Moving,
+            Ok(PlaceAnswer::Refused) => Claim::Refused,
+            Ok(PlaceAnswer::At(backend)) => Claim::Elsewhere(route::destination(
+                &self.session,
+                &self.client.service,
+                context.placement,
+                backend,
+            )),
+        };
+        self.session.claimed(claim, context.time());
+    }
+
+    /// Takes the [`SecondLook`] for the pending login, or with a claim for its session. After an upgrade the next process
+    /// takes it. `None`: that has not answered yet.
+    fn look_again(
+        &mut self,
+        access: TableAccess,
+        context: &mut SessionContext<'_>,
+    ) -> Option<Result<PlaceAnswer, HomeFailure>> {
+        let entered = match access {
+            TableAccess::Peek => self.pending.as_ref().map(|pending| pending.live()),
+            TableAccess::Claim => self.entered.as_ref().map(SessionGuard::live),
+        };
+        let Some(entered) = entered else {
+            return Some(Ok(PlaceAnswer::Refused));
+        };
+        let link = context.link;
+        let wanted = wanted(&self.session, &self.client.service);
+        let Some(successor) = link.successor.get() else {
+            let gate = self.home.gate(&self.session);
+            let wake = || link.waker(self.client.token());
+            let look = SecondLook { entered, access };
+            return Some(
+                match look.confirm(gate, wanted, wake, context.placement, context.now) {
+                    Ok(answer) => Ok(answer),
+                    Err(Closed::Pending) => Ok(PlaceAnswer::Later),
+                    Err(Closed::Refused(failure)) => Err(failure),
+                },
+            );
+        };
+        let answer = self.question.ask(
+            successor,
+            self.client.key(),
+            wanted,
+            self.entered.as_ref(),
+            context,
+        )?;
+        Some(answer.map(|found| match found.1 {
+            // The kick may have come before the answer, and found no session to end.
+            PlaceAnswer::Granted if entered.is_kicked() => PlaceAnswer::Moving,
+            PlaceAnswer::At(backend)
+                if access == TableAccess::Peek && backend == entered.about.backend =>
+            {
+                PlaceAnswer::Granted
+            }
+            other => other,
+        }))
+    }
+
+    /// Enters the session of a login that its backend has accepted into the registry, where kicks find it.
+    pub(super) fn enter_session(&self, context: &mut SessionContext<'_>) -> Option<SessionGuard> {
+        let protocol = self.client.service.policy.protocol.into();
+        let about = self.describe(protocol, self.session.backend()?, context.placement)?;
+        let extras = Extras {
+            mailbox: Some(self.session.mailbox()),
+            command: None,
+        };
+        let owner = context.link.owner(self.client.token());
+        let id = &self.session.origin().session;
+        Some(
+            context
+                .link
+                .registry
+                .enter_with(owner, (about, extras), id, context.now),
+        )
+    }
+
+    /// What the registry keeps of the login at `backend`. `None`: nobody is logging in.
+    fn describe(
+        &self,
+        protocol: SessionProtocol,
+        backend: SocketAddr,
+        placement: &mut Placement,
+    ) -> Option<SessionInfo> {
+        let session = &self.session;
+        let service = &self.client.service;
+        Some(SessionInfo {
+            protocol,
+            hash: self.user_hash(placement),
+            tag: (!route::is_fixed(session, service)).then(|| session.tag().into()),
+            is_relayed: service.pool.is_some(),
+            user: session.credentials()?.mailbox().into(),
+            follows_rules: session.follows_rules(),
+            client: self.client_ip().to_canonical(),
+            backend: backend.ip(),
+            port: backend.port(),
+            tls: session.origin().tls,
+        })
+    }
+}

@@ -1,0 +1,114 @@
+//! The backend, port and STARTTLS of a login, by the settings and by what the auth service has said.
+
+use std::net::{IpAddr, SocketAddr};
+
+use homing_core::{Mono, UserKey};
+use homing_mail::Protocol;
+use homing_mail::check::{Route, RouteTls};
+use homing_mail::session::{Destination, Session};
+use homing_settings::{BackendTls, Config};
+
+use crate::backend::link::BackendLink;
+use crate::backend::tls_choice::with_starttls;
+use crate::config::Service;
+use crate::placement::{Placement, UserBackend};
+
+/// The user who logs in; `None`: no backend ever had the tag.
+fn key(session: &Session, placement: &mut Placement) -> Option<UserKey> {
+    placement.key_with(session.tag(), session.mailbox())
+}
+
+/// Where the user is logged in.
+pub(super) fn place(
+    session: &Session,
+    service: &Service,
+    placement: &mut Placement,
+    now: Mono,
+) -> UserBackend {
+    let port = port(session, service);
+    let fixed = match session.route().and_then(|route| route.host) {
+        Some(host) => Some(placement.at(SocketAddr::new(host, port))),
+        None => match &service.pool {
+            Some(pool) => pool.choose(now).map(|address| placement.at(address)),
+            None => {
+                let key = key(session, placement);
+                return match key.map_or(UserBackend::Nowhere, |key| placement.peek(key, port)) {
+                    UserBackend::At(place) => {
+                        UserBackend::At(reached(session, service, placement, place))
+                    }
+                    home => home,
+                };
+            }
+        },
+    };
+    fixed.map_or(UserBackend::Nowhere, |place| {
+        UserBackend::At(reached(session, service, placement, place))
+    })
+}
+
+/// How the login reaches a backend that placement has named.
+pub(super) fn destination(
+    session: &Session,
+    service: &Service,
+    placement: &mut Placement,
+    backend: IpAddr,
+) -> Destination {
+    let place = placement.at(SocketAddr::new(backend, port(session, service)));
+    reached(session, service, placement, place)
+}
+
+/// The port at which a backend is reached whose tag has no settings of its own.
+fn port(session: &Session, service: &Service) -> u16 {
+    port_by(session.route(), &service.config, service.policy.protocol)
+}
+
+fn port_by(route: Option<&Route>, config: &Config, protocol: Protocol) -> u16 {
+    let configured = config.backend_port(protocol);
+    let Some(route) = route else {
+        return configured;
+    };
+    let usual = config.backend_tls_at(configured);
+    let needs_other = route.tls == RouteTls::Implicit && usual != BackendTls::Implicit;
+    let tls_port = protocol.tls_port().filter(|_| needs_other);
+    route.port.or(tls_port).unwrap_or(configured)
+}
+
+/// The link of a backend whose tag has settings of its own. The backends of a listener have no tag.
+pub(super) fn own_link<'s>(
+    session: &Session,
+    service: &'s Service,
+    placement: &mut Placement,
+    backend: IpAddr,
+) -> Option<&'s BackendLink> {
+    let is_pooled =
+        service.pool.is_some() && session.route().is_none_or(|route| route.host.is_none());
+    placement
+        .own_link(&service.link, backend)
+        .filter(|_| !is_pooled)
+        .map(|link| &**link)
+}
+
+/// A place with the port and the STARTTLS of its backend's tag, and of the auth service's route.
+fn reached(
+    session: &Session,
+    service: &Service,
+    placement: &mut Placement,
+    place: Destination,
+) -> Destination {
+    let route = session.route();
+    let backend = place.address.ip();
+    let Some(link) = own_link(session, service, placement, backend) else {
+        return with_starttls(route, &service.config, place);
+    };
+    let port = port_by(route, link.config(), service.policy.protocol);
+    with_starttls(
+        route,
+        link.config(),
+        placement.at_by(link, (backend, port).into()),
+    )
+}
+
+/// Whether the auth service has said which backend it is, or the listener has its own: then the user is not placed.
+pub(super) fn is_fixed(session: &Session, service: &Service) -> bool {
+    service.pool.is_some() || session.route().is_some_and(|route| route.host.is_some())
+}

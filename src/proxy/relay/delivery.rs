@@ -1,0 +1,105 @@
+//! Watches whether a backend acknowledges what a session has sent to it.
+
+use std::time::Duration;
+
+use homing_net::clock::nanos;
+use homing_net::{Stream, tcp};
+
+use crate::backend::link::{SEND_LIMIT, keep_alive, probe_window};
+use crate::connection::lingering::untaken;
+use crate::registry::LiveSession;
+use crate::worker::context::SessionContext;
+
+/// From this age on the kernel looks whether a session's backend is still there. Short sessions are spared the calls.
+pub(super) const LASTING: Duration = Duration::from_secs(10);
+/// Rounds between two looks at unacknowledged data.
+const LOOK_EVERY: u8 = 5;
+/// A session ends whose backend has answered no packet for this long. Its client can then try another proxy.
+const SILENCE_LIMIT: Duration = Duration::from_secs(45);
+
+/// What is known of the bytes for the backend.
+#[derive(Debug, Default)]
+pub(super) struct DeliveryWatch {
+    /// This many are acknowledged, modulo 2^16. A count that looks equal by chance is left to the kernel's limit.
+    confirmed: u16,
+    /// Rounds since more were sent.
+    rounds: u8,
+    /// The socket has the options for a backend that answers, but takes nothing.
+    is_stalled: bool,
+    /// The kernel notices a backend that is gone.
+    is_kept_alive: bool,
+}
+
+impl DeliveryWatch {
+    /// Whether the kernel watches the backend of an idle session.
+    pub fn is_kept_alive(&self) -> bool {
+        self.is_kept_alive
+    }
+
+    /// Whether the backend may not have acknowledged all that it was sent.
+    pub fn is_awaited(&self, backend: &Stream) -> bool {
+        self.rounds > 0 || self.confirmed != backend.sent as u16
+    }
+
+    /// Whether the backend of the session `live` has been silent for too long. One that is only slow still acknowledges.
+    /// Call it once a second: it counts rounds, and adapts the socket's limits.
+    pub fn has_timed_out(
+        &mut self,
+        backend: &Stream,
+        live: &LiveSession,
+        context: &SessionContext<'_>,
+    ) -> bool {
+        let socket = context.io.fd(backend.sock);
+        // With fencing the socket has a shorter limit from its start, which must never be moved.
+        let is_fenced = context.placement.permit().is_lease();
+        if !self.is_kept_alive && context.now.since(live.since) >= nanos(LASTING) {
+            self.is_kept_alive = true;
+            keep_alive(&socket);
+            if !is_fenced {
+                tcp::set_send_limit(socket, SEND_LIMIT);
+            }
+        }
+        if !self.is_awaited(backend) {
+            return false;
+        }
+        // It stays above the limit without overflow.
+        self.rounds = self
+            .rounds
+            .checked_add(1)
+            .unwrap_or(u8::MAX - LOOK_EVERY + 1);
+        if !self.rounds.is_multiple_of(LOOK_EVERY) {
+            return false;
+        }
+        if untaken(backend, context.io) == 0 {
+            match self.is_stalled {
+                true if is_fenced => keep_alive(&socket),
+                true => tcp::set_send_limit(socket, SEND_LIMIT),
+                false => {}
+            }
+            self.confirmed = backend.sent as u16;
+            self.rounds = 0;
+            self.is_stalled = false;
+            return false;
+        }
+        let delivery = tcp::delivery(socket);
+        let silence = delivery
+            .silence
+            .min(Duration::from_secs(self.rounds.into()));
+        if !delivery.is_unanswered {
+            self.is_stalled = true;
+            match is_fenced {
+                true => probe_window(&socket),
+                false => tcp::set_send_limit(socket, SEND_LIMIT + delivery.stalled),
+            }
+        } else if silence >= SILENCE_LIMIT {
+            return true;
+        } else if silence >= Duration::from_secs(LOOK_EVERY.into()) / 2 {
+            context
+                .link
+                .registry
+                .unreachable
+                .suspect(live.about.address());
+        }
+        false
+    }
+}

@@ -1,0 +1,97 @@
+//! When a session may end that is to end gracefully.
+//!
+//! One action of a user takes several commands, and often two sessions: a mail is sent, and then its copy is filed. So a
+//! gap between two commands is no end of an action. Only silence at all of the user's sessions is.
+
+use std::ops::ControlFlow::{self, Continue};
+use std::time::Duration;
+
+use homing_core::ring::GracePeriod;
+use homing_mail::Secret;
+
+use super::session::{Relay, RelayEnd};
+use crate::connection::lingering::untaken;
+use crate::worker::context::SessionContext;
+
+/// How long new commands wait if the hold is not extended, as after `homing join`.
+const HOLD: Duration = Duration::from_secs(3);
+
+/// What a session needs next on its way to a graceful end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GracefulStep {
+    /// It ends now.
+    End,
+    /// The time is nearly over: its new commands are held, and it ends with its open ones.
+    Hold,
+    /// It ends when the other proxies have found its user silent too.
+    AwaitRing,
+    /// It goes on undisturbed. So does a connection that is no session.
+    GoOn,
+}
+
+impl Relay {
+    /// A graceful kick has arrived: the session stays where it is until it ends, though its user has moved. Returns the
+    /// time that it has for that.
+    pub fn begin_graceful_end(&mut self, context: &SessionContext<'_>) -> GracePeriod {
+        self.ends_gracefully = true;
+        let user = self.entered.live().about.hash;
+        context.link.registry.kick_grace(user, context.now)
+    }
+
+    /// Makes a quiet moment: new commands wait for [`HOLD`] while the open ones finish. Another call extends that.
+    pub fn hold_commands(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<RelayEnd> {
+        if !self.client.has_finished() {
+            self.scanner.hold(context.time() + HOLD);
+        }
+        Continue(())
+    }
+
+    /// Ends a hold whose time is over, or whose client has finished: no half-close may overtake a command.
+    pub(super) fn release_commands_if_due(
+        &mut self,
+        context: &mut SessionContext<'_>,
+    ) -> ControlFlow<RelayEnd> {
+        let is_due = |until| self.client.has_finished() || context.time() >= until;
+        if !self.scanner.held_until().is_some_and(is_due) {
+            return Continue(());
+        }
+        let held = Secret::new(self.scanner.release());
+        self.pass_plain(held, context)
+    }
+
+    /// Whether nothing is under way, in the dialogue or on the wire. `is_graceful`: there is time to be sure.
+    fn is_quiet(&self, is_graceful: bool, context: &SessionContext<'_>) -> bool {
+        self.entered.live().is_quiet(context.now, is_graceful)
+            && self
+                .sockets()
+                .iter()
+                .all(|end| untaken(end, context.io) == 0)
+    }
+
+    /// Decides the next step within `grace`. The caller asks again in each tick.
+    pub fn graceful_step(&self, grace: &GracePeriod, context: &SessionContext<'_>) -> GracefulStep {
+        let now = context.now;
+        if grace.is_nearly_over(now) {
+            return match grace.is_over(now) || self.is_quiet(false, context) {
+                true => GracefulStep::End,
+                false => GracefulStep::Hold,
+            };
+        }
+        let live = self.entered.live();
+        if !live.is_idling() {
+            let registry = &context.link.registry;
+            let user = live.about.hash;
+            if !live.is_quiet(now, true) || !registry.sessions.is_silent(user, now) {
+                return GracefulStep::GoOn;
+            }
+            // After an upgrade this process has left the ring.
+            if context.knows_homes && !registry.inquiries.is_silent_elsewhere(user, now) {
+                return GracefulStep::AwaitRing;
+            }
+        }
+        match self.is_quiet(true, context) {
+            true => GracefulStep::End,
+            false => GracefulStep::GoOn,
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! A session after its login: bytes pass between the client and its backend.
+//!
+//! Each handler of [`Relay`] returns whether the session goes on. Its owner closes it as a [`RelayEnd`] says.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `session` | the session, and what its thread asks of it |
+//! | `traffic` | passes bytes on, by copy or by splice |
+//! | `delivery` | watches whether the backend acknowledges them |
+//! | `place` | whether the session is still where its user lives |
+//! | `graceful` | when it may end without disturbing its user |
+//! | `ending` | why and how it ends |
+//! | `moving` | the session as a value for the next process |
+
+mod delivery;
+mod ending;
+mod graceful;
+mod moving;
+mod place;
+mod session;
+mod traffic;
+
+pub(crate) use graceful::GracefulStep;
+pub(crate) use moving::Departing;
+pub(crate) use place::FOUND_BY_SWEEP;
+pub(crate) use session::{AcceptedLogin, Relay, RelayEnd};

@@ -1,0 +1,54 @@
+//! What a routed client needs of its thread.
+
+use std::sync::Arc;
+
+use homing_core::Mono;
+use homing_mail::routed::UpstreamId;
+use homing_net::driver::Driver;
+use slab::Slab;
+
+use super::passdb::Passdb;
+use super::spool_files::SpoolFiles;
+use crate::backend::closing::{ClosingBackends, ClosingContext, EndedConnection};
+use crate::limits::budget::Budget;
+use crate::placement::Placement;
+use crate::worker::balance::Balance;
+use crate::worker::link::ThreadLink;
+use crate::worker::timers::TimerQueue;
+
+/// What the routed clients of one thread have in common.
+pub(super) struct RoutedResources {
+    /// The client and the upstream of each `Token::RoutedBackend`.
+    pub links: Slab<(usize, UpstreamId)>,
+    pub passdb: Passdb,
+    pub files: SpoolFiles,
+    pub balance: Arc<Balance>,
+}
+
+/// The thread's resources, lent to one routed client for one event.
+pub(super) struct RoutedContext<'a> {
+    pub io: &'a mut dyn Driver,
+    pub placement: &'a mut Placement,
+    pub budget: &'a mut Budget,
+    pub closing: &'a mut ClosingBackends,
+    pub timers: &'a mut TimerQueue,
+    pub link: &'a ThreadLink,
+    pub knows_homes: bool,
+    pub common: &'a mut RoutedResources,
+    pub now: Mono,
+}
+
+impl RoutedContext<'_> {
+    /// Closes a backend's connection in order, by [`ClosingBackends::close`].
+    pub fn close_backend(&mut self, ended: EndedConnection) {
+        let mut context = ClosingContext {
+            io: self.io,
+            placement: self.placement,
+            timers: self.timers,
+            registry: &self.link.registry,
+            knows_homes: self.knows_homes,
+            now: self.now,
+        };
+        self.closing.close(ended, &mut context);
+    }
+}

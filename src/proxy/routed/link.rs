@@ -1,0 +1,144 @@
+//! One connection of a routed client to a backend.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use homing_core::Mono;
+use homing_mail::Secret;
+use homing_net::clock::nanos;
+use homing_net::driver::{Driver, Sock};
+use homing_shared::backend::Upstream;
+
+use super::backend_slots::BackendSlot;
+
+/// How long a backend may take to close after its goodbye.
+const PARTING: Duration = Duration::from_secs(5);
+/// Shorter pieces are joined with their neighbours: the copy costs less than another packet.
+const SHORT: usize = 16 * 1024;
+
+/// One connection to a backend.
+pub(super) struct RoutedLink {
+    pub upstream: Upstream,
+    /// Its index in `RoutedResources::links`.
+    pub token: usize,
+    /// The backend, and the port of the service.
+    address: SocketAddr,
+    /// What is sent when all actions are done, and the proxy may relay.
+    out: Vec<Vec<u8>>,
+    /// Its share of `lmtp_backend_max_connections`.
+    pub slot: Option<BackendSlot>,
+    /// The dialogue knows that it is connected.
+    pub is_announced: bool,
+    /// Nothing more comes from it.
+    pub has_finished: bool,
+    /// Its sending side is closed once all is sent.
+    is_finishing: bool,
+    /// The dialogue has done with it. It is closed then at the latest.
+    parts_by: Option<Mono>,
+    /// Its goodbye is read only when the thread is awake anyway. That spares a delivery two of nine wake-ups.
+    pub is_left_unread: bool,
+}
+
+impl RoutedLink {
+    /// A connection that is being dialled.
+    pub fn new(upstream: Upstream, token: usize, address: SocketAddr) -> RoutedLink {
+        RoutedLink {
+            upstream,
+            token,
+            address,
+            out: Vec::new(),
+            slot: None,
+            is_announced: false,
+            has_finished: false,
+            is_finishing: false,
+            parts_by: None,
+            is_left_unread: false,
+        }
+    }
+
+    /// Whether the backend has had its time to close after the goodbye.
+    pub fn is_overdue(&self, now: Mono) -> bool {
+        self.parts_by.is_some_and(|deadline| deadline <= now)
+    }
+
+    pub fn sock(&self) -> Sock {
+        self.upstream.sock
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    pub fn sent(&self) -> u64 {
+        self.upstream.sent
+    }
+
+    pub fn is_parting(&self) -> bool {
+        self.parts_by.is_some()
+    }
+
+    pub fn next_due(&self, now: Mono) -> Option<Mono> {
+        if self.is_left_unread {
+            Some(now.after(1))
+        } else {
+            self.parts_by
+        }
+    }
+
+    pub fn queue(&mut self, bytes: Vec<u8>) {
+        match self.out.last_mut() {
+            Some(last)
+                if last.len() + bytes.len() <= 2 * SHORT && last.len().min(bytes.len()) < SHORT =>
+            {
+                last.extend_from_slice(&bytes);
+            }
+            _ => self.out.push(bytes),
+        }
+    }
+
+    /// Whether fewer than `most` bytes wait for it. If not, an event follows.
+    pub fn has_room(&mut self, most: usize, io: &mut dyn Driver) -> bool {
+        if self.out.iter().map(Vec::len).sum::<usize>() >= SHORT {
+            self.flush(io);
+        }
+        io.has_room(self.sock(), most)
+    }
+
+    pub fn flush(&mut self, io: &mut dyn Driver) {
+        if let Some(slot) = self.slot.as_mut().filter(|_| !self.out.is_empty()) {
+            slot.set_unanswered(true);
+        }
+        for bytes in self.out.drain(..) {
+            self.upstream.send(Secret::new(bytes), io);
+        }
+        self.is_finishing = self.is_finishing && !self.upstream.half_close(io);
+    }
+
+    pub fn finish(&mut self, io: &mut dyn Driver) {
+        self.flush(io);
+        self.upstream.finish(io);
+        self.is_finishing = true;
+    }
+
+    /// The dialogue has said goodbye. The backend has [`PARTING`] to close.
+    pub fn part(&mut self, now: Mono) {
+        let patience = if self.has_finished { 0 } else { nanos(PARTING) };
+        self.parts_by = Some(now.after(patience));
+        self.is_left_unread = true;
+        if let Some(slot) = self.slot.take() {
+            slot.complete(now);
+        }
+    }
+
+    /// `is_wanted`: the dialogue reads from it. `streams`: its answers may be long.
+    pub fn listen(&self, is_wanted: bool, streams: bool, io: &mut dyn Driver) {
+        let is_wanted = is_wanted || self.upstream.is_handshaking() || self.is_parting();
+        if !is_wanted || self.is_left_unread || self.has_finished || !self.upstream.is_connected() {
+            return;
+        }
+        match streams || self.is_parting() {
+            true => io.read_ahead(self.sock()),
+            false => io.read(self.sock()),
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! How a backend is to be reached.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use rustls::ClientConfig;
+
+/// All that the settings and the auth service have decided about one connection.
+#[derive(Clone, Debug)]
+pub struct DialPlan {
+    /// Which backend it is. Only the [`Dialer`](super::Dialer) makes an address of it.
+    pub backend: IpAddr,
+    /// The port of the service there.
+    pub port: u16,
+    /// The address to connect from. `None`: the dialer chooses.
+    pub source: Option<IpAddr>,
+    /// What the backend expects first.
+    pub header: ProxyHeader,
+    /// When TLS begins.
+    pub tls: TlsPlan,
+}
+
+impl DialPlan {
+    /// A bare TCP connection to a service of a backend.
+    pub fn plain(service: SocketAddr) -> DialPlan {
+        DialPlan {
+            backend: service.ip(),
+            port: service.port(),
+            source: None,
+            header: ProxyHeader::None,
+            tls: TlsPlan::Never,
+        }
+    }
+}
+
+/// What a backend is told before anything else.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProxyHeader {
+    /// Nothing: it expects no header.
+    None,
+    /// The connection is Homing's own.
+    Local,
+    /// The client's address, and the address to which it has connected.
+    Client(SocketAddr, SocketAddr),
+}
+
+/// When TLS with a backend begins.
+#[derive(Clone, Debug, Default)]
+pub enum TlsPlan {
+    /// The connection stays in plain text.
+    #[default]
+    Never,
+    /// When the dialogue has agreed on STARTTLS.
+    OnRequest(UpstreamTls),
+    /// With the first byte behind the PROXY header.
+    Implicit(UpstreamTls),
+}
+
+/// How a backend's certificate is judged.
+#[derive(Clone, Debug)]
+pub struct UpstreamTls {
+    /// Has the CAs, or accepts any certificate.
+    pub config: Arc<ClientConfig>,
+    /// The name that the certificate must have. `None`: it must have the address that was dialled.
+    pub name: Option<Box<str>>,
+}
