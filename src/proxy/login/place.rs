@@ -147,9 +147,16 @@ impl Login {
         let service = &*self.client.service;
         let session = &mut self.session;
         let link = context.link;
+        // A listener's own backends relay outbound mail and open no mailbox, so no home is searched.
         if service.pool.is_some() {
-            // A listener's own backends relay outbound mail and open no mailbox, so no home is searched.
-        } else if let Some(successor) = link.successor.get() {
+            return Ok(route::place(
+                session,
+                service,
+                context.placement,
+                context.now,
+            ));
+        }
+        if let Some(successor) = link.successor.get() {
             let answer = self.question.ask(
                 successor,
                 self.client.key(),

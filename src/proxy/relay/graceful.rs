@@ -25,7 +25,7 @@ pub(crate) enum GracefulStep {
     Hold,
     /// It ends when the other proxies have found its user silent too.
     AwaitRing,
-    /// It goes on undisturbed. So does a connection that is no session.
+    /// It goes on undisturbed.
     GoOn,
 }
 

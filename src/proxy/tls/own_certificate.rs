@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn the_certificate_of_a_release_stays_in_use() {
-        let released = include_str!("../../tests/golden/state/state.pem");
+        let released = include_str!("../../../tests/golden/state/state.pem");
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("state.pem");
         fs::write(&file, released).unwrap();

@@ -2,23 +2,24 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use homing_core::ring::Kick;
 use homing_core::snapshot::RingState;
 use homing_core::snapshot_builder::SnapshotBuilder;
 use homing_core::users::shard_of;
-use homing_core::{TagId, UserKey};
+use homing_core::{TagId, UserHash, UserKey};
 use homing_mail::Protocol;
 use homing_net::clock;
 use homing_net::threads::{self, Cpus};
 use homing_settings::{Config, ListenAddress, Listener, ListenerKind, SharedConfig};
+use homing_shared::local_proxy::LocalProxy as _;
 use homing_user_table::UserTable;
 use nix::poll::PollFlags;
 
 use crate::config::ServiceBuilder;
-use crate::registry::Registry;
+use crate::registry::{LoginGuard, Registry, SessionInfo, SessionOwner, SessionProtocol};
 use crate::relay::FOUND_BY_SWEEP;
 use crate::{MailThreads, SpawnMail};
 
@@ -174,6 +175,60 @@ fn the_sessions_of_displaced_users_end_without_the_sweep() {
         assert_closed(client);
         assert_eq!(FOUND_BY_SWEEP.get(), 0);
     }
+}
+
+/// A login of `user` at the first backend that no thread serves, so that only the test ends it.
+fn pending_login(rig: &Rig, user: UserHash) -> LoginGuard {
+    let about = SessionInfo {
+        protocol: SessionProtocol::PendingLogin(Protocol::Imap),
+        hash: user,
+        tag: Some(Box::default()),
+        is_relayed: false,
+        user: (*b"ann").into(),
+        follows_rules: true,
+        client: [127, 0, 0, 1].into(),
+        backend: BACKENDS[0].into(),
+        port: 143,
+        tls: false,
+    };
+    let owner = SessionOwner::Predecessor { number: 1 };
+    rig.registry.enter_login(owner, about, "SID", clock::mono())
+}
+
+#[test]
+fn a_move_kicks_a_login_and_is_not_complete_before_that_has_left() {
+    let rig = Rig::start();
+    let (client, key) = rig.log_in();
+    let login = pending_login(&rig, key.hash);
+    assert_eq!(rig.registry.sessions.len(), 1, "a login is no session");
+    rig.registry.check_places(None);
+    assert!(!login.live().is_kicked(), "it is where its user lives");
+    rig.move_user(key);
+    let kicked = rig.registry.kick(&Kick::Moved(key));
+    assert_closed(client);
+    assert!(login.live().is_kicked());
+    let number = login.live().position.number;
+    let awaits_login = || {
+        let mut left = kicked.iter().filter_map(Weak::upgrade);
+        left.any(|live| live.position.number == number)
+    };
+    assert!(awaits_login());
+    drop(login);
+    assert!(!awaits_login());
+}
+
+#[test]
+fn a_change_of_the_backends_kicks_the_login_of_a_user_without_an_entry() {
+    let mut rig = Rig::start();
+    let login = pending_login(&rig, UserHash(7));
+    let backends = rig.director.change_backends();
+    backends.down(BACKENDS[0].into(), clock::wall()).unwrap();
+    backends.up(BACKENDS[1].into(), clock::wall()).unwrap();
+    let previous = rig.user_table.snapshot();
+    let current = Arc::new(rig.director.snapshot(RingState::alone()));
+    rig.user_table.publish(Arc::clone(&current));
+    rig.registry.snapshot_published(&previous, &current);
+    assert!(login.live().is_kicked());
 }
 
 #[test]
