@@ -21,7 +21,7 @@ pub(crate) enum TableAccess {
     Claim,
 }
 
-/// An entry of the registry whose place is to be confirmed.
+/// An entry of the registry whose place needs confirming.
 pub(crate) struct SecondLook<'a> {
     pub entered: &'a LiveSession,
     pub access: TableAccess,

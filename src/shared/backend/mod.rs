@@ -4,7 +4,7 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `plan` | how a backend is to be reached: port, PROXY header, TLS |
+//! | `plan` | how a backend is reached: port, PROXY header, TLS |
 //! | `sources` | this host's addresses, from which backends are dialled in turn |
 //! | `dialer` | opens a connection by a plan, if the lease allows that |
 //! | `upstream` | one connection: sends the header, and begins TLS |

@@ -1,4 +1,4 @@
-//! How a backend is to be reached.
+//! How a backend is reached.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
