@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`session`] | one client: its lines in order, one command at a time |
 //! | [`requests`] | the typed requests, each with its reply and its route |
+//! | [`outcome`] | what their handlers return: a reply, or work for the ring |
 //! | [`released`] | the admin lines that some of these requests had before |
 //! | [`json_command`] | any released command, and its response, as JSON |
 //! | [`context`] | from a command to what the ring is asked |
@@ -41,6 +42,7 @@ pub mod in_service;
 pub mod json_command;
 pub mod last_order;
 pub mod operator;
+pub mod outcome;
 pub mod plan;
 pub mod released;
 pub mod requests;

@@ -13,6 +13,7 @@ use serde_json::Value;
 use crate::attacks::{Attacks, ListAttacks};
 use crate::homes::{ChangeSuspension, HomesReport, ListSuspensions, RingHomes, Suspensions};
 use crate::http::routes::{CURSOR, LIMIT, Method, Route};
+use crate::outcome::Outcome;
 use crate::ring_report::RingReport;
 use crate::sandbox::{Sandbox, ShowSandbox};
 use crate::user_tag::{FindTag, UserTag};
@@ -20,18 +21,21 @@ use homing_wire::admin::{BanRow, Network};
 
 /// A request, and the type of its reply.
 pub trait TypedRequest: JsonSchema + Into<ApiRequest> {
-    /// What the handler returns on success.
+    /// What the caller gets on success.
     type Reply: Serialize + DeserializeOwned + JsonSchema;
 }
 
 /// The one handler of a request. All interfaces reach it.
 pub trait Handle<R: TypedRequest> {
-    /// Carries out the request.
+    /// Carries out the request, or returns the work that is left for the ring or the user map. It never waits.
     ///
     /// # Errors
     /// The request was refused, or has failed.
-    fn handle(&self, request: R) -> Result<R::Reply, ApiError>;
+    fn handle(&self, request: R) -> Handled<R::Reply>;
 }
+
+/// What a handler returns.
+pub type Handled<Reply> = Result<Outcome<Reply>, ApiError>;
 
 /// A reply as JSON, or the reason why there is none.
 pub type ApiResult = Result<Value, ApiError>;
@@ -55,10 +59,10 @@ macro_rules! requests {
         })*
 
         impl ApiRequest {
-            /// Whether it changes anything. Such requests are logged, and need the role `admin` over HTTP.
-            pub fn is_change(&self) -> bool {
+            /// The method of its HTTP route.
+            fn method(&self) -> Method {
                 match self {
-                    $(ApiRequest::$name(_) => Method::$method != Method::Get,)*
+                    $(ApiRequest::$name(_) => Method::$method,)*
                 }
             }
 
@@ -66,9 +70,9 @@ macro_rules! requests {
             ///
             /// # Errors
             /// Those of the handler.
-            pub fn dispatch<H: $(Handle<$name> +)*>(self, handlers: &H) -> ApiResult {
+            pub fn dispatch<H: $(Handle<$name> +)*>(self, handlers: &H) -> Handled<Value> {
                 match self {
-                    $(ApiRequest::$name(request) => Ok(serde_json::json!(handlers.handle(request)?)),)*
+                    $(ApiRequest::$name(request) => handlers.handle(request).map(Outcome::into_json),)*
                 }
             }
         }
@@ -128,12 +132,9 @@ const LIMIT_EACH: (&str, &str) = (
 );
 
 impl ApiRequest {
-    /// Whether every director of the ring handles it. Directors take no other requests from each other.
-    pub fn is_for_ring(&self) -> bool {
-        matches!(
-            self,
-            ApiRequest::RingSessions(_) | ApiRequest::RingWhy(_) | ApiRequest::RingHomes(_)
-        )
+    /// Whether it is a change, which the log must show. [`RingHomes`] is a query, although its route has POST.
+    pub fn is_change(&self) -> bool {
+        self.method() != Method::Get && !matches!(self, ApiRequest::RingHomes(_))
     }
 }
 

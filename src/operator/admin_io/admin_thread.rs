@@ -10,6 +10,7 @@ use crossbeam::channel::{Receiver, bounded};
 use tokio::sync::oneshot;
 
 use super::handover::{HandedOperator, HandoverRequest, RestingAdmin};
+use super::typed_requests::ReplyForm;
 use super::user_tags::AwaitsTag;
 use super::{AdminIo, SessionWatch, Setup};
 use crate::lazy_thread::LazyThread;
@@ -181,7 +182,7 @@ impl AdminIo {
         self.calls.insert(id, call);
         match request {
             LocalRequest::Command(command) => self.begin(id, command, &words),
-            LocalRequest::Typed(request) => self.begin_typed(id, request, &words),
+            LocalRequest::Typed(request) => self.begin_typed(id, request, &words, ReplyForm::Json),
         }
     }
 

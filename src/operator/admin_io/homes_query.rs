@@ -4,12 +4,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::Setup;
-use super::handlers::Handlers;
+use super::setup::Setup;
 use crate::DaemonHandles;
 use homing_api::documents::lossy;
-use homing_api::homes::{DirectorHomes, HomesReport, MapState, RingHomes, UserHome};
-use homing_api::requests::{ApiError, Handle};
+use homing_api::homes::{DirectorHomes, MapState, RingHomes, UserHome};
 use homing_core::UserKey;
 use homing_core::records::RecordKind;
 use homing_core::snapshot::Snapshot;
@@ -24,15 +22,6 @@ use homing_wire::ring::QueryId;
 /// For this long after its suspension a user of Dovecot's login processes counts as having a session. Nobody sees those
 /// sessions, and the ring kicks them a second time after 2 s.
 const KICK_SECONDS: u64 = 3;
-
-/// No director answers it alone: see [`answer`].
-impl Handle<RingHomes> for Handlers<'_> {
-    fn handle(&self, _: RingHomes) -> Result<HomesReport, ApiError> {
-        Err(ApiError::Invalid(
-            "this request is only for the ring".to_owned(),
-        ))
-    }
-}
 
 /// An answer that waits for the map. It is sent when the last lookup drops it.
 struct PendingAnswer {

@@ -6,22 +6,16 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::Setup;
 use super::admin_thread::Message;
+use super::setup::{Configured, Count, Setup};
 use crate::DaemonHandles;
-use homing_api::{SessionCount, Uncounted, UserList, Whose, rows};
+use homing_api::{UserList, Whose, rows};
 use homing_core::ring::Ticket;
 use homing_net::clock;
 use homing_net::mailbox::Mailbox;
 use homing_net::sandbox;
 use homing_net::threads::{self, Cpus};
 use homing_user_table::UserTable;
-
-/// Reads the settings' backends again, which may wait for name servers. `None`: they are wrong now.
-pub type Configured = Arc<dyn Fn() -> Option<Vec<IpAddr>> + Send + Sync>;
-
-/// Counts the sessions that there are of somebody; called on a thread of its own.
-pub type Count = Arc<dyn Fn(&Whose) -> Result<SessionCount, Uncounted> + Send + Sync>;
 
 /// Counts of sessions that are under way at a time; each may make Dovecot list all that there are.
 const COUNTS_MAX: usize = 4;

@@ -5,13 +5,12 @@
 //! | `accept` | who may connect, and how many |
 //! | `client` | one connection: bytes in and out |
 //! | `jobs` | what takes long: lists of users, names that must be looked up |
+//! | `setup` | what the thread can reach |
 //! | `commands` | the handler of each released command |
 //! | `handlers` | the handler of each typed request |
-//! | `brute_force` | accounts under attack, and bans |
-//! | `failback` | a tag returns to its primaries |
-//! | `fence_command` | an operator overrules the fence command |
+//! | `typed_requests` | carries out what such a handler returns |
 //! | `ring_queries` | requests that go to all directors |
-//! | `suspensions`, `homes_query` | suspended users; what this director says about the homes of some users |
+//! | `query_answers`, `homes_query` | this director's answers to them |
 //! | `sessions` | how many sessions somebody has |
 //! | `user_tags` | commands that need the tag of a user's home |
 //! | [`handover`] | connections go to the next process in an upgrade |
@@ -23,18 +22,17 @@
 
 mod accept;
 pub mod admin_thread;
-mod brute_force;
 mod client;
 mod commands;
-mod failback;
-mod fence_command;
 mod handlers;
 pub mod handover;
 mod homes_query;
 mod jobs;
+mod query_answers;
 mod ring_queries;
 mod sessions;
-mod suspensions;
+mod setup;
+mod typed_requests;
 mod user_tags;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -43,21 +41,19 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use jobs::{Configured, Count};
 pub use sessions::{SessionWatch, counter};
+pub use setup::{Configured, Count, Setup};
 
 use admin_thread::{LocalCall, Message};
 use client::Conn;
 use homing_director::listener::Gate;
 use jobs::Jobs;
 
-use crate::DaemonHandles;
-use homing_api::{Context, Response, UserList, rows};
+use homing_api::{Response, UserList, rows};
 use homing_core::Mono;
 use homing_core::log_limit::{LogLimit, left_out};
 use homing_core::ring::Ticket;
-use homing_core::snapshot::Snapshot;
-use homing_director::messages::ring::{self, Replies};
+use homing_director::messages::ring;
 use homing_net::acceptor::Early;
 use homing_net::clock;
 use homing_net::driver::{self, Event, Sock};
@@ -80,22 +76,6 @@ const LOOK_PAUSE: u64 = 5 * Mono::SECOND;
 const IDLE: Duration = Duration::from_secs(60);
 /// The owner of the watch for replies of the ring thread; no connection has it.
 const REPLIES: u32 = 0;
-
-/// What the thread needs.
-pub struct Setup {
-    /// The other threads, and what they share.
-    pub daemon: Arc<DaemonHandles>,
-    /// The first snapshot, with the backends of the settings.
-    pub initial: Arc<Snapshot>,
-    /// Reads the settings' backends again; called on a thread of its own.
-    pub configured: Configured,
-    /// Counts sessions.
-    pub count: Count,
-    /// How commands are understood.
-    pub context: Context,
-    /// Where the ring thread replies to.
-    pub replies: Arc<Replies>,
-}
 
 /// All connections. For one thread.
 pub struct AdminIo {
@@ -120,10 +100,8 @@ pub struct AdminIo {
     jobs: Jobs,
     /// By their numbers.
     queries: BTreeMap<u64, ring_queries::PendingQuery>,
-    /// Changes of suspensions and bans that wait for the ring thread.
-    record_changes: BTreeMap<Ticket, commands::Responder>,
-    /// The tags of those that the ring thread has not answered.
-    failbacks: BTreeMap<Ticket, String>,
+    /// What handlers have asked of the ring thread, until it answers.
+    changes: BTreeMap<Ticket, typed_requests::PendingChange>,
     left: bool,
     looked: Mono,
     now: Mono,
@@ -157,8 +135,7 @@ impl AdminIo {
             again: VecDeque::new(),
             jobs,
             queries: BTreeMap::new(),
-            record_changes: BTreeMap::new(),
-            failbacks: BTreeMap::new(),
+            changes: BTreeMap::new(),
             left: false,
             looked: now,
             now,
@@ -329,14 +306,10 @@ impl AdminIo {
                     self.inherited.keep(ticket, answer);
                     continue;
                 }
-                ring::Reply::Answer(answer) => {
-                    let record = self.record_changes.remove(&ticket);
-                    match (record, self.failbacks.remove(&ticket)) {
-                        (Some(reply), _) => reply(commands::record_result(&answer)),
-                        (_, Some(tag)) => failback::response(&tag, &answer),
-                        _ => Response::from(&answer),
-                    }
-                }
+                ring::Reply::Answer(answer) => match self.changes.remove(&ticket) {
+                    Some(change) => change.response(&answer),
+                    None => Response::from(&answer),
+                },
                 ring::Reply::Report(report) => {
                     Response::Directors(report.iter().map(|row| row.peer()).collect())
                 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::AdminIo;
-use super::jobs::Count;
+use super::setup::Count;
 use crate::DaemonHandles;
 use homing_api::{Response, SessionCount, Uncounted, Whose, session_count};
 use homing_core::ring::Ticket;

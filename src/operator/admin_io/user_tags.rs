@@ -4,11 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::admin_thread::Message;
-use super::handlers::Handlers;
 use super::{AdminIo, Setup};
 use homing_api::Response;
-use homing_api::requests::{ApiError, Handle};
-use homing_api::user_tag::{FindTag, TagSource, UserTag};
+use homing_api::user_tag::{TagSource, UserTag};
 use homing_core::ring::Ticket;
 use homing_core::user_hash::cut_master_user;
 use homing_core::{UserHash, UserKey};
@@ -22,17 +20,10 @@ use homing_wire::home::MapLine;
 
 /// What waits for a user's tag.
 pub enum AwaitsTag {
-    /// [`FindTag`].
+    /// The typed request `FindTag`.
     Request,
     /// A released command, with its words for the log.
     Command(Command, String),
-}
-
-/// All but the answer of the map, which [`AdminIo::find_tag`] adds.
-impl Handle<FindTag> for Handlers<'_> {
-    fn handle(&self, request: FindTag) -> Result<UserTag, ApiError> {
-        Ok(self.setup.user_tag(request.user.as_bytes()).1)
-    }
 }
 
 impl Setup {

@@ -1,13 +1,15 @@
 //! An operator overrules the fence command for a failed backend.
 
-use super::handlers::Handlers;
-use homing_api::requests::{ApiError, Completed, Handle, OverruleFence};
+use super::Handlers;
+use homing_api::outcome::Outcome;
+use homing_api::requests::{ApiError, Completed, Handle, Handled, OverruleFence};
 use homing_core::health::Decision;
 use homing_core::ip_text::ip_text;
 use homing_director::messages::health::Message;
 
 impl Handle<OverruleFence> for Handlers<'_> {
-    fn handle(&self, OverruleFence { address }: OverruleFence) -> Result<Completed, ApiError> {
+    fn handle(&self, request: OverruleFence) -> Handled<Completed> {
+        let address = request.address;
         let daemon = &self.setup.daemon;
         let name = ip_text(address);
         let snapshot = daemon.user_table.snapshot();
@@ -25,6 +27,6 @@ impl Handle<OverruleFence> for Handlers<'_> {
             )));
         }
         daemon.health.send(Message::OverruleFence(address));
-        Ok(Completed::Done)
+        Ok(Outcome::Reply(Completed::Done))
     }
 }

@@ -1,0 +1,157 @@
+//! What the handler of a typed request returns: its reply, or what it asks of the ring or of the user map.
+//!
+//! A handler runs on the admin thread and must not wait. So it describes the work, and that thread replies when the
+//! work is done.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::homes::RingHomes;
+use crate::requests::{ApiError, Completed, RingSessions, RingWhy};
+use homing_core::records::{RecordChange, RecordError};
+use homing_core::ring::{Answer, FailbackError, Request, RequestError};
+
+/// The result of a handler that has accepted its request.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Outcome<Reply> {
+    /// The request is carried out, and this is its reply.
+    Reply(Reply),
+    /// The ring must make this change. The reply is [`Completed`], once the change is in force at this director.
+    Change(RingChange),
+    /// All directors must answer this query. The reply is the report of their answers.
+    Query(RingQuery),
+    /// The user map must be asked for this login name. The reply is a [`UserTag`](crate::user_tag::UserTag).
+    UserTagOf(String),
+}
+
+impl<Reply: Serialize> Outcome<Reply> {
+    /// The same outcome with its reply as JSON, so that all requests share one type.
+    pub(crate) fn into_json(self) -> Outcome<Value> {
+        match self {
+            Outcome::Reply(reply) => Outcome::Reply(json!(reply)),
+            Outcome::Change(change) => Outcome::Change(change),
+            Outcome::Query(query) => Outcome::Query(query),
+            Outcome::UserTagOf(user) => Outcome::UserTagOf(user),
+        }
+    }
+}
+
+/// A change that only the ring thread can make.
+#[derive(Debug, PartialEq, Eq)]
+pub enum RingChange {
+    /// Sets or lifts a suspension or a ban.
+    Record(RecordChange),
+    /// Gives a tag back to its primaries.
+    Failback {
+        /// The tag that has failed over.
+        tag: String,
+    },
+}
+
+impl RingChange {
+    /// The request to the ring thread that makes this change.
+    pub fn request(&self) -> Request {
+        match self {
+            RingChange::Record(change) => Request::Record(change.clone()),
+            RingChange::Failback { tag } => Request::Failback(tag.clone().into()),
+        }
+    }
+
+    /// The operator's reply, from the ring's answer to [`RingChange::request`].
+    ///
+    /// # Errors
+    /// The ring has not made the change.
+    pub fn reply(&self, answer: &Answer) -> Result<Completed, ApiError> {
+        let Answer::Failed(error) = answer else {
+            return Ok(Completed::Done);
+        };
+        Err(match self {
+            RingChange::Record(_) => record_error(error),
+            RingChange::Failback { tag } => failback_error(tag, error),
+        })
+    }
+}
+
+fn record_error(error: &RequestError) -> ApiError {
+    match error {
+        // In the released line of a ban, `Refused` means that the network is trusted.
+        RequestError::Record(cause) if *cause != RecordError::TooManyBans => {
+            ApiError::Refused(format!("suspension: {cause}"))
+        }
+        _ => ApiError::TryAgain(error.to_string()),
+    }
+}
+
+fn failback_error(tag: &str, error: &RequestError) -> ApiError {
+    let text = format!("tag {tag}: {error}");
+    match error {
+        RequestError::Failback(FailbackError::Unconfirmed) => ApiError::TryAgain(text),
+        RequestError::Failback(_) | RequestError::Record(_) => ApiError::Refused(text),
+        _ => ApiError::TryAgain(text),
+    }
+}
+
+/// A request that every director of the ring answers. Directors accept no other requests from each other.
+///
+/// It goes over the ring as JSON, in the form of the [`ApiRequest`](crate::requests::ApiRequest) that it holds.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RingQuery {
+    /// Asks for sessions of mail clients.
+    #[serde(rename = "RingSessions")]
+    Sessions(RingSessions),
+    /// Asks for the last failed logins.
+    #[serde(rename = "RingWhy")]
+    Why(RingWhy),
+    /// Asks for the homes of some users.
+    #[serde(rename = "RingHomes")]
+    Homes(RingHomes),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::requests::{ApiRequest, Join};
+    use homing_core::records::RecordKind;
+
+    /// Released directors send and expect an `ApiRequest`.
+    #[test]
+    fn a_query_has_the_json_of_its_request_and_no_other_request_is_a_query() {
+        let homes = RingHomes {
+            users: vec!["ann".to_owned()],
+            tag: None,
+            reread: true,
+        };
+        let requests: [ApiRequest; 3] = [
+            RingSessions::default().into(),
+            RingWhy { user: None }.into(),
+            homes.into(),
+        ];
+        for request in requests {
+            let query: RingQuery = serde_json::from_value(json!(request)).expect("a query");
+            assert_eq!(json!(query), json!(request));
+        }
+        let change = json!(ApiRequest::from(Join {}));
+        assert!(serde_json::from_value::<RingQuery>(change).is_err());
+    }
+
+    #[test]
+    fn a_full_list_of_bans_is_a_temporary_failure() {
+        let ban = RingChange::Record(RecordChange {
+            kind: RecordKind::Ban,
+            key: b"192.0.2.0/24".to_vec(),
+            text: Some(String::new()),
+        });
+        let full = Answer::Failed(RequestError::Record(RecordError::TooManyBans));
+        assert!(matches!(ban.reply(&full), Err(ApiError::TryAgain(_))));
+    }
+
+    #[test]
+    fn an_unconfirmed_failback_is_a_temporary_failure_that_names_its_tag() {
+        let failback = RingChange::Failback {
+            tag: "east".to_owned(),
+        };
+        let unconfirmed = Answer::Failed(RequestError::Failback(FailbackError::Unconfirmed));
+        let reply = failback.reply(&unconfirmed);
+        assert!(matches!(reply, Err(ApiError::TryAgain(text)) if text.starts_with("tag east: ")));
+    }
+}

@@ -1,0 +1,46 @@
+//! The handler of each typed request. Handlers run on the admin thread, one at a time, and never wait.
+//!
+//! | module | requests |
+//! |---|---|
+//! | `brute_force` | accounts under attack, and bans |
+//! | `failback` | a tag returns to its primaries |
+//! | `fence_command` | an operator overrules the fence command |
+//! | `process` | this process leaves or joins its tier; its sandbox |
+//! | `queries` | those that all directors answer |
+//! | `suspensions` | suspended users |
+//! | `user_map` | the user map in force, and a user's tag |
+
+mod brute_force;
+mod failback;
+mod fence_command;
+mod process;
+mod queries;
+mod suspensions;
+mod user_map;
+
+use super::setup::Setup;
+
+/// What a handler can reach.
+pub(super) struct Handlers<'a> {
+    setup: &'a Setup,
+    /// Who has sent the request. Bans and suspensions keep the name.
+    operator: &'a str,
+}
+
+impl<'a> Handlers<'a> {
+    /// The handlers for one request of this operator.
+    pub(super) fn new(setup: &'a Setup, operator: &'a str) -> Handlers<'a> {
+        Handlers { setup, operator }
+    }
+}
+
+/// The first `limit` rows, and the cursor for the rest if there is any.
+fn page<Row, Cursor>(
+    mut rows: impl Iterator<Item = Row>,
+    limit: Option<usize>,
+    cursor: impl Fn(&Row) -> Cursor,
+) -> (Vec<Row>, Option<Cursor>) {
+    let items: Vec<Row> = rows.by_ref().take(limit.unwrap_or(usize::MAX)).collect();
+    let next = rows.next().and(items.last()).map(cursor);
+    (items, next)
+}

@@ -1,0 +1,53 @@
+//! Requests about this process: whether its mail listeners are open, and its sandbox.
+
+use super::Handlers;
+use homing_api::outcome::Outcome;
+use homing_api::requests::{ApiError, Completed, Handle, Handled, Join, Leave};
+use homing_api::sandbox::{Sandbox, SandboxLayer, ShowSandbox};
+use homing_core::ring::Input;
+use homing_director::messages::ring::Message;
+use homing_net::sandbox;
+use homing_wire::admin::{Presence, Reply};
+
+impl Handle<Leave> for Handlers<'_> {
+    fn handle(&self, leave: Leave) -> Handled<Completed> {
+        self.change_listeners(Presence::Leave(leave.gentle))
+    }
+}
+
+impl Handle<Join> for Handlers<'_> {
+    fn handle(&self, _: Join) -> Handled<Completed> {
+        self.change_listeners(Presence::Join)
+    }
+}
+
+impl Handle<ShowSandbox> for Handlers<'_> {
+    fn handle(&self, _: ShowSandbox) -> Handled<Sandbox> {
+        let layers = sandbox::layers().map(|(layer, failure)| SandboxLayer {
+            layer: layer.name().to_owned(),
+            in_force: failure.is_none(),
+            why: failure.map(ToString::to_string),
+        });
+        let layers = layers.collect();
+        Ok(Outcome::Reply(Sandbox { layers }))
+    }
+}
+
+impl Handlers<'_> {
+    fn change_listeners(&self, presence: Presence) -> Handled<Completed> {
+        let daemon = &self.setup.daemon;
+        let reply = daemon.mail.presence.change(presence);
+        if let Some(is_open) = daemon.mail.presence.is_open() {
+            daemon.ring.send(Message::Input(Input::HasLeft(!is_open)));
+        }
+        match reply {
+            Reply::Ok => Ok(Outcome::Reply(Completed::Done)),
+            Reply::NotFound => Err(ApiError::NotFound(
+                "this Homing has no mail listener".to_owned(),
+            )),
+            _ => Err(ApiError::TryAgain(
+                "not all listeners could be changed; see the log".to_owned(),
+            )),
+        }
+    }
+}
