@@ -18,11 +18,11 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::kinds::Kind;
-use super::mail_auth::MailAuth;
-use super::table::{Reload, Spec, declare_settings};
-use super::user_map::{self, UserMapSource};
-use super::value::{ProtocolPorts, SettingType};
+use super::grammar::kinds::Kind;
+use super::proxy::mail_auth::MailAuth;
+use super::schema::table::{Reload, Spec, declare_settings};
+use super::schema::value::{ProtocolPorts, SettingType};
+use super::tier::user_map::{self, UserMapSource};
 use super::{
     BackendTls, BruteForce, MinProtocol, SslOptions, TagSettings, TlsList, TlsRecords,
     UsernameField,

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::table::{Reload, Spec, TABLE};
-use super::written::{mail_server, place_text};
+use super::grammar::written::{mail_server, place_text};
+use super::schema::table::{Reload, Spec, TABLE};
 use super::{Config, HealthCheck, Listener, MailServer, TagSettings, key};
 
 /// One difference between two configurations.

@@ -1,90 +1,53 @@
 //! Every setting with its default, unit and range. This file holds the resolved form that the rest
 //! of the program uses; nothing in it is still text that could be wrong.
 //!
-//! | file | what |
+//! | module | what |
 //! |---|---|
-//! | `config` | the declaration of every setting |
-//! | [`table`], `value` | what a declaration expands to, and the types that it can have; [`reference()`] prints all |
-//! | `keys` | those of the `[[listener]]`, `[[health_check]]` and `[[tag]]` tables, and how they are read |
+//! | `config` | the declaration of every setting; [`reference()`] prints all |
+//! | `schema` | what a declaration can say, and what it expands to: [`table`] |
+//! | `grammar` | text to single values, and back: [`kinds`], [`address`], [`log_level`] |
+//! | `loading` | [`load`]: a TOML file to [`Config`], or everything that is wrong with it; [`text_file`] |
+//! | `listening` | the `[[listener]]` tables, and the kinds of listeners |
+//! | `tier` | directors, backends and tags: [`health`], [`network`], [`user_map`] |
+//! | `proxy` | what only the mail proxy needs: [`mail`], [`mail_auth`], the policy for TLS |
 //! | `shared` | the configuration in force, which all threads read |
-//! | [`kinds`] | times, sizes, numbers: text to value |
-//! | [`load`] | a TOML file to [`Config`], or everything that is wrong with it |
-//! | `document`, `resolve` | its two steps: TOML to single values; these to [`Config`] |
-//! | `syntax`, `brackets` | what makes a text no TOML; tables in single brackets instead of double ones |
-//! | `problem` | what is wrong with a file, and where |
-//! | [`address`], [`log_level`] | addresses as Dovecot reads them; the value of `log_level` |
-//! | [`network`] | what settings need to know of this machine and its network |
-//! | [`text_file`] | text files of users, read whole |
-//! | `lookups` | host names, side by side |
-//! | `own_address` | ring and health listeners without an address |
-//! | `own_backends` | backends of one listener alone |
-//! | `written`, `unknown` | how values are written; what is said of unknown keys |
-//! | `items` | lists that are written as one string |
-//! | `ranges` | ranges of addresses, and what looks like one |
-//! | `servers`, `listener` | the two server lists; the `[[listener]]` tables |
-//! | `listener_kind` | all that is known of each kind of listener |
-//! | `fencing` | what `director_fencing` needs of the other settings |
-//! | [`health`] | the `[[health_check]]` tables |
-//! | `tags` | the `[[tag]]` tables |
-//! | [`mail`], [`mail_auth`] | what only the mail proxy needs |
-//! | `tls_policy` | versions of TLS, and lists of cipher suites and groups |
-//! | [`user_map`] | where the homes of users are written |
 //! | [`mod@diff`] | what a reload would change, and whether it can |
 //! | [`import`] | a Dovecot 2.3 configuration to a configuration file |
 //!
 //! The grammar is in docs/protocol/configuration.md. Only [`network`] asks the system anything
 //! (names, own addresses), and a caller can put something else in its place.
 
-pub mod address;
-mod brackets;
 mod config;
 pub mod diff;
-mod document;
-mod fencing;
-pub mod health;
+mod grammar;
 pub mod import;
-mod items;
-mod keys;
-pub mod kinds;
-mod listener;
-mod listener_kind;
-mod load;
-pub mod log_level;
-mod lookups;
-pub mod mail;
-pub mod mail_auth;
-pub mod network;
-mod own_address;
-mod own_backends;
-mod problem;
-mod ranges;
-mod resolve;
-mod servers;
+mod listening;
+mod loading;
+mod proxy;
+mod schema;
 mod shared;
-mod syntax;
-pub mod table;
-mod tags;
-pub mod text_file;
-mod tls_policy;
-mod unknown;
-pub mod user_map;
-mod value;
-mod written;
+mod tier;
+
+pub use grammar::{address, kinds, log_level};
+pub use loading::text_file;
+pub use proxy::{mail, mail_auth};
+pub use schema::table;
+pub use tier::{health, network, user_map};
 
 pub use config::{Config, key};
 pub use diff::{Change, diff};
+pub use grammar::written::place_text;
 pub use import::import_dovecot;
-pub use listener::MAX_LISTENERS;
-pub use listener_kind::{Clients, ListenerKind, Transport};
-pub use load::{Loaded, certificates, listeners, load, load_with, parse, read};
-pub use own_backends::OwnBackend;
-pub use problem::{Problem, describe_problems};
-pub use resolve::Sockets;
+pub use listening::listener::MAX_LISTENERS;
+pub use listening::listener_kind::{Clients, ListenerKind, Transport};
+pub use listening::own_backends::OwnBackend;
+pub use loading::load::{Loaded, certificates, listeners, load, load_with, parse, read};
+pub use loading::problem::{Problem, describe_problems};
+pub use loading::resolve::Sockets;
+pub use proxy::tls_policy::{CertificateDemand, MinProtocol, SslOptions, TlsList, UsernameField};
 pub use shared::{ConfigCache, SharedConfig};
 pub use table::reference;
-pub use tags::TagSettings;
-pub use tls_policy::{CertificateDemand, MinProtocol, SslOptions, TlsList, UsernameField};
-pub use written::place_text;
+pub use tier::tags::TagSettings;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -100,7 +63,7 @@ use homing_mail::health_check::Protocol;
 use homing_mail::routed::RoutedProtocol;
 use homing_mail::sasl::Mechanism;
 use homing_wire::tls::TlsPolicy;
-use value::choice;
+use schema::value::{self, choice};
 
 /// One backend of `director_mail_servers`.
 #[derive(Clone, Debug, PartialEq, Eq)]

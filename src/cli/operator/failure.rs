@@ -4,7 +4,7 @@ use std::fmt;
 
 /// Exit status, as `doveadm director` has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Code {
+pub(crate) enum Code {
     /// The command line is wrong: EX_USAGE.
     Usage = 64,
     /// No such backend or director: EX_NOHOST.
@@ -21,36 +21,36 @@ pub(super) enum Code {
 
 /// What went wrong, and what would be right.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Failure {
+pub(crate) struct Failure {
     /// For scripts.
-    pub(super) code: Code,
+    pub(crate) code: Code,
     /// For people; no line feed at the end.
-    pub(super) text: String,
+    pub(crate) text: String,
 }
 
 impl Failure {
-    pub(super) fn new(code: Code, text: impl ToString) -> Failure {
+    pub(crate) fn new(code: Code, text: impl ToString) -> Failure {
         let text = text.to_string();
         Failure { code, text }
     }
 
     /// The operator typed something wrong.
-    pub(super) fn usage(text: impl ToString) -> Failure {
+    pub(crate) fn usage(text: impl ToString) -> Failure {
         Failure::new(Code::Usage, text)
     }
 
     /// There is no such backend or director.
-    pub(super) fn not_found(text: impl ToString) -> Failure {
+    pub(crate) fn not_found(text: impl ToString) -> Failure {
         Failure::new(Code::NotFound, text)
     }
 
     /// It did not work this time.
-    pub(super) fn temporary(text: impl ToString) -> Failure {
+    pub(crate) fn temporary(text: impl ToString) -> Failure {
         Failure::new(Code::Temporary, text)
     }
 
     /// The other side says what it should not.
-    pub(super) fn protocol(text: impl ToString) -> Failure {
+    pub(crate) fn protocol(text: impl ToString) -> Failure {
         Failure::new(Code::Protocol, text)
     }
 }
@@ -64,24 +64,24 @@ impl fmt::Display for Failure {
 /// The status of a command that did several things: the last failure counts, but "not found" only
 /// if nothing had failed before. As doveadm has it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Outcome(Option<Code>);
+pub(crate) struct Outcome(Option<Code>);
 
 impl Outcome {
     /// Notes one failure.
-    pub(super) fn failed(&mut self, code: Code) {
+    pub(crate) fn failed(&mut self, code: Code) {
         if code != Code::NotFound || self.0.is_none() {
             self.0 = Some(code);
         }
     }
 
     /// Prints a failure, and notes it.
-    pub(super) fn report(&mut self, failure: &Failure) {
+    pub(crate) fn report(&mut self, failure: &Failure) {
         eprintln!("{failure}");
         self.failed(failure.code);
     }
 
     /// The exit status.
-    pub(super) fn status(self) -> u8 {
+    pub(crate) fn status(self) -> u8 {
         self.0.map_or(0, |code| code as u8)
     }
 }

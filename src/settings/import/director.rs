@@ -3,7 +3,7 @@
 use super::conf::Section;
 use super::{Import, ImportError, NoteKind, write};
 use crate::key;
-use crate::resolve::check_username_hash;
+use crate::loading::resolve::check_username_hash;
 use crate::table::{self, TABLE};
 
 /// Carries over what the director is told by its settings. `name` and `version`: those of the configuration.

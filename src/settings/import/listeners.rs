@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use super::conf::Section;
 use super::{Import, NoteKind, write};
 use crate::address::parse_address;
-use crate::listener::DEFAULT_MODE;
+use crate::listening::listener::DEFAULT_MODE;
 use crate::{ListenerKind, Transport};
 
 /// A listener of the new configuration file.

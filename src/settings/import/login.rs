@@ -6,8 +6,9 @@ use super::conf::{Section, Set};
 use super::listeners::{DisabledService, Found};
 use super::{Import, NoteKind, certificates, director, write};
 use crate::kinds::Kind;
-use crate::listener::DEFAULT_MODE;
-use crate::{Config, ListenerKind, key, table};
+use crate::listening::listener::DEFAULT_MODE;
+use crate::schema::table;
+use crate::{Config, ListenerKind, key};
 
 /// A setting here, and what it is in Dovecot.
 const SAME: [(&str, &[&str]); 12] = [

@@ -26,11 +26,11 @@ mod write;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use super::kinds::{self, Kind};
-use super::network::Anything;
-use super::resolve::Sockets;
-use super::table::Spec;
-use super::text_file;
+use super::grammar::kinds::{self, Kind};
+use super::loading::resolve::Sockets;
+use super::loading::text_file;
+use super::schema::table::Spec;
+use super::tier::network::Anything;
 use conf::{Conf, Section, Set};
 use listeners::Found;
 

@@ -6,7 +6,7 @@ use super::conf::Section;
 use super::listeners::{DisabledService, Found, addresses, parse_mode, place, socket_keys};
 use super::{Import, NoteKind, login, ports, write};
 use crate::ListenerKind;
-use crate::listener::DEFAULT_MODE;
+use crate::listening::listener::DEFAULT_MODE;
 
 /// Where the operator is asked to put a password that stands in Dovecot's configuration itself.
 const PASSWORD_FILE: &str = "/etc/homing/doveadm-password";

@@ -4,7 +4,8 @@
 
 use super::conf::Section;
 use super::{Note, NoteKind};
-use crate::{key, table};
+use crate::key;
+use crate::schema::table;
 
 /// Sections whose settings only Dovecot's auth can apply. The import reads some, but carries none over.
 const OF_AUTH: [&str; 2] = ["passdb", "userdb"];

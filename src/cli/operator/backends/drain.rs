@@ -1,0 +1,202 @@
+//! Drains: users leave a backend gradually. The director does it; here it is ordered and looked at.
+
+use std::io::IsTerminal;
+use std::net::IpAddr;
+use std::thread;
+use std::time::Duration;
+
+use indicatif::{ProgressBar, ProgressStyle};
+use serde::Serialize;
+
+use super::hosts::Changes;
+use crate::operator::connection::client::{Client, now};
+use crate::operator::connection::place::addresses;
+use crate::operator::display::output::{self, Table, cell};
+use crate::operator::display::sessions;
+use crate::operator::failure::{Code, Failure, Outcome};
+use crate::operator::options::args::DrainArgs;
+use crate::operator::{Done, connect};
+use homing_api::documents::Drain;
+use homing_api::operator::drain::{self, DrainRequest, Pace, users_of};
+use homing_api::operator::sessions::{astray_at, unconfirmed};
+use homing_core::ip_text::ip_text;
+use homing_core::words::counted;
+use homing_net::clock;
+use homing_wire::admin::{Command, DrainRow, Host};
+
+/// How often a drain is looked at: often enough for a bar, and nothing to a director.
+const LOOK_PAUSE: Duration = Duration::from_millis(300);
+/// There is nothing to be cancelled.
+const NO_DRAIN: &str = "it is not being drained: `homing drain --status` shows the drains";
+/// What the director says when no user is left (docs/protocol/admin.md, drains).
+const DONE: &str = "done";
+
+/// A drain in JSON.
+#[derive(Serialize)]
+struct Shown<'a> {
+    #[serde(flatten)]
+    drain: &'a Drain,
+    /// Directors that have not confirmed that the sessions are gone there. Absent if nobody was asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unconfirmed_directors: Option<&'a [String]>,
+}
+
+/// Begins, ends, shows or waits for drains.
+pub(crate) fn run(args: &DrainArgs) -> Done {
+    let targets = args.host.as_deref().map(addresses).transpose()?;
+    let (rate, gentle) = (args.rate, args.gentle);
+    let pace = DrainRequest { rate, gentle }.pace();
+    let pace = pace.or(args.by.map(Pace::Within));
+    if pace.is_none() && !args.wait && !args.cancel && !args.status {
+        return Err(Failure::usage(
+            "say how fast: --rate N users a second, --by HH:MM or --gentle TIME; or --wait, --cancel or --status",
+        ));
+    }
+    let mut client = connect(&args.common)?;
+    client.must_be_homing(
+        "can drain",
+        "; `homing update HOST 0` and `homing flush --max-parallel N HOST` do the same, but not gracefully",
+    )?;
+    if args.status {
+        let (drains, hosts) = look(&mut client)?;
+        return show(args, targets.as_deref(), &drains, &hosts, None).map(|()| Outcome::default());
+    }
+    let targets = targets.unwrap_or_default();
+    if args.cancel {
+        let changes = Changes::new(client, "no longer draining").of_what_may_be_missing(NO_DRAIN);
+        return changes.make_all(&targets, Command::DrainCancel, Code::NotFound, &args.common);
+    }
+    let Some(pace) = pace else {
+        return wait(client, args, &targets);
+    };
+    let mut changes = Changes::new(client, "draining");
+    for &ip in &targets {
+        let done = now(drain::begin(changes.client(), ip, pace, args.gentle))?;
+        changes.note(ip, done, Code::NotFound);
+    }
+    if !args.wait {
+        return changes.end(&args.common);
+    }
+    let (client, outcome) = changes.leave();
+    match outcome.status() {
+        0 => wait(client, args, &targets),
+        _ => Ok(outcome),
+    }
+}
+
+fn look(client: &mut Client) -> Result<(Vec<DrainRow>, Vec<Host>), Failure> {
+    let drains = client.rows::<DrainRow>(&Command::DrainList)?;
+    Ok((drains, client.hosts()?))
+}
+
+/// Waits until no user is left, or a drain has ended otherwise.
+fn wait(mut client: Client, args: &DrainArgs, targets: &[IpAddr]) -> Done {
+    let bar = bar();
+    loop {
+        let (drains, hosts) = look(&mut client)?;
+        let find = |ip: &IpAddr| drains.iter().find(|drain| drain.ip == *ip);
+        let found: Vec<&DrainRow> = targets.iter().filter_map(find).collect();
+        let moved: u64 = found.iter().map(|drain| drain.moved).sum();
+        let users = |ip: &IpAddr| users_of(&hosts, *ip);
+        let left: u64 = targets.iter().filter_map(users).sum();
+        if let Some(bar) = &bar {
+            let states: Vec<&str> = found.iter().map(|drain| drain.state.as_str()).collect();
+            bar.set_length(moved + left);
+            bar.set_position(moved);
+            bar.set_message(states.join(", "));
+        }
+        let is_over = found.iter().all(|drain| drain.state == DONE);
+        if !is_over && found.len() == targets.len() {
+            thread::sleep(LOOK_PAUSE);
+            continue;
+        }
+        if let Some(bar) = &bar {
+            bar.finish_and_clear();
+        }
+        let mut outcome = Outcome::default();
+        for ip in targets.iter().filter(|ip| find(ip).is_none()) {
+            let left = users(ip).unwrap_or(0);
+            eprintln!(
+                "homing: {}: there is no drain of it (any more): it was cancelled, or the backend was \
+                 removed or has a weight again; {left} left",
+                ip_text(*ip),
+                left = counted(left, "user")
+            );
+            outcome.failed(Code::Temporary);
+        }
+        let directors = now(unconfirmed(&mut client))?;
+        sessions::name_unconfirmed(directors.as_deref());
+        for ip in targets {
+            let astray = now(astray_at(&mut client, *ip))?;
+            if let Some(failure) = sessions::failure(astray.as_ref()) {
+                outcome.report(&failure);
+            }
+        }
+        show(args, Some(targets), &drains, &hosts, directors.as_deref())?;
+        return Ok(outcome);
+    }
+}
+
+/// For people; nothing when standard error goes to a file.
+fn bar() -> Option<ProgressBar> {
+    if !std::io::stderr().is_terminal() {
+        return None;
+    }
+    let bar = ProgressBar::new(0);
+    let style = ProgressStyle::with_template("[{bar:40}] {pos} of {len} users have left  {msg}");
+    if let Ok(style) = style {
+        bar.set_style(style.progress_chars("=> "));
+    }
+    Some(bar)
+}
+
+/// The drains of these backends, those that are none included; without, all that there are.
+fn show(
+    args: &DrainArgs,
+    targets: Option<&[IpAddr]>,
+    drains: &[DrainRow],
+    hosts: &[Host],
+    unconfirmed_directors: Option<&[String]>,
+) -> Result<(), Failure> {
+    let all: Vec<IpAddr> = drains.iter().map(|drain| drain.ip).collect();
+    let row = |ip: &IpAddr| Drain::of(*ip, drains, hosts, clock::wall().0);
+    let rows: Vec<_> = targets.unwrap_or(&all).iter().map(row).collect();
+    let shown = |drain| Shown {
+        drain,
+        unconfirmed_directors,
+    };
+    let shown: Vec<_> = rows.iter().map(shown).collect();
+    output::list(args.common.json, &shown, || table(&rows, args.common.wide))
+}
+
+fn table(rows: &[Drain], is_wide: bool) -> Table {
+    let mut table = Table::new(&[
+        "address",
+        "drain",
+        "users left#",
+        "users moved#",
+        "rate#",
+        "vhosts before#",
+        "begun@",
+        "+ends about@",
+        "+gentle until@",
+        "+director@",
+    ])
+    .leaving(&["director", "vhosts before", "users moved", "begun"])
+    .wide(is_wide);
+    for row in rows {
+        table.row([
+            row.address.clone(),
+            row.state.clone().unwrap_or_default(),
+            cell(row.users_left),
+            cell(row.users_moved),
+            cell(row.rate),
+            cell(row.vhosts_before),
+            row.begun.map(output::time).unwrap_or_default(),
+            row.ends.map(output::time).unwrap_or_default(),
+            row.until.map(output::time).unwrap_or_default(),
+            row.director.clone().unwrap_or_default(),
+        ]);
+    }
+    table
+}

@@ -1,0 +1,135 @@
+//! Health of backends: what checks say, what was decided, and which backends are left alone.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use super::hosts::Changes;
+use crate::operator::connection::client::Client;
+use crate::operator::connection::place::addresses;
+use crate::operator::connection::source::Common;
+use crate::operator::display::output::{self, Table};
+use crate::operator::failure::{Code, Failure, Outcome};
+use crate::operator::options::args::{HealthArgs, HealthCommand, HostArgs};
+use crate::operator::{Done, connect};
+use homing_api::requests::OverruleFence;
+use homing_core::ip_text::ip_text;
+use homing_wire::admin::{Command, HealthRow};
+
+/// Shows health, or says who decides about a backend.
+pub(crate) fn run(args: &HealthArgs) -> Done {
+    let (args, done, command): (_, _, fn(IpAddr) -> Command) = match &args.command {
+        Some(HealthCommand::Hold(args)) => (args, "held", Command::HealthHold),
+        Some(HealthCommand::Release(args)) => (args, "released", Command::HealthRelease),
+        Some(HealthCommand::Overrule(args)) => return overrule(args),
+        None => {
+            let rows = connect_to_homing(&args.common)?.rows(&Command::HealthList)?;
+            return show(&args.common, &rows).map(|()| Outcome::default());
+        }
+    };
+    let changes = Changes::new(connect_to_homing(&args.common)?, done);
+    changes.make_all(
+        &addresses(&args.host)?,
+        command,
+        Code::NotFound,
+        &args.common,
+    )
+}
+
+/// Has failed backends count as fenced.
+fn overrule(args: &HostArgs) -> Done {
+    let mut client = connect_to_homing(&args.common)?;
+    let mut outcome = Outcome::default();
+    let mut overruled = Vec::new();
+    for address in addresses(&args.host)? {
+        match client.call(OverruleFence { address })? {
+            Ok(_) => overruled.push(ip_text(address)),
+            Err(error) => outcome.report(&error.into()),
+        }
+    }
+    if args.common.json {
+        output::json(&overruled)?;
+    } else {
+        for backend in overruled {
+            output::print(&format!(
+                "{backend}: it counts as fenced, and health moves its users\n"
+            ))?;
+        }
+    }
+    Ok(outcome)
+}
+
+fn connect_to_homing(common: &Common) -> Result<Client, Failure> {
+    let mut client = connect(common)?;
+    client
+        .must_be_homing("checks backends", "")
+        .map(|()| client)
+}
+
+fn show(common: &Common, rows: &[HealthRow]) -> Result<(), Failure> {
+    if rows.is_empty() && !common.json {
+        eprintln!("homing: no backend is checked: no [[health_check]] applies to any");
+    }
+    output::list(common.json, rows, || table(rows).wide(common.wide))?;
+    if !common.json {
+        let lines: BTreeSet<String> = rows.iter().filter_map(by_hand).collect();
+        lines.iter().for_each(|line| eprintln!("{line}"));
+    }
+    Ok(())
+}
+
+/// Who has taken a backend up or down by hand. It stands below the table: a name and its place are long.
+fn by_hand(row: &HealthRow) -> Option<String> {
+    let (command, by) = (row.order.as_ref()?, row.ordered_by.as_ref()?);
+    let at = output::time(row.ordered_at?);
+    let line = format!("{}: {command} {at} by {by}", ip_text(row.ip));
+    (row.set_by == "hand").then(|| output::safe(&line))
+}
+
+/// `2.00 ms, p99 31.0 ms`.
+fn took(last: Option<u64>, p99: Option<u64>) -> String {
+    last.zip(p99).map_or_else(String::new, |(last, p99)| {
+        let [last, p99] = [last, p99].map(|micros| output::duration(micros.saturating_mul(1000)));
+        format!("{last}, p99 {p99}")
+    })
+}
+
+fn table(rows: &[HealthRow]) -> Table {
+    let mut table = Table::new(&[
+        "address",
+        "check",
+        "state",
+        "since@",
+        "votes",
+        "decision",
+        "weight",
+        "last error",
+        // Behind all others: scripts read columns by their number.
+        "check took",
+        "login took",
+    ])
+    .leaving(&["votes", "weight", "login took", "check took", "since"]);
+    for row in rows {
+        let weight = match row.vhosts == row.weight {
+            true => row.weight.to_string(),
+            false => format!("{} of {}", row.vhosts, row.weight),
+        };
+        table.row([
+            ip_text(row.ip),
+            row.check.clone(),
+            row.state.clone(),
+            output::time(row.since),
+            // Of this many that must agree.
+            format!(
+                "{} bad, {} good of {}",
+                row.votes_failed, row.votes_good, row.quorum
+            ),
+            row.reason.clone(),
+            weight,
+            row.error.clone().unwrap_or_default(),
+            took(row.took_us, row.took_p99_us),
+            took(row.login_us, row.login_p99_us),
+        ]);
+        table.problem(row.state != "up" || row.decision != "in-service");
+    }
+    table
+}

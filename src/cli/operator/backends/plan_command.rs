@@ -1,0 +1,216 @@
+//! The command `plan`: asks the director for its lists, and says what would move.
+
+use std::net::IpAddr;
+
+use crate::operator::connection::client::now;
+use crate::operator::connection::place::addresses;
+use crate::operator::connection::source::Common;
+use crate::operator::display::output::{self, Table, lossy};
+use crate::operator::failure::{Failure, Outcome};
+use crate::operator::options::args::PlanCommand;
+use crate::operator::{Done, connect};
+use homing_api::operator;
+use homing_api::plan::{Change, Flow, Plan, PlanError};
+use homing_core::ip_text::ip_text;
+use homing_wire::admin::MAX_VHOSTS;
+
+/// Plans one of the changes.
+pub(crate) fn run(command: &PlanCommand) -> Done {
+    match command {
+        PlanCommand::Add(args) => {
+            let tag = args.tag.as_deref().filter(|tag| !tag.is_empty());
+            let change = Change::Add {
+                tag: tag.map(|tag| tag.as_bytes().to_vec()),
+                vhosts: args.vhost_count,
+            };
+            show(&args.common, &args.host, &change)
+        }
+        PlanCommand::Update(args) => {
+            show(&args.common, &args.host, &Change::Update(args.vhost_count))
+        }
+        PlanCommand::Up(args) => show(&args.common, &args.host, &Change::Up),
+        PlanCommand::Down(args) => show(&args.common, &args.host, &Change::Down),
+        PlanCommand::Remove(args) => show(&args.common, &args.host, &Change::Remove),
+    }
+}
+
+fn show(common: &Common, host: &str, change: &Change) -> Done {
+    if let Some(vhosts) = change.vhosts().filter(|vhosts| *vhosts > MAX_VHOSTS) {
+        let what = format!("weight {vhosts} is too large: directors take at most {MAX_VHOSTS}");
+        return Err(Failure::temporary(what));
+    }
+    let ips = addresses(host)?;
+    let lists = now(operator::plan::lists(&mut connect(common)?))?;
+    let document = lists.plan(&ips, change).map_err(|error| match error {
+        PlanError::UnknownBackend(_) => Failure::not_found(error),
+        PlanError::OtherTag(..) | PlanError::TooLarge(_) => Failure::temporary(error),
+    })?;
+    if common.json {
+        output::json(&document)?;
+    } else {
+        let room = output::terminal().map(|room| if common.wide { usize::MAX } else { room });
+        let vhosts = document.vhosts.map(|it| match room {
+            Some(_) => format!(" with weight {it}"),
+            None => format!(" with {it} vhosts"),
+        });
+        let names = document.addresses.join(" ");
+        let title = format!("{} {names}{}", document.change, vhosts.unwrap_or_default());
+        output::print(&text(&title, &document.plan, room))?;
+    }
+    Ok(Outcome::default())
+}
+
+/// A plan for people.
+fn text(title: &str, plan: &Plan, room: Option<usize>) -> String {
+    let total = |flows: &[Flow]| flows.iter().map(|flow| flow.users).sum::<u64>();
+    let say = |text: String| format!("{}:\n", output::folded(&text, 0, room));
+    let mut out = format!("Plan: {title}. Nothing was changed.\n\n");
+    out += &loads(plan).render(room);
+    let (later, active) = (total(&plan.placement), plan.active);
+    out += "\n";
+    out += &say(format!(
+        "New users would go elsewhere, and {later} of {active} active ones once they have expired"
+    ));
+    out += &flows(&plan.placement, true, room);
+    let (moved, today) = (total(&plan.flush), plan.flush_today);
+    out += "\n";
+    out += &say(format!(
+        "Active users stay where they are until they expire. Of {active} a flush of all backends after the \
+         change\nwould move {moved}; without the change it would move {today}"
+    ));
+    out += &flows(&plan.flush, false, room);
+    if !plan.failover.is_empty() {
+        out += "\n";
+        out += &say(format!(
+            "The tag would fail over until `homing failback`. The sessions of {} active users would end at once",
+            total(&plan.failover)
+        ));
+        out += &flows(&plan.failover, false, room);
+    }
+    if !plan.forgotten.is_empty() {
+        out += "\n";
+        out += &say(format!(
+            "At once {} active users would be forgotten, with their sessions left as they are; at \
+             their next login\nthey would go to",
+            total(&plan.forgotten)
+        ));
+        out += &flows(&plan.forgotten, false, room);
+    }
+    out
+}
+
+fn loads(plan: &Plan) -> Table {
+    let mut table = Table::new(&[
+        "backend",
+        "tag",
+        "new users#",
+        "then#",
+        "active users#",
+        "after a flush#",
+    ]);
+    for load in &plan.loads {
+        table.row([
+            ip_text(load.ip),
+            lossy(&load.tag),
+            percent(load.share),
+            percent(load.share_after),
+            load.users.to_string(),
+            load.flushed.to_string(),
+        ]);
+    }
+    table
+}
+
+fn flows(flows: &[Flow], is_placement: bool, room: Option<usize>) -> String {
+    if flows.is_empty() {
+        return "(nobody)\n".to_owned();
+    }
+    let name = |ip: Option<IpAddr>| ip.map_or_else(|| "nowhere".to_owned(), ip_text);
+    let both = |flow: &Flow| [name(flow.from), name(flow.to), lossy(&flow.tag)];
+    let table = if is_placement {
+        let mut table = Table::new(&["from@", "to@", "tag", "new users#", "of the active#"]);
+        for flow in flows {
+            let [from, to, tag] = both(flow);
+            table.row([
+                from,
+                to,
+                tag,
+                percent(flow.share.unwrap_or(0.0)),
+                flow.users.to_string(),
+            ]);
+        }
+        table
+    } else {
+        let mut table = Table::new(&["from@", "to@", "tag", "active users#"]);
+        for flow in flows {
+            let [from, to, tag] = both(flow);
+            table.row([from, to, tag, flow.users.to_string()]);
+        }
+        table
+    };
+    table.render(room)
+}
+
+fn percent(share: f64) -> String {
+    format!("{:.2} %", share * 100.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use homing_api::plan::Load;
+
+    fn flow(to: Option<IpAddr>, users: u64, share: f64) -> Flow {
+        Flow {
+            from: Some(IpAddr::from([10, 0, 0, 1])),
+            to,
+            tag: Vec::new(),
+            users,
+            share: Some(share),
+        }
+    }
+
+    #[test]
+    fn a_plan_says_what_moves_when() {
+        let to = Some(IpAddr::from([10, 0, 0, 2]));
+        let plan = Plan {
+            failover: Vec::new(),
+            active: 9,
+            loads: vec![Load {
+                ip: IpAddr::from([10, 0, 0, 1]),
+                tag: b"t".to_vec(),
+                users: 9,
+                flushed: 4,
+                share: 1.0,
+                share_after: 0.5,
+            }],
+            placement: vec![flow(to, 3, 0.5)],
+            flush: vec![flow(to, 4, 0.0), flow(None, 1, 0.0)],
+            flush_today: 2,
+            forgotten: Vec::new(),
+        };
+        let said = text("add 10.0.0.2", &plan, None);
+        assert_eq!(
+            said,
+            "Plan: add 10.0.0.2. Nothing was changed.\n\n\
+             backend   tag  new users     then  active users  after a flush\n\
+             10.0.0.1  t     100.00 %  50.00 %             9              4\n\n\
+             New users would go elsewhere, and 3 of 9 active ones once they have expired:\n\
+             from      to        tag  new users  of the active\n\
+             10.0.0.1  10.0.0.2  -      50.00 %              3\n\n\
+             Active users stay where they are until they expire. Of 9 a flush of all backends after the change\n\
+             would move 5; without the change it would move 2:\n\
+             from      to        tag  active users\n\
+             10.0.0.1  10.0.0.2  -               4\n\
+             10.0.0.1  nowhere   -               1\n"
+        );
+        let quiet = Plan {
+            flush: Vec::new(),
+            forgotten: vec![flow(to, 7, 0.0)],
+            ..plan
+        };
+        let said = text("remove 10.0.0.1", &quiet, None);
+        assert!(said.contains("would move 0; without the change it would move 2:\n(nobody)\n"));
+        assert!(said.contains("At once 7 active users would be forgotten"));
+    }
+}

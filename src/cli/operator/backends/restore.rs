@@ -1,0 +1,126 @@
+//! The commands `dump` and `restore`.
+
+use std::future::ready;
+use std::path::Path;
+
+use super::hosts::judge;
+use crate::operator::connection::client::now;
+use crate::operator::connection::source::Common;
+use crate::operator::display::output;
+use crate::operator::failure::{Code, Failure, Outcome};
+use crate::operator::options::args::RestoreArgs;
+use crate::operator::{Done, connect};
+use homing_api::Response;
+use homing_api::dump::{Dump, Step};
+use homing_api::operator::restore::{self, Restored};
+use homing_core::words::counted;
+use homing_settings::text_file::{self, TextFault};
+
+/// Longest dump: 16,384 backends with long tags have a tenth of it.
+const MAX_FILE: u64 = 32 << 20;
+
+/// Prints the backends.
+pub(crate) fn dump(common: &Common) -> Done {
+    let mut client = connect(common)?;
+    let dump = now(restore::dump(&mut client))?.map_err(Failure::temporary)?;
+    match common.json {
+        true => output::json(&dump)?,
+        false => output::print(&dump.text())?,
+    }
+    Ok(Outcome::default())
+}
+
+/// Makes a director's backends those of a file.
+pub(crate) fn restore(args: &RestoreArgs) -> Done {
+    let text = file(&args.file)?;
+    let dump = parse(&text, &args.file)?;
+    let mut outcome = Outcome::default();
+    let restored = now(restore::restore(
+        || ready(connect(&args.common)),
+        &dump,
+        args.remove_others,
+        args.dry_run,
+        |step, answer| tell(step, answer, args, &mut outcome),
+    ))?;
+    let Restored { steps, others } = restored;
+    if args.common.json {
+        output::json(&steps)?;
+        return Ok(outcome);
+    }
+    if steps.is_empty() {
+        output::print("nothing to do: the backends are those of the dump\n")?;
+    }
+    if others > 0 {
+        let others = counted(others, "backend");
+        eprintln!(
+            "{others} beside those of the dump; --remove-others removes backends that the dump does not have"
+        );
+    }
+    Ok(outcome)
+}
+
+/// Says what came of a step, or would. Returns the director's words.
+fn tell(
+    step: &Step,
+    answer: Option<Response>,
+    args: &RestoreArgs,
+    outcome: &mut Outcome,
+) -> Result<Option<String>, Failure> {
+    let is_possible = step.command().is_some();
+    if !is_possible {
+        eprintln!("homing: {step}");
+        outcome.failed(Code::Temporary);
+    }
+    let mut before = if args.dry_run { "would " } else { "" };
+    if let Some(answer) = &answer
+        && let Err(failure) = judge(step.ip(), answer, Code::Temporary)
+    {
+        outcome.report(&failure);
+        before = "failed: ";
+    }
+    if !args.common.json && is_possible {
+        output::print(&match output::terminal() {
+            Some(_) => format!("{before}{step:#}\n"),
+            None => format!("{before}{step}\n"),
+        })?;
+    }
+    Ok(answer.map(|it| it.text()))
+}
+
+/// Reads the text of a file. Where the parser stopped helps only in a dump that somebody has changed.
+fn parse(text: &str, path: &Path) -> Result<Dump, Failure> {
+    let name = name(path);
+    if text.trim().is_empty() {
+        return Err(Failure::usage(format!(
+            "{name} is empty, not the output of `homing dump`"
+        )));
+    }
+    Dump::parse(text).map_err(|error| {
+        Failure::usage(match has_keys(text) {
+            true => format!("{name}: {error}"),
+            false => format!("{name} is not the output of `homing dump`"),
+        })
+    })
+}
+
+/// Whether a line begins with a key that every dump has, in TOML or in JSON.
+fn has_keys(text: &str) -> bool {
+    text.lines().any(|line| {
+        let key = line.trim_start_matches(['{', '"', ' ', '\t']);
+        key.starts_with("format") || key.starts_with("backends")
+    })
+}
+
+fn file(path: &Path) -> Result<String, Failure> {
+    text_file::read(path, MAX_FILE).map_err(|fault| {
+        let what = format!("{}: {fault}", name(path));
+        match fault {
+            TextFault::Unreadable(_) => Failure::temporary(what),
+            _ => Failure::usage(what),
+        }
+    })
+}
+
+fn name(path: &Path) -> impl std::fmt::Display {
+    text_file::name(path).display()
+}

@@ -1,0 +1,67 @@
+//! A backend comes back.
+
+use std::net::IpAddr;
+
+use super::hosts::{Changes, judge};
+use crate::operator::connection::client::{Client, now};
+use crate::operator::connection::place::addresses;
+use crate::operator::failure::{Code, Failure};
+use crate::operator::options::args::UpArgs;
+use crate::operator::{Done, connect};
+use homing_api::operator::backends;
+use homing_core::ip_text::ip_text;
+use homing_wire::admin::{Command, HealthRow};
+
+/// Puts backends into service, and says what still keeps users away or health out.
+pub(crate) fn up(args: &UpArgs) -> Done {
+    let mut client = connect(&args.common)?;
+    if args.release {
+        client.must_be_homing("checks backends", ": leave --release out")?;
+    }
+    let mut changes = Changes::new(client, "up");
+    let mut done = Vec::new();
+    for ip in addresses(&args.host)? {
+        let answer = now(backends::up(changes.client(), ip))?;
+        if changes.note(ip, answer, Code::NotFound) {
+            done.push(ip);
+        }
+    }
+    if args.release {
+        for &ip in &done {
+            let answer = changes.client().request(&Command::HealthRelease(ip))?;
+            judge(ip, &answer, Code::NotFound)?;
+        }
+    }
+    if changes.client().is_homing()? {
+        let lines = remarks(changes.client(), &done, args.release)?;
+        lines.iter().for_each(|line| eprintln!("{line}"));
+    }
+    changes.end(&args.common)
+}
+
+fn remarks(client: &mut Client, done: &[IpAddr], released: bool) -> Result<Vec<String>, Failure> {
+    let mut lines = Vec::new();
+    for host in client.hosts()? {
+        if done.contains(&host.ip) && host.vhosts == 0 {
+            let ip = ip_text(host.ip);
+            lines.push(format!(
+                "{ip}: up with weight 0: it gets no users before `homing update {ip} 100`, or the end of its drain \
+                 at the director that drains it"
+            ));
+        }
+    }
+    if released {
+        return Ok(lines);
+    }
+    let checks = client.rows::<HealthRow>(&Command::HealthList)?;
+    for &ip in done {
+        if checks.iter().any(|row| row.ip == ip) {
+            let ip = ip_text(ip);
+            lines.push(format!(
+                "{ip}: up and held: its health checks change nothing before `homing health release {ip}` (or \
+                 `homing up --release`)"
+            ));
+        }
+    }
+    Ok(lines)
+}

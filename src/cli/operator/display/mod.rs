@@ -1,0 +1,11 @@
+//! What several commands print.
+//!
+//! | module | what |
+//! |---|---|
+//! | `output` | tables, JSON, times |
+//! | `table` | how a table fits a terminal |
+//! | `sessions` | what is said of sessions that a command was to end |
+
+pub(super) mod output;
+pub(super) mod sessions;
+pub(super) mod table;

@@ -1,0 +1,165 @@
+//! What people and programs read: tables, JSON, times.
+
+use std::io::{self, IsTerminal};
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use serde::Serialize;
+use terminal_size::{Width, terminal_size};
+use unicode_width::UnicodeWidthStr;
+
+pub(crate) use super::table::{Table, safe};
+use crate::operator::failure::Failure;
+pub(crate) use homing_api::documents::lossy;
+
+/// Prints a table, or the same as JSON.
+pub(crate) fn list<T: Serialize>(
+    json: bool,
+    rows: &[T],
+    table: impl FnOnce() -> Table,
+) -> Result<(), Failure> {
+    if json {
+        return self::json(&rows);
+    }
+    print(&table().render(terminal()))
+}
+
+/// Prints one JSON document.
+pub(crate) fn json<T: Serialize + ?Sized>(value: &T) -> Result<(), Failure> {
+    let text = serde_json::to_string_pretty(value)
+        .map_err(|error| Failure::temporary(format!("JSON: {error}")))?;
+    print(&(text + "\n"))
+}
+
+/// Prints text. A reader that has gone away, such as `head`, is no failure.
+pub(crate) fn print(text: &str) -> Result<(), Failure> {
+    let written = homing_daemon::console::write(text, io::stdout().lock());
+    written
+        .map_err(|error| Failure::temporary(format!("standard output cannot be written: {error}")))
+}
+
+/// Columns of the terminal; `None`: the output goes elsewhere.
+pub(crate) fn terminal() -> Option<usize> {
+    if !io::stdout().is_terminal() {
+        return None;
+    }
+    let (Width(width), _) = terminal_size()?;
+    (width > 0).then_some(usize::from(width))
+}
+
+/// A paragraph in lines that fit a terminal, all but the first behind `indent` blanks; as it is where there is none.
+pub(crate) fn folded(text: &str, indent: usize, room: Option<usize>) -> String {
+    let Some(room) = room else {
+        return text.to_owned();
+    };
+    let mut folded = String::new();
+    let mut at = indent;
+    for word in text.split([' ', '\n']).filter(|word| !word.is_empty()) {
+        if at > indent && at + 1 + word.width() > room {
+            folded.push('\n');
+            folded.push_str(&" ".repeat(indent));
+            at = indent;
+        } else if at > indent {
+            folded.push(' ');
+            at += 1;
+        }
+        folded.push_str(word);
+        at += word.width();
+    }
+    folded
+}
+
+/// A local time; 0 is `never`. People see the zone too.
+pub(crate) fn time(seconds: u64) -> String {
+    if seconds == 0 {
+        return "never".to_owned();
+    }
+    let form = match terminal() {
+        Some(_) => "%Y-%m-%d %H:%M:%S %:z",
+        None => "%Y-%m-%d %H:%M:%S",
+    };
+    in_zone(seconds, TimeZone::system(), form)
+}
+
+fn in_zone(seconds: u64, zone: TimeZone, form: &str) -> String {
+    let time = i64::try_from(seconds)
+        .ok()
+        .and_then(|seconds| Timestamp::from_second(seconds).ok());
+    match time {
+        Some(time) => {
+            let time = time.to_zoned(zone);
+            time.strftime(form).to_string()
+        }
+        // Beyond the year 9999: a director may say so all the same.
+        None => format!("@{seconds}"),
+    }
+}
+
+/// A cell of a table, empty for `None`.
+pub(crate) fn cell(value: Option<impl ToString>) -> String {
+    value.map(|it| it.to_string()).unwrap_or_default()
+}
+
+/// A length of time for people, with three digits.
+pub(crate) fn duration(nanos: u64) -> String {
+    let [micros, millis, seconds] = [1e3, 1e6, 1e9].map(|unit| nanos as f64 / unit);
+    let (number, unit) = match nanos {
+        // From where it would be rounded to a thousand of its unit.
+        0..=999 => return format!("{nanos} ns"),
+        1_000..=999_499 => (micros, "µs"),
+        999_500..=999_499_999 => (millis, "ms"),
+        _ => (seconds, "s"),
+    };
+    let digits = match number {
+        ..9.995 => 2,
+        ..99.95 => 1,
+        _ => 0,
+    };
+    format!("{number:.digits$} {unit}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times() {
+        assert_eq!(time(0), "never");
+        let zone = || TimeZone::fixed(jiff::tz::offset(-1));
+        assert_eq!(
+            in_zone(1_795_459_103, zone(), "%H:%M:%S %:z"),
+            "17:38:23 -01:00"
+        );
+        assert_eq!(in_zone(u64::MAX, zone(), ""), "@18446744073709551615");
+    }
+
+    #[test]
+    fn paragraphs_fit_a_terminal() {
+        let text = "it stays until it\nexpires, or is flushed";
+        assert_eq!(folded(text, 2, None), text);
+        assert_eq!(
+            folded(text, 2, Some(12)),
+            "it stays\n  until it\n  expires,\n  or is\n  flushed"
+        );
+        assert_eq!(
+            folded("incomprehensibilities", 0, Some(5)),
+            "incomprehensibilities"
+        );
+    }
+
+    #[test]
+    fn lengths_of_time() {
+        for (nanos, text) in [
+            (0, "0 ns"),
+            (999, "999 ns"),
+            (1000, "1.00 µs"),
+            (12_345, "12.3 µs"),
+            (999_499, "999 µs"),
+            (999_500, "1.00 ms"),
+            (999_600_000, "1.00 s"),
+            (61_200_000_000, "61.2 s"),
+        ] {
+            assert_eq!(duration(nanos), text);
+        }
+    }
+}

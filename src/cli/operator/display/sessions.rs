@@ -1,0 +1,70 @@
+//! What operators are told about sessions that a command was to end.
+
+use std::collections::HashSet;
+
+use crate::operator::connection::client::Client;
+use crate::operator::failure::{Code, Failure};
+use homing_api::operator::Ended;
+use homing_wire::admin::{Astray, Command, Peer};
+
+/// Sessions that go on although they should have ended, if there are any. That is no success, whatever else the command
+/// has done.
+pub(crate) fn failure(astray: Option<&Astray>) -> Option<Failure> {
+    let Astray { count, why } = astray?;
+    let what = match count {
+        Some(0) => return None,
+        Some(1) => "1 session that should have ended goes on".to_owned(),
+        Some(count) => format!("{count} sessions that should have ended go on"),
+        None => "sessions may go on that should have ended".to_owned(),
+    };
+    let why = match why.as_str() {
+        "" => "Dovecot does not say why",
+        why => why,
+    };
+    Some(Failure {
+        code: Code::Astray,
+        text: format!("{what}: {why}"),
+    })
+}
+
+/// How many have ended, for people, with the comma before it; empty where nothing is known.
+pub(crate) fn text(ended: &Ended) -> String {
+    let (Some(ended), Some(survived)) = (ended.sessions_ended, ended.sessions_survived) else {
+        return String::new();
+    };
+    let plural = if ended == 1 { "" } else { "s" };
+    match survived {
+        0 => format!(", {ended} session{plural} ended"),
+        survived => format!(", {ended} session{plural} ended, {survived} survived"),
+    }
+}
+
+/// Names the directors at which sessions may go on, if there are any.
+pub(crate) fn name_unconfirmed(directors: Option<&[String]>) {
+    if let Some(directors @ [_, ..]) = directors {
+        eprintln!(
+            "not confirmed by {}: sessions may go on there; see `homing ring status`",
+            directors.join(", ")
+        );
+    }
+}
+
+/// Says whose sessions were counted, if any were and others may have had more.
+pub(crate) fn name_counted(client: &mut Client, ended: &Ended) {
+    if let (Some(_), Some(count)) = (ended.sessions_ended, directors(client)) {
+        let place = client.place();
+        eprintln!("sessions are counted at {place} alone: the ring has {count} directors");
+    }
+}
+
+/// How many directors the ring has; `None`: this one is alone. The command is done, whatever comes of this question.
+pub(crate) fn directors(client: &mut Client) -> Option<usize> {
+    let peers = client
+        .rows::<Peer>(&Command::DirectorList { tls: false })
+        .ok()?;
+    let members = peers.iter().filter(|peer| peer.kind != "removed");
+    let all: HashSet<_> = members
+        .filter_map(|peer| peer.address.zip(peer.port))
+        .collect();
+    Some(all.len()).filter(|count| *count > 1)
+}

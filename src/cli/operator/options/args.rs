@@ -1,0 +1,423 @@
+//! The command lines. Arguments as `doveadm director` has them, and options.
+
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+
+use clap::{ArgAction, Args, Subcommand, ValueEnum};
+
+use super::values;
+use crate::operator::connection::source::{Common, HashArgs};
+use crate::operator::failure::Failure;
+use crate::operator::proxy::requests::RequestCommand;
+use crate::operator::users::migrate::MigrateArgs;
+use crate::operator::users::suspensions::{ResumeArgs, SuspendArgs};
+
+/// Largest weight that can be said; the next number means "not given" in the protocol
+/// (docs/protocol/admin.md, commands). The director has its own limit, 1000.
+const MAX_SAID: i64 = 0xffff_fffe;
+
+/// Commands for operators.
+#[derive(Subcommand, Debug)]
+pub(crate) enum OperatorCommand {
+    /// Show the backends; or, with USER, where a user is and would go.
+    Status(StatusArgs),
+    /// Show which users are on which backend.
+    #[command(disable_help_flag = true)]
+    Map(MapArgs),
+    /// Add a backend, or change the weight of one.
+    Add(AddArgs),
+    /// Change the weight of a backend. With 0 it gets no new users.
+    Update(UpdateArgs),
+    /// Put a backend back into service.
+    Up(UpArgs),
+    /// Take a backend out of service for new users. Its users stay until they are flushed or expire.
+    Down(HostArgs),
+    /// Remove a backend. Its users are forgotten at once, their sessions at Dovecot's proxies go on.
+    Remove(HostArgs),
+    /// Move one user to a backend.
+    Move(MoveArgs),
+    /// End a user's sessions.
+    Kick(KickArgs),
+    /// End a user's sessions, and let logins and deliveries fail temporarily until `resume`; or list the suspensions.
+    Suspend(SuspendArgs),
+    /// Lift a user's suspension.
+    Resume(ResumeArgs),
+    /// Move users to another tag. Each is suspended while a command copies the mail and changes the user map.
+    Migrate(MigrateArgs),
+    /// Move the users of a backend to where the hash ring places them.
+    Flush(FlushArgs),
+    /// Drain a backend: set its weight to 0, and move its users away gradually.
+    Drain(DrainArgs),
+    /// Show the health checks of the backends; hold or release a backend; or overrule the fence command.
+    Health(HealthArgs),
+    /// Show the sessions of mail clients at the proxy.
+    Sessions(SessionsArgs),
+    #[command(flatten)]
+    Request(RequestCommand),
+    /// Show the user map in force at this director; read its file again, or confirm a large change.
+    UserMap(crate::operator::users::user_map::UserMapArgs),
+    /// Print all backends in a form that `restore` reads.
+    Dump(Common),
+    /// Restore the backends from the output of `dump`.
+    Restore(RestoreArgs),
+    /// The directors of the ring.
+    #[command(subcommand)]
+    Ring(RingCommand),
+    /// Dry run: show which users a change of backends would move.
+    #[command(subcommand)]
+    Plan(PlanCommand),
+    /// Explain a user's backend, and show the user's failed logins.
+    Why(WhyArgs),
+    /// Show how long logins and lookups took, and how long lookups waited for what.
+    Histogram(HistogramArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct StatusArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    /// A user's login name, or a user hash if no such name is known; or the address of a backend.
+    user: Option<String>,
+    /// Only this tag, as with -t.
+    #[arg(conflicts_with = "tag_option", value_name = "TAG")]
+    tag: Option<String>,
+    /// Look the user up under this tag only; "" is no tag [default: all tags].
+    #[arg(short = 't', long = "tag", value_name = "TAG", requires = "user")]
+    tag_option: Option<String>,
+    /// Order of the backends, the largest numbers first [default: problems first on a terminal, elsewhere the
+    /// director's].
+    #[arg(long, value_name = "BY")]
+    pub(crate) sort: Option<SortBy>,
+    /// Show which layers of the sandbox are in force, in place of the backends.
+    #[arg(long, conflicts_with_all = ["user", "sort"])]
+    pub(crate) sandbox: bool,
+}
+
+/// What `status --sort` goes by.
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SortBy {
+    Problems,
+    Users,
+    Balance,
+    Weight,
+    Tag,
+    Address,
+}
+
+impl StatusArgs {
+    /// The user and its tag, if a user was named.
+    pub(crate) fn user(&self) -> Result<Option<(&str, Option<&str>)>, Failure> {
+        let tag = self.tag_option.as_deref().or(self.tag.as_deref());
+        match self.user.as_deref() {
+            Some("") => Err(Failure::usage("the user's name is empty")),
+            user => Ok(user.map(|user| (user, tag))),
+        }
+    }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct MapArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    #[command(flatten)]
+    pub(crate) hash: HashArgs,
+    /// User names, one on each line; - is standard input [default: those that auth lists].
+    #[arg(short = 'f', long, value_name = "FILE")]
+    pub(crate) users_file: Option<PathBuf>,
+    /// Print the names with this user hash.
+    #[arg(short = 'h', long, value_name = "HASH", conflicts_with_all = ["user_map", "host"])]
+    pub(crate) hash_map: Option<u32>,
+    /// Print the hash of this user. A director is asked only if -a names one.
+    #[arg(short = 'u', long, value_name = "USER", conflicts_with = "host")]
+    pub(crate) user_map: Option<String>,
+    /// Take names from the sessions of all proxies of the ring, not only from those of this one.
+    #[arg(long, conflicts_with_all = ["user_map", "users_file"])]
+    pub(crate) ring: bool,
+    /// Only users on this backend.
+    pub(crate) host: Option<String>,
+    /// Print help; -h is --hash-map, as in doveadm.
+    #[arg(long, action = ArgAction::Help)]
+    help: Option<bool>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct AddArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    /// Tag of a new backend; a known one keeps its own.
+    #[arg(short, long)]
+    pub(crate) tag: Option<String>,
+    /// Address or host name, which stands for all of its addresses.
+    pub(crate) host: String,
+    /// Its weight [default: 100 for a new one, unchanged for a known one].
+    #[arg(value_name = "WEIGHT", value_parser = clap::value_parser!(u32).range(0..=MAX_SAID))]
+    pub(crate) vhost_count: Option<u32>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct UpdateArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    /// Address or host name, which stands for all of its addresses.
+    pub(crate) host: String,
+    /// Its new weight.
+    #[arg(value_name = "WEIGHT", value_parser = clap::value_parser!(u32).range(0..=MAX_SAID))]
+    pub(crate) vhost_count: u32,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct HostArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    /// Address or host name, which stands for all of its addresses.
+    pub(crate) host: String,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct UpArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    /// Leave it to its health checks. Otherwise they change nothing until `homing health release HOST`.
+    #[arg(long)]
+    pub(crate) release: bool,
+    /// Address or host name, which stands for all of its addresses.
+    pub(crate) host: String,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct MoveArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    #[command(flatten)]
+    pub(crate) hash: HashArgs,
+    /// Graceful: wait until the user's sessions are idle, for at most this time, such as "10 min" or 600. New logins
+    /// go to the old backend meanwhile.
+    #[arg(long, value_name = "TIME", value_parser = values::seconds)]
+    pub(crate) gentle: Option<NonZeroU32>,
+    /// Login name.
+    pub(crate) user: String,
+    /// The backend; of a name with several addresses the first.
+    pub(crate) host: String,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct KickArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    /// USER is the value of this passdb field, not the login name.
+    #[arg(short = 'f', long, value_name = "FIELD")]
+    pub(crate) passdb_field: Option<String>,
+    /// Graceful: wait until the user's sessions are idle, for at most this time, such as "10 min" or 600.
+    #[arg(long, value_name = "TIME", conflicts_with = "passdb_field", value_parser = values::seconds)]
+    pub(crate) gentle: Option<NonZeroU32>,
+    /// Login name, exactly as the login processes know it.
+    pub(crate) user: String,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct FlushArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    /// Only forget the users: no kicks, no flush script. Their old sessions at Dovecot's proxies go on beside new ones on
+    /// other backends.
+    #[arg(short = 'F', long)]
+    pub(crate) force_flush: bool,
+    /// Maximum number of concurrent moves [default: director_max_parallel_moves].
+    #[arg(long, value_name = "N", conflicts_with = "force_flush", value_parser = values::parallel)]
+    pub(crate) max_parallel: Option<NonZeroU32>,
+    /// Graceful: move each user when its sessions are idle, and the rest after this time, such as "10 min" or 600. New
+    /// logins go to the old backend meanwhile.
+    #[arg(long, value_name = "TIME", conflicts_with = "force_flush", value_parser = values::seconds)]
+    pub(crate) gentle: Option<NonZeroU32>,
+    /// Address, host name, or all.
+    pub(crate) host: String,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DrainArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    /// Users to move per second; also changes the rate of a running drain.
+    #[arg(long, value_name = "N", value_parser = values::rate)]
+    pub(crate) rate: Option<NonZeroU32>,
+    /// Choose the rate so that nobody is left at this local time, such as 12:00; today, or tomorrow if that has passed.
+    #[arg(long, value_name = "HH:MM", conflicts_with = "rate", value_parser = values::seconds_until)]
+    pub(crate) by: Option<u64>,
+    /// Graceful: move each user when its sessions are idle, and the rest after this time, such as "2 hours" or 7200.
+    /// New logins of these users go to the old backend meanwhile. The default --rate would move all users in half of
+    /// the time.
+    #[arg(long, value_name = "TIME", conflicts_with = "by", value_parser = values::seconds)]
+    pub(crate) gentle: Option<NonZeroU32>,
+    /// Wait until no user is left. The drain goes on if this is interrupted.
+    #[arg(long)]
+    pub(crate) wait: bool,
+    /// Cancel the drain, and restore the backend's weight.
+    #[arg(long, conflicts_with_all = ["rate", "by", "gentle", "wait"])]
+    pub(crate) cancel: bool,
+    /// Show the drain of HOST, or all.
+    #[arg(long, conflicts_with_all = ["rate", "by", "gentle", "wait", "cancel"])]
+    pub(crate) status: bool,
+    /// Address or host name, which stands for all of its addresses.
+    #[arg(required_unless_present = "status")]
+    pub(crate) host: Option<String>,
+}
+
+#[derive(Args, Debug)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct HealthArgs {
+    #[command(subcommand)]
+    pub(crate) command: Option<HealthCommand>,
+    #[command(flatten)]
+    pub(crate) common: Common,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum HealthCommand {
+    /// Keep a backend as it is, up or down, whatever its health. `up` and `down` do so as well.
+    Hold(HostArgs),
+    /// Return a backend to its health checks. One that is down comes back when they pass.
+    Release(HostArgs),
+    /// Move the users of a failed backend although its fence command has not succeeded. Stop the backend first.
+    Overrule(HostArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct SessionsArgs {
+    /// The proxy's admin socket, as of other commands. It may be given several times: each proxy knows its own sessions.
+    #[arg(short = 'a', long = "socket-path", value_name = "SOCKET")]
+    sockets: Vec<String>,
+    /// Configuration file of the proxy [default: /etc/homing/homing.toml, if there is one].
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Print JSON, for programs (docs/cli.md).
+    #[arg(long)]
+    pub(crate) json: bool,
+    /// Show all columns on a terminal, also where lines wrap.
+    #[arg(long)]
+    pub(crate) wide: bool,
+    /// Only those of this mailbox, however its name is typed.
+    pub(crate) user: Option<String>,
+    /// Only those at this backend.
+    #[arg(long, value_name = "IP")]
+    pub(crate) backend: Option<IpAddr>,
+    /// Ask all proxies of the ring, through this one.
+    #[arg(long)]
+    pub(crate) ring: bool,
+}
+
+impl SessionsArgs {
+    /// For each proxy.
+    pub(crate) fn commons(&self) -> Vec<Common> {
+        let common = |socket: Option<&String>| Common::at(socket.cloned(), self.config.clone());
+        match self.sockets.as_slice() {
+            [] => vec![common(None)],
+            sockets => sockets.iter().map(Some).map(common).collect(),
+        }
+    }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RestoreArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    /// What `homing dump` printed; - is standard input.
+    #[arg(default_value = "-")]
+    pub(crate) file: PathBuf,
+    /// Only show what would be done.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Remove the backends that the dump does not have.
+    #[arg(long)]
+    pub(crate) remove_others: bool,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum RingCommand {
+    /// Show the directors and the connections to them.
+    Status(Common),
+    /// Add a director to the ring.
+    Add(DirectorArgs),
+    /// Remove a director from the ring.
+    Remove(DirectorArgs),
+    /// Create or renew the TLS certificates of the ring. Needs no running director.
+    Certificates(CertificatesArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct CertificatesArgs {
+    /// How long new certificates last.
+    #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+    pub(crate) days: u32,
+    /// Directory of the CA and all certificates; created if missing. Keep it: renewals need it.
+    pub(crate) dir: PathBuf,
+    /// Directors that get a new certificate [default: those of DIR whose certificates end within 30 days].
+    pub(crate) addresses: Vec<std::net::IpAddr>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DirectorArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    /// Its address; no name.
+    pub(crate) ip: String,
+    /// Its ring port [default: to add, the same as that of the director that is asked; to remove, the
+    /// first that there is].
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) port: Option<u16>,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum PlanCommand {
+    /// Plan `add`.
+    Add(AddArgs),
+    /// Plan `update`.
+    Update(UpdateArgs),
+    /// Plan `up`.
+    Up(UpArgs),
+    /// Plan `down`.
+    Down(HostArgs),
+    /// Plan `remove`.
+    Remove(HostArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct WhyArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    #[command(flatten)]
+    pub(crate) hash: HashArgs,
+    /// Login name [default: show the last logins that have failed, of all users].
+    pub(crate) user: Option<String>,
+    /// Only this tag; "" is no tag [default: all tags].
+    #[arg(short, long, requires = "user")]
+    pub(crate) tag: Option<String>,
+    /// Show the failed logins of all directors of the ring, and the user's sessions at all proxies.
+    #[arg(long)]
+    pub(crate) ring: bool,
+    /// List the accounts under a brute force attack, at any proxy of the ring.
+    #[arg(long, conflicts_with_all = ["user", "ring"])]
+    pub(crate) attacks: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct HistogramArgs {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    /// Only these: imap, pop3, login, userdb, "weak user" and so on; protocols, sockets or delays are all of a kind.
+    #[arg(value_name = "NAME")]
+    pub(crate) names: Vec<String>,
+    /// Only those of this serving core, from 0 on.
+    #[arg(long, value_name = "CORE")]
+    pub(crate) core: Option<u32>,
+    /// Each serving core by itself.
+    #[arg(long, conflicts_with_all = ["core", "hgrm"])]
+    pub(crate) by_core: bool,
+    /// Only those that come within this many seconds [default: all since the director started].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=86_400))]
+    pub(crate) seconds: Option<u32>,
+    /// Print one percentile distribution for HdrHistogram's plotter, in microseconds: of what NAME says
+    /// together [default: sockets]. Without any lookups the default is protocols.
+    #[arg(long, conflicts_with = "json")]
+    pub(crate) hgrm: bool,
+}

@@ -1,0 +1,94 @@
+//! How the options of commands are read: times and rates.
+
+use std::num::NonZeroU32;
+
+use homing_core::ring::MAX_RATE;
+use homing_settings::kinds;
+
+/// A duration is 0, too long, or no time.
+#[derive(Debug, thiserror::Error)]
+#[error("a time is needed, as \"1 hour\", from 1 second to 7101 weeks; a number alone is seconds")]
+pub(crate) struct InvalidDuration;
+
+/// Why a time of day is refused.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TimeOfDayError {
+    #[error("a time of day is needed, from 00:00 to 23:59")]
+    Syntax,
+    #[error(transparent)]
+    Calendar(#[from] jiff::Error),
+}
+
+/// The `--for` of a command line: seconds, or a time with its unit.
+pub(crate) fn seconds(text: &str) -> Result<NonZeroU32, InvalidDuration> {
+    let with_unit = || NonZeroU32::new(kinds::time(text).ok()?);
+    let seconds = text.parse().ok().or_else(with_unit);
+    seconds.ok_or(InvalidDuration)
+}
+
+/// The time of a ban. fail2ban says -1 for one that does not end by itself: here it lasts a hundred years.
+pub(crate) fn ban_seconds(text: &str) -> Result<u32, InvalidDuration> {
+    match text.trim() {
+        "-1" => Ok(100 * 365 * 24 * 60 * 60),
+        text => seconds(text).map(u32::from),
+    }
+}
+
+/// The `--by` of a command line: a local time, as seconds from now.
+pub(crate) fn seconds_until(text: &str) -> Result<u64, TimeOfDayError> {
+    let time = jiff::civil::Time::strptime("%H:%M", text);
+    let time = time.map_err(|_| TimeOfDayError::Syntax)?;
+    Ok(until(&jiff::Zoned::now(), time)?)
+}
+
+fn until(now: &jiff::Zoned, time: jiff::civil::Time) -> Result<u64, jiff::Error> {
+    let mut then = now.with().time(time).build()?;
+    if then <= *now {
+        then = now.tomorrow()?.with().time(time).build()?;
+    }
+    Ok(now.duration_until(&then).unsigned_abs().as_secs())
+}
+
+/// A number of users is 0, too large, or no number.
+#[derive(Debug, thiserror::Error)]
+#[error("a number of {0} is needed, from 1 to {1}")]
+pub(crate) struct BadUserCount(&'static str, u32);
+
+/// The `--rate` of a command line.
+pub(crate) fn rate(text: &str) -> Result<NonZeroU32, BadUserCount> {
+    let rate = text
+        .parse()
+        .ok()
+        .filter(|it: &NonZeroU32| it.get() <= MAX_RATE);
+    rate.ok_or(BadUserCount("users a second", MAX_RATE))
+}
+
+/// The `--max-parallel` of a command line.
+pub(crate) fn parallel(text: &str) -> Result<NonZeroU32, BadUserCount> {
+    text.parse().map_err(|_| BadUserCount("users", u32::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_of_a_duration_names_its_limits() {
+        assert!(seconds("1 second").is_ok() && seconds("7101 weeks").is_ok());
+        for beyond in ["0", "7102 weeks"] {
+            let error = seconds(beyond).unwrap_err().to_string();
+            assert!(error.contains("from 1 second to 7101 weeks"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_time_of_day_is_today_or_tomorrow() {
+        let now: jiff::Zoned = "2026-03-28T11:30:00+01:00[+01:00]".parse().unwrap();
+        let at = |hour, minute| until(&now, jiff::civil::time(hour, minute, 0, 0)).unwrap();
+        assert_eq!(
+            [at(12, 0), at(11, 30), at(0, 30)],
+            [1800, 86_400, 13 * 3600]
+        );
+        assert!(seconds_until("24:00").is_err() && seconds_until("noon").is_err());
+    }
+}

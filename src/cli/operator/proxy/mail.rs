@@ -1,0 +1,118 @@
+//! The sessions of mail clients at Homing's own proxies.
+
+use crate::operator::connection::source::Common;
+use crate::operator::display::output::{self, Table};
+use crate::operator::display::sessions;
+use crate::operator::failure::{Failure, Outcome};
+use crate::operator::options::args::SessionsArgs;
+use crate::operator::ring::ring_report;
+use crate::operator::{Done, connect};
+use homing_api::documents::MailSession;
+use homing_api::requests::RingSessions;
+use homing_api::ring_report::RingSession;
+use homing_core::ip_text::ip_text;
+use homing_wire::admin::{Command, MailSessionRow};
+
+/// Lists them, of one proxy after the other. One that does not answer hides no other.
+pub(crate) fn run(args: &SessionsArgs) -> Done {
+    if args.ring {
+        return of_ring(args);
+    }
+    let mut all = Vec::new();
+    let mut outcome = Outcome::default();
+    let commons = args.commons();
+    let has_several = commons.len() > 1;
+    for common in commons {
+        match list(args, &common, has_several) {
+            Ok(some) => all.extend(some),
+            Err(failure) if has_several => {
+                outcome.report(&failure);
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    output::list(args.json, &all, || table(&all, has_several).wide(args.wide))?;
+    Ok(outcome)
+}
+
+/// Those of all proxies, which one of them asks.
+fn of_ring(args: &SessionsArgs) -> Done {
+    let commons = args.commons();
+    let [common] = commons.as_slice() else {
+        return Err(Failure::usage(
+            "--ring asks all proxies through one: give -a only once",
+        ));
+    };
+    let request = RingSessions {
+        user: args.user.clone(),
+        backend: args.backend,
+        limit: None,
+    };
+    let mut outcome = Outcome::default();
+    let report = ring_report::ask(&mut connect(common)?, request, &mut outcome)?;
+    match args.json {
+        true => output::json(&report)?,
+        false => print_of_ring(&report.sessions, args.wide)?,
+    }
+    Ok(outcome)
+}
+
+/// Prints a table of sessions, each with its proxy.
+pub(crate) fn print_of_ring(sessions: &[RingSession], wide: bool) -> Result<(), Failure> {
+    let named = |it: &RingSession| MailSession::of(it.row.clone(), Some(&it.director));
+    let all: Vec<_> = sessions.iter().map(named).collect();
+    output::list(false, &all, || table(&all, true).wide(wide))
+}
+
+/// Those of one proxy.
+fn list(
+    args: &SessionsArgs,
+    common: &Common,
+    has_several: bool,
+) -> Result<Vec<MailSession>, Failure> {
+    let mut client = connect(common)?;
+    let place = client.place().to_string();
+    client.must_be_homing("has sessions of mail clients", "")?;
+    let command = Command::MailSessions {
+        user: args.user.as_deref().map(|user| user.as_bytes().into()),
+        host: args.backend,
+    };
+    let rows = client.rows::<MailSessionRow>(&command)?;
+    if !has_several
+        && !args.json
+        && let Some(count) = sessions::directors(&mut client)
+    {
+        eprintln!(
+            "these are the sessions at {place} alone: the ring has {count} directors, and -a may be given several times; --ring asks all"
+        );
+    }
+    let rows = rows.into_iter();
+    Ok(rows.map(|row| MailSession::of(row, Some(&place))).collect())
+}
+
+fn table(all: &[MailSession], has_several: bool) -> Table {
+    let mut table = Table::new(&[
+        "user", "protocol", "client@", "backend@", "since@", "idle#", "in#", "out#", "tls", "proxy",
+    ])
+    .leaving(&["tls", "in", "out", "since", "idle", "protocol"]);
+    for MailSession { proxy, row: it } in all {
+        let proxy = proxy.as_deref().filter(|_| has_several);
+        table.row([
+            it.user.clone(),
+            it.command
+                .iter()
+                .fold(it.protocol.clone(), |protocol, command| {
+                    format!("{protocol} {command}")
+                }),
+            ip_text(it.client),
+            ip_text(it.backend),
+            output::time(it.since),
+            format!("{} s", it.idle),
+            it.to_backend.to_string(),
+            it.to_client.to_string(),
+            if it.tls { "yes" } else { "no" }.to_owned(),
+            proxy.unwrap_or_default().to_owned(),
+        ]);
+    }
+    table
+}

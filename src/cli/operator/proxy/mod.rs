@@ -1,0 +1,15 @@
+//! The commands about a running proxy.
+//!
+//! | module | what |
+//! |---|---|
+//! | `mail` | sessions of mail clients |
+//! | `requests` | commands that are one typed request: `ban`, `leave`, `join`, `failback` |
+//! | `histogram` | how long logins and lookups took |
+//! | `sandbox` | which layers of the sandbox are in force |
+//! | `trust` | what `homing check` asks a running proxy |
+
+pub(super) mod histogram;
+pub(super) mod mail;
+pub(super) mod requests;
+pub(super) mod sandbox;
+pub(super) mod trust;

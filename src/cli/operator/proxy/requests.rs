@@ -1,0 +1,175 @@
+//! Commands that send one typed request: their arguments, and what they print.
+
+use std::num::NonZeroU32;
+
+use clap::{Args, Subcommand};
+
+use crate::operator::connection::client::Client;
+use crate::operator::connection::source::Common;
+use crate::operator::display::output::{self, Table};
+use crate::operator::failure::{Failure, Outcome};
+use crate::operator::options::values;
+use crate::operator::{Done, connect};
+use homing_api::requests::{
+    AddBan, ApiError, EndBan, Failback, Join, Leave, ListBans, TypedRequest,
+};
+use homing_wire::admin::Network;
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum RequestCommand {
+    /// Ban an address or a network at all proxies of the ring; or list the bans.
+    Ban(BanArgs),
+    /// Take this proxy out of service: it accepts no mail clients until `homing join`. Lookups and the ring go on.
+    Leave(LeaveArgs),
+    /// Put this proxy back into service after `homing leave`.
+    Join(Common),
+    /// Give a tag that has failed over back to its primaries. Their copy of the mail must be current.
+    Failback(FailbackArgs),
+}
+
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("action").args(["time", "end"]))]
+pub(crate) struct BanArgs {
+    #[command(flatten)]
+    common: Common,
+    /// Duration, such as "1 hour" or 3600; -1 is permanent.
+    #[arg(long = "for", value_name = "TIME", value_parser = values::ban_seconds, allow_negative_numbers = true,
+        requires = "network")]
+    time: Option<u32>,
+    /// The reason, shown in the list of bans.
+    #[arg(long, value_name = "TEXT", default_value = "", requires = "time")]
+    why: String,
+    /// Lift the ban of NETWORK.
+    #[arg(long, conflicts_with = "time", requires = "network")]
+    end: bool,
+    /// Address or network, as 192.0.2.0/24. Without it the bans are shown.
+    #[arg(requires = "action")]
+    network: Option<Network>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct LeaveArgs {
+    #[command(flatten)]
+    common: Common,
+    /// Graceful: also end each session when it is idle, and the rest after this time, such as "10 min" or 600.
+    #[arg(long, value_name = "TIME", value_parser = values::seconds)]
+    gentle: Option<NonZeroU32>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct FailbackArgs {
+    #[command(flatten)]
+    common: Common,
+    /// The tag. All its sessions at the standby end before one begins at a primary.
+    tag: String,
+}
+
+pub(crate) fn run(command: &RequestCommand) -> Done {
+    match command {
+        RequestCommand::Ban(args) => ban(args),
+        RequestCommand::Failback(args) => failback(args),
+        RequestCommand::Leave(args) => {
+            let gentle = args.gentle.map(u32::from);
+            change_listeners(&args.common, Leave { gentle })
+        }
+        RequestCommand::Join(common) => change_listeners(common, Join {}),
+    }?;
+    Ok(Outcome::default())
+}
+
+impl From<ApiError> for Failure {
+    fn from(error: ApiError) -> Failure {
+        match error {
+            ApiError::NotFound(text) => Failure::not_found(text),
+            other => Failure::temporary(other),
+        }
+    }
+}
+
+/// The director that the operator means, if it has a mail proxy that takes commands. `does`: what others do not do.
+fn connect_to_proxy(common: &Common, does: &str) -> Result<Client, Failure> {
+    let mut client = connect(common)?;
+    match client.knows_logins()? {
+        true => Ok(client),
+        false => Err(Failure::temporary(format!(
+            "{}: only a Homing of this version or later {does}",
+            client.place()
+        ))),
+    }
+}
+
+/// The messages are made here, since a released daemon sends none.
+fn change_listeners(common: &Common, request: impl TypedRequest) -> Result<(), Failure> {
+    let mut client = connect_to_proxy(common, "has a proxy that can leave")?;
+    let place = client.place().to_string();
+    client
+        .call(request)?
+        .map(drop)
+        .map_err(|error| match error {
+            ApiError::NotFound(_) => Failure::not_found(format!(
+                "{place}: this Homing has no listener for mail clients"
+            )),
+            ApiError::TryAgain(_) => Failure::temporary(format!(
+                "{place}: not all listeners could be changed; its log says why. Try it again"
+            )),
+            other => other.into(),
+        })
+}
+
+fn failback(args: &FailbackArgs) -> Result<(), Failure> {
+    let tag = args.tag.clone();
+    let done = connect(&args.common)?.call(Failback { tag })??;
+    match args.common.json {
+        true => output::json(&done),
+        false => output::print(&format!(
+            "tag {}: its primaries serve again. Their copy must be current: Homing does not copy mail from the standby\n",
+            output::safe(&args.tag)
+        )),
+    }
+}
+
+/// Bans a network, ends a ban, or lists the bans.
+fn ban(args: &BanArgs) -> Result<(), Failure> {
+    let mut client = connect_to_proxy(&args.common, "bans clients")?;
+    let Some(network) = args.network else {
+        return list_bans(&args.common, &mut client);
+    };
+    let why = args.why.clone();
+    let result = match args.time {
+        Some(seconds) => client.call(AddBan {
+            network,
+            seconds,
+            why,
+        })?,
+        None => client.call(EndBan { network })?,
+    };
+    if !matches!(result, Err(ApiError::NotFound(_))) {
+        return Ok(result.map(drop)?);
+    }
+    let bans = client.call(ListBans::default())??.items;
+    let wider = bans.iter().find(|it| it.network.0.contains(&network.0));
+    Err(Failure::not_found(match wider {
+        Some(ban) => format!(
+            "{network} has no ban of its own: end that of {}",
+            ban.network
+        ),
+        None => format!("{network} is not banned"),
+    }))
+}
+
+fn list_bans(common: &Common, client: &mut Client) -> Result<(), Failure> {
+    let bans = client.call(ListBans::default())??.items;
+    output::list(common.json, &bans, || {
+        let mut table = Table::new(&["network", "since", "left#", "why", "by"]);
+        for ban in &bans {
+            table.row([
+                ban.network.to_string(),
+                output::time(ban.since),
+                format!("{} s", ban.seconds_left),
+                ban.why.clone(),
+                ban.by.clone(),
+            ]);
+        }
+        table.wide(common.wide)
+    })
+}

@@ -1,0 +1,209 @@
+//! `homing ring certificates`: an authority of the ring's own, and a certificate for each director.
+
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{self, Write};
+use std::net::IpAddr;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, SanType, date_time_ymd,
+};
+use zeroize::Zeroizing;
+
+use crate::operator::Done;
+use crate::operator::display::output::{self, Table, time};
+use crate::operator::failure::{Failure, Outcome};
+use crate::operator::options::args::CertificatesArgs;
+use homing_core::Wall;
+use homing_core::ip_text::ip_text;
+use homing_director::director_tls::Certificates;
+use homing_net::{clock, pem};
+use homing_settings::RingTls;
+
+/// The authority's name. It signs by its key; the name is only for people who look into a certificate.
+const NAME: &str = "Homing ring";
+const DAY: u64 = 86_400;
+/// The authority lasts longer than anything that it signs.
+const AUTHORITY_DAYS: u64 = 20 * 365;
+/// Certificates that end within this time are renewed, seconds. Homing warns three weeks before the end.
+const RENEWED: u64 = 30 * DAY;
+
+/// Makes what is missing, and what was named.
+pub(crate) fn run(args: &CertificatesArgs) -> Done {
+    let now = clock::real();
+    let directors = match args.addresses.is_empty() {
+        false => args.addresses.clone(),
+        true => known(&args.dir)?,
+    };
+    let authority = Authority::open(&args.dir, now)?;
+    let mut table = Table::new(&["director", "certificate@", "key@", "until@", "new"]);
+    for director in directors {
+        let files = authority.files(director);
+        let ends = authority.end(&files, director, now);
+        let lasts = ends.is_some_and(|ends| ends.0 > now.0 + RENEWED);
+        let is_new = !lasts || !args.addresses.is_empty();
+        if is_new {
+            authority.give(&files, director, u64::from(args.days), now)?;
+        }
+        let ends = authority.end(&files, director, now).ok_or_else(|| {
+            let (ca, key) = (files.ca.display(), authority.key_file.display());
+            Failure::usage(format!(
+                "{ca} is not the CA certificate of {key}, or not one that this command has made: sign with the tool \
+                 that has made it, or give another directory"
+            ))
+        })?;
+        let name = |path: &Path| path.file_name().unwrap_or_default().display().to_string();
+        table.row([
+            ip_text(director),
+            name(&files.cert),
+            name(&files.key),
+            time(ends.0),
+            if is_new { "yes" } else { "no" }.to_owned(),
+        ]);
+    }
+    output::print(&table.render(output::terminal()))?;
+    eprintln!(
+        "Each director gets its certificate, its key and ca.pem, named by director_ring_tls_cert, _key and _ca. \
+         ca.key stays here."
+    );
+    Ok(Outcome::default())
+}
+
+/// The directors that have a certificate there.
+fn known(dir: &Path) -> Result<Vec<IpAddr>, Failure> {
+    let files = fs::read_dir(dir).map_err(|error| failed(dir, &error))?;
+    let director = |file: fs::DirEntry| {
+        let name = file.file_name();
+        name.to_str()?.strip_suffix(".pem")?.parse().ok()
+    };
+    let mut all: Vec<_> = files.flatten().filter_map(director).collect();
+    all.sort_unstable();
+    if all.is_empty() {
+        let what = format!(
+            "{}: no director has a certificate there yet: name their addresses",
+            dir.display()
+        );
+        return Err(Failure::usage(what));
+    }
+    Ok(all)
+}
+
+/// Who signs.
+struct Authority {
+    dir: PathBuf,
+    key_file: PathBuf,
+    key: KeyPair,
+}
+
+impl Authority {
+    /// The one of a directory. A new one is made where there is neither certificate nor key.
+    fn open(dir: &Path, now: Wall) -> Result<Authority, Failure> {
+        let (cert, key_file) = (dir.join("ca.pem"), dir.join("ca.key"));
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
+        made.map_err(|error| failed(dir, &error))?;
+        let key = match fs::read(&key_file).map(Zeroizing::new) {
+            Ok(file) => signing_key(&file)
+                .map_err(|why| Failure::usage(format!("{}: {why}", key_file.display())))?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !cert.exists() => {
+                let key = KeyPair::generate().map_err(|error| unsigned(&error))?;
+                let signed = params_of_authority(now).self_signed(&key);
+                let signed = signed.map_err(|error| unsigned(&error))?;
+                write(&key_file, &pem::of_key(key.serialized_der()), 0o600)?;
+                write(&cert, &pem::of_certificate(signed.der()), 0o644)?;
+                key
+            }
+            Err(error) => return Err(failed(&key_file, &error)),
+        };
+        let dir = dir.to_owned();
+        Ok(Authority { dir, key_file, key })
+    }
+
+    fn files(&self, director: IpAddr) -> RingTls {
+        let file = |ending: &str| self.dir.join(format!("{}.{ending}", ip_text(director)));
+        RingTls {
+            cert: file("pem"),
+            key: file("key"),
+            ca: self.dir.join("ca.pem"),
+        }
+    }
+
+    /// When a director's certificate ends; `None`: it has none that others would take.
+    fn end(&self, files: &RingTls, director: IpAddr, now: Wall) -> Option<Wall> {
+        let loaded = Certificates::load(files, Some(director), now);
+        loaded.ok()?.certificates.ends()
+    }
+
+    fn give(&self, files: &RingTls, director: IpAddr, days: u64, now: Wall) -> Result<(), Failure> {
+        let mut params = CertificateParams::default();
+        params.subject_alt_names = vec![SanType::IpAddress(director)];
+        params
+            .distinguished_name
+            .push(DnType::CommonName, ip_text(director));
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        // Each director dials, and is dialled.
+        params.extended_key_usages = vec![
+            ExtendedKeyUsagePurpose::ServerAuth,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        ];
+        params.use_authority_key_identifier_extension = true;
+        last(&mut params, days, now);
+        let of = params_of_authority(now);
+        let key = KeyPair::generate().map_err(|error| unsigned(&error))?;
+        let signed = params.signed_by(&key, &Issuer::from_params(&of, &self.key));
+        let signed = signed.map_err(|error| unsigned(&error))?;
+        write(&files.key, &pem::of_key(key.serialized_der()), 0o600)?;
+        write(&files.cert, &pem::of_certificate(signed.der()), 0o644)
+    }
+}
+
+/// The first key of a file, or why it cannot sign.
+fn signing_key(file: &[u8]) -> Result<KeyPair, String> {
+    let keys = pem::private_keys(file).map_err(|why| why.to_string())?;
+    KeyPair::try_from(&*keys[0]).map_err(|_| {
+        "this command did not make the key: sign with the tool that made it, or give another directory".to_owned()
+    })
+}
+
+/// Of the authority, whenever it was made: signatures need its name and its key.
+fn params_of_authority(now: Wall) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = rcgen::DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, NAME);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    last(&mut params, AUTHORITY_DAYS, now);
+    params
+}
+
+/// From yesterday on, since clocks differ.
+fn last(params: &mut CertificateParams, days: u64, now: Wall) {
+    let at = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
+    params.not_before = at(now.0.saturating_sub(DAY));
+    params.not_after = at(now.0 + days * DAY);
+}
+
+/// Replaces a file at once, so that nobody finds half of it.
+fn write(file: &Path, text: &str, mode: u32) -> Result<(), Failure> {
+    let new = PathBuf::from(format!("{}.new", file.display()));
+    let written = || {
+        // Left from a command that was interrupted.
+        let _ = fs::remove_file(&new);
+        let mut options = OpenOptions::new();
+        let mut opened = options.write(true).create_new(true).mode(mode).open(&new)?;
+        opened.write_all(text.as_bytes())?;
+        opened.sync_all()?;
+        fs::rename(&new, file)
+    };
+    written().map_err(|error| failed(file, &error))
+}
+
+fn failed(file: &Path, error: &io::Error) -> Failure {
+    Failure::temporary(format!("{}: {error}", file.display()))
+}
+
+fn unsigned(error: &rcgen::Error) -> Failure {
+    Failure::temporary(format!("a certificate cannot be signed: {error}"))
+}

@@ -1,0 +1,127 @@
+//! The directors of the ring.
+
+use crate::operator::backends::hosts::UNSYNCED;
+use crate::operator::connection::client::now;
+use crate::operator::connection::source::Common;
+use crate::operator::display::output::{self, Table, cell, time};
+use crate::operator::failure::{Failure, Outcome};
+use crate::operator::options::args::{DirectorArgs, RingCommand};
+use crate::operator::{Done, connect};
+use homing_api::Response;
+use homing_api::operator::ring;
+use homing_core::ip_text::{ip_text, parse_lenient};
+use homing_wire::admin::{Peer, Reply};
+
+/// Behind the status of a director after `homing leave`. "left" alone is the type of a neighbour.
+const HAS_LEFT: &str = "has left the tier";
+
+/// One of the three.
+pub(crate) fn run(command: &RingCommand) -> Done {
+    match command {
+        RingCommand::Status(args) => status(args),
+        RingCommand::Add(args) => change(args, true),
+        RingCommand::Remove(args) => change(args, false),
+        RingCommand::Certificates(args) => super::certificates::run(args),
+    }
+}
+
+fn status(common: &Common) -> Done {
+    let peers = connect(common)?.directors()?;
+    output::list(common.json, &peers, || table(&peers).wide(common.wide))?;
+    Ok(Outcome::default())
+}
+
+fn table(peers: &[Peer]) -> Table {
+    let mut table = Table::new(&[
+        "director",
+        "port#",
+        "type",
+        "status",
+        "ping ms#",
+        "in#",
+        "out#",
+        "buffered#",
+        "peak#",
+        "last read@",
+        "last write@",
+        "last failed@",
+        "tls",
+    ])
+    .leaving(&[
+        "peak",
+        "buffered",
+        "last write",
+        "last read",
+        "in",
+        "out",
+        "tls",
+    ]);
+    let when = |seconds: Option<u64>| seconds.map(time).unwrap_or_default();
+    for peer in peers {
+        table.row([
+            peer.address.map_or_else(|| "unknown".to_owned(), ip_text),
+            cell(peer.port),
+            peer.kind.clone(),
+            match (peer.has_left, peer.status.as_str()) {
+                (false, status) => status.to_owned(),
+                (true, "") => HAS_LEFT.to_owned(),
+                (true, status) => format!("{status}, {HAS_LEFT}"),
+            },
+            cell(peer.ping_ms),
+            cell(peer.bytes_in),
+            cell(peer.bytes_out),
+            cell(peer.buffered),
+            cell(peer.peak),
+            when(peer.last_read),
+            when(peer.last_write),
+            when(peer.last_failed),
+            match (peer.tls, peer.certificate_ends) {
+                (Some(tls), _) => if tls { "yes" } else { "no" }.to_owned(),
+                (None, Some(ends)) => format!("until {}", time(ends)),
+                (None, None) => String::new(),
+            },
+        ]);
+        table.problem(
+            peer.has_left
+                || !matches!(peer.kind.as_str(), "" | "removed")
+                    && !peer.status.ends_with("synced"),
+        );
+    }
+    table
+}
+
+/// Adds a director, or removes it.
+fn change(args: &DirectorArgs, add: bool) -> Done {
+    let ip = parse_lenient(&args.ip)
+        .filter(|_| !args.ip.bytes().all(|byte| byte.is_ascii_digit()))
+        .ok_or_else(|| {
+            let what = "the address of a director is needed, not a name";
+            Failure::usage(format!("'{}': {what}", args.ip))
+        })?;
+    let port = args.port;
+    let mut client = connect(&args.common)?;
+    let changed = now(ring::change(&mut client, ip, port, add))?;
+    if args.common.json {
+        output::json(&changed)?;
+    }
+    let name = match port {
+        Some(port) => format!("{}, port {port}", ip_text(ip)),
+        None => ip_text(ip),
+    };
+    match changed.ended.reply {
+        Response::OK => {
+            if args.common.verbose {
+                eprintln!("{name}: {}", if add { "added" } else { "removed" });
+            }
+            Ok(Outcome::default())
+        }
+        Response::Status(Reply::NotFound) => Err(Failure::not_found(format!(
+            "no such director: {name}; `homing ring status` shows them"
+        ))),
+        Response::Status(Reply::SyncTimedOut) => {
+            let said = Reply::SyncTimedOut.text();
+            Err(Failure::temporary(format!("{name}: {said}: {UNSYNCED}")))
+        }
+        other => Err(Failure::temporary(format!("{name}: {}", other.text()))),
+    }
+}

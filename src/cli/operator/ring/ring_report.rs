@@ -1,0 +1,34 @@
+//! `--ring`: a question to all directors, and what is missing from their answers.
+
+use crate::operator::connection::client::Client;
+use crate::operator::display::output::safe;
+use crate::operator::failure::{Failure, Outcome};
+use homing_api::requests::TypedRequest;
+use homing_api::ring_report::{NoAnswer, RingReport};
+
+/// Asks, and names the gaps on standard error. A director without an answer makes the outcome a temporary failure.
+pub(crate) fn ask(
+    client: &mut Client,
+    request: impl TypedRequest<Reply = RingReport>,
+    outcome: &mut Outcome,
+) -> Result<RingReport, Failure> {
+    let report = client.call(request)??;
+    for director in &report.truncated {
+        eprintln!(
+            "the answer of {} is truncated: narrow the question, or ask that proxy without --ring",
+            safe(director)
+        );
+    }
+    for missing in &report.unanswered {
+        let why = match missing.reason {
+            NoAnswer::Unsupported => "it is Dovecot's director or an older Homing; ask it directly",
+            NoAnswer::Timeout => {
+                "it is down, stopped, unreachable, or not a current Homing; see `homing ring status`"
+            }
+            NoAnswer::Invalid => "what came is incomplete or invalid; try again",
+        };
+        let text = format!("no answer from {}: {why}", safe(&missing.director));
+        outcome.report(&Failure::temporary(text));
+    }
+    Ok(report)
+}

@@ -1,0 +1,66 @@
+//! The connection to the director, which may restart during a run.
+
+use crate::operator::connect;
+use crate::operator::connection::client::Client;
+use crate::operator::connection::source::Common;
+use crate::operator::failure::Failure;
+use homing_api::homes::{ChangeSuspension, HomesReport, RingHomes};
+use homing_api::requests::{ApiError, TypedRequest};
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LinkError {
+    /// The request was not carried out.
+    #[error(transparent)]
+    Refused(ApiError),
+    /// It may have been.
+    #[error("{}", .0.text)]
+    Lost(Failure),
+}
+
+pub(super) struct Link<'a> {
+    common: &'a Common,
+    client: Option<Client>,
+}
+
+impl<'a> Link<'a> {
+    pub(super) fn new(common: &'a Common, client: Client) -> Link<'a> {
+        let client = Some(client);
+        Link { common, client }
+    }
+
+    fn call<R: TypedRequest>(&mut self, request: R) -> Result<R::Reply, LinkError> {
+        let client = self.client.take().map_or_else(|| connect(self.common), Ok);
+        let mut client = client.map_err(LinkError::Lost)?;
+        let reply = client.call(request).map_err(LinkError::Lost)?;
+        self.client = Some(client);
+        reply.map_err(LinkError::Refused)
+    }
+
+    /// Asks all directors. Each reads its map file again if that has changed.
+    pub(super) fn report(
+        &mut self,
+        users: Vec<String>,
+        tag: &str,
+    ) -> Result<HomesReport, LinkError> {
+        self.call(RingHomes {
+            users,
+            tag: Some(tag.to_owned()),
+            reread: true,
+        })
+    }
+
+    /// Replaces the reason of a user's suspension, if it is the expected one. Empty and `None` are no suspension.
+    pub(super) fn change(
+        &mut self,
+        user: &str,
+        (expected, why): (String, Option<String>),
+    ) -> Result<(), LinkError> {
+        let (user, expected) = (user.to_owned(), Some(expected));
+        self.call(ChangeSuspension {
+            user,
+            why,
+            expected,
+        })
+        .map(drop)
+    }
+}

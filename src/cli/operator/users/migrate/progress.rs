@@ -1,0 +1,160 @@
+//! What a run prints: a bar or a line for each user, the summary, and its exit status.
+
+use std::io::IsTerminal;
+
+use indicatif::{ProgressBar, ProgressStyle};
+use serde::Serialize;
+
+use crate::operator::Done;
+use crate::operator::connection::source::Common;
+use crate::operator::display::output::{self, safe};
+use crate::operator::failure::{Code, Outcome};
+
+/// What has become of a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Verdict {
+    /// At the new tag, and resumed.
+    Migrated,
+    /// Nothing was to be done.
+    Skipped,
+    /// Nothing was tried.
+    Refused,
+    /// Not migrated, and not suspended.
+    Failed,
+    /// Left suspended.
+    Suspended,
+    /// The run has ended before.
+    NotStarted,
+}
+
+const VERDICTS: [(Verdict, &str); 6] = [
+    (Verdict::Migrated, "migrated"),
+    (Verdict::Skipped, "skipped"),
+    (Verdict::Refused, "refused"),
+    (Verdict::Failed, "failed"),
+    (Verdict::Suspended, "left suspended"),
+    (Verdict::NotStarted, "not started"),
+];
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Ending {
+    #[serde(rename = "result")]
+    pub(super) verdict: Verdict,
+    detail: String,
+}
+
+impl Ending {
+    pub(super) fn new(verdict: Verdict, detail: impl Into<String>) -> Ending {
+        let detail = detail.into();
+        Ending { verdict, detail }
+    }
+
+    /// Its words, or these if it has none.
+    pub(super) fn or<'a>(&'a self, other: &'a str) -> &'a str {
+        match self.detail.is_empty() {
+            true => other,
+            false => &self.detail,
+        }
+    }
+}
+
+/// One user in JSON.
+#[derive(Serialize)]
+struct Row {
+    user: String,
+    tag: String,
+    #[serde(flatten)]
+    ending: Ending,
+}
+
+pub(super) struct Progress<'a> {
+    common: &'a Common,
+    /// Only for many users, and where standard error is a terminal.
+    bar: Option<ProgressBar>,
+    total: usize,
+    counts: [usize; VERDICTS.len()],
+    /// Only for JSON.
+    rows: Vec<Row>,
+}
+
+impl<'a> Progress<'a> {
+    pub(super) fn new(common: &'a Common, total: usize) -> Progress<'a> {
+        let bar = (total > 1 && std::io::stderr().is_terminal()).then(|| {
+            let bar = ProgressBar::new(total as u64);
+            let template = "[{bar:30}] {pos} of {len} users, {eta} left  {wide_msg}";
+            if let Ok(style) = ProgressStyle::with_template(template) {
+                bar.set_style(style.progress_chars("=> "));
+            }
+            bar
+        });
+        Progress {
+            common,
+            bar,
+            total,
+            counts: [0; VERDICTS.len()],
+            rows: Vec::new(),
+        }
+    }
+
+    /// A line on standard error.
+    pub(super) fn remark(&self, text: &str) {
+        let print = || eprintln!("homing: {}", safe(text));
+        self.bar.as_ref().map_or_else(print, |it| it.suspend(print));
+    }
+
+    /// Keeps the bar's estimate fresh while commands run.
+    pub(super) fn tick(&self) {
+        self.bar.iter().for_each(ProgressBar::tick);
+    }
+
+    pub(super) fn note(&mut self, user: String, tag: String, ending: Ending) {
+        let at = ending.verdict as usize;
+        self.counts[at] += 1;
+        let done: usize = self.counts.iter().sum();
+        let line = format!("{user}: {}: {}", VERDICTS[at].1, ending.detail);
+        match ending.verdict {
+            Verdict::NotStarted => {}
+            Verdict::Refused | Verdict::Failed | Verdict::Suspended => self.remark(&line),
+            _ if self.common.json || self.bar.is_some() => {}
+            _ => {
+                let place = format!(" [{done} of {}]", self.total);
+                let place = if self.total > 1 { &place } else { "" };
+                // A full disk must not stop a run between two steps. The summary reports it.
+                let _ = output::print(&format!("{}{place}\n", safe(&line)));
+            }
+        }
+        if let Some(bar) = &self.bar {
+            bar.set_position(done as u64);
+            bar.set_message(self.summary());
+        }
+        if self.common.json {
+            self.rows.push(Row { user, tag, ending });
+        }
+    }
+
+    fn summary(&self) -> String {
+        let all = VERDICTS.iter().zip(self.counts).filter(|it| it.1 > 0);
+        let parts: Vec<_> = all.map(|(it, count)| format!("{count} {}", it.1)).collect();
+        parts.join(", ")
+    }
+
+    pub(super) fn finish(self) -> Done {
+        self.bar.iter().for_each(ProgressBar::finish_and_clear);
+        if self.common.json {
+            output::json(&self.rows)?;
+        } else if self.total > 1 {
+            output::print(&format!("{} users: {}\n", self.total, self.summary()))?;
+        }
+        let count = |verdict: Verdict| self.counts[verdict as usize];
+        let mut outcome = Outcome::default();
+        if count(Verdict::Migrated) + count(Verdict::Skipped) < self.total {
+            outcome.failed(Code::Temporary);
+        }
+        if count(Verdict::Suspended) > 0 {
+            eprintln!("homing: users are left suspended: `homing suspend` lists them");
+            outcome.failed(Code::Astray);
+        }
+        Ok(outcome)
+    }
+}

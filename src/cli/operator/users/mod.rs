@@ -1,0 +1,17 @@
+//! The commands about users.
+//!
+//! | module | what |
+//! |---|---|
+//! | `placement` | `status USER`, `map`, `move`, `kick` |
+//! | `user_names` | which user names there are |
+//! | `why` | why a user is where it is |
+//! | `user_map` | the user map in force, and its reload |
+//! | `suspensions` | `suspend` and `resume` |
+//! | `migrate` | users go to another tag |
+
+pub(super) mod migrate;
+pub(super) mod placement;
+pub(super) mod suspensions;
+pub(super) mod user_map;
+pub(super) mod user_names;
+pub(super) mod why;

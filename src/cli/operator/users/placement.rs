@@ -1,0 +1,354 @@
+//! Users: status, map, move, kick.
+
+use std::collections::{HashMap, HashSet};
+use std::net::IpAddr;
+
+use super::user_names;
+use crate::operator::backends::hosts;
+use crate::operator::backends::hosts::judge;
+use crate::operator::connection::client::{Client, now};
+use crate::operator::connection::place::addresses;
+use crate::operator::connection::source::{HashArgs, Source};
+use crate::operator::display::output::{self, Table, lossy};
+use crate::operator::display::sessions;
+use crate::operator::failure::{Code, Failure, Outcome};
+use crate::operator::options::args::{KickArgs, MapArgs, MoveArgs, StatusArgs};
+use crate::operator::{Done, connect};
+use homing_api::Response;
+use homing_api::documents::{Mapped, UserLocation};
+use homing_api::operator::users::{self, KickRequest, MoveRequest, Moved};
+use homing_api::user_tag::UserTag;
+use homing_core::ip_text::ip_text;
+use homing_core::user_hash::Template;
+use homing_mail::name::{Rules, hashed};
+use homing_wire::admin::{Command, MAIL_ONLY, Reply, User, UserRow};
+
+/// Whom somebody means with a word that may be a name or a user hash: the name, unless only the hash is known.
+fn meant(
+    source: &Source<'_>,
+    client: &mut Client,
+    user: &str,
+    tags: &[Vec<u8>],
+) -> Result<User, Failure> {
+    let Ok(number) = user.parse() else {
+        return Ok(User::Name(user.into()));
+    };
+    // The director would take the digits for a hash.
+    let args = HashArgs::default();
+    let template = source.template(&args)?;
+    let name = source.hash(client, (&args, &template), user)?;
+    for (hash, is_name) in [(name, true), (number, false)] {
+        let found = now(users::places(
+            client,
+            &User::Hash(hash),
+            tags.to_vec(),
+            false,
+        ))?;
+        if found.iter().any(|(_, row, _)| row.current.is_some()) {
+            if !is_name {
+                eprintln!("no user {user} is known: this is the user with the hash {user}");
+            }
+            return Ok(User::Hash(hash));
+        }
+    }
+    Ok(User::Hash(name))
+}
+
+/// Says what keeps a user from logging in.
+fn name_obstacles(home: &UserTag) {
+    let suspension = home.suspension.as_ref();
+    let suspension = suspension.map(|why| format!("{} is suspended: {why}", home.user));
+    for line in home.problem().into_iter().chain(suspension) {
+        eprintln!("{}", output::safe(&line));
+    }
+}
+
+/// Where a user is and would go: under one tag, at its home, or without a map under all tags.
+pub(crate) fn status(args: &StatusArgs, user: &str, tag: Option<&str>) -> Done {
+    let source = Source::new(&args.common);
+    let mut client = source.connect()?;
+    if let Ok(ip) = user.parse::<IpAddr>() {
+        if client.hosts()?.iter().any(|host| host.ip == ip) {
+            return hosts::status(args, Some(ip));
+        }
+        eprintln!("no backend has the address {user}: this is the user of that name");
+    }
+    let hosts = client.hosts()?;
+    let whom = meant(&source, &mut client, user, &users::wanted_tags(tag, &hosts))?;
+    // A hash has no home.
+    let is_name = |it: &UserTag| !matches!(whom, User::Hash(hash) if hash != it.hash);
+    let home = now(users::home(&mut client, user))?.filter(is_name);
+    if let Some(home) = &home {
+        name_obstacles(home);
+    }
+    let whom = home.as_ref().map_or(whom, |it| User::Hash(it.hash));
+    let (whom, tags) = ((&whom, home.as_ref()), (tag, &hosts[..]));
+    let found = now(users::places_at_home(&mut client, whom, tags, false))?;
+    let text = |ip: Option<IpAddr>| ip.map(ip_text);
+    let rows: Vec<_> = found
+        .iter()
+        .map(|(tag, row, _)| UserLocation::of(user, tag, row))
+        .collect();
+    output::list(args.common.json, &rows, || {
+        let titles = ["tag", "current@", "expires@", "hashed@", "initial config@"];
+        let leaving = &["initial config", "expires"];
+        let mut table = Table::new(&titles).leaving(leaving).wide(args.common.wide);
+        for (tag, row, _) in &found {
+            let expires = row.current.map(|it| output::time(it.1));
+            table.row([
+                lossy(tag),
+                text(row.current.map(|it| it.0)).unwrap_or_default(),
+                expires.unwrap_or_default(),
+                text(row.hashed).unwrap_or_default(),
+                text(row.initial).unwrap_or_default(),
+            ]);
+        }
+        table
+    })?;
+    Ok(Outcome::default())
+}
+
+/// Which users are where.
+pub(crate) fn map(args: &MapArgs) -> Done {
+    let source = Source::new(&args.common);
+    let template = source.template(&args.hash)?;
+    let rules = source.rules(&args.hash)?;
+    let mut scratch = Vec::new();
+    let mut hash_of = |name: &[u8]| template.hash(&hashed(rules.as_ref(), name), &mut scratch).0;
+    if let Some(user) = &args.user_map {
+        let asked = hash_at_named_director(&source, (&args.hash, &template), user);
+        let hash = asked.unwrap_or_else(|| hash_of(user.as_bytes()));
+        match args.common.json {
+            true => output::json(&hash)?,
+            false => output::print(&format!("{hash}\n"))?,
+        }
+        return Ok(Outcome::default());
+    }
+    let mut outcome = Outcome::default();
+    let mut by_hash: HashMap<u32, Vec<Vec<u8>>> = HashMap::new();
+    let listed = user_names::read(args.users_file.as_deref(), &source);
+    let mut client = match listed {
+        // A file has all the names that are wanted.
+        Err(failure) if args.users_file.is_some() => return Err(failure),
+        _ if args.users_file.is_some() => None,
+        // `-h` needs no director, and the list tells why there is none.
+        _ if !args.ring => source.connect().ok(),
+        _ => Some(source.connect()?),
+    };
+    match listed {
+        Ok(names) => {
+            for name in names {
+                by_hash.entry(hash_of(&name)).or_default().push(name);
+            }
+        }
+        // A proxy without Dovecot has no auth to ask.
+        Err(_)
+            if client
+                .as_mut()
+                .is_some_and(|it| it.knows(MAIL_ONLY) == Ok(true)) => {}
+        Err(failure) => {
+            eprintln!("{failure}; users are shown by their hashes, -f FILE gives names");
+            outcome.failed(failure.code);
+        }
+    }
+    let wanted = args.host.as_deref().map(addresses).transpose()?;
+    if let Some(client) = &mut client {
+        let names =
+            user_names::of_sessions(client, args.ring, only(wanted.as_deref()), &mut outcome)?;
+        add_unlisted(names, rules.as_ref(), hash_of, &mut by_hash);
+    }
+    if let Some(hash) = args.hash_map {
+        let names: Vec<_> = by_hash.remove(&hash).unwrap_or_default();
+        let names: Vec<_> = names.iter().map(|name| lossy(name)).collect();
+        match args.common.json {
+            true => output::json(&names)?,
+            false => names
+                .iter()
+                .try_for_each(|name| output::print(&format!("{name}\n")))?,
+        }
+        return Ok(outcome);
+    }
+    list(
+        args,
+        client.map_or_else(|| source.connect(), Ok)?,
+        wanted.as_deref(),
+        &by_hash,
+    )?;
+    Ok(outcome)
+}
+
+/// The hash of a user as the director of `-a` has it. `None`: there is no `-a`, or a failure has been printed.
+fn hash_at_named_director(
+    source: &Source<'_>,
+    how: (&HashArgs, &Template),
+    user: &str,
+) -> Option<u32> {
+    let hash = source
+        .named_director()?
+        .and_then(|mut client| source.hash(&mut client, how, user));
+    hash.inspect_err(|failure| {
+        eprintln!("{failure}; this is the hash by the local configuration file")
+    })
+    .ok()
+}
+
+/// The filter for a director, which takes one backend or none.
+fn only(wanted: Option<&[IpAddr]>) -> Option<IpAddr> {
+    match wanted {
+        Some([ip]) => Some(*ip),
+        _ => None,
+    }
+}
+
+/// Adds names for the hashes that have none: one for each mailbox, however it was typed.
+fn add_unlisted(
+    mut names: Vec<Vec<u8>>,
+    rules: Option<&Rules>,
+    mut hash_of: impl FnMut(&[u8]) -> u32,
+    by_hash: &mut HashMap<u32, Vec<Vec<u8>>>,
+) {
+    let mut seen = HashSet::new();
+    names.retain(|name| seen.insert(hashed(rules, name).to_ascii_lowercase()));
+    names.retain(|name| !by_hash.contains_key(&hash_of(name)));
+    for name in names {
+        by_hash.entry(hash_of(&name)).or_default().push(name);
+    }
+}
+
+fn list(
+    args: &MapArgs,
+    mut client: Client,
+    wanted: Option<&[IpAddr]>,
+    by_hash: &HashMap<u32, Vec<Vec<u8>>>,
+) -> Result<(), Failure> {
+    let mut users = client.rows::<UserRow>(&Command::UserList(only(wanted)))?;
+    if let Some(wanted) = wanted {
+        users.retain(|user| wanted.contains(&user.ip));
+    }
+    let rows: Vec<_> = users
+        .iter()
+        .flat_map(|user| {
+            let row = |name: Option<&Vec<u8>>| Mapped::of(name.map(|name| lossy(name)), user);
+            match by_hash.get(&user.hash) {
+                Some(names) => names.iter().map(|name| row(Some(name))).collect(),
+                None => vec![row(None)],
+            }
+        })
+        .collect();
+    output::list(args.common.json, &rows, || {
+        let titles = ["user", "hash#", "backend@", "expires@"];
+        let mut table = Table::new(&titles)
+            .leaving(&["hash"])
+            .wide(args.common.wide);
+        for row in &rows {
+            let user = row.user.clone();
+            table.row([
+                user.unwrap_or_else(|| "<unknown>".to_owned()),
+                row.hash.to_string(),
+                row.backend.clone(),
+                output::time(row.expires),
+            ]);
+        }
+        table
+    })
+}
+
+/// Moves one user.
+pub(crate) fn move_user(args: &MoveArgs) -> Done {
+    let source = Source::new(&args.common);
+    let template = source.template(&args.hash)?;
+    let mut client = source.connect()?;
+    let hash = source.hash(&mut client, (&args.hash, &template), &args.user)?;
+    let all = addresses(&args.host)?;
+    let Some(&host) = all.first() else {
+        return Err(Failure::temporary(format!("{}: no address", args.host)));
+    };
+    let to = ip_text(host);
+    if all.len() > 1 {
+        eprintln!(
+            "{} has {} addresses; the first is {to}",
+            args.host,
+            all.len()
+        );
+    }
+    let (backend, gentle) = (to.clone(), args.gentle);
+    let (whom, request) = ((&*args.user, hash), MoveRequest { backend, gentle });
+    let moved = now(users::move_user(&mut client, whom, host, &request, true))?;
+    let (from, reply) = (&moved.from, &moved.ended.reply);
+    if args.common.json {
+        output::json(&moved)?;
+    }
+    name_fixed(&moved);
+    sessions::name_unconfirmed(moved.ended.unconfirmed_directors.as_deref());
+    if *reply == Response::Status(Reply::TryAgain) {
+        return Err(Failure::temporary(format!(
+            "{} (hash {hash}) is already being moved: wait a while for that to be finished",
+            args.user
+        )));
+    }
+    judge(host, reply, Code::NotFound)?;
+    if !args.common.json {
+        let user = format!("{} (hash {hash})", args.user);
+        let fate = sessions::text(&moved.ended);
+        output::print(&match from {
+            None => format!("{user}: was nowhere, now on {to}{fate}\n"),
+            Some(from) if *from == to => format!("{user}: is on {to} already\n"),
+            Some(from) => format!("{user}: moves from {from} to {to}{fate}\n"),
+        })?;
+        sessions::name_counted(&mut client, &moved.ended);
+    }
+    sessions::failure(moved.ended.astray.as_ref()).map_or(Ok(Outcome::default()), Err)
+}
+
+/// Says which sessions of a user a move leaves alone, and why.
+fn name_fixed(moved: &Moved) {
+    let count = moved.fixed_at.len();
+    let (stay, their) = match count {
+        0 => return,
+        1 => ("session stays", "its"),
+        _ => ("sessions stay", "their"),
+    };
+    let mut backends = moved.fixed_at.clone();
+    backends.dedup();
+    eprintln!(
+        "{}: {count} {stay} on {}: {their} backend comes from the auth service, which has to name another one",
+        moved.user,
+        backends.join(" and ")
+    );
+}
+
+/// Ends a user's sessions.
+pub(crate) fn kick(args: &KickArgs) -> Done {
+    if args.user.is_empty() {
+        return Err(Failure::usage("the user's name is empty"));
+    }
+    let mut client = connect(&args.common)?;
+    let request = KickRequest {
+        passdb_field: args.passdb_field.clone(),
+        gentle: args.gentle,
+    };
+    let kicked = now(users::kick(&mut client, &args.user, &request, true))?;
+    let ended = &kicked.ended;
+    if args.common.json {
+        output::json(&kicked)?;
+    }
+    sessions::name_unconfirmed(ended.unconfirmed_directors.as_deref());
+    if ended.reply != Response::OK {
+        let (user, text) = (&args.user, ended.reply.text());
+        return Err(Failure::temporary(format!("{user}: {text}")));
+    }
+    if let Some(count @ 1..) = kicked.sessions_of_other_names {
+        eprintln!(
+            "{}: no session has exactly this name, but {count} of the same user hash go on: write the name as \
+             the login processes know it, usually in small letters",
+            args.user
+        );
+    }
+    if !args.common.json && ended.sessions_ended.is_some() {
+        output::print(&format!("{}: kicked{}\n", args.user, sessions::text(ended)))?;
+        sessions::name_counted(&mut client, ended);
+    } else if args.common.verbose {
+        eprintln!("{}: kicked", args.user);
+    }
+    sessions::failure(ended.astray.as_ref()).map_or(Ok(Outcome::default()), Err)
+}

@@ -1,0 +1,127 @@
+//! `suspend` and `resume`.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use clap::Args;
+
+use super::migrate;
+use crate::operator::connection::client::{Client, now};
+use crate::operator::connection::source::Common;
+use crate::operator::display::output::{self, Table, safe};
+use crate::operator::failure::{Failure, Outcome};
+use crate::operator::options::values;
+use crate::operator::{Done, connect};
+use homing_api::homes::{ListSuspensions, Suspension};
+use homing_api::operator::suspensions::{self, SuspendRequest, SuspensionChanged};
+use homing_api::requests::ApiError;
+
+/// How long the end of a suspension may take to reach all disks.
+const RESUME_LIMIT: Duration = Duration::from_secs(10);
+
+#[derive(Args, Debug)]
+pub(crate) struct SuspendArgs {
+    #[command(flatten)]
+    common: Common,
+    /// The reason, shown in the list of suspensions.
+    #[arg(long, value_name = "TEXT", requires = "user")]
+    why: Option<String>,
+    /// How long to wait for the user's sessions to end, such as "5 min" or 300. The user stays suspended after that.
+    #[arg(long, value_name = "TIME", default_value = "60", value_parser = values::seconds)]
+    timeout: NonZeroU32,
+    /// Login name. Without it the suspensions are shown.
+    user: Option<String>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ResumeArgs {
+    #[command(flatten)]
+    common: Common,
+    /// Login name.
+    user: String,
+}
+
+/// The suspensions of all users, or of one. It fails with the reason at a director that knows none.
+pub(crate) fn list(client: &mut Client, user: Option<&str>) -> Result<Vec<Suspension>, Failure> {
+    let request = ListSuspensions {
+        user: user.map(str::to_owned),
+        ..ListSuspensions::default()
+    };
+    match client.call(request)? {
+        Ok(list) => Ok(list.items),
+        Err(ApiError::Invalid(_)) => Err(Failure::temporary(format!(
+            "{}: this is an older Homing, which knows no suspensions: upgrade it",
+            client.place()
+        ))),
+        Err(other) => Err(other.into()),
+    }
+}
+
+pub(crate) fn suspend(args: &SuspendArgs) -> Done {
+    let mut client = connect(&args.common)?;
+    let all = list(&mut client, args.user.as_deref())?;
+    let Some(user) = &args.user else {
+        output::list(args.common.json, &all, || {
+            table(&all).wide(args.common.wide)
+        })?;
+        return Ok(Outcome::default());
+    };
+    let request = SuspendRequest {
+        why: args.why.clone().unwrap_or_default(),
+    };
+    let limit = Duration::from_secs(args.timeout.get().into());
+    let changed = now(suspensions::suspend(&mut client, user, &request, limit))?;
+    let changed = changed.map_err(refusal)?;
+    tell(&args.common, &changed, "suspended")?;
+    match changed.unconfirmed.is_empty() {
+        true => Ok(Outcome::default()),
+        false => Err(Failure::temporary(format!(
+            "{} stays suspended, but the mailbox may still be in use: repeat the command, or run `homing resume`",
+            safe(&changed.user)
+        ))),
+    }
+}
+
+pub(crate) fn resume(args: &ResumeArgs) -> Done {
+    let mut client = connect(&args.common)?;
+    let found = list(&mut client, Some(&args.user))?;
+    if let Some(pid) = found.first().and_then(|it| migrate::running_here(&it.why)) {
+        return Err(Failure::temporary(format!(
+            "{} is being migrated, and new mail could be lost: wait for process {pid}, or end it",
+            safe(&args.user)
+        )));
+    }
+    let changed = now(suspensions::resume(&mut client, &args.user, RESUME_LIMIT))?;
+    tell(&args.common, &changed.map_err(refusal)?, "resumed")?;
+    Ok(Outcome::default())
+}
+
+fn refusal(error: ApiError) -> Failure {
+    match error {
+        ApiError::Invalid(text) => Failure::usage(safe(&text)),
+        ApiError::NotFound(text) => Failure::not_found(safe(&text)),
+        other => other.into(),
+    }
+}
+
+fn tell(common: &Common, changed: &SuspensionChanged, state: &str) -> Result<(), Failure> {
+    for it in &changed.unconfirmed {
+        eprintln!("homing: not confirmed: {}", safe(&it.reason));
+    }
+    if common.verbose {
+        eprintln!("{}: {state}", safe(&changed.user));
+    }
+    match common.json {
+        true => output::json(changed),
+        false => Ok(()),
+    }
+}
+
+fn table(all: &[Suspension]) -> Table {
+    let mut table = Table::new(&["user", "since@", "why", "by"]).leaving(&["by"]);
+    for it in all {
+        let (user, since) = (it.user.clone(), output::time(it.since));
+        table.row([user, since, it.why.clone(), it.by.clone()]);
+    }
+    table
+}

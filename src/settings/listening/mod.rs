@@ -1,0 +1,13 @@
+//! The settings of listeners.
+//!
+//! | module | what |
+//! |---|---|
+//! | `listener` | the `[[listener]]` tables |
+//! | `listener_kind` | all that is known of each kind of listener |
+//! | `own_address` | ring and health listeners without an address |
+//! | `own_backends` | backends of one listener alone |
+
+pub(crate) mod listener;
+pub(crate) mod listener_kind;
+pub(crate) mod own_address;
+pub(crate) mod own_backends;

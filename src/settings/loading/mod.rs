@@ -1,0 +1,21 @@
+//! From a TOML file to a `Config`, or to everything that is wrong with the file.
+//!
+//! | module | what |
+//! |---|---|
+//! | `load` | the entry points |
+//! | `text_file` | text files of users, read whole |
+//! | `document` | the first step: TOML to single values |
+//! | `resolve` | the second step: these values to a `Config` |
+//! | `problem` | what is wrong with a file, and where |
+//! | `syntax` | what makes a text no TOML |
+//! | `brackets` | tables in single brackets instead of double ones |
+//! | `unknown` | what is said of unknown keys |
+
+pub(crate) mod brackets;
+pub(crate) mod document;
+pub(crate) mod load;
+pub(crate) mod problem;
+pub(crate) mod resolve;
+pub(crate) mod syntax;
+pub mod text_file;
+pub(crate) mod unknown;

@@ -1,0 +1,154 @@
+//! `mail_auth`: who checks the passwords of mail clients at Homing itself.
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+use http::Uri;
+
+use crate::listening::listener::MAX_SOCKET_PATH;
+use crate::loading::document::Document;
+use crate::loading::problem::Problems;
+use crate::schema::value::InvalidValue;
+use crate::tier::network::Network;
+use crate::{Config, key};
+
+const KEY: &str = key::mail_auth.name;
+const ACCEPTED: &str =
+    "backend, dovecot, or an auth server as https://auth.example.org/mail or unix:/run/auth.sock";
+
+/// Who checks the passwords of clients.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum MailAuth {
+    /// The backend alone.
+    #[default]
+    Backend,
+    /// Dovecot's auth, at `auth_login_path`.
+    Dovecot,
+    /// A server that speaks as those of nginx's mail module.
+    Server(AuthServer),
+}
+
+/// An auth server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuthServer {
+    /// As it was written.
+    pub url: String,
+    /// Where it is.
+    pub place: AuthServerAddress,
+    /// For its `Host` header, and its certificate.
+    pub host: String,
+    /// Path and query.
+    pub path: String,
+}
+
+/// Where an auth server listens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AuthServerAddress {
+    /// A unix socket; absolute.
+    Unix(PathBuf),
+    /// All its addresses, as they were when the configuration was read; empty: its name was not found.
+    Tcp {
+        /// In the order of the resolver.
+        addresses: Vec<SocketAddr>,
+        /// Whether it speaks TLS.
+        tls: bool,
+    },
+}
+
+impl fmt::Display for MailAuth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            MailAuth::Backend => "backend",
+            MailAuth::Dovecot => "dovecot",
+            MailAuth::Server(server) => &server.url,
+        })
+    }
+}
+
+impl MailAuth {
+    /// Looks up the host name of an auth server.
+    pub(crate) fn of(
+        document: &Document,
+        config: &Config,
+        network: &dyn Network,
+        problems: &mut Problems<'_>,
+    ) -> MailAuth {
+        let text = document.text(key::mail_auth);
+        let at = document.place(key::mail_auth);
+        match text.to_ascii_lowercase().as_str() {
+            "backend" => return MailAuth::Backend,
+            "dovecot" => return MailAuth::Dovecot,
+            _ => {}
+        }
+        let Ok((mut server, port)) =
+            server(text).map_err(|it| problems.error(at, KEY, it.what, ACCEPTED))
+        else {
+            return MailAuth::Backend;
+        };
+        if let AuthServerAddress::Tcp { addresses, tls } = &mut server.place {
+            let host = &server.host;
+            let ips = match host.parse() {
+                Ok(ip) => vec![ip],
+                Err(_) => network.addresses(host).unwrap_or_else(|error| {
+                    let what = format!("'{host}' is not found: {error}");
+                    problems.bearable(at, KEY, what, "a name that can be looked up");
+                    Vec::new()
+                }),
+            };
+            let is_here = |ip: &IpAddr| ip.is_loopback() || network.is_local(*ip);
+            if !*tls && config.mail_auth_tls_required && !ips.iter().all(is_here) {
+                let what = "Passwords would cross the network in clear text";
+                let accepted = "https://, or mail_auth_tls_required = false";
+                problems.error(at, KEY, what, accepted);
+            }
+            addresses.extend(ips.into_iter().map(|ip| SocketAddr::new(ip, port)));
+        }
+        MailAuth::Server(server)
+    }
+}
+
+/// The server of this address, and its TCP port. Its host is not looked up yet.
+fn server(text: &str) -> Result<(AuthServer, u16), InvalidValue> {
+    let server = |place, host: &str, path: &str| AuthServer {
+        url: text.to_owned(),
+        place,
+        host: host.to_owned(),
+        path: path.to_owned(),
+    };
+    if let Some(place) = text.strip_prefix("unix:") {
+        // As nginx writes it: unix:SOCKET:PATH.
+        let (socket, path) = place.split_once(':').unwrap_or((place, "/"));
+        if !socket.starts_with('/') {
+            return Err(format!("'{socket}' is not an absolute path").into());
+        }
+        if socket.len() > MAX_SOCKET_PATH {
+            return Err(format!("The path {socket} has more than {MAX_SOCKET_PATH} bytes").into());
+        }
+        if !path.starts_with('/') || path.parse::<Uri>().is_err() {
+            return Err(format!("'{path}' is not a valid URL path").into());
+        }
+        let place = AuthServerAddress::Unix(socket.into());
+        return Ok((server(place, "localhost", path), 0));
+    }
+    let unknown = || InvalidValue::from(format!("Unknown value '{text}'"));
+    let uri: Uri = text.parse().map_err(|_| unknown())?;
+    let tls = match uri.scheme_str() {
+        Some("https") => true,
+        Some("http") => false,
+        _ => return Err(unknown()),
+    };
+    let authority = uri.authority().ok_or_else(unknown)?;
+    if authority.as_str().contains('@') {
+        return Err("An auth server's address has no user".into());
+    }
+    let host = authority.host().trim_matches(['[', ']']);
+    if host.is_empty() {
+        return Err(unknown());
+    }
+    let port = authority.port_u16().unwrap_or(if tls { 443 } else { 80 });
+    let path = uri.path_and_query().map_or("/", |path| path.as_str());
+    let addresses = Vec::new();
+    let place = AuthServerAddress::Tcp { addresses, tls };
+    Ok((server(place, host, path), port))
+}

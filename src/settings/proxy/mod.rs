@@ -1,0 +1,11 @@
+//! The settings that only the mail proxy needs.
+//!
+//! | module | what |
+//! |---|---|
+//! | `mail` | whether this process serves mail clients, and what that needs |
+//! | `mail_auth` | who checks their passwords |
+//! | `tls_policy` | versions of TLS, and lists of cipher suites and groups |
+
+pub mod mail;
+pub mod mail_auth;
+pub(crate) mod tls_policy;

@@ -1,0 +1,43 @@
+//! What `director_fencing` needs of the other settings.
+
+use homing_wire::ring::MAX_ROLL_DIRECTORS;
+use homing_wire::words::counted;
+
+use crate::listening::listener_kind::Clients;
+use crate::loading::problem::Problems;
+use crate::{Config, key};
+
+const KEY: &str = key::director_fencing.name;
+/// With a shorter `director_user_expire` a majority may forget a user while a director that is cut off still serves it.
+const MIN_USER_EXPIRE: u32 = 180;
+
+/// `at`: where the setting is in the file.
+pub(crate) fn check(s: &Config, at: Option<usize>, has_dovecot: bool, problems: &mut Problems<'_>) {
+    if !s.director_fencing {
+        return;
+    }
+    let directors = s.director_servers.len();
+    // Two directors are a step in the replacement of one of three, so a start must accept them.
+    if directors == 2 {
+        let what = "director_servers has 2 directors: if one is down, the other is fenced; add a third one or a witness";
+        problems.warning(at, KEY, what);
+    } else if !(3..=MAX_ROLL_DIRECTORS).contains(&directors) {
+        let what = format!(
+            "director_servers has {directors}",
+            directors = counted(directors, "director")
+        );
+        let accepted = format!(
+            "3 to {MAX_ROLL_DIRECTORS} directors; for two proxies add a witness, a director without listeners for clients"
+        );
+        problems.error(at, KEY, what, accepted);
+    }
+    let mut listeners = s.listeners.iter();
+    if has_dovecot || listeners.any(|it| it.kind.clients() == Clients::Dovecot) {
+        let what = "Dovecot's login processes cannot be fenced: their sessions go on when this director loses its lease";
+        problems.warning(at, KEY, what);
+    }
+    if s.director_user_expire < MIN_USER_EXPIRE {
+        let what = "director_user_expire is below 3 min: users may expire while a director that is cut off still serves them";
+        problems.warning(at, KEY, what);
+    }
+}

@@ -1,0 +1,19 @@
+//! The settings of the tier: its directors, its backends, and where users live.
+//!
+//! | module | what |
+//! |---|---|
+//! | `servers` | the two server lists |
+//! | `lookups` | their host names, looked up side by side |
+//! | `network` | what settings need to know of this machine and its network |
+//! | `fencing` | what `director_fencing` needs of the other settings |
+//! | `health` | the `[[health_check]]` tables |
+//! | `tags` | the `[[tag]]` tables |
+//! | `user_map` | where the homes of users are written |
+
+pub(crate) mod fencing;
+pub mod health;
+pub(crate) mod lookups;
+pub mod network;
+pub(crate) mod servers;
+pub(crate) mod tags;
+pub mod user_map;

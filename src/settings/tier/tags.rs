@@ -1,0 +1,199 @@
+//! The `[[tag]]` tables: what holds for one group of backends.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use toml::de::{DeTable, DeValue};
+
+use super::health::{one_address, word};
+use crate::loading::document::Document;
+use crate::loading::problem::Problems;
+use crate::loading::unknown::nearest;
+use crate::proxy::mail;
+use crate::schema::keys::{self, TAG_KEYS, string};
+use crate::schema::table;
+use crate::{Config, key};
+
+const KEY: &str = "tag";
+
+/// One `[[tag]]` table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TagSettings {
+    /// The tag, as it stands behind `@` in `director_mail_servers`. Never empty.
+    pub name: String,
+    /// The backend that gets users only when all others of the tag are down.
+    pub standby: Option<IpAddr>,
+    /// The items of each global setting for which the table has a value.
+    own: BTreeMap<&'static str, Vec<String>>,
+}
+
+impl TagSettings {
+    /// Whether its backends are reached in another way than the global settings say.
+    pub fn has_own_settings(&self) -> bool {
+        !self.own.is_empty()
+    }
+
+    /// Whether the table has a value for this global setting.
+    pub fn sets(&self, name: &str) -> bool {
+        self.own.contains_key(name)
+    }
+}
+
+impl Config {
+    /// The settings by which the backends of a tag are reached: these, with the values of its table. It has no tags,
+    /// backends or checks. It is a copy, so make it once for each version of the configuration.
+    pub fn of_tag(&self, tag: &str) -> Config {
+        let mut config = Config {
+            tags: Vec::new(),
+            director_mail_servers: Vec::new(),
+            health_checks: Vec::new(),
+            ..self.clone()
+        };
+        for (name, items) in self.tag(tag).into_iter().flat_map(|it| &it.own) {
+            let spec = table::find(name).expect("it was read by its row");
+            spec.replace(&mut config, items);
+        }
+        config
+    }
+
+    /// [`Config::of_tag`] for each tag with settings of its own.
+    pub fn own_tags(&self) -> impl Iterator<Item = (&TagSettings, Config)> {
+        let tags = self.tags.iter().filter(|it| it.has_own_settings());
+        tags.map(|it| (it, self.of_tag(&it.name)))
+    }
+
+    /// The table of a tag.
+    pub fn tag(&self, name: &str) -> Option<&TagSettings> {
+        self.tags.iter().find(|it| it.name == name)
+    }
+
+    /// Whether `holds` is true of the settings of any backend in `director_mail_servers`.
+    pub fn for_any_backend(&self, holds: impl Fn(&Config) -> bool) -> bool {
+        let tags = self
+            .own_tags()
+            .map(|(tag, it)| (tag.name.as_str(), holds(&it)));
+        let (tags, general) = (BTreeMap::from_iter(tags), holds(self));
+        let mut servers = self.director_mail_servers.iter();
+        servers.any(|it| *tags.get(it.tag.as_str()).unwrap_or(&general))
+    }
+}
+
+/// A table, with the byte offsets of its values.
+#[derive(Default)]
+pub(crate) struct WrittenTag {
+    settings: TagSettings,
+    name_at: Option<usize>,
+    standby_at: Option<usize>,
+    /// Its values for global settings.
+    document: Document,
+}
+
+impl WrittenTag {
+    pub(crate) fn settings(&self) -> TagSettings {
+        self.settings.clone()
+    }
+}
+
+/// All tables of the key `tag`. What is wrong inside one leaves it out.
+pub(crate) fn read(array: (&DeValue<'_>, usize), problems: &mut Problems<'_>) -> Vec<WrittenTag> {
+    let mut tags: Vec<WrittenTag> = Vec::new();
+    keys::each_table(KEY, array, problems, |table, at, problems| {
+        let Some(tag) = read_table(table, at, problems) else {
+            return;
+        };
+        let name = &tag.settings.name;
+        if tags.iter().any(|known| known.settings.name == *name) {
+            let what = format!("Two [[tag]] tables are named '{name}'");
+            return problems.error(tag.name_at, "tag.name", what, "one table for each tag");
+        }
+        tags.push(tag);
+    });
+    tags
+}
+
+fn read_table(table: &DeTable<'_>, at: usize, problems: &mut Problems<'_>) -> Option<WrittenTag> {
+    let mut tag = WrittenTag::default();
+    let is_valid = keys::read_keys((KEY, table), &TAG_KEYS, problems, |name, value, at| {
+        match name {
+            "name" => (tag.settings.name, tag.name_at) = (word(value)?, Some(at)),
+            "standby" => {
+                tag.settings.standby = Some(one_address(string(value)?)?);
+                tag.standby_at = Some(at);
+            }
+            // A global setting: see below.
+            _ => {}
+        }
+        Ok(())
+    });
+    let mut scratch = Config::unresolved();
+    for (key, value) in table {
+        if let Some(spec) = table::find(key.get_ref()).filter(|it| it.is_per_tag) {
+            let key = (spec, key.span().start);
+            tag.document.take(key, value, &mut scratch, problems);
+        }
+    }
+    tag.settings.own = tag.document.texts();
+    if is_valid && tag.name_at.is_none() {
+        problems.error(Some(at), "tag.name", "It is missing", TAG_KEYS[0].accepts);
+    }
+    (is_valid && tag.name_at.is_some()).then_some(tag)
+}
+
+/// Checks the tables against the other settings, which are complete.
+pub(crate) fn check(tags: &[WrittenTag], config: &Config, problems: &mut Problems<'_>) {
+    for tag in tags.iter().filter(|it| it.settings.has_own_settings()) {
+        let own = config.of_tag(&tag.settings.name);
+        mail::check_tag(&tag.document, &own, problems);
+    }
+    // A list with a fault lacks some of its backends.
+    let mut errors = problems.errors.iter();
+    if !errors.any(|it| it.key == key::director_mail_servers.name) {
+        for tag in tags {
+            check_name(tag, config, problems);
+            check_standby(tag, config, problems);
+        }
+    }
+}
+
+/// A director starts nevertheless: its ring may have backends that were added by a command.
+fn check_name(tag: &WrittenTag, config: &Config, problems: &mut Problems<'_>) {
+    let (name, servers) = (&tag.settings.name, &config.director_mail_servers);
+    if servers.iter().any(|it| it.tag == *name) {
+        return;
+    }
+    let mut known = Vec::from_iter(servers.iter().map(|it| it.tag.as_str()));
+    known.retain(|it| !it.is_empty());
+    known.sort_unstable();
+    known.dedup();
+    let mut accepted = format!("a backend ADDRESS@{name} there");
+    if !known.is_empty() {
+        let hint = nearest(problems, name, known.into_iter());
+        accepted = format!("{accepted}, or another name: {hint}");
+    }
+    let what = format!("No backend of director_mail_servers has the tag '{name}'");
+    problems.bearable(tag.name_at, "tag.name", what, &accepted);
+}
+
+fn check_standby(tag: &WrittenTag, config: &Config, problems: &mut Problems<'_>) {
+    let (name, Some(standby)) = (&tag.settings.name, tag.settings.standby) else {
+        return;
+    };
+    let mut error = |what: String, accepted: &str| {
+        problems.error(tag.standby_at, "tag.standby", what, accepted);
+    };
+    let servers = config.director_mail_servers.iter();
+    let own = Vec::from_iter(servers.filter(|it| it.tag == *name).map(|it| it.ip));
+    if !own.contains(&standby) {
+        let what = format!("{standby} is not a backend of the tag '{name}'");
+        error(what, &format!("{standby}@{name} in director_mail_servers"));
+    } else if own.len() == 1 {
+        let what = format!("{standby} is the only backend of the tag '{name}'");
+        let accepted = format!("a primary ADDRESS@{name} in director_mail_servers, or no standby");
+        error(what, &accepted);
+    }
+    if config.state_path.is_none() {
+        let what = "state_path is not set: after a restart a failover would be forgotten";
+        let accepted = "state_path = \"/var/lib/homing/state\" above the first table";
+        error(what.to_owned(), accepted);
+    }
+}
