@@ -11,7 +11,7 @@ pub struct PauseRequest {
 }
 
 /// What anyone who asks for it is given.
-pub struct Asked {
+pub struct PendingPause {
     stands: Receiver<()>,
     paused: Paused,
 }
@@ -20,7 +20,7 @@ pub struct Asked {
 pub struct Paused(#[expect(dead_code, reason = "its end is the message")] Sender<()>);
 
 /// A message, and its sender's part.
-pub fn pause() -> (PauseRequest, Asked) {
+pub fn pause() -> (PauseRequest, PendingPause) {
     let (standing, stands) = bounded(1);
     let (paused, over) = bounded(0);
     let pause = PauseRequest {
@@ -28,7 +28,7 @@ pub fn pause() -> (PauseRequest, Asked) {
         over,
     };
     let paused = Paused(paused);
-    (pause, Asked { stands, paused })
+    (pause, PendingPause { stands, paused })
 }
 
 impl PauseRequest {
@@ -41,7 +41,7 @@ impl PauseRequest {
     }
 }
 
-impl Asked {
+impl PendingPause {
     /// Waits until the thread stands still, or is not there. `None`: it goes on.
     pub fn wait(self, limit: Duration) -> Option<Paused> {
         let waited = self.stands.recv_timeout(limit);

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use homing_mail::Secret;
 
-use super::login_process::{Conn, Greeting, Next, Role, Upstream, send_cancels};
+use super::login_process::{Greeting, LoginConnection, Next, Role, Upstream, send_cancels};
 use super::lookup_batch::settle;
 use super::lookups::{Line, reply, withdraw};
 use super::{ConnId, Context};
@@ -41,7 +41,7 @@ pub(super) fn auth_socket(config: &Config, socket: Socket) -> (&'static str, &Pa
 }
 
 /// Says what a server of this role says first.
-pub fn greet(conn: &Conn, io: &mut dyn Driver) {
+pub fn greet(conn: &LoginConnection, io: &mut dyn Driver) {
     if let Role::Authreply(_) = conn.role {
         let version = b"VERSION\tdirector-authreply-server\t1\t0\n";
         io.send(conn.client, Secret::new(version.to_vec()));
@@ -49,7 +49,7 @@ pub fn greet(conn: &Conn, io: &mut dyn Driver) {
 }
 
 /// Asks for what the connection waits for now. True: its client is not read, since auth takes too little.
-pub fn listen(conn: &Conn, io: &mut dyn Driver) -> bool {
+pub fn listen(conn: &LoginConnection, io: &mut dyn Driver) -> bool {
     let is_slow = |io: &dyn Driver, sock: Sock| !io.has_room(sock, BACKLOG_HIGH);
     let waits = match conn.upstream {
         Upstream::Open(auth) => {
@@ -68,7 +68,12 @@ pub fn listen(conn: &Conn, io: &mut dyn Driver) -> bool {
 }
 
 /// The client has said something.
-pub fn from_client(conn: &mut Conn, id: ConnId, io: &mut dyn Driver, cx: &mut Context) -> Next {
+pub fn from_client(
+    conn: &mut LoginConnection,
+    id: ConnId,
+    io: &mut dyn Driver,
+    cx: &mut Context,
+) -> Next {
     let Role::Relay(socket) = conn.role else {
         let open = lines_of_replies(conn, id, io, cx);
         return Next::open_if(open && conn.role != Role::Authreply(Greeting::Refused));
@@ -89,7 +94,12 @@ pub fn from_client(conn: &mut Conn, id: ConnId, io: &mut dyn Driver, cx: &mut Co
 }
 
 /// It is time to try auth again.
-pub fn dial_again(conn: &mut Conn, id: ConnId, io: &mut dyn Driver, cx: &mut Context) -> Next {
+pub fn dial_again(
+    conn: &mut LoginConnection,
+    id: ConnId,
+    io: &mut dyn Driver,
+    cx: &mut Context,
+) -> Next {
     match (conn.role, &conn.upstream) {
         (Role::Relay(socket), Upstream::Dialling { .. }) => {
             Next::open_if(dial(conn, socket, id, io, cx))
@@ -100,7 +110,7 @@ pub fn dial_again(conn: &mut Conn, id: ConnId, io: &mut dyn Driver, cx: &mut Con
 
 /// Connects to auth. False: give the client up.
 fn dial(
-    conn: &mut Conn,
+    conn: &mut LoginConnection,
     socket: Socket,
     id: ConnId,
     io: &mut dyn Driver,
@@ -139,14 +149,24 @@ fn dial(
 }
 
 /// Auth has said something.
-pub fn from_auth(conn: &mut Conn, id: ConnId, io: &mut dyn Driver, cx: &mut Context) -> Next {
+pub fn from_auth(
+    conn: &mut LoginConnection,
+    id: ConnId,
+    io: &mut dyn Driver,
+    cx: &mut Context,
+) -> Next {
     let open = lines_of_replies(conn, id, io, cx);
     send_cancels(conn, io);
     Next::open_if(open)
 }
 
 /// Handles replies that came. False: a line was too long.
-fn lines_of_replies(conn: &mut Conn, id: ConnId, io: &mut dyn Driver, cx: &mut Context) -> bool {
+fn lines_of_replies(
+    conn: &mut LoginConnection,
+    id: ConnId,
+    io: &mut dyn Driver,
+    cx: &mut Context,
+) -> bool {
     let socket = conn.socket();
     let mut replies = take(&mut conn.replies);
     let mut answered = 0;
@@ -179,7 +199,7 @@ fn lines_of_replies(conn: &mut Conn, id: ConnId, io: &mut dyn Driver, cx: &mut C
 }
 
 /// There are keep-alive lines. A FIFO may be written in packets, of which each read takes one.
-pub fn from_notifier(conn: &mut Conn, io: &dyn Driver, cx: &mut Context) -> Next {
+pub fn from_notifier(conn: &mut LoginConnection, io: &dyn Driver, cx: &mut Context) -> Next {
     let count = match read(io.fd(conn.client), &mut cx.scratch) {
         Read::End => return Next::Close,
         Read::Empty => return Next::Open,
@@ -200,7 +220,7 @@ pub fn from_notifier(conn: &mut Conn, io: &dyn Driver, cx: &mut Context) -> Next
 }
 
 /// Auth has closed the connection.
-pub fn auth_ended(conn: &Conn, cx: &mut Context) -> Next {
+pub fn auth_ended(conn: &LoginConnection, cx: &mut Context) -> Next {
     cx.stats.auth_lost += 1;
     cx.report_auth_ended(conn.socket());
     Next::Close

@@ -12,9 +12,9 @@ use homing_wire::auth::{Found, Reply, parse_reply};
 use homing_wire::home::{HomeFailure, HomeFault};
 
 use super::Context;
-use super::login_process::Conn;
+use super::login_process::LoginConnection;
 use super::lookups::{LogAbout, Outcome, id_of};
-use super::requests::Asked;
+use super::requests::ClientFields;
 
 /// How far the search for the home of a lookup's user is.
 #[derive(Default)]
@@ -90,8 +90,8 @@ impl Context {
     pub(super) fn refuse_if_suspended(
         &mut self,
         line: &[u8],
-        (found, asked): (&Found<'_>, Asked),
-        conn: &mut Conn,
+        (found, asked): (&Found<'_>, ClientFields),
+        conn: &mut LoginConnection,
     ) -> bool {
         let name = found.name().filter(|_| found.proxy || found.proxy_maybe);
         let mailbox = name.map(|it| cut_master_user(it, self.snapshot.master_user_separator));

@@ -14,8 +14,8 @@
 //! | `report` | what is logged about lookups |
 //!
 //! A driver ([`driver`]) says what happens to the sockets; there is no task per connection.
-//! Everything a connection is lies in [`login_process::Conn`] and its driver, so that it can be written out and taken up
-//! by another process.
+//! Everything a connection is lies in [`login_process::LoginConnection`] and its driver, so that it can be written
+//! out and taken up by another process.
 
 mod forward;
 mod homes;
@@ -46,7 +46,7 @@ use homing_net::driver::{self, Driver, Event};
 use homing_net::io::has_hung_up;
 use homing_settings::ConfigCache;
 use homing_user_table::{SnapshotCache, UserTable};
-use login_process::{Conn, Next, Role, Upstream};
+use login_process::{LoginConnection, Next, Role, Upstream};
 use lookup_batch::LookupBatch;
 use lookups::{Domains, Waiting};
 use pace::Pace;
@@ -97,7 +97,7 @@ pub struct Setup {
 
 /// All connections of one core.
 pub struct Relay {
-    conns: Slab<Conn>,
+    conns: Slab<LoginConnection>,
     io: driver::Any,
     cx: Context,
     /// Connections whose clients are not read, since auth takes too little.
@@ -351,14 +351,14 @@ impl Relay {
         }
     }
 
-    fn watch(&mut self, role: Role, fd: OwnedFd, id: ConnId) -> io::Result<Conn> {
+    fn watch(&mut self, role: Role, fd: OwnedFd, id: ConnId) -> io::Result<LoginConnection> {
         let owner = id.owner(false);
         let client = match role {
             // It may be a FIFO.
             Role::Notify => self.io.watch(fd, owner)?,
             Role::Relay(_) | Role::Authreply(_) => self.io.adopt(fd, owner)?,
         };
-        Ok(Conn::new(id.serial, role, client))
+        Ok(LoginConnection::new(id.serial, role, client))
     }
 
     /// The place of the next connection that is inserted. `None`: there are more than can be numbered.
@@ -371,7 +371,7 @@ impl Relay {
         Some(ConnId { key, serial })
     }
 
-    fn get(&mut self, id: ConnId) -> Option<&mut Conn> {
+    fn get(&mut self, id: ConnId) -> Option<&mut LoginConnection> {
         self.conns
             .get_mut(id.key as usize)
             .filter(|conn| conn.serial == id.serial)

@@ -74,7 +74,7 @@ pub enum Upstream {
 
 /// One client connection.
 #[derive(Debug)]
-pub struct Conn {
+pub struct LoginConnection {
     /// Tells a connection from an earlier one in the same place of the slab.
     pub serial: u32,
     /// What it speaks.
@@ -99,10 +99,10 @@ pub struct Conn {
     pub stuck: bool,
 }
 
-impl Conn {
+impl LoginConnection {
     /// A new connection.
-    pub fn new(serial: u32, role: Role, client: Sock) -> Conn {
-        Conn {
+    pub fn new(serial: u32, role: Role, client: Sock) -> LoginConnection {
+        LoginConnection {
             serial,
             role,
             client,
@@ -135,7 +135,7 @@ impl Conn {
 }
 
 /// Tells auth, between two lines of the client, to forget requests whose user logs in elsewhere.
-pub fn send_cancels(conn: &mut Conn, io: &mut dyn Driver) {
+pub fn send_cancels(conn: &mut LoginConnection, io: &mut dyn Driver) {
     let Upstream::Open(auth) = conn.upstream else {
         return;
     };

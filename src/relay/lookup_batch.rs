@@ -9,9 +9,9 @@ use std::ops::Range;
 
 use homing_wire::wiping::wipe_all;
 
-use super::login_process::Conn;
+use super::login_process::LoginConnection;
 use super::lookups::answer_found;
-use super::requests::Asked;
+use super::requests::ClientFields;
 use super::{ConnId, Context};
 use homing_core::lookup::LookupRequest;
 use homing_core::snapshot::Snapshot;
@@ -26,7 +26,7 @@ const MOST: usize = 32;
 struct Found {
     line: Range<usize>,
     demand: LookupRequest,
-    asked: Asked,
+    asked: ClientFields,
 }
 
 /// The lookups, with the lines of auth that asked for them.
@@ -44,7 +44,7 @@ impl LookupBatch {
         &mut self,
         line: &[u8],
         (name, demand): (&[u8], LookupRequest),
-        asked: Asked,
+        asked: ClientFields,
         snapshot: &Snapshot,
     ) {
         let begin = self.lines.len();
@@ -71,7 +71,7 @@ impl Drop for LookupBatch {
 }
 
 /// Answers what was collected; how many answers are in the output now.
-pub fn settle(conn: &mut Conn, id: ConnId, cx: &mut Context) -> u64 {
+pub fn settle(conn: &mut LoginConnection, id: ConnId, cx: &mut Context) -> u64 {
     if cx.batch.found.is_empty() {
         return 0;
     }

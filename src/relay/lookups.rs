@@ -6,8 +6,8 @@ use std::sync::Arc;
 use homing_mail::Secret;
 
 use super::homes::{Home, wake_key};
-use super::login_process::{Conn, Greeting, Next, Role, send_cancels};
-use super::requests::{Asked, Client, Requests};
+use super::login_process::{Greeting, LoginConnection, Next, Role, send_cancels};
+use super::requests::{Client, ClientFields, Requests};
 use super::{ConnId, Context, Relay};
 use homing_core::failures::Reason;
 use homing_core::lookup::{
@@ -61,7 +61,12 @@ pub struct LogAbout {
 }
 
 impl LogAbout {
-    pub(super) fn of(line: &[u8], socket: Socket, requests: &Requests, asked: Asked) -> LogAbout {
+    pub(super) fn of(
+        line: &[u8],
+        socket: Socket,
+        requests: &Requests,
+        asked: ClientFields,
+    ) -> LogAbout {
         LogAbout {
             client: requests.client(asked),
             ..LogAbout::with_session(line, socket, requests.session(asked))
@@ -113,7 +118,7 @@ fn is_authreply_version(line: &[u8]) -> bool {
 }
 
 /// Handles one line from auth, or from the client of an authreply connection.
-pub fn reply(line: &[u8], conn: &mut Conn, cx: &mut Context) -> Line {
+pub fn reply(line: &[u8], conn: &mut LoginConnection, cx: &mut Context) -> Line {
     if conn.role == Role::Authreply(Greeting::Awaited) {
         let accepted = is_authreply_version(line);
         conn.role = Role::Authreply(if accepted {
@@ -150,7 +155,7 @@ pub fn reply(line: &[u8], conn: &mut Conn, cx: &mut Context) -> Line {
 }
 
 /// Auth's confirmation of a CANCEL that the client did not send.
-fn swallow_cancelled(request: &[u8], conn: &mut Conn) -> Line {
+fn swallow_cancelled(request: &[u8], conn: &mut LoginConnection) -> Line {
     let at = number(request).and_then(|id| conn.cancelled.iter().position(|&our| our == id));
     match at {
         Some(at) => {
@@ -162,7 +167,7 @@ fn swallow_cancelled(request: &[u8], conn: &mut Conn) -> Line {
 }
 
 /// Forgets lookups that wait and whose requests the client has taken back. As from auth itself, no answer comes.
-pub(super) fn withdraw(conn: &mut Conn, cx: &mut Context) {
+pub(super) fn withdraw(conn: &mut LoginConnection, cx: &mut Context) {
     for id in conn.requests.withdrawn() {
         let is_it = |place: &&ParkedId| {
             let parked = cx.parking.get(**place);
@@ -175,7 +180,12 @@ pub(super) fn withdraw(conn: &mut Conn, cx: &mut Context) {
     }
 }
 
-fn found_reply(line: &[u8], found: &Found<'_>, conn: &mut Conn, cx: &mut Context) -> Line {
+fn found_reply(
+    line: &[u8],
+    found: &Found<'_>,
+    conn: &mut LoginConnection,
+    cx: &mut Context,
+) -> Line {
     if conn.requests.is_overtaken(found.id) {
         // Nobody is placed for it.
         return Line::Kept;
@@ -221,8 +231,8 @@ fn found_reply(line: &[u8], found: &Found<'_>, conn: &mut Conn, cx: &mut Context
 pub(super) fn answer_found(
     line: &[u8],
     mut question: Question,
-    asked: Asked,
-    conn: &mut Conn,
+    asked: ClientFields,
+    conn: &mut LoginConnection,
     id: ConnId,
     cx: &mut Context,
 ) -> bool {
@@ -389,7 +399,7 @@ impl Context {
     }
 
     /// True: there is no room, and it was answered with a failure.
-    fn park(&mut self, waiting: Waiting, reason: DelayReason, conn: &mut Conn) -> bool {
+    fn park(&mut self, waiting: Waiting, reason: DelayReason, conn: &mut LoginConnection) -> bool {
         let deadline = Mono(
             self.now
                 .0

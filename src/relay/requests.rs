@@ -45,7 +45,7 @@ pub struct Requests {
 #[derive(Debug)]
 struct Open {
     id: u32,
-    asked: Asked,
+    asked: ClientFields,
 }
 
 /// What the open requests said, one behind the other, in the order of [`Requests`]'s: one piece of memory
@@ -59,7 +59,7 @@ struct Said {
 
 /// Where [`Requests`] keeps what one request said about its client. Of no use once more bytes were fed.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Asked {
+pub struct ClientFields {
     from: u32,
     length: u32,
 }
@@ -149,29 +149,29 @@ impl Requests {
     }
 
     /// Forgets a request, because its final reply has come.
-    pub fn take(&mut self, id: &[u8]) -> Asked {
+    pub fn take(&mut self, id: &[u8]) -> ClientFields {
         let found = number(id)
             .and_then(|id| self.open.iter().position(|open| open.id == id))
             .and_then(|at| self.open.remove(at));
         found.map(|open| open.asked).unwrap_or_default()
     }
 
-    fn about(&self, asked: Asked) -> About<'_> {
+    fn about(&self, asked: ClientFields) -> About<'_> {
         parse_about(self.said.of(asked))
     }
 
     /// Where the client connected to.
-    pub fn local(&self, asked: Asked) -> Local {
+    pub fn local(&self, asked: ClientFields) -> Local {
         Local::of(&self.about(asked))
     }
 
     /// Whom lmtp asks about; `None`: it is not lmtp.
-    pub fn recipient(&self, asked: Asked) -> Option<&[u8]> {
+    pub fn recipient(&self, asked: ClientFields) -> Option<&[u8]> {
         recipient(self.said.of(asked))
     }
 
     /// Who has asked.
-    pub fn client(&self, asked: Asked) -> Client {
+    pub fn client(&self, asked: ClientFields) -> Client {
         let (protocol, address) = client(self.said.of(asked));
         let address = std::str::from_utf8(address).ok();
         let local = self.local(asked);
@@ -183,7 +183,7 @@ impl Requests {
     }
 
     /// Dovecot's session id, for the log; empty when not said.
-    pub fn session(&self, asked: Asked) -> String {
+    pub fn session(&self, asked: ClientFields) -> String {
         String::from_utf8_lossy(self.about(asked).session)
             .escape_debug()
             .to_string()
@@ -192,14 +192,14 @@ impl Requests {
 
 impl Said {
     /// At most 2 MiB are kept of [`OPEN_MAX`] requests and one read.
-    fn keep(&mut self, about: &[u8]) -> Asked {
+    fn keep(&mut self, about: &[u8]) -> ClientFields {
         let from = self.text.len() as u32;
         self.text.extend_from_slice(about);
         let length = about.len() as u32;
-        Asked { from, length }
+        ClientFields { from, length }
     }
 
-    fn of(&self, asked: Asked) -> &[u8] {
+    fn of(&self, asked: ClientFields) -> &[u8] {
         let from = asked.from as usize;
         let text = self.text.get(from..from + asked.length as usize);
         text.unwrap_or_default()

@@ -9,7 +9,7 @@ use std::os::fd::OwnedFd;
 use homing_mail::Secret;
 
 use super::homes::Home;
-use super::login_process::{Conn, Greeting, Next, Role, Upstream, send_cancels};
+use super::login_process::{Greeting, LoginConnection, Next, Role, Upstream, send_cancels};
 use super::lookups::{LogAbout, MINOR_WITH_USER_FIELDS, Waiting};
 use super::{ConnId, Relay};
 use homing_core::ip_text::{ip_text, parse_lenient};
@@ -108,7 +108,7 @@ impl Relay {
         Ok(end)
     }
 
-    fn show_conn(&self, conn: &Conn, channel: &mut Channel) -> Result<(), ChannelError> {
+    fn show_conn(&self, conn: &LoginConnection, channel: &mut Channel) -> Result<(), ChannelError> {
         let role = ROLES.iter().position(|&role| role == conn.role);
         let (auth, to_auth) = match &conn.upstream {
             Upstream::Open(auth) => (Some(*auth), self.io.unsent(*auth)),

@@ -27,7 +27,7 @@ const DOVEADM_PORT: u16 = 10_245;
 
 /// Whether the backends offer STARTTLS, which the proxy then uses.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Link {
+enum BackendSecurity {
     Plain,
     Tls,
 }
@@ -40,7 +40,7 @@ struct Tier {
     site: Site,
 }
 
-fn start_dovecot(site: &Site, version: Version, link: Link) -> Dovecot {
+fn start_dovecot(site: &Site, version: Version, link: BackendSecurity) -> Dovecot {
     let dir = site.path().display();
     self_signed(site, "backend", P256);
     make_mail_dir(&site.path().join("mail"));
@@ -58,7 +58,11 @@ fn start_dovecot(site: &Site, version: Version, link: Link) -> Dovecot {
              userdb static {{\n fields {{\n uid = nobody\n gid = nogroup\n home = {dir}/mail/%{{user}}\n }}\n}}"
         ),
     };
-    let ssl = if link == Link::Tls { "yes" } else { "no" };
+    let ssl = if link == BackendSecurity::Tls {
+        "yes"
+    } else {
+        "no"
+    };
     let [old, new] = [11, 12].map(|host| site.address(host));
     Dovecot::start(site, "backend", version, |dovecot| {
         let (base, log) = (dovecot.base(), dovecot.log());
@@ -74,11 +78,11 @@ fn start_dovecot(site: &Site, version: Version, link: Link) -> Dovecot {
 }
 
 impl Tier {
-    fn start(version: Version, link: Link) -> Tier {
+    fn start(version: Version, link: BackendSecurity) -> Tier {
         Tier::with_settings(version, link, |settings| settings)
     }
 
-    fn with_doveadm(version: Version, link: Link) -> Tier {
+    fn with_doveadm(version: Version, link: BackendSecurity) -> Tier {
         Tier::with_settings(version, link, |settings| {
             let file = settings.path("doveadm-password");
             fs::write(&file, "doveadm-secret\n").unwrap();
@@ -90,7 +94,7 @@ impl Tier {
 
     fn with_settings(
         version: Version,
-        link: Link,
+        link: BackendSecurity,
         more: impl FnOnce(standalone::Site) -> standalone::Site,
     ) -> Tier {
         let site = Site::new();
@@ -233,7 +237,7 @@ fn reset(client: PlainClient) {
     socket.set_linger(Some(Duration::ZERO)).unwrap();
 }
 
-fn every_end_of_a_session_ends_its_process(version: Version, link: Link) {
+fn every_end_of_a_session_ends_its_process(version: Version, link: BackendSecurity) {
     let tier = &Tier::start(version, link);
     let by = |line: &'static str| move |_client| tier.command(line);
     thread::scope(|scope| {
@@ -267,33 +271,33 @@ fn every_end_of_a_session_ends_its_process(version: Version, link: Link) {
         tier.proxy.wait_said("stopped");
     });
     let used_tls = tier.dovecot.log_text().contains(", TLS, ");
-    assert_eq!(used_tls, link == Link::Tls);
+    assert_eq!(used_tls, link == BackendSecurity::Tls);
 }
 
 #[test]
 fn every_end_of_a_session_ends_its_process_23() {
-    every_end_of_a_session_ends_its_process(Version::V23, Link::Plain);
+    every_end_of_a_session_ends_its_process(Version::V23, BackendSecurity::Plain);
 }
 
 #[test]
 fn every_end_of_a_session_ends_its_process_24() {
-    every_end_of_a_session_ends_its_process(Version::V24, Link::Plain);
+    every_end_of_a_session_ends_its_process(Version::V24, BackendSecurity::Plain);
 }
 
 #[test]
 fn every_end_of_a_session_ends_its_process_behind_tls_23() {
-    every_end_of_a_session_ends_its_process(Version::V23, Link::Tls);
+    every_end_of_a_session_ends_its_process(Version::V23, BackendSecurity::Tls);
 }
 
 #[test]
 fn every_end_of_a_session_ends_its_process_behind_tls_24() {
-    every_end_of_a_session_ends_its_process(Version::V24, Link::Tls);
+    every_end_of_a_session_ends_its_process(Version::V24, BackendSecurity::Tls);
 }
 
 /// The control. On a busy machine the pause may come too late, after the report.
 #[test]
 fn a_process_survives_a_reset_without_the_proxy() {
-    let tier = Tier::start(Version::V23, Link::Plain);
+    let tier = Tier::start(Version::V23, BackendSecurity::Plain);
     let survives = |attempt| {
         let user = format!("ann{attempt}");
         let client = tier.log_in((tier.old(), 10143).into(), &user);
@@ -314,7 +318,7 @@ fn resume_when_kicked(process: Pid) {
 }
 
 fn a_process_that_does_not_close_is_kicked(version: Version) {
-    let tier = Tier::with_doveadm(version, Link::Plain);
+    let tier = Tier::with_doveadm(version, BackendSecurity::Plain);
     let _client = tier.session("ann");
     let process = tier.process_of("ann");
     kill(process, Signal::SIGSTOP).unwrap();
@@ -342,7 +346,7 @@ fn a_process_that_does_not_close_is_kicked_24() {
 fn a_compressed_session_behind_tls_is_kicked_by_doveadm() {
     /// `c IDLE` as a stored block of deflate, and the empty block of a flush.
     const IDLE: &[u8] = b"\x00\x08\x00\xf7\xffc IDLE\r\n\x00\x00\x00\xff\xff";
-    let tier = Tier::with_doveadm(Version::V23, Link::Tls);
+    let tier = Tier::with_doveadm(Version::V23, BackendSecurity::Tls);
     let mut client = tier.session("ann");
     assert!(client.ask("z COMPRESS DEFLATE\r\n", "z ").contains("z OK"));
     client.stream.get_mut().write_all(IDLE).unwrap();

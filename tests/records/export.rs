@@ -7,7 +7,7 @@ use homing::net::{ImportError, Stream, TlsSession};
 use homing_kit::child;
 use homing_kit::nonce_ledger::{NonceLedger, Tally, VARIABLE};
 
-use crate::link::{Link, any, links};
+use crate::link::{TlsPair, any, links};
 use crate::rig::{DATA, all_setups};
 
 /// Version, whether there is TLS, and the bytes that were sent.
@@ -72,7 +72,7 @@ fn e1_a_session_moves_after_each_byte() {
 
 #[test]
 fn e2_a_session_in_rustls_is_not_exported() {
-    let link = Link::fresh(&all_setups()[0]);
+    let link = TlsPair::fresh(&all_setups()[0]);
     assert!(!link.ours.is_movable());
     assert_eq!(link.ours.export(&mut Default::default()), None);
 }
@@ -126,7 +126,7 @@ fn m4_the_state_cannot_be_copied_or_printed() {
 #[test]
 fn the_ledger_finds_a_state_that_two_processes_have_used() {
     if std::env::var_os(VARIABLE).is_some() {
-        let mut link = Link::new(&all_setups()[0]);
+        let mut link = TlsPair::new(&all_setups()[0]);
         link.seal(b"one");
         return link.moved().seal(b"two");
     }

@@ -12,7 +12,7 @@ pub const RECORD_OVERFLOW: u8 = 22;
 pub const ILLEGAL_PARAMETER: u8 = 47;
 pub const DECODE_ERROR: u8 = 50;
 
-pub struct Link {
+pub struct TlsPair {
     pub setup: &'static Setup,
     pub ours: TlsSession,
     /// The peer's.
@@ -23,11 +23,11 @@ pub struct Link {
 }
 
 /// A link for each suite and role that `is_wanted` takes.
-pub fn links(is_wanted: impl Fn(&Setup) -> bool) -> impl Iterator<Item = Link> {
+pub fn links(is_wanted: impl Fn(&Setup) -> bool) -> impl Iterator<Item = TlsPair> {
     all_setups()
         .iter()
         .filter(move |it| is_wanted(it))
-        .map(Link::new)
+        .map(TlsPair::new)
 }
 
 pub fn any(_: &Setup) -> bool {
@@ -42,12 +42,12 @@ pub fn tls12(setup: &Setup) -> bool {
     !setup.is_tls13()
 }
 
-impl Link {
+impl TlsPair {
     /// Before the first byte.
-    pub fn fresh(setup: &'static Setup) -> Link {
+    pub fn fresh(setup: &'static Setup) -> TlsPair {
         let mut ours = setup.session(None);
         ours.use_own_records();
-        Link {
+        TlsPair {
             setup,
             ours,
             sends: setup.sends.clone(),
@@ -57,16 +57,16 @@ impl Link {
     }
 
     /// Right behind the handshake.
-    pub fn shaken(setup: &'static Setup) -> Link {
-        let mut link = Link::fresh(setup);
+    pub fn shaken(setup: &'static Setup) -> TlsPair {
+        let mut link = TlsPair::fresh(setup);
         assert_eq!(link.open(&setup.handshake).unwrap(), b"");
         link.out.clear();
         link
     }
 
     /// Behind the switch.
-    pub fn new(setup: &'static Setup) -> Link {
-        let mut link = Link::shaken(setup);
+    pub fn new(setup: &'static Setup) -> TlsPair {
+        let mut link = TlsPair::shaken(setup);
         link.takes(DATA, b"first");
         assert!(link.ours.is_movable());
         link
@@ -114,13 +114,13 @@ impl Link {
         self.hears.open(&std::mem::take(&mut self.out))
     }
 
-    pub fn moved(mut self) -> Link {
+    pub fn moved(mut self) -> TlsPair {
         self.ours = moved(self.ours);
         self
     }
 
     /// As if Homing had sealed this many records with its key.
-    pub fn at_sequence(mut self, sequence: u64) -> Link {
+    pub fn at_sequence(mut self, sequence: u64) -> TlsPair {
         let mut state = Secret::default();
         self.ours.export(&mut state).unwrap();
         state[108..116].copy_from_slice(&sequence.to_be_bytes());

@@ -4,7 +4,7 @@ use homing::net::Plain;
 use homing::wire::time::Mono;
 
 use crate::link::{
-    BAD_RECORD_MAC, DECODE_ERROR, ILLEGAL_PARAMETER, Link, RECORD_OVERFLOW, UNEXPECTED_MESSAGE,
+    BAD_RECORD_MAC, DECODE_ERROR, ILLEGAL_PARAMETER, RECORD_OVERFLOW, TlsPair, UNEXPECTED_MESSAGE,
     any, links, tls12, tls13,
 };
 use crate::rig::{ALERT, DATA, HANDSHAKE, all_setups, key_update, message, ticket};
@@ -50,7 +50,7 @@ fn r2_a_wrong_length_is_refused_at_its_header() {
 fn r3_a_record_with_any_changed_byte_gives_no_plain_text() {
     for setup in all_setups() {
         for at in 0..setup.sends.clone().seal(DATA, b"x").len() {
-            let mut link = Link::new(setup);
+            let mut link = TlsPair::new(setup);
             let mut record = link.sends.seal(DATA, b"x");
             record[at] ^= 1 << (at % 8);
             // A greater length needs more bytes.
@@ -63,7 +63,7 @@ fn r3_a_record_with_any_changed_byte_gives_no_plain_text() {
 #[test]
 fn r3_a_repeated_missing_or_reflected_record_is_a_fault() {
     for setup in all_setups() {
-        let [mut repeated, mut missing, mut reflected] = [setup; 3].map(Link::new);
+        let [mut repeated, mut missing, mut reflected] = [setup; 3].map(TlsPair::new);
         let record = repeated.sends.seal(DATA, b"x");
         assert_eq!(repeated.open(&record).unwrap(), b"x");
         repeated.refuses_bytes(&record, BAD_RECORD_MAC);
@@ -250,7 +250,7 @@ fn m1_whole_records_are_opened_in_place_and_leave_no_buffer() {
 
 #[test]
 fn m3_a_partial_record_ages_while_it_is_read_however_its_bytes_trickle() {
-    let mut link = Link::new(&all_setups()[0]);
+    let mut link = TlsPair::new(&all_setups()[0]);
     let wire = [0; 2].map(|_| link.sends.seal(DATA, &[b'x'; 100])).concat();
     let mut bytes = &wire[..];
     for (count, now, is_read, age) in [
@@ -281,7 +281,7 @@ fn r14_the_text_before_a_fault_is_passed_on_wherever_the_bytes_are_cut() {
             let bytes = [&setup.handshake[..], &records, &fault, &behind].concat();
             // From within the last record of the handshake.
             for cut in setup.handshake.len() - 1..=bytes.len() {
-                for mut session in [Link::fresh(setup).ours, setup.session(None)] {
+                for mut session in [TlsPair::fresh(setup).ours, setup.session(None)] {
                     let mut plain = Vec::new();
                     let mut has_failed = false;
                     for piece in [&bytes[..cut], &bytes[cut..]] {

@@ -1,6 +1,6 @@
 //! What the record layer sends.
 
-use crate::link::{Link, any, links, tls12, tls13};
+use crate::link::{TlsPair, any, links, tls12, tls13};
 use crate::rig::{ALERT, DATA, HANDSHAKE, all_setups, key_update};
 
 #[test]
@@ -8,7 +8,7 @@ fn s1_s2_all_nine_suites_send_the_bytes_of_rustls_in_both_roles() {
     assert_eq!(all_setups().len(), 2 * 9);
     for setup in all_setups() {
         let [ours, rustls] = [true, false].map(|is_ours| {
-            let mut link = Link::fresh(setup);
+            let mut link = TlsPair::fresh(setup);
             if !is_ours {
                 link.ours = setup.session(None);
             }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::thread;
 
 use homing::core::Wall;
-use homing::director::director_tls::{Certificates, Link, Opened};
+use homing::director::director_tls::{Certificates, Opened, RingTransport};
 use homing::settings::RingTls;
 
 use super::authority::{Authority, write};
@@ -24,7 +24,7 @@ const AT_ONCE: u32 = 500;
 /// A connection to Homing that has gone over to TLS, read line by line.
 struct Secure {
     stream: TcpStream,
-    link: Link,
+    link: RingTransport,
     unread: Vec<u8>,
 }
 
@@ -44,7 +44,7 @@ impl Secure {
             "{offer}"
         );
         let mut ask = Vec::new();
-        let link = Link::ask(certificates, ring.homing, &mut ask);
+        let link = RingTransport::ask(certificates, ring.homing, &mut ask);
         stream.write_all(&ask).unwrap();
         let unread = Vec::new();
         let mut this = Secure {

@@ -9,7 +9,7 @@ use crate::tally::Failure;
 
 /// A command whose answer is not whole yet.
 #[derive(Clone, Copy)]
-pub(super) struct Asked {
+pub(super) struct PendingCommand {
     sent: u64,
     /// When the last byte came, or the command was sent.
     heard: u64,
@@ -17,7 +17,7 @@ pub(super) struct Asked {
     bytes: u64,
 }
 
-impl Asked {
+impl PendingCommand {
     pub(super) fn hear(&mut self, bytes: usize, now: u64) {
         self.longest_pause = self.longest_pause.max(now.saturating_sub(self.heard));
         self.heard = now;
@@ -70,7 +70,7 @@ impl Sessions {
                 client.dialogue.ask(protocol, client.activity, out);
                 // Not `now`: the commands of many sessions are sent one after the other.
                 let sent = crate::clock::now();
-                client.asked = Some(Asked {
+                client.asked = Some(PendingCommand {
                     sent,
                     heard: sent,
                     longest_pause: 0,
@@ -89,7 +89,7 @@ impl Sessions {
         let Some(asked) = client.asked.take() else {
             return;
         };
-        let Asked { sent, heard, .. } = asked;
+        let PendingCommand { sent, heard, .. } = asked;
         self.log.paused(asked.longest_pause, sent, heard);
         match is_good {
             true => self.log.answered(client.activity, sent, asked.bytes, heard),

@@ -32,7 +32,7 @@ use crate::plan::{MailTarget, Plan, Security};
 use crate::tally::Failure;
 use crate::workload::{Login, Phase, nanos};
 use dialogue::{Activity, Dialogue, Script, Step};
-use held::{Asked, activities};
+use held::{PendingCommand, activities};
 pub(crate) use log::SessionLog;
 use place::{Place, never, places};
 use tickets::Tickets;
@@ -67,7 +67,7 @@ struct Client {
     activity: Activity,
     /// When a settled session says goodbye.
     until: u64,
-    asked: Option<Asked>,
+    asked: Option<PendingCommand>,
     /// A watched session has said goodbye. It is lost unless it gets an answer: an idle one has no other proof.
     awaits_goodbye: bool,
 }

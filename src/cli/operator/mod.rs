@@ -27,7 +27,7 @@ pub(super) use proxy::trust::remarks as trust_remarks;
 
 use backends::{drain, health, hosts, plan_command, restore, up};
 use connection::client::Client;
-use connection::source::{Common, Source};
+use connection::source::{AdminOptions, Source};
 use failure::{Failure, Outcome};
 use proxy::{histogram, mail, requests, sandbox};
 use ring::members;
@@ -81,6 +81,6 @@ pub(super) fn run(command: &OperatorCommand) -> ExitCode {
 type Done = Result<Outcome, Failure>;
 
 /// The director that the operator means.
-fn connect(common: &Common) -> Result<Client, Failure> {
+fn connect(common: &AdminOptions) -> Result<Client, Failure> {
     Source::new(common).connect()
 }

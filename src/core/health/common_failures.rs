@@ -31,7 +31,7 @@ enum Excuse {
 
 /// A check that fails at too many backends, or has until lately.
 #[derive(Clone, Copy, Debug)]
-struct Common {
+struct WidespreadFailure {
     /// When that was last so.
     at: Mono,
     is_now: bool,
@@ -53,7 +53,7 @@ struct Capacity {
 /// See the module's page.
 #[derive(Debug, Default)]
 pub(super) struct CommonFailures {
-    common: BTreeMap<Group, Common>,
+    common: BTreeMap<Group, WidespreadFailure>,
     excused: BTreeMap<Probe, Excuse>,
     /// Tags of which no backend takes users, one of them by health; the log says so.
     left_alone: BTreeSet<Vec<u8>>,
@@ -216,7 +216,7 @@ impl Health {
                 continue;
             }
             let known = self.common_failures.common.get(group);
-            let mut common = Common {
+            let mut common = WidespreadFailure {
                 at: now,
                 is_now: true,
                 failing: count(failing),

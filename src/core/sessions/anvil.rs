@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use super::{Common, KickId, Output, RequestId, Sent, Target, whose};
+use super::{KickId, Output, RequestId, Sent, SharedKickState, Target, whose};
 use crate::Mono;
 use crate::ring::{Kick, Level};
 use homing_wire::anvil::{
@@ -106,7 +106,7 @@ fn target(session: &Session<'_>) -> Option<Target> {
 }
 
 impl Anvil {
-    pub fn new(now: Mono, common: &mut Common) -> Anvil {
+    pub fn new(now: Mono, common: &mut SharedKickState) -> Anvil {
         common.outputs.push(Output::Send(GREETING.to_vec()));
         Anvil {
             doing: Doing::Greeting(now.after(GREETING_LIMIT)),
@@ -159,7 +159,7 @@ impl Anvil {
         sent
     }
 
-    pub fn go_on(&mut self, now: Mono, common: &mut Common) {
+    pub fn go_on(&mut self, now: Mono, common: &mut SharedKickState) {
         self.request(common);
         if !matches!(self.doing, Doing::Nothing) {
             return;
@@ -213,7 +213,7 @@ impl Anvil {
         });
     }
 
-    fn request(&mut self, common: &mut Common) {
+    fn request(&mut self, common: &mut SharedKickState) {
         while self.requests.len() < REQUESTS_MAX
             && let Some((of, target)) = self.targets.pop_front()
         {
@@ -224,7 +224,12 @@ impl Anvil {
     }
 
     /// A process has answered, or not.
-    pub fn answered(&mut self, id: RequestId, result: Result<u32, String>, common: &mut Common) {
+    pub fn answered(
+        &mut self,
+        id: RequestId,
+        result: Result<u32, String>,
+        common: &mut SharedKickState,
+    ) {
         let Some(at) = self.requests.iter().position(|(it, _)| *it == id) else {
             return;
         };
@@ -250,7 +255,7 @@ impl Anvil {
     }
 
     /// One line. Errors: it makes no sense, and nothing that follows would.
-    pub fn line(&mut self, line: &[u8], common: &mut Common) -> Result<(), String> {
+    pub fn line(&mut self, line: &[u8], common: &mut SharedKickState) -> Result<(), String> {
         match std::mem::replace(&mut self.doing, Doing::Nothing) {
             Doing::Greeting(_) => check_greeting(line).map_err(|error| error.to_string()),
             Doing::Nothing => Err("anvil sent an unsolicited reply".to_owned()),
@@ -269,7 +274,12 @@ impl Anvil {
         }
     }
 
-    fn kicked(&mut self, sent: Sent, line: &[u8], common: &mut Common) -> Result<(), String> {
+    fn kicked(
+        &mut self,
+        sent: Sent,
+        line: &[u8],
+        common: &mut SharedKickState,
+    ) -> Result<(), String> {
         let Some(count) = number(line) else {
             let text = String::from_utf8_lossy(line).escape_debug().to_string();
             self.doing = Doing::Kick(sent);
@@ -287,7 +297,7 @@ impl Anvil {
         Ok(())
     }
 
-    fn look_at(&mut self, dump: &Dump, session: &Session<'_>, common: &mut Common) {
+    fn look_at(&mut self, dump: &Dump, session: &Session<'_>, common: &mut SharedKickState) {
         let meant = self.checks.iter().position(|check| {
             check.phase == Phase::Dumping && is_meant(&check.sent.kick, dump, session)
         });
@@ -303,7 +313,7 @@ impl Anvil {
         self.targets.push_back((check.sent.id, target));
     }
 
-    fn end_of_dump(&mut self, common: &mut Common) {
+    fn end_of_dump(&mut self, common: &mut SharedKickState) {
         self.checks.retain_mut(|check| {
             if check.phase != Phase::Dumping {
                 return true;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::masters::{Masters, More};
-use super::{Common, KickId, Output, Sent};
+use super::{KickId, Output, Sent, SharedKickState};
 use crate::Mono;
 use crate::ring::{Kick, Level};
 use homing_wire::ipc::{Command, Reply, process_has_ended};
@@ -13,7 +13,7 @@ const PIPELINE: usize = 64;
 
 /// What ipc was asked last, and has not answered.
 #[derive(Debug)]
-enum Asked {
+enum IpcRequest {
     /// An order.
     Kick(Sent),
     /// All sessions; an answer must have come by then.
@@ -24,7 +24,7 @@ enum Asked {
 
 #[derive(Debug, Default)]
 pub(super) struct Ipc {
-    asked: VecDeque<Asked>,
+    asked: VecDeque<IpcRequest>,
     more: VecDeque<More>,
     masters: Masters,
 }
@@ -47,8 +47,8 @@ fn command(kick: &Kick) -> Command<'_> {
 impl Ipc {
     pub fn deadline(&self) -> Option<Mono> {
         let first = self.asked.front().map(|asked| match asked {
-            Asked::Kick(sent) => sent.until,
-            Asked::List(until) | Asked::More(_, until) => *until,
+            IpcRequest::Kick(sent) => sent.until,
+            IpcRequest::List(until) | IpcRequest::More(_, until) => *until,
         });
         first.into_iter().chain(self.masters.deadline()).min()
     }
@@ -60,7 +60,7 @@ impl Ipc {
 
     pub fn abort(&mut self, id: KickId) {
         for asked in &mut self.asked {
-            if let Asked::Kick(sent) = asked
+            if let IpcRequest::Kick(sent) = asked
                 && sent.id == id
             {
                 sent.aborted = true;
@@ -71,22 +71,22 @@ impl Ipc {
 
     pub fn unanswered(self) -> Vec<Sent> {
         let asked = self.asked.into_iter().filter_map(|asked| match asked {
-            Asked::Kick(sent) => Some(sent),
-            Asked::List(_) | Asked::More(..) => None,
+            IpcRequest::Kick(sent) => Some(sent),
+            IpcRequest::List(_) | IpcRequest::More(..) => None,
         });
         asked.chain(self.masters.unanswered()).collect()
     }
 
-    pub fn go_on(&mut self, now: Mono, common: &mut Common) {
+    pub fn go_on(&mut self, now: Mono, common: &mut SharedKickState) {
         let (mut bytes, until) = (Vec::new(), now.after(common.reply_limit));
         while self.asked.len() < PIPELINE {
             if let Some(More { id, hash, except }) = self.more.pop_front() {
                 let hash = hash.0;
                 Command::KickHash { hash, except }.write(&mut bytes);
-                self.asked.push_back(Asked::More(id, until));
+                self.asked.push_back(IpcRequest::More(id, until));
             } else if let Some((id, kick)) = common.waiting.pop_front() {
                 command(&kick).write(&mut bytes);
-                self.asked.push_back(Asked::Kick(Sent {
+                self.asked.push_back(IpcRequest::Kick(Sent {
                     id,
                     kick,
                     until,
@@ -94,7 +94,7 @@ impl Ipc {
                 }));
             } else if self.masters.begin_list() {
                 Command::List.write(&mut bytes);
-                self.asked.push_back(Asked::List(until));
+                self.asked.push_back(IpcRequest::List(until));
             } else {
                 break;
             }
@@ -105,12 +105,12 @@ impl Ipc {
     }
 
     /// One line. Errors: it makes no sense, and nothing that follows would.
-    pub fn line(&mut self, line: &[u8], common: &mut Common) -> Result<(), String> {
+    pub fn line(&mut self, line: &[u8], common: &mut SharedKickState) -> Result<(), String> {
         let reply = Reply::parse(line).map_err(|error| error.to_string())?;
         if let Reply::Row(row) = reply {
             match (self.asked.front(), &common.names) {
-                (Some(Asked::List(_)), Some(names)) => self.masters.row(row, names),
-                (Some(Asked::List(_)), None) => {}
+                (Some(IpcRequest::List(_)), Some(names)) => self.masters.row(row, names),
+                (Some(IpcRequest::List(_)), None) => {}
                 _ => {
                     let text = "a kick was answered with a list".to_owned();
                     common.log(Level::Warning, "kick row", text);
@@ -126,19 +126,19 @@ impl Ipc {
             _ => None,
         };
         if let Reply::Done(Some(count)) = reply
-            && !matches!(self.asked.front(), Some(Asked::List(_)))
+            && !matches!(self.asked.front(), Some(IpcRequest::List(_)))
         {
             common.counts.ended += count;
         }
         match self.asked.pop_front() {
             None => return Err("ipc sent an unsolicited reply".to_owned()),
-            Some(Asked::Kick(sent)) => self.kicked(sent, error, common),
-            Some(Asked::More(id, _)) => {
+            Some(IpcRequest::Kick(sent)) => self.kicked(sent, error, common),
+            Some(IpcRequest::More(id, _)) => {
                 if let Some((sent, error)) = self.masters.ended(id, error) {
                     finish(sent, error, common);
                 }
             }
-            Some(Asked::List(_)) => {
+            Some(IpcRequest::List(_)) => {
                 let (more, over) = self.masters.end_list();
                 self.more.extend(more);
                 over.into_iter()
@@ -148,7 +148,7 @@ impl Ipc {
         Ok(())
     }
 
-    fn kicked(&mut self, sent: Sent, error: Option<String>, common: &mut Common) {
+    fn kicked(&mut self, sent: Sent, error: Option<String>, common: &mut SharedKickState) {
         if sent.aborted {
             return;
         }
@@ -163,7 +163,7 @@ impl Ipc {
     }
 }
 
-fn finish(sent: Sent, error: Option<String>, common: &mut Common) {
+fn finish(sent: Sent, error: Option<String>, common: &mut SharedKickState) {
     match error {
         Some(error) => common.give_up(sent.id, &sent.kick, &error),
         None => common.over(sent.id),

@@ -122,7 +122,7 @@ pub enum Output {
 }
 
 #[derive(Debug)]
-enum Link {
+enum ServiceConnection {
     /// Nobody is connected.
     Down,
     /// [`Output::Connect`] is not answered yet.
@@ -157,7 +157,7 @@ pub struct Counts {
 
 /// What the links share.
 #[derive(Debug, Default)]
-struct Common {
+struct SharedKickState {
     waiting: VecDeque<(KickId, Kick)>,
     outputs: Vec<Output>,
     counts: Counts,
@@ -172,9 +172,9 @@ struct Common {
 /// The machine. See the module's page.
 #[derive(Debug)]
 pub struct Sessions {
-    link: Link,
+    link: ServiceConnection,
     lines: Splitter,
-    common: Common,
+    common: SharedKickState,
     /// Nothing is tried before.
     retry: Option<Mono>,
 }
@@ -183,11 +183,11 @@ impl Sessions {
     /// With `kick_timeout`, nanoseconds.
     pub fn new(reply_limit: u64) -> Sessions {
         Sessions {
-            link: Link::Down,
+            link: ServiceConnection::Down,
             lines: Splitter::default(),
-            common: Common {
+            common: SharedKickState {
                 reply_limit,
-                ..Common::default()
+                ..SharedKickState::default()
             },
             retry: None,
         }
@@ -211,14 +211,14 @@ impl Sessions {
             Input::Abort(id) => self.abort(id),
             Input::Connected(service) => self.connected(service, now),
             Input::Unreachable(why) => {
-                self.link = Link::Down;
+                self.link = ServiceConnection::Down;
                 self.pause(&why, now);
             }
             Input::Received(bytes) => self.received(bytes, now),
             Input::Ended => self.ended(now),
             Input::Found(home) => self.found(home, now),
             Input::Answered(id, result) => {
-                if let Link::Anvil(anvil) = &mut self.link {
+                if let ServiceConnection::Anvil(anvil) = &mut self.link {
                     anvil.answered(id, result, &mut self.common);
                 }
             }
@@ -242,9 +242,9 @@ impl Sessions {
     /// When the connection is of no more use.
     fn link_deadline(&self) -> Option<Mono> {
         match &self.link {
-            Link::Down | Link::Connecting => None,
-            Link::Ipc(ipc) => ipc.deadline(),
-            Link::Anvil(anvil) => anvil.deadline(),
+            ServiceConnection::Down | ServiceConnection::Connecting => None,
+            ServiceConnection::Ipc(ipc) => ipc.deadline(),
+            ServiceConnection::Anvil(anvil) => anvil.deadline(),
         }
     }
 
@@ -275,9 +275,9 @@ impl Sessions {
     fn abort(&mut self, id: KickId) {
         self.common.waiting.retain(|(waiting, _)| *waiting != id);
         match &mut self.link {
-            Link::Down | Link::Connecting => {}
-            Link::Ipc(ipc) => ipc.abort(id),
-            Link::Anvil(anvil) => anvil.abort(id),
+            ServiceConnection::Down | ServiceConnection::Connecting => {}
+            ServiceConnection::Ipc(ipc) => ipc.abort(id),
+            ServiceConnection::Anvil(anvil) => anvil.abort(id),
         }
     }
 
@@ -285,15 +285,15 @@ impl Sessions {
         self.retry = None;
         self.lines = Splitter::default();
         self.link = match service {
-            Service::Ipc => Link::Ipc(Ipc::default()),
-            Service::Anvil => Link::Anvil(Anvil::new(now, &mut self.common)),
+            Service::Ipc => ServiceConnection::Ipc(Ipc::default()),
+            Service::Anvil => ServiceConnection::Anvil(Anvil::new(now, &mut self.common)),
         };
     }
 
     fn received(&mut self, bytes: &[u8], now: Mono) {
         let (link, common) = (&mut self.link, &mut self.common);
         let limit = match link {
-            Link::Ipc(_) => homing_wire::ipc::MAX_LINE,
+            ServiceConnection::Ipc(_) => homing_wire::ipc::MAX_LINE,
             _ => homing_wire::anvil::MAX_LINE,
         };
         let mut fault = None;
@@ -302,9 +302,9 @@ impl Sessions {
                 return;
             }
             let read = match link {
-                Link::Down | Link::Connecting => Ok(()),
-                Link::Ipc(ipc) => ipc.line(line, common),
-                Link::Anvil(anvil) => anvil.line(line, common),
+                ServiceConnection::Down | ServiceConnection::Connecting => Ok(()),
+                ServiceConnection::Ipc(ipc) => ipc.line(line, common),
+                ServiceConnection::Anvil(anvil) => anvil.line(line, common),
             };
             fault = read.err();
         });
@@ -330,7 +330,7 @@ impl Sessions {
     fn ended(&mut self, now: Mono) {
         let why = "the connection has ended";
         // Orders that wait are sent on a new one; but not for ever, if nobody ever answers.
-        let is_new = matches!(&self.link, Link::Anvil(anvil) if anvil.is_new());
+        let is_new = matches!(&self.link, ServiceConnection::Anvil(anvil) if anvil.is_new());
         self.lost(why);
         if is_new {
             self.pause(why, now);
@@ -343,10 +343,10 @@ impl Sessions {
     }
 
     fn lost(&mut self, why: &str) {
-        let sent = match std::mem::replace(&mut self.link, Link::Down) {
-            Link::Down | Link::Connecting => Vec::new(),
-            Link::Ipc(ipc) => ipc.unanswered(),
-            Link::Anvil(anvil) => anvil.unanswered(),
+        let sent = match std::mem::replace(&mut self.link, ServiceConnection::Down) {
+            ServiceConnection::Down | ServiceConnection::Connecting => Vec::new(),
+            ServiceConnection::Ipc(ipc) => ipc.unanswered(),
+            ServiceConnection::Anvil(anvil) => anvil.unanswered(),
         };
         for Sent { id, kick, .. } in sent.into_iter().filter(|sent| !sent.aborted) {
             self.common.give_up(id, &kick, why);
@@ -356,10 +356,10 @@ impl Sessions {
     /// Nothing is sent, and nothing waits.
     fn is_idle(&self) -> bool {
         let sent = match &self.link {
-            Link::Down => false,
-            Link::Connecting => true,
-            Link::Ipc(ipc) => ipc.is_busy(),
-            Link::Anvil(anvil) => anvil.is_busy(),
+            ServiceConnection::Down => false,
+            ServiceConnection::Connecting => true,
+            ServiceConnection::Ipc(ipc) => ipc.is_busy(),
+            ServiceConnection::Anvil(anvil) => anvil.is_busy(),
         };
         !sent && self.common.waiting.is_empty() && self.common.late.busy == 0
     }
@@ -371,7 +371,7 @@ impl Sessions {
         }
         // Anvil reports all sessions each time, for however many users.
         let most = match &self.link {
-            Link::Anvil(_) => anvil::BATCH,
+            ServiceConnection::Anvil(_) => anvil::BATCH,
             _ => 1,
         };
         let late = &mut self.common.late;
@@ -405,18 +405,18 @@ impl Sessions {
     fn go_on(&mut self, now: Mono) {
         self.look_after(now);
         match &mut self.link {
-            Link::Down if !self.common.waiting.is_empty() => {
-                self.link = Link::Connecting;
+            ServiceConnection::Down if !self.common.waiting.is_empty() => {
+                self.link = ServiceConnection::Connecting;
                 self.common.outputs.push(Output::Connect);
             }
-            Link::Down | Link::Connecting => {}
-            Link::Ipc(ipc) => ipc.go_on(now, &mut self.common),
-            Link::Anvil(anvil) => anvil.go_on(now, &mut self.common),
+            ServiceConnection::Down | ServiceConnection::Connecting => {}
+            ServiceConnection::Ipc(ipc) => ipc.go_on(now, &mut self.common),
+            ServiceConnection::Anvil(anvil) => anvil.go_on(now, &mut self.common),
         }
     }
 }
 
-impl Common {
+impl SharedKickState {
     fn log(&mut self, level: Level, cause: &'static str, text: String) {
         self.outputs.push(Output::Log(level, cause, text));
     }

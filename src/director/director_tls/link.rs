@@ -17,7 +17,7 @@ const ANSWER_WITHIN: usize = 64 * 1024;
 
 /// How the bytes of a connection must be read and written.
 #[derive(Debug)]
-pub enum Link {
+pub enum RingTransport {
     /// As they are.
     Plain,
     /// We have offered TLS; the first line decides.
@@ -44,12 +44,12 @@ pub enum Link {
     Tls(Tls),
 }
 
-impl Link {
+impl RingTransport {
     /// Of a connection that was accepted from `peer`.
-    pub fn accepted(certificates: Option<&Arc<Certificates>>, peer: IpAddr) -> Link {
+    pub fn accepted(certificates: Option<&Arc<Certificates>>, peer: IpAddr) -> RingTransport {
         match certificates {
-            None => Link::Plain,
-            Some(certificates) => Link::Offered {
+            None => RingTransport::Plain,
+            Some(certificates) => RingTransport::Offered {
                 certificates: Arc::clone(certificates),
                 peer,
                 held: Vec::new(),
@@ -58,9 +58,9 @@ impl Link {
     }
 
     /// A connection that we made goes over to TLS. `out` must be written.
-    pub fn ask(certificates: Arc<Certificates>, peer: IpAddr, out: &mut Vec<u8>) -> Link {
+    pub fn ask(certificates: Arc<Certificates>, peer: IpAddr, out: &mut Vec<u8>) -> RingTransport {
         out.extend_from_slice(START_TLS);
-        Link::Asked {
+        RingTransport::Asked {
             certificates,
             peer,
             matching: Some(0),
@@ -70,18 +70,18 @@ impl Link {
 
     /// What is read is for the machine as it is.
     pub fn is_plain(&self) -> bool {
-        matches!(self, Link::Plain)
+        matches!(self, RingTransport::Plain)
     }
 
     /// The next bytes decide about TLS, so those of the machine must be written first.
     pub fn is_offered(&self) -> bool {
-        matches!(self, Link::Offered { .. })
+        matches!(self, RingTransport::Offered { .. })
     }
 
     /// The other side has shown a certificate of a director at its address. A client knows so before
     /// the server has seen its own.
     pub fn is_secure(&self) -> bool {
-        matches!(self, Link::Tls(tls) if tls.is_ready())
+        matches!(self, RingTransport::Tls(tls) if tls.is_ready())
     }
 
     /// Takes what was read. After an error there is still something to write: what the other side
@@ -92,9 +92,9 @@ impl Link {
     /// must be closed.
     pub fn received(&mut self, bytes: &[u8], opened: &mut Opened) -> Result<(), String> {
         match self {
-            Link::Plain => opened.plain.extend_from_slice(bytes),
-            Link::Tls(tls) => return open(tls, bytes, opened),
-            Link::Offered {
+            RingTransport::Plain => opened.plain.extend_from_slice(bytes),
+            RingTransport::Tls(tls) => return open(tls, bytes, opened),
+            RingTransport::Offered {
                 certificates,
                 peer,
                 held,
@@ -104,15 +104,15 @@ impl Link {
                     opened.out.extend_from_slice(START_TLS);
                     let mut tls = server(certificates, *peer)?;
                     let received = open(&mut tls, rest, opened);
-                    *self = Link::Tls(tls);
+                    *self = RingTransport::Tls(tls);
                     return received;
                 }
                 if !START_TLS.starts_with(held) {
                     opened.plain.append(held);
-                    *self = Link::Plain;
+                    *self = RingTransport::Plain;
                 }
             }
-            Link::Asked {
+            RingTransport::Asked {
                 certificates,
                 peer,
                 matching,
@@ -127,7 +127,7 @@ impl Link {
                 };
                 let mut tls = client(certificates, *peer)?;
                 let received = open(&mut tls, &bytes[end..], opened);
-                *self = Link::Tls(tls);
+                *self = RingTransport::Tls(tls);
                 return received;
             }
         }
@@ -137,21 +137,21 @@ impl Link {
     /// Turns what the machine says into bytes for the socket.
     pub fn seal(&mut self, bytes: &mut Vec<u8>) {
         match self {
-            Link::Plain | Link::Offered { .. } => {}
-            Link::Tls(tls) if tls.is_ready() => {
+            RingTransport::Plain | RingTransport::Offered { .. } => {}
+            RingTransport::Tls(tls) if tls.is_ready() => {
                 tls.seal(&std::mem::take(bytes));
                 tls.take(bytes);
             }
             // The machine says nothing while it waits for TLS, but that it closes; and that may
             // neither be plain nor be inside yet.
-            Link::Asked { .. } | Link::Tls(_) => bytes.clear(),
+            RingTransport::Asked { .. } | RingTransport::Tls(_) => bytes.clear(),
         }
     }
 
-    /// As [`Link::seal`], for the last bytes.
+    /// As [`RingTransport::seal`], for the last bytes.
     pub fn seal_last(&mut self, bytes: &mut Vec<u8>) {
         self.seal(bytes);
-        if let Link::Tls(tls) = self {
+        if let RingTransport::Tls(tls) = self {
             tls.close();
             tls.take(bytes);
         }

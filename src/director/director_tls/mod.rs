@@ -19,7 +19,7 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, ServerConnection};
 
 pub use certificates::{Certificates, Loaded, Unusable};
-pub use link::Link;
+pub use link::RingTransport;
 
 use fault::fault;
 use homing_net::Tls;

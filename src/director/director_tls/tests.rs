@@ -34,7 +34,7 @@ fn certificates(given: &(String, String), ca: &str) -> Arc<Certificates> {
 
 /// A dialler at 10.0.0.1 and an acceptor at 10.0.0.2, or at `seen` as each sees the other.
 struct Pair {
-    ends: [Link; 2],
+    ends: [RingTransport; 2],
     /// What each has got for its machine.
     got: [Vec<u8>; 2],
     /// On its way to each.
@@ -57,8 +57,8 @@ impl Pair {
     ) -> Pair {
         let mut to_acceptor = Vec::new();
         let ends = [
-            Link::ask(Arc::clone(dialler), acceptor_at, &mut to_acceptor),
-            Link::accepted(Some(acceptor), dialler_at),
+            RingTransport::ask(Arc::clone(dialler), acceptor_at, &mut to_acceptor),
+            RingTransport::accepted(Some(acceptor), dialler_at),
         ];
         Pair {
             ends,
@@ -143,7 +143,7 @@ fn both_ends_hear_each_other_and_nobody_else_does() {
 fn a_plain_peer_is_heard_as_it_is() {
     let [_, acceptor] = both(&Authority::new());
     for first in ["VERSION\tdirector\t1\t9\n", "START", "STARTTLS \n", "\n"] {
-        let mut link = Link::accepted(Some(&acceptor), ip("10.0.0.1"));
+        let mut link = RingTransport::accepted(Some(&acceptor), ip("10.0.0.1"));
         let mut opened = Opened::default();
         for byte in first.bytes().chain(*b"X") {
             link.received(&[byte], &mut opened).unwrap();
@@ -152,7 +152,7 @@ fn a_plain_peer_is_heard_as_it_is() {
         assert_eq!(opened.plain, format!("{first}X").into_bytes());
         assert!(opened.out.is_empty());
     }
-    let mut link = Link::accepted(None, ip("10.0.0.1"));
+    let mut link = RingTransport::accepted(None, ip("10.0.0.1"));
     let mut opened = Opened::default();
     link.received(START_TLS, &mut opened).unwrap();
     assert_eq!(opened.plain, START_TLS, "it was not offered");
@@ -161,7 +161,7 @@ fn a_plain_peer_is_heard_as_it_is() {
 #[test]
 fn an_answer_that_does_not_come_is_not_waited_for() {
     let [dialler, _] = both(&Authority::new());
-    let mut link = Link::ask(dialler, ip("10.0.0.2"), &mut Vec::new());
+    let mut link = RingTransport::ask(dialler, ip("10.0.0.2"), &mut Vec::new());
     let mut opened = Opened::default();
     let line = [&b"xSTARTTLS\n"[..], &[b'x'; 8000]].concat();
     let faults = (0..20).filter_map(|_| link.received(&line, &mut opened).err());
@@ -173,7 +173,7 @@ fn an_answer_that_does_not_come_is_not_waited_for() {
 #[test]
 fn garbage_instead_of_tls_is_an_error() {
     let [_, acceptor] = both(&Authority::new());
-    let mut link = Link::accepted(Some(&acceptor), ip("10.0.0.1"));
+    let mut link = RingTransport::accepted(Some(&acceptor), ip("10.0.0.1"));
     let mut opened = Opened::default();
     let fault = link.received(b"STARTTLS\nVERSION\tdirector\t1\t9\n", &mut opened);
     assert!(fault.unwrap_err().starts_with("TLS has failed: "));
@@ -305,7 +305,7 @@ fn a_dialler_without_certificate_is_refused() {
     pair.wire[1].clear();
     pair.wire[1].extend_from_slice(START_TLS);
     client.take(&mut pair.wire[1]);
-    pair.ends[0] = Link::Tls(client);
+    pair.ends[0] = RingTransport::Tls(client);
     pair.wire[0].clear();
     // Its end of the handshake does not look for the line.
     let mut opened = Opened::default();

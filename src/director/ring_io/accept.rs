@@ -5,9 +5,9 @@ use std::os::fd::OwnedFd;
 
 use socket2::SockRef;
 
-use super::tcp::Conn;
+use super::tcp::RingSocket;
 use super::{Machine, RingIo, owner};
-use crate::director_tls::Link;
+use crate::director_tls::RingTransport;
 use homing_core::ring::{Input, Level};
 use homing_net::acceptor::{Limits, is_shut};
 use homing_net::{peer, refusal};
@@ -72,8 +72,9 @@ impl<M: Machine> RingIo<M> {
             }
         };
         self.io.read(sock);
-        let link = Link::accepted(self.machine.certificates().as_ref(), source);
-        self.conns.insert(id, Conn::accepted(sock, source, link));
+        let link = RingTransport::accepted(self.machine.certificates().as_ref(), source);
+        self.conns
+            .insert(id, RingSocket::accepted(sock, source, link));
         self.handle(Input::Accepted { conn: id, source });
         self.perform();
     }

@@ -43,7 +43,7 @@ pub use driver::{Driver, Machine, limits, standbys};
 use log::Log;
 use orders::Orders;
 use permit::PermitKeeper;
-use tcp::Conn;
+use tcp::RingSocket;
 
 use super::cores::Cores;
 use super::messages::health::{self, HealthHandle};
@@ -110,7 +110,7 @@ pub struct RingIo<M> {
     watch: Sock,
     /// By the numbers that control gives them.
     listeners: BTreeSet<usize>,
-    conns: BTreeMap<ConnId, Conn>,
+    conns: BTreeMap<ConnId, RingSocket>,
     /// Answers to outputs, to be fed next.
     answers: VecDeque<Input<'static>>,
     /// Users whose lookups must be tried again.
@@ -332,7 +332,7 @@ impl<M: Machine> RingIo<M> {
     }
 
     /// Nothing more is heard about a connection.
-    fn close(&mut self, id: ConnId) -> Option<Conn> {
+    fn close(&mut self, id: ConnId) -> Option<RingSocket> {
         let conn = self.conns.remove(&id)?;
         self.io.close(conn.sock);
         Some(conn)
@@ -524,7 +524,7 @@ impl<M: Machine> RingIo<M> {
             socket(Some(self.own), to).and_then(|fd| self.io.dial(fd, to, until, owner(id)));
         match dialled {
             Ok(sock) => {
-                self.conns.insert(id, Conn::dialled(sock, to));
+                self.conns.insert(id, RingSocket::dialled(sock, to));
             }
             Err(error) => {
                 self.report_dial(to, &error);

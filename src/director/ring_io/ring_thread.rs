@@ -14,7 +14,7 @@ use crossbeam::channel::bounded;
 
 use super::orders::Orders;
 use super::permit::PermitKeeper;
-use super::tcp::Conn;
+use super::tcp::RingSocket;
 use super::{Driver, LOST_PER_TURN, Machine, RingIo};
 use crate::cores::Cores;
 use crate::executor;
@@ -340,7 +340,7 @@ impl<M: Machine> RingIo<M> {
     /// of neighbours are of no use any more.
     fn flush_all(&mut self) {
         let end = clock::mono().after(FLUSH_LIMIT);
-        let waits = |conn: &Conn, io: &dyn driver::Driver| io.waiting(conn.sock) > 0;
+        let waits = |conn: &RingSocket, io: &dyn driver::Driver| io.waiting(conn.sock) > 0;
         while clock::mono() < end
             && (!self.listeners.is_empty() || self.conns.values().any(|it| waits(it, &*self.io)))
             && self.io.wait(FLUSH_PAUSE).is_ok()

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::{Machine, READ_SIZE, RingIo};
-use crate::director_tls::{Link, Opened};
+use crate::director_tls::{Opened, RingTransport};
 use homing_core::Mono;
 use homing_core::ring::{ConnId, Input, Level};
 
@@ -19,7 +19,7 @@ impl<M: Machine> RingIo<M> {
         match (self.machine.certificates(), conn.dialled) {
             (Some(certificates), Some(to)) => {
                 let mut ask = Vec::new();
-                conn.link = Link::ask(certificates, to.ip(), &mut ask);
+                conn.link = RingTransport::ask(certificates, to.ip(), &mut ask);
                 conn.send_as_it_is(&mut ask, &mut *self.io);
             }
             // A reload has taken them away.

@@ -4,19 +4,19 @@ use std::net::{IpAddr, SocketAddr};
 
 use homing_mail::Secret;
 
-use crate::director_tls::Link;
+use crate::director_tls::RingTransport;
 use homing_net::driver::{Driver, Sock};
 use homing_net::io::{Read, receive, write};
 
 /// A buffer of the machine that has grown beyond this is given back once it is empty.
 const KEEP: usize = 256 * 1024;
-/// Reads before a connection is closed, see [`Conn::close`].
+/// Reads before a connection is closed, see [`RingSocket::close`].
 const LAST_READS: usize = 16;
 const LAST_READ: usize = 32 * 1024;
 
 /// One connection.
 #[derive(Debug)]
-pub(super) struct Conn {
+pub(super) struct RingSocket {
     pub sock: Sock,
     /// The kernel is connecting.
     pub dialling: bool,
@@ -25,15 +25,15 @@ pub(super) struct Conn {
     /// The address at the other end.
     pub peer: IpAddr,
     /// Whether it is plain.
-    pub link: Link,
+    pub link: RingTransport,
     /// Bytes that the peer had not taken when the machine last heard about it.
     pub unsent: usize,
 }
 
-impl Conn {
+impl RingSocket {
     /// A connection that came to our listener from this address.
-    pub fn accepted(sock: Sock, peer: IpAddr, link: Link) -> Conn {
-        Conn {
+    pub fn accepted(sock: Sock, peer: IpAddr, link: RingTransport) -> RingSocket {
+        RingSocket {
             sock,
             dialling: false,
             dialled: None,
@@ -44,12 +44,12 @@ impl Conn {
     }
 
     /// One that is being made.
-    pub fn dialled(sock: Sock, to: SocketAddr) -> Conn {
-        Conn {
+    pub fn dialled(sock: Sock, to: SocketAddr) -> RingSocket {
+        RingSocket {
             dialling: true,
             dialled: Some(to),
             // Plain until the machine says otherwise.
-            ..Conn::accepted(sock, to.ip(), Link::Plain)
+            ..RingSocket::accepted(sock, to.ip(), RingTransport::Plain)
         }
     }
 
@@ -59,7 +59,7 @@ impl Conn {
         self.send_as_it_is(bytes, io);
     }
 
-    /// As [`Conn::send`], for what TLS itself says.
+    /// As [`RingSocket::send`], for what TLS itself says.
     pub fn send_as_it_is(&self, bytes: &mut Vec<u8>, io: &mut dyn Driver) {
         let sent = self.write_now(bytes, io);
         if sent < bytes.len() {
@@ -115,7 +115,7 @@ mod tests {
 
     const MOMENT: Duration = Duration::from_millis(20);
 
-    fn with_both(test: fn(Conn, TcpStream, &mut dyn Driver)) {
+    fn with_both(test: fn(RingSocket, TcpStream, &mut dyn Driver)) {
         let wake = Wake::new().unwrap();
         for mut io in [by_epoll(wake.as_fd()), by_io_uring(wake.as_fd())].map(Result::unwrap) {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -124,7 +124,11 @@ mod tests {
             ours.set_nonblocking(true).unwrap();
             let peer = theirs.local_addr().unwrap().ip();
             let sock = io.adopt(ours.into(), 1).unwrap();
-            test(Conn::accepted(sock, peer, Link::Plain), theirs, &mut *io);
+            test(
+                RingSocket::accepted(sock, peer, RingTransport::Plain),
+                theirs,
+                &mut *io,
+            );
         }
     }
 

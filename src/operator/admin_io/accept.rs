@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use nix::sys::socket::{getsockopt, sockopt};
 use socket2::SockRef;
 
-use super::client::Conn;
+use super::client::AdminConnection;
 use super::{AdminIo, IDLE_LIMIT};
 use crate::peer;
 use homing_core::Mono;
@@ -46,7 +46,7 @@ impl AdminIo {
     }
 
     /// How long a connection may have nothing to do.
-    pub(super) fn idle_limit(&self, conn: &Conn) -> u64 {
+    pub(super) fn idle_limit(&self, conn: &AdminConnection) -> u64 {
         let is_full = conn.ip.is_some_and(|ip| self.of_peer(ip) >= CONNS_OF_PEER);
         match is_full || self.conns.len() >= CONNS_MAX {
             true => IDLE_WHEN_FULL,
@@ -124,7 +124,7 @@ impl AdminIo {
             Ok(sock) => sock,
             Err(error) => return self.not_accepted(&error),
         };
-        let conn = Conn::new(sock, ip, peer, self.now);
+        let conn = AdminConnection::new(sock, ip, peer, self.now);
         self.conns.insert(id, conn);
         self.work(id);
         self.look_for_room();

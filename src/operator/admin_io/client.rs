@@ -10,7 +10,7 @@ use homing_core::Mono;
 use homing_net::driver::{Driver, Sock};
 
 /// A client.
-pub(super) struct Conn {
+pub(super) struct AdminConnection {
     pub(super) sock: Sock,
     /// Its address, over TCP.
     pub(super) ip: Option<IpAddr>,
@@ -28,10 +28,10 @@ pub(super) struct Conn {
     pub(super) active: Mono,
 }
 
-impl Conn {
+impl AdminConnection {
     /// Of a client with this address and this name.
-    pub(super) fn new(sock: Sock, ip: Option<IpAddr>, peer: String, now: Mono) -> Conn {
-        Conn {
+    pub(super) fn new(sock: Sock, ip: Option<IpAddr>, peer: String, now: Mono) -> AdminConnection {
+        AdminConnection {
             sock,
             ip,
             peer,

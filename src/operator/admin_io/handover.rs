@@ -10,7 +10,7 @@ use std::time::Duration;
 use crossbeam::channel::{Sender, bounded};
 use socket2::SockRef;
 
-use super::client::Conn;
+use super::client::AdminConnection;
 use super::{AdminIo, SessionWatch};
 use homing_api::{InterruptedSession, Response, Session};
 use homing_core::ring::{Answer, OrderError, Ticket};
@@ -128,7 +128,7 @@ impl AdminIo {
     }
 
     /// `None`: the connection is closed instead.
-    fn detach(&mut self, conn: Conn, awaits: Option<Ticket>) -> Option<HandedOperator> {
+    fn detach(&mut self, conn: AdminConnection, awaits: Option<Ticket>) -> Option<HandedOperator> {
         let socket = self.io.detach(conn.sock)?;
         // The rest of a list of users may have hundreds of megabytes.
         if conn.list.is_some() {
@@ -188,7 +188,7 @@ impl AdminIo {
             unread: state.unread,
             unsent: state.unsent,
         };
-        let mut conn = Conn::new(sock, state.ip, state.peer, self.now);
+        let mut conn = AdminConnection::new(sock, state.ip, state.peer, self.now);
         conn.session = Session::resume(session, state.awaits.is_some());
         conn.watch = SessionWatch::of_stored(state.counted);
         self.conns.insert(id, conn);

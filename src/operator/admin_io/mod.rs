@@ -45,7 +45,7 @@ pub use sessions::{SessionWatch, counter};
 pub use setup::{Configured, Count, Setup};
 
 use admin_thread::{LocalCall, Message};
-use client::Conn;
+use client::AdminConnection;
 use homing_director::listener::Gate;
 use jobs::Jobs;
 
@@ -86,7 +86,7 @@ pub struct AdminIo {
     listeners: BTreeMap<usize, Gate>,
     /// Each with its listener.
     early: Early<usize>,
-    conns: BTreeMap<u32, Conn>,
+    conns: BTreeMap<u32, AdminConnection>,
     /// Commands of HTTP that are under way. Their ids and those of connections are one series.
     calls: BTreeMap<u32, LocalCall>,
     last_conn: u32,
@@ -381,7 +381,7 @@ impl AdminIo {
             return;
         }
         self.looked = self.now;
-        let late = |conn: &Conn| {
+        let late = |conn: &AdminConnection| {
             let since = self.now.since(conn.active);
             match (self.io.waiting(conn.sock) > 0, conn.session.is_busy()) {
                 (true, _) => since >= STALLED_LIMIT,

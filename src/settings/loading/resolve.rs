@@ -18,7 +18,7 @@ use crate::proxy::mail_auth::MailAuth;
 use crate::schema::table::Spec;
 use crate::tier::fencing;
 use crate::tier::health;
-use crate::tier::lookups::Asked;
+use crate::tier::lookups::CachedNetwork;
 use crate::tier::network::Network;
 use crate::tier::servers;
 use crate::tier::tags;
@@ -52,7 +52,7 @@ pub(crate) fn resolve(
     problems: &mut Problems<'_>,
 ) -> Config {
     let lists = [key::director_servers, key::director_mail_servers].map(|key| document.list(key));
-    let network = &Asked::new(network, servers::host_names(lists[0], lists[1]));
+    let network = &CachedNetwork::new(network, servers::host_names(lists[0], lists[1]));
     own_address::fill(&mut document, network, problems);
     let document = &document;
     s.anchor_auth_paths();

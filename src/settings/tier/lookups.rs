@@ -21,18 +21,22 @@ const PATIENCE: Duration = Duration::from_secs(20);
 type Found = Result<Vec<IpAddr>, String>;
 
 /// A network of which some names have been asked.
-pub(crate) struct Asked<'n> {
+pub(crate) struct CachedNetwork<'n> {
     network: &'n dyn Network,
     answers: BTreeMap<String, Found>,
 }
 
-impl<'n> Asked<'n> {
+impl<'n> CachedNetwork<'n> {
     /// Asks for all of them. Takes half a minute at most, as long as the network gives up a name in ten seconds.
-    pub(crate) fn new(network: &'n dyn Network, names: BTreeSet<&str>) -> Asked<'n> {
-        Asked::within(PATIENCE, network, names)
+    pub(crate) fn new(network: &'n dyn Network, names: BTreeSet<&str>) -> CachedNetwork<'n> {
+        CachedNetwork::within(PATIENCE, network, names)
     }
 
-    fn within(patience: Duration, network: &'n dyn Network, names: BTreeSet<&str>) -> Asked<'n> {
+    fn within(
+        patience: Duration,
+        network: &'n dyn Network,
+        names: BTreeSet<&str>,
+    ) -> CachedNetwork<'n> {
         let given_up = AtomicBool::new(false);
         let (waiting, next) = unbounded();
         let (found, results) = unbounded();
@@ -75,11 +79,11 @@ impl<'n> Asked<'n> {
                 }
             }
         });
-        Asked { network, answers }
+        CachedNetwork { network, answers }
     }
 }
 
-impl Network for Asked<'_> {
+impl Network for CachedNetwork<'_> {
     fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>> {
         match self.answers.get(host) {
             Some(Ok(ips)) => Ok(ips.clone()),
@@ -133,7 +137,7 @@ mod tests {
     fn names_are_asked_for_side_by_side() {
         let network = Together(Barrier::new(40));
         let names: Vec<String> = (0..40).map(|n| format!("mx{n}")).collect();
-        let asked = Asked::new(&network, names.iter().map(String::as_str).collect());
+        let asked = CachedNetwork::new(&network, names.iter().map(String::as_str).collect());
         let error = asked.addresses("mx7").unwrap_err();
         assert_eq!(error.to_string(), "silence");
     }
@@ -157,7 +161,7 @@ mod tests {
         let names: Vec<String> = (0..10_000).map(|n| format!("mx{n}")).collect();
         let names = names.iter().map(String::as_str).collect();
         let slow = Slow(Duration::from_millis(50));
-        let asked = Asked::within(Duration::from_millis(1), &slow, names);
+        let asked = CachedNetwork::within(Duration::from_millis(1), &slow, names);
         let told = |answer: &&Found| answer.as_ref().is_err_and(|it| it.contains("not asked"));
         assert_eq!(asked.answers.len(), 10_000);
         assert!(asked.answers.values().filter(told).count() > 1000);

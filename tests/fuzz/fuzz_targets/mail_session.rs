@@ -52,7 +52,7 @@ fuzz_target!(|data: &[u8]| {
 
 /// The connection to the backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Link {
+enum BackendProgress {
     None,
     Dialled,
     Open,
@@ -71,7 +71,7 @@ struct Scene {
     said: Vec<u8>,
     /// TLS with the reader begins.
     is_securing: bool,
-    link: Link,
+    link: BackendProgress,
     /// The backend's last line is not whole.
     is_cut: bool,
     is_granted: bool,
@@ -119,7 +119,7 @@ impl Scene {
             now: Duration::ZERO,
             said: Vec::new(),
             is_securing: false,
-            link: Link::None,
+            link: BackendProgress::None,
             is_cut: false,
             is_granted: false,
             is_over: false,
@@ -142,8 +142,8 @@ impl Scene {
                 self.said.clear();
                 self.session.client_secured(Some("mail".into()), None, now);
             }
-            b'S' if self.link == Link::Securing => {
-                self.link = Link::Open;
+            b'S' if self.link == BackendProgress::Securing => {
+                self.link = BackendProgress::Open;
                 self.session.backend_secured();
             }
             b'a' | b'n' => {
@@ -154,14 +154,14 @@ impl Scene {
             b'p' => self
                 .session
                 .placed((number > 0).then(|| place(number)), now),
-            b'c' if self.link == Link::Dialled => {
-                self.link = Link::Open;
+            b'c' if self.link == BackendProgress::Dialled => {
+                self.link = BackendProgress::Open;
                 match number {
                     0 => self.session.connected(),
                     _ => self.session.backend_secured(),
                 }
             }
-            b'm' if self.link == Link::Claiming => {
+            b'm' if self.link == BackendProgress::Claiming => {
                 self.is_granted = number == 0;
                 self.session.claimed(claim(number), now);
             }
@@ -174,12 +174,12 @@ impl Scene {
             }
             b'L' => self.session.client_finished(now),
             b'l' => self.session.client_lost(now),
-            b'x' if self.link != Link::None => {
-                self.link = Link::None;
+            b'x' if self.link != BackendProgress::None => {
+                self.link = BackendProgress::None;
                 self.session
                     .backend_failed("lost".into(), BackendFailureKind::Connection, now);
             }
-            b'X' if self.link == Link::Securing => {
+            b'X' if self.link == BackendProgress::Securing => {
                 self.session.backend_distrusted("expired".into(), now);
             }
             b'e' => self.session.dismiss(now),
@@ -206,7 +206,7 @@ impl Scene {
     }
 
     fn backend_says(&mut self, text: &[u8]) {
-        if !self.is_over && self.link == Link::Open {
+        if !self.is_over && self.link == BackendProgress::Open {
             self.is_cut = text.last().map_or(self.is_cut, |&last| last != b'\n');
             self.session.from_backend(text, self.now);
             self.carry_out();
@@ -252,7 +252,7 @@ impl Scene {
         }
         let is_read = is_reader && !self.is_securing && self.session.wants_client();
         assert!(self.is_over || !is_read || text.contains(&b'\n'));
-        assert!(self.is_over || is_reader || self.link != Link::Open);
+        assert!(self.is_over || is_reader || self.link != BackendProgress::Open);
     }
 
     /// What a service answers with these words.
@@ -282,15 +282,15 @@ impl Scene {
                     self.is_over |= !behind.is_empty();
                 }
                 Action::Dial(_) => {
-                    assert_eq!(self.link, Link::None, "one backend at a time");
-                    self.link = Link::Dialled;
+                    assert_eq!(self.link, BackendProgress::None, "one backend at a time");
+                    self.link = BackendProgress::Dialled;
                     self.is_cut = false;
                 }
-                Action::BackendTls => self.link = Link::Securing,
-                Action::HangUp => self.link = Link::None,
-                Action::Claim(..) => self.link = Link::Claiming,
+                Action::BackendTls => self.link = BackendProgress::Securing,
+                Action::HangUp => self.link = BackendProgress::None,
+                Action::Claim(..) => self.link = BackendProgress::Claiming,
                 Action::Relay(behind) => {
-                    assert!(self.is_granted && self.link == Link::Claiming);
+                    assert!(self.is_granted && self.link == BackendProgress::Claiming);
                     assert!(self.said.ends_with(&behind));
                     is_relay = true;
                 }

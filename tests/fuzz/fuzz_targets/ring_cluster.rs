@@ -30,7 +30,7 @@ struct Stream {
 
 /// A connection, or what is left of it.
 #[derive(Debug)]
-struct Link {
+struct NodeConnection {
     nodes: [usize; 2],
     conns: [ConnId; 2],
     /// What is on its way to each end.
@@ -42,7 +42,7 @@ struct Link {
 struct World {
     mono: u64,
     nodes: [Option<Machine>; NODES],
-    links: Vec<Link>,
+    links: Vec<NodeConnection>,
     dialling: Vec<(usize, ConnId, MemberId)>,
     answers: Vec<(usize, Answer)>,
     /// Between a node and the next one nothing is delivered.
@@ -408,7 +408,7 @@ impl World {
             return;
         };
         let far = machine.ring.next_conn();
-        self.links.push(Link {
+        self.links.push(NodeConnection {
             nodes: [node, other],
             conns: [conn, far],
             towards: [Stream::default(), Stream::default()],

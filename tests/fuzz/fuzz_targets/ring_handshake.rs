@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use homing::core::ring::{ConnId, FlushResult, Input, Kick, Now, Order, Output, Request, Tls};
 use homing::core::{Mono, TagId, UserKey, Wall};
 use homing::wire::ring::{
-    AnswerPart, Command, MemberId, HOMING, HandUser, HandUsers, Hash, Host, Load, Order as Line,
+    AnswerPart, Command, HOMING, HandUser, HandUsers, Hash, Host, Load, MemberId, Order as Line,
     Origin, Query, QueryId, Role, Stamps, Sync, Versions,
 };
 use homing_fuzz::{Machine, Script, backend, director, user};

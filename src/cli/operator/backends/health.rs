@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use super::hosts::Changes;
 use crate::operator::connection::client::Client;
 use crate::operator::connection::place::addresses;
-use crate::operator::connection::source::Common;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table};
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::options::args::{HealthArgs, HealthCommand, HostArgs};
@@ -58,14 +58,14 @@ fn overrule(args: &HostArgs) -> Done {
     Ok(outcome)
 }
 
-fn connect_to_homing(common: &Common) -> Result<Client, Failure> {
+fn connect_to_homing(common: &AdminOptions) -> Result<Client, Failure> {
     let mut client = connect(common)?;
     client
         .must_be_homing("checks backends", "")
         .map(|()| client)
 }
 
-fn show(common: &Common, rows: &[HealthRow]) -> Result<(), Failure> {
+fn show(common: &AdminOptions, rows: &[HealthRow]) -> Result<(), Failure> {
     if rows.is_empty() && !common.json {
         eprintln!("homing: no backend is checked: no [[health_check]] applies to any");
     }

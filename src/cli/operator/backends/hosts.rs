@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use super::logins;
 use crate::operator::connection::client::{Client, now};
 use crate::operator::connection::place::addresses;
-use crate::operator::connection::source::Common;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, cell, lossy};
 use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
@@ -225,7 +225,7 @@ impl Changes {
         ips: &[IpAddr],
         command: impl Fn(IpAddr) -> Command,
         unknown: Code,
-        common: &Common,
+        common: &AdminOptions,
     ) -> Done {
         for &ip in ips {
             let done = now(backends::change(&mut self.client, ip, command(ip)))?;
@@ -259,7 +259,7 @@ impl Changes {
     }
 
     /// Says what came of them.
-    pub(crate) fn end(self, common: &Common) -> Done {
+    pub(crate) fn end(self, common: &AdminOptions) -> Done {
         let left = self.replies.iter().flat_map(|it| &it.tags_without_backend);
         for tag in left.collect::<BTreeSet<_>>() {
             let of = match tag.as_str() {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use crate::operator::connection::client::now;
 use crate::operator::connection::place::addresses;
-use crate::operator::connection::source::Common;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, lossy};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::PlanCommand;
@@ -34,7 +34,7 @@ pub(crate) fn run(command: &PlanCommand) -> Done {
     }
 }
 
-fn show(common: &Common, host: &str, change: &Change) -> Done {
+fn show(common: &AdminOptions, host: &str, change: &Change) -> Done {
     if let Some(vhosts) = change.vhosts().filter(|vhosts| *vhosts > MAX_VHOSTS) {
         let what = format!("weight {vhosts} is too large: directors take at most {MAX_VHOSTS}");
         return Err(Failure::temporary(what));

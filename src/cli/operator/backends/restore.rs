@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::hosts::judge;
 use crate::operator::connection::client::now;
-use crate::operator::connection::source::Common;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::options::args::RestoreArgs;
@@ -20,7 +20,7 @@ use homing_settings::text_file::{self, TextFault};
 const MAX_FILE: u64 = 32 << 20;
 
 /// Prints the backends.
-pub(crate) fn dump(common: &Common) -> Done {
+pub(crate) fn dump(common: &AdminOptions) -> Done {
     let mut client = connect(common)?;
     let dump = now(restore::dump(&mut client))?.map_err(Failure::temporary)?;
     match common.json {

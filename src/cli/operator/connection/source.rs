@@ -27,7 +27,7 @@ const DEFAULT_SETTINGS: &str = "/etc/homing/homing.toml";
 
 /// What every admin command takes.
 #[derive(Args, Clone, Debug, Default)]
-pub(crate) struct Common {
+pub(crate) struct AdminOptions {
     /// The director's admin socket: a path with a /, or host:port, or [IPv6]:port. Without it, that of
     /// the configuration file; without that, /run/dovecot/director-admin, then /run/homing/admin.
     #[arg(short = 'a', long, value_name = "SOCKET")]
@@ -46,13 +46,13 @@ pub(crate) struct Common {
     pub(crate) wide: bool,
 }
 
-impl Common {
+impl AdminOptions {
     /// What only says where the director is.
-    pub(crate) fn at(socket_path: Option<String>, config: Option<PathBuf>) -> Common {
-        Common {
+    pub(crate) fn at(socket_path: Option<String>, config: Option<PathBuf>) -> AdminOptions {
+        AdminOptions {
             socket_path,
             config,
-            ..Common::default()
+            ..AdminOptions::default()
         }
     }
 }
@@ -68,13 +68,13 @@ pub(crate) struct HashArgs {
 
 /// The settings of the director, as far as somebody asks.
 pub(crate) struct Source<'a> {
-    common: &'a Common,
+    common: &'a AdminOptions,
     settings: OnceCell<Option<Config>>,
 }
 
 impl<'a> Source<'a> {
     /// Reads nothing yet.
-    pub(crate) fn new(common: &'a Common) -> Source<'a> {
+    pub(crate) fn new(common: &'a AdminOptions) -> Source<'a> {
         let settings = OnceCell::new();
         Source { common, settings }
     }

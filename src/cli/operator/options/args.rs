@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::{ArgAction, Args, Subcommand, ValueEnum};
 
 use super::values;
-use crate::operator::connection::source::{Common, HashArgs};
+use crate::operator::connection::source::{AdminOptions, HashArgs};
 use crate::operator::failure::Failure;
 use crate::operator::proxy::requests::RequestCommand;
 use crate::operator::users::migrate::MigrateArgs;
@@ -58,7 +58,7 @@ pub(crate) enum OperatorCommand {
     /// Show the user map in force at this director; read its file again, or confirm a large change.
     UserMap(crate::operator::users::user_map::UserMapArgs),
     /// Print all backends in a form that `restore` reads.
-    Dump(Common),
+    Dump(AdminOptions),
     /// Restore the backends from the output of `dump`.
     Restore(RestoreArgs),
     /// The directors of the ring.
@@ -76,7 +76,7 @@ pub(crate) enum OperatorCommand {
 #[derive(Args, Debug)]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     /// A user's login name, or a user hash if no such name is known; or the address of a backend.
     user: Option<String>,
     /// Only this tag, as with -t.
@@ -119,7 +119,7 @@ impl StatusArgs {
 #[derive(Args, Debug)]
 pub(crate) struct MapArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     #[command(flatten)]
     pub(crate) hash: HashArgs,
     /// User names, one on each line; - is standard input [default: those that auth lists].
@@ -144,7 +144,7 @@ pub(crate) struct MapArgs {
 #[derive(Args, Debug)]
 pub(crate) struct AddArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     /// Tag of a new backend; a known one keeps its own.
     #[arg(short, long)]
     pub(crate) tag: Option<String>,
@@ -158,7 +158,7 @@ pub(crate) struct AddArgs {
 #[derive(Args, Debug)]
 pub(crate) struct UpdateArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     /// Address or host name, which stands for all of its addresses.
     pub(crate) host: String,
     /// Its new weight.
@@ -169,7 +169,7 @@ pub(crate) struct UpdateArgs {
 #[derive(Args, Debug)]
 pub(crate) struct HostArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     /// Address or host name, which stands for all of its addresses.
     pub(crate) host: String,
 }
@@ -177,7 +177,7 @@ pub(crate) struct HostArgs {
 #[derive(Args, Debug)]
 pub(crate) struct UpArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     /// Leave it to its health checks. Otherwise they change nothing until `homing health release HOST`.
     #[arg(long)]
     pub(crate) release: bool,
@@ -188,7 +188,7 @@ pub(crate) struct UpArgs {
 #[derive(Args, Debug)]
 pub(crate) struct MoveArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     #[command(flatten)]
     pub(crate) hash: HashArgs,
     /// Graceful: wait until the user's sessions are idle, for at most this time, such as "10 min" or 600. New logins
@@ -204,7 +204,7 @@ pub(crate) struct MoveArgs {
 #[derive(Args, Debug)]
 pub(crate) struct KickArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     /// USER is the value of this passdb field, not the login name.
     #[arg(short = 'f', long, value_name = "FIELD")]
     pub(crate) passdb_field: Option<String>,
@@ -218,7 +218,7 @@ pub(crate) struct KickArgs {
 #[derive(Args, Debug)]
 pub(crate) struct FlushArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     /// Only forget the users: no kicks, no flush script. Their old sessions at Dovecot's proxies go on beside new ones on
     /// other backends.
     #[arg(short = 'F', long)]
@@ -237,7 +237,7 @@ pub(crate) struct FlushArgs {
 #[derive(Args, Debug)]
 pub(crate) struct DrainArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     /// Users to move per second; also changes the rate of a running drain.
     #[arg(long, value_name = "N", value_parser = values::rate)]
     pub(crate) rate: Option<NonZeroU32>,
@@ -269,7 +269,7 @@ pub(crate) struct HealthArgs {
     #[command(subcommand)]
     pub(crate) command: Option<HealthCommand>,
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
 }
 
 #[derive(Subcommand, Debug)]
@@ -308,8 +308,9 @@ pub(crate) struct SessionsArgs {
 
 impl SessionsArgs {
     /// For each proxy.
-    pub(crate) fn commons(&self) -> Vec<Common> {
-        let common = |socket: Option<&String>| Common::at(socket.cloned(), self.config.clone());
+    pub(crate) fn commons(&self) -> Vec<AdminOptions> {
+        let common =
+            |socket: Option<&String>| AdminOptions::at(socket.cloned(), self.config.clone());
         match self.sockets.as_slice() {
             [] => vec![common(None)],
             sockets => sockets.iter().map(Some).map(common).collect(),
@@ -320,7 +321,7 @@ impl SessionsArgs {
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     /// What `homing dump` printed; - is standard input.
     #[arg(default_value = "-")]
     pub(crate) file: PathBuf,
@@ -335,7 +336,7 @@ pub(crate) struct RestoreArgs {
 #[derive(Subcommand, Debug)]
 pub(crate) enum RingCommand {
     /// Show the directors and the connections to them.
-    Status(Common),
+    Status(AdminOptions),
     /// Add a director to the ring.
     Add(DirectorArgs),
     /// Remove a director from the ring.
@@ -358,7 +359,7 @@ pub(crate) struct CertificatesArgs {
 #[derive(Args, Debug)]
 pub(crate) struct DirectorArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     /// Its address; no name.
     pub(crate) ip: String,
     /// Its ring port [default: to add, the same as that of the director that is asked; to remove, the
@@ -384,7 +385,7 @@ pub(crate) enum PlanCommand {
 #[derive(Args, Debug)]
 pub(crate) struct WhyArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     #[command(flatten)]
     pub(crate) hash: HashArgs,
     /// Login name [default: show the last logins that have failed, of all users].
@@ -403,7 +404,7 @@ pub(crate) struct WhyArgs {
 #[derive(Args, Debug)]
 pub(crate) struct HistogramArgs {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: AdminOptions,
     /// Only these: imap, pop3, login, userdb, "weak user" and so on; protocols, sockets or delays are all of a kind.
     #[arg(value_name = "NAME")]
     pub(crate) names: Vec<String>,

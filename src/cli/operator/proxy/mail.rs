@@ -1,6 +1,6 @@
 //! The sessions of mail clients at Homing's own proxies.
 
-use crate::operator::connection::source::Common;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table};
 use crate::operator::display::sessions;
 use crate::operator::failure::{Failure, Outcome};
@@ -67,7 +67,7 @@ pub(crate) fn print_of_ring(sessions: &[RingSession], wide: bool) -> Result<(), 
 /// Those of one proxy.
 fn list(
     args: &SessionsArgs,
-    common: &Common,
+    common: &AdminOptions,
     has_several: bool,
 ) -> Result<Vec<MailSession>, Failure> {
     let mut client = connect(common)?;

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use clap::{Args, Subcommand};
 
 use crate::operator::connection::client::Client;
-use crate::operator::connection::source::Common;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::values;
@@ -22,7 +22,7 @@ pub(crate) enum RequestCommand {
     /// Take this proxy out of service: it accepts no mail clients until `homing join`. Lookups and the ring go on.
     Leave(LeaveArgs),
     /// Put this proxy back into service after `homing leave`.
-    Join(Common),
+    Join(AdminOptions),
     /// Give a tag that has failed over back to its primaries. Their copy of the mail must be current.
     Failback(FailbackArgs),
 }
@@ -31,7 +31,7 @@ pub(crate) enum RequestCommand {
 #[command(group = clap::ArgGroup::new("action").args(["time", "end"]))]
 pub(crate) struct BanArgs {
     #[command(flatten)]
-    common: Common,
+    common: AdminOptions,
     /// Duration, such as "1 hour" or 3600; -1 is permanent.
     #[arg(long = "for", value_name = "TIME", value_parser = values::ban_seconds, allow_negative_numbers = true,
         requires = "network")]
@@ -50,7 +50,7 @@ pub(crate) struct BanArgs {
 #[derive(Args, Debug)]
 pub(crate) struct LeaveArgs {
     #[command(flatten)]
-    common: Common,
+    common: AdminOptions,
     /// Graceful: also end each session when it is idle, and the rest after this time, such as "10 min" or 600.
     #[arg(long, value_name = "TIME", value_parser = values::seconds)]
     gentle: Option<NonZeroU32>,
@@ -59,7 +59,7 @@ pub(crate) struct LeaveArgs {
 #[derive(Args, Debug)]
 pub(crate) struct FailbackArgs {
     #[command(flatten)]
-    common: Common,
+    common: AdminOptions,
     /// The tag. All its sessions at the standby end before one begins at a primary.
     tag: String,
 }
@@ -87,7 +87,7 @@ impl From<ApiError> for Failure {
 }
 
 /// The director that the operator means, if it has a mail proxy that takes commands. `does`: what others do not do.
-fn connect_to_proxy(common: &Common, does: &str) -> Result<Client, Failure> {
+fn connect_to_proxy(common: &AdminOptions, does: &str) -> Result<Client, Failure> {
     let mut client = connect(common)?;
     match client.knows_logins()? {
         true => Ok(client),
@@ -99,7 +99,7 @@ fn connect_to_proxy(common: &Common, does: &str) -> Result<Client, Failure> {
 }
 
 /// The messages are made here, since a released daemon sends none.
-fn change_listeners(common: &Common, request: impl TypedRequest) -> Result<(), Failure> {
+fn change_listeners(common: &AdminOptions, request: impl TypedRequest) -> Result<(), Failure> {
     let mut client = connect_to_proxy(common, "has a proxy that can leave")?;
     let place = client.place().to_string();
     client
@@ -157,7 +157,7 @@ fn ban(args: &BanArgs) -> Result<(), Failure> {
     }))
 }
 
-fn list_bans(common: &Common, client: &mut Client) -> Result<(), Failure> {
+fn list_bans(common: &AdminOptions, client: &mut Client) -> Result<(), Failure> {
     let bans = client.call(ListBans::default())??.items;
     output::list(common.json, &bans, || {
         let mut table = Table::new(&["network", "since", "left#", "why", "by"]);

@@ -1,14 +1,14 @@
 //! What `homing status` says of the sandbox.
 
 use crate::operator::connection::client::Client;
-use crate::operator::connection::source::Common;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::{Done, connect};
 use homing_api::sandbox::{SandboxLayer, ShowSandbox};
 
 /// `status --sandbox`: each layer, and why it is not in force.
-pub(crate) fn status(common: &Common) -> Done {
+pub(crate) fn status(common: &AdminOptions) -> Done {
     let layers = connect(common)?.call(ShowSandbox {})??.layers;
     output::list(common.json, &layers, || {
         let mut table = Table::new(&["layer", "in force", "why not"]);

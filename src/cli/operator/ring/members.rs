@@ -2,7 +2,7 @@
 
 use crate::operator::backends::hosts::UNSYNCED;
 use crate::operator::connection::client::now;
-use crate::operator::connection::source::Common;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, cell, time};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::{DirectorArgs, RingCommand};
@@ -25,7 +25,7 @@ pub(crate) fn run(command: &RingCommand) -> Done {
     }
 }
 
-fn status(common: &Common) -> Done {
+fn status(common: &AdminOptions) -> Done {
     let peers = connect(common)?.directors()?;
     output::list(common.json, &peers, || table(&peers).wide(common.wide))?;
     Ok(Outcome::default())

@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::migrate;
 use crate::operator::connection::client::{Client, now};
-use crate::operator::connection::source::Common;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, safe};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::values;
@@ -22,7 +22,7 @@ const RESUME_LIMIT: Duration = Duration::from_secs(10);
 #[derive(Args, Debug)]
 pub(crate) struct SuspendArgs {
     #[command(flatten)]
-    common: Common,
+    common: AdminOptions,
     /// The reason, shown in the list of suspensions.
     #[arg(long, value_name = "TEXT", requires = "user")]
     why: Option<String>,
@@ -36,7 +36,7 @@ pub(crate) struct SuspendArgs {
 #[derive(Args, Debug)]
 pub(crate) struct ResumeArgs {
     #[command(flatten)]
-    common: Common,
+    common: AdminOptions,
     /// Login name.
     user: String,
 }
@@ -104,7 +104,7 @@ fn refusal(error: ApiError) -> Failure {
     }
 }
 
-fn tell(common: &Common, changed: &SuspensionChanged, state: &str) -> Result<(), Failure> {
+fn tell(common: &AdminOptions, changed: &SuspensionChanged, state: &str) -> Result<(), Failure> {
     for it in &changed.unconfirmed {
         eprintln!("homing: not confirmed: {}", safe(&it.reason));
     }

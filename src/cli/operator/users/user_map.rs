@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::operator::connection::source::Common;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output;
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::{Done, connect};
@@ -18,7 +18,7 @@ const MAX_PAUSES: usize = 12_000;
 #[derive(Args, Debug)]
 pub(crate) struct UserMapArgs {
     #[command(flatten)]
-    common: Common,
+    common: AdminOptions,
     /// Read the map file again, but not the configuration, and wait for the result.
     #[arg(long)]
     reload: bool,

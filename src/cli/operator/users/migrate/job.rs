@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::copy_command::{CopyCommand, Route};
-use super::link::{Link, LinkError};
+use super::link::{LinkError, ReconnectingClient};
 use super::note::{Note, Owner, session_member};
 use super::progress::{Ending, Verdict};
 use homing_api::homes::{HomesReport, Obstacle, Placement};
@@ -16,7 +16,7 @@ const BY_HAND: &str = "check the copy and the map, then run `homing resume`";
 
 /// What all jobs of a run share.
 pub(super) struct Shared<'a> {
-    pub(super) link: Link<'a>,
+    pub(super) link: ReconnectingClient<'a>,
     /// The text of `--run`.
     pub(super) command: &'a str,
     /// The mailboxes that have had a job. Two names of the list may be one mailbox.

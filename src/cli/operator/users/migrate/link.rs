@@ -2,7 +2,7 @@
 
 use crate::operator::connect;
 use crate::operator::connection::client::Client;
-use crate::operator::connection::source::Common;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::failure::Failure;
 use homing_api::homes::{ChangeSuspension, HomesReport, RingHomes};
 use homing_api::requests::{ApiError, TypedRequest};
@@ -17,15 +17,15 @@ pub(super) enum LinkError {
     Lost(Failure),
 }
 
-pub(super) struct Link<'a> {
-    common: &'a Common,
+pub(super) struct ReconnectingClient<'a> {
+    common: &'a AdminOptions,
     client: Option<Client>,
 }
 
-impl<'a> Link<'a> {
-    pub(super) fn new(common: &'a Common, client: Client) -> Link<'a> {
+impl<'a> ReconnectingClient<'a> {
+    pub(super) fn new(common: &'a AdminOptions, client: Client) -> ReconnectingClient<'a> {
         let client = Some(client);
-        Link { common, client }
+        ReconnectingClient { common, client }
     }
 
     fn call<R: TypedRequest>(&mut self, request: R) -> Result<R::Reply, LinkError> {

@@ -26,7 +26,7 @@ use clap::{Args, value_parser};
 
 use super::suspensions;
 use crate::operator::connection::client::Client;
-use crate::operator::connection::source::Common;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::safe;
 use crate::operator::failure::Failure;
 use crate::operator::options::values;
@@ -46,7 +46,7 @@ const MAX_PARALLEL: i64 = 256;
 )]
 pub(crate) struct MigrateArgs {
     #[command(flatten)]
-    common: Common,
+    common: AdminOptions,
     /// Shell command that copies one user's mail, and then changes the map. Its environment has HOMING_USER,
     /// HOMING_OLD_TAG, HOMING_NEW_TAG, HOMING_OLD_BACKEND and HOMING_NEW_BACKEND.
     #[arg(long, value_name = "COMMAND")]
@@ -80,7 +80,7 @@ pub(crate) fn run(args: &MigrateArgs) -> Done {
     let hosts = client.hosts()?;
     let users = wanted(args, &hosts.iter().map(|it| &it.tag[..]).collect())?;
     let shared = job::Shared {
-        link: link::Link::new(&args.common, client),
+        link: link::ReconnectingClient::new(&args.common, client),
         command: &args.run,
         seen: BTreeSet::new(),
         has_room: false,

@@ -6,7 +6,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
 use crate::operator::Done;
-use crate::operator::connection::source::Common;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::{Code, Outcome};
 
@@ -69,7 +69,7 @@ struct Row {
 }
 
 pub(super) struct Progress<'a> {
-    common: &'a Common,
+    common: &'a AdminOptions,
     /// Only for many users, and where standard error is a terminal.
     bar: Option<ProgressBar>,
     total: usize,
@@ -79,7 +79,7 @@ pub(super) struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
-    pub(super) fn new(common: &'a Common, total: usize) -> Progress<'a> {
+    pub(super) fn new(common: &'a AdminOptions, total: usize) -> Progress<'a> {
         let bar = (total > 1 && std::io::stderr().is_terminal()).then(|| {
             let bar = ProgressBar::new(total as u64);
             let template = "[{bar:30}] {pos} of {len} users, {eta} left  {wide_msg}";
