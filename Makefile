@@ -31,7 +31,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-counts bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -198,6 +198,15 @@ bench:
 	sh tests/setup.sh
 	$(CARGO) build --release --workspace
 	python3 benches/bench.py --rounds $(ROUNDS) --nice $(NICE)
+
+# Instructions and system calls of a login, an exchange and a lookup, and the memory of an idle session: a minute or
+# two, also on a busy machine. It fails if one is over 3 % above the record in benches/results.md.
+# Write that record: make bench-counts RECORD=1. Any two builds: make bench-counts HOMING=PROGRAM BESIDE=PROGRAM
+bench-counts:
+	sh tests/setup.sh counts
+	$(if $(HOMING),,$(CARGO) build --release --bin homing)
+	python3 benches/counts.py --homing "$(or $(HOMING),target/release/homing)" $(if $(BESIDE),--beside "$(BESIDE)") \
+	    $(if $(RECORD),--record) $(if $(ONLY),--only "$(ONLY)")
 
 # Mail proxies side by side, into benches/results.md: ten minutes, root, two CPUs with nothing else to do.
 # Homing on one CPU and on two alone, in two minutes: make bench-proxy ONLY=cores ROUNDS=20

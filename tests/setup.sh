@@ -5,12 +5,13 @@
 # Postfix, nginx, Roundcube, chrony and CycloneDX's validator; cargo-nextest and cargo-deny, if the
 # machine has none. Safe to run again; does nothing when all is there.
 #
-#   tests/setup.sh [tools|linters|thunderbird|nfs]
+#   tests/setup.sh [tools|linters|thunderbird|nfs|counts]
 #
 #   tools                  only the two programs for cargo
 #   linters                only shellcheck, ruff and mypy, for `make lint`
 #   thunderbird            only what `make test-thunderbird` needs
 #   nfs                    only what `make test-nfs` needs
+#   counts                 only what `make bench-counts` needs
 #
 #   HOMING_DEBIAN_MIRROR   where debootstrap gets Debian 13 from
 set -eu
@@ -314,6 +315,11 @@ if [ "${1:-}" = linters ]; then
 	exit
 fi
 if [ "${1:-}" = tools ] && has_tools; then exit; fi
+if [ "${1:-}" = counts ]; then
+	dovecot_packages=
+	other_packages="python3 util-linux openssl build-essential strace valgrind"
+	[ -n "$(missing_packages)" ] || exit 0
+fi
 [ "$(id -u)" = 0 ] || not_root
 command -v apt-get >/dev/null || fail "this needs Debian 12 (it has the last Dovecot with a director)"
 
@@ -330,7 +336,7 @@ fi
 [ "${1:-}" != nfs ] || other_packages="python3 util-linux mount iproute2 curl"
 packages=$(missing_packages)
 [ -z "$packages" ] || install_packages "$packages"
-[ "${1:-}" != thunderbird ] || exit 0
+case ${1:-} in thunderbird | counts) exit 0 ;; esac
 if [ "${1:-}" = nfs ]; then
 	has_nfs || make_nfs
 	exit

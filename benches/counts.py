@@ -1,0 +1,356 @@
+#!/usr/bin/env python3
+"""`make bench-counts`: instructions and system calls of a login, an exchange and a lookup; memory of an idle session.
+
+    benches/counts.py [--homing PROGRAM] [--beside OTHER | --record] [--only instructions,io_uring,epoll,memory]
+
+Unlike times, these counts do not depend on other work of the machine. They are compared with the record in
+benches/results.md, which also has the method, or with the counts of another build. The exit status is 1 if one has
+grown by more than 3 %. Needs valgrind, strace, a C compiler, and a kernel that allows io_uring.
+"""
+
+import argparse
+import collections
+import concurrent.futures
+import contextlib
+import ctypes
+import dataclasses
+import functools
+import os
+import pathlib
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+
+import figures
+import lockstep
+import proxy_rig
+from lockstep import Backend, LoadError, LoginProcess, MailClient, Pause, Thread
+from proxy_rig import Running
+
+HEADING = "## Counts"
+# Percent by which a count may grow.
+LIMIT = 3.0
+PLAIN_PORT, TLS_PORT = 1143, 1993
+MAIL_THREAD, LOOKUP_THREAD = "mail-0", "serve-0*"
+USER = "user@example.org"
+# The larger of the two sizes; lookups are as many as exchanges. The warm-up and the smaller size have a tenth.
+LOGINS, EXCHANGES = 100, 1000
+FEW_SESSIONS, MANY_SESSIONS = 1000, 5000
+CONFIG = """
+director_mail_servers = "{backend}"
+imap_backend_port = {port}
+cores = 1
+io_driver = "{driver}"
+auth_login_path = "{{dir}}/auth"
+auth_userdb_path = "{{dir}}/userdb"
+kick_service = "none"
+ssl_server_cert_file = "{{dir}}/cert.pem"
+ssl_server_key_file = "{{dir}}/key.pem"
+{more}
+
+# The default checks would fall into one size, and not into the other.
+[[health_check]]
+protocol = "imap"
+port = {port}
+interval = "1 hour"
+
+[[listener]]
+type = "imap"
+address = "{{address}}:{plain_port}"
+ssl = false
+
+[[listener]]
+type = "imap"
+address = "{{address}}:{tls_port}"
+ssl = true
+
+[[listener]]
+type = "login"
+path = "{{dir}}/login"
+mode = "0666"
+"""
+INSTRUCTIONS = "instructions"
+URING_CALLS = "system calls, io_uring"
+URING_OPERATIONS = "io_uring operations"
+EPOLL_CALLS = "system calls, epoll"
+BYTES = "bytes"
+COLUMNS = [INSTRUCTIONS, URING_CALLS, URING_OPERATIONS, EPOLL_CALLS, BYTES]
+
+# By row and column.
+Counts = dict[tuple[str, str], float]
+# What a thread has done since its start, by column.
+Totals = dict[str, int]
+
+
+def instructions(proxy: Running, thread: Thread) -> Totals:
+    """Has callgrind write a further dump of this thread, and adds up all dumps."""
+
+    def totals() -> list[int]:
+        return [int(total) for dump in proxy.folder.glob("dumps/callgrind.*")
+                for total in re.findall(rb"\ntotals: (\d+)\n", dump.read_bytes()[-100:])]
+
+    known = len(totals())
+    ctypes.CDLL(None).tgkill(proxy.process.pid, thread.tid, signal.SIGWINCH)
+    deadline = time.monotonic() + lockstep.TIMEOUT
+    while len(found := totals()) == known:
+        if time.monotonic() > deadline:
+            raise LoadError("callgrind writes no dump")
+        time.sleep(0.05)
+    return {INSTRUCTIONS: sum(found)}
+
+
+def traced_calls(proxy: Running, thread: Thread) -> list[str]:
+    """The system calls that this thread has begun, as strace writes them."""
+    return re.findall(rf"^{thread.tid} +(\w+\(.*)", (proxy.folder / "trace").read_text(), re.MULTILINE)
+
+
+def epoll_calls(proxy: Running, thread: Thread) -> Totals:
+    return {EPOLL_CALLS: len(traced_calls(proxy, thread))}
+
+
+def uring_calls(proxy: Running, thread: Thread) -> Totals:
+    """A send or a receive by io_uring is no system call. So the operations that are submitted count too."""
+    calls = traced_calls(proxy, thread)
+    submitted = [int(call.split(", ")[1], 0) for call in calls if call.startswith("io_uring_enter(")]
+    return {URING_CALLS: len(calls), URING_OPERATIONS: sum(submitted)}
+
+
+@dataclasses.dataclass(frozen=True)
+class Tool:
+    """How Homing runs for one part of the bench."""
+
+    driver: str
+    # A command that becomes Homing, with the same process ID.
+    wrapper: tuple[str, ...] = ()
+    # `None`: the part measures memory.
+    totals: Callable[[Running, Thread], Totals] | None = None
+    allows_sandbox: bool = True
+
+
+STRACE = ("strace", "--daemonize", "--follow-forks", "--quiet=all", "--raw=all", "--output={dir}/trace")
+# Homing writes the dumps when it has given up root's rights.
+CALLGRIND = ("sh", "-ec", """
+    cc -shared -fPIC -o {dir}/preload.so "$0"
+    mkdir -m 1777 {dir}/dumps
+    LD_PRELOAD={dir}/preload.so exec valgrind --quiet --vgdb=no --tool=callgrind --separate-threads=yes \\
+        --callgrind-out-file={dir}/dumps/callgrind "$@"
+""", str(proxy_rig.ROOT / "benches/under_callgrind.c"))
+TOOLS = {
+    # Valgrind stops all threads while one waits for io_uring, and knows neither Landlock nor seccomp.
+    "instructions": Tool("epoll", CALLGRIND, instructions, allows_sandbox=False),
+    "io_uring": Tool("io_uring", STRACE, uring_calls),
+    "epoll": Tool("epoll", STRACE, epoll_calls),
+    "memory": Tool("io_uring"),
+}
+
+
+@dataclasses.dataclass(frozen=True)
+class Job:
+    """One part of the bench for one program. Its number gives it addresses of its own."""
+
+    program: pathlib.Path
+    tool: Tool
+    number: int
+
+
+@contextlib.contextmanager
+def started(job: Job) -> Iterator[tuple[Running, Backend]]:
+    settings = subprocess.run([job.program, "settings"], check=True, capture_output=True, text=True).stdout
+    more = 'user = "nobody"\n' if os.geteuid() == 0 else ""
+    # Older programs have no sandbox.
+    if "| `sandbox` |" in settings and not job.tool.allows_sandbox:
+        more += "sandbox = false\n"
+    backend = Backend(proxy_rig.BACKENDS[0])
+    text = CONFIG.format(backend=proxy_rig.BACKENDS[0], port=backend.port, driver=job.tool.driver, more=more,
+                         plain_port=PLAIN_PORT, tls_port=TLS_PORT)
+    target = proxy_rig.homing(job.program)
+    target = dataclasses.replace(target, text=text, command=[*job.tool.wrapper, *target.command],
+                                 cpus=",".join(map(str, os.sched_getaffinity(0))), ports=(PLAIN_PORT, TLS_PORT))
+    with Running(target, job.number, f"{proxy_rig.NET}.4") as proxy:
+        try:
+            yield proxy, backend
+        except (LoadError, OSError, subprocess.SubprocessError) as error:
+            sys.exit(f"{job.program}: {error}\n{proxy.log.read_text()[-2000:]}")
+
+
+def connector(proxy: Running, backend: Backend, has_tls: bool, pause: Pause) -> Callable[[], MailClient]:
+    address = (proxy.address, TLS_PORT if has_tls else PLAIN_PORT)
+    return functools.partial(MailClient, address, lockstep.tls_context() if has_tls else None, backend, pause)
+
+
+class Meter:
+    """Counts the work of one thread of Homing."""
+
+    def __init__(self, proxy: Running, name: str, totals: Callable[[Running, Thread], Totals]) -> None:
+        thread = Thread(proxy.process.pid, name)
+        # A line for the log costs a wake-up only if the log's thread is idle. So the load waits for that one too.
+        self.pause: Pause = functools.partial(lockstep.wait_until_idle, thread, Thread(proxy.process.pid, "log"))
+        self.totals = functools.partial(totals, proxy, thread)
+
+    def count(self, operation: Callable[[], None], size: int) -> dict[str, float]:
+        """The counts of one operation, by column. Both sizes get the same time, so that periodic timers cancel."""
+        small = size // 10
+        warm, _ = self.repeat(operation, small, 0)
+        first, seconds = self.repeat(operation, size, 0)
+        second, _ = self.repeat(operation, small, seconds)
+        return {column: ((first[column] - warm[column]) - (second[column] - first[column])) / (size - small)
+                for column in warm}
+
+    def repeat(self, operation: Callable[[], None], times: int, at_least: float) -> tuple[Totals, float]:
+        """Returns the totals afterwards, and the seconds that the operations have taken."""
+        began = time.monotonic()
+        for _ in range(times):
+            operation()
+        seconds = time.monotonic() - began
+        time.sleep(max(0.0, at_least - seconds))
+        self.pause()
+        return self.totals(), seconds
+
+
+def log_in_and_hang_up(connect: Callable[[], MailClient]) -> None:
+    client = connect()
+    client.log_in(USER)
+    client.hang_up()
+
+
+def count_operations(job: Job, totals: Callable[[Running, Thread], Totals]) -> Counts:
+    rows = {}
+    with started(job) as (proxy, backend):
+        meter = Meter(proxy, MAIL_THREAD, totals)
+        for suffix, has_tls in ("", False), (", TLS", True):
+            connect = connector(proxy, backend, has_tls, meter.pause)
+            rows[f"login{suffix}"] = meter.count(functools.partial(log_in_and_hang_up, connect), LOGINS)
+            client = connect()
+            client.log_in(USER)
+            rows[f"exchange{suffix}"] = meter.count(client.exchange, EXCHANGES)
+            client.hang_up()
+        meter = Meter(proxy, LOOKUP_THREAD, totals)
+        login_process = LoginProcess(proxy.folder / "login", proxy.folder / "auth", meter.pause)
+        rows["lookup"] = meter.count(functools.partial(login_process.look_up, USER), EXCHANGES)
+    return {(row, column): count for row, columns in rows.items() for column, count in columns.items()}
+
+
+def anonymous_memory(pid: int) -> int:
+    """Bytes. Pages of files are left out: their share depends on who else runs the program."""
+    rollup = pathlib.Path(f"/proc/{pid}/smaps_rollup").read_text()
+    return int(re.findall(r"^Anonymous: +(\d+) kB", rollup, re.MULTILINE)[0]) * 1024
+
+
+def idle_session(job: Job, has_tls: bool) -> float:
+    """Bytes for each further session. Each has its own user."""
+    with started(job) as (proxy, backend):
+        connect = connector(proxy, backend, has_tls, lambda: None)
+        clients: list[MailClient] = []
+        used = []
+        for size in FEW_SESSIONS, MANY_SESSIONS:
+            while len(clients) < size:
+                clients.append(connect())
+                clients[-1].log_in(f"user{len(clients):05}@example.org")
+            lockstep.wait_until_idle(Thread(proxy.process.pid, MAIL_THREAD))
+            used.append(anonymous_memory(proxy.process.pid))
+    return (used[1] - used[0]) / (MANY_SESSIONS - FEW_SESSIONS)
+
+
+def run(job: Job) -> Counts:
+    if job.tool.totals:
+        return count_operations(job, job.tool.totals)
+    return {("idle session", BYTES): idle_session(job, False), ("idle session, TLS", BYTES): idle_session(job, True)}
+
+
+def measure(programs: list[pathlib.Path], tools: list[Tool]) -> list[Counts]:
+    """The counts of each program. All jobs run at once, since they mostly wait."""
+    with concurrent.futures.ProcessPoolExecutor(len(programs) * len(tools)) as pool:
+        futures = [[pool.submit(run, Job(program, tool, index * len(tools) + number))
+                    for number, tool in enumerate(tools)] for index, program in enumerate(programs)]
+        return [dict(collections.ChainMap(*(future.result() for future in own))) for own in futures]
+
+
+def text(count: float) -> str:
+    return f"{count:,.0f}" if count >= 100 else f"{count:.2f}"
+
+
+def table(cells: dict[tuple[str, str], str]) -> str:
+    rows = sorted({row for row, _ in cells}, key=lambda row: (row.startswith("idle"), row))
+    columns = [column for column in COLUMNS if any((row, column) in cells for row in rows)]
+    return figures.table(["", *columns], [[row, *(cells.get((row, column), "") for column in columns)] for row in rows])
+
+
+def recorded() -> Counts:
+    """Reads the table that `record` has written."""
+    section = proxy_rig.RESULTS.read_text().partition(f"\n{HEADING}\n")[2].partition("\n## ")[0]
+    lines = [[cell.strip() for cell in line.split("|")[1:-1]] for line in section.splitlines() if line.startswith("| ")]
+    return {(line[0], column): float(cell.replace(",", ""))
+            for line in lines[1:] for column, cell in zip(lines[0][1:], line[1:], strict=True) if cell}
+
+
+def record(counts: Counts) -> None:
+    proxy_rig.write(HEADING, [
+        ("Written by `make bench-counts RECORD=1`. Without `RECORD` it compares, and fails if a count has grown by "
+         f"more than {LIMIT:.0f} %. `HOMING=PROGRAM` measures another build, and `BESIDE=PROGRAM` takes the place of "
+         "this table. Use that with another compiler, C library or processor."),
+        ("The counts are those of the thread that serves: `mail-0`, or `serve-0` for a lookup. The log's thread, the "
+         "ring thread and the kernel's own work are not in them. The load sends one message at a time, and only when "
+         "Homing is idle. So each message has a turn of the loop to itself, and a busy proxy needs fewer system calls. "
+         f"Each count is the difference between {LOGINS} logins and a tenth of them, or between {EXCHANGES:,} "
+         "exchanges or lookups and a tenth. Both sizes get the same time, so that periodic timers cancel."),
+        ("A login is an IMAP session of a known user, from the connection to its end, with a plain backend. TLS is a "
+         "full handshake of TLS 1.3 with the client, with P-256 for the group and the certificate. An exchange is a "
+         "command of 30 bytes and an answer of 200. A lookup is a login process's request to auth, and the reply."),
+        ("Callgrind counts the instructions in user space, with epoll and without the sandbox. So the io_uring "
+         "driver's own code is not in them. strace counts the system calls, and the operations that are submitted to "
+         f"io_uring. Bytes are the growth of anonymous memory from {FEW_SESSIONS:,} to {MANY_SESSIONS:,} sessions, "
+         "each with its own user, with io_uring."),
+    ], table({key: text(count) for key, count in counts.items()}))
+
+
+def compare(counts: Counts, reference: Counts, name: str) -> None:
+    """Prints each count with its change, and fails if one has grown by more than LIMIT."""
+    cells = {key: text(count) for key, count in counts.items()}
+    faults = []
+    for key, count in counts.items():
+        if not reference.get(key):
+            faults.append(f"{key[0]}, {key[1]}: {name} has no such count")
+            continue
+        percent = (count / reference[key] - 1) * 100
+        cells[key] += f" ({percent:+.1f} %)"
+        if percent > LIMIT:
+            faults.append(f"{key[0]}, {key[1]}: {text(count)}, but {text(reference[key])} in {name}")
+    print(f"In brackets is the change against {name}.\n\n{table(cells)}", flush=True)
+    if faults:
+        sys.exit("\n".join([f"\nNot within {LIMIT:.0f} %:", *faults]))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    proxy_rig.add_programs(parser, load=False)
+    parser.add_argument("--record", action="store_true", help="write the counts into benches/results.md")
+    parser.add_argument("--only", default=",".join(TOOLS), help="parts of the bench, with commas between them")
+    options = parser.parse_args()
+    parts = options.only.split(",")
+    if not set(parts) <= set(TOOLS):
+        parser.error(f"--only takes {', '.join(TOOLS)}")
+    if options.record and (options.beside or set(parts) != set(TOOLS)):
+        parser.error("--record needs all parts, and one program")
+    tools = [TOOLS[part] for part in parts]
+    programs = [program.resolve() for program in (options.homing, options.beside) if program]
+    for needed in *programs, "cc", "strace", "valgrind":
+        if not shutil.which(needed):
+            parser.error(f"cannot run {needed}")
+    proxy_rig.descriptors()
+    # Leaves this machine's /run/homing/admin alone.
+    os.environ["HOMING_ADMIN_SOCKET"] = ""
+    counts, *other = measure(programs, tools)
+    if options.record:
+        record(counts)
+    if other:
+        compare(counts, other[0], str(options.beside))
+    else:
+        compare(counts, recorded(), "the record")
+
+
+if __name__ == "__main__":
+    main()
