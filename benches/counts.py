@@ -48,6 +48,8 @@ io_driver = "{driver}"
 auth_login_path = "{{dir}}/auth"
 auth_userdb_path = "{{dir}}/userdb"
 kick_service = "none"
+# Descriptors for login processes are reserved, and would be missing for the idle sessions.
+client_limit = 100
 ssl_server_cert_file = "{{dir}}/cert.pem"
 ssl_server_key_file = "{{dir}}/key.pem"
 {more}
