@@ -3,7 +3,7 @@
 
     benches/counts.py [--homing PROGRAM] [--beside OTHER | --record] [--only instructions,io_uring,epoll,memory]
 
-Unlike times, these counts do not depend on other work of the machine. They are compared with the record in
+Unlike times, these counts hardly depend on other work of the machine. They are compared with the record in
 benches/results.md, which also has the method, or with the counts of another build. The exit status is 1 if one has
 grown by more than 3 %. Needs valgrind, strace, a C compiler, and a kernel that allows io_uring.
 """
@@ -298,7 +298,8 @@ def record(counts: Counts) -> None:
          "ring thread and the kernel's own work are not in them. The load sends one message at a time, and only when "
          "Homing is idle. So each message has a turn of the loop to itself, and a busy proxy needs fewer system calls. "
          f"Each count is the difference between {LOGINS} logins and a tenth of them, or between {EXCHANGES:,} "
-         "exchanges or lookups and a tenth. Both sizes get the same time, so that periodic timers cancel."),
+         "exchanges or lookups and a tenth. Both sizes get the same time, so that periodic timers cancel. "
+         "The timers of logins do not cancel: on an overloaded machine they add up to half a system call to a login."),
         ("A login is an IMAP session of a known user, from the connection to its end, with a plain backend. TLS is a "
          "full handshake of TLS 1.3 with the client, with P-256 for the group and the certificate. An exchange is a "
          "command of 30 bytes and an answer of 200. A lookup is a login process's request to auth, and the reply."),
