@@ -1,7 +1,6 @@
 //! The only place where clocks are read. libc reads them, so that tests can give a process another time.
 
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
 
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, ClockNanosleepFlags, clock_gettime, clock_nanosleep};

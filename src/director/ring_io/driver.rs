@@ -17,7 +17,7 @@ use homing_core::snapshot::Snapshot;
 use homing_core::user_hash::cut_master_user;
 use homing_core::users::Shard;
 use homing_core::{Mono, Refusal, UserHash, UserKey};
-use homing_net::{clock, random};
+use homing_net::random;
 use homing_settings::{Clients, Config, Listener, TagSettings};
 use homing_shared::local_proxy::LocalProxy;
 use homing_user_table::UserTable;
