@@ -47,10 +47,7 @@ struct Three {
 }
 
 fn id(node: usize) -> MemberId {
-    MemberId {
-        ip: IpAddr::from([127, 0, 0, node as u8 + 1]),
-        port: 9090,
-    }
+    MemberId::new(IpAddr::from([127, 0, 0, node as u8 + 1]), 9090)
 }
 
 impl Three {
@@ -146,13 +143,13 @@ impl Three {
         let any = !outputs.is_empty();
         for output in outputs {
             match output {
-                Output::Dial(conn, to) => {
+                Output::Dial(conn, to, _) => {
                     let other = (0..3).find(|&other| id(other) == to).expect("one of us");
                     let far = self.nodes[other].driver.next_conn();
                     self.nodes[node].ends.insert(conn, (other, far));
                     self.nodes[other].ends.insert(far, (node, conn));
                     self.input(node, Input::Connected(conn));
-                    let source = id(node).ip;
+                    let source = id(node).default_locator().ip();
                     self.input(other, Input::Accepted { conn: far, source });
                 }
                 Output::Close(conn, _) => {

@@ -36,10 +36,8 @@ impl Context {
     /// What the ring is asked. `None`: the command is none for the ring, or it moves user hash 0, of which no director
     /// can tell another.
     pub fn ring_request(&self, command: &Command) -> Option<Request> {
-        let director = |ip: IpAddr, port: Option<u16>| MemberId {
-            ip,
-            port: port.unwrap_or(self.ring_port),
-        };
+        let director =
+            |ip: IpAddr, port: Option<u16>| MemberId::new(ip, port.unwrap_or(self.ring_port));
         let parts = |it: &Weight| (it.ip, it.tag.as_deref().map(Vec::from), it.vhosts);
         let order = match *command {
             Command::Gently {

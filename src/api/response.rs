@@ -1,7 +1,5 @@
 //! What a director answers to a command, as a value. Only the admin socket turns it into lines or JSON, and back.
 
-use std::net::SocketAddr;
-
 use serde::{Deserialize, Serialize};
 
 use crate::requests::ApiResult;
@@ -209,7 +207,7 @@ impl From<&Answer> for Response {
         Response::Status(match answer {
             Answer::Done => Reply::Ok,
             Answer::Unconfirmed(directors) => {
-                let addresses = directors.iter().map(|it| SocketAddr::new(it.ip, it.port));
+                let addresses = directors.iter().map(|it| it.released_form());
                 return Response::Unconfirmed(addresses.map(|it| it.to_string()).collect());
             }
             Answer::Failed(RequestError::TimedOut) => Reply::SyncTimedOut,

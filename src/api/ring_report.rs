@@ -3,7 +3,6 @@
 //! Each director makes a report of its own, as JSON. The director that asks joins them.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -79,7 +78,7 @@ pub enum NoAnswer {
 }
 
 fn name(director: MemberId) -> String {
-    SocketAddr::new(director.ip, director.port).to_string()
+    director.released_form().to_string()
 }
 
 /// The first rows that fit into `room` as JSON, and whether those are all.
@@ -242,7 +241,7 @@ mod tests {
 
     fn director(last: u8) -> MemberId {
         let ip = [10, 0, 0, last].into();
-        MemberId { ip, port: 9090 }
+        MemberId::new(ip, 9090)
     }
 
     fn parts(from: MemberId, json: &[u8]) -> Vec<AnswerPart> {

@@ -45,9 +45,13 @@ pub struct DirectorName(pub MemberId);
 
 impl fmt::Display for DirectorName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0.port {
+        match self.0.released_form().port() {
             0 => f.write_str("this director"),
-            port => write!(f, "director {}", SocketAddr::new(self.0.ip, port)),
+            port => write!(
+                f,
+                "director {}",
+                SocketAddr::new(self.0.released_form().ip(), port)
+            ),
         }
     }
 }

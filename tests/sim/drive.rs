@@ -129,7 +129,7 @@ impl World {
     pub fn act(&mut self, n: usize, output: Output) {
         let at = self.nodes[n].at(n);
         match output {
-            Output::Dial(conn, to) => {
+            Output::Dial(conn, to, _) => {
                 say!(self, "[{n}] dials {to:?} as {conn:?}");
                 self.dialled = self.now;
                 self.dial(n, conn, to);

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use homing_core::ring::{Input, Order, Permission};
 
-use crate::net::{End, Link, Pipe};
+use crate::net::{End, Pipe, SimConnection};
 use crate::options::{Fault, MS, SECOND};
 use crate::sick_director::CrashLoop;
 use crate::trace::say;
@@ -367,7 +367,7 @@ impl World {
                 ..Pipe::default()
             },
         ];
-        self.links.insert(id, Link { ends, pipes });
+        self.links.insert(id, SimConnection { ends, pipes });
         self.feed(n, Input::Accepted { conn, source });
         self.send(id, 0, garbage);
         let leaves = self.rng.below(20 * SECOND);

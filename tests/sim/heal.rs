@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use crate::net::Link;
+use crate::net::SimConnection;
 use crate::node::{Node, Process, tag_name};
 use crate::options::{Fault, MS, SECOND};
 use crate::sessions::User;
@@ -124,7 +124,7 @@ impl World {
     /// With a member that is no Homing a connection that vanished is noticed after 45 s only: until then a
     /// ring may look whole and is not.
     fn is_deceived(&self, since: u64) -> bool {
-        let vanished = |link: &Link| link.pipes.iter().all(|pipe| pipe.dead);
+        let vanished = |link: &SimConnection| link.pipes.iter().all(|pipe| pipe.dead);
         let is_early = self.now < since + 50 * SECOND;
         is_early && self.options.old.is_some() && self.links.values().any(vanished)
     }

@@ -50,7 +50,7 @@ pub struct Pipe {
 
 /// A connection; side 0 has dialled.
 #[derive(Debug)]
-pub struct Link {
+pub struct SimConnection {
     pub ends: [End; 2],
     pub pipes: [Pipe; 2],
 }
@@ -117,7 +117,7 @@ impl World {
             open: true,
         });
         let pipes = [forth, home];
-        self.links.insert(id, Link { ends, pipes });
+        self.links.insert(id, SimConnection { ends, pipes });
         self.after(there, Event::Accepted(id));
         self.after(there + back, Event::Connected(id));
     }

@@ -20,7 +20,7 @@ const ANSWERED: u64 = 61 * SECOND;
 
 /// A request that was not answered yet.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked {
+pub struct PendingOrder {
     pub at: At,
     pub since: u64,
     /// Whom it adds to the ring.
@@ -77,7 +77,7 @@ impl World {
             return false;
         }
         let ticket = self.next_ticket();
-        let asked = Asked {
+        let asked = PendingOrder {
             at: self.nodes[n].at(n),
             since: self.now,
             adds: match order {
@@ -146,7 +146,7 @@ impl World {
             return;
         }
         let ticket = self.next_ticket();
-        let asked = Asked {
+        let asked = PendingOrder {
             at: self.nodes[n].at(n),
             since: self.now,
             adds: None,

@@ -18,10 +18,10 @@ use crate::claims::Claim;
 use crate::faults::Cure;
 use crate::fencing::Leftover;
 use crate::heal::Phase;
-use crate::net::{Link, LinkId};
+use crate::net::{LinkId, SimConnection};
 use crate::node::Node;
 use crate::options::{Fault, MS, Options, SECOND};
-use crate::orders::Asked;
+use crate::orders::PendingOrder;
 use crate::rng::Rng;
 use crate::sessions::{Session, User};
 use crate::trace::Trace;
@@ -162,7 +162,7 @@ pub struct World {
     pub next_beside: u64,
     pub now: u64,
     pub nodes: Vec<Node>,
-    pub links: BTreeMap<LinkId, Link>,
+    pub links: BTreeMap<LinkId, SimConnection>,
     pub next_link: LinkId,
     /// From, to: nothing gets through.
     pub blocked: BTreeSet<(usize, usize)>,
@@ -192,7 +192,7 @@ pub struct World {
     /// The same of backends that they set down, or up.
     pub downs: BTreeMap<IpAddr, bool>,
     /// Requests that were not answered yet.
-    pub asked: BTreeMap<Ticket, Asked>,
+    pub asked: BTreeMap<Ticket, PendingOrder>,
     pub next_ticket: u64,
     /// The last one that failed.
     pub refused: Option<Ticket>,
@@ -333,10 +333,7 @@ impl World {
         } else {
             (n + 1, 9090)
         };
-        MemberId {
-            ip: IpAddr::V4(Ipv4Addr::new(192, 0, 2, last)),
-            port,
-        }
+        MemberId::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, last)), port)
     }
 
     fn add_node(&mut self, id: MemberId) {

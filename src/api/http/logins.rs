@@ -1,7 +1,5 @@
 //! The documents about logins: whether everybody can log in.
 
-use std::net::SocketAddr;
-
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -75,7 +73,7 @@ pub struct Fencing {
 
 impl Fencing {
     fn of(status: &FencingStatus) -> Fencing {
-        let address = |director: &MemberId| SocketAddr::new(director.ip, director.port).to_string();
+        let address = |director: &MemberId| director.released_form().to_string();
         Fencing {
             lease_seconds: status.lease_secs,
             directors_present: status.present,

@@ -1,7 +1,7 @@
 //! The rows of lists, from what all cores share.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -108,7 +108,10 @@ pub fn directors(report: &Report, view: &RingView) -> Vec<Peer> {
     let peer = |row: &DirectorRow| {
         let peer = row.peer_with_tls(expires);
         let id = peer.address.zip(peer.port);
-        let has_left = view.absent.iter().any(|it| Some((it.ip, it.port)) == id);
+        let has_left = view
+            .absent
+            .iter()
+            .any(|it| Some((it.released_form().ip(), it.released_form().port())) == id);
         Peer { has_left, ..peer }
     };
     report.iter().map(peer).collect()
@@ -226,7 +229,7 @@ pub fn facts(hash: UserHash, known: Option<&Whereabouts>, failed: u64) -> Vec<Fa
     if let Some(entry) = known.entry {
         facts.push(("refreshed", entry.stamp().0.to_string()));
         let decider = match known.decider {
-            Some(id) => SocketAddr::new(id.ip, id.port).to_string(),
+            Some(id) => id.released_form().to_string(),
             None => "this director".to_owned(),
         };
         facts.push(("decided by", decider));
@@ -254,8 +257,8 @@ pub fn drains(drains: &[Draining]) -> Vec<DrainRow> {
         begun: drain.begun.0,
         // One without others has no port.
         director: Some(drain.director)
-            .filter(|it| it.port != 0)
-            .map(|it| SocketAddr::new(it.ip, it.port)),
+            .filter(|it| it.released_form().port() != 0)
+            .map(|it| it.released_form()),
         until: drain.until.map(|until| until.0),
     };
     drains.iter().map(row).collect()

@@ -65,7 +65,7 @@ fn update(host: &str, tag: Option<&str>, vhosts: Option<u32>) -> Order {
 }
 
 fn director(host: &str, port: u16) -> MemberId {
-    MemberId { ip: ip(host), port }
+    MemberId::new(ip(host), port)
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! What is known of logins, from what all threads share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use super::{Ring, SILENT, Tag};
 use crate::pairs::PairRole;
@@ -69,7 +69,7 @@ impl Ring {
         missing.extend(&view.skipped);
         let absent = view.absent.intersection(&view.directors);
         let absent = absent.filter(|id| **id != view.me);
-        let name = |id: &MemberId| SocketAddr::new(id.ip, id.port).to_string();
+        let name = |id: &MemberId| id.released_form().to_string();
         let heard = view.directors.len().saturating_sub(missing.len());
         Ring {
             answers: true,
@@ -162,10 +162,7 @@ mod tests {
 
     #[test]
     fn directors_that_say_nothing_are_missing() {
-        let id = |n| MemberId {
-            ip: [10, 0, 9, n].into(),
-            port: 9090,
-        };
+        let id = |n| MemberId::new([10, 0, 9, n].into(), 9090);
         let unsynced = RingState {
             synced: false,
             sync_since: Some(Wall(NOW.wall.0 - 7)),
@@ -181,6 +178,7 @@ mod tests {
             other_standbys: None,
             me: id(1),
             directors: (1..=5).map(id).collect(),
+            locators: (1..=5).map(|n| (id(n), id(n).default_locator())).collect(),
             neighbours: Vec::new(),
             heard: vec![(id(2), NOW.mono), (id(3), Mono(NOW.mono.0 - SILENT))],
             skipped: [id(4)].into(),

@@ -1,7 +1,7 @@
 //! Failed backends that wait for the fence command, and directors that lack the command.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use super::{CanLogIn, HEALTH, Objection, names};
 use crate::health::{Decision, FenceStatus, Row};
@@ -59,7 +59,7 @@ fn of_backend(ip: IpAddr, status: &FenceStatus) -> Objection {
 }
 
 fn of_directors(directors: &[MemberId]) -> Option<Objection> {
-    let name = |director: &MemberId| SocketAddr::new(director.ip, director.port).to_string();
+    let name = |director: &MemberId| director.released_form().to_string();
     let all: Vec<String> = directors.iter().map(name).collect();
     (!all.is_empty()).then(|| Objection {
         everybody: CanLogIn::Yes,

@@ -12,7 +12,6 @@ mod unfenced;
 mod unreachable;
 
 use std::fmt;
-use std::net::SocketAddr;
 
 use crate::ring::FencingStatus;
 
@@ -255,7 +254,7 @@ fn of_fencing(status: &FencingStatus) -> Option<Objection> {
             CanLogIn::Partly,
             format!(
                 "director {} may still hold a lease: moves wait for it, with {} users",
-                SocketAddr::new(id.ip, id.port),
+                id.released_form(),
                 status.held_moves
             ),
         ),
@@ -434,10 +433,7 @@ mod tests {
             };
             |it: &mut Facts| it.ring.fencing = Some(status)
         };
-        let third = homing_wire::ring::MemberId {
-            ip: [10, 0, 0, 3].into(),
-            port: 9090,
-        };
+        let third = homing_wire::ring::MemberId::new([10, 0, 0, 3].into(), 9090);
         says(fenced(19, 2, &[]), "Yes");
         says(
             fenced(19, 2, &[third]),

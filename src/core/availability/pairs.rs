@@ -1,7 +1,5 @@
 //! Tags that have failed over, are switching, or cannot fail over.
 
-use std::net::SocketAddr;
-
 use super::{BACKENDS, CanLogIn, Objection, RING};
 use crate::TagId;
 use crate::pairs::PairRole;
@@ -34,7 +32,7 @@ pub fn of_standbys(snapshot: &Snapshot, view: Option<&RingView>) -> Vec<Objectio
         .into_iter()
         .filter_map(|(name, id)| of_tag(name, *id, snapshot));
     let differs = view.and_then(|it| it.other_standbys).map(|id| {
-        let director = SocketAddr::new(id.ip, id.port);
+        let director = id.released_form();
         let text = format!(
             "director {director} has other standby settings, so users may go to a standby: make the [[tag]] tables equal"
         );

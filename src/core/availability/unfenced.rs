@@ -1,7 +1,5 @@
 //! Directors that serve without a lease in a ring with fencing.
 
-use std::net::SocketAddr;
-
 use super::{CanLogIn, Objection, RING};
 use crate::ring::FencingStatus;
 
@@ -11,7 +9,7 @@ pub const PROMISE_VOID: &str = "the promise of fencing is void";
 /// A warning: everybody can log in, but a partition may put a user on two backends.
 pub(super) fn objection(status: &FencingStatus) -> Option<Objection> {
     let addresses = status.unfenced.iter();
-    let addresses = addresses.map(|director| SocketAddr::new(director.ip, director.port));
+    let addresses = addresses.map(|director| director.released_form());
     let names: Vec<String> = addresses.map(|address| address.to_string()).collect();
     (!names.is_empty()).then(|| Objection {
         everybody: CanLogIn::Yes,

@@ -1,7 +1,6 @@
 //! What was decided about a backend, and its words in the log and in `homing health`.
 
 use std::fmt;
-use std::net::SocketAddr;
 
 use super::FenceStatus;
 use crate::words::counted;
@@ -68,7 +67,7 @@ pub enum Decision {
 
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = |id: &MemberId| SocketAddr::new(id.ip, id.port);
+        let name = |id: &MemberId| id.released_form();
         match self {
             Obstacle::OnlyReports => f.write_str("health_act is off"),
             Obstacle::Unchecked => f.write_str("there are no checks"),

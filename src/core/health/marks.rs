@@ -120,10 +120,7 @@ mod tests {
     use super::*;
 
     fn director(n: u8) -> MemberId {
-        MemberId {
-            ip: [10, 0, 0, n].into(),
-            port: 9090,
-        }
+        MemberId::new([10, 0, 0, n].into(), 9090)
     }
 
     fn ip(n: u8) -> IpAddr {

@@ -1,6 +1,7 @@
 //! What is remembered of one director.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 
 use super::{BACK_OFF, SECOND, SHORT_LIVED};
 use crate::{Mono, Wall};
@@ -46,6 +47,8 @@ const NAMED_PERIOD: u64 = 10 * SECOND;
 pub struct Member {
     /// Who it is.
     pub id: MemberId,
+    /// Where its ring listener is now. Its own connections come from the same host.
+    pub(super) locator: SocketAddr,
     /// Highest sequence number taken from it; of this director, the last one given out.
     pub last_seq: u32,
     /// Which of the 64 numbers before it were here: the lowest bit is the one just before.
@@ -113,6 +116,7 @@ impl Member {
     pub fn new(id: MemberId) -> Member {
         Member {
             id,
+            locator: id.default_locator(),
             last_seq: 0,
             earlier: 0,
             last_sync_seq: 0,

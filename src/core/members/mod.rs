@@ -3,7 +3,7 @@
 //!
 //! Values and decisions only; connections and timers are those of [`super::ring`].
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use thiserror::Error;
 
@@ -174,12 +174,27 @@ impl Members {
         self.check_invariants();
     }
 
-    /// Whether a connection from this address may come in: a director of the list has it.
+    /// Where a director is dialled. One that is not in the list has its default locator.
+    pub fn locator(&self, id: MemberId) -> SocketAddr {
+        self.get(id)
+            .map_or(id.default_locator(), |member| member.locator)
+    }
+
+    /// Gives a director another locator. Returns whether it is in the list.
+    pub fn relocate(&mut self, id: MemberId, locator: SocketAddr) -> bool {
+        let Some(member) = self.get_mut(id) else {
+            return false;
+        };
+        member.locator = locator;
+        true
+    }
+
+    /// Whether a connection from this address may come in: a director of the list is there.
     /// One of several at an address may be removed.
     pub fn admits(&self, ip: IpAddr) -> bool {
         self.list
             .iter()
-            .any(|member| member.id.ip == ip && !member.removed)
+            .any(|member| member.locator.ip() == ip && !member.removed)
     }
 
     /// Whether the director that says ME on a connection from `source` may stay.
@@ -190,7 +205,7 @@ impl Members {
         if id == self.me {
             return Err(MeRefused::Ourselves);
         }
-        if id.ip != source {
+        if self.locator(id).ip() != source {
             return Err(MeRefused::WrongSource);
         }
         let member = self.get(id).ok_or(MeRefused::Unlisted)?;

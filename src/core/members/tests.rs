@@ -6,10 +6,7 @@ use super::*;
 use homing_wire::ring::Sync;
 
 fn id(last: u8) -> MemberId {
-    MemberId {
-        ip: [127, 77, 0, last].into(),
-        port: 17790,
-    }
+    MemberId::new([127, 77, 0, last].into(), 17790)
 }
 
 fn ring(me: u8, others: impl IntoIterator<Item = u8>) -> Members {
@@ -21,7 +18,7 @@ fn at(seconds: u64) -> Mono {
 }
 
 fn lasts(ids: impl Iterator<Item = MemberId>) -> Vec<u8> {
-    ids.map(|id| match id.ip {
+    ids.map(|id| match id.default_locator().ip() {
         IpAddr::V4(ip) => ip.octets()[3],
         IpAddr::V6(_) => 0,
     })
@@ -31,10 +28,7 @@ fn lasts(ids: impl Iterator<Item = MemberId>) -> Vec<u8> {
 #[test]
 fn directors_are_sorted_by_family_address_and_port() {
     let me = id(1);
-    let with = |ip: &str, port| MemberId {
-        ip: ip.parse().expect("an address"),
-        port,
-    };
+    let with = |ip: &str, port| MemberId::new(ip.parse().expect("an address"), port);
     let sorted = [
         with("10.0.0.9", 9090),
         with("10.0.0.10", 1000),
@@ -70,13 +64,13 @@ fn removed_directors_are_nobodys_neighbours_until_they_are_purged() {
     assert!(members.remove(id(44)) && !members.remove(id(44)));
     assert!(!members.remove(id(43)) && !members.remove(id(99)));
     assert_eq!(members.preferred_right(), Some(id(45)));
-    assert!(!members.admits(id(44).ip));
+    assert!(!members.admits(id(44).default_locator().ip()));
     assert_eq!(members.take_seq(id(44), 7), Seen::NoOrigin);
     assert_eq!(lasts(members.candidates(at(0))), [45, 41, 42]);
     members.purge();
     assert_eq!(members.iter().count(), 4);
     assert_eq!(members.add(id(44)), Ok(true));
-    assert!(members.admits(id(44).ip));
+    assert!(members.admits(id(44).default_locator().ip()));
 }
 
 #[test]
@@ -92,21 +86,15 @@ fn the_rank_counts_those_before_us_that_are_not_removed() {
 /// T17.
 #[test]
 fn a_removed_director_does_not_shut_its_sibling_out() {
-    let sibling = MemberId {
-        port: 17791,
-        ..id(44)
-    };
+    let sibling = MemberId::new(id(44).default_locator().ip(), 17791);
     let mut members = Members::new(id(43), [id(44), sibling]).expect("few");
     members.remove(id(44));
-    assert!(members.admits(sibling.ip));
+    assert!(members.admits(sibling.default_locator().ip()));
 }
 
 #[test]
 fn the_list_is_limited() {
-    let many = (0..2000u16).map(|port| MemberId {
-        port: port + 1,
-        ..id(1)
-    });
+    let many = (0..2000u16).map(|port| MemberId::new(id(1).default_locator().ip(), port + 1));
     assert_eq!(Members::new(id(2), many).err(), Some(TooManyMembers));
 }
 
@@ -174,7 +162,9 @@ fn a_director_that_reaches_nobody_waits_once() {
 fn who_may_become_a_neighbour() {
     let mut members = ring(43, [44]);
     members.take_seq(id(43), 9);
-    let ask = |members: &Members, who, source| members.check_me(id(who), id(source).ip, at(50));
+    let ask = |members: &Members, who, source| {
+        members.check_me(id(who), id(source).default_locator().ip(), at(50))
+    };
     assert_eq!(ask(&members, 44, 44), Ok(()));
     assert_eq!(ask(&members, 43, 43), Err(MeRefused::Ourselves));
     assert_eq!(ask(&members, 44, 45), Err(MeRefused::WrongSource));

@@ -25,7 +25,7 @@
 //! | `upgrade` | what the next process inherits |
 //! | `report` | what operators are told |
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -192,6 +192,14 @@ impl Ring {
     /// A login process has a session of this user at a backend that does not serve. The next input ends it.
     pub fn end_stray_session(&mut self, key: UserKey) {
         self.tier.switches.add_stray(key, &mut self.tier.mesh);
+    }
+
+    /// A director is at `locator` now: it is dialled there, and admitted only from that host. Its id, its place in the
+    /// ring and its open connections stay, and no other director is told. Returns whether it is in the list.
+    ///
+    /// The driver reads this director's own locator once, before [`Input::Start`].
+    pub fn relocate_member(&mut self, member: MemberId, locator: SocketAddr) -> bool {
+        self.tier.mesh.relocate(member, locator)
     }
 
     /// A number for a connection that was accepted.

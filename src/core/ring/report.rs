@@ -49,6 +49,7 @@ impl Ring {
             me: mesh.me(),
             joined: directors.len() == 1 || mesh.has_both_neighbours(),
             directors,
+            locators: mesh.locators(),
             neighbours: mesh
                 .neighbours()
                 .filter_map(|peer| Some((peer.member?, peer.is_homing())))

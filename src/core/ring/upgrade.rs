@@ -21,14 +21,11 @@ use homing_wire::ring::MemberId;
 const SHORTEST_WAIT: Duration = Duration::from_secs(5);
 
 fn address(director: MemberId) -> SocketAddr {
-    SocketAddr::new(director.ip, director.port)
+    director.released_form()
 }
 
 fn director_at(address: SocketAddr) -> MemberId {
-    MemberId {
-        ip: address.ip(),
-        port: address.port(),
-    }
+    MemberId::new(address.ip(), address.port())
 }
 
 impl Ring {

@@ -1,7 +1,7 @@
 //! What the ring shows of itself to other threads.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use super::drains::Draining;
 use super::leases::FencingStatus;
@@ -31,6 +31,8 @@ pub struct RingView {
     pub me: MemberId,
     /// All directors that are not removed, this one included.
     pub directors: BTreeSet<MemberId>,
+    /// Where each of `directors` is now.
+    pub locators: BTreeMap<MemberId, SocketAddr>,
     /// Our neighbours, and whether they have said that they are Homing.
     pub neighbours: Vec<(MemberId, bool)>,
     /// When each neighbour has said something last.
@@ -55,6 +57,13 @@ pub struct RingView {
     pub other_standbys: Option<MemberId>,
     /// Host names of backends.
     pub names: BTreeMap<IpAddr, String>,
+}
+
+impl RingView {
+    /// The host on which a director is now. `None`: it is not in the list.
+    pub fn host_of(&self, director: MemberId) -> Option<IpAddr> {
+        self.locators.get(&director).map(SocketAddr::ip)
+    }
 }
 
 /// The rows of DIRECTOR-LIST, in their order.

@@ -347,10 +347,7 @@ impl<'a> Payload<'a> {
             begun,
             moved,
             ip: self.address()?,
-            director: MemberId {
-                ip: self.address()?,
-                port: self.u16()?,
-            },
+            director: MemberId::new(self.address()?, self.u16()?),
             // Files of before end here.
             until: self.u64().unwrap_or(0),
         })
@@ -461,10 +458,7 @@ impl<'a> Payload<'a> {
         };
         let weight = Some(self.u32()?).filter(|weight| *weight != NO_WEIGHT);
         let (at, version) = (self.u64()?, self.u64()?);
-        let by = MemberId {
-            ip: self.address()?,
-            port: self.u16()?,
-        };
+        let by = MemberId::new(self.address()?, self.u16()?);
         Some(MarkLine {
             ip,
             version,

@@ -223,8 +223,8 @@ fn write_drain(drain: &Drain, out: &mut Vec<u8>) {
     out.extend(drain.begun.to_le_bytes());
     out.extend(drain.moved.to_le_bytes());
     address(drain.ip, out);
-    address(drain.director.ip, out);
-    out.extend(drain.director.port.to_le_bytes());
+    address(drain.director.released_form().ip(), out);
+    out.extend(drain.director.released_form().port().to_le_bytes());
     out.extend(drain.until.to_le_bytes());
 }
 
@@ -252,6 +252,6 @@ fn write_mark(line: &MarkLine, out: &mut Vec<u8>) {
     out.extend(line.mark.weight.unwrap_or(NO_WEIGHT).to_le_bytes());
     out.extend(line.mark.at.to_le_bytes());
     out.extend(line.version.to_le_bytes());
-    address(line.by.ip, out);
-    out.extend(line.by.port.to_le_bytes());
+    address(line.by.released_form().ip(), out);
+    out.extend(line.by.released_form().port().to_le_bytes());
 }

@@ -10,10 +10,7 @@ fn marked(ip: IpAddr) -> MarkLine {
     MarkLine {
         ip,
         version: 1 << 40,
-        by: MemberId {
-            ip: "2001:db8::7".parse().unwrap(),
-            port: 9090,
-        },
+        by: MemberId::new("2001:db8::7".parse().unwrap(), 9090),
         mark: Mark {
             kind: Kind::Rising(2),
             weight: Some(300),

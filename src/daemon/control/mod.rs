@@ -348,7 +348,7 @@ struct ControlInputs {
 
 fn context(driver: &Driver, initial: &Snapshot) -> Context {
     Context {
-        ring_port: driver.ring().members().me().port,
+        ring_port: driver.ring().members().me().default_locator().port(),
         username_hash: Arc::clone(&initial.username_hash),
         // Each command takes those of its time.
         names: None,

@@ -70,10 +70,7 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
 }
 
 fn id(address: SocketAddr) -> MemberId {
-    MemberId {
-        ip: address.ip(),
-        port: address.port(),
-    }
+    MemberId::new(address.ip(), address.port())
 }
 
 fn director(settings: &homing_settings::Config) -> Result<SnapshotBuilder, Refused> {

@@ -17,6 +17,7 @@ use super::probe::without_errno;
 use crate::director_tls;
 use homing_core::Mono;
 use homing_core::health::already_sent::AlreadySent;
+use homing_core::ring::RingView;
 use homing_net::TlsPeer;
 use homing_net::acceptor::Limits;
 use homing_net::driver::Event;
@@ -84,7 +85,11 @@ impl Worker {
         let Some(ring_view) = &self.ring_view else {
             return;
         };
-        if !ring_view.directors.iter().any(|id| id.ip == peer) {
+        if !ring_view
+            .locators
+            .values()
+            .any(|locator| locator.ip() == peer)
+        {
             let text =
                 || format!("health: connection from {peer} refused: it is not in director_servers");
             return self.warn(text);
@@ -221,11 +226,11 @@ impl Worker {
         let Some(ring_view) = &self.ring_view else {
             return Err(String::new());
         };
-        let name = SocketAddr::new(id.ip, id.port);
+        let name = id.released_form();
         if id == ring_view.me {
             return Err(format!("it says that it is {name}, which is this director"));
         }
-        if id.ip != peer || !ring_view.directors.contains(&id) {
+        if ring_view.host_of(id) != Some(peer) {
             return Err(format!(
                 "it says that it is {name}, which is not in director_servers"
             ));
@@ -281,16 +286,19 @@ impl Worker {
             if out.conn.is_some() && now.since(out.heard) >= limit {
                 self.give_up(id, "it does not answer");
             } else if out.conn.is_none() && out.next <= now {
-                self.dial(id, ring_view.me.ip);
+                self.dial(id, &ring_view);
             }
         }
     }
 
-    fn dial(&mut self, id: MemberId, own: IpAddr) {
-        let to = SocketAddr::new(id.ip, self.setup.port.unwrap_or(0));
+    fn dial(&mut self, id: MemberId, ring_view: &RingView) {
+        let Some(host) = ring_view.host_of(id) else {
+            return;
+        };
+        let to = SocketAddr::new(host, self.setup.port.unwrap_or(0));
         let owner = self.next_token();
         let until = self.now.after(GREETING);
-        let dialled = socket(Some(own), to).and_then(|fd| {
+        let dialled = socket(ring_view.host_of(ring_view.me), to).and_then(|fd| {
             SockRef::from(&fd).set_tcp_user_timeout(Some(UNHEARD))?;
             self.io.dial(fd, to, until, owner)
         });
@@ -317,7 +325,7 @@ impl Worker {
         out.already_sent = None;
         out.next = self.now.after(pause);
         if !std::mem::replace(&mut out.complained, true) {
-            let name = SocketAddr::new(id.ip, self.setup.port.unwrap_or(0));
+            let name = SocketAddr::new(id.released_form().ip(), self.setup.port.unwrap_or(0));
             self.warn(|| format!("health: director {name} does not get our votes: {why}"));
         }
     }
@@ -348,9 +356,11 @@ impl Worker {
 
     /// TLS begins with the first byte, if there is any.
     fn secure(&mut self, id: MemberId) -> Result<(), String> {
+        let host = self.ring_view.as_ref().and_then(|view| view.host_of(id));
+        let host = host.ok_or("it is not in director_servers")?;
         let conn = self.links.out.get_mut(&id).and_then(|it| it.conn.as_mut());
         if let (Some(certificates), Some((_, end))) = (&self.setup.certificates, conn) {
-            end.begin_tls(director_tls::client(certificates, id.ip)?, &mut *self.io);
+            end.begin_tls(director_tls::client(certificates, host)?, &mut *self.io);
         }
         Ok(())
     }
@@ -370,7 +380,7 @@ impl Worker {
         }
         if out.read_greeting(id, &plain)? {
             if std::mem::take(&mut out.complained) {
-                let name = SocketAddr::new(id.ip, id.port);
+                let name = id.released_form();
                 tracing::info!("health: director {name} gets our votes");
             }
             self.tell(id);
@@ -418,7 +428,7 @@ impl Outgoing {
                     greeted = true;
                 }
                 Ok((_, me)) => {
-                    let me = SocketAddr::new(me.ip, me.port);
+                    let me = me.released_form();
                     wrong = Some(format!("it says that it is {me}"));
                 }
                 Err(error) => wrong = Some(error.to_string()),

@@ -339,10 +339,7 @@ impl Driver {
 }
 
 fn who(id: Option<MemberId>) -> String {
-    id.map_or_else(
-        || "none".to_owned(),
-        |id| std::net::SocketAddr::new(id.ip, id.port).to_string(),
-    )
+    id.map_or_else(|| "none".to_owned(), |id| id.released_form().to_string())
 }
 
 impl Machine for Driver {

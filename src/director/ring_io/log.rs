@@ -90,10 +90,7 @@ mod tests {
 
     #[test]
     fn a_director_that_is_down_costs_a_line_an_hour() {
-        let director = |last: u8| MemberId {
-            ip: [10, 1, 0, last].into(),
-            port: 9090,
-        };
+        let director = |last: u8| MemberId::new([10, 1, 0, last].into(), 9090);
         let at = |seconds: u64| Mono(seconds * Mono::SECOND);
         let mut log = Log::default();
         let down = Event::Unreachable(director(2));

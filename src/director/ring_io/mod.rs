@@ -327,7 +327,7 @@ impl<M: Machine> RingIo<M> {
             return self.handle(Input::Ended(id));
         };
         let error = error.unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into());
-        self.report_dial(to, &error);
+        self.log.not_reached(to, &error);
         self.handle(Input::DialFailed(id));
     }
 
@@ -479,7 +479,7 @@ impl<M: Machine> RingIo<M> {
 
     fn carry_out(&mut self, output: Output) {
         match output {
-            Output::Dial(id, director) => self.dial(id, director),
+            Output::Dial(id, director, locator) => self.dial(id, director, locator),
             Output::Close(id, rest) => {
                 if let Some(conn) = self.conns.remove(&id) {
                     conn.close(rest, &mut *self.io);
@@ -516,30 +516,21 @@ impl<M: Machine> RingIo<M> {
         }
     }
 
-    fn dial(&mut self, id: ConnId, director: MemberId) {
-        let to = SocketAddr::new(director.ip, director.port);
+    fn dial(&mut self, id: ConnId, director: MemberId, to: SocketAddr) {
         let until = clock::mono().after(DIAL_LIMIT);
         // From our own address, by which the other director knows us.
         let dialled =
             socket(Some(self.own), to).and_then(|fd| self.io.dial(fd, to, until, owner(id)));
         match dialled {
             Ok(sock) => {
-                self.conns.insert(id, RingSocket::dialled(sock, to));
+                self.conns
+                    .insert(id, RingSocket::dialled(sock, director, to.ip()));
             }
             Err(error) => {
-                self.report_dial(to, &error);
+                self.log.not_reached(director, &error);
                 self.answers.push_back(Input::DialFailed(id));
             }
         }
-    }
-
-    /// The machine says that a director cannot be reached, and this why.
-    fn report_dial(&mut self, to: SocketAddr, error: &io::Error) {
-        let director = MemberId {
-            ip: to.ip(),
-            port: to.port(),
-        };
-        self.log.not_reached(director, error);
     }
 
     /// Writes what waits, once to each connection. False: nothing did.

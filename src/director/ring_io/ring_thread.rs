@@ -80,7 +80,8 @@ impl RingThread {
     /// # Errors
     /// Out of descriptors or threads.
     pub fn start(setup: Setup) -> Result<RingThread, StartError> {
-        let own: IpAddr = setup.driver.ring().members().me().ip;
+        let members = setup.driver.ring().members();
+        let own: IpAddr = members.locator(members.me()).ip();
         let mailbox = Arc::new(Mailbox::new()?);
         let user_table = Arc::clone(setup.driver.user_table());
         let mut ring = RingIo::new(

@@ -17,9 +17,9 @@ impl<M: Machine> RingIo<M> {
             return;
         };
         match (self.machine.certificates(), conn.dialled) {
-            (Some(certificates), Some(to)) => {
+            (Some(certificates), Some(_)) => {
                 let mut ask = Vec::new();
-                conn.link = RingTransport::ask(certificates, to.ip(), &mut ask);
+                conn.link = RingTransport::ask(certificates, conn.peer, &mut ask);
                 conn.send_as_it_is(&mut ask, &mut *self.io);
             }
             // A reload has taken them away.

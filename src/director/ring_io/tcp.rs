@@ -1,12 +1,13 @@
 //! One TCP connection to another director.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use homing_mail::Secret;
 
 use crate::director_tls::RingTransport;
 use homing_net::driver::{Driver, Sock};
 use homing_net::io::{Read, receive, write};
+use homing_wire::ring::MemberId;
 
 /// A buffer of the machine that has grown beyond this is given back once it is empty.
 const KEEP: usize = 256 * 1024;
@@ -21,7 +22,7 @@ pub(super) struct RingSocket {
     /// The kernel is connecting.
     pub dialling: bool,
     /// Whom it was made to; `None`: it came to our listener.
-    pub dialled: Option<SocketAddr>,
+    pub dialled: Option<MemberId>,
     /// The address at the other end.
     pub peer: IpAddr,
     /// Whether it is plain.
@@ -43,13 +44,13 @@ impl RingSocket {
         }
     }
 
-    /// One that is being made.
-    pub fn dialled(sock: Sock, to: SocketAddr) -> RingSocket {
+    /// A connection that is being made to a director, on the host `peer`.
+    pub fn dialled(sock: Sock, to: MemberId, peer: IpAddr) -> RingSocket {
         RingSocket {
             dialling: true,
             dialled: Some(to),
             // Plain until the machine says otherwise.
-            ..RingSocket::accepted(sock, to.ip(), RingTransport::Plain)
+            ..RingSocket::accepted(sock, peer, RingTransport::Plain)
         }
     }
 

@@ -200,8 +200,8 @@ impl DirectorRow {
     /// The row as a client of plain DIRECTOR-LIST reads it.
     pub fn peer(&self) -> Peer {
         let known = |director: MemberId, kind: &str, last_failed, peer| Peer {
-            address: Some(director.ip),
-            port: Some(director.port),
+            address: Some(director.released_form().ip()),
+            port: Some(director.released_form().port()),
             kind: kind.to_owned(),
             last_failed: Some(last_failed),
             ..peer

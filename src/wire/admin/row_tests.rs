@@ -14,10 +14,7 @@ fn written(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 }
 
 fn director() -> MemberId {
-    MemberId {
-        ip: IpAddr::from([127, 61, 0, 32]),
-        port: 21090,
-    }
+    MemberId::new(IpAddr::from([127, 61, 0, 32]), 21090)
 }
 
 const TRAFFIC: Traffic = Traffic {
@@ -49,8 +46,8 @@ fn seen() -> Peer {
 #[test]
 fn directors_of_all_four_kinds_come_back() {
     let known = |kind: &str, last_failed| Peer {
-        address: Some(director().ip),
-        port: Some(director().port),
+        address: Some(director().released_form().ip()),
+        port: Some(director().released_form().port()),
         kind: kind.to_owned(),
         last_failed: Some(last_failed),
         ..Peer::default()
@@ -85,8 +82,8 @@ fn directors_of_all_four_kinds_come_back() {
         (
             connection,
             Peer {
-                address: Some(director().ip),
-                port: Some(director().port),
+                address: Some(director().released_form().ip()),
+                port: Some(director().released_form().port()),
                 kind: "left".to_owned(),
                 last_failed: Some(9),
                 ..seen()

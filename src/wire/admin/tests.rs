@@ -297,7 +297,7 @@ fn the_recorded_list_of_backends() {
 }
 
 fn director(host: &str, port: u16) -> MemberId {
-    MemberId { ip: ip(host), port }
+    MemberId::new(ip(host), port)
 }
 
 fn traffic(status: ConnStatus, numbers: [u64; 7]) -> Traffic {

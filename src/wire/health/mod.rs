@@ -376,7 +376,7 @@ impl Fields<'_> {
         let ip = self.address()?;
         let port = u16::try_from(self.short()?).ok().filter(|port| *port > 0);
         let port = port.ok_or_else(|| self.wrong())?;
-        Ok(MemberId { ip, port })
+        Ok(MemberId::new(ip, port))
     }
 
     fn hello(mut self) -> Result<Line, HealthError> {
@@ -442,7 +442,7 @@ impl Fields<'_> {
             let ip = ip.ok_or_else(|| self.wrong())?;
             let port = u16::try_from(self.short()?).ok().filter(|port| *port > 0);
             let port = port.ok_or_else(|| self.wrong())?;
-            neighbours.push((MemberId { ip, port }, self.flag()?));
+            neighbours.push((MemberId::new(ip, port), self.flag()?));
         }
         Ok(Line::Ring { joined, neighbours })
     }
@@ -469,8 +469,8 @@ fn address(ip: IpAddr, out: &mut Vec<u8>) {
 }
 
 fn director(id: MemberId, out: &mut Vec<u8>) {
-    address(id.ip, out);
-    push(id.port.into(), out);
+    address(id.released_form().ip(), out);
+    push(id.released_form().port().into(), out);
 }
 
 /// What fits of a text.

@@ -4,7 +4,7 @@ use super::*;
 use proptest::prelude::*;
 
 fn any_director() -> impl Strategy<Value = MemberId> {
-    (any::<IpAddr>(), 1..=u16::MAX).prop_map(|(ip, port)| MemberId { ip, port })
+    (any::<IpAddr>(), 1..=u16::MAX).prop_map(|(ip, port)| MemberId::new(ip, port))
 }
 
 fn any_fence_line() -> impl Strategy<Value = Line> {
@@ -108,10 +108,7 @@ fn the_lines_of_the_page() {
         line.write(&mut out);
         String::from_utf8(out).unwrap()
     };
-    let me = MemberId {
-        ip: [10, 1, 0, 2].into(),
-        port: 9090,
-    };
+    let me = MemberId::new([10, 1, 0, 2].into(), 9090);
     let hello = Line::Hello { minor: MINOR, me };
     assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t2\t10.1.0.2\t9090\n");
     assert_eq!(bytes(&Line::Acts(true)), "ACTS\t1\n");

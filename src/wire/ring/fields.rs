@@ -123,10 +123,10 @@ impl<'a> Fields<'a> {
     }
 
     pub(super) fn director(&mut self) -> Result<MemberId, RingError> {
-        Ok(MemberId {
-            ip: self.ip("director's address")?,
-            port: self.typed("director's port", port_of)?,
-        })
+        Ok(MemberId::new(
+            self.ip("director's address")?,
+            self.typed("director's port", port_of)?,
+        ))
     }
 
     pub(super) fn origin(&mut self) -> Result<Origin, RingError> {

@@ -6,11 +6,10 @@
 //! refuse. The machine that speaks it is `core::ring`.
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 
-use super::ip_text::ip_order;
+pub use crate::identity::MemberId;
 
 mod dense;
 mod error;
@@ -103,28 +102,6 @@ pub const MINOR_STATE: u32 = 6;
 pub const MINOR_TAGS: u32 = 7;
 /// First minor version with `U`, and with a time in USER.
 pub const MINOR_USER_TIME: u32 = 9;
-
-/// A director: two of them may share an address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct MemberId {
-    /// Address.
-    pub ip: IpAddr,
-    /// Port of its ring listener.
-    pub port: u16,
-}
-
-impl Ord for MemberId {
-    /// IPv4 before IPv6, then address bytes, then the port.
-    fn cmp(&self, other: &Self) -> Ordering {
-        ip_order(self.ip, other.ip).then(self.port.cmp(&other.port))
-    }
-}
-
-impl PartialOrd for MemberId {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
 
 /// Who issued a command that travels round the ring, and which of its commands it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -113,6 +113,6 @@ pub(super) fn push_text(text: &[u8], out: &mut Vec<u8>) {
 
 pub(super) fn push_director(director: MemberId, out: &mut Vec<u8>) {
     out.push(b'\t');
-    out.extend_from_slice(ip_text(director.ip).as_bytes());
-    push_field(director.port.into(), out);
+    out.extend_from_slice(ip_text(director.released_form().ip()).as_bytes());
+    push_field(director.released_form().port().into(), out);
 }

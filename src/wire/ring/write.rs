@@ -158,10 +158,7 @@ impl Order<'_> {
     /// long on its way costs two other directors their connection.
     pub fn fits(&self) -> bool {
         let worst = Origin {
-            director: MemberId {
-                ip: IpAddr::from([0xffff; 8]),
-                port: u16::MAX,
-            },
+            director: MemberId::new(IpAddr::from([0xffff; 8]), u16::MAX),
             seq: u32::MAX,
         };
         let mut line = Vec::new();
@@ -362,8 +359,8 @@ fn push_quiet(
 fn push_not_asked(director: MemberId, count: u32, by: MemberId, out: &mut Vec<u8>) {
     named(b"NOT-ASKED", director, out);
     number(count.into(), out);
-    address(by.ip, out);
-    number(by.port.into(), out);
+    address(by.released_form().ip(), out);
+    number(by.released_form().port().into(), out);
 }
 
 fn push_settings(settings: &Settings, out: &mut Vec<u8>) {
@@ -458,8 +455,8 @@ fn word(name: &[u8], out: &mut Vec<u8>) {
 
 fn named(name: &[u8], id: MemberId, out: &mut Vec<u8>) {
     word(name, out);
-    address(id.ip, out);
-    number(id.port.into(), out);
+    address(id.released_form().ip(), out);
+    number(id.released_form().port().into(), out);
 }
 
 fn flagged(name: &[u8], flag: bool, out: &mut Vec<u8>) {

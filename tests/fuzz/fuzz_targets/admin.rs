@@ -150,14 +150,7 @@ fn rows(data: &[u8]) {
         ip,
     };
     one_line(3, |out| user.write(out));
-    directors(
-        &bytes,
-        MemberId {
-            ip,
-            port: small as u16,
-        },
-        number,
-    );
+    directors(&bytes, MemberId::new(ip, small as u16), number);
 }
 
 fn directors(bytes: &[u8; 24], director: MemberId, number: u64) {

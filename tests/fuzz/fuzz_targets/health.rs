@@ -23,10 +23,7 @@ fuzz_target!(|data: &[u8]| {
         act: true,
         fence_limit: None,
     });
-    let from = MemberId {
-        ip: [10, 0, 0, 1].into(),
-        port: 9090,
-    };
+    let from = MemberId::new([10, 0, 0, 1].into(), 9090);
     let mut now = 0;
     let mut backends = BTreeSet::new();
     let _ = Splitter::default().feed(data, MAX_LINE, |line| {

@@ -259,7 +259,7 @@ impl World {
         let any = !outputs.is_empty();
         for output in outputs {
             match output {
-                Output::Dial(conn, to) => self.dialling.push((node, conn, to)),
+                Output::Dial(conn, to, _) => self.dialling.push((node, conn, to)),
                 Output::Secure(conn) => self.secure(node, conn),
                 Output::Close(conn, rest) => self.close(node, conn, &rest),
                 Output::Kick(Kick::Moved(key)) => self.answers.push((node, Answer::Kicked(key))),
@@ -415,7 +415,7 @@ impl World {
             open: [true, true],
         });
         self.happens(node, Input::Connected(conn));
-        let source = director(node).ip;
+        let source = director(node).default_locator().ip();
         self.happens(other, Input::Accepted { conn: far, source });
     }
 

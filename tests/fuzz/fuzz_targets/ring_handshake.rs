@@ -137,7 +137,7 @@ impl World<'_> {
     fn outputs(&mut self) {
         for output in self.machine.outputs() {
             match output {
-                Output::Dial(conn, _) => self.dialling.push(conn),
+                Output::Dial(conn, ..) => self.dialling.push(conn),
                 Output::Secure(conn) => self.securing.push((conn, Role::Acceptor)),
                 Output::Close(conn, _) => {
                     self.securing.retain(|&(other, _)| other != conn);
@@ -159,7 +159,7 @@ impl World<'_> {
 
     fn accept(&mut self) {
         let conn = self.machine.ring.next_conn();
-        let source = director(self.script.below(NAMES)).ip;
+        let source = director(self.script.below(NAMES)).default_locator().ip();
         self.open.push(conn);
         self.securing.push((conn, Role::Dialler));
         self.happens(Input::Accepted { conn, source });
@@ -236,7 +236,7 @@ impl World<'_> {
                 tag: self.script.bool().then(|| self.script.bytes().to_vec()),
                 vhosts: self.script.bool().then(|| self.script.below(200) as u32),
             },
-            13 => Order::RemoveDirectorAt(self.director().ip),
+            13 => Order::RemoveDirectorAt(self.director().released_form().ip()),
             14 => return self.machine.request(&Request::ForgetAll, now),
             15 => {
                 let kick = Request::KickNoWait(Order::KickUser(self.name()));

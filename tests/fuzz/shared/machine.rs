@@ -38,10 +38,7 @@ const MOST_CONNS: usize = 128;
 
 /// The name of a director.
 pub fn director(node: usize) -> MemberId {
-    MemberId {
-        ip: IpAddr::from([127, 0, 0, node as u8 + 1]),
-        port: 9090,
-    }
+    MemberId::new(IpAddr::from([127, 0, 0, node as u8 + 1]), 9090)
 }
 
 /// The address of a backend.

@@ -1,7 +1,6 @@
 //! Why a failed backend is not fenced yet, in the words that an operator is shown.
 
 use std::fmt;
-use std::net::SocketAddr;
 
 use crate::health::Obstacle;
 use crate::words::counted;
@@ -38,7 +37,7 @@ impl FenceStatus {
 
 impl fmt::Display for FenceStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = |director: &MemberId| SocketAddr::new(director.ip, director.port);
+        let name = |director: &MemberId| director.released_form();
         match self {
             FenceStatus::Waiting => f.write_str("the fence command is about to run"),
             FenceStatus::Running(at) => write!(f, "the fence command runs at {}", name(at)),

@@ -55,10 +55,7 @@ fn policy() -> Policy {
 }
 
 fn director(n: usize) -> MemberId {
-    MemberId {
-        ip: [10, 0, 0, 41 + n as u8].into(),
-        port: 9090,
-    }
+    MemberId::new([10, 0, 0, 41 + n as u8].into(), 9090)
 }
 
 fn ip(n: u8) -> IpAddr {

@@ -194,7 +194,7 @@ impl Ring {
             Order::RemoveDirector(member) => self.remove_director(*member, table),
             Order::RemoveDirectorAt(ip) => {
                 let mut members = tier.mesh.members().iter().map(|member| member.id);
-                let first = members.find(|member| member.ip == *ip);
+                let first = members.find(|member| member.released_form().ip() == *ip);
                 self.remove_director(first.ok_or(OrderError::UnknownDirector)?, table)
             }
         }

@@ -376,11 +376,11 @@ impl Event {
 
 /// `address:port`, with brackets where the address has colons.
 fn name(id: MemberId) -> String {
-    let ip = ip_text(id.ip);
-    if id.ip.is_ipv6() {
-        format!("[{ip}]:{}", id.port)
+    let ip = ip_text(id.released_form().ip());
+    if id.released_form().ip().is_ipv6() {
+        format!("[{ip}]:{}", id.released_form().port())
     } else {
-        format!("{ip}:{}", id.port)
+        format!("{ip}:{}", id.released_form().port())
     }
 }
 

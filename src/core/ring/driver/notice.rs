@@ -1,7 +1,6 @@
 //! Log events about this director's own place in the ring: stalls, leases, tunnels.
 
 use std::fmt;
-use std::net::SocketAddr;
 
 use homing_wire::ring::MemberId;
 
@@ -54,7 +53,7 @@ impl fmt::Display for Notice {
                 f,
                 "fencing: the promise is void, because director {} serves unfenced: upgrade it and set \
                  director_fencing = true, or remove it",
-                SocketAddr::new(director.ip, director.port)
+                director.released_form()
             ),
             Notice::PromiseHolds => {
                 f.write_str("fencing: the promise holds again: no director serves unfenced")
@@ -62,7 +61,7 @@ impl fmt::Display for Notice {
             Notice::Tunnel(right) => write!(
                 f,
                 "director {} cannot be reached directly: the ring is closed through the other directors",
-                SocketAddr::new(right.ip, right.port)
+                right.released_form()
             ),
         }
     }

@@ -147,7 +147,7 @@ pub enum OrderError {
     /// A director of the ring does not know [`homing_wire::ring::Command::Quiet`].
     #[error(
         "director {}:{} cannot say which sessions are quiet, since it is no Homing or an older one: upgrade it, or repeat \
-         the command without --gentle", ip_text(.0.ip), .0.port
+         the command without --gentle", ip_text(.0.released_form().ip()), .0.released_form().port()
     )]
     NotGentle(MemberId),
     /// The question about quiet sessions has not come round the ring in time.
@@ -215,10 +215,14 @@ impl fmt::Display for Staying {
             ": `{}` has run for {} s at ",
             task.activity, task.seconds
         )?;
-        match task.proxy.port {
+        match task.proxy.released_form().port() {
             // A director without a ring has no address.
             0 => f.write_str("this proxy"),
-            port => write!(f, "proxy {}", SocketAddr::new(task.proxy.ip, port)),
+            port => write!(
+                f,
+                "proxy {}",
+                SocketAddr::new(task.proxy.released_form().ip(), port)
+            ),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! What the driver must do.
 
+use std::net::SocketAddr;
+
 use super::basics::ConnId;
 use super::ending::{Flush, Kick};
 use super::event::Event;
@@ -11,9 +13,9 @@ use homing_wire::ring::MemberId;
 /// What the driver must do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Connect to this director, from our own address; [`crate::ring::Input::Connected`] or
+    /// Connect to this director at this locator, from our own address; [`crate::ring::Input::Connected`] or
     /// [`crate::ring::Input::DialFailed`] is the answer.
-    Dial(ConnId, MemberId),
+    Dial(ConnId, MemberId, SocketAddr),
     /// Begin TLS as its client: see [`homing_wire::ring::START_TLS`]. [`crate::ring::Input::Secured`] or
     /// [`crate::ring::Input::Ended`] is the answer; nothing that comes before it is for the machine.
     Secure(ConnId),

@@ -3,6 +3,8 @@
 //! Between Homing directors JOINED goes round once. To others DIRECTOR says the same. It has no number, and each
 //! handshake has one for every director: while a ring of ten comes together, thousands go round before everything else.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::connection::PeerConnection;
@@ -83,14 +85,27 @@ impl Mesh {
         // The one that is removed gets the line too: else it would not know why it is cut off.
         self.broadcast(&Command::DirectorRemove(who), sender);
         // One that has connected and not said who it is would come back with its ME.
-        let is_alone_there = !self.members.admits(who.ip);
+        let address = self.members.locator(who).ip();
+        let is_alone_there = !self.members.admits(address);
         let is_its = |peer: &PeerConnection| match peer.member {
             Some(member) => member == who,
-            None => is_alone_there && peer.address == who.ip,
+            None => is_alone_there && peer.address == address,
         };
         self.close_where(is_its, "Removing from ring", Level::Info);
         self.find_neighbours();
         true
+    }
+
+    /// Gives a director another locator. Returns whether it is in the list.
+    pub fn relocate(&mut self, who: MemberId, locator: SocketAddr) -> bool {
+        self.members.relocate(who, locator)
+    }
+
+    /// Where each director that is not removed is now, this one included.
+    pub fn locators(&self) -> BTreeMap<MemberId, SocketAddr> {
+        self.listed()
+            .map(|who| (who, self.members.locator(who)))
+            .collect()
     }
 
     /// Tells a Homing director that we meet who has joined last. A dialler joins by this connection.

@@ -99,8 +99,9 @@ impl Mesh {
     /// Has the driver connect to a member. Returns the new connection.
     pub(super) fn open_socket(&mut self, to: MemberId) -> &mut PeerConnection {
         let id = self.connections.next_id();
-        self.emit(Output::Dial(id, to));
-        let peer = PeerConnection::new(Role::Dialler, to.ip, Some(to), self.now.mono);
+        let locator = self.members.locator(to);
+        self.emit(Output::Dial(id, to, locator));
+        let peer = PeerConnection::new(Role::Dialler, locator.ip(), Some(to), self.now.mono);
         self.connections.insert(id, peer)
     }
 

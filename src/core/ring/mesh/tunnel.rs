@@ -43,7 +43,8 @@ impl Mesh {
         let id = self.connections.next_id();
         // A new process must not continue the tunnels of the one before.
         let number = self.joins.wrapping_add(id.0 as u32);
-        let mut peer = PeerConnection::new(Role::Dialler, to.ip, Some(to), self.now.mono);
+        let address = self.members.locator(to).ip();
+        let mut peer = PeerConnection::new(Role::Dialler, address, Some(to), self.now.mono);
         peer.expects_homing = true;
         self.add_tunnel(id, peer, Tunnel::new(carrier, to, number));
     }
@@ -198,11 +199,12 @@ impl Mesh {
             return Some(id);
         }
         let opens = !segment.is_reply && matches!(segment.content, SegmentContent::Data(0, _));
-        if !opens || !self.can_carry(carrier) || self.refusal_of(sender.ip).is_some() {
+        let source = self.members.locator(sender).ip();
+        if !opens || !self.can_carry(carrier) || self.refusal_of(source).is_some() {
             return None;
         }
         let id = self.connections.next_id();
-        let peer = PeerConnection::new(Role::Acceptor, sender.ip, None, self.now.mono);
+        let peer = PeerConnection::new(Role::Acceptor, source, None, self.now.mono);
         self.add_tunnel(id, peer, Tunnel::new(carrier, sender, segment.number));
         Some(id)
     }

@@ -133,7 +133,10 @@ fn who_has_ordered_what_is_in_the_logs_of_all() {
         let of = |event: &&Event| matches!(event, Event::OrderedAt(at, _) if *at == id(1));
         events.filter(of).map(Event::to_string).collect::<Vec<_>>()
     };
-    let line = format!("at director {}:9090: admin client {text}", id(1).ip);
+    let line = format!(
+        "at director {}:9090: admin client {text}",
+        id(1).default_locator().ip()
+    );
     for node in [0, 2, 3] {
         assert_eq!(told(node), [line.clone(), line.clone()]);
     }

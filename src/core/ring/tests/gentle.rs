@@ -331,7 +331,7 @@ fn a_drain_ends_with_its_time_though_its_rate_is_low() {
 #[test]
 fn a_question_of_a_director_that_has_gone_ends() {
     let mut world = ring(4);
-    let question = format!("QUIET\t{}\t9090\t77\t{ANN}\n", id(0).ip);
+    let question = format!("QUIET\t{}\t9090\t77\t{ANN}\n", id(0).default_locator().ip());
     world.kill(0);
     world.pass(60);
     world.lines.clear();

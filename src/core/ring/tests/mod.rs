@@ -1,7 +1,7 @@
 //! Several machines, joined by streams without delay.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use homing_wire::ring::QuietTest;
@@ -190,6 +190,8 @@ impl Table for Users {
 pub(super) struct Node {
     pub(super) ring: Ring,
     pub(super) users: Users,
+    /// Where it really listens, whatever the others think.
+    pub(super) address: SocketAddr,
     /// Our connections, and the other end of each: node and connection there.
     ends: BTreeMap<ConnId, (usize, ConnId)>,
     pub(super) up: bool,
@@ -215,10 +217,7 @@ pub(super) struct World {
 }
 
 pub(super) fn id(node: usize) -> MemberId {
-    MemberId {
-        ip: IpAddr::from([127, 0, 0, node as u8 + 1]),
-        port: 9090,
-    }
+    MemberId::new(IpAddr::from([127, 0, 0, node as u8 + 1]), 9090)
 }
 
 fn backend(n: u8) -> IpAddr {
@@ -272,6 +271,7 @@ impl World {
             world.nodes.push(Node {
                 ring: machine(node, nodes, backends, world.now()),
                 users: Users::new(),
+                address: id(node).default_locator(),
                 ends: BTreeMap::new(),
                 up: false,
                 events: Vec::new(),
@@ -354,7 +354,7 @@ impl World {
         let any = !outputs.is_empty();
         for output in outputs {
             match output {
-                Output::Dial(conn, to) => self.dial(node, conn, to),
+                Output::Dial(conn, _, locator) => self.dial(node, conn, locator),
                 Output::Close(conn, rest) => self.close(node, conn, &rest),
                 Output::Kick(kick) => {
                     self.input(
@@ -384,8 +384,9 @@ impl World {
         any
     }
 
-    fn dial(&mut self, node: usize, conn: ConnId, to: MemberId) {
-        let other = (0..self.nodes.len()).find(|&other| id(other) == to && self.nodes[other].up);
+    fn dial(&mut self, node: usize, conn: ConnId, to: SocketAddr) {
+        let other = (0..self.nodes.len())
+            .find(|&other| self.nodes[other].address == to && self.nodes[other].up);
         let Some(other) = other else {
             return self.input(node, Input::DialFailed(conn));
         };
@@ -393,7 +394,7 @@ impl World {
         self.nodes[node].ends.insert(conn, (other, far));
         self.nodes[other].ends.insert(far, (node, conn));
         self.input(node, Input::Connected(conn));
-        let source = id(node).ip;
+        let source = self.nodes[node].address.ip();
         self.input(other, Input::Accepted { conn: far, source });
     }
 

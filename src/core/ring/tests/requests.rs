@@ -194,11 +194,17 @@ fn an_added_director_is_not_waited_for_and_a_removed_one_is() {
     s.ask(1, &order(Order::AddDirector(d(40))));
     assert_eq!(s.answered_to(), [(1, Answer::Done)]);
     assert_eq!(s.read(right), [naming("DIRECTOR", 40)]);
-    s.ask(2, &order(Order::RemoveDirectorAt(d(40).ip)));
+    s.ask(
+        2,
+        &order(Order::RemoveDirectorAt(d(40).default_locator().ip())),
+    );
     assert_eq!(s.answered_to(), []);
     assert_eq!(s.all(right)[0], naming("DIRECTOR-REMOVE", 40));
     s.ask(3, &order(Order::AddDirector(d(41))));
-    s.ask(4, &order(Order::RemoveDirectorAt(d(99).ip)));
+    s.ask(
+        4,
+        &order(Order::RemoveDirectorAt(d(99).default_locator().ip())),
+    );
     s.ask(5, &order(Order::RemoveDirector(d(98))));
     // That a director is removed may be what the ring waits for.
     let nobody = failed(OrderError::UnknownDirector);
@@ -217,10 +223,13 @@ fn an_added_director_is_not_waited_for_and_a_removed_one_is() {
 #[test]
 fn without_a_port_the_first_director_of_the_address_goes() {
     let (mut s, _, _) = between();
-    let sibling = |port| MemberId { port, ..d(40) };
+    let sibling = |port| MemberId::new(d(40).default_locator().ip(), port);
     s.ask(1, &order(Order::AddDirector(sibling(9))));
     s.ask(2, &order(Order::AddDirector(sibling(8))));
-    s.ask(3, &order(Order::RemoveDirectorAt(d(40).ip)));
+    s.ask(
+        3,
+        &order(Order::RemoveDirectorAt(d(40).default_locator().ip())),
+    );
     assert!(s.ring.members().get(sibling(8)).unwrap().removed);
     assert!(!s.ring.members().get(sibling(9)).unwrap().removed);
 }

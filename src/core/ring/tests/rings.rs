@@ -28,6 +28,34 @@ fn rings_of_any_size_come_together() {
 }
 
 #[test]
+fn a_ring_closes_with_a_member_whose_locator_is_not_its_id() {
+    let locator = SocketAddr::from(([192, 0, 2, 7], 9191));
+    let mut world = World::new(3, 3);
+    world.nodes[1].address = locator;
+    for node in 0..3 {
+        assert!(world.nodes[node].ring.relocate_member(id(1), locator));
+        world.start(node);
+    }
+    world.pass(5);
+    world.assert_whole();
+
+    let ring = &world.nodes[0].ring;
+    assert!(ring.view().neighbours.contains(&(id(1), true)));
+    assert_eq!(ring.view().tunnel, None);
+    assert_eq!(ring.view().host_of(id(1)), Some(locator.ip()));
+    // The address in its id admits nobody.
+    let left_behind = id(1).default_locator().ip();
+    assert!(!ring.members().admits(left_behind));
+    assert!(
+        ring.members()
+            .check_me(id(1), left_behind, world.now().mono)
+            .is_err()
+    );
+    assert!(world.lines.iter().all(|line| !line.2.contains("192.0.2.7")));
+    assert!(!world.nodes[0].ring.relocate_member(id(3), locator));
+}
+
+#[test]
 fn a_ring_comes_together_in_every_order() {
     for order in [
         [0, 1, 2],
@@ -410,13 +438,13 @@ fn demanding() -> (World, ConnId, ConnId) {
     world.input(0, Input::Start);
     let outputs = world.nodes[0].ring.take_outputs();
     let dialled = outputs.iter().find_map(|output| match output {
-        Output::Dial(conn, _) => Some(*conn),
+        Output::Dial(conn, ..) => Some(*conn),
         _ => None,
     });
     let dialled = dialled.expect("somebody is dialled");
     world.input(0, Input::Connected(dialled));
     let conn = world.nodes[0].ring.next_conn();
-    let source = id(1).ip;
+    let source = id(1).default_locator().ip();
     world.input(0, Input::Accepted { conn, source });
     (world, dialled, conn)
 }
@@ -481,7 +509,7 @@ fn a_director_that_dials_again_and_again_has_one_connection() {
     world.input(1, Input::Start);
     for _ in 0..300 {
         let conn = world.nodes[1].ring.next_conn();
-        let source = id(0).ip;
+        let source = id(0).default_locator().ip();
         world.input(1, Input::Accepted { conn, source });
         let greeting = b"VERSION\tdirector\t1\t9\nME\t127.0.0.1\t9090\n";
         world.input(1, Input::Received(conn, greeting));

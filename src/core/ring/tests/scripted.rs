@@ -65,10 +65,7 @@ pub(super) struct Scripted {
 }
 
 pub(super) fn d(n: u8) -> MemberId {
-    MemberId {
-        ip: IpAddr::from([127, 77, 0, n]),
-        port: PORT,
-    }
+    MemberId::new(IpAddr::from([127, 77, 0, n]), PORT)
 }
 
 /// `command <address> <port>`.
@@ -186,8 +183,8 @@ impl Scripted {
 
     fn done(&mut self, output: Output) {
         match output {
-            Output::Dial(conn, to) => {
-                let IpAddr::V4(ip) = to.ip else {
+            Output::Dial(conn, _, to) => {
+                let IpAddr::V4(ip) = to.ip() else {
                     panic!("all directors here have IPv4 addresses")
                 };
                 self.dials.push_back((conn, ip.octets()[3]));
@@ -251,7 +248,7 @@ impl Scripted {
     /// Somebody connects; nothing is said yet.
     pub(super) fn accept(&mut self, n: u8) -> ConnId {
         let conn = self.ring.next_conn();
-        let source = d(n).ip;
+        let source = d(n).default_locator().ip();
         self.input(Input::Accepted { conn, source });
         conn
     }

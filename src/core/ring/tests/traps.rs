@@ -244,10 +244,7 @@ fn t16_an_me_must_be_of_its_own_address_and_listed() {
 #[test]
 fn t17_a_removed_director_does_not_shut_its_sibling_out() {
     let (mut s, ..) = between();
-    let sibling = MemberId {
-        ip: d(31).ip,
-        port: 17_791,
-    };
+    let sibling = MemberId::new(d(31).default_locator().ip(), 17_791);
     s.order(Order::AddDirector(sibling)).unwrap();
     s.order(Order::RemoveDirector(d(31))).unwrap();
     let conn = s.accept(31);

@@ -16,9 +16,13 @@ fn a_director_that_is_down_costs_one_line_and_not_one_for_each_try() {
         let port = taken.local_addr().unwrap().port();
         drop(taken);
         let ip = OWN.parse().unwrap();
-        let nowhere = MemberId { ip, port };
+        let nowhere = MemberId::new(ip, port);
         for number in 1..=3 {
-            rig.output(Output::Dial(ConnId(number), nowhere));
+            rig.output(Output::Dial(
+                ConnId(number),
+                nowhere,
+                nowhere.default_locator(),
+            ));
             rig.until_recorded(&Recorded::DialFailed(ConnId(number)));
             rig.output(Output::Event(Event::Unreachable(nowhere)));
         }

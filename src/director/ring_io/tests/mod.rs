@@ -188,10 +188,7 @@ impl Machine for Script {
 
 fn row() -> DirectorRow {
     DirectorRow::Ourselves {
-        director: MemberId {
-            ip: OWN.parse().unwrap(),
-            port: 9090,
-        },
+        director: MemberId::new(OWN.parse().unwrap(), 9090),
         last_failed: 0,
         ring: RingStatus::Synced,
         sync_ms: 3,
@@ -314,19 +311,18 @@ fn dialling_succeeds_fails_and_cannot_begin() {
     let mut rig = Rig::new();
     let listener = TcpListener::bind((OWN, 0)).unwrap();
     let free = TcpListener::bind((OWN, 0)).unwrap();
-    let director = |listener: &TcpListener| MemberId {
-        ip: OWN.parse().unwrap(),
-        port: listener.local_addr().unwrap().port(),
+    let director = |listener: &TcpListener| {
+        MemberId::new(OWN.parse().unwrap(), listener.local_addr().unwrap().port())
     };
     let (there, nowhere) = (director(&listener), director(&free));
     drop(free);
-    rig.output(Output::Dial(ConnId(1), there));
+    rig.output(Output::Dial(ConnId(1), there, there.default_locator()));
     rig.until_recorded(&Recorded::Connected(ConnId(1)));
     assert!(!rig.turn(30), "it is not watched for room any more");
-    rig.output(Output::Dial(ConnId(2), nowhere));
+    rig.output(Output::Dial(ConnId(2), nowhere, nowhere.default_locator()));
     rig.until_recorded(&Recorded::DialFailed(ConnId(2)));
     rig.io.own = "192.0.2.1".parse().unwrap();
-    rig.output(Output::Dial(ConnId(3), there));
+    rig.output(Output::Dial(ConnId(3), there, there.default_locator()));
     assert!(rig.has_recorded(&Recorded::DialFailed(ConnId(3))));
     assert_eq!(rig.io.conns.len(), 1);
     rig.output(Output::Close(ConnId(1), b"QUIT\n".to_vec()));

@@ -183,7 +183,10 @@ impl Registry {
                 DirectorName(origin)
             );
         }
-        let origin = penalties.hash(&[&super::octets(origin.ip), &origin.port.to_le_bytes()]);
+        let origin = penalties.hash(&[
+            &super::octets(origin.released_form().ip()),
+            &origin.released_form().port().to_le_bytes(),
+        ]);
         penalties.hear(origin as u32, news, since(now));
     }
 }

@@ -42,10 +42,7 @@ fn written(command: &Command<'_>, versions: Versions) -> Vec<u8> {
 }
 
 fn director(last: u8) -> MemberId {
-    MemberId {
-        ip: [127, 77, 0, last].into(),
-        port: 17790,
-    }
+    MemberId::new([127, 77, 0, last].into(), 17790)
 }
 
 fn hash(hash: u32) -> Hash {

@@ -17,7 +17,7 @@ fn a_quiet_test() -> impl Strategy<Value = QuietTest> {
 }
 
 fn an_id() -> impl Strategy<Value = MemberId> {
-    (any::<IpAddr>(), 1..=u16::MAX).prop_map(|(ip, port)| MemberId { ip, port })
+    (any::<IpAddr>(), 1..=u16::MAX).prop_map(|(ip, port)| MemberId::new(ip, port))
 }
 
 fn an_origin() -> impl Strategy<Value = Origin> {

@@ -336,10 +336,7 @@ fn a_connect_may_name_a_director_that_is_new() {
     let (mut s, left, _) = with(32, 35);
     s.pass(1);
     s.say(left, "CONNECT\t127.77.0.33\t17791");
-    let new = MemberId {
-        ip: d(33).ip,
-        port: 17_791,
-    };
+    let new = MemberId::new(d(33).default_locator().ip(), 17_791);
     assert!(s.ring.members().get(new).is_some());
     assert!(s.right().is_none());
     let (_, to) = s.dials.pop_front().unwrap();
