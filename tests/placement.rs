@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use homing::core::backends::{Backends, NewBackend};
@@ -12,6 +11,7 @@ use homing::core::hash_ring::HashRing;
 use homing::core::ip_text::{ip_text, parse_lenient};
 use homing::core::user_hash::Template;
 use homing::core::{TagId, UserHash, Wall};
+use homing::wire::identity::BackendId;
 use sha2::{Digest, Sha256};
 
 fn golden(file: &str) -> PathBuf {
@@ -42,7 +42,7 @@ fn table(file: &str) -> (Vec<String>, Vec<Vec<String>>) {
     (header, rows)
 }
 
-fn ip(text: &str) -> IpAddr {
+fn ip(text: &str) -> BackendId {
     text.parse().expect(text)
 }
 

@@ -1,6 +1,5 @@
 //! A director that is alone, as the running program builds it.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use homing::core::snapshot::RingState;
@@ -9,6 +8,7 @@ use homing::core::user_hash::Template;
 use homing::core::{TagId, UserHash, UserKey};
 use homing::settings::SharedConfig;
 use homing::user_table::UserTable;
+use homing::wire::identity::BackendId;
 
 /// The default template.
 pub fn template() -> Template {
@@ -26,7 +26,7 @@ pub fn director(backends: u16) -> SnapshotBuilder {
     let seed = |n: u16| {
         let [high, low] = n.to_be_bytes();
         Seed {
-            ip: IpAddr::from([10, 1, high, low]),
+            ip: BackendId::from([10, 1, high, low]),
             name: None,
             tag: "",
             vhosts: 100,

@@ -13,7 +13,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::IpAddr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -23,6 +22,7 @@ use super::operator::backends::{NewBackend, NewWeight};
 use homing_core::health::weights::is_step;
 use homing_core::ip_text::{ip_text, parse_lenient};
 use homing_wire::admin::{Command, HealthRow, Host};
+use homing_wire::identity::BackendId;
 
 /// The only format so far.
 const FORMAT: u32 = 1;
@@ -32,7 +32,7 @@ const FORMAT: u32 = 1;
 pub enum DumpError {
     /// TOML cannot hold this backend's tag.
     #[error("{}: its tag is not UTF-8", ip_text(*.0))]
-    BinaryTag(IpAddr),
+    BinaryTag(BackendId),
     /// The TOML is malformed.
     #[error(transparent)]
     Toml(#[from] toml::de::Error),
@@ -82,7 +82,7 @@ enum State {
 /// Puts the operators' weights in the place of those that backends have for a while during a slow start.
 pub fn with_operators_weights(mut hosts: Vec<Host>, health: &[HealthRow]) -> Vec<Host> {
     let slow = health.iter().filter(|row| row.weight != row.vhosts);
-    let weights: BTreeMap<IpAddr, u32> = slow.map(|row| (row.ip, row.weight)).collect();
+    let weights: BTreeMap<BackendId, u32> = slow.map(|row| (row.ip, row.weight)).collect();
     for host in &mut hosts {
         // The rows may be a moment older than what an operator has just changed.
         let weight = weights.get(&host.ip);
@@ -99,7 +99,7 @@ impl Dump {
     ///
     /// # Errors
     /// A tag that is no text: TOML cannot hold it.
-    pub fn of(hosts: &[Host], removed: &[IpAddr]) -> Result<Dump, DumpError> {
+    pub fn of(hosts: &[Host], removed: &[BackendId]) -> Result<Dump, DumpError> {
         let backend = |host: &Host| {
             let tag =
                 String::from_utf8(host.tag.clone()).map_err(|_| DumpError::BinaryTag(host.ip))?;
@@ -181,8 +181,9 @@ impl Dump {
         backends.chain(self.removed.iter().map(|ip| (ip, None)))
     }
 
-    fn wanted(&self) -> BTreeMap<IpAddr, Option<&Backend>> {
-        let parsed = |(text, backend): (&String, _)| Some((parse_lenient(text)?, backend));
+    fn wanted(&self) -> BTreeMap<BackendId, Option<&Backend>> {
+        let parsed =
+            |(text, backend): (&String, _)| Some((BackendId::new(parse_lenient(text)?), backend));
         self.entries().filter_map(parsed).collect()
     }
 
@@ -218,7 +219,7 @@ impl Dump {
     }
 }
 
-fn add(ip: IpAddr, wanted: &Backend, steps: &mut Vec<Step>) {
+fn add(ip: BackendId, wanted: &Backend, steps: &mut Vec<Step>) {
     let tag = wanted.tag.clone();
     let vhosts = wanted.vhosts;
     if wanted.state == State::Up {
@@ -278,7 +279,7 @@ pub enum Step {
     /// A backend is missing.
     Add {
         /// Which.
-        ip: IpAddr,
+        ip: BackendId,
         /// Its tag, empty for none.
         tag: String,
         /// Its weight.
@@ -287,22 +288,22 @@ pub enum Step {
     /// It has another weight.
     Vhosts {
         /// Which.
-        ip: IpAddr,
+        ip: BackendId,
         /// What it has.
         from: u32,
         /// What it should have.
         to: u32,
     },
     /// It is down.
-    Up(IpAddr),
+    Up(BackendId),
     /// It is up.
-    Down(IpAddr),
+    Down(BackendId),
     /// It should not be there.
-    Remove(IpAddr),
+    Remove(BackendId),
     /// It has another tag, which cannot be changed.
     OtherTag {
         /// Which.
-        ip: IpAddr,
+        ip: BackendId,
         /// The tag that it has.
         from: String,
         /// The one that it should have.
@@ -312,7 +313,7 @@ pub enum Step {
 
 impl Step {
     /// Which backend.
-    pub fn ip(&self) -> IpAddr {
+    pub fn ip(&self) -> BackendId {
         match self {
             Step::Add { ip, .. } | Step::Vhosts { ip, .. } | Step::OtherTag { ip, .. } => *ip,
             Step::Up(ip) | Step::Down(ip) | Step::Remove(ip) => *ip,

@@ -1,12 +1,11 @@
 //! Suspensions, and what each director says about the homes of some users (docs/homes.md).
 
-use std::net::IpAddr;
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ring_report::{NoAnswer, Unanswered};
 use homing_core::words::counted;
+use homing_wire::identity::BackendId;
 
 /// Longest reason of a suspension, in bytes. The rest of its record names the operator.
 pub const MAX_WHY: usize = 160;
@@ -115,9 +114,9 @@ pub struct UserHome {
     /// Why the map has not answered.
     pub map_error: Option<String>,
     /// Where a login would go under that tag; null: nowhere.
-    pub backend: Option<IpAddr>,
+    pub backend: Option<BackendId>,
     /// The same under the tag of the question.
-    pub target: Option<IpAddr>,
+    pub target: Option<BackendId>,
     /// One of these two is not known now: the user is being moved, or the ring is not synced.
     pub is_undecided: bool,
     /// The reason of the suspension; null: there is none.
@@ -134,9 +133,9 @@ pub struct Placement<'a> {
     /// `None`: the map names no home.
     pub tag: Option<&'a str>,
     /// [`UserHome::backend`].
-    pub backend: Option<IpAddr>,
+    pub backend: Option<BackendId>,
     /// [`UserHome::target`].
-    pub target: Option<IpAddr>,
+    pub target: Option<BackendId>,
 }
 
 /// Why a step cannot be confirmed, with the remedy. The first field names the director.

@@ -1,9 +1,9 @@
 //! Who changed a backend last: `homing health` names that operator.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use homing_core::Wall;
+use homing_wire::identity::BackendId;
 
 /// Backends whose last order is remembered. A tier has some hundred; one with more forgets the oldest order.
 const KEPT_MAX: usize = 4096;
@@ -33,7 +33,7 @@ pub struct LastOrder {
 
 /// The last command that has changed each backend, for a bounded number of backends.
 #[derive(Clone, Debug, Default)]
-pub struct LastOrders(BTreeMap<IpAddr, LastOrder>);
+pub struct LastOrders(BTreeMap<BackendId, LastOrder>);
 
 impl LastOrders {
     /// An operator has given an order, in the form of the log: who, a colon, and the command.
@@ -68,7 +68,7 @@ impl LastOrders {
     }
 
     /// The last order for this backend.
-    pub fn of(&self, ip: IpAddr) -> Option<&LastOrder> {
+    pub fn of(&self, ip: BackendId) -> Option<&LastOrder> {
         self.0.get(&ip)
     }
 }
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn the_last_change_of_a_backend_is_known_with_its_operator() {
         let mut orders = LastOrders::default();
-        let ip = |last: u8| IpAddr::from([10, 0, 0, last]);
+        let ip = |last: u8| BackendId::from([10, 0, 0, last]);
         let lines = [
             "pid 7 uid 1000 (ann): HOST-SET 10.0.0.1 50",
             "10.9.0.1:4711: HOST-DOWN 10.0.0.1",

@@ -3,8 +3,6 @@
 //! A request is declared here and nowhere else. The table makes its route, its OpenAPI operation and its form on the
 //! admin socket (`HOMING-REQUEST`). The daemon does not compile until it implements [`Handle`] for the request.
 
-use std::net::IpAddr;
-
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -18,6 +16,7 @@ use crate::ring_report::RingReport;
 use crate::sandbox::{Sandbox, ShowSandbox};
 use crate::user_tag::{FindTag, UserTag};
 use homing_wire::admin::{BanRow, Network};
+use homing_wire::identity::BackendId;
 
 /// A request, and the type of its reply.
 pub trait TypedRequest: JsonSchema + Into<ApiRequest> {
@@ -145,7 +144,7 @@ pub struct RingSessions {
     /// Only those of this mailbox.
     pub user: Option<String>,
     /// Only those at this backend.
-    pub backend: Option<IpAddr>,
+    pub backend: Option<BackendId>,
     /// Most sessions of each proxy; without it, as many as an answer holds.
     pub limit: Option<usize>,
 }
@@ -270,7 +269,7 @@ pub struct Failback {
 #[serde(deny_unknown_fields)]
 pub struct OverruleFence {
     /// The backend that waits for `health_fence_command`.
-    pub address: IpAddr,
+    pub address: BackendId,
 }
 
 /// The reply to a change that has nothing more to report.

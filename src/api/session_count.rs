@@ -3,22 +3,22 @@
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::net::IpAddr;
 
 use crate::Context;
 use homing_core::UserHash;
 use homing_wire::admin::{self, Astray};
 use homing_wire::carry_over::{CountedSessions, SessionOwner};
+use homing_wire::identity::BackendId;
 
 /// Which sessions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Whose {
     /// Of users with this hash, but for those at one backend.
-    User(UserHash, Option<IpAddr>),
+    User(UserHash, Option<BackendId>),
     /// Of this login name.
     Name(Vec<u8>),
     /// At this backend, or at any.
-    Backend(Option<IpAddr>),
+    Backend(Option<BackendId>),
 }
 
 /// One session at a login process, as Dovecot lists it.
@@ -29,7 +29,7 @@ pub struct Session<'a> {
     /// The login name.
     pub name: &'a [u8],
     /// Where it is.
-    pub backend: IpAddr,
+    pub backend: BackendId,
     /// What tells it from others of its user, as far as Dovecot does.
     pub id: &'a [u8],
     /// It should not be there: its user is elsewhere, or was kicked.
@@ -78,7 +78,7 @@ pub struct SessionCount {
     pub why: String,
 }
 
-fn key(name: &[u8], backend: IpAddr, id: &[u8]) -> u64 {
+fn key(name: &[u8], backend: BackendId, id: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     (name, backend, id).hash(&mut hasher);
     hasher.finish()
@@ -86,7 +86,7 @@ fn key(name: &[u8], backend: IpAddr, id: &[u8]) -> u64 {
 
 /// Another release of Rust may hash differently.
 fn sample_key() -> u64 {
-    key(b"name", IpAddr::from([192, 0, 2, 1]), b"id")
+    key(b"name", BackendId::from([192, 0, 2, 1]), b"id")
 }
 
 impl SessionCount {
@@ -164,12 +164,12 @@ impl SessionCount {
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
+    use std::net::{IpAddr, Ipv4Addr};
 
     use super::*;
 
-    fn backend(n: u8) -> IpAddr {
-        IpAddr::V4(Ipv4Addr::new(10, 0, 0, n))
+    fn backend(n: u8) -> BackendId {
+        BackendId::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, n)))
     }
 
     fn session(name: &'static str, on: u8, id: &'static str) -> Session<'static> {

@@ -242,7 +242,7 @@ fn of_backends(config: &Config, findings: &mut Findings) {
         findings.add(
             !own.mail_backends_without_tls
                 .iter()
-                .all(|it| it.is_loopback()),
+                .all(|backend| backend.default_locator().is_loopback()),
             format!("some backends{whose} may get passwords in clear text"),
             format!("mail_backends_without_tls = []{place}"),
         );

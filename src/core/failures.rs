@@ -9,6 +9,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use homing_wire::home::HomeFault;
+use homing_wire::identity::BackendId;
 use homing_wire::metrics::{Exposition, Kind};
 
 use crate::{DelayReason, Mono, Refusal, Via, Wall};
@@ -166,7 +167,7 @@ pub struct Failure {
     /// The address that it has connected to, which tells one proxy from another; `None`: not said.
     pub server: Option<IpAddr>,
     /// The backend that was tried last.
-    pub backend: Option<IpAddr>,
+    pub backend: Option<BackendId>,
     /// The part of the tier that turned the user away.
     pub via: Via,
 }

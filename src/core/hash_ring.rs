@@ -3,12 +3,11 @@
 //! A ring is built once, whenever the backend list changes, and then only read. The points of backends that have not
 //! changed are taken from the one before: MD5 of all takes most of the time.
 
-use std::net::IpAddr;
-
 use md5::{Digest, Md5};
 
 use super::ip_text::{ip_order, ip_text};
 use super::{BackendSlot, UserHash};
+use homing_wire::identity::BackendId;
 
 /// The virtual nodes of one tag's usable backends.
 ///
@@ -33,7 +32,7 @@ pub struct HashRing {
 }
 
 /// What of a backend its tag's ring depends on: address, virtual nodes, slot.
-pub type Usable = (IpAddr, u32, BackendSlot);
+pub type Usable = (BackendId, u32, BackendSlot);
 
 /// A point while the ring is built.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -246,6 +245,7 @@ fn jump_table(points: &[u32]) -> (Box<[u32]>, u32) {
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
+    use std::net::IpAddr;
 
     use super::*;
     use proptest::prelude::*;
@@ -262,7 +262,7 @@ mod tests {
     }
 
     impl Naive {
-        fn new(backends: &[(IpAddr, u32, BackendSlot)]) -> Naive {
+        fn new(backends: &[(BackendId, u32, BackendSlot)]) -> Naive {
             let mut backends = backends.to_vec();
             backends.sort_by(|a, b| ip_order(a.0, b.0));
             let mut nodes = Vec::new();
@@ -291,13 +291,13 @@ mod tests {
         }
     }
 
-    fn ring(backends: &[(IpAddr, u32, BackendSlot)]) -> HashRing {
+    fn ring(backends: &[(BackendId, u32, BackendSlot)]) -> HashRing {
         HashRing::build(backends.iter().copied())
     }
 
     #[test]
     fn an_empty_ring_has_no_backend() {
-        let ip = IpAddr::from([10, 0, 0, 1]);
+        let ip = BackendId::from([10, 0, 0, 1]);
         for ring in [
             ring(&[]),
             ring(&[(ip, 0, BackendSlot(1))]),
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn one_point_serves_everybody() {
-        let ring = ring(&[(IpAddr::from([10, 0, 0, 1]), 1, BackendSlot(7))]);
+        let ring = ring(&[(BackendId::from([10, 0, 0, 1]), 1, BackendSlot(7))]);
         for hash in [1, 0x3c78_9421, 0x3c78_9422, u32::MAX] {
             assert_eq!(ring.lookup(UserHash(hash)), Some(BackendSlot(7)));
         }
@@ -322,7 +322,7 @@ mod tests {
 
     #[test]
     fn a_change_computes_the_points_of_what_has_changed() {
-        let usable = |n: u16| (IpAddr::from([10, 0, 3, n as u8]), 100, BackendSlot(n));
+        let usable = |n: u16| (BackendId::from([10, 0, 3, n as u8]), 100, BackendSlot(n));
         let mut backends: Vec<_> = (0..200).map(usable).collect();
         let mut ring = ring(&backends);
         COMPUTED.set(0);
@@ -338,7 +338,7 @@ mod tests {
     #[test]
     fn equal_points_survive_the_backends_that_hid_them() {
         let backends: Vec<Usable> = (0..3)
-            .map(|n| (IpAddr::from([10, 0, 0, n as u8]), 2, BackendSlot(n)))
+            .map(|n| (BackendId::from([10, 0, 0, n as u8]), 2, BackendSlot(n)))
             .collect();
         let nodes = |all: &[(u32, u32)]| {
             let nodes = all.iter().map(|&(point, rank)| Node { point, rank });
@@ -353,13 +353,14 @@ mod tests {
         assert_eq!(without_first.slots[0], BackendSlot(1));
     }
 
-    fn any_backends() -> impl Strategy<Value = Vec<(IpAddr, u32, BackendSlot)>> {
-        prop::collection::btree_map(any::<IpAddr>(), 0..60u32, 0..12).prop_map(|map| {
-            let numbered = map.into_iter().enumerate();
-            numbered
-                .map(|(i, (ip, vhosts))| (ip, vhosts, BackendSlot(i as u16)))
-                .collect()
-        })
+    fn any_backends() -> impl Strategy<Value = Vec<(BackendId, u32, BackendSlot)>> {
+        prop::collection::btree_map(any::<IpAddr>().prop_map(BackendId::new), 0..60u32, 0..12)
+            .prop_map(|map| {
+                let numbered = map.into_iter().enumerate();
+                numbered
+                    .map(|(i, (ip, vhosts))| (ip, vhosts, BackendSlot(i as u16)))
+                    .collect()
+            })
     }
 
     proptest! {

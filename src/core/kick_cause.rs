@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::IpAddr;
 
 use crate::snapshot::{BackendView, Snapshot};
 use crate::{Mono, UserHash, Wall};
+use homing_wire::identity::BackendId;
 use homing_wire::ip_text::ip_text;
 
 /// A move or a kick has ended its sessions by then. A graceful one has its own time on top.
@@ -21,12 +21,12 @@ const MAX_COMMANDS: usize = 4096;
 /// What a command does, and to whom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
-    Move(UserHash, IpAddr),
+    Move(UserHash, BackendId),
     Kick(UserHash),
-    Flush(IpAddr),
-    Drain(IpAddr),
-    Down(IpAddr),
-    Remove(IpAddr),
+    Flush(BackendId),
+    Drain(BackendId),
+    Down(BackendId),
+    Remove(BackendId),
 }
 
 #[derive(Clone, Debug)]
@@ -49,9 +49,9 @@ pub struct KickedSession {
     /// The hash of its login name, which a kick names.
     pub name: UserHash,
     /// Its backend. `None`: the ring has not chosen it.
-    pub backend: Option<IpAddr>,
+    pub backend: Option<BackendId>,
     /// Where the user table has its user.
-    pub home: Option<IpAddr>,
+    pub home: Option<BackendId>,
     /// A move of its user is under way.
     pub is_moving: bool,
 }
@@ -61,7 +61,7 @@ pub struct KickedSession {
 pub struct KickCause {
     what: &'static str,
     operator: Option<String>,
-    new_backend: Option<IpAddr>,
+    new_backend: Option<BackendId>,
 }
 
 impl KickCause {
@@ -112,7 +112,7 @@ impl RecentCommands {
         };
         let (short, long) = (Some(USER_COMMAND_LIFETIME), Some(BACKEND_COMMAND_LIFETIME));
         let (command, arguments) = split_word(words);
-        match (command, split_word(arguments).0.parse::<IpAddr>().ok()) {
+        match (command, split_word(arguments).0.parse::<BackendId>().ok()) {
             ("USER-MOVE", _) => {
                 if let Some((user, to)) = arguments.rsplit_once(' ')
                     && let Ok(to) = to.parse()
@@ -198,7 +198,7 @@ impl RecentCommands {
     /// Why users leave a backend.
     fn cause_at(
         &self,
-        ip: IpAddr,
+        ip: BackendId,
         snapshot: &Snapshot,
         now: Mono,
     ) -> Option<(&'static str, Option<&Remembered>)> {

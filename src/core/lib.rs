@@ -33,6 +33,7 @@
 //! | [`availability`] | whether everybody can log in |
 //! | [`stats`] | what serving cores count |
 //! | [`kick_cause`] | why the ring ends a session |
+//! | [`locators`] | where backends are now |
 //! | [`log_limit`] | how many lines of one cause the log gets |
 //! | [`state`] | backends and users in bytes, for a start after a power cut |
 
@@ -51,6 +52,7 @@ pub mod health;
 pub mod homes;
 pub mod host_names;
 pub mod kick_cause;
+pub mod locators;
 pub mod log_limit;
 pub mod lookup;
 pub mod members;
@@ -70,7 +72,7 @@ pub mod user_hash;
 pub mod users;
 
 pub use homing_wire::time::{Mono, Wall};
-pub use homing_wire::{ip_text, words};
+pub use homing_wire::{identity, ip_text, words};
 
 /// First 32 bits of MD5 over the expanded `director_username_hash`; never 0
 /// (docs/protocol/placement.md, user hash).

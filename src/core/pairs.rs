@@ -4,14 +4,14 @@
 //! director with other settings gives users back to a primary.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use crate::ip_text::{ip_text, parse_lenient};
 use crate::records::{RecordKind, Records};
 pub use homing_wire::admin::PairRole;
+use homing_wire::identity::BackendId;
 
 /// The `standby` settings, by tag.
-pub type Standbys = BTreeMap<Box<[u8]>, IpAddr>;
+pub type Standbys = BTreeMap<Box<[u8]>, BackendId>;
 
 /// The tags that have a standby or have failed over.
 pub type Pairs = BTreeMap<Box<[u8]>, Pair>;
@@ -20,19 +20,19 @@ pub type Pairs = BTreeMap<Box<[u8]>, Pair>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pair {
     /// `None`: the record names none, so no backend serves.
-    standby: Option<IpAddr>,
+    standby: Option<BackendId>,
     has_failed_over: bool,
 }
 
 impl Pair {
     /// The role of one of the tag's backends.
-    pub fn role(self, backend: IpAddr) -> PairRole {
+    pub fn role(self, backend: BackendId) -> PairRole {
         PairRole::of(self.standby == Some(backend), self.has_failed_over)
     }
 }
 
 /// The text of a failover's record. Its first word is the standby.
-pub fn failover_text(standby: IpAddr) -> String {
+pub fn failover_text(standby: BackendId) -> String {
     format!("{} took over, all others were down", ip_text(standby))
 }
 
@@ -46,7 +46,7 @@ pub fn pairs(standbys: &Standbys, records: &Records) -> Pairs {
     let configured = configured.map(|(tag, ip)| (tag.clone(), pair(Some(*ip), false)));
     let failed_over = records.all(RecordKind::Failover).map(|(tag, record)| {
         let standby = record.text.split(' ').next().and_then(parse_lenient);
-        (Box::from(tag), pair(standby, true))
+        (Box::from(tag), pair(standby.map(BackendId::new), true))
     });
     let mut pairs: Pairs = configured.collect();
     pairs.extend(failed_over);

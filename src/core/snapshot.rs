@@ -10,18 +10,22 @@ use super::hash_ring::HashRing;
 use super::pairs::PairRole;
 use super::{BackendSlot, TagId, UserHash, UserKey, Wall};
 use crate::homes::HomesState;
+use crate::locators::Locators;
 use crate::records::Records;
 use crate::user_hash::Template;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Drain, MINOR};
 
 /// One backend as lookups see it.
 #[derive(Clone, Debug)]
 pub struct BackendView {
-    /// Address.
-    pub ip: IpAddr,
+    /// Its identity.
+    pub ip: BackendId,
+    /// Where it is now.
+    pub locator: IpAddr,
     /// Host name it was configured by.
     pub name: Option<Box<str>>,
-    /// `\tproxy_refresh=<n>\thost=<ip>`, or with host name and `hostip`: what a reply gets
+    /// `\tproxy_refresh=<n>\thost=<locator>`, or with host name and `hostip`: what a reply gets
     /// appended (docs/protocol/login.md, the appended fields).
     pub suffix: Box<[u8]>,
     /// What an operator sees of it.
@@ -81,14 +85,16 @@ pub struct Snapshot {
     pub master_user_separator: Option<u8>,
     /// By slot; `None`: no backend has this slot.
     pub backends: Arc<[Option<BackendView>]>,
+    /// The locators of `backends`, by id.
+    pub locators: Locators,
     /// By tag.
     pub rings: Arc<[HashRing]>,
     /// Tags by name; without the empty one.
     pub tags: Arc<TagIds>,
     /// Backends that were removed, and when.
-    pub gone: Arc<[(IpAddr, Wall)]>,
+    pub gone: Arc<[(BackendId, Wall)]>,
     /// Backends that are being flushed.
-    pub flushing: Arc<[IpAddr]>,
+    pub flushing: Arc<[BackendId]>,
     /// Backends that are being drained, or were.
     pub drains: Arc<[Drain]>,
     /// Suspended users, and tags that have failed over.
@@ -197,7 +203,7 @@ impl Snapshot {
     }
 
     /// The host name of a backend, if it was configured by one.
-    pub fn host_name(&self, backend: IpAddr) -> Option<Box<str>> {
+    pub fn host_name(&self, backend: BackendId) -> Option<Box<str>> {
         let mut backends = self.backends.iter().flatten();
         backends.find(|it| it.ip == backend)?.name.clone()
     }

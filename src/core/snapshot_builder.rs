@@ -1,7 +1,6 @@
 //! What is decided once for all cores: the backends, and the snapshot that lookups read.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::backends::{Backend, BackendError, Backends, NewBackend};
@@ -16,6 +15,8 @@ use super::snapshot::{BackendState, BackendView, RingState, Snapshot, TagIds, ta
 use super::state::SavedBackend;
 use super::user_hash::Template;
 use super::{TagId, Wall};
+use crate::locators::Locators;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::Drain;
 
 /// What the director needs of the settings.
@@ -35,7 +36,7 @@ pub struct Config {
 #[derive(Clone, Debug)]
 pub struct Seed<'a> {
     /// Address.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Host name it was configured by.
     pub name: Option<&'a str>,
     /// Tag; empty for none.
@@ -52,7 +53,7 @@ pub struct SnapshotBuilder {
     backends: Backends,
     generation: u64,
     /// Backends that are being flushed.
-    flushing: Arc<[IpAddr]>,
+    flushing: Arc<[BackendId]>,
     /// Backends that are being drained.
     drains: Arc<[Drain]>,
     records: Arc<Records>,
@@ -73,9 +74,10 @@ pub struct SnapshotBuilder {
 #[derive(Clone, Debug)]
 struct Shown {
     backends: Arc<[Option<BackendView>]>,
+    locators: Locators,
     rings: Arc<[HashRing]>,
     tags: Arc<TagIds>,
-    gone: Arc<[(IpAddr, Wall)]>,
+    gone: Arc<[(BackendId, Wall)]>,
 }
 
 impl SnapshotBuilder {
@@ -122,7 +124,7 @@ impl SnapshotBuilder {
     pub fn recall(
         &mut self,
         saved: &[SavedBackend],
-        gone: &[(IpAddr, Wall)],
+        gone: &[(BackendId, Wall)],
         now: Wall,
     ) -> Result<(), BackendError> {
         let mut backends = Backends::new();
@@ -148,11 +150,11 @@ impl SnapshotBuilder {
     }
 
     /// Backends that are being flushed, as snapshots show them.
-    pub(super) fn flushing(&self) -> &[IpAddr] {
+    pub(super) fn flushing(&self) -> &[BackendId] {
         &self.flushing
     }
 
-    pub(super) fn set_flushing(&mut self, flushing: Arc<[IpAddr]>) {
+    pub(super) fn set_flushing(&mut self, flushing: Arc<[BackendId]>) {
         self.flushing = flushing;
         self.shown = None;
     }
@@ -280,6 +282,7 @@ impl SnapshotBuilder {
             username_hash: Arc::clone(&self.config.username_hash),
             master_user_separator: self.config.master_user_separator,
             backends: shown.backends,
+            locators: shown.locators,
             rings: shown.rings,
             tags: shown.tags,
             gone: shown.gone,
@@ -323,10 +326,11 @@ impl SnapshotBuilder {
             .max();
         let mut views = vec![None; slots.unwrap_or(0)];
         for backend in self.backends.iter() {
-            let text = ip_text(backend.ip);
+            let text = ip_text(backend.locator);
             let suffix = suffix(&text, backend.name.as_deref(), self.expiry().seconds());
             views[usize::from(backend.slot.0)] = Some(BackendView {
                 ip: backend.ip,
+                locator: backend.locator,
                 name: backend.name.as_deref().map(Box::from),
                 suffix,
                 shown: BackendState {
@@ -346,6 +350,11 @@ impl SnapshotBuilder {
         let tags = tag_ids(names, self.config.hasher.clone());
         Shown {
             backends: views.into(),
+            locators: self
+                .backends
+                .iter()
+                .map(|backend| (backend.ip, backend.locator))
+                .collect(),
             rings,
             tags: Arc::new(tags),
             gone: self.backends.gone().collect(),

@@ -8,6 +8,7 @@ use super::dialogue::backend::{BackendQuirks, StartTls};
 use super::origin::Origin;
 use super::sasl::Credentials;
 use super::{Protocol, Refusal, Secret};
+use homing_wire::identity::BackendId;
 
 /// For the log, after a login that has shown the proxy no password.
 pub(crate) const NO_PASSWORD: &str = "without a name and a password for the backend: its passdb must say pass= if the client's password is not known";
@@ -87,7 +88,7 @@ pub enum Mailbox {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
     /// The backend. `None`: Homing places the user.
-    pub host: Option<IpAddr>,
+    pub host: Option<BackendId>,
     /// Its name, for its certificate.
     pub name: Option<String>,
     /// `None`: that of the protocol.

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use homing_wire::home::HomeFailure;
+use homing_wire::identity::BackendService;
 
 use super::Refusal;
 use super::origin::Origin;
@@ -58,7 +59,7 @@ pub enum Event {
     /// The user is logged in.
     Started {
         /// Where.
-        backend: Option<SocketAddr>,
+        backend: Option<BackendService>,
         /// Since the password came.
         after: Duration,
         /// How many tries had failed.
@@ -67,7 +68,7 @@ pub enum Event {
     /// Another try follows.
     Again {
         /// Where the last one failed.
-        backend: Option<SocketAddr>,
+        backend: Option<BackendService>,
         /// Why.
         trouble: BackendFailureKind,
         /// The same in words.
@@ -78,7 +79,7 @@ pub enum Event {
     /// The last try has failed.
     Failed {
         /// Where.
-        backend: Option<SocketAddr>,
+        backend: Option<BackendService>,
         /// Why.
         trouble: BackendFailureKind,
         /// The same in words.
@@ -89,7 +90,7 @@ pub enum Event {
     /// The backend has refused the user.
     Refused {
         /// Which one.
-        backend: Option<SocketAddr>,
+        backend: Option<BackendService>,
         /// Why.
         cause: Cause,
         /// Its words.
@@ -105,7 +106,7 @@ pub enum Event {
     /// The reader has gone, after it had waited for the answer to its login.
     GivenUp {
         /// The backend that was being tried.
-        backend: Option<SocketAddr>,
+        backend: Option<BackendService>,
         /// Since the password came.
         after: Duration,
         /// A client can cause such a wait at will: backends delay the answer to a wrong password.
@@ -193,7 +194,7 @@ struct Words<'a>(&'a Event, Option<&'a Credentials>);
 
 impl fmt::Display for Words<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let proxy = |backend: &Option<SocketAddr>| Proxied {
+        let proxy = |backend: &Option<BackendService>| Proxied {
             user: self.1.map(|who| who.user.as_slice()).unwrap_or_default(),
             backend: *backend,
         };
@@ -254,14 +255,14 @@ impl fmt::Display for Words<'_> {
 /// Whose connection it is: `proxy(ann,10.0.0.9:143): `.
 struct Proxied<'a> {
     user: &'a [u8],
-    backend: Option<SocketAddr>,
+    backend: Option<BackendService>,
 }
 
 impl fmt::Display for Proxied<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("proxy(")?;
         f.write_str(&shown(self.user))?;
-        match self.backend {
+        match self.backend.map(BackendService::released_form) {
             Some(SocketAddr::V4(it)) => write!(f, ",{}:{}): ", Ip((*it.ip()).into()), it.port()),
             Some(backend) => write!(f, ",{backend}): "),
             None => f.write_str("): "),
@@ -309,7 +310,7 @@ impl<'a> Who<'a> {
     }
 
     /// What has happened to a session: `proxy(ann,10.0.0.9:143): Disconnected by client: user=<ann>, …`.
-    pub fn at(&self, backend: SocketAddr, event: fmt::Arguments<'_>) -> String {
+    pub fn at(&self, backend: BackendService, event: fmt::Arguments<'_>) -> String {
         let (user, backend) = (self.user, Some(backend));
         let mut line = String::with_capacity(USUAL);
         // As above.

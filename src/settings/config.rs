@@ -28,6 +28,7 @@ use super::{
     UsernameField,
 };
 use super::{FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat, MailServer};
+use homing_wire::identity::BackendId;
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
 const PEM_FILES: &str = "absolute paths, each optionally with one * wildcard";
@@ -285,7 +286,7 @@ declare_settings! {
     /// Addresses of backends that may be used without TLS. Any other backend that has once offered TLS gets no password
     /// without it, also after a restart if there is a state_path or a STATE_DIRECTORY, which the packages set; with
     /// ssl_client_ca_file all others need TLS.
-    mail_backends_without_tls: Vec<IpAddr> = "", Live, accepting("addresses"), per_tag();
+    mail_backends_without_tls: Vec<BackendId> = "", Live, accepting("addresses"), per_tag();
 
     /// Networks in which many people share an address: webmail, a campus, a carrier. They are exempt from bans,
     /// from limits per address, and from the growing delay against brute force.

@@ -62,6 +62,7 @@ use homing_mail::Protocol as MailProtocol;
 use homing_mail::health_check::Protocol;
 use homing_mail::routed::RoutedProtocol;
 use homing_mail::sasl::Mechanism;
+use homing_wire::identity::BackendId;
 use homing_wire::tls::TlsPolicy;
 use schema::value::{self, choice};
 
@@ -69,7 +70,7 @@ use schema::value::{self, choice};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MailServer {
     /// Address; with the tag it identifies the backend.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Host name it was configured by.
     pub name: Option<String>,
     /// Director tag, empty for none.
@@ -167,7 +168,7 @@ pub struct HealthCheck {
     /// Not the backends of these tags. They have settings of their own, and so checks of their own.
     pub except_tags: BTreeSet<String>,
     /// Only these backends; empty: all.
-    pub backends: BTreeSet<IpAddr>,
+    pub backends: BTreeSet<BackendId>,
     /// Whether probes begin with a PROXY header. `None`: nobody has said so.
     pub haproxy: Option<bool>,
     /// Where probes come from; `None`: the system chooses.

@@ -1,7 +1,6 @@
 //! What the director's threads ask of the mail proxy in their process. A process without mail listeners has one too,
 //! which has no sessions.
 
-use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
 use homing_core::records::Records;
@@ -9,6 +8,7 @@ use homing_core::ring::{Kick, LocalTask};
 use homing_core::snapshot::Snapshot;
 use homing_core::{Mono, UserHash};
 use homing_user_table::homes::{UserMap, Wake};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{LoginNews, MemberId, QuietTest};
 
 /// Ends the proxy's sessions for the ring.
@@ -73,7 +73,7 @@ pub trait LocalProxy: SessionKicks {
 
     /// Ends the sessions that the ring has placed at a backend. `spares_tasks`: deliveries and commands go on. Returns
     /// whether any did.
-    fn end_sessions_at(&self, backend: IpAddr, spares_tasks: bool) -> bool;
+    fn end_sessions_at(&self, backend: BackendId, spares_tasks: bool) -> bool;
 
     /// Counts the sessions of exactly this mailbox, but for those under `keep_tag`. `ends`: they end gracefully.
     fn sessions_of(&self, mailbox: &[u8], keep_tag: Option<&[u8]>, ends: bool) -> usize;
@@ -89,7 +89,7 @@ pub trait LocalProxy: SessionKicks {
 
     /// Begins to kick the users of a backend who live elsewhere, while it is still down. Without a doveadm port the
     /// check is over at once.
-    fn check_before_return(&self, backend: IpAddr, snapshot: &Snapshot) -> ReturnCheck;
+    fn check_before_return(&self, backend: BackendId, snapshot: &Snapshot) -> ReturnCheck;
 }
 
 /// The kicks at a backend that is about to return.

@@ -9,7 +9,6 @@ pub mod permit;
 mod prefetch;
 
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -27,6 +26,7 @@ use homing_core::users::{
 };
 use homing_core::{BackendSlot, Mono, Refusal, TagId, UserHash, UserKey, Via, Wall};
 use homing_settings::SharedConfig;
+use homing_wire::identity::BackendId;
 use notes::Notes;
 use permit::Permit;
 use prefetch::prefetch;
@@ -291,7 +291,7 @@ impl UserTable {
     }
 
     /// The backend of a user. `None`: it is unknown, or known under several tags.
-    pub fn home_of(&self, hash: UserHash, now: Wall) -> Option<IpAddr> {
+    pub fn home_of(&self, hash: UserHash, now: Wall) -> Option<BackendId> {
         let snapshot = self.snapshot();
         let shard = self.shards[shard_of(hash)].lock();
         let keys = snapshot.keys_of(hash);
@@ -305,7 +305,7 @@ impl UserTable {
     pub fn is_elsewhere(
         &self,
         hash: UserHash,
-        backend: IpAddr,
+        backend: BackendId,
         now: Wall,
         snapshot: &Snapshot,
     ) -> bool {

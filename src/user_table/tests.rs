@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 
 use homing_core::snapshot::RingState;
 use homing_kit::user_table::{director, room_for};
+use homing_wire::identity::BackendId;
 
 use super::*;
 
@@ -116,7 +117,7 @@ fn no_note_of_an_older_snapshot_comes_after_the_next_is_published() {
     /// Enough that some are under way whenever a snapshot is published, and few enough to be looked
     /// through in every turn.
     const LOGINS_A_TURN: u64 = 1000;
-    let both: [IpAddr; 2] = [1, 2].map(|n| [10, 0, 0, n].into());
+    let both: [BackendId; 2] = [1, 2].map(|n| [10, 0, 0, n].into());
     let mut director = director(&both.map(|ip| (ip, "")));
     let mut next = |turn: u32| {
         for (n, ip) in both.iter().enumerate() {

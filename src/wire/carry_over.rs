@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::identity::BackendId;
+use crate::identity::BackendService;
 use crate::takeover::encode;
 use crate::wiping::{Secret, append};
 
@@ -212,11 +214,11 @@ pub struct GracefulCommand {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GracefulAction {
     /// The user of this hash moves to this backend.
-    Move(u32, IpAddr),
+    Move(u32, BackendId),
     /// The user of this hash and login name is kicked.
     Kick(u32, Vec<u8>),
     /// These backends are still to be flushed, with at most this many moves at a time.
-    Flush(Vec<IpAddr>, usize),
+    Flush(Vec<BackendId>, usize),
 }
 
 /// A move, kick or flush that is not done: it waits for quiet sessions, for deliveries, or for the upgrade itself.
@@ -315,11 +317,11 @@ pub struct CountedSessions {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionOwner {
     /// The users of this hash, but not their sessions at this backend.
-    User(u32, Option<IpAddr>),
+    User(u32, Option<BackendId>),
     /// This login name.
     Name(Vec<u8>),
     /// The users at this backend, or at any.
-    Backend(Option<IpAddr>),
+    Backend(Option<BackendId>),
 }
 
 /// A random secret for TLS session tickets.
@@ -352,7 +354,7 @@ pub struct GroupCapabilities {
     /// As in the settings.
     pub protocol: String,
     /// The backends of one listener. Empty: those of the director.
-    pub backends: Vec<SocketAddr>,
+    pub backends: Vec<BackendService>,
     /// Those in addition to PLAIN and LOGIN.
     pub mechanisms: Vec<StoredMechanism>,
     /// Each is a name, and its value behind a space.
@@ -500,7 +502,7 @@ mod tests {
         let director = |last| SocketAddr::new(ip(last), 9090);
         let command = WaitingCommand {
             ticket: 7,
-            action: GracefulAction::Move(8, ip(2)),
+            action: GracefulAction::Move(8, BackendId::new(ip(2))),
             until: None,
             wait_left: Duration::from_secs(25),
         };
@@ -535,7 +537,7 @@ mod tests {
             unread: "HOST-".into(),
             unsent: "OK\n".into(),
             counted: Some(CountedSessions {
-                owner: SessionOwner::Backend(Some(ip(2))),
+                owner: SessionOwner::Backend(Some(BackendId::new(ip(2)))),
                 sample_key: 6,
                 keys: vec![(3, 4)],
             }),

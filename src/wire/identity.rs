@@ -1,12 +1,17 @@
-//! Who a director is, apart from where it is.
+//! Who a director or a backend is, apart from where it is.
 //!
 //! An id has the shape of an address, since lines, state files and JSON have always shown it so. It converts to one only by
 //! name: `released_form` to write or store it, `default_locator` for one that has never been given another locator.
 
 use std::cmp::Ordering;
-use std::net::{IpAddr, SocketAddr};
+use std::fmt;
+use std::net::{AddrParseError, IpAddr, SocketAddr};
+use std::str::FromStr;
 
-use crate::ip_text::ip_order;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::ip_text::{AddressShaped, ip_order};
 
 /// The identity of a director, which also gives its place in the ring. Two directors may differ only in the port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -42,5 +47,130 @@ impl Ord for MemberId {
 impl PartialOrd for MemberId {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
+    }
+}
+
+/// The identity of a backend, which also gives its points on the hash ring. It is ordered, hashed, written and stored as
+/// the address that it is made of.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct BackendId(IpAddr);
+
+impl BackendId {
+    /// The backend that the settings, commands and the ring's lines call by this address.
+    pub const fn new(ip: IpAddr) -> BackendId {
+        BackendId(ip)
+    }
+
+    /// The id as lines, stored data and the log show it. The backend need not be there.
+    pub const fn released_form(self) -> IpAddr {
+        self.0
+    }
+
+    /// Where the backend is until it is given another locator.
+    pub const fn default_locator(self) -> IpAddr {
+        self.0
+    }
+}
+
+impl AddressShaped for BackendId {
+    fn shape(self) -> IpAddr {
+        self.0
+    }
+}
+
+impl From<[u8; 4]> for BackendId {
+    fn from(octets: [u8; 4]) -> BackendId {
+        BackendId(octets.into())
+    }
+}
+
+impl FromStr for BackendId {
+    type Err = AddrParseError;
+
+    fn from_str(text: &str) -> Result<BackendId, AddrParseError> {
+        text.parse().map(BackendId)
+    }
+}
+
+impl fmt::Display for BackendId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, f)
+    }
+}
+
+impl fmt::Debug for BackendId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.0, f)
+    }
+}
+
+/// One service of a backend: its id and a port. It is ordered, written and stored as a socket address, and cannot be
+/// dialled without the backend's locator.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct BackendService(SocketAddr);
+
+impl BackendService {
+    /// The service of `backend` on `port`.
+    pub const fn new(backend: BackendId, port: u16) -> BackendService {
+        BackendService(SocketAddr::new(backend.0, port))
+    }
+
+    /// The service that the settings or stored data call by this address and port.
+    pub const fn named(address: SocketAddr) -> BackendService {
+        BackendService(address)
+    }
+
+    /// The backend whose service it is.
+    pub const fn id(&self) -> BackendId {
+        BackendId(self.0.ip())
+    }
+
+    /// The port, which is the same at every locator.
+    pub const fn port(&self) -> u16 {
+        self.0.port()
+    }
+
+    /// The service as stored data and the log show it. The backend need not be there.
+    pub const fn released_form(self) -> SocketAddr {
+        self.0
+    }
+}
+
+impl From<([u8; 4], u16)> for BackendService {
+    fn from(parts: ([u8; 4], u16)) -> BackendService {
+        BackendService(parts.into())
+    }
+}
+
+impl FromStr for BackendService {
+    type Err = AddrParseError;
+
+    fn from_str(text: &str) -> Result<BackendService, AddrParseError> {
+        text.parse().map(BackendService)
+    }
+}
+
+impl fmt::Display for BackendService {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, f)
+    }
+}
+
+impl fmt::Debug for BackendService {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.0, f)
+    }
+}
+
+#[cfg(test)]
+impl proptest::arbitrary::Arbitrary for BackendId {
+    type Parameters = ();
+    type Strategy = proptest::arbitrary::Mapped<IpAddr, BackendId>;
+
+    fn arbitrary_with((): ()) -> Self::Strategy {
+        use proptest::prelude::{Strategy as _, any};
+        any::<IpAddr>().prop_map(BackendId)
     }
 }

@@ -7,11 +7,24 @@
 use std::cmp::Ordering;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+/// An address, or an id that is written and ordered like one.
+pub trait AddressShaped: Copy {
+    /// The address whose text and order it has. Only for [`ip_text`] and [`ip_order`].
+    fn shape(self) -> IpAddr;
+}
+
+impl AddressShaped for IpAddr {
+    fn shape(self) -> IpAddr {
+        self
+    }
+}
+
 /// The text that glibc's `inet_ntop` gives for `ip`.
 ///
 /// Same as Rust's `Display` but for IPv6 addresses that begin with exactly six zero groups: glibc
 /// writes their last 32 bits as a dotted quad (`::0.1.0.2`, where Rust writes `::1:2`).
-pub fn ip_text(ip: IpAddr) -> String {
+pub fn ip_text(ip: impl AddressShaped) -> String {
+    let ip = ip.shape();
     if let IpAddr::V6(v6) = ip {
         let groups = v6.segments();
         // A zero seventh group makes the run of zeros longer than six: `::5` has no dotted quad.
@@ -65,8 +78,8 @@ fn a_quad_is_written_as_always() {
 }
 
 /// Order of backends and directors: IPv4 before IPv6, then the address bytes.
-pub fn ip_order(a: IpAddr, b: IpAddr) -> Ordering {
-    match (a, b) {
+pub fn ip_order<T: AddressShaped>(a: T, b: T) -> Ordering {
+    match (a.shape(), b.shape()) {
         (IpAddr::V4(a), IpAddr::V4(b)) => a.octets().cmp(&b.octets()),
         (IpAddr::V6(a), IpAddr::V6(b)) => a.octets().cmp(&b.octets()),
         (IpAddr::V4(_), IpAddr::V6(_)) => Ordering::Less,
@@ -165,7 +178,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn text_of(ip: &str) -> String {
-        ip_text(ip.parse().expect("test address"))
+        ip_text(ip.parse::<IpAddr>().expect("test address"))
     }
 
     #[test]
@@ -191,7 +204,7 @@ mod tests {
             "2001:db8::1",
         ];
         for pair in sorted.windows(2) {
-            let [a, b] = [pair[0], pair[1]].map(|ip| ip.parse().expect("test address"));
+            let [a, b] = [pair[0], pair[1]].map(|ip| ip.parse::<IpAddr>().expect("test address"));
             assert_eq!(ip_order(a, b), Ordering::Less, "{a} {b}");
             assert_eq!(ip_order(b, a), Ordering::Greater, "{b} {a}");
         }

@@ -1,8 +1,7 @@
 //! What is said to a flush script, and what it answers (docs/protocol/kicks.md, flush scripts).
 
-use std::net::IpAddr;
-
 use super::ip_text::ip_text;
+use crate::identity::BackendId;
 
 /// Bytes of a script's output that are kept, to be logged if it fails.
 pub const KEPT: usize = 4096;
@@ -13,7 +12,7 @@ const END: usize = 6;
 pub type Arguments = [String; 6];
 
 /// The arguments of one move. `down` and `vhosts` are those of `old` when the move began.
-pub fn arguments(hash: u32, old: IpAddr, new: IpAddr, down: bool, vhosts: u32) -> Arguments {
+pub fn arguments(hash: u32, old: BackendId, new: BackendId, down: bool, vhosts: u32) -> Arguments {
     [
         "FLUSH".to_owned(),
         hash.to_string(),

@@ -3,9 +3,11 @@
 //! Both ends are Homing, of any two versions: the hello never changes, and what follows it is only
 //! read by who knows the sender's [`VERSION`]. Nothing here leaves the machine or reaches a disk.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use crate::home::HomeFailure;
+use crate::identity::BackendId;
+use crate::identity::BackendService;
 use crate::wiping::Secret;
 use serde::{Deserialize, Serialize};
 
@@ -399,7 +401,7 @@ pub type MailboxAnswer = Result<(Vec<u8>, PlaceAnswer), HomeFailure>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PlaceAnswer {
     /// The user lives there. A session at another backend may not begin.
-    At(IpAddr),
+    At(BackendId),
     /// The user is entered, and the session begins.
     Granted,
     /// The user is being moved, or the ring is not synced.
@@ -426,7 +428,7 @@ pub struct MailSession {
     /// Where the reader is.
     pub client: IpAddr,
     /// Where its backend is.
-    pub backend: SocketAddr,
+    pub backend: BackendService,
     /// Whether the reader speaks TLS.
     pub tls: bool,
     /// Its name in the logs.

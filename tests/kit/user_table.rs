@@ -1,8 +1,8 @@
 //! User tables for the tests of all layers that have one.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
+use homing_core::identity::BackendId;
 use homing_core::snapshot::RingState;
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::user_hash::Template;
@@ -10,14 +10,14 @@ use homing_settings::SharedConfig;
 use homing_user_table::UserTable;
 
 /// The source of snapshots with these backends and their tags.
-pub fn director(backends: &[(IpAddr, &'static str)]) -> SnapshotBuilder {
+pub fn director(backends: &[(BackendId, &'static str)]) -> SnapshotBuilder {
     let config = Config {
         expire_secs: 900,
         username_hash: Arc::new(Template::parse("%Lu", &|_| None).unwrap()),
         master_user_separator: None,
         hasher: ahash::RandomState::with_seed(1),
     };
-    let seed = |&(ip, tag): &(IpAddr, &'static str)| Seed {
+    let seed = |&(ip, tag): &(BackendId, &'static str)| Seed {
         ip,
         name: None,
         tag,

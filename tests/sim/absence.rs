@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use homing_core::ring::{Order, Request};
+use homing_wire::identity::BackendId;
 
 use crate::flush::{busy, left_behind};
 use crate::node::backend_ip;
@@ -28,7 +29,7 @@ fn ring(seed: u64) -> (World, usize) {
 }
 
 /// The first director takes the backend with the lowest address down, which would win every conflict, and flushes it.
-fn flush(world: &mut World) -> IpAddr {
+fn flush(world: &mut World) -> BackendId {
     let host = backend_ip(0);
     world.ask(0, &Request::Order(Order::Down(host)));
     let (host, max) = (Some(host), None);
@@ -36,7 +37,7 @@ fn flush(world: &mut World) -> IpAddr {
     backend_ip(0)
 }
 
-fn assert_flushed(world: &World, backend: IpAddr, seed: u64) {
+fn assert_flushed(world: &World, backend: BackendId, seed: u64) {
     assert_eq!(world.violation, None, "seed {seed}");
     assert_eq!(world.disagreement(), None, "seed {seed}");
     let ring = &world.nodes[0].process.as_ref().unwrap().ring;

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use homing_core::users::{Decision, Home, Verdict, shard_of};
 use homing_core::{DelayReason, Mono};
+use homing_wire::identity::BackendId;
 
 use crate::cores::LOOKUP_TIMEOUT;
 use crate::node::Process;
@@ -25,7 +26,7 @@ const MOST_TRIES: u8 = 5;
 pub struct Claim {
     user: usize,
     /// It accepts the password. `None`: none has it, since nobody knows yet where the user lives.
-    backend: Option<IpAddr>,
+    backend: Option<BackendId>,
     tries: u8,
     since: Mono,
     until: u64,
@@ -68,7 +69,7 @@ impl World {
         }
     }
 
-    fn ask_for_password(&mut self, n: usize, backend: IpAddr, claim: Claim) {
+    fn ask_for_password(&mut self, n: usize, backend: BackendId, claim: Claim) {
         let at = self.nodes[n].at(n);
         let late = self.claims.below(PASSWORD);
         let backend = Some(backend);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use homing_core::ring::{ConnId, Event as RingEvent, Input, Kick, Output};
 use homing_core::users::SHARDS;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 use crate::bugs::{Before, Bug};
@@ -64,8 +65,8 @@ impl World {
             Before::look(process, clocks);
         }
         process.table.beside = beside;
-        let has = |process: &Process, ip: &IpAddr| process.ring.backends().find(*ip).is_some();
-        let removed: Vec<IpAddr> = self
+        let has = |process: &Process, ip: &BackendId| process.ring.backends().find(*ip).is_some();
+        let removed: Vec<BackendId> = self
             .forced
             .keys()
             .copied()

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use homing_core::UserHash;
 use homing_core::ring::{Answer, Order, OrderError, Permission, RETRANSMIT, Request, RequestError};
+use homing_wire::identity::BackendId;
 use homing_wire::time::nanos;
 
 use crate::bugs::Bug;
@@ -156,7 +157,7 @@ impl World {
     }
 
     /// A session begins: no other backend may get anything of this user any more.
-    pub fn check_promise(&mut self, user: usize, backend: IpAddr) {
+    pub fn check_promise(&mut self, user: usize, backend: BackendId) {
         if !self.options.fencing || self.options.rolled_back.is_some() {
             return;
         }

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use homing_core::UserHash;
 use homing_core::ring::{Order, Request};
+use homing_wire::identity::BackendId;
 
 use crate::node::backend_ip;
 use crate::options::{MS, Options, SECOND, Split};
@@ -45,7 +46,7 @@ pub fn busy(seed: u64, change: impl FnOnce(&mut Options)) -> World {
 }
 
 /// Some users are ordered to a backend, by any directors.
-fn send_users(world: &mut World, to: IpAddr) {
+fn send_users(world: &mut World, to: BackendId) {
     for _ in 0..world.rng.between(1, 8) {
         let user = world.rng.index(world.options.users.min(world.users.len()));
         let at = world.rng.index(world.options.directors);
@@ -55,7 +56,7 @@ fn send_users(world: &mut World, to: IpAddr) {
 }
 
 /// It is set down and flushed by one director.
-fn empty(world: &mut World, backend: IpAddr) {
+fn empty(world: &mut World, backend: BackendId) {
     let at = world.rng.index(world.options.directors);
     world.ask(at, &Request::Order(Order::Down(backend)));
     let host = Some(backend);
@@ -63,7 +64,7 @@ fn empty(world: &mut World, backend: IpAddr) {
 }
 
 /// Who is on one of these backends as far as some director knows.
-pub fn left_behind(world: &World, backends: &[IpAddr]) -> Option<String> {
+pub fn left_behind(world: &World, backends: &[BackendId]) -> Option<String> {
     (0..world.options.directors).find_map(|n| {
         let known = |user| world.known_at(n, user).map(|known| known.0);
         let left = (0..world.users.len())
@@ -73,7 +74,7 @@ pub fn left_behind(world: &World, backends: &[IpAddr]) -> Option<String> {
 }
 
 /// From the answers on nobody is there, for as long as a move or a confirmation may be under way.
-fn assert_empty(world: &mut World, backends: &[IpAddr], seed: u64) {
+fn assert_empty(world: &mut World, backends: &[BackendId], seed: u64) {
     let begun = world.now;
     while !world.asked.is_empty() {
         assert!(world.now < begun + 120 * SECOND, "seed {seed}: no answer");

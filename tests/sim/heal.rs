@@ -13,6 +13,7 @@ use crate::world::{Event, World};
 use homing_core::Wall;
 use homing_core::ring::DrainState;
 use homing_core::users::shard_of;
+use homing_wire::identity::BackendId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
@@ -260,7 +261,7 @@ impl World {
     }
 
     /// What a director knows of a user.
-    pub fn known_at(&self, n: usize, user: usize) -> Option<(IpAddr, Wall)> {
+    pub fn known_at(&self, n: usize, user: usize) -> Option<(BackendId, Wall)> {
         let node = &self.nodes[n];
         known(node, node.process.as_ref()?, self.now, self.users[user])
     }
@@ -333,13 +334,13 @@ impl World {
             if spread.len() > 1 && !full {
                 return Some(format!("L5: user {number} is on {spread:?}"));
             }
-            let known: Vec<(usize, Option<IpAddr>)> = self
+            let known: Vec<(usize, Option<BackendId>)> = self
                 .living()
                 .map(|(n, node, process)| {
                     (n, where_is(node, process, self.now, user.hash, user.tag))
                 })
                 .collect();
-            let places: BTreeSet<Option<IpAddr>> = known.iter().map(|place| place.1).collect();
+            let places: BTreeSet<Option<BackendId>> = known.iter().map(|place| place.1).collect();
             if places.iter().flatten().count() > 1 || (places.len() > 1 && !full) {
                 return Some(format!(
                     "user {number} ({}) on {spread:?} is known as {known:?}",
@@ -403,12 +404,12 @@ fn describe(process: &Process) -> String {
     each.collect::<Vec<_>>().join(", ")
 }
 
-fn where_is(node: &Node, process: &Process, now: u64, hash: u32, tag: usize) -> Option<IpAddr> {
+fn where_is(node: &Node, process: &Process, now: u64, hash: u32, tag: usize) -> Option<BackendId> {
     known(node, process, now, User { hash, tag }).map(|(ip, _)| ip)
 }
 
 /// A user's backend, and when it was refreshed.
-fn known(node: &Node, process: &Process, now: u64, user: User) -> Option<(IpAddr, Wall)> {
+fn known(node: &Node, process: &Process, now: u64, user: User) -> Option<(BackendId, Wall)> {
     let User { hash, tag } = user;
     let snapshot = &process.table.snapshot;
     let key = Process::key(snapshot, hash, tag)?;

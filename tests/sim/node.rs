@@ -15,6 +15,7 @@ use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::user_hash::Template;
 use homing_core::users::{Decision, Note, SHARDS, Shard, shard_of};
 use homing_core::{DelayReason, Mono, Refusal, UserHash, UserKey, Via, Wall};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 use crate::beside::{Beside, Found};
@@ -108,7 +109,7 @@ pub struct SimTable {
     pub limit: u64,
     pub stale: Option<u64>,
     /// Which backend a slot last stood for.
-    pub slots: BTreeMap<usize, IpAddr>,
+    pub slots: BTreeMap<usize, BackendId>,
     /// Users on a slot that stands for another backend now.
     pub misfiled: Option<String>,
     /// What each lookup core reads.
@@ -117,7 +118,7 @@ pub struct SimTable {
     /// Users whose sessions late kicks have not ended yet, by the serials of the kicks.
     pub ending: BTreeMap<u64, UserHash>,
     /// Backends whose sessions the proxy is to end, with their keys in `ending`.
-    pub ended_backends: Vec<(u64, IpAddr)>,
+    pub ended_backends: Vec<(u64, BackendId)>,
     pub homes: LocalHomes,
     /// Whose sessions the proxy is to end.
     pub ended_mailboxes: BTreeSet<Vec<u8>>,
@@ -220,7 +221,7 @@ impl Table for SimTable {
         self.ending.values().copied().collect()
     }
 
-    fn end_sessions_at(&mut self, backend: IpAddr, _: bool) -> bool {
+    fn end_sessions_at(&mut self, backend: BackendId, _: bool) -> bool {
         // Kicks count from 0.
         let serial = (0..=u64::MAX)
             .rfind(|it| !self.ending.contains_key(it))
@@ -303,8 +304,13 @@ impl Node {
     }
 }
 
-pub fn backend_ip(number: usize) -> IpAddr {
-    IpAddr::V4(Ipv4Addr::new(10, 0, 0, u8::try_from(number + 1).unwrap()))
+pub fn backend_ip(number: usize) -> BackendId {
+    BackendId::new(IpAddr::V4(Ipv4Addr::new(
+        10,
+        0,
+        0,
+        u8::try_from(number + 1).unwrap(),
+    )))
 }
 
 pub fn tag_name(tag: usize) -> &'static str {

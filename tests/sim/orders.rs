@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 
 use homing_core::UserHash;
 use homing_core::ring::{Answer, Input, Order, Request, Ticket};
+use homing_wire::identity::BackendId;
 
 use crate::faults::Cure;
 use crate::node::{backend_ip, tag_name};
@@ -26,9 +27,9 @@ pub struct PendingOrder {
     /// Whom it adds to the ring.
     adds: Option<usize>,
     /// The weight that it gives to a backend.
-    weighs: Option<(IpAddr, u32)>,
+    weighs: Option<(BackendId, u32)>,
     /// The backend that it sets down, or up.
-    downs: Option<(IpAddr, bool)>,
+    downs: Option<(BackendId, bool)>,
     /// It moves all users, perhaps one after the other.
     many: bool,
 }
@@ -338,7 +339,7 @@ impl World {
         let user = self.users[self.rng.index(self.users.len())];
         let number = self.rng.index(self.options.backends);
         let n = self.rng.index(self.options.directors);
-        let to: IpAddr = backend_ip(number + 100 * user.tag);
+        let to: BackendId = backend_ip(number + 100 * user.tag);
         // Where a flush script has succeeded the move is over while the others still wait for 2 s: time enough
         // for a second one to reach them, unless the ring is slow. One that begins when they stop waiting may
         // hang: they are through before USER-KILLED comes.

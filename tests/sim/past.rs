@@ -8,6 +8,7 @@ use homing_core::ring::Order;
 use homing_core::state::{SavedBackend, SavedUser};
 use homing_core::users::shard_of;
 use homing_core::{UserHash, UserKey};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::Stamps;
 
 use crate::node::{Process, backend_ip};
@@ -20,8 +21,8 @@ use crate::world::{Event, World};
 #[derive(Clone, Debug)]
 pub struct Memory {
     pub backends: Vec<SavedBackend>,
-    pub gone: Vec<(IpAddr, Wall)>,
-    users: Vec<(IpAddr, SavedUser)>,
+    pub gone: Vec<(BackendId, Wall)>,
+    users: Vec<(BackendId, SavedUser)>,
 }
 
 impl Memory {
@@ -148,7 +149,7 @@ fn power_cut(mut world: World, starts: &[u64], stamps: bool) -> World {
     world
 }
 
-fn weight(ip: IpAddr, vhosts: u32) -> Order {
+fn weight(ip: BackendId, vhosts: u32) -> Order {
     let vhosts = Some(vhosts);
     Order::SetBackend {
         ip,

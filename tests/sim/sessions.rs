@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use homing_core::UserKey;
 use homing_core::ring::{FlushResult, Input, Kick};
 use homing_core::{DelayReason, Mono};
+use homing_wire::identity::BackendId;
 
 use crate::heal::Phase;
 use crate::options::{MS, SECOND};
@@ -22,7 +23,7 @@ pub struct User {
 pub struct Session {
     pub user: usize,
     pub at: At,
-    pub backend: IpAddr,
+    pub backend: BackendId,
     pub since: u64,
     /// Its end has been ordered and is under way.
     pub doomed: bool,
@@ -90,7 +91,7 @@ impl World {
         }
     }
 
-    pub fn open_session(&mut self, n: usize, user: usize, backend: IpAddr) {
+    pub fn open_session(&mut self, n: usize, user: usize, backend: BackendId) {
         if self.is_suspended(n, user) {
             return;
         }
@@ -126,7 +127,7 @@ impl World {
 
     /// The backends that a user's sessions are on. Sessions that are being ended do not count, nor
     /// those on a backend whose users an operator had forgotten by force.
-    pub fn spread(&self, user: usize) -> BTreeSet<IpAddr> {
+    pub fn spread(&self, user: usize) -> BTreeSet<BackendId> {
         let counts = |session: &&Session| {
             let later = |forced: &u64| session.since > forced + FORCED;
             session.user == user

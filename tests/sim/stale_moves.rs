@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use homing_core::UserHash;
 use homing_core::ring::{Limits, Order};
+use homing_wire::identity::BackendId;
 
 use crate::node::limits;
 use crate::number;
@@ -16,9 +17,9 @@ use crate::size::calm_options;
 use crate::world::{Event, World};
 
 const SEEDS: u64 = 12;
-const OLD: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2));
+const OLD: BackendId = BackendId::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2)));
 /// The lower address would win a conflict.
-const NEW: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
+const NEW: BackendId = BackendId::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)));
 
 /// A calm ring, and a user with a lasting session at the first director.
 struct Scene {
@@ -90,7 +91,7 @@ impl Scene {
     }
 
     /// The links come back one by one, and the user tries every director all the time. Returns its final backend.
-    fn heal(&mut self) -> Result<Option<IpAddr>, String> {
+    fn heal(&mut self) -> Result<Option<BackendId>, String> {
         let (all, world) = (0..self.world.options.directors, &mut self.world);
         let likely = world.rng.pick(&[2, 10, 100]);
         for step in 0..300 {
@@ -120,7 +121,7 @@ impl Scene {
 }
 
 /// Plays a partition in every seed, and heals it. The user must end up on one of `homes`.
-fn assert_ends_on(homes: &[IpAddr], directors: usize, partition: impl Fn(&mut Scene, u64)) {
+fn assert_ends_on(homes: &[BackendId], directors: usize, partition: impl Fn(&mut Scene, u64)) {
     let failure = |seed| {
         let mut scene = Scene::new(directors, seed);
         partition(&mut scene, seed);

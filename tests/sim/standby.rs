@@ -8,6 +8,7 @@ use homing_core::homes::Unsupported;
 use homing_core::pairs::{PairRole, Standbys};
 use homing_core::ring::{Answer, FailbackError, Input, Order, Request};
 use homing_core::users::shard_of;
+use homing_wire::identity::BackendId;
 
 use crate::node::{Process, backend_ip, tag_name};
 use crate::options::{Fault, MS, Options, SECOND, Split};
@@ -24,7 +25,7 @@ const PAIR: usize = 1;
 /// A request may wait this long for a synced ring.
 const REQUEST_WAIT: u64 = 30 * SECOND;
 
-fn backend(number: usize) -> IpAddr {
+fn backend(number: usize) -> BackendId {
     backend_ip(number + 100 * PAIR)
 }
 
@@ -52,7 +53,7 @@ pub struct PairHistory {
 
 impl World {
     /// A session begins.
-    pub fn check_side(&mut self, user: usize, at: IpAddr) {
+    pub fn check_side(&mut self, user: usize, at: BackendId) {
         if !self.options.has_standby || self.users[user].tag != PAIR {
             return;
         }
@@ -88,7 +89,7 @@ impl World {
         }
     }
 
-    pub fn backend_left(&mut self, n: usize, backend: IpAddr, serial: u64) {
+    pub fn backend_left(&mut self, n: usize, backend: BackendId, serial: u64) {
         if let Some(process) = self.nodes[n].process.as_mut() {
             process.table.ending.remove(&serial);
         }
@@ -104,7 +105,7 @@ impl World {
         self.run_until(self.now + time);
     }
 
-    fn set_primaries(&mut self, n: usize, order: fn(IpAddr) -> Order) {
+    fn set_primaries(&mut self, n: usize, order: fn(BackendId) -> Order) {
         for primary in 1..self.options.backends {
             self.ask(n, &Request::Order(order(backend(primary))));
         }
@@ -264,7 +265,7 @@ fn calm(fencing: bool) -> (World, usize) {
 }
 
 /// Where a login at the first director goes within this time.
-fn home(world: &mut World, user: usize, time: u64) -> Option<IpAddr> {
+fn home(world: &mut World, user: usize, time: u64) -> Option<BackendId> {
     world.login(0, 0, user);
     world.pass(time);
     assert_eq!(world.violation, None);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use homing_core::UserHash;
 use homing_core::ring::{Answer, Gently, Input, Order, Permission, Request, Ticket};
 use homing_core::users::{Home, shard_of};
+use homing_wire::identity::BackendId;
 
 use crate::flush::busy;
 use crate::node::{Process, backend_ip};
@@ -123,7 +124,7 @@ impl World {
     }
 
     /// Where a proxy would send this user's login now. `None`: the login waits, or is refused.
-    fn login_goes_to(&self, n: usize, hash: UserHash) -> Option<IpAddr> {
+    fn login_goes_to(&self, n: usize, hash: UserHash) -> Option<BackendId> {
         let node = &self.nodes[n];
         let table = &node.process.as_ref()?.table;
         let key = Process::key(&table.snapshot, hash.0, 0)?;
@@ -172,7 +173,7 @@ fn ring(seed: u64, fencing: bool, directors: usize, living: usize) -> World {
 }
 
 /// A new user with a session at this director, and its backend. Nobody else logs in under that name.
-fn settled_user(world: &mut World, n: usize) -> (UserHash, IpAddr) {
+fn settled_user(world: &mut World, n: usize) -> (UserHash, BackendId) {
     let user = world.new_user();
     world.login(n, 0, user);
     world.pass(SECOND);
@@ -180,13 +181,13 @@ fn settled_user(world: &mut World, n: usize) -> (UserHash, IpAddr) {
     (UserHash(world.users[user].hash), backend)
 }
 
-fn other_backend(than: IpAddr) -> IpAddr {
+fn other_backend(than: BackendId) -> BackendId {
     let mut backends = (0..).map(backend_ip);
     backends.find(|ip| *ip != than).expect("they never end")
 }
 
 /// Gives a move, flush or drain, graceful or not, that takes the user off its backend.
-fn give_command(world: &mut World, asker: usize, user: UserHash, from: IpAddr) {
+fn give_command(world: &mut World, asker: usize, user: UserHash, from: BackendId) {
     let mut request = match world.rng.below(3) {
         0 => Request::Order(Order::Move(user, other_backend(from))),
         1 => Request::Order(Order::Drain(from, NonZeroU32::new(100).unwrap())),

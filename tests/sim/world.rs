@@ -11,6 +11,7 @@ use std::sync::Arc;
 use homing_core::UserKey;
 use homing_core::records::Records;
 use homing_core::ring::{Answer, ConnId, Flush, FlushResult, Kick, Order, Ticket};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 use crate::bugs::Bug;
@@ -75,7 +76,7 @@ pub enum Event {
     /// These are on the disk.
     RecordsWritten(At, Arc<Records>),
     /// The proxy's sessions at this backend have ended.
-    BackendLeft(At, IpAddr, u64),
+    BackendLeft(At, BackendId, u64),
     Login,
     Return(usize),
     KeepAlive(u64),
@@ -171,26 +172,26 @@ pub struct World {
     pub next_session: u64,
     pub leftovers: Vec<Leftover>,
     /// Addresses of backends whose users were forgotten by an operator's order, and when.
-    pub forced: BTreeMap<IpAddr, u64>,
+    pub forced: BTreeMap<BackendId, u64>,
     /// Users, by hash, whose sessions are excused, and until when.
     pub forced_users: BTreeMap<u32, u64>,
     /// Where users were last ordered to move, and when.
-    pub moved: BTreeMap<u32, (IpAddr, u64)>,
+    pub moved: BTreeMap<u32, (BackendId, u64)>,
     /// Who must be moved once more: at which director, where to, and until when, as soon as the move has ended
     /// there.
-    pub again: Option<(usize, u32, IpAddr, u64)>,
+    pub again: Option<(usize, u32, BackendId, u64)>,
     /// Orders that are given one after the other when the ring is whole again.
     pub to_order: VecDeque<Order>,
     /// When the last of those was given, or the first one was prepared.
     pub order_given_at: u64,
     /// The backend that was drained in the end: once, since it may be waited for, and the time then counts again.
-    pub drained: Option<IpAddr>,
+    pub drained: Option<BackendId>,
     /// When a director was dialled last.
     pub dialled: u64,
     /// Weights that operators gave last, as far as they were told that it is done.
-    pub weights: BTreeMap<IpAddr, u32>,
+    pub weights: BTreeMap<BackendId, u32>,
     /// The same of backends that they set down, or up.
-    pub downs: BTreeMap<IpAddr, bool>,
+    pub downs: BTreeMap<BackendId, bool>,
     /// Requests that were not answered yet.
     pub asked: BTreeMap<Ticket, PendingOrder>,
     pub next_ticket: u64,

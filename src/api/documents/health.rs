@@ -1,11 +1,10 @@
 //! Health of backends, as it is told.
 
-use std::net::IpAddr;
-
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use homing_wire::admin::HealthRow;
+use homing_wire::identity::BackendId;
 
 /// What all checks say of a backend together.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -30,7 +29,7 @@ pub struct BackendHealth {
 
 impl BackendHealth {
     /// Of this backend; `None`: no check concerns it.
-    pub fn of(ip: IpAddr, rows: &[HealthRow]) -> Option<BackendHealth> {
+    pub fn of(ip: BackendId, rows: &[HealthRow]) -> Option<BackendHealth> {
         let mut own = rows.iter().filter(|row| row.ip == ip).peekable();
         let first = *own.peek()?;
         let mut health = BackendHealth {

@@ -1,8 +1,6 @@
 //! What is told about backends, users and directors in JSON: by the command line with `--json`, and over
 //! HTTP. Times are seconds since 1970; what is not known is null.
 
-use std::net::IpAddr;
-
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -14,6 +12,7 @@ use homing_core::ip_text::ip_text;
 use homing_wire::admin::{
     DrainRow, Fact, FailureRow, Host, LookupRow, MailSessionRow, PairRole, UserRow,
 };
+use homing_wire::identity::BackendId;
 
 pub(crate) mod health;
 
@@ -212,7 +211,7 @@ pub struct Drain {
 
 impl Drain {
     /// Of a backend, from the rows of HOMING-DRAIN-LIST. `now`: seconds since 1970.
-    pub fn of(ip: IpAddr, drains: &[DrainRow], hosts: &[Host], now: u64) -> Drain {
+    pub fn of(ip: BackendId, drains: &[DrainRow], hosts: &[Host], now: u64) -> Drain {
         let row = drains.iter().find(|it| it.ip == ip);
         let left = hosts.iter().find(|it| it.ip == ip).map(|it| it.users);
         let leaving = row.filter(|it| it.state == "draining").zip(left);
@@ -366,7 +365,7 @@ fn host_of<'a>(row: &LookupRow, hosts: &'a [Host]) -> Option<&'a Host> {
 }
 
 /// A sentence. `computed`: the hash ring's choice by our own arithmetic, which must be the director's.
-fn reason(row: &LookupRow, computed: Option<IpAddr>, hosts: &[Host]) -> &'static str {
+fn reason(row: &LookupRow, computed: Option<BackendId>, hosts: &[Host]) -> &'static str {
     let current = row.current.map(|it| it.0);
     if computed != row.hashed {
         return "the hash ring of the backend list gives another backend than the director says: \
@@ -403,8 +402,8 @@ fn reason(row: &LookupRow, computed: Option<IpAddr>, hosts: &[Host]) -> &'static
 mod tests {
     use super::*;
 
-    fn ip(last: u8) -> IpAddr {
-        IpAddr::from([10, 0, 0, last])
+    fn ip(last: u8) -> BackendId {
+        BackendId::from([10, 0, 0, last])
     }
 
     fn row(current: Option<u8>, hashed: Option<u8>) -> LookupRow {

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use super::problem::Problem;
 use homing_core::ip_text::parse_lenient;
 use homing_core::snapshot::BackendView;
+use homing_wire::identity::BackendId;
 
 /// An address of a backend or director.
 ///
@@ -21,7 +22,7 @@ pub fn address(text: &str) -> Result<IpAddr, Problem> {
 }
 
 /// The backend with a host name, or that there are several. `None`: there is none.
-pub fn named(backends: &[Option<BackendView>], name: &str) -> Option<Result<IpAddr, Problem>> {
+pub fn named(backends: &[Option<BackendView>], name: &str) -> Option<Result<BackendId, Problem>> {
     let is_named = |it: &&BackendView| {
         let own = it.name.as_deref();
         own.is_some_and(|own| own.eq_ignore_ascii_case(name))
@@ -45,6 +46,7 @@ mod tests {
     fn a_backend_is_found_by_its_name_if_it_is_one() {
         let backend = |last: u8, name: &str| BackendView {
             ip: [10, 0, 0, last].into(),
+            locator: [10, 0, 0, last].into(),
             name: Some(name.into()),
             suffix: Box::default(),
             shown: BackendState::default(),

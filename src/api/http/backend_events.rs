@@ -1,11 +1,11 @@
 //! Changes of backends as events, no matter who made them.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use homing_core::ip_text::ip_text;
 use homing_core::snapshot::{BackendState, BackendView, Snapshot};
 use homing_wire::health::{Kind, Mark, MarkLine};
+use homing_wire::identity::BackendId;
 
 /// Backends that change in the same way at once, of which each has an event; more have one together.
 const SINGLE_MAX: usize = 8;
@@ -25,7 +25,7 @@ pub fn changes(
     now: &Snapshot,
     marks: &[MarkLine],
 ) -> Vec<(&'static str, String)> {
-    fn find(snapshot: &Snapshot, ip: IpAddr) -> Option<&BackendView> {
+    fn find(snapshot: &Snapshot, ip: BackendId) -> Option<&BackendView> {
         snapshot.backends.iter().flatten().find(|it| it.ip == ip)
     }
     let mut changes: BTreeMap<Change, Vec<String>> = BTreeMap::new();

@@ -1,7 +1,5 @@
 //! Changes of one backend.
 
-use std::net::IpAddr;
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +10,7 @@ use crate::documents::lossy;
 use crate::in_service::{left_without, tags_in_service};
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, DrainRow, Reply, Weight};
+use homing_wire::identity::BackendId;
 
 /// A backend's weight and tag.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -33,7 +32,7 @@ pub struct NewWeight {
 
 impl NewBackend {
     /// Its command for one backend. An empty tag is none.
-    pub fn command(&self, ip: IpAddr) -> Command {
+    pub fn command(&self, ip: BackendId) -> Command {
         let tag = self.tag.as_ref().filter(|tag| !tag.is_empty());
         let (tag, vhosts) = (tag.map(Into::into), self.vhosts);
         Command::HostSet(Weight { ip, tag, vhosts })
@@ -42,7 +41,7 @@ impl NewBackend {
 
 impl NewWeight {
     /// Its command for one backend.
-    pub fn command(&self, ip: IpAddr) -> Command {
+    pub fn command(&self, ip: BackendId) -> Command {
         let (tag, vhosts) = (None, Some(self.vhosts));
         Command::HostUpdate(Weight { ip, tag, vhosts })
     }
@@ -63,7 +62,7 @@ pub struct Done {
 /// Sends a command about a backend, and names the tags that it leaves without one for new users.
 pub async fn change<C: Conversation>(
     director: &mut C,
-    ip: IpAddr,
+    ip: BackendId,
     command: Command,
 ) -> Result<Done, C::Fault> {
     let before = tags_in_service(&director.hosts().await?);
@@ -81,7 +80,7 @@ pub async fn change<C: Conversation>(
 }
 
 /// Gives a backend new users again. A drain of it ends, which gives it its weight back.
-pub async fn up<C: Conversation>(director: &mut C, ip: IpAddr) -> Result<Done, C::Fault> {
+pub async fn up<C: Conversation>(director: &mut C, ip: BackendId) -> Result<Done, C::Fault> {
     // Not the director's own doing: poolmon, which knows of no drains, says the same when a backend answers again.
     let drains = match director.is_homing().await? {
         true => director.rows::<DrainRow>(&Command::DrainList).await?,

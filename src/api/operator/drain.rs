@@ -1,6 +1,5 @@
 //! Users leave a backend gradually.
 
-use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use schemars::JsonSchema;
@@ -10,6 +9,7 @@ use super::backends::{Done, change};
 use super::conversation::Conversation;
 use homing_core::ring::MAX_RATE;
 use homing_wire::admin::{Command, Host};
+use homing_wire::identity::BackendId;
 
 /// How fast users leave.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -43,7 +43,7 @@ impl DrainRequest {
 /// Begins a drain, or changes its pace. `gentle`: as in [`Conversation::long_command`], for each user.
 pub async fn begin<C: Conversation>(
     director: &mut C,
-    ip: IpAddr,
+    ip: BackendId,
     pace: Pace,
     gentle: Option<NonZeroU32>,
 ) -> Result<Done, C::Fault> {
@@ -60,7 +60,7 @@ pub async fn begin<C: Conversation>(
 }
 
 /// How many users a backend has; `None`: it is not in the list.
-pub fn users_of(hosts: &[Host], ip: IpAddr) -> Option<u64> {
+pub fn users_of(hosts: &[Host], ip: BackendId) -> Option<u64> {
     hosts.iter().find(|host| host.ip == ip).map(|it| it.users)
 }
 

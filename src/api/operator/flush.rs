@@ -1,6 +1,5 @@
 //! Users leave a backend, or all, for where they belong.
 
-use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use schemars::JsonSchema;
@@ -10,6 +9,7 @@ use super::conversation::Conversation;
 use super::sessions::{Ended, end_sessions};
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, Host, Whose};
+use homing_wire::identity::BackendId;
 
 /// How users leave a backend.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -56,7 +56,7 @@ pub struct Flushed {
 /// Flushes one backend or all. `counts`: as in [`super::users::kick`].
 pub async fn flush<C: Conversation>(
     director: &mut C,
-    host: Option<IpAddr>,
+    host: Option<BackendId>,
     request: &FlushRequest,
     counts: bool,
 ) -> Result<Flush, C::Fault> {
@@ -86,7 +86,7 @@ pub async fn flush<C: Conversation>(
 
 impl Flush {
     /// What it did to one backend, or to all.
-    pub fn of(&self, host: Option<IpAddr>) -> Flushed {
+    pub fn of(&self, host: Option<BackendId>) -> Flushed {
         let users = |hosts: &[Host]| {
             let meant = hosts.iter().filter(|it| host.is_none_or(|ip| ip == it.ip));
             let sum = meant.map(|it| it.users).reduce(|sum, users| sum + users);
@@ -101,7 +101,7 @@ impl Flush {
     }
 
     /// What it did to each backend that it was about. Sessions of all are counted together.
-    pub fn of_each(&self, host: Option<IpAddr>) -> Vec<Flushed> {
+    pub fn of_each(&self, host: Option<BackendId>) -> Vec<Flushed> {
         let of = |it: &Host| Flushed {
             ended: Ended {
                 unconfirmed_directors: self.ended.unconfirmed_directors.clone(),

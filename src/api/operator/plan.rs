@@ -1,7 +1,5 @@
 //! What a change of backends would move.
 
-use std::net::IpAddr;
-
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -9,6 +7,7 @@ use super::conversation::Conversation;
 use crate::plan::{self, Change, Plan, PlanError};
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, Host, UserRow};
+use homing_wire::identity::BackendId;
 
 /// The backends and users of a director.
 #[derive(Clone, Debug)]
@@ -42,7 +41,7 @@ pub async fn lists<C: Conversation>(director: &mut C) -> Result<Lists, C::Fault>
 
 impl Lists {
     /// Plans the same change of one backend or several. It takes some ten nanoseconds for each user.
-    pub fn plan(&self, ips: &[IpAddr], change: &Change) -> Result<PlannedChange, PlanError> {
+    pub fn plan(&self, ips: &[BackendId], change: &Change) -> Result<PlannedChange, PlanError> {
         let mut then = self.hosts.clone();
         for &ip in ips {
             then = plan::changed(&then, ip, change)?;

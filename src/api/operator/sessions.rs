@@ -1,7 +1,6 @@
 //! How many sessions a command has ended, at the login processes of the director that was asked
 //! (docs/protocol/admin.md, sessions).
 
-use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use serde::{Serialize, Serializer};
 use super::conversation::Conversation;
 use crate::Response;
 use homing_wire::admin::{Astray, CONFIRMS, Command, Reply, User, Whose};
+use homing_wire::identity::BackendId;
 
 /// Between two counts, at first; each takes Dovecot a list of all sessions, so it doubles up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -181,7 +181,7 @@ async fn astray<C: Conversation>(director: &mut C) -> Result<Option<Astray>, C::
 /// The same for sessions at one backend.
 pub async fn astray_at<C: Conversation>(
     director: &mut C,
-    ip: IpAddr,
+    ip: BackendId,
 ) -> Result<Option<Astray>, C::Fault> {
     let whose = Whose::Backend(Some(ip));
     match count(director, &Command::Sessions(whose), MAX_COUNTS).await? {

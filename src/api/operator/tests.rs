@@ -14,8 +14,9 @@ use super::{backends, restore, ring};
 use crate::dump::Dump;
 use crate::response::{ReadError, Response};
 use homing_wire::admin::Command;
+use homing_wire::identity::BackendId;
 
-const BACKEND: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
+const BACKEND: BackendId = BackendId::new(IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1)));
 const UP: &str = "10.0.0.1\t100\t3\tt\tU\t0\n";
 const DOWN: &str = "10.0.0.1\t100\t3\tt\tD\t5\n";
 const DRAIN: &str = "10.0.0.1\t20\tdraining\t1\t100\t5\n";
@@ -157,7 +158,12 @@ fn an_order_about_a_director_tells_its_port() {
         (false, None, "DIRECTOR-REMOVE\t10.0.0.1\n"),
     ] {
         let mut director = Scripted::new(|_: &[String]| Some("OK"));
-        let changed = now(ring::change(&mut director, BACKEND, port, is_new));
+        let changed = now(ring::change(
+            &mut director,
+            BACKEND.released_form(),
+            port,
+            is_new,
+        ));
         let changed = changed.expect("a reply");
         assert_eq!((changed.port, changed.ended.state), (port, "done"));
         assert_eq!(String::from_utf8_lossy(&director.sent), command);

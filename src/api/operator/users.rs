@@ -1,6 +1,5 @@
 //! Where a user is; moves and kicks.
 
-use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use schemars::JsonSchema;
@@ -15,6 +14,7 @@ use homing_core::ip_text::ip_text;
 use homing_wire::admin::{
     Command, Fact, HOMES, Host, LookupRow, MailSessionRow, Reply, TextArg, User, Whose,
 };
+use homing_wire::identity::BackendId;
 
 /// The tags that are asked about: one, or all that backends have.
 pub fn wanted_tags(tag: Option<&str>, hosts: &[Host]) -> Vec<Vec<u8>> {
@@ -128,7 +128,7 @@ pub struct Moved {
 pub async fn move_user<C: Conversation>(
     director: &mut C,
     (name, hash): (&str, u32),
-    host: IpAddr,
+    host: BackendId,
     request: &MoveRequest,
     counts: bool,
 ) -> Result<Moved, C::Fault> {
@@ -166,7 +166,7 @@ pub async fn move_user<C: Conversation>(
 }
 
 /// The backend of each session that a move to `host` leaves alone, because the auth service names it.
-async fn fixed<C: Conversation>(director: &mut C, user: &str, host: IpAddr) -> Vec<String> {
+async fn fixed<C: Conversation>(director: &mut C, user: &str, host: BackendId) -> Vec<String> {
     let question = Command::MailSessions {
         user: Some(user.as_bytes().into()),
         host: None,

@@ -6,7 +6,6 @@
 //! until they expire or a flush moves them.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
@@ -17,6 +16,7 @@ use homing_core::hash_ring::HashRing;
 use homing_core::ip_text::{ip_order, ip_text};
 use homing_core::{BackendSlot, UserHash};
 use homing_wire::admin::{Host, PairRole, UserRow, ip_json};
+use homing_wire::identity::BackendId;
 
 /// Weight of a new backend when none is given.
 const NEW_VHOSTS: u32 = 100;
@@ -70,10 +70,10 @@ impl Change {
 pub enum PlanError {
     /// The backend is not in the list.
     #[error("{}: doesn't exist: `homing status` shows the backends", ip_text(*.0))]
-    UnknownBackend(IpAddr),
+    UnknownBackend(BackendId),
     /// The backend has this other tag.
     #[error("{ip} has the tag '{1}', which cannot be changed", ip = ip_text(*.0))]
-    OtherTag(IpAddr, String),
+    OtherTag(BackendId, String),
     /// No director would take the list.
     #[error(transparent)]
     TooLarge(#[from] ListTooLarge),
@@ -90,7 +90,7 @@ pub struct ListTooLarge {
 }
 
 /// The list as it would be.
-pub fn changed(now: &[Host], ip: IpAddr, change: &Change) -> Result<Vec<Host>, PlanError> {
+pub fn changed(now: &[Host], ip: BackendId, change: &Change) -> Result<Vec<Host>, PlanError> {
     let mut hosts = now.to_vec();
     let at = hosts.iter().position(|host| host.ip == ip);
     match (change, at) {
@@ -170,7 +170,7 @@ impl<'a> Rings<'a> {
     }
 
     /// Where a new user goes.
-    pub fn place(&self, tag: &[u8], hash: u32) -> Option<IpAddr> {
+    pub fn place(&self, tag: &[u8], hash: u32) -> Option<BackendId> {
         let slot = self.by_tag.get(tag)?.lookup(UserHash(hash))?;
         Some(self.hosts[usize::from(slot.0)].ip)
     }
@@ -189,10 +189,10 @@ impl<'a> Rings<'a> {
 pub struct Flow {
     /// Where they are, or would go today; null: nowhere, the tag has no usable backend.
     #[serde(serialize_with = "ip_json")]
-    pub from: Option<IpAddr>,
+    pub from: Option<BackendId>,
     /// Where they would go.
     #[serde(serialize_with = "ip_json")]
-    pub to: Option<IpAddr>,
+    pub to: Option<BackendId>,
     /// The tag of both.
     #[serde(serialize_with = "tag_json")]
     #[schemars(with = "String")]
@@ -210,7 +210,7 @@ pub struct Flow {
 pub struct Load {
     /// Its address.
     #[serde(rename = "address", serialize_with = "ip_json")]
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Its tag.
     #[serde(serialize_with = "tag_json")]
     #[schemars(with = "String")]
@@ -265,8 +265,9 @@ fn tag_json<S: Serializer>(tag: &[u8], serializer: S) -> Result<S::Ok, S::Error>
 /// Too large a list.
 pub fn plan(now: &[Host], then: &[Host], users: &[UserRow]) -> Result<Plan, ListTooLarge> {
     let (before, after) = (Rings::new(now)?, Rings::new(then)?);
-    let tags: BTreeMap<IpAddr, &[u8]> = now.iter().map(|it| (it.ip, it.tag.as_slice())).collect();
-    let stays = |ip: IpAddr| then.iter().any(|host| host.ip == ip);
+    let tags: BTreeMap<BackendId, &[u8]> =
+        now.iter().map(|it| (it.ip, it.tag.as_slice())).collect();
+    let stays = |ip: BackendId| then.iter().any(|host| host.ip == ip);
     let removed: Vec<_> = now
         .iter()
         .map(|it| it.ip)
@@ -317,7 +318,7 @@ pub fn plan(now: &[Host], then: &[Host], users: &[UserRow]) -> Result<Plan, List
     })
 }
 
-fn loads(now: &[Host], then: &[Host]) -> BTreeMap<IpAddr, Load> {
+fn loads(now: &[Host], then: &[Host]) -> BTreeMap<BackendId, Load> {
     let load = |host: &Host| Load {
         ip: host.ip,
         tag: host.tag.clone(),
@@ -337,7 +338,7 @@ fn shares(
     before: &Rings<'_>,
     after: &Rings<'_>,
     placement: &mut Flows,
-    loads: &mut BTreeMap<IpAddr, Load>,
+    loads: &mut BTreeMap<BackendId, Load>,
 ) {
     let tags: std::collections::BTreeSet<&[u8]> = before
         .by_tag
@@ -377,14 +378,14 @@ fn shares(
 }
 
 /// Tag, from, to.
-type Way = (Vec<u8>, Option<IpAddr>, Option<IpAddr>);
+type Way = (Vec<u8>, Option<BackendId>, Option<BackendId>);
 
 /// Flows while they are counted.
 #[derive(Default)]
 struct Flows(BTreeMap<Way, Flow>);
 
 impl Flows {
-    fn flow(&mut self, tag: &[u8], from: Option<IpAddr>, to: Option<IpAddr>) -> &mut Flow {
+    fn flow(&mut self, tag: &[u8], from: Option<BackendId>, to: Option<BackendId>) -> &mut Flow {
         let flow = || Flow {
             from,
             to,
@@ -397,13 +398,13 @@ impl Flows {
     }
 
     /// One user who would be elsewhere; who stays is not counted.
-    fn count(&mut self, tag: &[u8], from: Option<IpAddr>, to: Option<IpAddr>) {
+    fn count(&mut self, tag: &[u8], from: Option<BackendId>, to: Option<BackendId>) {
         if from != to {
             self.count_all(tag, from, to);
         }
     }
 
-    fn count_all(&mut self, tag: &[u8], from: Option<IpAddr>, to: Option<IpAddr>) {
+    fn count_all(&mut self, tag: &[u8], from: Option<BackendId>, to: Option<BackendId>) {
         self.flow(tag, from, to).users += 1;
     }
 

@@ -1,10 +1,11 @@
 //! Plans against the definition, on lists and users of any kind.
 
 use super::*;
+use homing_wire::identity::BackendId;
 use proptest::prelude::*;
 
-fn ip(last: u8) -> IpAddr {
-    IpAddr::from([10, 0, 0, last])
+fn ip(last: u8) -> BackendId {
+    BackendId::from([10, 0, 0, last])
 }
 
 fn host(last: u8, vhosts: u32, tag: &str, down: bool) -> Host {

@@ -1,7 +1,6 @@
 //! The rows of lists, from what all cores share.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -23,6 +22,7 @@ use homing_wire::admin::{
     CONFIRMS, DirectorRow, DrainRow, FAILED, Fact, FailureRow, HealthRow, Host, LoginsRow,
     LookupRow, Peer, REQUESTS, RemovedHost, UserRow,
 };
+use homing_wire::identity::BackendId;
 
 /// HOST-LIST. `users`: how many are on each slot.
 pub fn hosts(snapshot: &Snapshot, users: &[u64]) -> Vec<Host> {
@@ -57,8 +57,8 @@ pub fn hosts(snapshot: &Snapshot, users: &[u64]) -> Vec<Host> {
 }
 
 /// HOST-LIST-REMOVED: those of the settings, in their order, that are no backends now.
-pub fn removed_hosts(configured: &[IpAddr], snapshot: &Snapshot) -> Vec<RemovedHost> {
-    let known = |ip: &IpAddr| snapshot.backends.iter().flatten().any(|it| it.ip == *ip);
+pub fn removed_hosts(configured: &[BackendId], snapshot: &Snapshot) -> Vec<RemovedHost> {
+    let known = |ip: &BackendId| snapshot.backends.iter().flatten().any(|it| it.ip == *ip);
     let removed = configured.iter().filter(|ip| !known(ip));
     removed.map(|&ip| RemovedHost { ip }).collect()
 }
@@ -153,7 +153,7 @@ pub fn failures(all: &[Kept]) -> Vec<FailureRow> {
 /// HOMING-HEALTH. `logins`: how long those at each backend take. `orders`: what operators have changed.
 pub fn health(
     rows: &[homing_core::health::Row],
-    logins: &BTreeMap<IpAddr, Took>,
+    logins: &BTreeMap<BackendId, Took>,
     orders: &LastOrders,
 ) -> Vec<HealthRow> {
     let row = |row: &homing_core::health::Row| {
@@ -318,8 +318,8 @@ enum Filter {
 
 impl UserList {
     /// An empty one, for the users of a backend or all. `about`: how many users there are.
-    pub fn new(snapshot: Arc<Snapshot>, host: Option<IpAddr>, about: usize) -> UserList {
-        let find = |ip: IpAddr| {
+    pub fn new(snapshot: Arc<Snapshot>, host: Option<BackendId>, about: usize) -> UserList {
+        let find = |ip: BackendId| {
             let mut backends = snapshot.backends.iter();
             let at = backends.position(|it| it.as_ref().is_some_and(|it| it.ip == ip))?;
             u16::try_from(at).ok().map(BackendSlot)

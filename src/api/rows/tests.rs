@@ -5,6 +5,7 @@ use homing_core::snapshot::RingState;
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::user_hash::Template;
 use homing_core::{TagId, Wall};
+use homing_wire::identity::BackendId;
 
 const NOW: u64 = 1_800_000_000;
 
@@ -34,7 +35,7 @@ fn text(write: impl FnOnce(&mut Vec<u8>)) -> String {
     String::from_utf8(out).unwrap()
 }
 
-fn ip(n: u8) -> IpAddr {
+fn ip(n: u8) -> BackendId {
     [10, 0, 0, n].into()
 }
 
@@ -123,7 +124,7 @@ fn users_are_listed_by_tag_and_age() {
         // On a backend that is gone.
         entry(0, 5, 77, NOW - 99),
     ];
-    let list = |host: Option<IpAddr>, most: usize| {
+    let list = |host: Option<BackendId>, most: usize| {
         let mut list = UserList::new(Arc::clone(&snapshot), host, 0);
         list.add(&users);
         list.sort();

@@ -11,13 +11,13 @@ use homing_core::backends::BackendError;
 use homing_core::ring::{Answer, Gently, Order, OrderError, Request, RequestError};
 use homing_core::user_hash::Template;
 use homing_wire::admin::Reply;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 const HELLO: &[u8] = b"VERSION\tdirector-doveadm\t1\t0\n";
 
-fn ip(text: &str) -> IpAddr {
+fn ip(text: &str) -> BackendId {
     text.parse().unwrap()
 }
 
@@ -65,7 +65,7 @@ fn update(host: &str, tag: Option<&str>, vhosts: Option<u32>) -> Order {
 }
 
 fn director(host: &str, port: u16) -> MemberId {
-    MemberId::new(ip(host), port)
+    MemberId::new(ip(host).released_form(), port)
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn every_order_is_the_one_that_was_meant() {
         ),
         (
             "DIRECTOR-REMOVE\t10.0.0.1",
-            order(Order::RemoveDirectorAt(ip(a))),
+            order(Order::RemoveDirectorAt(ip(a).released_form())),
         ),
         ("USER-KICK\tal", order(Order::KickUser(b"al".to_vec()))),
         (

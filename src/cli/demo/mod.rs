@@ -40,6 +40,7 @@ use homing_proxy::{self as proxy, MailThreads};
 use homing_settings::{
     Config, KickService, ListenAddress, Listener, ListenerKind, Loaded, LogFormat, MailServer,
 };
+use homing_wire::identity::BackendId;
 
 /// Addresses of loopback: at each a small mail server answers.
 const BACKENDS: RangeInclusive<u8> = 11..=30;
@@ -190,7 +191,7 @@ fn settings(dir: &Path) -> Result<(Config, MailSockets), Refused> {
     let addresses: Vec<IpAddr> = BACKENDS.map(address).collect();
     let ports = backends::serve(&addresses).map_err(environment("there are no mail servers"))?;
     let backend = |ip: IpAddr| MailServer {
-        ip,
+        ip: BackendId::new(ip),
         name: None,
         tag: String::new(),
         vhosts: 100,

@@ -1,17 +1,17 @@
 //! What is known of logins, from what all threads share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use super::{Ring, SILENT, Tag};
 use crate::pairs::PairRole;
 use crate::ring::{FencingStatus, Now, RingView};
 use crate::snapshot::Snapshot;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 impl Tag {
     /// Every tag that has backends. `users`: how many are on each slot. `failing`: backends that fail a check.
-    pub fn all(snapshot: &Snapshot, users: &[u64], failing: &BTreeSet<IpAddr>) -> Vec<Tag> {
+    pub fn all(snapshot: &Snapshot, users: &[u64], failing: &BTreeSet<BackendId>) -> Vec<Tag> {
         let mut tags: BTreeMap<u16, Tag> = BTreeMap::new();
         for (backend, &users) in snapshot.backends.iter().zip(users) {
             let Some(backend) = backend
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn backends_and_users_are_counted_by_tag() {
-        let failing = [[10, 0, 0, 2], [10, 0, 0, 3]].map(IpAddr::from).into();
+        let failing = [[10, 0, 0, 2], [10, 0, 0, 3]].map(BackendId::from).into();
         let tags = Tag::all(&snapshot(RingState::alone()), &[1, 20, 300, 4000], &failing);
         let none = Tag {
             name: String::new(),

@@ -1,11 +1,11 @@
 //! Failed backends that wait for the fence command, and directors that lack the command.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use super::{CanLogIn, HEALTH, Objection, names};
 use crate::health::{Decision, FenceStatus, Row};
 use crate::ip_text::ip_text;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 /// Begins the text about a backend that is not fenced.
@@ -16,7 +16,7 @@ const MISSING: &str = "health_fence_command is missing at";
 /// What an operator must know about `health_fence_command`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FenceCommandFacts {
-    unfenced: BTreeMap<IpAddr, FenceStatus>,
+    unfenced: BTreeMap<BackendId, FenceStatus>,
     directors_without: Vec<MemberId>,
 }
 
@@ -45,7 +45,7 @@ impl FenceCommandFacts {
     }
 }
 
-fn of_backend(ip: IpAddr, status: &FenceStatus) -> Objection {
+fn of_backend(ip: BackendId, status: &FenceStatus) -> Objection {
     let backend = ip_text(ip);
     let remedy = match status.is_failure() {
         true => format!(". Stop the backend by hand, then run `homing health overrule {backend}`"),

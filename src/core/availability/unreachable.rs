@@ -1,8 +1,7 @@
 //! Backends that this director's own proxy cannot connect to, and whether other directors have the same trouble.
 
-use std::net::IpAddr;
-
 use super::{CanLogIn, HEALTH, Objection};
+use homing_wire::identity::BackendId;
 
 /// Begins the text of each objection about this proxy alone.
 const SUBJECT: &str = "this proxy";
@@ -11,7 +10,7 @@ const SUBJECT: &str = "this proxy";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnreachableBackend {
     /// Its address.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Other directors whose health checks it passes.
     pub passes_elsewhere: u32,
     /// Other directors whose health checks it fails.

@@ -10,6 +10,7 @@ use thiserror::Error;
 use super::hash_ring::{HashRing, Usable};
 use super::ip_text::{ip_order, ip_text};
 use super::{BackendSlot, TagId, Wall};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Host, Order};
 
 /// Most backends, slots that wait for [`Backends::release_slot`] included. A slot is 16 bits and
@@ -33,15 +34,15 @@ pub const MAX_TAGS: usize = 4096;
 pub enum BackendError {
     /// [`Backends::add`] of an address that is in the list.
     #[error("backend {} is already in the list", ip_text(*.0))]
-    Exists(IpAddr),
+    Exists(BackendId),
     /// A change to an address that is not in the list.
     #[error("backend {} is not in the list", ip_text(*.0))]
-    Unknown(IpAddr),
+    Unknown(BackendId),
     /// [`MAX_VHOSTS`].
     #[error("weight {vhosts} of backend {} is above {MAX_VHOSTS}", ip_text(*.ip))]
     TooManyVhosts {
         /// The backend.
-        ip: IpAddr,
+        ip: BackendId,
         /// What was asked for.
         vhosts: u32,
     },
@@ -53,7 +54,7 @@ pub enum BackendError {
     )]
     TooManyPoints {
         /// The backend.
-        ip: IpAddr,
+        ip: BackendId,
         /// What was asked for.
         vhosts: u32,
         /// The sum it would make.
@@ -61,13 +62,13 @@ pub enum BackendError {
     },
     /// [`MAX_BACKENDS`].
     #[error("no room for backend {}: {MAX_BACKENDS} are present or being forgotten", ip_text(*.0))]
-    TooManyBackends(IpAddr),
+    TooManyBackends(BackendId),
     /// [`MAX_TAGS`].
     #[error("no room for tag {:?}: {MAX_TAGS} tags were seen", String::from_utf8_lossy(.0))]
     TooManyTags(Vec<u8>),
     /// No HOST line could tell of the backend.
     #[error("tag and name of backend {} are together too long for the ring", ip_text(*.0))]
-    NamesTooLong(IpAddr),
+    NamesTooLong(BackendId),
     /// [`Backends::release_slot`] of a slot that no removed backend left behind.
     #[error("slot {} does not wait for its release", .0.0)]
     NotRetired(BackendSlot),
@@ -77,7 +78,9 @@ pub enum BackendError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backend {
     /// Its identity.
-    pub ip: IpAddr,
+    pub ip: BackendId,
+    /// Where it is now.
+    pub locator: IpAddr,
     /// Host name it was configured by; never changes.
     pub name: Option<String>,
     /// Tag whose users it serves.
@@ -106,7 +109,7 @@ pub struct Backend {
 #[derive(Clone, Copy, Debug)]
 pub struct NewBackend<'a> {
     /// Address.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Host name it was configured by.
     pub name: Option<&'a str>,
     /// Tag, any bytes; empty for none.
@@ -118,7 +121,7 @@ pub struct NewBackend<'a> {
 /// Who has a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SlotState {
-    Used(IpAddr),
+    Used(BackendId),
     /// Its backend was removed; user entries may still name it.
     Retired,
     Free,
@@ -182,6 +185,7 @@ impl Backends {
         let gone = self.gone.take(new.ip).unwrap_or_default();
         let backend = Backend {
             ip: new.ip,
+            locator: new.ip.default_locator(),
             name: new.name.map(str::to_owned),
             tag,
             vhosts: new.vhosts,
@@ -204,7 +208,7 @@ impl Backends {
     ///
     /// # Errors
     /// `Unknown`, `TooManyVhosts`, `TooManyPoints`.
-    pub fn set_vhosts(&mut self, ip: IpAddr, vhosts: u32) -> Result<bool, BackendError> {
+    pub fn set_vhosts(&mut self, ip: BackendId, vhosts: u32) -> Result<bool, BackendError> {
         let index = self.known(ip)?;
         let old = self.list[index].vhosts;
         self.points = self.points_with(ip, old, vhosts)?;
@@ -218,7 +222,7 @@ impl Backends {
     ///
     /// # Errors
     /// `Unknown`.
-    pub fn up(&mut self, ip: IpAddr, when: Wall) -> Result<bool, BackendError> {
+    pub fn up(&mut self, ip: BackendId, when: Wall) -> Result<bool, BackendError> {
         self.set_down(ip, false, when)
     }
 
@@ -227,7 +231,7 @@ impl Backends {
     ///
     /// # Errors
     /// `Unknown`.
-    pub fn down(&mut self, ip: IpAddr, when: Wall) -> Result<bool, BackendError> {
+    pub fn down(&mut self, ip: BackendId, when: Wall) -> Result<bool, BackendError> {
         self.set_down(ip, true, when)
     }
 
@@ -236,7 +240,7 @@ impl Backends {
     ///
     /// # Errors
     /// `Unknown`, `NamesTooLong`, `TooManyTags`.
-    pub fn set_tag(&mut self, ip: IpAddr, tag: &[u8]) -> Result<bool, BackendError> {
+    pub fn set_tag(&mut self, ip: BackendId, tag: &[u8]) -> Result<bool, BackendError> {
         let index = self.known(ip)?;
         names_fit(ip, tag, self.list[index].name.as_deref())?;
         let tag = self.intern_tag(tag)?;
@@ -245,12 +249,22 @@ impl Backends {
         Ok(old != tag)
     }
 
+    /// Gives the backend another locator. Its slot stays, and so do its users and its points on the hash ring.
+    ///
+    /// # Errors
+    /// `Unknown`.
+    pub fn relocate(&mut self, ip: BackendId, locator: IpAddr) -> Result<(), BackendError> {
+        let index = self.known(ip)?;
+        self.list[index].locator = locator;
+        Ok(())
+    }
+
     /// Takes the backend off the list. Its slot is retired: no new backend gets it before
     /// [`Backends::release_slot`].
     ///
     /// # Errors
     /// `Unknown`.
-    pub fn remove(&mut self, ip: IpAddr) -> Result<Backend, BackendError> {
+    pub fn remove(&mut self, ip: BackendId) -> Result<Backend, BackendError> {
         let index = self.known(ip)?;
         let backend = self.list.remove(index);
         self.slots[usize::from(backend.slot.0)] = SlotState::Retired;
@@ -264,7 +278,7 @@ impl Backends {
     ///
     /// # Errors
     /// `Unknown`, `TooManyBackends`.
-    pub fn drop_users(&mut self, ip: IpAddr) -> Result<BackendSlot, BackendError> {
+    pub fn drop_users(&mut self, ip: BackendId) -> Result<BackendSlot, BackendError> {
         let index = self.known(ip)?;
         if !self.has_free_slot() {
             return Err(BackendError::TooManyBackends(ip));
@@ -277,7 +291,7 @@ impl Backends {
     }
 
     /// The backend was changed here; `in_ring`: so that the change is on its way for a while.
-    pub fn mark_ordered(&mut self, ip: IpAddr, in_ring: bool) {
+    pub fn mark_ordered(&mut self, ip: BackendId, in_ring: bool) {
         if let Ok(index) = self.position(ip) {
             self.list[index].desynced |= in_ring;
             self.mark_changed(index);
@@ -318,7 +332,7 @@ impl Backends {
     }
 
     /// The backend with this address.
-    pub fn find(&self, ip: IpAddr) -> Option<&Backend> {
+    pub fn find(&self, ip: BackendId) -> Option<&Backend> {
         self.position(ip).ok().map(|index| &self.list[index])
     }
 
@@ -379,7 +393,7 @@ impl Backends {
         let mut crc = crc32fast::Hasher::new();
         for backend in &self.list {
             crc.update(&(backend.vhosts ^ u32::from(backend.down)).to_le_bytes());
-            match backend.ip {
+            match backend.ip.released_form() {
                 IpAddr::V4(ip) => crc.update(&ip.octets()),
                 IpAddr::V6(ip) => crc.update(&fold(&ip.octets()).to_le_bytes()),
             }
@@ -449,16 +463,16 @@ impl Backends {
         !self.free.is_empty() || self.slots.len() < MAX_BACKENDS
     }
 
-    fn position(&self, ip: IpAddr) -> Result<usize, usize> {
+    fn position(&self, ip: BackendId) -> Result<usize, usize> {
         self.list
             .binary_search_by(|backend| ip_order(backend.ip, ip))
     }
 
-    fn known(&self, ip: IpAddr) -> Result<usize, BackendError> {
+    fn known(&self, ip: BackendId) -> Result<usize, BackendError> {
         self.position(ip).map_err(|_| BackendError::Unknown(ip))
     }
 
-    fn set_down(&mut self, ip: IpAddr, down: bool, when: Wall) -> Result<bool, BackendError> {
+    fn set_down(&mut self, ip: BackendId, down: bool, when: Wall) -> Result<bool, BackendError> {
         let index = self.known(ip)?;
         let backend = &mut self.list[index];
         let changed = backend.down != down;
@@ -471,7 +485,7 @@ impl Backends {
     }
 
     /// The sum of all weights when `ip` goes from `old` to `vhosts`, if both limits allow it.
-    fn points_with(&self, ip: IpAddr, old: u32, vhosts: u32) -> Result<u64, BackendError> {
+    fn points_with(&self, ip: BackendId, old: u32, vhosts: u32) -> Result<u64, BackendError> {
         if vhosts > MAX_VHOSTS {
             return Err(BackendError::TooManyVhosts { ip, vhosts });
         }
@@ -483,7 +497,7 @@ impl Backends {
     }
 
     /// The caller has checked that there is one.
-    fn allocate_slot(&mut self, ip: IpAddr) -> BackendSlot {
+    fn allocate_slot(&mut self, ip: BackendId) -> BackendSlot {
         if let Some(slot) = self.free.pop() {
             self.slots[usize::from(slot.0)] = SlotState::Used(ip);
             return slot;
@@ -514,7 +528,7 @@ pub(super) fn fold(bytes: &[u8]) -> u32 {
 
 /// Every backend has to be told about, by every director, whatever becomes of its weight and state. A line
 /// that does not fit is not written, and the ring would never agree on its backends.
-fn names_fit(ip: IpAddr, tag: &[u8], name: Option<&str>) -> Result<(), BackendError> {
+fn names_fit(ip: BackendId, tag: &[u8], name: Option<&str>) -> Result<(), BackendError> {
     let longest = Host {
         ip,
         vhosts: MAX_VHOSTS,

@@ -4,10 +4,10 @@
 //! while. So directors that all start from files agree on the last order, no matter who has the older file.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use super::{Backends, HostLine};
 use crate::Wall;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::Stamps;
 
 /// How long a removed backend is remembered, in seconds: 90 days. A director that was off for longer may
@@ -30,10 +30,10 @@ pub enum NewerSide {
 
 /// Backends that were removed, and when.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Gone(BTreeMap<IpAddr, Wall>);
+pub(super) struct Gone(BTreeMap<BackendId, Wall>);
 
 impl Gone {
-    fn note_removal(&mut self, ip: IpAddr, when: Wall, now: Wall) {
+    fn note_removal(&mut self, ip: BackendId, when: Wall, now: Wall) {
         let known = self.0.entry(ip).or_insert(when);
         *known = when.max(*known);
         self.0.retain(|_, when| when.0 + GONE_SECS > now.0);
@@ -45,7 +45,7 @@ impl Gone {
         }
     }
 
-    pub(super) fn take(&mut self, ip: IpAddr) -> Option<Wall> {
+    pub(super) fn take(&mut self, ip: BackendId) -> Option<Wall> {
         self.0.remove(&ip)
     }
 }
@@ -53,7 +53,7 @@ impl Gone {
 impl Backends {
     /// A backend was changed here, or by somebody who says no stamp: the latest order is this one, whatever
     /// the clock was when others were given.
-    pub fn stamp(&mut self, ip: IpAddr, now: Wall) {
+    pub fn stamp(&mut self, ip: BackendId, now: Wall) {
         if let Ok(index) = self.position(ip) {
             let known = &mut self.list[index];
             known.ordered_before = known.ordered;
@@ -62,7 +62,7 @@ impl Backends {
     }
 
     /// The users of a backend were forgotten.
-    pub fn stamp_emptied(&mut self, ip: IpAddr, now: Wall) {
+    pub fn stamp_emptied(&mut self, ip: BackendId, now: Wall) {
         if let Ok(index) = self.position(ip) {
             let emptied = &mut self.list[index].emptied;
             *emptied = now.max(*emptied);
@@ -71,7 +71,7 @@ impl Backends {
 
     /// What becomes of the stamps of a backend when a line says the same as is known here; `exactly`: they
     /// are the line's, be these lower. `None`: they stay.
-    pub fn new_stamps(&self, ip: IpAddr, stamps: Stamps, exactly: bool) -> Option<Stamps> {
+    pub fn new_stamps(&self, ip: BackendId, stamps: Stamps, exactly: bool) -> Option<Stamps> {
         let known = self.find(ip)?;
         let known = Stamps {
             ordered: known.ordered.0,
@@ -86,7 +86,7 @@ impl Backends {
     }
 
     /// See [`Backends::new_stamps`].
-    pub fn set_stamps(&mut self, ip: IpAddr, stamps: Stamps) {
+    pub fn set_stamps(&mut self, ip: BackendId, stamps: Stamps) {
         if let Ok(index) = self.position(ip) {
             let known = &mut self.list[index];
             let ordered = Wall(stamps.ordered);
@@ -100,18 +100,18 @@ impl Backends {
 
     /// Remembers that a backend was removed; it is not in the list any more. Without a stamp of its own that
     /// is the latest order about it.
-    pub fn note_removal(&mut self, ip: IpAddr, when: Wall, now: Wall) {
+    pub fn note_removal(&mut self, ip: BackendId, when: Wall, now: Wall) {
         debug_assert!(self.find(ip).is_none(), "who is buried is gone");
         self.gone.note_removal(ip, when, now);
     }
 
     /// When a backend was removed that is not in the list.
-    pub fn gone_since(&self, ip: IpAddr) -> Option<Wall> {
+    pub fn gone_since(&self, ip: BackendId) -> Option<Wall> {
         self.gone.0.get(&ip).copied()
     }
 
     /// Removed backends, and when that was ordered.
-    pub fn gone(&self) -> impl Iterator<Item = (IpAddr, Wall)> {
+    pub fn gone(&self) -> impl Iterator<Item = (BackendId, Wall)> {
         self.gone.0.iter().map(|(ip, when)| (*ip, *when))
     }
 

@@ -2,10 +2,11 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::UserHash;
+use homing_wire::identity::BackendId;
 
-fn ip(last: u16) -> IpAddr {
+fn ip(last: u16) -> BackendId {
     let [high, low] = last.to_be_bytes();
-    IpAddr::from([10, 0, high, low])
+    BackendId::from([10, 0, high, low])
 }
 
 fn new(last: u16, vhosts: u32, tag: &str) -> NewBackend<'_> {

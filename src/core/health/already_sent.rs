@@ -1,11 +1,11 @@
 //! What was already sent to another director, so that only news go out.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use super::{Health, Verdict};
 use crate::Wall;
 use homing_wire::health::{FenceLock, FenceResult, KNOWS_ACTS, KNOWS_FENCE, Line, MINOR};
+use homing_wire::identity::BackendId;
 
 /// One connection to another director.
 #[derive(Debug, Default)]
@@ -14,8 +14,8 @@ pub struct AlreadySent {
     minor: u32,
     acts: Option<bool>,
     greeted: bool,
-    votes: BTreeMap<IpAddr, (Verdict, Wall)>,
-    marks: BTreeMap<IpAddr, (u64, homing_wire::ring::MemberId)>,
+    votes: BTreeMap<BackendId, (Verdict, Wall)>,
+    marks: BTreeMap<BackendId, (u64, homing_wire::ring::MemberId)>,
     has_fence_command: Option<bool>,
     fence_lock: Option<FenceLock>,
     fence_results: Vec<FenceResult>,

@@ -6,7 +6,6 @@
 //! neither when a failure begins nor when it ends.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use super::decide::needed;
 use super::standby::ready_standby;
@@ -14,6 +13,7 @@ use super::{Backend, Decision, Health, Kind, Probe, Step, Verdict, View, Watch};
 use crate::Mono;
 use crate::pairs::PairRole;
 use crate::ring::Level;
+use homing_wire::identity::BackendId;
 
 /// A check, by its number, and the backends of a tag.
 type Group = (usize, Vec<u8>);
@@ -63,7 +63,7 @@ pub(super) struct CommonFailures {
 #[derive(Default)]
 struct Seen {
     /// They fail, and since when.
-    failing: BTreeMap<IpAddr, Mono>,
+    failing: BTreeMap<BackendId, Mono>,
     /// The others: when the last probe of each began; in order.
     probed: Vec<Option<Mono>>,
     /// The last error of one that would be taken down.
@@ -196,7 +196,7 @@ impl Health {
     fn compare(&mut self, capacities: &Capacities<'_>, seen: &BTreeMap<Group, Seen>, now: Mono) {
         let capacity = |tag: &[u8]| capacities.get(tag).copied().unwrap_or_default();
         // Each check may fail at a few, and all of them together at too many.
-        let mut few: BTreeMap<&[u8], BTreeSet<IpAddr>> = BTreeMap::new();
+        let mut few: BTreeMap<&[u8], BTreeSet<BackendId>> = BTreeMap::new();
         for ((_, tag), seen) in seen {
             if !capacity(tag).is_common(seen.failing.len()) {
                 few.entry(tag).or_default().extend(seen.failing.keys());
@@ -291,13 +291,13 @@ impl Health {
     }
 
     /// Whether a check is left out of what is said of a backend.
-    pub(super) fn is_left_out(&self, ip: IpAddr) -> bool {
+    pub(super) fn is_left_out(&self, ip: BackendId) -> bool {
         let mut watches = self.watches_of(ip);
         watches.any(|(probe, _)| self.common_failures.leaves_out(*probe))
     }
 
     /// The check that fails here and at too many others.
-    pub(super) fn fails_left_out(&self, ip: IpAddr) -> Option<Probe> {
+    pub(super) fn fails_left_out(&self, ip: BackendId) -> Option<Probe> {
         let mut watches = self.watches_of(ip);
         let found = watches.find(|(probe, watch)| {
             self.common_failures.leaves_out(**probe) && watch.says() == Verdict::Failed
@@ -306,7 +306,7 @@ impl Health {
     }
 
     /// What keeps a backend in service that fails only what too many others fail too.
-    pub(super) fn fails_together(&self, ip: IpAddr, backend: &Backend) -> Option<Decision> {
+    pub(super) fn fails_together(&self, ip: BackendId, backend: &Backend) -> Option<Decision> {
         let group = (self.fails_left_out(ip)?.check, backend.tag.clone());
         let common = self.common_failures.common.get(&group)?;
         Some(Decision::Together {

@@ -6,8 +6,6 @@
 //! the list of backends, and asked for again when it does not show: whether an order was lost, timed out or its
 //! director died makes no difference.
 
-use std::net::IpAddr;
-
 use super::votes::{Tally, Voter};
 use super::weights::{is_step, share, update};
 use super::{Backend, Decision, FenceStatus, Health, Kind, Mark, Obstacle, Step, Verdict, View};
@@ -17,6 +15,7 @@ use crate::ip_text::ip_text;
 use crate::pairs::PairRole;
 use crate::ring::{Level, Order, Request};
 use homing_wire::health::STEPS;
+use homing_wire::identity::BackendId;
 
 /// How long an order waits after its mark was sent, so that all directors have the mark first: many network delays.
 pub(super) const TELL: u64 = Mono::SECOND / 2;
@@ -51,14 +50,14 @@ impl Health {
     }
 
     /// What all directors say of a backend whose votes count here, this one included.
-    pub(super) fn tally(&self, ip: IpAddr, now: Mono) -> Tally {
+    pub(super) fn tally(&self, ip: BackendId, now: Mono) -> Tally {
         let mut tally = self.votes.tally(ip, self.is_left_out(ip), now);
         tally.add(self.verdict(ip).0);
         tally
     }
 
     /// What a quorum says of a backend; unknown: there is none.
-    pub(super) fn consensus(&self, ip: IpAddr, view: &View, now: Mono) -> Verdict {
+    pub(super) fn consensus(&self, ip: BackendId, view: &View, now: Mono) -> Verdict {
         let (tally, quorum) = (self.tally(ip, now), self.quorum(view));
         match tally {
             _ if tally.failed >= quorum => Verdict::Failed,
@@ -134,9 +133,9 @@ impl Health {
         let (obstacle, retreats) = self.find_obstacle(view, now);
         self.obstacle = obstacle;
         // The one that failed first is the first to be taken down, where not all may be.
-        let checked: std::collections::BTreeSet<IpAddr> =
+        let checked: std::collections::BTreeSet<BackendId> =
             self.watches.keys().map(|probe| probe.ip).collect();
-        let mut all: Vec<IpAddr> = checked
+        let mut all: Vec<BackendId> = checked
             .into_iter()
             .chain(self.marks.iter().map(|line| line.ip))
             .filter(|ip| view.backends.contains_key(ip))
@@ -156,7 +155,7 @@ impl Health {
         }
     }
 
-    fn tell_decision(&mut self, ip: IpAddr, decision: &Decision) {
+    fn tell_decision(&mut self, ip: BackendId, decision: &Decision) {
         let level = match decision {
             Decision::Floor { .. }
             | Decision::Kept(_)
@@ -173,7 +172,7 @@ impl Health {
         self.steps.push(Step::Say(level, text));
     }
 
-    fn decide_one(&mut self, ip: IpAddr, view: &View, now: Mono) -> Decision {
+    fn decide_one(&mut self, ip: BackendId, view: &View, now: Mono) -> Decision {
         let Some(backend) = view.backends.get(&ip) else {
             return Decision::InService;
         };
@@ -240,7 +239,7 @@ impl Health {
     /// It is in service, and left to health.
     fn judge(
         &mut self,
-        ip: IpAddr,
+        ip: BackendId,
         backend: &Backend,
         consensus: Verdict,
         view: &View,
@@ -264,7 +263,7 @@ impl Health {
     }
 
     /// Whether a backend should be taken down as far as is known here, where a quorum cannot be had.
-    pub(super) fn looks_bad(&self, ip: IpAddr, consensus: Verdict) -> bool {
+    pub(super) fn looks_bad(&self, ip: BackendId, consensus: Verdict) -> bool {
         consensus == Verdict::Failed
             || self.verdict(ip).0 == Verdict::Failed
             || self.fails_left_out(ip).is_some()
@@ -273,7 +272,7 @@ impl Health {
     /// What to say of a backend that health has taken down.
     fn why_down(
         &self,
-        ip: IpAddr,
+        ip: BackendId,
         backend: &Backend,
         consensus: Verdict,
         view: &View,
@@ -292,7 +291,7 @@ impl Health {
     }
 
     /// Sets a mark; what it is about is ordered when the others know it.
-    pub(super) fn begin(&mut self, ip: IpAddr, kind: Kind, now: Mono) -> Decision {
+    pub(super) fn begin(&mut self, ip: BackendId, kind: Kind, now: Mono) -> Decision {
         self.set_mark(ip, kind, now);
         match kind {
             Kind::Auto => Decision::InService,
@@ -304,12 +303,12 @@ impl Health {
     }
 
     /// The others have heard about the mark.
-    fn has_settled(&self, ip: IpAddr, now: Mono) -> bool {
+    fn has_settled(&self, ip: BackendId, now: Mono) -> bool {
         self.marks.age(ip, now) >= TELL
     }
 
     /// Asks for something, unless it was asked for lately or the others may not know yet why.
-    pub(super) fn ask(&mut self, ip: IpAddr, order: Order, now: Mono) {
+    pub(super) fn ask(&mut self, ip: BackendId, order: Order, now: Mono) {
         let known = self.asked.get(&ip);
         let lately = known.is_some_and(|(it, at)| *it == order && now.since(*at) < AGAIN);
         if !lately && self.has_settled(ip, now) {
@@ -322,7 +321,7 @@ impl Health {
     /// still switch it off.
     fn await_fence(
         &mut self,
-        ip: IpAddr,
+        ip: BackendId,
         backend: &Backend,
         status: FenceStatus,
         consensus: Verdict,
@@ -339,7 +338,13 @@ impl Health {
     }
 
     /// It is about to be taken down, and is still up. A fenced one goes down even if its last checks were good.
-    fn fall(&mut self, ip: IpAddr, backend: &Backend, consensus: Verdict, now: Mono) -> Decision {
+    fn fall(
+        &mut self,
+        ip: BackendId,
+        backend: &Backend,
+        consensus: Verdict,
+        now: Mono,
+    ) -> Decision {
         if self.obstacle.is_some() {
             return Decision::Falling;
         }
@@ -352,7 +357,7 @@ impl Health {
     }
 
     /// It has recovered before it was taken down.
-    fn keep_in_service(&mut self, ip: IpAddr, now: Mono) -> Decision {
+    fn keep_in_service(&mut self, ip: BackendId, now: Mono) -> Decision {
         let kind = match self.marks.get(ip).weight {
             Some(_) => Kind::Rising(0),
             None => Kind::Auto,
@@ -363,7 +368,7 @@ impl Health {
     /// It is down. Users that it still has leave, and it comes back when it is good.
     fn keep_down(
         &mut self,
-        ip: IpAddr,
+        ip: BackendId,
         backend: &Backend,
         mark: Mark,
         consensus: Verdict,
@@ -388,7 +393,7 @@ impl Health {
     /// It comes back.
     fn rise(
         &mut self,
-        ip: IpAddr,
+        ip: BackendId,
         backend: &Backend,
         ramp: Ramp,
         consensus: Verdict,
@@ -428,7 +433,7 @@ impl Health {
     }
 
     /// It is up, with the weight of its step.
-    fn climb(&mut self, ip: IpAddr, backend: &Backend, ramp: Ramp, now: Mono) {
+    fn climb(&mut self, ip: BackendId, backend: &Backend, ramp: Ramp, now: Mono) {
         if ramp.step >= STEPS - 1 {
             let mark = Mark {
                 at: backend.changed.0,
@@ -450,7 +455,7 @@ impl Health {
 
     /// Why a backend must stay in service, if it must: too few of its tag would be left. Counted are those
     /// that no operator has taken out.
-    fn floor(&self, ip: IpAddr, view: &View, now: Mono) -> Option<Decision> {
+    fn floor(&self, ip: BackendId, view: &View, now: Mono) -> Option<Decision> {
         let backend = view.backends.get(&ip)?;
         if !PairRole::serves(backend.role) || self.agrees_on_failover(&backend.tag, view, now) {
             return None;

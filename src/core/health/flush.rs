@@ -1,11 +1,10 @@
 //! When the users of a backend that is down leave it.
 
-use std::net::IpAddr;
-
 use super::common_failures::takes_users;
 use super::{Backend, Health, Kind, Step, Verdict, View};
 use crate::Mono;
 use crate::ring::Request;
+use homing_wire::identity::BackendId;
 
 /// Users that are still there so long after all were moved are ordered to leave once more: they came while others did
 /// not know yet that the backend is down.
@@ -22,7 +21,7 @@ pub(super) enum FlushState {
 
 impl Health {
     /// All users of a backend were looked at that [`Request::ResetUsers`] was asked for, or it was refused.
-    pub fn flushed(&mut self, ip: IpAddr, now: Mono) {
+    pub fn flushed(&mut self, ip: BackendId, now: Mono) {
         if let Some(left) = self.left.get_mut(&ip) {
             *left = FlushState::Over(now);
         }
@@ -30,12 +29,12 @@ impl Health {
 
     /// The next failure of a backend is another one, whose users leave at once.
     pub(super) fn forget_flushes(&mut self, view: &View) {
-        let is_down = |ip: &IpAddr| view.backends.get(ip).is_some_and(|it| it.down);
+        let is_down = |ip: &BackendId| view.backends.get(ip).is_some_and(|it| it.down);
         self.left.retain(|ip, _| is_down(ip));
     }
 
     /// Has the users of a backend leave, if they can go where it is better.
-    pub(super) fn empty(&mut self, ip: IpAddr, backend: &Backend, view: &View, now: Mono) {
+    pub(super) fn empty(&mut self, ip: BackendId, backend: &Backend, view: &View, now: Mono) {
         let lately = match self.left.get(&ip) {
             None => false,
             Some(FlushState::Moving) => true,
@@ -55,7 +54,7 @@ impl Health {
     /// Whether users that leave a backend get to one that works. They wait until those are down that are about to be,
     /// and until it is known of each other one whether it fails too. They do not wait for one whose fence command has
     /// failed: that may last, and most of them go elsewhere.
-    fn has_room_elsewhere(&self, ip: IpAddr, backend: &Backend, view: &View, now: Mono) -> bool {
+    fn has_room_elsewhere(&self, ip: BackendId, backend: &Backend, view: &View, now: Mono) -> bool {
         let others = view.backends.iter();
         let mut others = others
             .filter(|(other, it)| **other != ip && it.tag == backend.tag && takes_users(it))
@@ -68,7 +67,7 @@ impl Health {
             && others.all(|(&other, _)| !self.may_fail_too(other, ip, view, now))
     }
 
-    fn may_fail_too(&self, other: IpAddr, ip: IpAddr, view: &View, now: Mono) -> bool {
+    fn may_fail_too(&self, other: BackendId, ip: BackendId, view: &View, now: Mono) -> bool {
         match self.marks.get(other).kind {
             // Its state is an operator's.
             Kind::Held => return false,

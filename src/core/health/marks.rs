@@ -2,10 +2,10 @@
 //! weight it is to have. All Homing directors have the same marks; the last word counts.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use crate::Mono;
 use homing_wire::health::{Mark, MarkLine};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 /// A mark and when it was set here or came from another director.
@@ -24,9 +24,9 @@ pub struct Entry {
 /// The marks of all backends; one that has none is left to health.
 #[derive(Clone, Debug, Default)]
 pub struct Marks {
-    map: BTreeMap<IpAddr, Entry>,
+    map: BTreeMap<BackendId, Entry>,
     /// Backends that are not in the list, and since when.
-    absent: BTreeMap<IpAddr, Mono>,
+    absent: BTreeMap<BackendId, Mono>,
 }
 
 /// How long the mark of a backend is kept that is not in the list: a director that starts hears about the marks
@@ -35,17 +35,17 @@ const KEEP: u64 = 120 * Mono::SECOND;
 
 impl Marks {
     /// The mark of a backend.
-    pub fn get(&self, ip: IpAddr) -> Mark {
+    pub fn get(&self, ip: BackendId) -> Mark {
         self.map.get(&ip).map_or(Mark::AUTO, |entry| entry.mark)
     }
 
     /// The mark, with what belongs to it.
-    pub fn entry(&self, ip: IpAddr) -> Option<&Entry> {
+    pub fn entry(&self, ip: BackendId) -> Option<&Entry> {
         self.map.get(&ip)
     }
 
     /// For how long the mark has been what it is, nanoseconds.
-    pub fn age(&self, ip: IpAddr, now: Mono) -> u64 {
+    pub fn age(&self, ip: BackendId, now: Mono) -> u64 {
         self.map
             .get(&ip)
             .map_or(u64::MAX, |entry| now.since(entry.since))
@@ -62,7 +62,7 @@ impl Marks {
     }
 
     /// Sets a mark here. `false`: it is the same already.
-    pub fn set(&mut self, ip: IpAddr, mark: Mark, me: MemberId, now: Mono) -> bool {
+    pub fn set(&mut self, ip: BackendId, mark: Mark, me: MemberId, now: Mono) -> bool {
         let known = self.map.get(&ip);
         if known.map_or(Mark::AUTO, |known| known.mark) == mark {
             return false;
@@ -97,7 +97,7 @@ impl Marks {
     }
 
     /// Forgets the marks of backends that have long been gone.
-    pub fn forget_absent(&mut self, is_there: impl Fn(IpAddr) -> bool, now: Mono) {
+    pub fn forget_absent(&mut self, is_there: impl Fn(BackendId) -> bool, now: Mono) {
         self.absent.retain(|&ip, _| !is_there(ip));
         for &ip in self.map.keys() {
             if !is_there(ip) {
@@ -123,7 +123,7 @@ mod tests {
         MemberId::new([10, 0, 0, n].into(), 9090)
     }
 
-    fn ip(n: u8) -> IpAddr {
+    fn ip(n: u8) -> BackendId {
         [10, 1, 0, n].into()
     }
 
@@ -169,7 +169,7 @@ mod tests {
             };
             assert_eq!(marks.merge(&line, 3, Mono(0)), n < 3);
         }
-        let is_there = |it: IpAddr| it == ip(0);
+        let is_there = |it: BackendId| it == ip(0);
         marks.forget_absent(is_there, Mono(0));
         marks.forget_absent(is_there, Mono(KEEP - 1));
         assert_eq!(marks.iter().count(), 3);

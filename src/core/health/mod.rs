@@ -21,7 +21,6 @@
 //! | [`already_sent`] | what another director was told already |
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::time::Duration;
 
 use super::pairs::PairRole;
@@ -29,6 +28,7 @@ use super::ring::{Level, Order, Request};
 use super::{Mono, Wall};
 pub use homing_wire::health::{Kind, Mark, Verdict};
 use homing_wire::health::{Line, MarkLine, STEPS};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 pub mod already_sent;
@@ -68,7 +68,7 @@ pub struct Plan {
     /// But not the backends of these tags.
     pub except_tags: BTreeSet<Vec<u8>>,
     /// These backends; empty: all.
-    pub backends: BTreeSet<IpAddr>,
+    pub backends: BTreeSet<BackendId>,
     /// Whether it has a part in votes. Otherwise it is only logged and shown.
     pub failover: bool,
 }
@@ -123,7 +123,7 @@ pub struct View {
     /// Both neighbours are there, or there are no other directors.
     pub joined: bool,
     /// The backends.
-    pub backends: BTreeMap<IpAddr, Backend>,
+    pub backends: BTreeMap<BackendId, Backend>,
 }
 
 /// What to do.
@@ -136,7 +136,7 @@ pub enum Step {
     /// Start the fence command. [`Health::fence_ended`] must follow, and no second one starts before that.
     RunFence {
         /// The backend to fence.
-        backend: IpAddr,
+        backend: BackendId,
         /// When the command must be killed.
         until: Mono,
     },
@@ -148,7 +148,7 @@ pub enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Probe {
     /// Of this backend.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// By the check of this number in [`Policy::checks`].
     pub check: usize,
 }
@@ -169,18 +169,18 @@ pub struct Health {
     /// Counts what the others have not heard about.
     news: u64,
     /// What was last ordered of a backend, and when.
-    asked: BTreeMap<IpAddr, (Order, Mono)>,
+    asked: BTreeMap<BackendId, (Order, Mono)>,
     /// Backends that are down, whose users were ordered to leave.
-    left: BTreeMap<IpAddr, flush::FlushState>,
+    left: BTreeMap<BackendId, flush::FlushState>,
     common_failures: common_failures::CommonFailures,
-    relapses: BTreeMap<IpAddr, relapse::Relapses>,
+    relapses: BTreeMap<BackendId, relapse::Relapses>,
     fence: fence::Fence,
     /// What operators want held or released, until the next look at how things are.
-    wishes: Vec<(IpAddr, Kind)>,
+    wishes: Vec<(BackendId, Kind)>,
     /// Weights that operators want backends to have during their slow start.
-    weighed: BTreeMap<IpAddr, u32>,
+    weighed: BTreeMap<BackendId, u32>,
     /// What was decided last.
-    decisions: BTreeMap<IpAddr, Decision>,
+    decisions: BTreeMap<BackendId, Decision>,
     obstacle: Option<Obstacle>,
     steps: Vec<Step>,
 }
@@ -247,7 +247,7 @@ impl Health {
     }
 
     /// Whether a check concerns a backend.
-    fn concerns(plan: &Plan, ip: IpAddr, backend: &Backend) -> bool {
+    fn concerns(plan: &Plan, ip: BackendId, backend: &Backend) -> bool {
         plan.tag.as_ref().is_none_or(|tag| *tag == backend.tag)
             && !plan.except_tags.contains(&backend.tag)
             && (plan.backends.is_empty() || plan.backends.contains(&ip))
@@ -313,7 +313,7 @@ impl Health {
     }
 
     /// The checks of a backend that have a part in votes.
-    fn watches_of(&self, ip: IpAddr) -> impl Iterator<Item = (&Probe, &Watch)> {
+    fn watches_of(&self, ip: BackendId) -> impl Iterator<Item = (&Probe, &Watch)> {
         let from = Probe { ip, check: 0 };
         let to = Probe {
             ip,
@@ -324,7 +324,7 @@ impl Health {
     }
 
     /// Our own verdict about a backend, since when, and why. Checks that fail at too many backends have no part in it.
-    pub fn verdict(&self, ip: IpAddr) -> (Verdict, Wall, &str) {
+    pub fn verdict(&self, ip: BackendId) -> (Verdict, Wall, &str) {
         let (mut good, mut since) = (None, Wall::default());
         for (&probe, watch) in self.watches_of(ip) {
             since = since.max(watch.since);
@@ -369,24 +369,24 @@ impl Health {
     }
 
     /// An operator has taken a backend up or down by hand, by whatever tool: it stays so.
-    pub fn hold(&mut self, ip: IpAddr) {
+    pub fn hold(&mut self, ip: BackendId) {
         self.wish(ip, Kind::Held);
     }
 
     /// An operator leaves a backend to health again. One that is down counts as taken down by health.
-    pub fn release(&mut self, ip: IpAddr) {
+    pub fn release(&mut self, ip: BackendId) {
         self.wish(ip, Kind::Auto);
     }
 
     /// An operator removes a backend. It is a new one when it is added again, and nobody holds it.
-    pub fn removed(&mut self, ip: IpAddr, now: Mono) {
+    pub fn removed(&mut self, ip: BackendId, now: Mono) {
         self.wishes.retain(|(other, _)| *other != ip);
         self.weighed.remove(&ip);
         self.set_whole_mark(ip, Mark::AUTO, now);
     }
 
     /// Whether a backend is up or down, now that somebody may just have changed that, shows at the next look.
-    fn wish(&mut self, ip: IpAddr, kind: Kind) {
+    fn wish(&mut self, ip: BackendId, kind: Kind) {
         self.wishes.retain(|(other, _)| *other != ip);
         if self.wishes.len() < MAX_BACKENDS {
             self.wishes.push((ip, kind));
@@ -412,12 +412,12 @@ impl Health {
         }
     }
 
-    fn set_mark(&mut self, ip: IpAddr, kind: Kind, now: Mono) {
+    fn set_mark(&mut self, ip: BackendId, kind: Kind, now: Mono) {
         let mark = self.marks.get(ip);
         self.set_whole_mark(ip, Mark { kind, ..mark }, now);
     }
 
-    fn set_whole_mark(&mut self, ip: IpAddr, mark: Mark, now: Mono) {
+    fn set_whole_mark(&mut self, ip: BackendId, mark: Mark, now: Mono) {
         let Some(me) = self.me else {
             return;
         };
@@ -438,7 +438,7 @@ impl Health {
     ) -> Vec<Step> {
         self.watch_backends(&view, &mut random, now, wall);
         self.votes.forget_strangers(&view.directors);
-        let is_there = |ip: IpAddr| view.backends.contains_key(&ip);
+        let is_there = |ip: BackendId| view.backends.contains_key(&ip);
         // Before the ring is complete the list is that of the settings.
         if view.handshaked {
             self.marks.forget_absent(is_there, now);

@@ -5,10 +5,10 @@
 //! neither a director nor an operator. Nothing is ordered before that.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use super::{Backend, Health, Kind, MAX_BACKENDS, Mark, MarkLine};
 use crate::Mono;
+use homing_wire::identity::BackendId;
 
 /// How long the others have to tell theirs. They do so once a second.
 const WAIT: u64 = 5 * Mono::SECOND;
@@ -51,13 +51,13 @@ impl Health {
     /// All marks, those included that are still kept aside: what the next state on disk is to have.
     pub fn all_marks(&self) -> Vec<MarkLine> {
         let aside = self.recalled.marks.iter();
-        let mut all: BTreeMap<IpAddr, MarkLine> = aside.map(|line| (line.ip, *line)).collect();
+        let mut all: BTreeMap<BackendId, MarkLine> = aside.map(|line| (line.ip, *line)).collect();
         all.extend(self.marks.iter().map(|line| (line.ip, line)));
         all.into_values().collect()
     }
 
     /// The mark of a backend, or that of the state on disk as long as the others may still tell a later one.
-    pub(super) fn known_mark(&self, ip: IpAddr) -> Mark {
+    pub(super) fn known_mark(&self, ip: BackendId) -> Mark {
         let known = self.marks.entry(ip).map(|entry| entry.mark);
         let aside = || self.recalled.marks.iter().find(|line| line.ip == ip);
         let mark = known.or_else(|| aside().map(|line| line.mark));
@@ -67,7 +67,7 @@ impl Health {
     pub(super) fn take_recalled(
         &mut self,
         handshaked: bool,
-        backends: &BTreeMap<IpAddr, Backend>,
+        backends: &BTreeMap<BackendId, Backend>,
         now: Mono,
     ) {
         for line in self.recalled.due(handshaked, now) {

@@ -1,10 +1,9 @@
 //! Backends that go up and down: each relapse makes them wait longer before they come back.
 
-use std::net::IpAddr;
-
 use super::common_failures::takes_users;
 use super::{Backend, Health, Kind, Verdict, View};
 use crate::Mono;
+use homing_wire::identity::BackendId;
 
 /// How long a backend must have been good after its first relapse. Each further one doubles it.
 const FIRST: u64 = 30 * Mono::SECOND;
@@ -52,20 +51,26 @@ impl Health {
                 }
             }
         }
-        let is_there = |ip: &IpAddr| view.backends.contains_key(ip);
+        let is_there = |ip: &BackendId| view.backends.contains_key(ip);
         self.relapses.retain(|ip, _| is_there(ip));
     }
 
     /// For how many more seconds a backend that is good again stays down, since it has failed again too often. Not
     /// while one that takes users in its place has failed.
-    pub(super) fn must_wait(&self, ip: IpAddr, backend: &Backend, view: &View, now: Mono) -> u64 {
+    pub(super) fn must_wait(
+        &self,
+        ip: BackendId,
+        backend: &Backend,
+        view: &View,
+        now: Mono,
+    ) -> u64 {
         let Some(known) = self.relapses.get(&ip) else {
             return 0;
         };
         let wait = known.wait(self.policy.relapse_wait);
         let good = known.good.map_or(0, |since| now.since(since));
         let left = wait.saturating_sub(good).div_ceil(Mono::SECOND);
-        let is_needed = |(&other, it): (&IpAddr, &Backend)| {
+        let is_needed = |(&other, it): (&BackendId, &Backend)| {
             it.tag == backend.tag
                 && takes_users(it)
                 && (self.is_left_out(other) || self.consensus(other, view, now) == Verdict::Failed)

@@ -1,18 +1,17 @@
 //! What an operator is shown: one row for each check of each backend. The commands, the HTTP interface and
 //! metrics show the same.
 
-use std::net::IpAddr;
-
 use super::votes::Tally;
 use super::{Decision, Health, Kind, Mark, MarkLine, Probe, State, Watch};
 use crate::times::Took;
 use crate::{Mono, Wall};
+use homing_wire::identity::BackendId;
 
 /// A check of a backend, as this director sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     /// The backend.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Its tag; empty for none.
     pub tag: Vec<u8>,
     /// Name of the check.
@@ -57,7 +56,7 @@ impl Health {
             return Vec::new();
         };
         let quorum = self.quorum(view);
-        let row = |ip: IpAddr, check: &str, watch: Option<&Watch>| {
+        let row = |ip: BackendId, check: &str, watch: Option<&Watch>| {
             let backend = view.backends.get(&ip)?;
             Some(Row {
                 ip,

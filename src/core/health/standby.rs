@@ -1,13 +1,12 @@
 //! The floor of a tag with a standby. Only the side that serves counts, and a healthy standby lets all primaries go.
 
-use std::net::IpAddr;
-
 use super::{Backend, Health, Kind, Verdict, View};
 use crate::Mono;
 use crate::pairs::PairRole;
+use homing_wire::identity::BackendId;
 
 /// The standby that would take over a tag if its primaries were down.
-pub(super) fn ready_standby(tag: &[u8], view: &View) -> Option<IpAddr> {
+pub(super) fn ready_standby(tag: &[u8], view: &View) -> Option<BackendId> {
     let is_ready = |it: &Backend| it.role == Some(PairRole::Standby) && !it.down && it.vhosts > 0;
     let mut backends = view.backends.iter();
     let found = backends.find(|(_, it)| it.tag == tag && is_ready(it));
@@ -37,7 +36,7 @@ impl Health {
         &self,
         tag: &[u8],
         view: &View,
-        fails: impl Fn(IpAddr) -> bool,
+        fails: impl Fn(BackendId) -> bool,
     ) -> bool {
         let is_up = |it: &Backend| it.role == Some(PairRole::Primary) && !it.down;
         let backends = view.backends.iter();

@@ -1,11 +1,11 @@
 //! What the other directors say of backends and of the ring.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use super::{MAX_BACKENDS, Verdict};
 use crate::Mono;
 use homing_wire::health::{KNOWS_FENCE, Line};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 /// Directors say something every second ([`Line::Beat`]). After this silence a director does not count any more: its
@@ -17,7 +17,7 @@ pub const FRESH: u64 = 5 * Mono::SECOND;
 struct Peer {
     /// When all that it had to say was said last; `None`: not on this connection.
     beat: Option<Mono>,
-    votes: BTreeMap<IpAddr, Verdict>,
+    votes: BTreeMap<BackendId, Verdict>,
     joined: bool,
     neighbours: Vec<(MemberId, bool)>,
     /// Of its version of the protocol.
@@ -149,7 +149,7 @@ impl Votes {
 
     /// What those whose votes count say of a backend. `together`: it fails here with too many others, which directors
     /// of version 1.0 do not look at: they do not say that it has failed then.
-    pub fn tally(&self, ip: IpAddr, together: bool, now: Mono) -> Tally {
+    pub fn tally(&self, ip: BackendId, together: bool, now: Mono) -> Tally {
         let mut tally = Tally::default();
         for (_, peer) in self.fresh(now) {
             let vote = peer.votes.get(&ip).copied().unwrap_or_default();

@@ -3,12 +3,11 @@
 //! A slow start is a row of weights in the ring, because all directors must place a new user on the same backend. A mark
 //! that all Homing directors have keeps the operator's weight meanwhile (docs/health.md, slow start).
 
-use std::net::IpAddr;
-
 use super::{Backend, Health, Kind, Mark, View};
 use crate::Mono;
 use crate::ring::Order;
 use homing_wire::health::STEPS;
+use homing_wire::identity::BackendId;
 
 /// The weight at a step of the slow start. Anyone who has one gets users from the first step on.
 pub(super) fn share(weight: u32, step: u8) -> u32 {
@@ -24,7 +23,7 @@ pub fn is_step(weight: u32, vhosts: u32) -> bool {
     (0..STEPS).any(|step| share(weight, step) == vhosts)
 }
 
-pub(super) fn update(ip: IpAddr, vhosts: u32) -> Order {
+pub(super) fn update(ip: BackendId, vhosts: u32) -> Order {
     Order::UpdateBackend {
         ip,
         tag: None,
@@ -35,13 +34,13 @@ pub(super) fn update(ip: IpAddr, vhosts: u32) -> Order {
 impl Health {
     /// An operator wants a backend to have this weight, by whatever tool: once it has, a slow start is over, even if
     /// the weight is that of one of its steps. Weight 0, a drain, only stops it.
-    pub fn weighed(&mut self, ip: IpAddr, vhosts: u32) {
+    pub fn weighed(&mut self, ip: BackendId, vhosts: u32) {
         if vhosts > 0 && self.is_rising(ip) {
             self.weighed.insert(ip, vhosts);
         }
     }
 
-    fn is_rising(&self, ip: IpAddr) -> bool {
+    fn is_rising(&self, ip: BackendId) -> bool {
         matches!(self.marks.get(ip).kind, Kind::Rising(_))
     }
 
@@ -63,7 +62,7 @@ impl Health {
     }
 
     /// The weight that the backend has is the operator's.
-    pub(super) fn end_slow_start(&mut self, ip: IpAddr, backend: &Backend, now: Mono) {
+    pub(super) fn end_slow_start(&mut self, ip: BackendId, backend: &Backend, now: Mono) {
         let kind = match backend.down {
             true => Kind::Rising(STEPS - 1),
             false => Kind::Auto,
@@ -79,7 +78,7 @@ impl Health {
     /// A slow start that was broken off leaves the weight of one of its steps behind.
     pub(super) fn give_weight_back(
         &mut self,
-        ip: IpAddr,
+        ip: BackendId,
         backend: &Backend,
         mark: Mark,
         now: Mono,
@@ -103,7 +102,7 @@ impl Health {
 
     /// `health_act` was switched off: nobody will end a slow start, so it ends now. Whether a backend is up or
     /// down stays as it is.
-    pub(super) fn retreat(&mut self, ip: IpAddr, view: &View, now: Mono) {
+    pub(super) fn retreat(&mut self, ip: BackendId, view: &View, now: Mono) {
         let Some(backend) = view.backends.get(&ip) else {
             return;
         };

@@ -7,11 +7,11 @@
 
 use crate::words::counted;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use super::Mono;
 use super::ip_text::ip_text;
 use super::ring::{Level, Order};
+use homing_wire::identity::BackendId;
 
 /// Successive resolutions that an address must be missing from. One wrong answer of a name server, or a
 /// change that is taken back at once, moves nobody.
@@ -53,7 +53,7 @@ enum State {
 struct Name {
     name: String,
     tag: String,
-    addresses: BTreeMap<IpAddr, State>,
+    addresses: BTreeMap<BackendId, State>,
     failing: bool,
     too_many: bool,
 }
@@ -75,7 +75,7 @@ pub struct View {
     /// Our place among the directors of the ring by address, from 0.
     pub rank: usize,
     /// The backends.
-    pub backends: BTreeMap<IpAddr, Seen>,
+    pub backends: BTreeMap<BackendId, Seen>,
 }
 
 /// An address of a name.
@@ -83,7 +83,7 @@ pub struct View {
 struct Address {
     /// The name's number.
     at: usize,
-    ip: IpAddr,
+    ip: BackendId,
 }
 
 /// What to do.
@@ -92,7 +92,7 @@ pub enum Step {
     /// To be asked of the ring.
     Ask(Order),
     /// The ring is to move all users of this backend elsewhere.
-    Flush(IpAddr),
+    Flush(BackendId),
     /// For the log.
     Say(Level, String),
 }
@@ -102,7 +102,7 @@ pub enum Step {
 pub struct HostNames {
     list: Vec<Name>,
     stay: u64,
-    asked: BTreeMap<IpAddr, Mono>,
+    asked: BTreeMap<BackendId, Mono>,
     steps: Vec<Step>,
 }
 
@@ -126,7 +126,9 @@ impl HostNames {
 
     /// The names of the settings: name, tag, and an address that it has. Lines of one name and tag belong
     /// together.
-    pub fn new<'a>(addresses: impl IntoIterator<Item = (&'a str, &'a str, IpAddr)>) -> HostNames {
+    pub fn new<'a>(
+        addresses: impl IntoIterator<Item = (&'a str, &'a str, BackendId)>,
+    ) -> HostNames {
         let mut names = HostNames::default();
         for (name, tag, ip) in addresses {
             let at = names
@@ -156,7 +158,7 @@ impl HostNames {
 
     /// What the resolver says of a name: all addresses that it has, or, in words, why there is no answer,
     /// after which everything stays as it is.
-    pub fn resolved(&mut self, at: usize, result: Result<Vec<IpAddr>, String>, now: Mono) {
+    pub fn resolved(&mut self, at: usize, result: Result<Vec<BackendId>, String>, now: Mono) {
         let Some(name) = self.list.get_mut(at) else {
             return;
         };
@@ -326,7 +328,7 @@ impl HostNames {
     }
 
     /// Whether a request about a backend may be made, which is then taken for made.
-    fn may_ask(&mut self, ip: IpAddr, now: Mono) -> bool {
+    fn may_ask(&mut self, ip: BackendId, now: Mono) -> bool {
         let free = !self.asked.contains_key(&ip);
         if free {
             self.asked.insert(ip, now);
@@ -351,7 +353,7 @@ impl Name {
         }
     }
 
-    fn found(&mut self, mut found: Vec<IpAddr>, now: Mono, steps: &mut Vec<Step>) {
+    fn found(&mut self, mut found: Vec<BackendId>, now: Mono, steps: &mut Vec<Step>) {
         found.sort_unstable();
         found.dedup();
         let too_many = found.len() > MAX_ADDRESSES;

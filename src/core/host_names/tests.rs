@@ -1,11 +1,12 @@
 //! Rows: what the resolver said and the list shows, and what is then asked for.
 
 use super::*;
+use homing_wire::identity::BackendId;
 
 const WEB: &str = "imap.example.com";
 
-fn ip(last: u8) -> IpAddr {
-    IpAddr::from([10, 0, 0, last])
+fn ip(last: u8) -> BackendId {
+    BackendId::from([10, 0, 0, last])
 }
 
 fn at(seconds: u64) -> Mono {
@@ -305,7 +306,7 @@ fn a_name_with_very_many_addresses_fills_nothing() {
     for round in 0..20u16 {
         let many = (0..1000).map(|n: u16| {
             let [high, low] = (round * 1000 + n).to_be_bytes();
-            IpAddr::from([11, 0, high, low])
+            BackendId::from([11, 0, high, low])
         });
         rig.names.resolved(0, Ok(many.collect()), at(round.into()));
     }

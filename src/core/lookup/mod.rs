@@ -231,7 +231,7 @@ pub fn answer(question: &Question, backend: &BackendView) -> Answer {
     let Some(maybe) = &question.maybe else {
         return Answer::Proxy;
     };
-    let is_here = maybe.local.ip == Some(backend.ip)
+    let is_here = maybe.local.ip == Some(backend.locator)
         && !matches!((maybe.port, maybe.local.port), (Some(port), Some(lport)) if port != lport);
     match (is_here, maybe.proxy) {
         // The reference sends `proxy` without `host` here, which kills the login process.
@@ -282,7 +282,7 @@ pub fn write_answer(
             // A login process connects to the last `hostip=`, whatever `host=` says.
             if HOSTIP.find(line).is_some() && HOSTIP.find(&backend.suffix).is_none() {
                 out.extend_from_slice(b"\thostip=");
-                out.extend_from_slice(ip_text(backend.ip).as_bytes());
+                out.extend_from_slice(ip_text(backend.locator).as_bytes());
             }
             if let Some(hash) = director_hash {
                 out.extend_from_slice(b"\tuser_director_hash=");

@@ -6,24 +6,28 @@ use proptest::prelude::*;
 use super::*;
 use crate::expiry::Expiry;
 use crate::hash_ring::HashRing;
+use crate::locators::Locators;
 use crate::user_hash::Template;
 use crate::{BackendSlot, TagId};
 use homing_wire::auth::{Reply, parse_about, parse_reply};
+use homing_wire::identity::BackendId;
 
 /// Backend `vm`, 127.0.0.1, configured by name; 127.61.0.12 with tag t2; users expire after 30 s.
 fn lab() -> Snapshot {
-    let vm: IpAddr = [127, 0, 0, 1].into();
-    let other: IpAddr = [127, 61, 0, 12].into();
+    let vm: BackendId = [127, 0, 0, 1].into();
+    let other: BackendId = [127, 61, 0, 12].into();
     let ring = |ip, slot| HashRing::build([(ip, 100, BackendSlot(slot))].into_iter());
     let view = |ip, name| {
         Some(BackendView {
             ip,
+            locator: ip.default_locator(),
             name: None,
             suffix: suffix(&ip.to_string(), name, 30),
             shown: Default::default(),
         })
     };
     Snapshot {
+        locators: Locators::default(),
         generation: 1,
         handshaked: true,
         synced: true,

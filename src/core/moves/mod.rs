@@ -26,9 +26,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::IpAddr;
 
 use super::{Mono, TagId, UserHash, UserKey};
+use homing_wire::identity::BackendId;
 
 /// How long a move may take, from its beginning to the end of its flush script. A director that has
 /// missed USER-MOVE never passes USER-KILLED on, and a line may be lost with its connection; nothing
@@ -88,7 +88,7 @@ impl fmt::Display for State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Old {
     /// Its address.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Whether it was down.
     pub down: bool,
     /// Its weight.
@@ -105,7 +105,7 @@ pub struct Begin {
     /// The backend that the user had, be it the new one; `None`: it was unknown here.
     pub old: Option<Old>,
     /// The backend that it has now.
-    pub new: IpAddr,
+    pub new: BackendId,
     /// It may have sessions elsewhere: they must be ended. `false`: there is nothing to end, but
     /// the user waits for the others all the same.
     pub kick: bool,
@@ -134,7 +134,7 @@ pub enum Effect {
         /// Backend that it left.
         old: Old,
         /// Backend that it has now.
-        new: IpAddr,
+        new: BackendId,
     },
     /// The script is not waited for any more, and must not be answered.
     AbortFlush(UserKey),
@@ -177,9 +177,9 @@ pub struct Moving {
     /// When it began.
     pub since: Mono,
     /// The backend that the user had then, be it the new one; `None`: it was unknown.
-    pub old: Option<IpAddr>,
+    pub old: Option<BackendId>,
     /// The backend that it has now.
-    pub new: IpAddr,
+    pub new: BackendId,
 }
 
 /// All moves under way.
@@ -222,7 +222,7 @@ struct Record {
     /// When time alone ends the move.
     deadline: Mono,
     old: Option<Old>,
-    new: IpAddr,
+    new: BackendId,
     /// A move has joined this one.
     later: Option<JoinedMove>,
 }

@@ -29,7 +29,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::backends::Backends;
+use super::backends::{BackendError, Backends};
 use super::members::{Members, TooManyMembers};
 use super::pairs::Standbys;
 pub use super::snapshot::RingState;
@@ -38,6 +38,7 @@ use super::snapshot_builder::SnapshotBuilder;
 use super::state::SavedBackend;
 use super::{UserKey, Wall};
 use homing_wire::carry_over::RingKnowledge;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Drain as DrainLine, MemberId};
 
 mod backends;
@@ -165,7 +166,7 @@ impl Ring {
 
     /// The director's backends are these saved ones ([`SnapshotBuilder::recall`]). `gone` had been removed, at that time or
     /// at an unknown one. Before [`Input::Start`].
-    pub fn recall_backends(&mut self, backends: Vec<SavedBackend>, gone: Vec<(IpAddr, Wall)>) {
+    pub fn recall_backends(&mut self, backends: Vec<SavedBackend>, gone: Vec<(BackendId, Wall)>) {
         self.backend_lines.remember(backends, gone, &mut self.tier);
     }
 
@@ -200,6 +201,23 @@ impl Ring {
     /// The driver reads this director's own locator once, before [`Input::Start`].
     pub fn relocate_member(&mut self, member: MemberId, locator: SocketAddr) -> bool {
         self.tier.mesh.relocate(member, locator)
+    }
+
+    /// A backend is at `locator` now, and the snapshot that this call publishes says so. No user is moved or forgotten,
+    /// sessions at the old address go on, and no other director is told.
+    ///
+    /// # Errors
+    /// The backend is not in the list.
+    pub fn relocate_backend<T: Table>(
+        &mut self,
+        backend: BackendId,
+        locator: IpAddr,
+        now: Now,
+        table: &mut T,
+    ) -> Result<(), BackendError> {
+        self.tier.relocate(backend, locator)?;
+        self.handle(Input::Tick, now, table);
+        Ok(())
     }
 
     /// A number for a connection that was accepted.

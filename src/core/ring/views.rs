@@ -9,6 +9,7 @@ use crate::moves::Moving;
 use crate::users::Entry;
 use crate::{Mono, Wall};
 use homing_wire::admin::DirectorRow;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 /// What the ring knows of one user.
@@ -56,7 +57,7 @@ pub struct RingView {
     /// A neighbour whose `standby` settings differ.
     pub other_standbys: Option<MemberId>,
     /// Host names of backends.
-    pub names: BTreeMap<IpAddr, String>,
+    pub names: BTreeMap<BackendId, String>,
 }
 
 impl RingView {

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 
 use super::{KickId, Output, RequestId, Sent, SharedKickState, Target, whose};
 use crate::Mono;
+use crate::locators::Locators;
 use crate::ring::{Kick, Level};
 use homing_wire::anvil::{
     Command, Dump, GREETING, HASH_FIELD, Line, MAX_COMMAND, Session, check_greeting,
@@ -79,14 +80,16 @@ fn write(kick: &Kick, out: &mut Vec<u8>) {
 }
 
 /// Whether a session of a dump is one of those that a kick is for.
-fn is_meant(kick: &Kick, dump: &Dump, session: &Session<'_>) -> bool {
+fn is_meant(kick: &Kick, dump: &Dump, session: &Session<'_>, locators: &Locators) -> bool {
     let has_hash = |hash: u32| {
         let field = dump.field(session, HASH_FIELD.as_bytes());
         number(&field) == Some(hash)
     };
     match kick {
         Kick::Moved(key) => has_hash(key.hash.0),
-        Kick::Hash(hash, except) => session.backend != Some(*except) && has_hash(hash.0),
+        Kick::Hash(hash, except) => {
+            session.backend != Some(locators.of(*except)) && has_hash(hash.0)
+        }
         Kick::User(name) | Kick::AtDovecot(name) => *session.user == **name,
         Kick::Alt(field, value) => *dump.field(session, field) == **value,
     }
@@ -299,7 +302,8 @@ impl Anvil {
 
     fn look_at(&mut self, dump: &Dump, session: &Session<'_>, common: &mut SharedKickState) {
         let meant = self.checks.iter().position(|check| {
-            check.phase == Phase::Dumping && is_meant(&check.sent.kick, dump, session)
+            check.phase == Phase::Dumping
+                && is_meant(&check.sent.kick, dump, session, &common.locators)
         });
         let (Some(at), Some(target)) = (meant, target(session)) else {
             return;

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use super::masters::{Masters, More};
 use super::{KickId, Output, Sent, SharedKickState};
 use crate::Mono;
+use crate::locators::Locators;
 use crate::ring::{Kick, Level};
 use homing_wire::ipc::{Command, Reply, process_has_ended};
 
@@ -29,7 +30,7 @@ pub(super) struct Ipc {
     masters: Masters,
 }
 
-fn command(kick: &Kick) -> Command<'_> {
+fn command<'k>(kick: &'k Kick, locators: &Locators) -> Command<'k> {
     match kick {
         Kick::Moved(key) => Command::KickHash {
             hash: key.hash.0,
@@ -37,7 +38,7 @@ fn command(kick: &Kick) -> Command<'_> {
         },
         Kick::Hash(hash, except) => Command::KickHash {
             hash: hash.0,
-            except: Some(*except),
+            except: Some(locators.of(*except)),
         },
         Kick::User(name) | Kick::AtDovecot(name) => Command::KickUser(name),
         Kick::Alt(field, value) => Command::KickAlt { field, value },
@@ -82,10 +83,11 @@ impl Ipc {
         while self.asked.len() < PIPELINE {
             if let Some(More { id, hash, except }) = self.more.pop_front() {
                 let hash = hash.0;
+                let except = except.map(|backend| common.locators.of(backend));
                 Command::KickHash { hash, except }.write(&mut bytes);
                 self.asked.push_back(IpcRequest::More(id, until));
             } else if let Some((id, kick)) = common.waiting.pop_front() {
-                command(&kick).write(&mut bytes);
+                command(&kick, &common.locators).write(&mut bytes);
                 self.asked.push_back(IpcRequest::Kick(Sent {
                     id,
                     kick,
@@ -109,7 +111,9 @@ impl Ipc {
         let reply = Reply::parse(line).map_err(|error| error.to_string())?;
         if let Reply::Row(row) = reply {
             match (self.asked.front(), &common.names) {
-                (Some(IpcRequest::List(_)), Some(names)) => self.masters.row(row, names),
+                (Some(IpcRequest::List(_)), Some(names)) => {
+                    self.masters.row(row, names, &common.locators)
+                }
                 (Some(IpcRequest::List(_)), None) => {}
                 _ => {
                     let text = "a kick was answered with a list".to_owned();
@@ -168,4 +172,18 @@ fn finish(sent: Sent, error: Option<String>, common: &mut SharedKickState) {
         Some(error) => common.give_up(sent.id, &sent.kick, &error),
         None => common.over(sent.id),
     }
+}
+
+#[test]
+fn a_kick_names_the_spared_backend_by_its_locator() {
+    let spared = homing_wire::identity::BackendId::from([10, 0, 0, 1]);
+    let locators = Locators::from_iter([(spared, [192, 0, 2, 7].into())]);
+    let mut line = Vec::new();
+    command(&Kick::Hash(crate::UserHash(5), spared), &locators).write(&mut line);
+    assert!(
+        line.ends_with(b"\t5\t192.0.2.7\n"),
+        "{}",
+        line.escape_ascii()
+    );
+    assert_eq!(locators.backend_at([192, 0, 2, 7].into()), spared);
 }

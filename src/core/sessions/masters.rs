@@ -5,13 +5,14 @@
 //! process computes. One list does for all kicks that were answered before it was asked for.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::{KickId, Sent};
+use crate::locators::Locators;
 use crate::ring::Kick;
 use crate::user_hash::{Template, cut_master_user};
 use crate::{Mono, UserHash};
+use homing_wire::identity::BackendId;
 use homing_wire::ipc::Listing;
 
 /// Kicks that one list may serve.
@@ -57,7 +58,7 @@ pub(super) struct More {
     /// The order.
     pub id: KickId,
     pub hash: UserHash,
-    pub except: Option<IpAddr>,
+    pub except: Option<BackendId>,
 }
 
 /// Kicks that were answered, and are not over yet.
@@ -68,7 +69,7 @@ pub(super) struct Masters {
 }
 
 /// What a kick is for: a hash, and a backend that it spares.
-fn meant(kick: &Kick) -> Option<(UserHash, Option<IpAddr>)> {
+fn meant(kick: &Kick) -> Option<(UserHash, Option<BackendId>)> {
     match kick {
         Kick::Moved(key) => Some((key.hash, None)),
         Kick::Hash(hash, except) => Some((*hash, Some(*except))),
@@ -126,7 +127,7 @@ impl Masters {
     }
 
     /// A row of the list.
-    pub fn row(&mut self, row: &[u8], names: &Names) {
+    pub fn row(&mut self, row: &[u8], names: &Names, locators: &Locators) {
         let session = self.listing.as_mut().and_then(|listing| listing.row(row));
         let hashes = session.as_ref().and_then(|it| names.hashes(&it.user));
         let (Some(session), Some((user, whole))) = (session, hashes) else {
@@ -135,7 +136,7 @@ impl Masters {
         for check in self.checks.iter_mut().filter(|it| it.is_listed) {
             if let Some((hash, except)) = meant(&check.sent.kick)
                 && hash == user
-                && except != Some(session.backend)
+                && except.map(|backend| locators.of(backend)) != Some(session.backend)
             {
                 check.found.insert(whole);
             }
@@ -237,7 +238,7 @@ mod tests {
 
     #[test]
     fn a_move_ends_the_sessions_of_master_users_too() {
-        let spared: IpAddr = "10.0.0.2".parse().unwrap();
+        let spared: BackendId = "10.0.0.2".parse().unwrap();
         let mut machine = machine(vec![
             moved("ann"),
             Kick::Hash(hash("bob"), spared),

@@ -16,10 +16,11 @@
 //! | `late` | users that may have sessions elsewhere a moment later |
 
 use std::collections::VecDeque;
-use std::net::IpAddr;
 
 use super::ring::{Kick, Level};
 use super::{Mono, UserHash};
+use crate::locators::Locators;
+use homing_wire::identity::BackendId;
 use homing_wire::line::Splitter;
 
 mod anvil;
@@ -95,7 +96,7 @@ pub enum Input<'a> {
     /// The connection has ended.
     Ended,
     /// Where the user of [`Output::Find`] is; `None`: nowhere, or known under several tags.
-    Found(Option<IpAddr>),
+    Found(Option<BackendId>),
     /// How many sessions a process has ended, or why it could not be asked ([`Output::Request`]).
     Answered(RequestId, Result<u32, String>),
     /// The time of [`Sessions::next_deadline`] has come, or any other time.
@@ -167,6 +168,8 @@ struct SharedKickState {
     reply_limit: u64,
     /// Where there are master users.
     names: Option<Names>,
+    /// Dovecot knows a backend only by the address that it was told.
+    locators: Locators,
 }
 
 /// The machine. See the module's page.
@@ -202,6 +205,11 @@ impl Sessions {
     /// Another `kick_timeout`, for what is sent from now on.
     pub fn set_reply_limit(&mut self, reply_limit: u64) {
         self.common.reply_limit = reply_limit;
+    }
+
+    /// Takes the present locators, by which a kick names the backend that it spares.
+    pub fn set_locators(&mut self, locators: Locators) {
+        self.common.locators = locators;
     }
 
     /// Something has happened.
@@ -385,7 +393,7 @@ impl Sessions {
     }
 
     /// Nothing is ordered before all are found, so that one dump does for them.
-    fn found(&mut self, home: Option<IpAddr>, now: Mono) {
+    fn found(&mut self, home: Option<BackendId>, now: Mono) {
         let late = &mut self.common.late;
         let Some(user) = late.asked.pop_front() else {
             return;

@@ -14,6 +14,7 @@ use super::{
 use crate::Wall;
 use crate::backends::{MAX_BACKENDS, MAX_GONE};
 use homing_wire::health::{Kind, Mark, MarkLine, STEPS};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Drain, MemberId, Stamps};
 
 /// Kind and length.
@@ -67,8 +68,8 @@ pub struct Decoder {
     begun: bool,
     head: Option<Head>,
     backends: Vec<SavedBackend>,
-    gone: Vec<(IpAddr, Wall)>,
-    flushing: Vec<IpAddr>,
+    gone: Vec<(BackendId, Wall)>,
+    flushing: Vec<BackendId>,
     drains: Vec<Drain>,
     users: Vec<Vec<SavedUser>>,
     user_count: u64,
@@ -246,7 +247,7 @@ impl Decoder {
             if self.gone.len() == MAX_GONE {
                 return Err("there are more removed backends than a director remembers");
             }
-            self.gone.push((ip, Wall(when)));
+            self.gone.push((BackendId::new(ip), Wall(when)));
         }
         Ok(())
     }
@@ -257,7 +258,7 @@ impl Decoder {
             if self.flushing.len() == MAX_BACKENDS {
                 return Err("there are more flushed backends than a director can have");
             }
-            self.flushing.push(ip);
+            self.flushing.push(BackendId::new(ip));
         }
         Ok(())
     }
@@ -346,7 +347,7 @@ impl<'a> Payload<'a> {
             vhosts,
             begun,
             moved,
-            ip: self.address()?,
+            ip: BackendId::new(self.address()?),
             director: MemberId::new(self.address()?, self.u16()?),
             // Files of before end here.
             until: self.u64().unwrap_or(0),
@@ -400,7 +401,7 @@ impl<'a> Payload<'a> {
     fn listed(&mut self) -> Option<Listed> {
         Some(Listed {
             vhosts: self.u32()?,
-            ip: self.address()?,
+            ip: BackendId::new(self.address()?),
             tag: self.text()?.to_owned(),
             name: self.name()?,
         })
@@ -414,7 +415,7 @@ impl<'a> Payload<'a> {
         let tag = self.text()?.to_owned();
         let name = self.name()?;
         let mark = match flags & MARKED != 0 {
-            true => Some(self.mark(ip)?),
+            true => Some(self.mark(BackendId::new(ip))?),
             false => None,
         };
         let stamps = match flags & STAMPED != 0 {
@@ -429,7 +430,7 @@ impl<'a> Payload<'a> {
             },
         };
         Some(SavedBackend {
-            ip,
+            ip: BackendId::new(ip),
             name,
             tag,
             vhosts,
@@ -448,7 +449,7 @@ impl<'a> Payload<'a> {
         })
     }
 
-    fn mark(&mut self, ip: IpAddr) -> Option<MarkLine> {
+    fn mark(&mut self, ip: BackendId) -> Option<MarkLine> {
         let kind = match self.u8()? {
             0 => Kind::Auto,
             1 => Kind::Held,

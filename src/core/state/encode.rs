@@ -9,6 +9,7 @@ use super::{
 use super::{MAX_SECTION, NO_VHOSTS, NO_WEIGHT, RISING, STAMPED, SavedUser, USERS, VERSION};
 use crate::Wall;
 use homing_wire::health::{Kind, MarkLine};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::Drain;
 
 /// Users of one section: this many of them fit into [`MAX_SECTION`] even if each has a backend of its own.
@@ -85,11 +86,11 @@ impl Encoder {
     }
 
     /// Appends removed backends.
-    pub fn gone(&mut self, gone: &[(IpAddr, Wall)], out: &mut Vec<u8>) {
+    pub fn gone(&mut self, gone: &[(BackendId, Wall)], out: &mut Vec<u8>) {
         for gone in gone.chunks(SECTION_ROWS) {
             section(GONE, out, |out| {
                 for (ip, when) in gone {
-                    address(*ip, out);
+                    address(ip.released_form(), out);
                     out.extend(when.0.to_le_bytes());
                 }
             });
@@ -97,10 +98,12 @@ impl Encoder {
     }
 
     /// Appends backends that are being flushed.
-    pub fn flushing(&mut self, flushing: &[IpAddr], out: &mut Vec<u8>) {
+    pub fn flushing(&mut self, flushing: &[BackendId], out: &mut Vec<u8>) {
         for flushing in flushing.chunks(SECTION_ROWS) {
             section(FLUSHING, out, |out| {
-                flushing.iter().for_each(|ip| address(*ip, out))
+                flushing
+                    .iter()
+                    .for_each(|ip| address(ip.released_form(), out))
             });
         }
     }
@@ -184,7 +187,7 @@ fn write_listed(listed: &[Listed], out: &mut Vec<u8>) {
             {
                 record.clear();
                 record.extend(it.vhosts.to_le_bytes());
-                address(it.ip, &mut record);
+                address(it.ip.released_form(), &mut record);
                 text(&it.tag, &mut record);
                 text(
                     it.name.as_deref().unwrap_or_default().as_bytes(),
@@ -205,7 +208,7 @@ fn write_backend(backend: &SavedBackend, out: &mut Vec<u8>) {
     out.extend(backend.vhosts.to_le_bytes());
     out.push(down | marked | STAMPED);
     out.extend(backend.last_updown_change.0.to_le_bytes());
-    address(backend.ip, out);
+    address(backend.ip.released_form(), out);
     text(&backend.tag, out);
     text(backend.name.as_deref().unwrap_or_default().as_bytes(), out);
     if let Some(line) = &backend.mark {
@@ -222,7 +225,7 @@ fn write_drain(drain: &Drain, out: &mut Vec<u8>) {
     out.extend(drain.vhosts.unwrap_or(NO_VHOSTS).to_le_bytes());
     out.extend(drain.begun.to_le_bytes());
     out.extend(drain.moved.to_le_bytes());
-    address(drain.ip, out);
+    address(drain.ip.released_form(), out);
     address(drain.director.released_form().ip(), out);
     out.extend(drain.director.released_form().port().to_le_bytes());
     out.extend(drain.until.to_le_bytes());

@@ -2,18 +2,18 @@
 //! differs from it otherwise was ordered by command and stays.
 
 use std::fmt;
-use std::net::IpAddr;
 
 use super::SavedBackend;
 use crate::Wall;
 use crate::ip_text::ip_text;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::Stamps;
 
 /// A backend of `director_mail_servers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
     /// Address.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Host name, if it is listed by one; without blanks and control characters.
     pub name: Option<String>,
     /// Tag; empty for none.
@@ -26,15 +26,15 @@ pub struct Listed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A backend is new.
-    Added(IpAddr),
+    Added(BackendId),
     /// A backend is gone.
-    Removed(IpAddr),
+    Removed(BackendId),
     /// It has this weight now.
-    Vhosts(IpAddr, u32),
+    Vhosts(BackendId, u32),
     /// It has another tag: its users are forgotten.
-    Tag(IpAddr),
+    Tag(BackendId),
     /// It has another host name.
-    Name(IpAddr),
+    Name(BackendId),
 }
 
 impl fmt::Display for Change {
@@ -123,7 +123,7 @@ fn added(new: &Listed, now: Wall) -> SavedBackend {
 mod tests {
     use super::*;
 
-    fn ip(n: u8) -> IpAddr {
+    fn ip(n: u8) -> BackendId {
         [10, 0, 0, n].into()
     }
 

@@ -35,8 +35,6 @@ mod encode;
 mod listed;
 mod placing;
 
-use std::net::IpAddr;
-
 pub use decode::{Decoder, Fault};
 pub use encode::{Encoder, Placed};
 pub use listed::{Change, Listed, follow};
@@ -46,6 +44,7 @@ use super::backends::HostLine;
 use super::user_hash::Template;
 use super::{UserHash, Wall};
 use homing_wire::health::{Kind, MarkLine};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Drain, Stamps};
 
 /// What a state begins with.
@@ -104,7 +103,7 @@ impl Head {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedBackend {
     /// Address.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Host name it was configured by; without blanks and control characters.
     pub name: Option<String>,
     /// Tag; empty for none.
@@ -176,9 +175,9 @@ pub struct Saved {
     /// All backends, in no order that means anything.
     pub backends: Vec<SavedBackend>,
     /// Backends that were removed, and when that was ordered.
-    pub gone: Vec<(IpAddr, Wall)>,
+    pub gone: Vec<(BackendId, Wall)>,
     /// Backends that were being flushed.
-    pub flushing: Vec<IpAddr>,
+    pub flushing: Vec<BackendId>,
     /// Backends that were being drained.
     pub drains: Vec<Drain>,
     /// The users of each backend, by its place in `backends`.

@@ -1,18 +1,18 @@
 //! From what all threads share to what is saved.
 
 use std::collections::HashMap;
-use std::net::IpAddr;
 
 use super::{Placed, SavedBackend, SavedUser};
 use crate::snapshot::{BackendView, Snapshot};
 use crate::users::Entry;
 use crate::{BackendSlot, TagId, Wall};
 use homing_wire::health::MarkLine;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::Stamps;
 
 /// Where the users of a snapshot's slots have their backend among those that are saved.
 #[derive(Debug)]
-pub struct Places(Vec<Option<(IpAddr, u16)>>);
+pub struct Places(Vec<Option<(BackendId, u16)>>);
 
 impl Places {
     /// All backends, and their places.

@@ -4,9 +4,10 @@ use proptest::prelude::*;
 
 use super::*;
 use homing_wire::health::Mark;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
-fn marked(ip: IpAddr) -> MarkLine {
+fn marked(ip: BackendId) -> MarkLine {
     MarkLine {
         ip,
         version: 1 << 40,
@@ -34,7 +35,7 @@ fn drain(vhosts: Option<u32>) -> Drain {
 }
 
 fn saved(n: u32) -> Saved {
-    let backend = |ip: IpAddr, tag: &[u8], name: Option<&str>| SavedBackend {
+    let backend = |ip: BackendId, tag: &[u8], name: Option<&str>| SavedBackend {
         ip,
         name: name.map(str::to_owned),
         tag: tag.to_owned(),

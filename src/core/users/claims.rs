@@ -1,16 +1,15 @@
 //! Logins through Homing's own proxy: which backend gets the password, and whether the user may stay there.
 
-use std::net::IpAddr;
-
 use super::{Decision, Entry};
 use crate::snapshot::Snapshot;
 use crate::{DelayReason, UserKey};
+use homing_wire::identity::BackendId;
 
 /// Where a user lives, or would live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Home {
     /// There.
-    At(IpAddr),
+    At(BackendId),
     /// The user is being moved, or this director does not know yet where it lives.
     Wait(DelayReason),
     /// No backend can take the user.
@@ -55,7 +54,7 @@ pub enum Verdict {
     /// The session begins.
     Granted,
     /// The user lives there: the login is repeated.
-    Elsewhere(IpAddr),
+    Elsewhere(BackendId),
     /// The user is being moved: this backend is left, and where the user lives is asked again.
     Moving,
     /// Nothing is decided yet. The backend waits.
@@ -66,7 +65,7 @@ pub enum Verdict {
 
 impl Verdict {
     /// `decision`: the user table's, by the rules of a lookup with this snapshot. `accepted_by`: the backend.
-    pub fn of(decision: Decision, accepted_by: IpAddr, snapshot: &Snapshot) -> Verdict {
+    pub fn of(decision: Decision, accepted_by: BackendId, snapshot: &Snapshot) -> Verdict {
         match decision {
             Decision::Wait(DelayReason::Killing) => Verdict::Moving,
             Decision::Wait(reason) => Verdict::Later(reason),

@@ -14,6 +14,7 @@ use homing_director::director_tls::Certificates;
 use homing_director::ring_io::{limits, standbys};
 use homing_net::clock;
 use homing_net::random;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Drain, MemberId};
 
 /// Whom a director without others takes itself for; nobody can connect to port 0.
@@ -25,7 +26,7 @@ pub struct SavedRing {
     /// Backends to begin with instead of those of the configuration; empty: there are none.
     pub backends: Vec<SavedBackend>,
     /// Backends that had been removed, and when.
-    pub gone: Vec<(IpAddr, Wall)>,
+    pub gone: Vec<(BackendId, Wall)>,
     /// Backends that were being drained.
     pub drains: Vec<Drain>,
     /// Suspended users, and tags that had failed over.

@@ -1,6 +1,5 @@
 //! The state on disk, as a start takes it.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -17,6 +16,7 @@ use homing_net::clock;
 use homing_proxy::config::{own_certificate_file, tls_list};
 use homing_settings::Config;
 use homing_wire::health::MarkLine;
+use homing_wire::identity::BackendId;
 
 /// Differences from the configuration file that are logged one by one.
 const DIFFERENCES: usize = 20;
@@ -191,8 +191,8 @@ fn tell(settings: &Config, saved: &Saved) {
 pub(super) fn differences(
     settings: &Config,
     saved: &[SavedBackend],
-    removed: &[(IpAddr, Wall)],
-) -> Vec<(IpAddr, Wall)> {
+    removed: &[(BackendId, Wall)],
+) -> Vec<(BackendId, Wall)> {
     let servers = &settings.director_mail_servers;
     let mut lines = Vec::new();
     let mut gone = removed.to_vec();

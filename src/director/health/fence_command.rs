@@ -1,6 +1,5 @@
 //! Runs `health_fence_command` on a thread of its own, when [`homing_core::health`] asks for that.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -12,10 +11,11 @@ use crate::program::{Invocation, SEARCH_PATH};
 use homing_core::Mono;
 use homing_core::ip_text::ip_text;
 use homing_net::sandbox;
+use homing_wire::identity::BackendId;
 
 impl Worker {
     /// Starts the command. Its end always arrives as [`Message::FenceEnded`].
-    pub(super) fn run_fence_command(&mut self, backend: IpAddr, until: Mono) {
+    pub(super) fn run_fence_command(&mut self, backend: BackendId, until: Mono) {
         let health = Arc::clone(&self.setup.handle);
         let Some(invocation) = self.fence_invocation(backend, until) else {
             let reason = "a reload has removed health_fence_command".to_owned();
@@ -45,7 +45,7 @@ impl Worker {
         }
     }
 
-    fn fence_invocation(&self, backend: IpAddr, until: Mono) -> Option<Invocation> {
+    fn fence_invocation(&self, backend: BackendId, until: Mono) -> Option<Invocation> {
         let name = self.setup.user_table.snapshot().host_name(backend);
         let listed = self.health.view()?.backends.get(&backend);
         let tag = listed.map(|listed| String::from_utf8_lossy(&listed.tag));

@@ -439,6 +439,7 @@ impl Worker {
         match target.start(
             (probe.ip, name.as_deref()),
             (&mut *self.io, token),
+            &self.setup.user_table.snapshot().locators,
             self.now,
         ) {
             Ok(running) => {

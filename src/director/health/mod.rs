@@ -28,7 +28,6 @@ pub mod target;
 mod unfenced_users;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use crossbeam::channel::Receiver;
@@ -41,6 +40,7 @@ use homing_core::ring::{RingView, Ticket};
 use homing_net::driver;
 use homing_settings::Config;
 use homing_shared::files::SetupError;
+use homing_wire::identity::BackendId;
 use links::Links;
 use probe::Probing;
 use returns::PendingReturns;
@@ -75,7 +75,7 @@ struct Worker {
     last_news: u64,
     ticket: u64,
     /// Backends whose users are being moved away, by the tickets of these requests.
-    flushes: BTreeMap<Ticket, IpAddr>,
+    flushes: BTreeMap<Ticket, BackendId>,
     returns: PendingReturns,
     /// The fence command, while it runs.
     fence_command: Option<Handle>,

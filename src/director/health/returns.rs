@@ -1,18 +1,18 @@
 //! Health's `up` waits until doveadm has kicked the backend's former users (docs/health.md).
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use homing_core::Mono;
 use homing_core::health::{Health, Kind, Step};
 use homing_core::ring::{Order, Request};
 use homing_shared::local_proxy::ReturnCheck;
+use homing_wire::identity::BackendId;
 
 use super::Setup;
 
 /// The backends that health wants up, and whose old processes are being kicked.
 #[derive(Default)]
-pub(super) struct PendingReturns(BTreeMap<IpAddr, ReturnCheck>);
+pub(super) struct PendingReturns(BTreeMap<BackendId, ReturnCheck>);
 
 impl PendingReturns {
     /// The steps that are due now: `steps` without their `up`s, and each `up` whose check is over. Without a doveadm

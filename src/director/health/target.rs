@@ -1,7 +1,6 @@
 //! What a check needs of the machine: authorities, the password.
 
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use homing_mail::health_check::HealthDialogue;
@@ -11,6 +10,7 @@ use rustls::ClientConfig;
 use rustls::client::Resumption;
 
 use homing_core::Mono;
+use homing_core::locators::Locators;
 use homing_net::clock;
 use homing_net::driver::Driver;
 use homing_net::sandbox::run_unconfined;
@@ -20,6 +20,7 @@ use homing_shared::backend::{
     DialPlan, Dialer, ProxyHeader, RunningInquiry, SourceAddresses, TlsPlan, UpstreamTls,
 };
 use homing_shared::files::{Mark, SetupError, mark, read_password, tls_client};
+use homing_wire::identity::BackendId;
 
 /// A check that can be made.
 #[derive(Debug)]
@@ -77,8 +78,9 @@ impl Target {
     /// The kernel refuses to begin, for want of something or since there is no way to the backend.
     pub(super) fn start(
         &self,
-        (ip, name): (IpAddr, Option<&str>),
+        (ip, name): (BackendId, Option<&str>),
         (io, owner): (&mut dyn Driver, u32),
+        locators: &Locators,
         now: Mono,
     ) -> io::Result<RunningInquiry<HealthDialogue>> {
         let check = &self.check;
@@ -103,7 +105,7 @@ impl Target {
         let starttls = check.tls == CheckTls::StartTls;
         let dialogue = HealthDialogue::new(check.protocol, starttls, self.login.as_ref());
         let sources = SourceAddresses::default();
-        let dialer = Dialer::for_inquiries(&sources);
+        let dialer = Dialer::for_inquiries(&sources, locators);
         let deadline = now.after(clock::nanos(check.timeout));
         RunningInquiry::start(dialogue, dialer, plan, deadline, owner, io)
     }

@@ -3,13 +3,13 @@
 //! Their logins fail, so nothing else refreshes them. Once expired they would go where the hash ring says, which may be
 //! another backend, while their old processes can still write.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use homing_core::users::Entry;
 use homing_core::{Mono, Via};
 use homing_net::clock;
 use homing_user_table::UserTable;
+use homing_wire::identity::BackendId;
 
 /// Passes over the user table within `director_user_expire`. A user is refreshed after half of that time, and must be
 /// before two thirds, when a login may place it again.
@@ -19,13 +19,13 @@ const PASSES: u32 = 8;
 #[derive(Default)]
 pub(super) struct UnfencedUsers {
     /// The backends of the last pass. A further one cannot wait for the next pass.
-    backends: Vec<IpAddr>,
+    backends: Vec<BackendId>,
     next_pass: Mono,
 }
 
 impl UnfencedUsers {
     /// Refreshes the users of these backends if that is due. To be called a few times a second.
-    pub fn refresh(&mut self, backends: Vec<IpAddr>, table: &UserTable, now: Mono) {
+    pub fn refresh(&mut self, backends: Vec<BackendId>, table: &UserTable, now: Mono) {
         let is_due = self.next_pass <= now || backends != self.backends;
         self.backends = backends;
         if !is_due || self.backends.is_empty() {

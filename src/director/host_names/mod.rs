@@ -22,6 +22,7 @@ use homing_net::mailbox::Mailbox;
 use homing_net::threads::{self, Cpus};
 use homing_settings::network::Network;
 use homing_user_table::UserTable;
+use homing_wire::identity::BackendId;
 
 /// Lookups at a time. One that hangs keeps its thread.
 const RUNNING_MAX: usize = 4;
@@ -122,7 +123,7 @@ impl Worker {
                     // We have a sender ourselves, so there is one.
                     if let Ok((at, result)) = result {
                         self.running.remove(&at);
-                        self.setup.names.resolved(at, result, clock::mono());
+                        self.setup.names.resolved(at, result.map(|found| found.into_iter().map(BackendId::new).collect()), clock::mono());
                     }
                 }
                 recv(reloads) -> reload => match reload {

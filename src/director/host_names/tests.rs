@@ -10,6 +10,7 @@ use homing_core::snapshot::RingState;
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::user_hash::Template;
 use homing_settings::SharedConfig;
+use homing_wire::identity::BackendId;
 
 const HOSTS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const OFTEN: Duration = Duration::from_millis(10);
@@ -70,7 +71,7 @@ fn user_table(shared_config: SharedConfig) -> UserTable {
         hasher: ahash::RandomState::with_seed(1),
     };
     let seed = Seed {
-        ip: ip(1),
+        ip: BackendId::new(ip(1)),
         name: Some("a"),
         tag: "",
         vhosts: 70,
@@ -97,7 +98,7 @@ impl Stage {
         let ring = Arc::new(Mailbox::new().unwrap());
         let config = SharedConfig::new(every(interval));
         let thread = HostNamesThread::start(Setup {
-            names: HostNames::new(HOSTS.map(|host| (host, "", ip(1)))),
+            names: HostNames::new(HOSTS.map(|host| (host, "", BackendId::new(ip(1))))),
             network: Arc::clone(&network) as Arc<dyn Network + Send + Sync>,
             user_table: Arc::new(user_table(config.clone())),
             ring: Arc::clone(&ring),
@@ -151,7 +152,7 @@ fn a_few_lookups_run_at_a_time_and_what_they_find_is_asked_for() {
         asked.len() == HOSTS.len()
     });
     let wanted = |host: &str| Order::AddNamed {
-        ip: new_address(host),
+        ip: BackendId::new(new_address(host)),
         name: host.to_owned(),
         tag: Vec::new(),
         vhosts: 70,

@@ -1,6 +1,5 @@
 //! Messages to the health thread, and the state that it shows.
 
-use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
@@ -13,6 +12,7 @@ use homing_core::ring::Ticket;
 use homing_net::mailbox::Mailbox;
 use homing_settings::Config;
 use homing_wire::health::MarkLine;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 /// Tickets of our requests begin here, so that they are none of an operator's, nor of [`crate::host_names`]'.
@@ -28,15 +28,15 @@ pub enum Message {
     /// A reload has put this configuration in force, and has read its certificates for other directors.
     Reloaded(Arc<Config>, Option<Arc<Certificates>>),
     /// An operator has taken a backend up or down.
-    Hold(IpAddr),
+    Hold(BackendId),
     /// An operator has removed a backend.
-    Removed(IpAddr),
+    Removed(BackendId),
     /// An operator wants a backend to have this weight.
-    Weighed(IpAddr, u32),
+    Weighed(BackendId, u32),
     /// An operator leaves a backend to health again.
-    Release(IpAddr),
+    Release(BackendId),
     /// An operator says that a failed backend cannot write any more.
-    OverruleFence(IpAddr),
+    OverruleFence(BackendId),
     /// The fence command has ended. The error says why it has failed.
     FenceEnded(Result<(), String>),
     /// The ring is done with one of our requests, whatever came of it.

@@ -1,6 +1,5 @@
 //! The machine of the ring together with what it works on: the table that serving cores share.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -22,6 +21,7 @@ use homing_settings::{Clients, Config, Listener, TagSettings};
 use homing_shared::local_proxy::LocalProxy;
 use homing_user_table::UserTable;
 use homing_wire::carry_over::{RingKnowledge, StoredBan, WaitingCommand};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
 use homing_wire::words::counted;
 
@@ -107,7 +107,7 @@ pub trait Machine {
     fn rank(&self) -> usize;
 
     /// Whether there is such a backend.
-    fn has_backend(&self, ip: IpAddr) -> bool;
+    fn has_backend(&self, ip: BackendId) -> bool;
 
     /// Where we stand.
     fn ring_view(&self) -> RingView;
@@ -247,7 +247,7 @@ impl Table for SharedTable {
         self.mail.apply_login_news(origin, news);
     }
 
-    fn end_sessions_at(&mut self, backend: IpAddr, spares_tasks: bool) -> bool {
+    fn end_sessions_at(&mut self, backend: BackendId, spares_tasks: bool) -> bool {
         self.mail.end_sessions_at(backend, spares_tasks)
     }
 
@@ -411,7 +411,11 @@ impl Machine for Driver {
                     snapshot.username_hash.hash(name, &mut scratch)
                 }
             };
-            let Some(backend) = self.ring.backends().find(*backend) else {
+            let Some(backend) = self
+                .ring
+                .backends()
+                .find(snapshot.locators.backend_at(*backend))
+            else {
                 continue;
             };
             let tag = backend.tag;
@@ -484,7 +488,7 @@ impl Machine for Driver {
         self.ring.members().rank()
     }
 
-    fn has_backend(&self, ip: IpAddr) -> bool {
+    fn has_backend(&self, ip: BackendId) -> bool {
         self.ring.backends().find(ip).is_some()
     }
 

@@ -60,6 +60,7 @@ use homing_net::mailbox::Mailbox;
 use homing_net::socket;
 use homing_user_table::notes::Notes;
 use homing_wire::carry_over::RingKnowledge;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 /// Bytes read from a connection at once; one read is one input.
@@ -148,7 +149,7 @@ pub struct RingIo<M> {
     /// Learns of states that operators set.
     health: Option<Arc<HealthHandle>>,
     /// Backends that operators are having removed.
-    removals: Vec<(Ticket, IpAddr)>,
+    removals: Vec<(Ticket, BackendId)>,
     /// When to look at the end of our certificate again. The start has looked.
     next_look: Mono,
 }

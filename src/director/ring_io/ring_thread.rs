@@ -117,11 +117,21 @@ impl RingThread {
             let user_table = Arc::clone(&user_table);
             Arc::new(move |user| user_table.home_of(user, clock::wall()))
         };
+        let locators = {
+            let user_table = Arc::clone(&user_table);
+            Arc::new(move || user_table.snapshot().locators.clone())
+        };
         ring.saved = setup.saved;
         ring.ring_history = setup.ring_history;
         // A director without others places them here and now, before anybody asks.
         ring.learn();
-        let sessions = Sessions::start(user_table.config().clone(), setup.own, answers, homes)?;
+        let sessions = Sessions::start(
+            user_table.config().clone(),
+            setup.own,
+            answers,
+            homes,
+            locators,
+        )?;
         ring.orders = Orders::carried_out_by(sessions);
         let cpu = cpu_of_ring();
         let thread = executor::spawn(&format!("ring-{cpu}"), cpu, move || serve(ring))?;

@@ -29,7 +29,7 @@ const SESSIONS_MAX: usize = 1_000_000;
 pub struct DovecotSession {
     /// Its user.
     pub user: User,
-    /// The backend.
+    /// The backend's locator, to which Dovecot has connected.
     pub backend: IpAddr,
 }
 
@@ -49,7 +49,7 @@ pub struct Listed<'a> {
     pub hash: Option<u32>,
     /// The login name.
     pub name: &'a [u8],
-    /// The backend.
+    /// The backend's locator, to which Dovecot has connected.
     pub backend: IpAddr,
     /// The session's own number; of Dovecot 2.3 the whole row, which others of the client may share.
     pub id: &'a [u8],

@@ -9,9 +9,9 @@
 //! | `flush` | flush scripts, each on a thread of its own |
 
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 
+use homing_core::locators::Locators;
 use homing_core::ring::{Flush, FlushResult, Kick};
 use homing_core::sessions::Names;
 use homing_core::{UserHash, UserKey};
@@ -20,6 +20,7 @@ use homing_net::threads::{self, Cpus};
 use homing_settings::mail::serves_only_mail;
 use homing_settings::{Config, FlushUri, KickService, SharedConfig};
 use homing_shared::local_proxy::SessionKicks;
+use homing_wire::identity::BackendId;
 
 mod flush;
 mod listing;
@@ -78,7 +79,10 @@ pub enum Answer {
 pub type Answers = Arc<dyn Fn(Answer) + Send + Sync>;
 
 /// Says where a user is. `None`: nowhere, or its hash is known under several tags.
-pub type Homes = Arc<dyn Fn(UserHash) -> Option<IpAddr> + Send + Sync>;
+pub type Homes = Arc<dyn Fn(UserHash) -> Option<BackendId> + Send + Sync>;
+
+/// Says where the backends are now.
+pub type CurrentLocators = Arc<dyn Fn() -> Locators + Send + Sync>;
 
 enum Message {
     Kick(Ticket, Kick),
@@ -104,10 +108,17 @@ impl Sessions {
         own: Arc<dyn SessionKicks>,
         answers: Answers,
         homes: Homes,
+        locators: CurrentLocators,
     ) -> io::Result<Sessions> {
         let mailbox = Arc::new(Mailbox::new()?);
-        let thread =
-            sessions_thread::Thread::new(config, own, answers, homes, Arc::clone(&mailbox))?;
+        let thread = sessions_thread::Thread::new(
+            config,
+            own,
+            answers,
+            homes,
+            locators,
+            Arc::clone(&mailbox),
+        )?;
         threads::spawn("sessions", Cpus::All, move || thread.run())?;
         Ok(Sessions { mailbox })
     }

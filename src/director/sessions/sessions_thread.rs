@@ -12,7 +12,10 @@ use homing_mail::Secret;
 
 use super::flush::Flushes;
 use super::permissions::{closed, names, remedy};
-use super::{Answer, Answers, Homes, Message, Ticket, flush_script, kick_service, master_users};
+use super::{
+    Answer, Answers, CurrentLocators, Homes, Message, Ticket, flush_script, kick_service,
+    master_users,
+};
 use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::{Kick, Level};
@@ -51,6 +54,7 @@ pub(super) struct Thread {
     own: Arc<dyn SessionKicks>,
     answers: Answers,
     homes: Homes,
+    locators: CurrentLocators,
     mailbox: Arc<Mailbox<Message>>,
     machine: Sessions,
     io: driver::Any,
@@ -78,6 +82,7 @@ impl Thread {
         own: Arc<dyn SessionKicks>,
         answers: Answers,
         homes: Homes,
+        locators: CurrentLocators,
         mailbox: Arc<Mailbox<Message>>,
     ) -> io::Result<Thread> {
         let io = driver::new(mailbox.as_fd())?;
@@ -90,6 +95,7 @@ impl Thread {
             own,
             answers,
             homes,
+            locators,
             mailbox,
             io,
             service: None,
@@ -232,6 +238,7 @@ impl Thread {
     }
 
     fn feed(&mut self, input: Input<'_>) {
+        self.machine.set_locators((self.locators)());
         self.machine.handle(input, clock::mono());
         self.perform();
     }

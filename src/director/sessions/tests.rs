@@ -1,6 +1,6 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{IpAddr, TcpListener};
+use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
@@ -10,9 +10,11 @@ use crossbeam::channel::{Receiver, unbounded};
 use tempfile::TempDir;
 
 use super::*;
+use homing_core::locators::Locators;
 use homing_core::{Mono, TagId, UserHash};
 use homing_net::clock;
 use homing_shared::local_proxy::KickedSessions;
+use homing_wire::identity::BackendId;
 
 /// Longer than anything takes that works.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -48,6 +50,7 @@ impl Rig {
                 Arc::new(NoSessions),
                 answer,
                 Arc::new(|_| None),
+                Arc::new(Locators::default),
             )
             .unwrap(),
             dir,
@@ -88,10 +91,10 @@ fn key(hash: u64) -> UserKey {
 fn flush_of(hash: u64) -> Flush {
     Flush {
         key: key(hash),
-        old: IpAddr::from([10, 0, 0, 1]),
+        old: BackendId::from([10, 0, 0, 1]),
         old_down: true,
         old_vhosts: 50,
-        new: IpAddr::from([10, 0, 0, 2]),
+        new: BackendId::from([10, 0, 0, 2]),
         new_name: Some("mail2".to_owned()),
     }
 }

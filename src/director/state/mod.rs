@@ -9,11 +9,11 @@
 //! | `disk` | whether the files can be written, for the status |
 //! | `place` | the directory, and what is wrong with it |
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use homing_core::state::SavedUser;
+use homing_wire::identity::BackendId;
 
 mod disk;
 mod place;
@@ -33,7 +33,7 @@ pub use write::write_to;
 #[derive(Debug)]
 pub struct SavedUsers {
     /// By the address of their backend.
-    pub users: Vec<(IpAddr, Vec<SavedUser>)>,
+    pub users: Vec<(BackendId, Vec<SavedUser>)>,
     /// How many were taken in.
     pub taken: u64,
     /// Set when they were taken in, or are not needed: what is written before has not got them.

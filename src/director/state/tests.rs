@@ -1,11 +1,11 @@
 //! Files that were written by each release open whole.
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use super::read;
 use homing_core::Wall;
 use homing_core::state::{Encoder, Placed, Saved};
+use homing_wire::identity::BackendId;
 
 fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -44,7 +44,7 @@ fn the_file_of_the_first_release_opens_whole() {
         (9, 70, false, 0),
     ];
     let wanted = wanted.map(|(n, vhosts, down, users)| ([10, 0, 0, n].into(), vhosts, down, users));
-    assert_eq!(rows.collect::<Vec<(IpAddr, _, _, _)>>(), wanted);
+    assert_eq!(rows.collect::<Vec<(BackendId, _, _, _)>>(), wanted);
     assert_eq!(saved.backends[2].tag, b"east");
     assert_eq!(saved.backends[0].stamps.ordered, 1_797_766_261);
 }

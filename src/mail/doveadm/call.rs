@@ -1,12 +1,12 @@
 //! One connection to a backend, for one command.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::frames::{AnswerReader, BadStatus, Channel, FrameReader, UnknownChannel};
 use super::handshake::BackendLogin;
 use super::output::ClientOutput;
 use crate::routed::{Context, Peer, Target, UpstreamId};
+use homing_wire::identity::BackendService;
 
 /// From the dial to the end of the login, as for mail clients. The command itself has no limit: it may be silent for hours.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,7 +35,7 @@ pub(super) enum CallStage {
 #[derive(Debug)]
 pub(super) struct Call {
     pub id: UpstreamId,
-    pub address: SocketAddr,
+    pub address: BackendService,
     pub stage: CallStage,
     /// The client has been sent values. The last may be cut.
     pub has_values: bool,

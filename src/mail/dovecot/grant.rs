@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use homing_wire::identity::BackendId;
 use homing_wire::line::{fields, number, unescape};
 
 use super::passdb::Found;
@@ -245,7 +246,7 @@ impl Said {
             false => String::from_utf8_lossy(&self.hostip).into_owned(),
         };
         Ok(Route {
-            host: address("host", &place)?,
+            host: address("host", &place)?.map(BackendId::new),
             name: Some(name).filter(|name| !name.is_empty() && name.parse::<IpAddr>().is_err()),
             port: self.port,
             tls: self.tls,

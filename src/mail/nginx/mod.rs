@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use homing_wire::identity::BackendId;
 use homing_wire::wiping::append;
 
 use super::check::{About, Denial, Grant, Mailbox, RefusalPolicy, Route, Verdict};
@@ -250,7 +251,7 @@ impl Said<'_> {
             mailbox: Mailbox::Typed(credentials.mailbox().to_vec()),
             credentials: Arc::new(credentials),
             route: Route {
-                host,
+                host: host.map(BackendId::new),
                 port,
                 ..Route::default()
             },

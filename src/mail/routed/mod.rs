@@ -18,10 +18,10 @@
 pub(crate) mod transcript;
 
 use std::collections::VecDeque;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use homing_wire::home::HomeFailure;
+use homing_wire::identity::BackendService;
 
 use crate::check::Route;
 use crate::dialogue::backend::StartTls;
@@ -90,7 +90,7 @@ pub struct Wanted {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     /// With the port of this protocol.
-    pub address: SocketAddr,
+    pub address: BackendService,
     /// Whether the dialogue asks for TLS after the greeting. The shell alone begins TLS from the first byte.
     pub starttls: StartTls,
     /// What Dovecot's auth has said. The default: nothing.

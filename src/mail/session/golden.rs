@@ -2,6 +2,7 @@
 //! `tests/golden/mail/README.md`.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use super::*;
 use crate::check::{About, RouteTls};

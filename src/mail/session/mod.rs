@@ -7,7 +7,7 @@
 //! Times are since an arbitrary start, the same in all calls.
 
 use std::collections::VecDeque;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +25,8 @@ use super::origin::{Origin, Suite};
 use super::sasl::Credentials;
 use super::text::shown;
 use super::{Protocol, Refusal, Secret};
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 pub use penalties::may_be_guess;
 
 /// Between two tries at a backend, as in Dovecot.
@@ -68,7 +70,7 @@ pub struct Policy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Destination {
     /// Where it listens.
-    pub address: SocketAddr,
+    pub address: BackendService,
     /// Whether TLS begins after its greeting.
     pub starttls: StartTls,
 }
@@ -114,7 +116,7 @@ pub enum Action {
     /// Close the connection to the backend.
     HangUp,
     /// The backend has accepted the user: enter this mailbox there; then [`Session::claimed`].
-    Claim(Vec<u8>, IpAddr),
+    Claim(Vec<u8>, BackendId),
     /// A password from this address was wrong: see how late that is answered; then [`Session::delayed`].
     Delay(IpAddr),
     /// From now on bytes are passed on. These go to the backend first.
@@ -275,7 +277,7 @@ impl Session {
         }
         match place {
             // It would come back again and again.
-            Some(place) if place.address == self.origin.local => {
+            Some(place) if place.address == BackendService::named(self.origin.local) => {
                 let why = format!(
                     "this proxy itself ({}) is the user's backend",
                     place.address
@@ -421,7 +423,7 @@ impl Session {
     }
 
     /// The backend that the user is logged in to, or was last tried at.
-    pub fn backend(&self) -> Option<SocketAddr> {
+    pub fn backend(&self) -> Option<BackendService> {
         self.login.as_ref()?.place.map(|place| place.address)
     }
 
@@ -481,7 +483,7 @@ impl Session {
         if let Some(login) = &self.login
             && let Some(place) = login.place
         {
-            let address = place.address.ip();
+            let address = place.address.id();
             self.actions
                 .push_back(Action::Claim(login.mailbox.clone(), address));
             self.stage = Stage::Claiming(welcome, rest);

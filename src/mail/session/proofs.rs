@@ -47,7 +47,7 @@ fn accepted() -> Session {
     let sent = session.backend_out().unwrap();
     assert_eq!(**sent, *format!("{PROOF}\r\n\r\n").as_bytes());
     session.from_backend(WELCOME, at(2));
-    let claim = Action::Claim(b"ann".to_vec(), place(1).address.ip());
+    let claim = Action::Claim(b"ann".to_vec(), place(1).address.id());
     assert_eq!(session.next_action(), Some(claim));
     session
 }

@@ -6,6 +6,7 @@ use crate::dialogue::client::UnlistedMechanism;
 use crate::features::Features;
 use crate::log::{BackendFailureKind, Event};
 use crate::sasl::Mechanism;
+use homing_wire::identity::BackendService;
 
 const GREETING: &[u8] = b"* OK [CAPABILITY IMAP4rev1] ready\r\n";
 pub(super) const WELCOME: &[u8] = b"L OK [CAPABILITY IMAP4rev1 SORT] Logged in\r\n";
@@ -16,7 +17,7 @@ pub(super) fn at(seconds: u64) -> Duration {
 
 pub(super) fn place(n: u8) -> Destination {
     Destination {
-        address: SocketAddr::from(([10, 0, 0, n], 143)),
+        address: BackendService::from(([10, 0, 0, n], 143)),
         starttls: StartTls::Never,
     }
 }
@@ -94,7 +95,7 @@ fn a_user_is_entered_after_the_backend_has_said_yes() {
     let mut session = logging_in();
     assert_eq!(session.next_action(), None);
     session.from_backend(WELCOME, at(1));
-    let claim = Action::Claim(b"ann".to_vec(), place(1).address.ip());
+    let claim = Action::Claim(b"ann".to_vec(), place(1).address.id());
     assert_eq!(session.next_action(), Some(claim));
     assert_eq!(said(&mut session), "", "the reader waits for the claim");
     session.claimed(Claim::Granted, at(1));
@@ -132,7 +133,7 @@ fn a_user_who_lives_elsewhere_is_logged_in_there() {
     session.connected();
     session.from_backend(GREETING, at(1));
     session.from_backend(WELCOME, at(1));
-    let claim = Action::Claim(b"ann".to_vec(), place(2).address.ip());
+    let claim = Action::Claim(b"ann".to_vec(), place(2).address.id());
     assert_eq!(session.next_action(), Some(claim));
 }
 
@@ -536,7 +537,7 @@ fn a_user_whose_backend_is_the_proxy_itself_is_not_sent_there() {
     session.from_client(b"USER ann\r\nPASS secret\r\n", at(1));
     let address = session.origin().local;
     let place = Destination {
-        address,
+        address: BackendService::named(address),
         starttls: StartTls::Never,
     };
     session.placed(Some(place), at(1));

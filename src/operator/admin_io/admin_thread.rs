@@ -1,7 +1,6 @@
 //! The thread of the admin listeners, and what others tell it.
 
 use std::io;
-use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +26,7 @@ use homing_net::sandbox::{self, Files};
 use homing_net::threads::{self, Cpus};
 use homing_wire::admin::Command;
 use homing_wire::admin::histograms::HistogramRow;
+use homing_wire::identity::BackendId;
 
 /// A message to the thread.
 pub enum Message {
@@ -49,7 +49,7 @@ pub enum Message {
     /// What was asked for cannot be had.
     Failed(Ticket),
     /// The settings' backends.
-    Configured(Option<Vec<IpAddr>>),
+    Configured(Option<Vec<BackendId>>),
     /// Take nothing more for a while. If a handover is asked for by then, carry that out and end.
     PauseRequest(PauseRequest, Receiver<HandoverRequest>),
     /// Serve these connections of the process before.

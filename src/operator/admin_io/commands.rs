@@ -2,8 +2,6 @@
 //!
 //! A handler answers at once, or hands a ticket to the ring thread or to a job. `id` names the caller.
 
-use std::net::IpAddr;
-
 use super::typed_requests::ReplyForm;
 use super::user_tags::{AwaitsTag, name_without_tag};
 use super::{AdminIo, SessionWatch};
@@ -16,6 +14,7 @@ use homing_director::messages::{health, ring};
 use homing_net::clock;
 use homing_settings::mail::serves_only_mail;
 use homing_wire::admin::{ATTACKS, Command, Fact, HOMES, MAIL_ONLY, Reply};
+use homing_wire::identity::BackendId;
 
 impl AdminIo {
     /// Begins a command, after a lookup in `user_map` if it needs one. The log shows it as `words`.
@@ -169,8 +168,8 @@ impl AdminIo {
     fn tell_health(
         &self,
         id: u32,
-        ip: IpAddr,
-        message: fn(IpAddr) -> health::Message,
+        ip: BackendId,
+        message: fn(BackendId) -> health::Message,
         words: &str,
     ) -> Response {
         self.log_change(id, words);

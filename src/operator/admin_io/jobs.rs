@@ -3,7 +3,6 @@
 //! Long lists of users are copied, sorted and written there, so that neither lookups nor other operators wait.
 
 use std::collections::VecDeque;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::admin_thread::Message;
@@ -16,6 +15,7 @@ use homing_net::mailbox::Mailbox;
 use homing_net::sandbox;
 use homing_net::threads::{self, Cpus};
 use homing_user_table::UserTable;
+use homing_wire::identity::BackendId;
 
 /// Counts of sessions that are under way at a time; each may make Dovecot list all that there are.
 const COUNTS_MAX: usize = 4;
@@ -34,7 +34,7 @@ pub(super) struct Jobs {
     /// Users in lists under way.
     listed: usize,
     lists: usize,
-    lists_waiting: VecDeque<(Ticket, Option<IpAddr>)>,
+    lists_waiting: VecDeque<(Ticket, Option<BackendId>)>,
     /// Those that the settings are being read for, and those that came later.
     reading: Vec<Ticket>,
     readers_waiting: Vec<Ticket>,
@@ -63,7 +63,7 @@ impl Jobs {
     }
 
     /// [`Message::Users`] follows.
-    pub(super) fn list_users(&mut self, ticket: Ticket, host: Option<IpAddr>) {
+    pub(super) fn list_users(&mut self, ticket: Ticket, host: Option<BackendId>) {
         self.lists_waiting.push_back((ticket, host));
         self.begin_lists();
     }
@@ -200,7 +200,7 @@ impl Jobs {
     }
 }
 
-fn make_list(user_table: &UserTable, host: Option<IpAddr>, about: usize) -> UserList {
+fn make_list(user_table: &UserTable, host: Option<BackendId>, about: usize) -> UserList {
     let snapshot = user_table.snapshot();
     let mut list = UserList::new(Arc::clone(&snapshot), host, about);
     if !list.matches_nobody() {

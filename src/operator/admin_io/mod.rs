@@ -58,6 +58,7 @@ use homing_net::acceptor::Early;
 use homing_net::clock;
 use homing_net::driver::{self, Event, Sock};
 use homing_net::mailbox::Mailbox;
+use homing_wire::identity::BackendId;
 
 /// Commands of one connection that are begun in a turn, before others have theirs.
 const COMMANDS_PER_TURN: usize = 64;
@@ -336,7 +337,7 @@ impl AdminIo {
     }
 
     /// `configured` is `None` if the configuration is wrong now, which was logged. The backends of the start count then.
-    fn removed_hosts(&mut self, ticket: Ticket, configured: Option<&[std::net::IpAddr]>) {
+    fn removed_hosts(&mut self, ticket: Ticket, configured: Option<&[BackendId]>) {
         let initial = self.setup.initial.backends.iter().flatten();
         let initial: Vec<_> = initial.map(|it| it.ip).collect();
         let snapshot = self.setup.daemon.user_table.snapshot();

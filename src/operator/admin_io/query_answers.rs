@@ -1,7 +1,5 @@
 //! This director's answers to queries that go to the whole ring, its own among them.
 
-use std::net::IpAddr;
-
 use super::homes_query;
 use super::setup::Setup;
 use homing_api::outcome::RingQuery;
@@ -11,6 +9,7 @@ use homing_api::rows;
 use homing_director::messages::ring::Message;
 use homing_proxy::registry::ListPosition;
 use homing_wire::admin::{MailSessionRow, User};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{MemberId, Query};
 
 /// Sends the answer of this director, `me`, to the ring thread. Anything but a [`RingQuery`] gets an empty answer.
@@ -48,7 +47,7 @@ fn failures_report(setup: &Setup, request: &RingWhy, me: MemberId) -> RingReport
 fn oldest_sessions(
     setup: &Setup,
     user: Option<&str>,
-    backend: Option<IpAddr>,
+    backend: Option<BackendId>,
     limit: usize,
 ) -> Vec<MailSessionRow> {
     let filter = (user.map(str::as_bytes), backend);

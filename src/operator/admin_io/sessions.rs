@@ -1,6 +1,5 @@
 //! How many sessions somebody has, and how many are left of them (docs/protocol/admin.md, sessions).
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::AdminIo;
@@ -16,13 +15,14 @@ use homing_proxy::registry::Registry;
 use homing_settings::mail::serves_mail;
 use homing_wire::admin::{Astray, Reply};
 use homing_wire::carry_over::CountedSessions;
+use homing_wire::identity::BackendId;
 
 /// How long Dovecot may take to list its sessions.
 const LIST_LIMIT: u64 = 10 * Mono::SECOND;
 
 impl AdminIo {
     /// Sessions of Homing's own proxy.
-    pub(super) fn list_sessions(&mut self, id: u32, user: Option<&[u8]>, host: Option<IpAddr>) {
+    pub(super) fn list_sessions(&mut self, id: u32, user: Option<&[u8]>, host: Option<BackendId>) {
         let sessions = self.setup.daemon.mail.sessions.find_for(user, host);
         self.respond(
             id,
@@ -46,7 +46,7 @@ pub fn counter(daemon: Arc<DaemonHandles>) -> Count {
             let mut session = session_count::Session {
                 hash,
                 name: listed.name,
-                backend: listed.backend,
+                backend: snapshot.locators.backend_at(listed.backend),
                 id: listed.id,
                 is_astray: false,
             };
@@ -54,7 +54,7 @@ pub fn counter(daemon: Arc<DaemonHandles>) -> Count {
                 // Where sessions have no numbers one that has come back after a kick looks the same.
                 let is_kicked = matches!(whose, Whose::Name(_)) && listed.hash.is_some();
                 session.is_astray =
-                    is_kicked || user_table.is_elsewhere(hash, listed.backend, wall, &snapshot);
+                    is_kicked || user_table.is_elsewhere(hash, session.backend, wall, &snapshot);
                 session_count.add(&session);
             }
         };
@@ -82,7 +82,7 @@ fn count_own(
     proxy: &Registry,
     whose: &Whose,
     session_count: &mut SessionCount,
-    is_elsewhere: impl Fn(UserHash, IpAddr) -> bool,
+    is_elsewhere: impl Fn(UserHash, BackendId) -> bool,
 ) {
     let mut own = match whose {
         Whose::User(hash, Some(home)) => proxy.placed_beside(*hash, *home),

@@ -1,6 +1,5 @@
 //! What the admin thread and its handlers can reach, and how they read a user's name.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::DaemonHandles;
@@ -12,9 +11,10 @@ use homing_core::snapshot::Snapshot;
 use homing_core::{UserHash, Via};
 use homing_director::messages::ring::Replies;
 use homing_mail::name::hashed;
+use homing_wire::identity::BackendId;
 
 /// Reads the settings' backends again, which may wait for name servers. `None`: they are wrong now.
-pub type Configured = Arc<dyn Fn() -> Option<Vec<IpAddr>> + Send + Sync>;
+pub type Configured = Arc<dyn Fn() -> Option<Vec<BackendId>> + Send + Sync>;
 
 /// Counts the sessions that there are of somebody; called on a thread of its own.
 pub type Count = Arc<dyn Fn(&Whose) -> Result<SessionCount, Uncounted> + Send + Sync>;

@@ -1,7 +1,7 @@
 //! Sockets with a ring that does what a test says.
 
 use std::io::{Read as _, Write as _};
-use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::mpsc;
@@ -27,6 +27,7 @@ use homing_settings::ListenerKind;
 use homing_settings::SharedConfig;
 use homing_user_table::UserTable;
 use homing_wire::admin::GREETING;
+use homing_wire::identity::BackendId;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
@@ -37,11 +38,11 @@ struct Stage {
     asked: Arc<Mailbox<ring::Message>>,
     replies: Arc<Replies>,
     /// Lets the settings be read.
-    settings: mpsc::Sender<Option<Vec<IpAddr>>>,
+    settings: mpsc::Sender<Option<Vec<BackendId>>>,
     dir: TempDir,
 }
 
-fn ip(n: u8) -> IpAddr {
+fn ip(n: u8) -> BackendId {
     [10, 0, 0, n].into()
 }
 

@@ -1,6 +1,5 @@
 //! Commands that name a user, and need the tag that `user_map` gives it. A socketmap answers later, as a message.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::admin_thread::Message;
@@ -17,6 +16,7 @@ use homing_settings::mail_auth::MailAuth;
 use homing_user_table::homes::{MapResult, suspension};
 use homing_wire::admin::{Command, LookupRow, Reply, User};
 use homing_wire::home::MapLine;
+use homing_wire::identity::BackendId;
 
 /// What waits for a user's tag.
 pub enum AwaitsTag {
@@ -63,7 +63,7 @@ pub(super) fn name_without_tag(command: &Command) -> Option<&[u8]> {
     }
 }
 
-fn target_of_move(command: &Command) -> Option<IpAddr> {
+fn target_of_move(command: &Command) -> Option<BackendId> {
     match command {
         Command::UserMove { host, .. } => Some(*host),
         Command::Gently { command, .. } => target_of_move(command),

@@ -1,7 +1,6 @@
 //! Backends: the list, changes, drains, plans, dumps.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
@@ -27,6 +26,7 @@ use homing_core::snapshot::Snapshot;
 use homing_core::times::Took;
 use homing_net::clock;
 use homing_wire::admin::{Command, DrainRow, HealthRow, Host, MAX_VHOSTS, Reply};
+use homing_wire::identity::BackendId;
 
 pub(super) async fn list(call: Call) -> Answer {
     let limit = call.limit()?;
@@ -35,7 +35,7 @@ pub(super) async fn list(call: Call) -> Answer {
     let all = director.hosts().await?;
     let mut hosts: Vec<_> = all.iter().collect();
     if let Some(after) = after {
-        hosts.retain(|host| ip_order(host.ip, after).is_gt());
+        hosts.retain(|host| ip_order(host.ip, BackendId::new(after)).is_gt());
     }
     let more = hosts.len() > limit;
     hosts.truncate(limit);
@@ -52,7 +52,7 @@ struct Details<'a> {
     snapshot: Arc<Snapshot>,
     health: Vec<HealthRow>,
     shares: Shares<'a>,
-    logins: BTreeMap<IpAddr, Took>,
+    logins: BTreeMap<BackendId, Took>,
 }
 
 impl<'a> Details<'a> {
@@ -83,12 +83,12 @@ impl<'a> Details<'a> {
     }
 }
 
-fn find(hosts: &[Host], ip: IpAddr) -> Result<&Host, Problem> {
+fn find(hosts: &[Host], ip: BackendId) -> Result<&Host, Problem> {
     let host = hosts.iter().find(|host| host.ip == ip);
     host.ok_or_else(|| Problem::of_reply(Reply::NotFound, &name(ip)))
 }
 
-pub(super) fn name(ip: IpAddr) -> String {
+pub(super) fn name(ip: BackendId) -> String {
     format!("backend {}", ip_text(ip))
 }
 
@@ -104,7 +104,7 @@ pub(super) async fn show(call: Call) -> Answer {
 pub(super) async fn health(call: Call) -> Answer {
     let wanted = call.wanted()?;
     let rows = call.director().await?.rows(&Command::HealthList).await?;
-    let (items, next) = wanted.part(rows, |row: &HealthRow| Some(row.ip));
+    let (items, next) = wanted.part(rows, |row: &HealthRow| Some(row.ip.released_form()));
     json(&doc::HealthRows { items, next })
 }
 
@@ -117,23 +117,23 @@ pub(super) async fn health_of_one(call: Call) -> Answer {
     json(&doc::HealthRows { items, next: None })
 }
 
-fn answer(ip: IpAddr, done: &Done) -> Answer {
+fn answer(ip: BackendId, done: &Done) -> Answer {
     json_with(judge(&done.ended.reply, &name(ip))?, done)
 }
 
-async fn change(call: &Call, ip: IpAddr, command: Command) -> Answer {
+async fn change(call: &Call, ip: BackendId, command: Command) -> Answer {
     let mut director = call.director().await?;
     answer(ip, &backends::change(&mut director, ip, command).await?)
 }
 
 /// Sends a command whose only argument is the backend of the path.
-pub(super) async fn command(call: Call, command: fn(IpAddr) -> Command) -> Answer {
+pub(super) async fn command(call: Call, command: fn(BackendId) -> Command) -> Answer {
     let ip = call.backend()?;
     change(&call, ip, command(ip)).await
 }
 
 pub(super) async fn add(call: Call) -> Answer {
-    let (ip, new): (_, NewBackend) = (call.address()?, call.document()?);
+    let (ip, new): (_, NewBackend) = (BackendId::new(call.address()?), call.document()?);
     if new
         .tag
         .iter()
@@ -193,7 +193,7 @@ pub(super) async fn flush(call: Call, all: bool) -> Answer {
 async fn some_drains(call: &Call, wanted: Wanted) -> Result<doc::Drains, Problem> {
     let mut director = call.director().await?;
     let rows = director.rows::<DrainRow>(&Command::DrainList).await?;
-    let (rows, next) = wanted.part(rows, |row| Some(row.ip));
+    let (rows, next) = wanted.part(rows, |row| Some(row.ip.released_form()));
     let hosts = director.hosts().await?;
     Ok(doc::Drains {
         items: rows

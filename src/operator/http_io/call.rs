@@ -19,6 +19,7 @@ use homing_api::http::problem::{MEDIA_TYPE, Problem};
 use homing_api::http::routes::Route;
 use homing_api::http::tokens::Role;
 use homing_api::requests::ApiRequest;
+use homing_wire::identity::BackendId;
 
 /// Items of a list when nothing is said.
 const LIMIT_DEFAULT: usize = 100;
@@ -115,14 +116,14 @@ impl Call {
     }
 
     /// The backend in the path.
-    pub(super) fn backend(&self) -> Result<IpAddr, Problem> {
+    pub(super) fn backend(&self) -> Result<BackendId, Problem> {
         self.known_backend(self.part("address"))
     }
 
     /// A backend, by its address or the host name that it was configured by.
-    pub(super) fn known_backend(&self, text: &str) -> Result<IpAddr, Problem> {
+    pub(super) fn known_backend(&self, text: &str) -> Result<BackendId, Problem> {
         named(&self.app.daemon.user_table.snapshot().backends, text)
-            .unwrap_or_else(|| address(text))
+            .unwrap_or_else(|| address(text).map(BackendId::new))
     }
 
     /// The user in the path.

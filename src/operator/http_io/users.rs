@@ -1,7 +1,6 @@
 //! Users: the map, where one is and why, moves, kicks.
 
 use std::collections::{BinaryHeap, HashSet};
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +23,7 @@ use homing_mail::name::hashed;
 use homing_net::clock;
 use homing_user_table::UserTable;
 use homing_wire::admin::{Reply, User, UserRow};
+use homing_wire::identity::BackendId;
 
 /// Names of one hash that the map tells; more than one is rare, many are an accident.
 const NAMES_IN_MAP: usize = 10;
@@ -119,14 +119,14 @@ pub(super) async fn hash(call: Call) -> Answer {
 /// nanoseconds for each user; no more than the part is kept.
 fn part(
     user_table: &UserTable,
-    backend: Option<IpAddr>,
+    backend: Option<BackendId>,
     after: Option<Cursor>,
     limit: usize,
 ) -> doc::Users {
     let snapshot = user_table.snapshot();
     let place = |entry: &Entry| (entry.key().tag.0, entry.key().hash.0);
     // The greatest is on top; one more than is wanted tells whether there are more.
-    let mut least: BinaryHeap<(Cursor, u64, IpAddr)> = BinaryHeap::new();
+    let mut least: BinaryHeap<(Cursor, u64, BackendId)> = BinaryHeap::new();
     user_table.each_shard(clock::wall(), &snapshot, |entries| {
         for entry in entries {
             let at = place(entry);
@@ -151,7 +151,7 @@ fn part(
     found.truncate(limit);
     let last = found.last().filter(|_| more);
     let next = last.map(|((tag, hash), ..)| format!("{tag}-{hash}"));
-    let row = |&((_, hash), expires, ip): &(Cursor, u64, IpAddr)| {
+    let row = |&((_, hash), expires, ip): &(Cursor, u64, BackendId)| {
         Mapped::of(None, &UserRow { hash, expires, ip })
     };
     doc::Users {

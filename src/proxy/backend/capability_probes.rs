@@ -6,13 +6,15 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::mem::replace;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
 use homing_mail::Protocol;
 use homing_mail::capability_probe::{CapabilityProbe, Offered, Trust};
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 use homing_wire::words::counted;
 
 use crate::auth::offers::Offers;
@@ -102,14 +104,14 @@ struct ProbedBackend {
     next: Mono,
 }
 
-type Target = (Protocol, SocketAddr);
+type Target = (Protocol, BackendService);
 
 struct Worker {
     snapshot: SnapshotCache,
     user_table: Arc<UserTable>,
     listeners: Arc<Listeners>,
     secured: Arc<Secured>,
-    known: BTreeMap<(IpAddr, u16), ProbedBackend>,
+    known: BTreeMap<(BackendId, u16), ProbedBackend>,
     tags: TagOffers,
     /// By which `known` was asked.
     link: Arc<BackendLink>,
@@ -136,7 +138,8 @@ impl Worker {
             crate::tls::client_authorities::check_crls(&self.listeners, &self.registry.crls);
             self.listeners.with_services(|it| it.tickets.expire());
             self.offers.look(&self.listeners, PROBE_TIMEOUT);
-            self.unreachable.probe(&self.listeners.link());
+            self.unreachable
+                .probe(&self.listeners.link(), &self.snapshot.load().locators);
             self.look(stopped);
             self.utf8
                 .look(&self.listeners, self.snapshot.load(), FIRST_TIMEOUTS[0]);
@@ -214,18 +217,18 @@ impl Worker {
             self.known.values_mut().for_each(|it| it.next = Mono(0));
         }
         let targets = self.targets();
-        let is_there = |(ip, port): &(IpAddr, u16)| {
-            let address = SocketAddr::new(*ip, *port);
+        let is_there = |(ip, port): &(BackendId, u16)| {
+            let address = BackendService::new(*ip, *port);
             targets.iter().any(|(_, known)| *known == address)
         };
         let before = self.known.len();
         self.known.retain(|key, _| is_there(key));
         let has_gone = self.known.len() < before;
         let counts = &self.registry.counts;
-        counts.forget_times(|ip| targets.iter().any(|(_, known)| known.ip() == ip));
+        counts.forget_times(|ip| targets.iter().any(|(_, known)| known.id() == ip));
         let now = clock::mono();
         let is_due = |(_, to): &&Target| {
-            let known = self.known.get(&(to.ip(), to.port()));
+            let known = self.known.get(&(to.id(), to.port()));
             known.is_none_or(|known| now >= known.next)
         };
         let due: Vec<Target> = targets.iter().filter(is_due).copied().collect();
@@ -236,7 +239,8 @@ impl Worker {
             }
             // Each chunk with a dead backend takes seconds, and logins must not wait for all of them.
             if index > 0 {
-                self.unreachable.probe(&self.listeners.link());
+                self.unreachable
+                    .probe(&self.listeners.link(), &self.snapshot.load().locators);
             }
             self.ask(some, PROBE_TIMEOUT);
             self.settle_trust(some);
@@ -273,12 +277,12 @@ impl Worker {
         slots
             .filter_map(|(slot, backend)| Some((slot, backend.as_ref()?)))
             .filter(serves)
-            .map(|(_, backend)| (protocol, SocketAddr::new(backend.ip, port(backend.ip))))
+            .map(|(_, backend)| (protocol, BackendService::new(backend.ip, port(backend.ip))))
             .collect()
     }
 
     /// How a service is reached. The backends of a listener have no tag.
-    fn link_to(&mut self, address: SocketAddr) -> Arc<BackendLink> {
+    fn link_to(&mut self, address: BackendService) -> Arc<BackendLink> {
         let general = self.listeners.link();
         let is_pooled = || {
             self.listeners
@@ -286,26 +290,30 @@ impl Worker {
                 .keys()
                 .any(|it| it.1.contains(&address))
         };
-        let own = general.own(address.ip(), self.snapshot.load()).cloned();
+        let own = general.own(address.id(), self.snapshot.load()).cloned();
         own.filter(|_| !is_pooled()).unwrap_or(general)
     }
 
     /// Asks these services at the same time.
     fn probe(&mut self, targets: &[Target], timeout: Duration) -> Vec<InquiryResult<Offered>> {
         let link = self.listeners.link();
+        let locators = self.snapshot.load().locators.clone();
         let probe = |&(protocol, address): &Target| {
             let own = self.link_to(address);
             let plan = own.plan(address, Caller::Homing, || {
-                self.host_name(&own, address.ip())
+                self.host_name(&own, address.id())
             });
             (CapabilityProbe::new(protocol), plan)
         };
-        inquire_all(targets.iter().map(probe), link.inquiry_dialer(), timeout).unwrap_or_else(
-            |error| {
-                let failure = |_| Err(UpstreamError::Connect(error.kind().into()));
-                targets.iter().map(failure).collect()
-            },
+        inquire_all(
+            targets.iter().map(probe),
+            link.inquiry_dialer(&locators),
+            timeout,
         )
+        .unwrap_or_else(|error| {
+            let failure = |_| Err(UpstreamError::Connect(error.kind().into()));
+            targets.iter().map(failure).collect()
+        })
     }
 
     /// Finds out whether backends trust this proxy where their answers do not show it.
@@ -324,7 +332,7 @@ impl Worker {
                 && offered.is_dovecot
             {
                 let pop3 = link.config().backend_port(Protocol::Pop3);
-                open.push((to, SocketAddr::new(to.ip(), pop3)));
+                open.push((to, BackendService::new(to.id(), pop3)));
             }
         }
         for some in open.chunks(MAX_FIRST_PROBES) {
@@ -342,16 +350,16 @@ impl Worker {
     }
 
     /// What a backend has said last.
-    fn offered(&mut self, to: SocketAddr) -> Option<&mut Offered> {
-        self.known.get_mut(&(to.ip(), to.port()))?.offered.as_mut()
+    fn offered(&mut self, to: BackendService) -> Option<&mut Offered> {
+        self.known.get_mut(&(to.id(), to.port()))?.offered.as_mut()
     }
 
     /// What the backends of a group have said, as far as they have answered.
-    fn answers(&mut self, group: &Group) -> Vec<(IpAddr, Common)> {
+    fn answers(&mut self, group: &Group) -> Vec<(BackendId, Common)> {
         let targets = self.backends(group);
         let offered = |(_, to): &Target| {
-            let offered = self.known.get(&(to.ip(), to.port()))?.offered.as_ref()?;
-            Some((to.ip(), Common::of(offered)))
+            let offered = self.known.get(&(to.id(), to.port()))?.offered.as_ref()?;
+            Some((to.id(), Common::of(offered)))
         };
         targets.iter().filter_map(offered).collect()
     }
@@ -372,7 +380,7 @@ impl Worker {
             let link = self.link_to(*to);
             let known = self
                 .known
-                .entry((to.ip(), to.port()))
+                .entry((to.id(), to.port()))
                 .or_insert(ProbedBackend {
                     offered: None,
                     own: None,
@@ -413,7 +421,7 @@ impl Worker {
 
     /// Names backends to which all clients seem to be one.
     fn tell_trust(&self) {
-        let mut trust: BTreeMap<IpAddr, Trust> = BTreeMap::new();
+        let mut trust: BTreeMap<BackendId, Trust> = BTreeMap::new();
         for ((ip, _), known) in &self.known {
             let Some(offered) = &known.offered else {
                 continue;
@@ -434,7 +442,7 @@ impl Worker {
                 );
             }
         }
-        let own = |((ip, _), known): (&(IpAddr, u16), &ProbedBackend)| Some((*ip, known.own?));
+        let own = |((ip, _), known): (&(BackendId, u16), &ProbedBackend)| Some((*ip, known.own?));
         let own = self.known.iter().filter_map(own).collect();
         if trust != self.registry.counts.trust() {
             let count = |is: Trust| trust.values().filter(|it| **it == is).count();
@@ -449,7 +457,7 @@ impl Worker {
         self.registry.counts.set_trust(trust, own);
     }
 
-    fn host_name(&mut self, link: &BackendLink, backend: IpAddr) -> Option<Box<str>> {
+    fn host_name(&mut self, link: &BackendLink, backend: BackendId) -> Option<Box<str>> {
         let mut pools = self.listeners.groups().into_values().flatten();
         let own = pools.find_map(|pool| pool.host_name(backend));
         own.or_else(|| link.name(self.snapshot.load().host_name(backend)))

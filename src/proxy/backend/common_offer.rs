@@ -4,13 +4,13 @@
 //! tag keeps its say while it is silent.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use homing_core::TagId;
 use homing_core::snapshot::Snapshot;
 use homing_mail::capability_probe::Offered;
 use homing_mail::features::Features;
 use homing_mail::sasl::Mechanism;
+use homing_wire::identity::BackendId;
 
 use crate::backend::pool::Group;
 use crate::config::Common;
@@ -64,7 +64,7 @@ impl TagOffers {
     pub fn common(
         &mut self,
         group: &Group,
-        answers: Vec<(IpAddr, Common)>,
+        answers: Vec<(BackendId, Common)>,
         snapshot: &Snapshot,
     ) -> Common {
         // The backends of a listener have no tag.

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,6 +12,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 
+use homing_core::locators::Locators;
 use homing_core::snapshot::Snapshot;
 use homing_mail::check::Route;
 use homing_net::sandbox::run_unconfined;
@@ -27,6 +27,8 @@ use homing_shared::backend::{
 };
 use homing_shared::files::{Mark, SetupError, mark, tls_client};
 use homing_user_table::permit::Permit;
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 
 /// Most files of a directory that are read. Debian's has some three hundred.
 const MAX_FILES: usize = 10_000;
@@ -161,7 +163,7 @@ impl BackendLink {
     }
 
     /// The link of the tag that a backend has now. `None`: this one applies.
-    pub(crate) fn own(&self, backend: IpAddr, snapshot: &Snapshot) -> Option<&Arc<BackendLink>> {
+    pub(crate) fn own(&self, backend: BackendId, snapshot: &Snapshot) -> Option<&Arc<BackendLink>> {
         if !self.has_tags() {
             return None;
         }
@@ -172,7 +174,7 @@ impl BackendLink {
     }
 
     /// The link by which a backend of the director is reached.
-    pub(crate) fn to(&self, backend: IpAddr, snapshot: &Snapshot) -> &BackendLink {
+    pub(crate) fn to(&self, backend: BackendId, snapshot: &Snapshot) -> &BackendLink {
         self.own(backend, snapshot).map_or(self, Arc::as_ref)
     }
 
@@ -198,20 +200,24 @@ impl BackendLink {
     }
 
     /// The dialer for clients' connections. Call it on the general link, whose source addresses count for all tags.
-    pub(crate) fn client_dialer<'a>(&'a self, permit: &'a Permit) -> Dialer<'a> {
-        Dialer::for_clients(&self.sources, permit)
+    pub(crate) fn client_dialer<'a>(
+        &'a self,
+        locators: &'a Locators,
+        permit: &'a Permit,
+    ) -> Dialer<'a> {
+        Dialer::for_clients(&self.sources, locators, permit)
     }
 
     /// The dialer for probes and kicks. Call it on the general link.
-    pub(crate) fn inquiry_dialer(&self) -> Dialer<'_> {
-        Dialer::for_inquiries(&self.sources)
+    pub(crate) fn inquiry_dialer<'a>(&'a self, locators: &'a Locators) -> Dialer<'a> {
+        Dialer::for_inquiries(&self.sources, locators)
     }
 
     /// How a service of a backend is reached for `caller`. `name` gives the name that its certificate must have, unless
     /// the auth service has named one.
     pub(crate) fn plan(
         &self,
-        service: SocketAddr,
+        service: BackendService,
         caller: Caller<'_>,
         name: impl FnOnce() -> Option<Box<str>>,
     ) -> DialPlan {

@@ -1,6 +1,6 @@
 //! The backends of one listener alone. Their users are not in the user table: any backend that answers will do.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -9,6 +9,8 @@ use homing_mail::log::{BackendFailureKind, Event};
 
 use homing_core::Mono;
 use homing_settings::{Haproxy, OwnBackend};
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 
 /// How long one that has not answered is left out while others are there.
 const REST: u64 = 30 * Mono::SECOND;
@@ -40,7 +42,7 @@ pub(crate) struct ListenerSpec {
 }
 
 /// Backends that must offer the same: a protocol's, and which ones if they are not the director's.
-pub(crate) type Group = (Protocol, Vec<SocketAddr>);
+pub(crate) type Group = (Protocol, Vec<BackendService>);
 
 impl ListenerSpec {
     /// The backends that its readers may get.
@@ -77,7 +79,7 @@ impl Pool {
     }
 
     /// The next in turn of those that answer; if none does, the one that has rested longest.
-    pub fn choose(&self, now: Mono) -> Option<SocketAddr> {
+    pub fn choose(&self, now: Mono) -> Option<BackendService> {
         let rests = |it: &Member| it.rests_until.load(Ordering::Relaxed);
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % self.all.len().max(1);
         let (before, after) = self.all.split_at(turn);
@@ -112,14 +114,14 @@ impl Pool {
     }
 
     /// Where they are.
-    pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> + '_ {
+    pub fn addresses(&self) -> impl Iterator<Item = BackendService> + '_ {
         self.all.iter().map(|it| it.backend.address)
     }
 
     /// The name by which an address was configured.
-    pub fn host_name(&self, ip: IpAddr) -> Option<Box<str>> {
+    pub fn host_name(&self, ip: BackendId) -> Option<Box<str>> {
         let mut members = self.all.iter();
-        let found = members.find(|it| it.backend.address.ip() == ip)?;
+        let found = members.find(|it| it.backend.address.id() == ip)?;
         found.backend.name.as_deref().map(Box::from)
     }
 }
@@ -130,7 +132,7 @@ mod tests {
 
     #[test]
     fn those_that_answer_take_turns() {
-        let addresses = [1, 2, 3].map(|host| SocketAddr::from(([10, 0, 0, host], 587)));
+        let addresses = [1, 2, 3].map(|host| BackendService::from(([10, 0, 0, host], 587)));
         let backends = addresses.map(|address| OwnBackend {
             address,
             name: None,

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,6 +20,8 @@ use homing_settings::{Config, SharedConfig};
 use parking_lot::Mutex;
 
 use homing_shared::files::kept_file;
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 
 /// Most backends that are remembered, with each protocol.
 const MAX: usize = 100_000;
@@ -34,7 +35,7 @@ const NAME: &str = "state.tls";
 /// The backends that have had TLS, and so get no password without it.
 #[derive(Debug, Default)]
 pub(crate) struct Secured {
-    seen: ArcSwap<BTreeSet<SocketAddr>>,
+    seen: ArcSwap<BTreeSet<BackendService>>,
     config: SharedConfig,
     /// Where they are kept for the next start.
     file: Option<PathBuf>,
@@ -74,27 +75,27 @@ impl Secured {
     }
 
     /// Whether a backend must have TLS. Where certificates are verified, all must that are not exempt.
-    pub fn starttls(&self, backend: SocketAddr) -> StartTls {
+    pub fn starttls(&self, backend: BackendService) -> StartTls {
         self.starttls_by(&self.config.load(), backend)
     }
 
     /// The same by the settings of the backend's tag.
-    pub fn starttls_by(&self, config: &Config, backend: SocketAddr) -> StartTls {
-        let is_exempt = || config.mail_backends_without_tls.contains(&backend.ip());
-        let is_needed = config.verifies_backends() || self.has_had_tls(backend.ip());
+    pub fn starttls_by(&self, config: &Config, backend: BackendService) -> StartTls {
+        let is_exempt = || config.mail_backends_without_tls.contains(&backend.id());
+        let is_needed = config.verifies_backends() || self.has_had_tls(backend.id());
         match is_needed && !is_exempt() {
             true => StartTls::Required,
             false => StartTls::IfOffered,
         }
     }
 
-    fn has_had_tls(&self, backend: IpAddr) -> bool {
-        let [first, last] = [0, u16::MAX].map(|port| SocketAddr::new(backend, port));
+    fn has_had_tls(&self, backend: BackendId) -> bool {
+        let [first, last] = [0, u16::MAX].map(|port| BackendService::new(backend, port));
         self.seen.load().range(first..=last).next().is_some()
     }
 
     /// TLS with a backend has begun. Mail threads call this, so it touches no file: [`Secured::save_unconfined`] does.
-    pub fn note(&self, backend: SocketAddr) {
+    pub fn note(&self, backend: BackendService) {
         let seen = self.seen.load();
         if !seen.contains(&backend) && seen.len() < MAX {
             self.add(&BTreeSet::from([backend]));
@@ -102,7 +103,7 @@ impl Secured {
         }
     }
 
-    fn add(&self, more: &BTreeSet<SocketAddr>) {
+    fn add(&self, more: &BTreeSet<BackendService>) {
         self.seen.rcu(|seen| &**seen | more);
     }
 
@@ -146,7 +147,7 @@ impl Secured {
     }
 }
 
-fn read(file: &Path) -> io::Result<BTreeSet<SocketAddr>> {
+fn read(file: &Path) -> io::Result<BTreeSet<BackendService>> {
     match fs::read_to_string(file) {
         Ok(text) => Ok(text.lines().filter_map(|it| it.parse().ok()).collect()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
@@ -154,7 +155,7 @@ fn read(file: &Path) -> io::Result<BTreeSet<SocketAddr>> {
     }
 }
 
-fn write(file: &Path, seen: &BTreeSet<SocketAddr>) -> io::Result<()> {
+fn write(file: &Path, seen: &BTreeSet<BackendService>) -> io::Result<()> {
     let lines: String = seen.iter().map(|it| format!("{it}\n")).collect();
     kept_file::write(file, lines.as_bytes(), 0o666)
 }
@@ -167,7 +168,7 @@ mod tests {
         Secured::open(file, SharedConfig::default())
     }
 
-    fn note(secured: &Secured, backend: SocketAddr, now: Mono) {
+    fn note(secured: &Secured, backend: BackendService, now: Mono) {
         secured.note(backend);
         secured.save(now);
     }
@@ -184,7 +185,7 @@ mod tests {
     fn who_had_tls_needs_it_after_a_restart_too() {
         let dir = tempfile::tempdir().unwrap();
         let state = place(Some(&dir.path().join("state")), None);
-        let backends: Vec<SocketAddr> = ["10.0.0.1:143", "[2001:db8::1]:110"]
+        let backends: Vec<BackendService> = ["10.0.0.1:143", "[2001:db8::1]:110"]
             .map(|it| it.parse().unwrap())
             .into();
         let first = open(state.clone());
@@ -203,7 +204,7 @@ mod tests {
             assert_eq!(second.starttls(*backend), StartTls::Required);
         }
         let exempting = Config {
-            mail_backends_without_tls: vec![backends[0].ip()],
+            mail_backends_without_tls: vec![backends[0].id()],
             ..Config::default()
         };
         second.config.store(exempting.clone());

@@ -29,7 +29,7 @@ pub(crate) fn with_starttls(
         BackendTls::StartTls
             if config
                 .mail_backends_without_tls
-                .contains(&place.address.ip()) =>
+                .contains(&place.address.id()) =>
         {
             let demanded = route.map_or(RouteTls::Usual, |route| route.tls);
             demanded.starttls(StartTls::IfOffered)

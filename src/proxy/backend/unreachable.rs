@@ -5,17 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use homing_core::Mono;
+use homing_core::locators::Locators;
 use homing_mail::health_check::{HealthDialogue, Protocol};
 use homing_net::clock;
 use parking_lot::Mutex;
 
 use crate::backend::link::BackendLink;
 use homing_shared::backend::{DialPlan, UpstreamError, inquire_all};
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 
 /// The time for a probe's connection: the first packet, and two retransmissions.
 const PROBE_LIMIT: Duration = Duration::from_millis(3500);
@@ -28,8 +30,8 @@ const MAX_SUSPECTS: usize = 64;
 #[derive(Debug, Default)]
 pub struct Unreachable {
     /// Each with the last time that a login or a session has needed it.
-    suspects: Mutex<BTreeMap<SocketAddr, Mono>>,
-    confirmed: ArcSwap<BTreeSet<SocketAddr>>,
+    suspects: Mutex<BTreeMap<BackendService, Mono>>,
+    confirmed: ArcSwap<BTreeSet<BackendService>>,
 }
 
 /// Whether this error of a connection says that packets get no answer.
@@ -42,7 +44,7 @@ pub(crate) fn is_silence(error: &io::Error) -> bool {
 }
 
 /// For the log: why a probe has failed, and what to check. `kind` is one that [`is_silence`] accepts.
-fn failure_message(backend: SocketAddr, kind: ErrorKind) -> String {
+fn failure_message(backend: BackendService, kind: ErrorKind) -> String {
     let (cause, remedy) = match kind {
         ErrorKind::NetworkUnreachable => (
             "network is unreachable",
@@ -64,9 +66,10 @@ fn failure_message(backend: SocketAddr, kind: ErrorKind) -> String {
 
 /// Those whose packets get no answer, each with its error.
 fn silent_backends(
-    suspects: &BTreeSet<SocketAddr>,
+    suspects: &BTreeSet<BackendService>,
     link: &BackendLink,
-) -> BTreeMap<SocketAddr, ErrorKind> {
+    locators: &Locators,
+) -> BTreeMap<BackendService, ErrorKind> {
     if suspects.is_empty() {
         return BTreeMap::new();
     }
@@ -78,7 +81,7 @@ fn silent_backends(
     };
     let results = inquire_all(
         suspects.iter().map(connect),
-        link.inquiry_dialer(),
+        link.inquiry_dialer(locators),
         PROBE_LIMIT,
     );
     let silence = |(&to, result)| match result {
@@ -96,12 +99,16 @@ fn silent_backends(
 
 impl Unreachable {
     /// The backends at which logins of at least one protocol fail at once.
-    pub fn backends(&self) -> BTreeSet<IpAddr> {
-        self.confirmed.load().iter().map(SocketAddr::ip).collect()
+    pub fn backends(&self) -> BTreeSet<BackendId> {
+        self.confirmed
+            .load()
+            .iter()
+            .map(BackendService::id)
+            .collect()
     }
 
     /// Whether a login at this backend fails at once.
-    pub(crate) fn contains(&self, backend: SocketAddr) -> bool {
+    pub(crate) fn contains(&self, backend: BackendService) -> bool {
         let is_confirmed = self.confirmed.load().contains(&backend);
         if is_confirmed {
             self.suspect(backend);
@@ -110,7 +117,7 @@ impl Unreachable {
     }
 
     /// Packets to this backend got no answer.
-    pub(crate) fn suspect(&self, backend: SocketAddr) {
+    pub(crate) fn suspect(&self, backend: BackendService) {
         let mut suspects = self.suspects.lock();
         if suspects.len() < MAX_SUSPECTS || suspects.contains_key(&backend) {
             suspects.insert(backend, clock::mono());
@@ -118,16 +125,16 @@ impl Unreachable {
     }
 
     /// Connects to each suspect, and waits for that.
-    pub(crate) fn probe(&self, link: &BackendLink) {
+    pub(crate) fn probe(&self, link: &BackendLink, locators: &Locators) {
         let now = clock::mono();
-        let suspects: BTreeSet<SocketAddr> = {
+        let suspects: BTreeSet<BackendService> = {
             let mut suspects = self.suspects.lock();
             suspects.retain(|_, needed| now.since(*needed) < UNUSED_BACKEND_TTL);
             suspects.keys().copied().collect()
         };
-        let failures = silent_backends(&suspects, link);
-        let silent: BTreeSet<SocketAddr> = failures.keys().copied().collect();
-        let is_cleared = |it: &SocketAddr| suspects.contains(it) && !silent.contains(it);
+        let failures = silent_backends(&suspects, link, locators);
+        let silent: BTreeSet<BackendService> = failures.keys().copied().collect();
+        let is_cleared = |it: &BackendService| suspects.contains(it) && !silent.contains(it);
         self.suspects.lock().retain(|it, _| !is_cleared(it));
         let before = self.confirmed.swap(silent.clone().into());
         for backend in silent.difference(&before) {

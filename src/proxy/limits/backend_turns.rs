@@ -2,7 +2,7 @@
 //! order, and a login that ends hands its turn to the first of them.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -10,6 +10,8 @@ use crossbeam::utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::auth::penalties::Waker;
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 
 /// Locks, so that logins at different backends seldom wait for each other.
 const SHARDS: usize = 32;
@@ -41,7 +43,7 @@ impl Queue {
 pub(crate) struct BackendTurns {
     /// 0: there is none, and logins are not counted.
     limit: AtomicUsize,
-    shards: [CachePadded<Mutex<BTreeMap<SocketAddr, Queue>>>; SHARDS],
+    shards: [CachePadded<Mutex<BTreeMap<BackendService, Queue>>>; SHARDS],
 }
 
 impl BackendTurns {
@@ -58,18 +60,18 @@ impl BackendTurns {
     }
 
     /// How many logins wait for each backend that has a login.
-    pub fn waiting(&self) -> BTreeMap<IpAddr, usize> {
+    pub fn waiting(&self) -> BTreeMap<BackendId, usize> {
         let mut all = BTreeMap::new();
         for shard in &self.shards {
             for (backend, queue) in shard.lock().iter() {
-                *all.entry(backend.ip()).or_default() += queue.waiting.len();
+                *all.entry(backend.id()).or_default() += queue.waiting.len();
             }
         }
         all
     }
 
-    fn shard(&self, backend: SocketAddr) -> MutexGuard<'_, BTreeMap<SocketAddr, Queue>> {
-        let low = match backend.ip() {
+    fn shard(&self, backend: BackendService) -> MutexGuard<'_, BTreeMap<BackendService, Queue>> {
+        let low = match backend.id().released_form() {
             IpAddr::V4(ip) => ip.octets()[3],
             IpAddr::V6(ip) => ip.octets()[15],
         };
@@ -80,7 +82,7 @@ impl BackendTurns {
 /// One login that is counted at a backend, or waits for that, until this is dropped.
 pub(crate) struct BackendTurn {
     turns: Arc<BackendTurns>,
-    backend: SocketAddr,
+    backend: BackendService,
     /// `None`: it is known to have its turn.
     rank: Option<Rank>,
 }
@@ -90,7 +92,7 @@ impl BackendTurn {
     /// come. `None`: there is no limit.
     pub fn take(
         turns: &Arc<BackendTurns>,
-        backend: SocketAddr,
+        backend: BackendService,
         since: u64,
         waker: impl FnOnce() -> Waker,
     ) -> Option<BackendTurn> {
@@ -152,7 +154,7 @@ mod tests {
     fn turns_go_in_order_and_none_is_lost() {
         let turns = Arc::new(BackendTurns::default());
         let woken = Arc::new(Mutex::new(Vec::new()));
-        let [one, other] = [143, 110].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
+        let [one, other] = [143, 110].map(|port| BackendService::from(([10, 0, 0, 1], port)));
         let take = |backend, since: u64| {
             let woken = Arc::clone(&woken);
             let wake = move || woken.lock().push(since);
@@ -173,7 +175,7 @@ mod tests {
         assert_eq!([e.is_waiting(), f.is_waiting()], [false, true]);
         turns.set_limit(1);
         drop(b);
-        assert_eq!(turns.waiting(), [(one.ip(), 1)].into());
+        assert_eq!(turns.waiting(), [(one.id(), 1)].into());
         turns.set_limit(0);
         assert_eq!(*woken.lock(), [2, 4, 5, 6]);
         drop((e, f));

@@ -68,7 +68,7 @@ impl Login {
 
     fn dial(&mut self, place: Destination, context: &mut SessionContext<'_>) {
         let service = &*self.client.service;
-        let backend = place.address.ip();
+        let backend = place.address.id();
         let link = route::own_link(&self.session, service, context.placement, backend)
             .unwrap_or(&service.link);
         let caller = Caller::Client(self.session.origin(), self.session.route());
@@ -89,7 +89,7 @@ impl Login {
             connect_by: context.now.after(nanos(CONNECT_TIMEOUT)),
             prepare: is_narrow.then_some(tcp::start_narrow),
         };
-        let dialer = service.link.client_dialer(context.placement.permit());
+        let dialer = context.placement.dialer(&service.link);
         match dialer.dial(plan, options, context.io) {
             Ok(upstream) => self.backend = Some(upstream),
             Err(DialError::Fenced) => {

@@ -1,7 +1,6 @@
 //! Where a login goes. It finds the user's backend, enters the registry there, confirms the place, and connects. After
 //! the backend's OK it claims the place. A move in between reaches it as a kick.
 
-use std::net::SocketAddr;
 use std::ops::ControlFlow;
 
 use homing_mail::log::{BackendFailureKind, elements};
@@ -9,6 +8,7 @@ use homing_mail::session::{Claim, Destination};
 use homing_net::tcp::has_closed;
 use homing_shared::backend::FENCED;
 use homing_wire::home::{HomeFailure, HomeFault};
+use homing_wire::identity::BackendService;
 use homing_wire::takeover::PlaceAnswer;
 
 use super::home::wanted;
@@ -83,11 +83,9 @@ impl Login {
         if !self.session.awaits_place() {
             return;
         }
-        if self
-            .client
-            .service
-            .link
-            .client_dialer(context.placement.permit())
+        if context
+            .placement
+            .dialer(&self.client.service.link)
             .is_fenced()
         {
             return self
@@ -356,7 +354,7 @@ impl Login {
     fn describe(
         &self,
         protocol: SessionProtocol,
-        backend: SocketAddr,
+        backend: BackendService,
         placement: &mut Placement,
     ) -> Option<SessionInfo> {
         let session = &self.session;
@@ -369,7 +367,7 @@ impl Login {
             user: session.credentials()?.mailbox().into(),
             follows_rules: session.follows_rules(),
             client: self.client_ip().to_canonical(),
-            backend: backend.ip(),
+            backend: backend.id(),
             port: backend.port(),
             tls: session.origin().tls,
         })

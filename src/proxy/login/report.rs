@@ -134,7 +134,7 @@ impl Login {
             protocol: service.policy.protocol.name().to_owned(),
             client: Some(origin.client.ip().to_canonical()),
             server: Some(origin.local.ip().to_canonical()),
-            backend: backend.map(|address| address.ip()),
+            backend: backend.map(|address| address.id()),
             via: Via::Proxy,
         })
     }

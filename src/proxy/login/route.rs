@@ -1,12 +1,12 @@
 //! The backend, port and STARTTLS of a login, by the settings and by what the auth service has said.
 
-use std::net::{IpAddr, SocketAddr};
-
 use homing_core::{Mono, UserKey};
 use homing_mail::Protocol;
 use homing_mail::check::{Route, RouteTls};
 use homing_mail::session::{Destination, Session};
 use homing_settings::{BackendTls, Config};
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 
 use crate::backend::link::BackendLink;
 use crate::backend::tls_choice::with_starttls;
@@ -27,7 +27,7 @@ pub(super) fn place(
 ) -> UserBackend {
     let port = port(session, service);
     let fixed = match session.route().and_then(|route| route.host) {
-        Some(host) => Some(placement.at(SocketAddr::new(host, port))),
+        Some(host) => Some(placement.at(BackendService::new(host, port))),
         None => match &service.pool {
             Some(pool) => pool.choose(now).map(|address| placement.at(address)),
             None => {
@@ -51,9 +51,9 @@ pub(super) fn destination(
     session: &Session,
     service: &Service,
     placement: &mut Placement,
-    backend: IpAddr,
+    backend: BackendId,
 ) -> Destination {
-    let place = placement.at(SocketAddr::new(backend, port(session, service)));
+    let place = placement.at(BackendService::new(backend, port(session, service)));
     reached(session, service, placement, place)
 }
 
@@ -78,7 +78,7 @@ pub(super) fn own_link<'s>(
     session: &Session,
     service: &'s Service,
     placement: &mut Placement,
-    backend: IpAddr,
+    backend: BackendId,
 ) -> Option<&'s BackendLink> {
     let is_pooled =
         service.pool.is_some() && session.route().is_none_or(|route| route.host.is_none());
@@ -96,7 +96,7 @@ fn reached(
     place: Destination,
 ) -> Destination {
     let route = session.route();
-    let backend = place.address.ip();
+    let backend = place.address.id();
     let Some(link) = own_link(session, service, placement, backend) else {
         return with_starttls(route, &service.config, place);
     };
@@ -104,7 +104,7 @@ fn reached(
     with_starttls(
         route,
         link.config(),
-        placement.at_by(link, (backend, port).into()),
+        placement.at_by(link, BackendService::new(backend, port)),
     )
 }
 

@@ -17,6 +17,7 @@ use crate::registry::Registry;
 use homing_core::ip_text::ip_text;
 use homing_core::times::{Times, Took};
 use homing_wire::admin::TrustRow;
+use homing_wire::identity::BackendId;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 
 /// How a login ended: `result` in metrics.
@@ -95,10 +96,10 @@ pub struct Counts {
     pub timer: LoginTimer,
     stripes: [CachePadded<Mutex<Counters>>; STRIPES],
     loads: Mutex<BTreeMap<usize, ThreadLoad>>,
-    trust: Mutex<BTreeMap<IpAddr, Trust>>,
+    trust: Mutex<BTreeMap<BackendId, Trust>>,
     /// Our address, as backends see it.
-    own: Mutex<BTreeMap<IpAddr, IpAddr>>,
-    times: Mutex<BTreeMap<IpAddr, Times>>,
+    own: Mutex<BTreeMap<BackendId, IpAddr>>,
+    times: Mutex<BTreeMap<BackendId, Times>>,
 }
 
 impl Counts {
@@ -134,7 +135,7 @@ impl Counts {
         } = event
         {
             let mut times = self.times.lock();
-            let times = times.entry(backend.ip()).or_default();
+            let times = times.entry(backend.id()).or_default();
             times.add(u64::try_from(after.as_nanos()).unwrap_or(u64::MAX));
         }
         let result = match event {
@@ -184,12 +185,12 @@ impl Counts {
     }
 
     /// Whether backends trust this proxy, as far as they have answered.
-    pub fn trust(&self) -> BTreeMap<IpAddr, Trust> {
+    pub fn trust(&self) -> BTreeMap<BackendId, Trust> {
         self.trust.lock().clone()
     }
 
     /// Backends were asked. `own`: our address, as they see it.
-    pub fn set_trust(&self, trust: BTreeMap<IpAddr, Trust>, own: BTreeMap<IpAddr, IpAddr>) {
+    pub fn set_trust(&self, trust: BTreeMap<BackendId, Trust>, own: BTreeMap<BackendId, IpAddr>) {
         *self.own.lock() = own;
         *self.trust.lock() = trust;
     }
@@ -197,7 +198,7 @@ impl Counts {
     /// A row for each backend that has answered.
     pub fn trust_rows(&self) -> Vec<TrustRow> {
         let own = self.own.lock().clone();
-        let row = |(backend, trust): (IpAddr, Trust)| TrustRow {
+        let row = |(backend, trust): (BackendId, Trust)| TrustRow {
             backend,
             trust: trust.name().to_owned(),
             own: own.get(&backend).copied(),
@@ -206,14 +207,14 @@ impl Counts {
     }
 
     /// How long logins at each backend take: from the password to its OK.
-    pub fn times(&self) -> BTreeMap<IpAddr, Took> {
+    pub fn times(&self) -> BTreeMap<BackendId, Took> {
         let times = self.times.lock();
         let took = times.iter().filter_map(|(ip, it)| Some((*ip, it.took()?)));
         took.collect()
     }
 
     /// Forgets backends that are no longer there.
-    pub fn forget_times(&self, is_there: impl Fn(IpAddr) -> bool) {
+    pub fn forget_times(&self, is_there: impl Fn(BackendId) -> bool) {
         self.times.lock().retain(|ip, _| is_there(*ip));
     }
 

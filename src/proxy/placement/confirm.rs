@@ -57,7 +57,7 @@ impl SecondLook<'_> {
         match self.access {
             TableAccess::Claim => placement.claim(user, about.backend, 0, now).into(),
             TableAccess::Peek => match placement.peek(user, 0) {
-                UserBackend::At(place) if place.address.ip() == about.backend => {
+                UserBackend::At(place) if place.address.id() == about.backend => {
                     PlaceAnswer::Granted
                 }
                 other => other.into(),

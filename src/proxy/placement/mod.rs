@@ -4,7 +4,6 @@ pub(crate) mod confirm;
 pub(crate) mod home_gate;
 pub(crate) mod moved;
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use homing_mail::session::{Claim, Destination};
@@ -19,8 +18,11 @@ use homing_core::snapshot::Snapshot;
 use homing_core::users::{Home, Verdict};
 use homing_core::{DelayReason, Mono, Refusal, TagId, UserHash, UserKey, Via};
 use homing_net::clock;
+use homing_shared::backend::Dialer;
 use homing_user_table::permit::{Lapse, Permit};
 use homing_user_table::{SnapshotCache, UserTable};
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 use homing_wire::takeover::PlaceAnswer;
 
 /// Sessions that end in a round because their mailboxes have other names or homes. All at once would hold up the others of
@@ -59,7 +61,7 @@ pub(super) enum Claimed {
 impl From<UserBackend> for PlaceAnswer {
     fn from(found: UserBackend) -> PlaceAnswer {
         match found {
-            UserBackend::At(place) => PlaceAnswer::At(place.address.ip()),
+            UserBackend::At(place) => PlaceAnswer::At(place.address.id()),
             UserBackend::Moving => PlaceAnswer::Moving,
             UserBackend::Nowhere => PlaceAnswer::Refused,
         }
@@ -70,7 +72,7 @@ impl From<Claimed> for PlaceAnswer {
     fn from(claimed: Claimed) -> PlaceAnswer {
         match claimed {
             Claimed::Now(Claim::Granted) => PlaceAnswer::Granted,
-            Claimed::Now(Claim::Elsewhere(place)) => PlaceAnswer::At(place.address.ip()),
+            Claimed::Now(Claim::Elsewhere(place)) => PlaceAnswer::At(place.address.id()),
             Claimed::Now(Claim::Moving) => PlaceAnswer::Moving,
             Claimed::Now(Claim::Refused | Claim::Full(_)) => PlaceAnswer::Refused,
             Claimed::Later => PlaceAnswer::Later,
@@ -128,19 +130,19 @@ impl Placement {
     }
 
     /// Whether an operator or the health checks have marked a backend as down.
-    pub fn is_down(&mut self, backend: IpAddr) -> bool {
+    pub fn is_down(&mut self, backend: BackendId) -> bool {
         let mut backends = self.snapshot.load().backends.iter().flatten();
         backends.any(|known| known.ip == backend && known.shown.down)
     }
 
     /// A backend that was not chosen here.
-    pub fn at(&self, address: SocketAddr) -> Destination {
+    pub fn at(&self, address: BackendService) -> Destination {
         let starttls = self.secured.starttls(address);
         Destination { address, starttls }
     }
 
     /// The same for one that is reached by `link`.
-    pub fn at_by(&self, link: &BackendLink, address: SocketAddr) -> Destination {
+    pub fn at_by(&self, link: &BackendLink, address: BackendService) -> Destination {
         let starttls = self.secured.starttls_by(link.config(), address);
         Destination { address, starttls }
     }
@@ -149,7 +151,7 @@ impl Placement {
     pub fn own_link<'l>(
         &mut self,
         general: &'l BackendLink,
-        backend: IpAddr,
+        backend: BackendId,
     ) -> Option<&'l Arc<BackendLink>> {
         general.own(backend, self.snapshot.load())
     }
@@ -162,7 +164,7 @@ impl Placement {
         let snapshot = Arc::clone(self.snapshot.load());
         let known = self.user_table.peek(key, clock::wall(), &snapshot);
         match Home::of(known.as_ref(), key, &snapshot) {
-            Home::At(backend) => UserBackend::At(self.at((backend, port).into())),
+            Home::At(backend) => UserBackend::At(self.at(BackendService::new(backend, port))),
             Home::Wait(_) => UserBackend::Moving,
             Home::Nowhere => UserBackend::Nowhere,
         }
@@ -186,7 +188,7 @@ impl Placement {
     }
 
     /// Whether a user lives elsewhere than at `backend`, or is being moved. Writes nothing.
-    pub fn has_left(&mut self, key: UserKey, backend: IpAddr) -> bool {
+    pub fn has_left(&mut self, key: UserKey, backend: BackendId) -> bool {
         let snapshot = self.snapshot.load();
         moved::has_left(&self.user_table, snapshot, key, backend)
     }
@@ -229,7 +231,7 @@ impl Placement {
     }
 
     /// Enters a user whom `backend` has accepted, by the rules of a lookup.
-    pub fn claim(&mut self, key: UserKey, backend: IpAddr, port: u16, now: Mono) -> Claimed {
+    pub fn claim(&mut self, key: UserKey, backend: BackendId, port: u16, now: Mono) -> Claimed {
         // A snapshot that is replaced each time is no reason to ask for ever.
         for _ in 0..8 {
             let snapshot = Arc::clone(self.snapshot.load());
@@ -241,7 +243,9 @@ impl Placement {
             };
             return Claimed::Now(match Verdict::of(login.decision, backend, &snapshot) {
                 Verdict::Granted => Claim::Granted,
-                Verdict::Elsewhere(home) => Claim::Elsewhere(self.at((home, port).into())),
+                Verdict::Elsewhere(home) => {
+                    Claim::Elsewhere(self.at(BackendService::new(home, port)))
+                }
                 Verdict::Moving => Claim::Moving,
                 Verdict::Refused => Claim::Refused,
                 Verdict::Later(_) => return Claimed::Later,
@@ -254,7 +258,7 @@ impl Placement {
     pub fn look_after(
         &mut self,
         key: UserKey,
-        backend: IpAddr,
+        backend: BackendId,
         refresh: bool,
         now: Mono,
     ) -> PlaceCheck {
@@ -320,8 +324,13 @@ impl Placement {
     }
 
     /// The host name of a backend, if it was configured by one.
-    pub fn host_name(&mut self, backend: IpAddr) -> Option<Box<str>> {
+    pub fn host_name(&mut self, backend: BackendId) -> Option<Box<str>> {
         self.snapshot.load().host_name(backend)
+    }
+
+    /// The dialer for clients' connections, with the present locators. `link` is the general one.
+    pub fn dialer<'a>(&'a mut self, link: &'a BackendLink) -> Dialer<'a> {
+        link.client_dialer(&self.snapshot.load().locators, &self.user_table.permit)
     }
 
     /// Until when this proxy may relay.

@@ -1,18 +1,17 @@
 //! Whether a user has left a backend. Mail threads ask that, and so does a kick that looks for logins.
 
-use std::net::IpAddr;
-
 use homing_core::UserKey;
 use homing_core::snapshot::Snapshot;
 use homing_net::clock;
 use homing_user_table::UserTable;
+use homing_wire::identity::BackendId;
 
 /// Whether a user lives elsewhere than at `backend`, or is being moved. Writes nothing.
 pub(crate) fn has_left(
     table: &UserTable,
     snapshot: &Snapshot,
     key: UserKey,
-    backend: IpAddr,
+    backend: BackendId,
 ) -> bool {
     let known = table.peek(key, clock::wall(), snapshot);
     // Not by `Home`, which waits while this director joins its ring.

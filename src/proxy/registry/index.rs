@@ -19,6 +19,7 @@ use homing_core::{Mono, UserHash};
 use homing_mail::name::Rules;
 use homing_mail::penalty::network;
 use homing_net::clock;
+use homing_wire::identity::BackendId;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::expiring::ExpiringByUser;
@@ -90,7 +91,7 @@ struct Shard {
     by_user: ByHash,
     /// Only sessions whose name leads to another hash than their user's, as when an auth service names the mailbox.
     by_name: ByHash,
-    by_backend: BTreeMap<IpAddr, BTreeSet<Listed>>,
+    by_backend: BTreeMap<BackendId, BTreeSet<Listed>>,
     by_protocol: [usize; SessionProtocol::COUNT],
     /// Users with a session that has ended, but would not count as silent yet, and when that was last active.
     just_ended: ExpiringByUser<Mono>,
@@ -111,7 +112,7 @@ impl Shard {
     }
 
     /// The sessions of one backend, or those of each.
-    fn backends(&self, host: Option<IpAddr>) -> impl Iterator<Item = &BTreeSet<Listed>> {
+    fn backends(&self, host: Option<BackendId>) -> impl Iterator<Item = &BTreeSet<Listed>> {
         let bound = host.map_or(Bound::Unbounded, Bound::Included);
         self.by_backend.range((bound, bound)).map(|(_, all)| all)
     }
@@ -259,7 +260,7 @@ impl SessionIndex {
     }
 
     /// The sessions at one backend, or at any, in no order.
-    pub fn at_backend(&self, host: Option<IpAddr>) -> Vec<Arc<LiveSession>> {
+    pub fn at_backend(&self, host: Option<BackendId>) -> Vec<Arc<LiveSession>> {
         let mut found = Vec::new();
         for shard in &self.shards {
             let shard = shard.lock();
@@ -302,7 +303,7 @@ impl SessionIndex {
     }
 
     /// The sessions of a mailbox, or of all, at one backend, or at any. The oldest comes first.
-    pub fn find_for(&self, user: Option<&[u8]>, host: Option<IpAddr>) -> Vec<Arc<LiveSession>> {
+    pub fn find_for(&self, user: Option<&[u8]>, host: Option<BackendId>) -> Vec<Arc<LiveSession>> {
         let mut found = user.map_or_else(|| self.at_backend(host), |user| self.of_name(user));
         found.retain(|it| host.is_none_or(|host| it.about.backend == host));
         found.sort_by_cached_key(|it| it.position.number);
@@ -313,7 +314,7 @@ impl SessionIndex {
     /// depends on the limit and on the number of backends.
     pub fn page(
         &self,
-        (user, host): (Option<&[u8]>, Option<IpAddr>),
+        (user, host): (Option<&[u8]>, Option<BackendId>),
         after: &ListPosition,
         limit: usize,
     ) -> Vec<Arc<LiveSession>> {

@@ -1,6 +1,5 @@
 //! The registry as the director's threads see it.
 
-use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
 use homing_core::UserHash;
@@ -10,6 +9,7 @@ use homing_core::snapshot::Snapshot;
 use homing_net::clock;
 use homing_shared::local_proxy::{KickedSessions, LocalProxy, ReturnCheck, SessionKicks};
 use homing_user_table::homes::{UserMap, Wake};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{LoginNews, MemberId, QuietTest};
 
 use super::{LiveSession, Registry};
@@ -110,7 +110,7 @@ impl LocalProxy for Registry {
         self.end(&self.sessions.all());
     }
 
-    fn end_sessions_at(&self, backend: IpAddr, spares_tasks: bool) -> bool {
+    fn end_sessions_at(&self, backend: BackendId, spares_tasks: bool) -> bool {
         self.end_at_backend(backend, spares_tasks)
     }
 
@@ -130,7 +130,7 @@ impl LocalProxy for Registry {
         self.hear(origin, news);
     }
 
-    fn check_before_return(&self, backend: IpAddr, snapshot: &Snapshot) -> ReturnCheck {
+    fn check_before_return(&self, backend: BackendId, snapshot: &Snapshot) -> ReturnCheck {
         self.kick_before_return(backend, snapshot)
     }
 }

@@ -13,7 +13,6 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
-use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -27,6 +26,7 @@ use homing_core::{Mono, UserHash, UserKey};
 use homing_mail::name::Rules;
 use homing_net::clock;
 use homing_user_table::UserTable;
+use homing_wire::identity::BackendId;
 use parking_lot::Mutex;
 
 use crate::auth::penalties::{NewsOutbox, SharedPenalties};
@@ -316,7 +316,7 @@ impl Registry {
 
     /// Ends the sessions that the ring has placed at a backend. `spares_tasks`: deliveries and commands go on. Returns
     /// whether any did.
-    pub fn end_at_backend(&self, backend: IpAddr, spares_tasks: bool) -> bool {
+    pub fn end_at_backend(&self, backend: BackendId, spares_tasks: bool) -> bool {
         let mut placed = self.sessions.at_backend(Some(backend));
         placed.retain(|it| it.about.tag.is_some() && !it.is_kicked.load(Ordering::SeqCst));
         let is_spared = |it: &Arc<LiveSession>| spares_tasks && it.about.protocol.is_task();

@@ -2,7 +2,6 @@
 //!
 //! The user hash will not do. It collides at a large site, and with `director_username_hash = %d` a domain shares it.
 
-use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
@@ -10,6 +9,7 @@ use homing_core::snapshot::Snapshot;
 use homing_core::{TagId, UserHash};
 use homing_user_table::UserTable;
 use homing_user_table::homes::UserMap;
+use homing_wire::identity::BackendId;
 
 use super::session::GracefulEnd;
 use super::{LiveSession, Registry};
@@ -39,7 +39,7 @@ impl Registry {
     }
 
     /// The sessions that a move of this hash to `home` ends.
-    pub fn placed_beside(&self, hash: UserHash, home: IpAddr) -> Vec<Arc<LiveSession>> {
+    pub fn placed_beside(&self, hash: UserHash, home: BackendId) -> Vec<Arc<LiveSession>> {
         let mut all = self.placed(hash, |snapshot| {
             let mut backends = snapshot.backends.iter().flatten();
             Some(backends.find(|it| it.ip == home)?.shown.tag)

@@ -1,7 +1,7 @@
 //! One live session, as its own thread writes it and all others read it.
 
 use std::borrow::Cow;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
@@ -13,6 +13,8 @@ use homing_mail::routed::RoutedProtocol;
 use homing_mail::scanner::Activity;
 use homing_net::clock::{self, nanos};
 use homing_wire::admin::MailSessionRow;
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 use homing_wire::takeover::MailSession;
 
 use super::Registry;
@@ -108,7 +110,7 @@ pub struct SessionInfo {
     /// Where the client is.
     pub client: IpAddr,
     /// Its backend. With the port apart it takes half the room of a `SocketAddr`.
-    pub backend: IpAddr,
+    pub backend: BackendId,
     /// The backend's port.
     pub port: u16,
     /// Whether the client speaks TLS.
@@ -116,8 +118,8 @@ pub struct SessionInfo {
 }
 
 impl SessionInfo {
-    pub(crate) fn address(&self) -> SocketAddr {
-        (self.backend, self.port).into()
+    pub(crate) fn address(&self) -> BackendService {
+        BackendService::new(self.backend, self.port)
     }
 }
 
@@ -405,7 +407,7 @@ impl SessionGuard {
     }
 
     /// Where it is.
-    pub fn backend(&self) -> IpAddr {
+    pub fn backend(&self) -> BackendId {
         self.live.about.backend
     }
 

@@ -9,6 +9,7 @@ use homing_net::mailbox::Mailbox;
 use homing_user_table::homes::{MapResult, UserMap};
 
 use super::index::SHARDS;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::QuietTest;
 
 use super::*;
@@ -228,7 +229,7 @@ fn the_pages_are_the_list_whatever_ends_meanwhile() {
             clock::mono(),
         )
     };
-    let host = IpAddr::from([10, 0, 0, 3]);
+    let host = BackendId::from([10, 0, 0, 3]);
     let ann = Some(&b"ann"[..]);
     for (whose, count) in [
         ((None, None), 100),
@@ -285,7 +286,7 @@ fn a_session_without_a_place_goes_on_when_its_user_moves() {
     };
     let _ann = registry.enter((0, 1), placed, "SID", Mono(5));
     let _mail = registry.enter((0, 2), relayed, "SID", Mono(5));
-    registry.kick(&Kick::Hash(UserHash(7), IpAddr::from([10, 0, 0, 2])));
+    registry.kick(&Kick::Hash(UserHash(7), BackendId::from([10, 0, 0, 2])));
     assert_eq!(ended(), [1]);
     registry.kick(&Kick::User(b"ann".to_vec()));
     assert!(ended().contains(&2), "an operator means all");

@@ -110,7 +110,7 @@ impl Relay {
             sockets: [client_fd, backend_fd],
         } = parcel;
         let moved: MovedSession<'_> = decode(Kind::Moved, &state)?;
-        let dialer = service.link.client_dialer(context.placement.permit());
+        let dialer = context.placement.dialer(&service.link);
         dialer.limit_to_lease(backend_fd.as_fd());
         let client = moved.ends[0].attach(client_fd, Token::Client(key), context.io)?;
         let backend = moved.ends[1].attach(backend_fd, Token::Backend(key), context.io);

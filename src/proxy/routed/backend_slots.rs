@@ -4,13 +4,13 @@
 //! backend wait before they connect. They go on when it completes one, and can still be deferred without a duplicate.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use homing_core::Mono;
 use homing_core::ip_text::ip_text;
+use homing_wire::identity::BackendId;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 use parking_lot::Mutex;
 
@@ -75,7 +75,7 @@ impl BackendLoad {
 /// The deliveries of all mail threads, by backend.
 #[derive(Debug, Default)]
 pub(super) struct BackendSlots {
-    loads: Mutex<BTreeMap<IpAddr, BackendLoad>>,
+    loads: Mutex<BTreeMap<BackendId, BackendLoad>>,
     /// Deliveries that have got no slot, or no admission.
     deferred: AtomicU64,
 }
@@ -83,7 +83,11 @@ pub(super) struct BackendSlots {
 impl BackendSlots {
     /// A slot for a delivery, which connects after [`BackendSlot::admit`]. `None`: the backend is at its limit.
     /// `configured_limit` is `lmtp_backend_max_connections`.
-    pub fn take(self: &Arc<Self>, backend: IpAddr, configured_limit: usize) -> Option<BackendSlot> {
+    pub fn take(
+        self: &Arc<Self>,
+        backend: BackendId,
+        configured_limit: usize,
+    ) -> Option<BackendSlot> {
         let limit = match configured_limit {
             0 => DEFAULT_LIMIT,
             limit => limit,
@@ -123,7 +127,7 @@ impl BackendSlots {
 /// One delivery's share of `lmtp_backend_max_connections`.
 pub(super) struct BackendSlot {
     slots: Arc<BackendSlots>,
-    backend: IpAddr,
+    backend: BackendId,
     /// The configured limit applies whether or not the backend answers.
     has_fixed_limit: bool,
     is_unanswered: bool,
@@ -181,9 +185,11 @@ impl Drop for BackendSlot {
 
 #[cfg(test)]
 mod tests {
+    use std::net::IpAddr;
+
     use super::*;
 
-    const BACKEND: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
+    const BACKEND: BackendId = BackendId::new(IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1)));
 
     fn second(number: u64) -> Mono {
         Mono(number * Mono::SECOND)

@@ -1,6 +1,5 @@
 //! One user of a routed client, and what is known of the user's place.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use homing_mail::name::Rules;
 use homing_mail::routed::{FailureSource, Target, Wanted};
 use homing_net::clock::nanos;
 use homing_wire::home::HomeFault;
+use homing_wire::identity::BackendService;
 
 use super::context::RoutedContext;
 use crate::placement::home_gate::HomeGate;
@@ -40,7 +40,7 @@ pub(super) enum HoldState {
     Waiting(Mono),
     Held(Box<Held>),
     /// It has no place, or has lost the one at this backend.
-    Void(Option<SocketAddr>),
+    Void(Option<BackendService>),
 }
 
 pub(super) struct Held {
@@ -101,7 +101,7 @@ impl Hold {
     }
 
     /// Its session, if that is at this backend.
-    pub fn session_at(&self, backend: SocketAddr) -> Option<Arc<SessionGuard>> {
+    pub fn session_at(&self, backend: BackendService) -> Option<Arc<SessionGuard>> {
         let held = self.held().filter(|held| held.target.address == backend)?;
         Some(Arc::clone(&held.session))
     }

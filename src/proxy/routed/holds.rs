@@ -1,6 +1,5 @@
 //! The places of a client's users. Each is a task in the registry, from before a backend gets the name.
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +17,8 @@ use homing_mail::session::{Claim, Destination};
 use homing_net::clock::nanos;
 use homing_shared::backend::FENCED;
 use homing_wire::home::HomeFailure;
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 use homing_wire::takeover::PlaceAnswer;
 
 use super::client::Client;
@@ -179,12 +180,7 @@ impl Client {
         gate: &mut HomeGate,
         env: &mut RoutedContext<'_>,
     ) -> Result<Held, Unplaced> {
-        if self
-            .service
-            .link
-            .client_dialer(env.placement.permit())
-            .is_fenced()
-        {
+        if env.placement.dialer(&self.service.link).is_fenced() {
             return Err(Unplaced::Failed(FENCED.to_owned()));
         }
         let found = &hold.found;
@@ -286,15 +282,15 @@ impl Client {
     }
 
     /// How a backend is reached: as the passdb has said, else by the settings of its tag.
-    pub fn target(&self, backend: IpAddr, route: &Route, env: &mut RoutedContext<'_>) -> Target {
+    pub fn target(&self, backend: BackendId, route: &Route, env: &mut RoutedContext<'_>) -> Target {
         let general = &self.service.link;
         let spec = &self.service.spec;
         let link = env.placement.own_link(general, backend).unwrap_or(general);
         let config = link.config();
         // The settings refuse a Unix socket without a port for backends.
         let port = config.routed_backend_port(spec.protocol, spec.address);
-        let address = SocketAddr::new(backend, route.port.or(port).unwrap_or_default());
-        let is_exempt = config.mail_backends_without_tls.contains(&address.ip());
+        let address = BackendService::new(backend, route.port.or(port).unwrap_or_default());
+        let is_exempt = config.mail_backends_without_tls.contains(&address.id());
         // Only doveadm has a password to lose. A backend with TLS for IMAP need not have it for LMTP.
         let starttls = match self.service.spec.protocol {
             RoutedProtocol::Doveadm => env.placement.at_by(link, address).starttls,
@@ -414,19 +410,19 @@ impl Client {
             .filter_map(Hold::target)
             .map(|target| target.address);
         for backend in Vec::from_iter(held.chain(self.links.values().map(RoutedLink::address))) {
-            self.revoke(backend.ip(), FENCED, env);
+            self.revoke(backend.id(), FENCED, env);
         }
     }
 
     /// Closes the client's connections to a backend. Its sessions there end when the backend has closed them too.
-    fn revoke(&mut self, backend: IpAddr, why: &'static str, env: &mut RoutedContext<'_>) {
+    fn revoke(&mut self, backend: BackendId, why: &'static str, env: &mut RoutedContext<'_>) {
         let failures = self.abort_links(backend, why, env);
         let mut revoked = Vec::new();
         for (id, hold) in &mut self.holds {
             if let Some(address) = hold
                 .target()
                 .map(|target| target.address)
-                .filter(|address| address.ip() == backend)
+                .filter(|address| address.id() == backend)
             {
                 if let Some(key) = hold.held().and_then(|held| held.key) {
                     self.holds_by_user.remove(&(key, *id));
@@ -491,7 +487,7 @@ impl Client {
                 protocol: protocol.name().to_owned(),
                 client: Some(who.client.to_canonical()),
                 server: Some(who.local.to_canonical()),
-                backend: backend.map(|address| address.ip()),
+                backend: backend.map(|address| address.id()),
                 via: Via::Proxy,
             };
             env.placement.failed(failure, env.now);
@@ -508,9 +504,9 @@ impl Client {
 }
 
 /// Where a user lives, or would live. `None`: no backend ever had the user's tag.
-fn home(key: Option<UserKey>, env: &mut RoutedContext<'_>) -> Result<IpAddr, Unplaced> {
+fn home(key: Option<UserKey>, env: &mut RoutedContext<'_>) -> Result<BackendId, Unplaced> {
     match key.map_or(UserBackend::Nowhere, |key| env.placement.peek(key, 0)) {
-        UserBackend::At(place) => Ok(place.address.ip()),
+        UserBackend::At(place) => Ok(place.address.id()),
         UserBackend::Moving => Err(Unplaced::Moving),
         UserBackend::Nowhere => Err(no_backend()),
     }

@@ -1,6 +1,5 @@
 //! One connection of a routed client to a backend.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use homing_core::Mono;
@@ -8,6 +7,7 @@ use homing_mail::Secret;
 use homing_net::clock::nanos;
 use homing_net::driver::{Driver, Sock};
 use homing_shared::backend::Upstream;
+use homing_wire::identity::BackendService;
 
 use super::backend_slots::BackendSlot;
 
@@ -22,7 +22,7 @@ pub(super) struct RoutedLink {
     /// Its index in `RoutedResources::links`.
     pub token: usize,
     /// The backend, and the port of the service.
-    address: SocketAddr,
+    address: BackendService,
     /// What is sent when all actions are done, and the proxy may relay.
     out: Vec<Vec<u8>>,
     /// Its share of `lmtp_backend_max_connections`.
@@ -41,7 +41,7 @@ pub(super) struct RoutedLink {
 
 impl RoutedLink {
     /// A connection that is being dialled.
-    pub fn new(upstream: Upstream, token: usize, address: SocketAddr) -> RoutedLink {
+    pub fn new(upstream: Upstream, token: usize, address: BackendService) -> RoutedLink {
         RoutedLink {
             upstream,
             token,
@@ -65,7 +65,7 @@ impl RoutedLink {
         self.upstream.sock
     }
 
-    pub fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> BackendService {
         self.address
     }
 

@@ -1,7 +1,6 @@
 //! How a routed client opens and closes its connections to backends.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
 use std::os::fd::BorrowedFd;
 
 use homing_mail::check::Route;
@@ -11,6 +10,8 @@ use homing_mail::routed::{
 use homing_net::clock::nanos;
 use homing_net::{TlsPeer, driver, tcp};
 use homing_shared::backend::{CONNECT_TIMEOUT, DialError, DialOptions, FENCED, Opening, TlsPlan};
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 
 use super::client::Client;
 use super::context::RoutedContext;
@@ -78,7 +79,11 @@ impl Client {
     }
 
     /// Whether one more connection to this backend may begin.
-    fn admit(&self, address: SocketAddr, env: &RoutedContext<'_>) -> Result<(), UpstreamFailure> {
+    fn admit(
+        &self,
+        address: BackendService,
+        env: &RoutedContext<'_>,
+    ) -> Result<(), UpstreamFailure> {
         let registry = &env.link.registry;
         if registry.unreachable.contains(address) {
             return Err(UpstreamFailure::Connect(
@@ -111,7 +116,7 @@ impl Client {
         let of_tag = self.service.link.of_tag(target.tag.as_deref());
         let caller = Caller::Client(&self.context.origin, Some(&target.route));
         let mut plan = of_tag.plan(address, caller, || {
-            of_tag.name(env.placement.host_name(address.ip()))
+            of_tag.name(env.placement.host_name(address.id()))
         });
         // Dovecot's quota-status has no TLS.
         if protocol == RoutedProtocol::QuotaStatus {
@@ -124,7 +129,7 @@ impl Client {
             connect_by: env.now.after(nanos(CONNECT_TIMEOUT)),
             prepare: (protocol == RoutedProtocol::Doveadm).then_some(prepare_for_command),
         };
-        let dialer = self.service.link.client_dialer(env.placement.permit());
+        let dialer = env.placement.dialer(&self.service.link);
         let upstream = dialer
             .dial(plan, options, env.io)
             .map_err(|error| match error {
@@ -284,12 +289,12 @@ impl Client {
     /// Closes all connections to a backend. Returns what the dialogue is to learn of that.
     pub fn abort_links(
         &mut self,
-        backend: IpAddr,
+        backend: BackendId,
         why: &'static str,
         env: &mut RoutedContext<'_>,
     ) -> Vec<Event<'static>> {
         let mut events = Vec::new();
-        for id in self.links_where(|link| link.address().ip() == backend) {
+        for id in self.links_where(|link| link.address().id() == backend) {
             if !self.links[&id].is_parting() {
                 events.push(Event::Failed(id, UpstreamFailure::Aborted(why)));
             }

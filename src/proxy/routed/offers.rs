@@ -2,7 +2,6 @@
 //! an MTA bounces mail that needs it where it is not offered.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use homing_core::Mono;
@@ -13,6 +12,8 @@ use homing_net::clock;
 use crate::backend::link::Caller;
 use crate::listen::listeners::Listeners;
 use homing_shared::backend::inquire_all;
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 
 /// A backend is asked again after this time, or after the second if it has not answered.
 const INTERVALS: [u64; 2] = [600 * Mono::SECOND, 30 * Mono::SECOND];
@@ -21,7 +22,7 @@ const AT_ONCE: usize = 64;
 
 /// What each backend in service has said last, and when it is asked again.
 #[derive(Default)]
-pub(crate) struct Utf8Offers(BTreeMap<IpAddr, (Option<bool>, Mono)>);
+pub(crate) struct Utf8Offers(BTreeMap<BackendId, (Option<bool>, Mono)>);
 
 impl Utf8Offers {
     /// Asks those that are due, for at most `timeout`, and tells the listeners.
@@ -42,7 +43,7 @@ impl Utf8Offers {
         if !due.is_empty() {
             let route = |ip| {
                 let link = link.to(ip, snapshot);
-                let address = SocketAddr::new(ip, link.config().lmtp_backend_port);
+                let address = BackendService::new(ip, link.config().lmtp_backend_port);
                 link.plan(address, Caller::Homing, || {
                     link.name(snapshot.host_name(ip))
                 })
@@ -50,7 +51,7 @@ impl Utf8Offers {
             let probes = due
                 .iter()
                 .map(|(ip, _)| (Utf8Probe::default(), route(**ip)));
-            let answers = inquire_all(probes, link.inquiry_dialer(), timeout);
+            let answers = inquire_all(probes, link.inquiry_dialer(&snapshot.locators), timeout);
             for ((_, known), answer) in due.into_iter().zip(answers.unwrap_or_default()) {
                 let next = now.after(INTERVALS[usize::from(answer.is_err())]);
                 *known = (answer.ok().map(|(has, _)| has).or(known.0), next);

@@ -28,7 +28,7 @@ impl Client {
         };
         let limit = self.service.config.lmtp_backend_max_connections;
         let slots = &env.link.registry.routed.backend_slots;
-        let Some(slot) = slots.take(target.address.ip(), limit) else {
+        let Some(slot) = slots.take(target.address.id(), limit) else {
             return self.tell(Event::Failed(upstream, UpstreamFailure::Busy), env);
         };
         let dial = PendingDial {

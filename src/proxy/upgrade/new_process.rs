@@ -394,7 +394,7 @@ impl InheritedSessions {
             user: session.user.into(),
             follows_rules: session.follows_rules,
             client: session.client,
-            backend: session.backend.ip(),
+            backend: session.backend.id(),
             port: session.backend.port(),
             tls: session.tls,
         };
@@ -455,7 +455,7 @@ impl InheritedSessions {
                 _ if placement.is_renamed(about, &mut session.names_seen) => true,
                 // `peek` waits while this process joins its ring: the entry may still come.
                 true => {
-                    matches!(placement.peek(key, 0), UserBackend::At(it) if it.address.ip() != about.backend)
+                    matches!(placement.peek(key, 0), UserBackend::At(it) if it.address.id() != about.backend)
                 }
                 false => {
                     placement.look_after(key, about.backend, refresh, now) == PlaceCheck::Elsewhere

@@ -5,12 +5,12 @@
 //! change. The slow sweep is the safety net behind all of that, for logins too. It also refreshes the users of idle sessions.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use homing_core::Mono;
 use homing_core::snapshot::Snapshot;
 use homing_net::clock;
+use homing_wire::identity::BackendId;
 
 use super::Worker;
 use super::token::Token;
@@ -33,7 +33,7 @@ pub(super) struct Sweep {
     snapshot: Arc<Snapshot>,
     renames: u32,
     /// Backends whose users are forgotten, each with the last of its sessions that was fetched.
-    forgotten: Vec<(IpAddr, ListPosition)>,
+    forgotten: Vec<(BackendId, ListPosition)>,
     /// The fetched sessions that are still to be checked.
     touched: Vec<usize>,
     /// A change has touched all sessions. Those below this key are still to be checked.
@@ -86,7 +86,7 @@ fn clock_offset(now: Mono) -> u64 {
 }
 
 /// Backends whose users the table has forgotten between two snapshots, as after `homing remove`.
-fn forgotten(old: &Snapshot, new: &Snapshot) -> BTreeSet<IpAddr> {
+fn forgotten(old: &Snapshot, new: &Snapshot) -> BTreeSet<BackendId> {
     let lost = old.backends.iter().enumerate().filter_map(|(slot, was)| {
         let (was, is) = (
             was.as_ref()?,

@@ -13,12 +13,13 @@ use crate::schema::keys;
 use crate::schema::value::InvalidValue;
 use crate::tier::network::Network;
 use crate::{Config, Listener};
+use homing_wire::identity::BackendService;
 
 /// A backend of one listener alone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OwnBackend {
-    /// Where it listens.
-    pub address: SocketAddr,
+    /// Which backend it is, and its port.
+    pub address: BackendService,
     /// The host name that it was given by.
     pub name: Option<String>,
 }
@@ -106,7 +107,10 @@ fn look_up(
                 problems.error(Some(at), key, what, "another host or port");
             }
             let name = name.clone();
-            all.push(OwnBackend { address, name });
+            all.push(OwnBackend {
+                address: BackendService::named(address),
+                name,
+            });
         }
     }
     all.sort();

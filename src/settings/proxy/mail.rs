@@ -1,7 +1,7 @@
 //! Settings of the mail proxy.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
@@ -272,7 +272,9 @@ pub(crate) fn check_backends(
             .director_mail_servers
             .iter()
             .map(|it| (it.ip, port(&it.tag)));
-        if let Some((ip, port)) = backends.find(|&it| network.reaches(it.into(), address)) {
+        if let Some((ip, port)) = backends.find(|&(backend, port)| {
+            network.reaches(SocketAddr::new(backend.default_locator(), port), address)
+        }) {
             let what =
                 format!("Backend {ip} is this proxy itself: it has a listener at port {port}");
             let accepted = format!("backends on other machines, or at another port by {key}");

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use homing_mail::Protocol;
+use homing_wire::identity::BackendId;
 use ipnet::IpNet;
 
 use super::table::Spec;
@@ -170,6 +171,7 @@ shown! {
     Option<UserMapSource>: Text => |source| joined(source, |it| it);
     Vec<PathBuf>: List => |paths| joined(paths, |it| it.display());
     Vec<IpAddr>: List => |addresses| joined(addresses, |it| it);
+    Vec<BackendId>: List => |backends| joined(backends, |backend| backend);
     Vec<SocketAddr>: List => |addresses| joined(addresses, |it| it);
     Vec<MailServer>: List => |servers| joined(servers, written::mail_server);
     Vec<IpNet>: List, "networks, as 10.0.0.0/8" => |networks| joined(networks, |it| it);
@@ -236,6 +238,15 @@ impl FromText for Vec<IpAddr> {
             what: ranges::refusal(text).unwrap_or_else(|| format!("'{text}' is not an IP address")),
             accepted: Some("addresses of backends"),
         })?);
+        Ok(())
+    }
+}
+
+impl FromText for Vec<BackendId> {
+    fn set(&mut self, spec: &Spec, text: &str) -> Result<(), InvalidValue> {
+        let mut addresses: Vec<IpAddr> = Vec::new();
+        addresses.set(spec, text)?;
+        self.extend(addresses.into_iter().map(BackendId::new));
         Ok(())
     }
 }

@@ -9,6 +9,7 @@ use homing_mail::Protocol as MailProtocol;
 use homing_mail::health_check::Protocol;
 use homing_mail::routed::RoutedProtocol;
 use homing_mail::sasl::Mechanism;
+use homing_wire::identity::BackendId;
 use toml::de::{DeTable, DeValue};
 
 use crate::grammar::{address, kinds, ranges};
@@ -296,7 +297,12 @@ fn read_key(name: &str, value: &DeValue<'_>, check: &mut HealthCheck) -> Result<
         "fall_share" => check.fall_share = count(value)?,
         "failover" => check.failover = yes(value)?,
         "tag" => check.tag = Some(text_or_empty(value)?),
-        "backends" => check.backends = keys::some(value, one_address)?.into_iter().collect(),
+        "backends" => {
+            check.backends = keys::some(value, one_address)?
+                .into_iter()
+                .map(BackendId::new)
+                .collect()
+        }
         "haproxy" => check.haproxy = Some(yes(value)?),
         "source" => check.source = Some(one_address(string(value)?)?),
         _ => unreachable!("every key of the table is read"),

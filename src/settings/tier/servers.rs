@@ -13,6 +13,7 @@ use crate::key;
 use crate::loading::document::Item;
 use crate::loading::problem::{Problem, Problems};
 use crate::{Listener, ListenerKind, MailServer};
+use homing_wire::identity::BackendId;
 
 /// Most backends: they are numbered with 16 bits, and slots of removed ones are kept for a while.
 pub const MAX_BACKENDS: usize = 16_384;
@@ -339,10 +340,17 @@ pub(crate) fn mail_servers(
         }
     }
     let found = one_tag_each(found, &last_tags, at, problems);
-    let named = found
+    let named = found.values().filter_map(|server| {
+        Some((
+            server.name.as_deref()?,
+            server.ip.default_locator(),
+            at.unwrap_or(0),
+        ))
+    });
+    let all: Vec<IpAddr> = found
         .values()
-        .filter_map(|server| Some((server.name.as_deref()?, server.ip, at.unwrap_or(0))));
-    let all: Vec<IpAddr> = found.values().map(|server| server.ip).collect();
+        .map(|server| server.ip.default_locator())
+        .collect();
     warn_of_loopback(BACKENDS, named, &all, problems);
     found.into_values().collect()
 }
@@ -372,7 +380,7 @@ fn add_backend(
     problems: &mut Problems<'_>,
 ) {
     let server = MailServer {
-        ip,
+        ip: BackendId::new(ip),
         name: name.map(str::to_owned),
         tag: tag.to_owned(),
         vhosts: START_VHOSTS,

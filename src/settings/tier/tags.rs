@@ -1,7 +1,6 @@
 //! The `[[tag]]` tables: what holds for one group of backends.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use toml::de::{DeTable, DeValue};
 
@@ -13,6 +12,7 @@ use crate::proxy::mail;
 use crate::schema::keys::{self, TAG_KEYS, string};
 use crate::schema::table;
 use crate::{Config, key};
+use homing_wire::identity::BackendId;
 
 const KEY: &str = "tag";
 
@@ -22,7 +22,7 @@ pub struct TagSettings {
     /// The tag, as it stands behind `@` in `director_mail_servers`. Never empty.
     pub name: String,
     /// The backend that gets users only when all others of the tag are down.
-    pub standby: Option<IpAddr>,
+    pub standby: Option<BackendId>,
     /// The items of each global setting for which the table has a value.
     own: BTreeMap<&'static str, Vec<String>>,
 }
@@ -117,7 +117,7 @@ fn read_table(table: &DeTable<'_>, at: usize, problems: &mut Problems<'_>) -> Op
         match name {
             "name" => (tag.settings.name, tag.name_at) = (word(value)?, Some(at)),
             "standby" => {
-                tag.settings.standby = Some(one_address(string(value)?)?);
+                tag.settings.standby = Some(BackendId::new(one_address(string(value)?)?));
                 tag.standby_at = Some(at);
             }
             // A global setting: see below.

@@ -6,9 +6,11 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
 use homing_core::Mono;
+use homing_core::locators::Locators;
 use homing_net::driver::Driver;
 use homing_net::{Stream, tcp};
 use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse, Permit};
+use homing_wire::identity::BackendId;
 
 use super::plan::DialPlan;
 use super::sources::SourceAddresses;
@@ -54,6 +56,7 @@ pub struct DialOptions {
 #[derive(Clone, Copy, Debug)]
 pub struct Dialer<'a> {
     sources: &'a SourceAddresses,
+    locators: &'a Locators,
     /// `None`: the connections do not depend on the lease.
     permit: Option<&'a Permit>,
 }
@@ -61,17 +64,23 @@ pub struct Dialer<'a> {
 impl<'a> Dialer<'a> {
     /// For connections that open a mailbox for a client. With fencing they need the lease, and nothing that they send
     /// outlives it by more than [`FENCED_SEND_LIMIT`].
-    pub fn for_clients(sources: &'a SourceAddresses, permit: &'a Permit) -> Dialer<'a> {
+    pub fn for_clients(
+        sources: &'a SourceAddresses,
+        locators: &'a Locators,
+        permit: &'a Permit,
+    ) -> Dialer<'a> {
         Dialer {
             sources,
+            locators,
             permit: Some(permit),
         }
     }
 
     /// For Homing's own checks, probes and kicks. A fenced proxy must still learn which backends are there.
-    pub fn for_inquiries(sources: &'a SourceAddresses) -> Dialer<'a> {
+    pub fn for_inquiries(sources: &'a SourceAddresses, locators: &'a Locators) -> Dialer<'a> {
         Dialer {
             sources,
+            locators,
             permit: None,
         }
     }
@@ -114,7 +123,7 @@ impl<'a> Dialer<'a> {
     }
 
     /// The address at which a backend is dialled. No other code may take a backend for an address.
-    fn locate(&self, backend: IpAddr) -> IpAddr {
-        backend
+    fn locate(&self, backend: BackendId) -> IpAddr {
+        self.locators.of(backend)
     }
 }

@@ -5,11 +5,14 @@ use std::sync::Arc;
 
 use rustls::ClientConfig;
 
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
+
 /// All that the settings and the auth service have decided about one connection.
 #[derive(Clone, Debug)]
 pub struct DialPlan {
     /// Which backend it is. Only the [`Dialer`](super::Dialer) makes an address of it.
-    pub backend: IpAddr,
+    pub backend: BackendId,
     /// The port of the service there.
     pub port: u16,
     /// The address to connect from. `None`: the dialer chooses.
@@ -22,9 +25,9 @@ pub struct DialPlan {
 
 impl DialPlan {
     /// A bare TCP connection to a service of a backend.
-    pub fn plain(service: SocketAddr) -> DialPlan {
+    pub fn plain(service: BackendService) -> DialPlan {
         DialPlan {
-            backend: service.ip(),
+            backend: service.id(),
             port: service.port(),
             source: None,
             header: ProxyHeader::None,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use homing_core::locators::Locators;
 use homing_kit::tls_client::verifying;
 use homing_mail::capability_probe::{CapabilityProbe, Offered};
 use homing_mail::sasl::Mechanism;
@@ -14,6 +15,7 @@ use homing_mail::{Protocol, proxy_protocol};
 use homing_net::wake::Wake;
 use homing_net::{TlsErrorKind, clock, driver};
 use homing_user_table::permit::{FENCED_SEND_LIMIT, Lapse, Permit};
+use homing_wire::identity::BackendService;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use socket2::SockRef;
@@ -77,7 +79,7 @@ fn backend(has_implicit_tls: bool) -> (DialPlan, JoinHandle<io::Result<()>>) {
             true => TlsPlan::Implicit(tls),
             false => TlsPlan::OnRequest(tls),
         },
-        ..DialPlan::plain(address)
+        ..DialPlan::plain(BackendService::named(address))
     };
     (route, thread::spawn(serve))
 }
@@ -88,7 +90,7 @@ fn probe(routes: Vec<DialPlan>, limit: Duration) -> Vec<InquiryResult<Offered>> 
         .map(|route| (CapabilityProbe::new(Protocol::Pop3), route));
     inquire_all(
         probes,
-        Dialer::for_inquiries(&SourceAddresses::default()),
+        Dialer::for_inquiries(&SourceAddresses::default(), &Locators::default()),
         limit,
     )
     .unwrap()
@@ -123,7 +125,7 @@ fn several_upstreams_on_one_driver_each_have_their_own_result() {
 fn a_backend_that_never_greets_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let route = DialPlan::plain(address);
+    let route = DialPlan::plain(BackendService::named(address));
     let results = probe(vec![route], Duration::from_millis(50));
     assert!(matches!(results[..], [Err(UpstreamError::TimedOut)]));
 }
@@ -138,7 +140,11 @@ fn dial(dialer: Dialer<'_>) -> Result<(String, Option<Duration>), DialError> {
         connect_by: clock::mono().after(clock::nanos(LIMIT)),
         prepare: None,
     };
-    let upstream = dialer.dial(DialPlan::plain(listener.local_addr()?), options, io)?;
+    let upstream = dialer.dial(
+        DialPlan::plain(BackendService::named(listener.local_addr()?)),
+        options,
+        io,
+    )?;
     let limit = SockRef::from(&io.fd(upstream.sock)).tcp_user_timeout()?;
     Ok((listener.accept()?.1.ip().to_string(), limit))
 }
@@ -147,20 +153,30 @@ fn dial(dialer: Dialer<'_>) -> Result<(String, Option<Duration>), DialError> {
 fn only_connections_for_clients_depend_on_the_lease() {
     let sources = SourceAddresses::default();
     let permit = Permit::default();
-    let for_clients = Dialer::for_clients(&sources, &permit);
+    let locators = Locators::default();
+    let for_clients = Dialer::for_clients(&sources, &locators, &permit);
     assert_eq!(dial(for_clients).unwrap().1, None, "without fencing");
     permit.set(u64::MAX - 2, Lapse::Fence);
     assert_eq!(dial(for_clients).unwrap().1, Some(FENCED_SEND_LIMIT));
     permit.set(0, Lapse::Fence);
     assert!(matches!(dial(for_clients), Err(DialError::Fenced)));
-    assert_eq!(dial(Dialer::for_inquiries(&sources)).unwrap().1, None);
+    assert_eq!(
+        dial(Dialer::for_inquiries(&sources, &Locators::default()))
+            .unwrap()
+            .1,
+        None
+    );
 }
 
 #[test]
 fn source_addresses_of_the_backends_family_take_turns() {
     let sources_of = |all: &[&str]| {
         let sources = SourceAddresses::new(all.iter().map(|ip| ip.parse().unwrap()).collect());
-        [(); 3].map(|()| dial(Dialer::for_inquiries(&sources)).unwrap().0)
+        [(); 3].map(|()| {
+            dial(Dialer::for_inquiries(&sources, &Locators::default()))
+                .unwrap()
+                .0
+        })
     };
     let used = sources_of(&["127.0.0.2", "::1", "127.0.0.3"]);
     assert_eq!(used, ["127.0.0.2", "127.0.0.3", "127.0.0.2"]);

@@ -11,6 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::error::shown;
 use super::field::{address, bytes_json, number};
 use super::{AdminError, Command, Network, parse};
+use crate::identity::BackendId;
 use crate::ip_text::ip_text;
 use crate::line::{escape_into, unescape};
 
@@ -61,12 +62,12 @@ pub enum Whose {
         /// The user.
         user: User,
         /// Sessions at this backend do not count.
-        except: Option<IpAddr>,
+        except: Option<BackendId>,
     },
     /// Of this login name.
     Name(TextArg),
     /// At this backend, or all.
-    Backend(Option<IpAddr>),
+    Backend(Option<BackendId>),
 }
 
 /// A backend and its weight.
@@ -74,7 +75,7 @@ pub enum Whose {
 #[serde(deny_unknown_fields)]
 pub struct Weight {
     /// Its address.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Its tag; `None`: not said. Never empty.
     pub tag: Option<TextArg>,
     /// Its weight, however large; `None`: the one that it has, or the default.
@@ -150,15 +151,19 @@ impl<'a> ArgumentReader<'a> {
         Ok(self.optional_number("port")?.map(NonZeroU16::get))
     }
 
-    pub(super) fn host(&mut self) -> Read<IpAddr> {
+    pub(super) fn address(&mut self) -> Read<IpAddr> {
         self.parsed("address", address)
     }
 
+    pub(super) fn host(&mut self) -> Read<BackendId> {
+        self.address().map(BackendId::new)
+    }
+
     /// An address that may be absent or empty.
-    pub(super) fn host_or_all(&mut self) -> Read<Option<IpAddr>> {
+    pub(super) fn host_or_all(&mut self) -> Read<Option<BackendId>> {
         let value = self.optional_text()?;
         let host = value.map(|value| address(&value).ok_or_else(|| self.bad("address", &value)));
-        host.transpose()
+        Ok(host.transpose()?.map(BackendId::new))
     }
 
     pub(super) fn network(&mut self) -> Read<Network> {
@@ -197,7 +202,7 @@ impl<'a> ArgumentReader<'a> {
             false => self.optional_number("weight")?,
         };
         Ok(Weight {
-            ip,
+            ip: BackendId::new(ip),
             tag: tag.map(TextArg::from),
             vhosts: vhosts.filter(|vhosts| *vhosts != NOT_GIVEN),
         })
@@ -274,6 +279,7 @@ macro_rules! arguments {
 
 arguments! {
     u16, u32, NonZeroU32, Network => |it, _, line| line.push(it.to_string().as_bytes());
+    BackendId => |ip, _, line| line.push(ip_text(*ip).as_bytes());
     IpAddr => |ip, _, line| line.push(ip_text(*ip).as_bytes());
     TextArg => |text, _, line| line.push(text);
     bool => |is_set, name, line| is_set.then(|| TextArg::from(name)).write(name, line);

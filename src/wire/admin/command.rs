@@ -12,6 +12,7 @@ use super::arguments::{Argument, ArgumentReader, ArgumentWriter, TextArg, User, 
 use super::error::shown;
 use super::field::number;
 use super::{AdminError, Network};
+use crate::identity::BackendId;
 
 /// A row has the first word of the line, the variant, and for each argument the method of [`ArgumentReader`] that
 /// reads it. The type of an argument says how it is written.
@@ -73,14 +74,14 @@ commands! {
     /// Adds a director.
     "DIRECTOR-ADD" DirectorAdd {
         /// Its address.
-        ip: IpAddr = host(),
+        ip: IpAddr = address(),
         /// Its port; `None`: the same as ours.
         port: Option<u16> = port(),
     }
     /// Removes a director.
     "DIRECTOR-REMOVE" DirectorRemove {
         /// Its address.
-        ip: IpAddr = host(),
+        ip: IpAddr = address(),
         /// Its port; `None`: the first with that address.
         port: Option<u16> = port(),
     }
@@ -89,17 +90,17 @@ commands! {
     /// Changes the weight of a known backend.
     "HOST-UPDATE" HostUpdate(weight: Weight = weight(true))
     /// A backend gets new users again.
-    "HOST-UP" HostUp(ip: IpAddr = host())
+    "HOST-UP" HostUp(ip: BackendId = host())
     /// A backend gets no new users.
-    "HOST-DOWN" HostDown(ip: IpAddr = host())
+    "HOST-DOWN" HostDown(ip: BackendId = host())
     /// Removes a backend.
-    "HOST-REMOVE" HostRemove(ip: IpAddr = host())
+    "HOST-REMOVE" HostRemove(ip: BackendId = host())
     /// Forgets the users of a backend; `None`: those of all.
-    "HOST-FLUSH" HostFlush(ip: Option<IpAddr> = host_or_all())
+    "HOST-FLUSH" HostFlush(ip: Option<BackendId> = host_or_all())
     /// Moves users to where they belong.
     "HOST-RESET-USERS" HostResetUsers {
         /// Those of this backend; `None`: of all.
-        host: Option<IpAddr> = host_or_all(),
+        host: Option<BackendId> = host_or_all(),
         /// Maximum number of concurrent moves; `None`: `director_max_parallel_moves`.
         max_parallel: Option<NonZeroU32> = optional_number("number of parallel moves"),
     }
@@ -115,13 +116,13 @@ commands! {
         why: bool = flag("why"),
     }
     /// The users of a backend, or of all: [`super::UserRow`]s.
-    "USER-LIST" UserList(ip: Option<IpAddr> = host_or_all())
+    "USER-LIST" UserList(ip: Option<BackendId> = host_or_all())
     /// Moves a user.
     "USER-MOVE" UserMove {
         /// The user, under the backend's tag.
         user: User = user(),
         /// The new backend.
-        host: IpAddr = host(),
+        host: BackendId = host(),
     }
     /// Ends a user's sessions at all directors.
     "USER-KICK" UserKick {
@@ -147,12 +148,12 @@ commands! {
     /// A backend's users leave it gradually.
     "HOMING-DRAIN" DrainBegin {
         /// The backend.
-        ip: IpAddr = host(),
+        ip: BackendId = host(),
         /// Users a second.
         rate: NonZeroU32 = number("number of users a second"),
     }
     /// They stay, and the backend gets its weight back.
-    "HOMING-DRAIN-CANCEL" DrainCancel(ip: IpAddr = host())
+    "HOMING-DRAIN-CANCEL" DrainCancel(ip: BackendId = host())
     /// The drains: [`super::DrainRow`]s.
     "HOMING-DRAIN-LIST" DrainList
     /// A command that ends sessions waits until nothing is under way in them.
@@ -177,7 +178,7 @@ commands! {
         /// Of this login name; `None`: of all.
         user: Option<TextArg> = optional_text(),
         /// At this backend; `None`: at any.
-        host: Option<IpAddr> = host_or_all(),
+        host: Option<BackendId> = host_or_all(),
     }
     /// Whether backends take clients' addresses from the mail proxy: [`super::TrustRow`]s.
     "HOMING-MAIL-TRUST" MailTrust
@@ -188,9 +189,9 @@ commands! {
     /// The checks of backends: [`super::HealthRow`]s.
     "HOMING-HEALTH" HealthList
     /// A backend stays as it is, whatever its health.
-    "HOMING-HEALTH-HOLD" HealthHold(ip: IpAddr = host())
+    "HOMING-HEALTH-HOLD" HealthHold(ip: BackendId = host())
     /// It is left to health again.
-    "HOMING-HEALTH-RELEASE" HealthRelease(ip: IpAddr = host())
+    "HOMING-HEALTH-RELEASE" HealthRelease(ip: BackendId = host())
     /// How long lookups took at this serving core, or at all: [`super::histograms::HistogramRow`]s.
     "HOMING-HISTOGRAMS" Histograms(core: Option<u32> = optional_number("number of a core"))
     /// The mail proxy turns clients away.
@@ -273,7 +274,7 @@ mod tests {
     fn weight(needed: bool) -> impl Strategy<Value = Weight> {
         let tag = prop::option::of("[a-z@\t]{1,5}".prop_map(|t| TextArg::from(&*t)));
         let vhosts = prop_oneof![Just(None), (0..u32::MAX).prop_map(Some)];
-        (any::<IpAddr>(), tag, vhosts).prop_map(move |(ip, tag, vhosts)| {
+        (any::<BackendId>(), tag, vhosts).prop_map(move |(ip, tag, vhosts)| {
             let vhosts = if needed { vhosts.or(Some(7)) } else { vhosts };
             Weight { ip, tag, vhosts }
         })
@@ -319,22 +320,22 @@ mod tests {
             (any::<IpAddr>(), port()).prop_map(|(ip, port)| Command::DirectorRemove { ip, port }),
             weight(false).prop_map(Command::HostSet),
             weight(true).prop_map(Command::HostUpdate),
-            any::<IpAddr>().prop_map(Command::HostUp),
-            any::<IpAddr>().prop_map(Command::HostDown),
-            any::<IpAddr>().prop_map(Command::HostRemove),
-            any::<Option<IpAddr>>().prop_map(Command::HostFlush),
-            (any::<Option<IpAddr>>(), max)
+            any::<BackendId>().prop_map(Command::HostUp),
+            any::<BackendId>().prop_map(Command::HostDown),
+            any::<BackendId>().prop_map(Command::HostRemove),
+            any::<Option<BackendId>>().prop_map(Command::HostFlush),
+            (any::<Option<BackendId>>(), max)
                 .prop_map(|(host, max_parallel)| Command::HostResetUsers { host, max_parallel }),
             (user(), bytes(), any::<bool>()).prop_map(|(user, tag, why)| Command::UserLookup {
                 user,
                 tag,
                 why
             }),
-            (any::<IpAddr>(), 1..=u32::MAX).prop_map(|(ip, rate)| {
+            (any::<BackendId>(), 1..=u32::MAX).prop_map(|(ip, rate)| {
                 let rate = NonZeroU32::new(rate).expect("from 1 on");
                 Command::DrainBegin { ip, rate }
             }),
-            any::<IpAddr>().prop_map(Command::DrainCancel),
+            any::<BackendId>().prop_map(Command::DrainCancel),
             Just(Command::DrainList),
             Just(Command::Logins),
             prop::option::of(user()).prop_map(Command::Failures),
@@ -343,23 +344,23 @@ mod tests {
             Just(Command::Confirmations),
             (
                 prop::option::of("[a-z@	]{1,9}".prop_map(|name| TextArg::from(&*name))),
-                any::<Option<IpAddr>>()
+                any::<Option<BackendId>>()
             )
                 .prop_map(|(user, host)| Command::MailSessions { user, host }),
             any_ban(),
             any::<Option<u32>>().prop_map(Command::Leave),
             Just(Command::Join),
-            any::<IpAddr>().prop_map(Command::HealthHold),
-            any::<IpAddr>().prop_map(Command::HealthRelease),
+            any::<BackendId>().prop_map(Command::HealthHold),
+            any::<BackendId>().prop_map(Command::HealthRelease),
             any::<Option<u32>>().prop_map(Command::Histograms),
-            (user(), any::<Option<IpAddr>>())
+            (user(), any::<Option<BackendId>>())
                 .prop_map(|(user, except)| Command::Sessions(Whose::User { user, except })),
             bytes().prop_map(|name| Command::Sessions(Whose::Name(name))),
-            any::<Option<IpAddr>>().prop_map(|host| Command::Sessions(Whose::Backend(host))),
+            any::<Option<BackendId>>().prop_map(|host| Command::Sessions(Whose::Backend(host))),
             any::<bool>().prop_map(|astray| Command::SessionsLeft { astray }),
             bytes().prop_map(Command::Request),
-            any::<Option<IpAddr>>().prop_map(Command::UserList),
-            (user(), any::<IpAddr>()).prop_map(|(user, host)| Command::UserMove { user, host }),
+            any::<Option<BackendId>>().prop_map(Command::UserList),
+            (user(), any::<BackendId>()).prop_map(|(user, host)| Command::UserMove { user, host }),
             (bytes(), any::<bool>()).prop_map(|(user, nowait)| Command::UserKick { user, nowait }),
             (bytes(), bytes(), any::<bool>()).prop_map(|(field, value, nowait)| {
                 Command::UserKickAlt {

@@ -6,7 +6,8 @@ use std::str::FromStr;
 use serde::{Serialize, Serializer};
 
 use super::Network;
-use crate::ip_text::{ip_text, parse_lenient};
+use crate::identity::BackendId;
+use crate::ip_text::{AddressShaped, ip_text, parse_lenient};
 use crate::line::{escape_into, unescape};
 
 /// The form of a `T` in a row.
@@ -37,6 +38,7 @@ macro_rules! plain_fields {
 plain_fields! {
     u32, u64: ToString::to_string, number;
     IpAddr: |ip: &IpAddr| ip_text(*ip), address;
+    BackendId: |id: &BackendId| ip_text(*id), |field| address(field).map(BackendId::new);
     SocketAddr, Network: ToString::to_string, |field| text(field).parse().ok();
     String: String::as_bytes, |field| Some(text(field));
     Vec<u8>: Vec::as_slice, |field| Some(unescape(field).into_owned());
@@ -143,15 +145,30 @@ pub(super) fn address(field: &[u8]) -> Option<IpAddr> {
     parse_lenient(str::from_utf8(field).ok()?)
 }
 
+/// An address or a backend's id, which may be optional.
+pub trait JsonAddress {
+    /// As [`ip_text`] writes it.
+    fn text(&self) -> Option<String>;
+}
+
+impl<T: AddressShaped> JsonAddress for T {
+    fn text(&self) -> Option<String> {
+        Some(ip_text(*self))
+    }
+}
+
+impl<T: AddressShaped> JsonAddress for Option<T> {
+    fn text(&self) -> Option<String> {
+        self.map(ip_text)
+    }
+}
+
 /// Writes an address, or an optional one, into JSON as [`ip_text`] does into lines.
 ///
 /// # Errors
 /// Those of the serializer.
-pub fn ip_json<S: Serializer>(
-    ip: &(impl Copy + Into<Option<IpAddr>>),
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    (*ip).into().map(ip_text).serialize(serializer)
+pub fn ip_json<S: Serializer>(ip: &impl JsonAddress, serializer: S) -> Result<S::Ok, S::Error> {
+    ip.text().serialize(serializer)
 }
 
 /// Names and tags in JSON: a string if they are UTF-8, else an array of their bytes.

@@ -1,10 +1,9 @@
 //! Replies of one line.
 
-use std::net::IpAddr;
-
 use serde::{Deserialize, Serialize};
 
 use super::field::{FieldCodec, Plain, number, text};
+use crate::identity::BackendId;
 use crate::ip_text::ip_text;
 use crate::line::{escape_into, fields};
 
@@ -73,11 +72,11 @@ impl Reply {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LookupRow {
     /// Where the user is, and when it will be forgotten; `None`: it is unknown.
-    pub current: Option<(IpAddr, u64)>,
+    pub current: Option<(BackendId, u64)>,
     /// Where the hash ring would send it.
-    pub hashed: Option<IpAddr>,
+    pub hashed: Option<BackendId>,
     /// Where the hash ring of the settings would.
-    pub initial: Option<IpAddr>,
+    pub initial: Option<BackendId>,
 }
 
 /// What only Homing says about a user: a name, and a value.
@@ -86,7 +85,7 @@ pub type Fact = (String, String);
 impl LookupRow {
     /// Appends the row, with facts in fields of their own, each `name=value`.
     pub fn write(&self, facts: &[Fact], out: &mut Vec<u8>) {
-        let text = |ip: Option<IpAddr>| ip.map(ip_text).unwrap_or_default();
+        let text = |ip: Option<BackendId>| ip.map(ip_text).unwrap_or_default();
         let (current, expires) = self.current.unzip();
         let (current, hashed, initial) = (text(current), text(self.hashed), text(self.initial));
         let expires = expires.unwrap_or(0);
@@ -101,7 +100,7 @@ impl LookupRow {
     /// Reads the row and its facts; Dovecot sends none. `None`: the line is something else, such as [`Reply::TryAgain`].
     pub fn read(line: &[u8]) -> Option<(LookupRow, Vec<Fact>)> {
         let mut fields = fields(line);
-        let current: Option<IpAddr> = Plain.read(fields.next()?)?;
+        let current: Option<BackendId> = Plain.read(fields.next()?)?;
         let row = LookupRow {
             current: current.zip(Some(number(fields.next()?)?)),
             hashed: Plain.read(fields.next()?)?,

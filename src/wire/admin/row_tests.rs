@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use super::*;
+use crate::identity::BackendId;
 use crate::ring::MemberId;
 use proptest::prelude::*;
 
@@ -145,7 +146,7 @@ fn fields_of_a_later_version_are_not_looked_at() {
 proptest! {
     #[test]
     fn backends_come_back(
-        ip: IpAddr, vhosts: u32, users: u64, tag: Vec<u8>, down: bool, last_updown_change: u64,
+        ip: BackendId, vhosts: u32, users: u64, tag: Vec<u8>, down: bool, last_updown_change: u64,
     ) {
         let role = (vhosts % 2 == 0).then(|| super::PairRole::of(down, users % 2 == 0));
         let row = Host { ip, vhosts, users, tag: tag.clone(), down, last_updown_change, role };
@@ -156,8 +157,8 @@ proptest! {
 
     #[test]
     fn users_and_lookups_come_back(
-        hash: u32, expires: u64, ip: IpAddr,
-        current: Option<(IpAddr, u64)>, hashed: Option<IpAddr>, initial: Option<IpAddr>,
+        hash: u32, expires: u64, ip: BackendId,
+        current: Option<(BackendId, u64)>, hashed: Option<BackendId>, initial: Option<BackendId>,
     ) {
         let row = UserRow { hash, expires, ip };
         prop_assert_eq!(UserRow::read(&written(|out| row.write(out))), Ok(row));
@@ -167,7 +168,7 @@ proptest! {
 
     #[test]
     fn drains_and_facts_come_back(
-        ip: IpAddr, rate: u32, state: String, moved: u64, vhosts: Option<u32>, begun: u64,
+        ip: BackendId, rate: u32, state: String, moved: u64, vhosts: Option<u32>, begun: u64,
         director: Option<(IpAddr, u16)>, until: Option<u64>,
         facts in prop::collection::vec(("[a-z]{1,5}", any::<String>()), 0..4),
     ) {
@@ -181,7 +182,7 @@ proptest! {
 
     #[test]
     fn health_comes_back(
-        ip: IpAddr,
+        ip: BackendId,
         texts in prop::array::uniform9(any::<String>()),
         numbers: (u64, u32, u32, u32, u32, u32, u64),
         times: [Option<u64>; 4],

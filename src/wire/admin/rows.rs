@@ -8,12 +8,13 @@ use serde::{Deserialize, Serialize};
 use super::field::{FieldCodec, Flag, ZeroIsNone, bytes_json, ip_json, row_codec};
 use super::pair_role::RoleField;
 use super::{Network, PairRole, Unexpected};
+use crate::identity::BackendId;
 
 /// A backend: a row of HOST-LIST.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Host {
     /// Its address.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Its weight.
     pub vhosts: u32,
     /// Users on it now.
@@ -36,7 +37,7 @@ row_codec!(Host, "HOST-LIST": ip, vhosts, users, tag, down = Flag("U", "D"), las
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedHost {
     /// Its address.
-    pub ip: IpAddr,
+    pub ip: BackendId,
 }
 
 row_codec!(RemovedHost, "HOST-LIST-REMOVED": ip);
@@ -49,7 +50,7 @@ pub struct UserRow {
     /// When it will be forgotten, seconds since 1970.
     pub expires: u64,
     /// Its backend.
-    pub ip: IpAddr,
+    pub ip: BackendId,
 }
 
 row_codec!(UserRow, "USER-LIST": hash, expires, ip);
@@ -58,7 +59,7 @@ row_codec!(UserRow, "USER-LIST": hash, expires, ip);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainRow {
     /// The backend.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Users a second.
     pub rate: u32,
     /// How it is, a word of docs/protocol/admin.md, drains.
@@ -83,7 +84,7 @@ row_codec!(DrainRow, "HOMING-DRAIN-LIST": ip, rate, state, moved, vhosts, begun;
 pub struct HealthRow {
     /// The backend.
     #[serde(rename = "address", serialize_with = "ip_json")]
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Its tag, empty for none.
     pub tag: String,
     /// Name of the check; empty for a backend that health has taken down and that no check concerns any more.
@@ -143,7 +144,7 @@ pub struct MailSessionRow {
     pub client: IpAddr,
     /// The backend.
     #[serde(serialize_with = "ip_json")]
-    pub backend: IpAddr,
+    pub backend: BackendId,
     /// Since when it lives, seconds since 1970.
     pub since: u64,
     /// Seconds since the last byte.
@@ -176,7 +177,7 @@ row_codec!(MailSessionRow, "HOMING-MAIL-SESSIONS":
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrustRow {
     /// The backend.
-    pub backend: IpAddr,
+    pub backend: BackendId,
     /// `yes`, `no` or `unknown`.
     pub trust: String,
     /// The proxy's address, as the backend sees it; `None`: not known.
@@ -229,7 +230,7 @@ pub struct FailureRow {
     pub proxy: Option<IpAddr>,
     /// The backend that was tried last.
     #[serde(serialize_with = "ip_json")]
-    pub backend: Option<IpAddr>,
+    pub backend: Option<BackendId>,
     /// Who served the client: `dovecot` or `proxy`, which is Homing's own.
     pub via: String,
 }

@@ -1,15 +1,15 @@
 //! The lines and rows that were recorded between Dovecot's own tools and its director.
 
-use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use proptest::prelude::*;
 
 use super::*;
+use crate::identity::BackendId;
 use crate::line::{Splitter, escape_into};
 use crate::ring::MemberId;
 
-fn ip(text: &str) -> IpAddr {
+fn ip(text: &str) -> BackendId {
     text.parse().unwrap()
 }
 
@@ -75,7 +75,10 @@ fn every_command() {
         ip: v4,
         rate: NonZeroU32::new(rate).unwrap(),
     };
-    let add = |port| Command::DirectorAdd { ip: v4, port };
+    let add = |port| Command::DirectorAdd {
+        ip: v4.released_form(),
+        port,
+    };
     let cases = [
         ("HOST-LIST", Command::HostList),
         ("USER-LOOKUP\t7\t\twhy", why(User::Hash(7), "")),
@@ -93,7 +96,7 @@ fn every_command() {
         (
             "DIRECTOR-REMOVE\t[::2]\t65535",
             Command::DirectorRemove {
-                ip: ip("::2"),
+                ip: ip("::2").released_form(),
                 port: Some(65535),
             },
         ),
@@ -297,7 +300,7 @@ fn the_recorded_list_of_backends() {
 }
 
 fn director(host: &str, port: u16) -> MemberId {
-    MemberId::new(ip(host), port)
+    MemberId::new(ip(host).released_form(), port)
 }
 
 fn traffic(status: ConnStatus, numbers: [u64; 7]) -> Traffic {

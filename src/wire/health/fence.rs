@@ -1,8 +1,7 @@
 //! The lines by which directors share the work of the fence command (docs/protocol/health.md, the fence command).
 
-use std::net::IpAddr;
-
 use super::{Fields, HealthError, address, cut, director, push, text};
+use crate::identity::BackendId;
 use crate::ip_text::parse_lenient;
 use crate::ring::MemberId;
 
@@ -14,7 +13,7 @@ pub struct FenceLock {
     /// The director that has taken or released the lock.
     pub by: MemberId,
     /// The backend that is being fenced; `None`: the lock is free.
-    pub backend: Option<IpAddr>,
+    pub backend: Option<BackendId>,
     /// The time limit of the holder's command.
     pub limit_seconds: u32,
 }
@@ -34,7 +33,7 @@ pub enum FenceOutcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FenceResult {
     /// The backend.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// The version of the backend's mark. It tells this failure of the backend from earlier ones.
     pub mark_version: u64,
     /// The number of the attempt, from 1.
@@ -58,7 +57,7 @@ impl FenceLock {
         push(self.version, out);
         director(self.by, out);
         match self.backend {
-            Some(backend) => address(backend, out),
+            Some(backend) => address(backend.released_form(), out),
             None => text("", out),
         }
         push(self.limit_seconds.into(), out);
@@ -74,7 +73,7 @@ impl FenceLock {
         Ok(FenceLock {
             version,
             by,
-            backend,
+            backend: backend.map(BackendId::new),
             limit_seconds: fields.short()?,
         })
     }
@@ -83,7 +82,7 @@ impl FenceLock {
 impl FenceResult {
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"FENCE-RESULT");
-        address(self.ip, out);
+        address(self.ip.released_form(), out);
         push(self.mark_version, out);
         push(self.attempt.into(), out);
         director(self.by, out);
@@ -99,7 +98,7 @@ impl FenceResult {
 
     pub(super) fn read(fields: &mut Fields<'_>) -> Result<FenceResult, HealthError> {
         Ok(FenceResult {
-            ip: fields.address()?,
+            ip: BackendId::new(fields.address()?),
             mark_version: fields.number()?,
             attempt: fields.short()?,
             by: fields.director()?,

@@ -16,6 +16,7 @@ use std::net::IpAddr;
 use super::ip_text::{ip_text, parse_lenient};
 use super::line::{escape_into, fields, number, push_number, unescape};
 use super::ring::MemberId;
+use crate::identity::BackendId;
 
 pub use fence::{FenceLock, FenceOutcome, FenceResult};
 
@@ -92,7 +93,7 @@ impl Mark {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MarkLine {
     /// The backend.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Counts up with each change.
     pub version: u64,
     /// Who has made the change.
@@ -114,7 +115,7 @@ pub enum Line {
     /// What the sender says of a backend.
     Vote {
         /// The backend.
-        ip: IpAddr,
+        ip: BackendId,
         /// What.
         verdict: Verdict,
         /// Since when, seconds since 1970.
@@ -123,7 +124,7 @@ pub enum Line {
         why: String,
     },
     /// The sender says nothing of a backend any more.
-    Gone(IpAddr),
+    Gone(BackendId),
     /// What is remembered of a backend.
     Mark(MarkLine),
     /// Where the sender stands in the director ring.
@@ -180,18 +181,18 @@ impl Line {
                 why,
             } => {
                 out.extend_from_slice(b"VOTE");
-                address(*ip, out);
+                address(ip.released_form(), out);
                 text(verdict.word(), out);
                 push(*since, out);
                 text(cut(why), out);
             }
             Line::Gone(ip) => {
                 out.extend_from_slice(b"GONE");
-                address(*ip, out);
+                address(ip.released_form(), out);
             }
             Line::Mark(line) => {
                 out.extend_from_slice(b"MARK");
-                address(line.ip, out);
+                address(line.ip.released_form(), out);
                 push(line.version, out);
                 director(line.by, out);
                 let (word, step) = line.mark.kind.words();
@@ -253,12 +254,12 @@ impl Line {
         Ok(Some(match known {
             "HOMING-HEALTH" => return fields.hello().map(Some),
             "VOTE" => Line::Vote {
-                ip: fields.address()?,
+                ip: BackendId::new(fields.address()?),
                 verdict: fields.verdict()?,
                 since: fields.number()?,
                 why: cut(&fields.text()?).to_owned(),
             },
-            "GONE" => Line::Gone(fields.address()?),
+            "GONE" => Line::Gone(BackendId::new(fields.address()?)),
             "MARK" => Line::Mark(fields.mark()?),
             "RING" => fields.ring()?,
             "ACTS" => Line::Acts(fields.flag()?),
@@ -424,7 +425,7 @@ impl Fields<'_> {
         let at = self.number()?;
         let mark = Mark { kind, weight, at };
         Ok(MarkLine {
-            ip,
+            ip: BackendId::new(ip),
             version,
             by,
             mark,

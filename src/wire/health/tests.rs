@@ -1,6 +1,7 @@
 //! Each line is read as it was written, and nothing that is read panics.
 
 use super::*;
+use crate::identity::BackendId;
 use proptest::prelude::*;
 
 fn any_director() -> impl Strategy<Value = MemberId> {
@@ -13,8 +14,8 @@ fn any_fence_line() -> impl Strategy<Value = Line> {
         Just(FenceOutcome::Succeeded),
         Just(FenceOutcome::Overruled),
     ];
-    let lock = (any::<(u64, Option<IpAddr>, u32)>(), any_director());
-    let result = (any::<(IpAddr, u64, u32)>(), any_director(), outcome);
+    let lock = (any::<(u64, Option<BackendId>, u32)>(), any_director());
+    let result = (any::<(BackendId, u64, u32)>(), any_director(), outcome);
     prop_oneof![
         any::<bool>().prop_map(Line::HasFenceCommand),
         lock.prop_map(|((version, backend, limit_seconds), by)| {
@@ -49,7 +50,7 @@ fn any_line() -> impl Strategy<Value = Line> {
     let neighbours = prop::collection::vec((any_director(), any::<bool>()), 0..=MAX_NEIGHBOURS);
     prop_oneof![
         (any::<u32>(), any_director()).prop_map(|(minor, me)| Line::Hello { minor, me }),
-        (any::<IpAddr>(), verdict, any::<u64>(), "[ -~é]{0,60}").prop_map(
+        (any::<BackendId>(), verdict, any::<u64>(), "[ -~é]{0,60}").prop_map(
             |(ip, verdict, since, why)| Line::Vote {
                 ip,
                 verdict,
@@ -57,9 +58,9 @@ fn any_line() -> impl Strategy<Value = Line> {
                 why
             }
         ),
-        any::<IpAddr>().prop_map(Line::Gone),
+        any::<BackendId>().prop_map(Line::Gone),
         (
-            any::<IpAddr>(),
+            any::<BackendId>(),
             any::<u64>(),
             any_director(),
             kind,

@@ -2,9 +2,9 @@
 //! or a USER line 37 (docs/protocol/ring.md, between Homing directors).
 
 use std::borrow::Cow;
-use std::net::IpAddr;
 
 use super::{Hash, MAX_LINE};
+use crate::identity::BackendId;
 
 /// Digits are the printable ASCII characters but the blank.
 const FIRST: u8 = b'!';
@@ -29,7 +29,7 @@ pub const MAX_USERS: usize = (MAX_LINE - HEAD) / USER;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandUsers<'a> {
     /// The backend.
-    pub host: IpAddr,
+    pub host: BackendId,
     /// The earliest of their times.
     pub since: u32,
     packed: Cow<'a, [u8]>,
@@ -37,12 +37,12 @@ pub struct HandUsers<'a> {
 
 impl<'a> HandUsers<'a> {
     /// A line without users yet.
-    pub fn new(host: IpAddr, since: u32) -> HandUsers<'static> {
+    pub fn new(host: BackendId, since: u32) -> HandUsers<'static> {
         HandUsers::within(Vec::with_capacity(FIRST_ROOM * USER), host, since)
     }
 
     /// The same, in the room of another one ([`HandUsers::into_room`]).
-    pub fn within(mut room: Vec<u8>, host: IpAddr, since: u32) -> HandUsers<'static> {
+    pub fn within(mut room: Vec<u8>, host: BackendId, since: u32) -> HandUsers<'static> {
         room.clear();
         HandUsers {
             host,
@@ -57,7 +57,11 @@ impl<'a> HandUsers<'a> {
     }
 
     /// Reads what a line has; `None`: it is not made of whole users.
-    pub(super) fn read(host: IpAddr, since: u32, packed: Cow<'a, [u8]>) -> Option<HandUsers<'a>> {
+    pub(super) fn read(
+        host: BackendId,
+        since: u32,
+        packed: Cow<'a, [u8]>,
+    ) -> Option<HandUsers<'a>> {
         let whole = packed.len().is_multiple_of(USER);
         let users = HandUsers {
             host,
@@ -145,9 +149,11 @@ fn unpack(user: &[u8; USER]) -> Option<(Hash, u32)> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::IpAddr;
+
     use super::*;
 
-    const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
+    const HOST: BackendId = BackendId::new(IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1)));
 
     #[test]
     fn users_come_back_as_they_were() {

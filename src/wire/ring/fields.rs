@@ -8,6 +8,7 @@ use memchr::{memchr, memchr_iter};
 use super::error::shown;
 use super::usual::ipv4;
 use super::{Hash, MemberId, Origin, RingError};
+use crate::identity::BackendId;
 use crate::ip_text::parse_lenient;
 use crate::line::unescape;
 
@@ -116,6 +117,10 @@ impl<'a> Fields<'a> {
     pub(super) fn hash(&mut self) -> Result<Hash, RingError> {
         let hash = self.u32("user hash")?;
         Hash::new(hash).ok_or(RingError::ZeroHash(self.command))
+    }
+
+    pub(super) fn backend(&mut self, field: &'static str) -> Result<BackendId, RingError> {
+        self.ip(field).map(BackendId::new)
     }
 
     pub(super) fn ip(&mut self, field: &'static str) -> Result<IpAddr, RingError> {

@@ -6,8 +6,9 @@
 //! refuse. The machine that speaks it is `core::ring`.
 
 use std::borrow::Cow;
-use std::net::IpAddr;
 use std::num::NonZeroU32;
+
+use crate::identity::BackendId;
 
 pub use crate::identity::MemberId;
 
@@ -170,7 +171,7 @@ pub enum Command<'a> {
     /// `HOST-GONE`: a backend was removed then. Unlike HOST-REMOVE it does not count against a later order.
     HostGone {
         /// The backend.
-        ip: IpAddr,
+        ip: BackendId,
         /// When it was removed.
         when: u64,
     },
@@ -248,7 +249,7 @@ pub enum Command<'a> {
         /// User hash.
         hash: Hash,
         /// Backend.
-        host: IpAddr,
+        host: BackendId,
         /// When the user was refreshed.
         time: Option<u64>,
     },
@@ -266,7 +267,7 @@ pub struct Moved {
     /// User hash.
     pub hash: Hash,
     /// Where the user was moved.
-    pub host: IpAddr,
+    pub host: BackendId,
     /// Of two moves of a user the one with the higher stamp is the later one.
     pub stamp: u64,
     /// The user's logins still wait for a director that may have sessions elsewhere.
@@ -278,7 +279,7 @@ pub struct Moved {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Drain {
     /// The backend.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// The director that does it.
     pub director: MemberId,
     /// Higher with each line about this backend.
@@ -305,20 +306,20 @@ pub enum Order<'a> {
         /// User hash.
         hash: Hash,
         /// Its backend.
-        host: IpAddr,
+        host: BackendId,
     },
     /// A backend is new or changed.
     Host(Host<'a>),
     /// A backend is gone.
-    HostRemove(IpAddr),
+    HostRemove(BackendId),
     /// Forget a backend's users.
-    HostFlush(IpAddr),
+    HostFlush(BackendId),
     /// Move a user.
     UserMove {
         /// User hash.
         hash: Hash,
         /// Where to.
-        host: IpAddr,
+        host: BackendId,
         /// As [`Moved::stamp`]. Lines of older directors have none, and none is written to them.
         stamp: Option<u64>,
     },
@@ -336,7 +337,7 @@ pub enum Order<'a> {
         /// User hash.
         hash: Hash,
         /// Backend that is spared.
-        except: IpAddr,
+        except: BackendId,
     },
     /// All directors have ended the sessions of this user.
     UserKilledEverywhere(Hash),
@@ -348,7 +349,7 @@ pub enum Order<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host<'a> {
     /// Its identity.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Weight, at most [`MAX_VHOSTS`].
     pub vhosts: u32,
     /// Tag; empty for none.
@@ -404,7 +405,7 @@ pub struct HandUser {
     /// User hash.
     pub hash: Hash,
     /// Backend.
-    pub host: IpAddr,
+    pub host: BackendId,
     /// When the user was refreshed.
     pub time: u32,
     /// Its assignment is being confirmed.

@@ -13,6 +13,7 @@ use super::{
     Segment, Settings, Stage, Stamps, Sync, TLS_FIELD,
 };
 use super::{quiet, usual};
+use crate::identity::BackendId;
 
 /// A line, read as far as it is safe to read it at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,12 +91,12 @@ impl<'a> Received<'a> {
                 let mut fields = fields.exactly(2)?;
                 Order::UserWeak {
                     hash: fields.hash()?,
-                    host: fields.ip("host")?,
+                    host: fields.backend("host")?,
                 }
             }
             Kind::Host => Order::Host(host(fields)?),
-            Kind::HostRemove => Order::HostRemove(fields.exactly(1)?.ip("host")?),
-            Kind::HostFlush => Order::HostFlush(fields.exactly(1)?.ip("host")?),
+            Kind::HostRemove => Order::HostRemove(fields.exactly(1)?.backend("host")?),
+            Kind::HostFlush => Order::HostFlush(fields.exactly(1)?.backend("host")?),
             Kind::UserMove => user_move(fields)?,
             Kind::UserKick => Order::UserKick(fields.exactly(1)?.string()),
             Kind::UserKickAlt => {
@@ -109,7 +110,7 @@ impl<'a> Received<'a> {
                 let mut fields = fields.exactly(2)?;
                 Order::UserKickHash {
                     hash: fields.hash()?,
-                    except: fields.ip("spared host")?,
+                    except: fields.backend("spared host")?,
                 }
             }
             Kind::UserKilledEverywhere => Order::UserKilledEverywhere(fields.exactly(1)?.hash()?),
@@ -266,7 +267,7 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         b"HOST-GONE" => {
             let mut fields = Fields::new("HOST-GONE", rest).at_least(2)?;
             Command::HostGone {
-                ip: fields.ip("host")?,
+                ip: fields.backend("host")?,
                 when: fields.optional_time()?.unwrap_or(0),
             }
         }
@@ -318,7 +319,7 @@ fn user_move(fields: Fields<'_>) -> Result<Order<'_>, RingError> {
     let mut fields = fields.exactly(2 + usize::from(stamp.is_some()))?;
     Ok(Order::UserMove {
         hash: fields.hash()?,
-        host: fields.ip("host")?,
+        host: fields.backend("host")?,
         stamp,
     })
 }
@@ -327,7 +328,7 @@ fn moved(fields: Fields<'_>) -> Result<Moved, RingError> {
     let mut fields = fields.at_least(4)?;
     Ok(Moved {
         hash: fields.hash()?,
-        host: fields.ip("host")?,
+        host: fields.backend("host")?,
         stamp: fields.u64("stamp")?,
         is_held: fields.u32("held")? != 0,
     })
@@ -338,7 +339,7 @@ fn drain(fields: Fields<'_>) -> Result<Drain, RingError> {
     Ok(Drain {
         director: fields.director()?,
         number: fields.u32("number")?,
-        ip: fields.ip("host")?,
+        ip: fields.backend("host")?,
         state: fields.u32("state")?,
         rate: fields.u32("rate")?,
         vhosts: fields.u32("vhost count")?.checked_sub(1),
@@ -420,7 +421,7 @@ fn host(fields: Fields<'_>) -> Result<Host<'_>, RingError> {
         _ => None,
     };
     Ok(Host {
-        ip,
+        ip: BackendId::new(ip),
         vhosts,
         tag,
         down,
@@ -445,7 +446,7 @@ fn hand_user(fields: Fields<'_>) -> Result<Command<'_>, RingError> {
     let mut fields = fields.at_least(3)?;
     Ok(Command::HandUser(HandUser {
         hash: fields.hash()?,
-        host: fields.ip("host")?,
+        host: fields.backend("host")?,
         time: fields.u32("time")?,
         weak: *fields.string() == *b"w",
     }))
@@ -456,7 +457,7 @@ fn hand_users(fields: Fields<'_>) -> Result<HandUsers<'_>, RingError> {
     let host = fields.ip("host")?;
     let since = fields.u32("time")?;
     let packed = fields.string();
-    match HandUsers::read(host, since, packed.clone()) {
+    match HandUsers::read(BackendId::new(host), since, packed.clone()) {
         Some(users) => Ok(users),
         None => Err(fields.bad("users", &packed)),
     }
@@ -466,7 +467,7 @@ fn user(fields: Fields<'_>) -> Result<Command<'_>, RingError> {
     let mut fields = fields.at_least(2)?;
     Ok(Command::User {
         hash: fields.hash()?,
-        host: fields.ip("host")?,
+        host: fields.backend("host")?,
         time: fields.optional_time()?,
     })
 }

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::{Command, HandUsers, Hash};
+use crate::identity::BackendId;
 
 /// Digits of a time that surely is a signed 64-bit number.
 const TIME_DIGITS: usize = 18;
@@ -19,7 +20,7 @@ pub(super) fn user(line: &[u8]) -> Option<Command<'static>> {
     }
     Some(Command::User {
         hash: Hash::new(u32::try_from(hash).ok()?)?,
-        host: IpAddr::V4(host),
+        host: BackendId::new(IpAddr::V4(host)),
         time: Some(time),
     })
 }
@@ -30,7 +31,11 @@ pub(super) fn users(line: &[u8]) -> Option<Command<'_>> {
     let (since, rest) = digits(rest.strip_prefix(b"\t")?, 10)?;
     let packed = rest.strip_prefix(b"\t")?;
     // The digits of users are no bytes that end fields or begin escapes.
-    let users = HandUsers::read(host.into(), u32::try_from(since).ok()?, packed.into())?;
+    let users = HandUsers::read(
+        BackendId::new(host.into()),
+        u32::try_from(since).ok()?,
+        packed.into(),
+    )?;
     Some(Command::Users(users))
 }
 

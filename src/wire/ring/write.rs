@@ -11,6 +11,7 @@ use super::{
     MAJOR, MAX_LINE, MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS, MINOR_USER_TIME, MemberId, Moved,
     Order, Origin, PROTOCOL, RECALLS_FIELD, Settings, Sync, TLS_FIELD,
 };
+use crate::identity::BackendId;
 use crate::ip_text::{Quad, ip_text};
 use crate::line::push_number;
 
@@ -182,17 +183,17 @@ impl Order<'_> {
             named(name, origin.director, out);
             number(origin.seq.into(), out);
         };
-        let user_at = |name: &[u8], hash: &super::Hash, host: &IpAddr, out: &mut Vec<u8>| {
+        let user_at = |name: &[u8], hash: &super::Hash, host: &BackendId, out: &mut Vec<u8>| {
             begin(name, out);
             number(hash.get().into(), out);
-            address(*host, out);
+            address(host.released_form(), out);
         };
         match self {
             Order::UserWeak { hash, host } => user_at(b"USER-WEAK", hash, host, out),
             // A director that knows nothing of tags must not give its users to this host.
             Order::Host(host) if ring_minor < MINOR_TAGS && !host.tag.is_empty() => {
                 begin(b"HOST-REMOVE", out);
-                address(host.ip, out);
+                address(host.ip.released_form(), out);
             }
             Order::Host(host) => {
                 begin(b"HOST", out);
@@ -200,11 +201,11 @@ impl Order<'_> {
             }
             Order::HostRemove(ip) => {
                 begin(b"HOST-REMOVE", out);
-                address(*ip, out);
+                address(ip.released_form(), out);
             }
             Order::HostFlush(ip) => {
                 begin(b"HOST-FLUSH", out);
-                address(*ip, out);
+                address(ip.released_form(), out);
             }
             Order::UserMove { hash, host, .. } => user_at(b"USER-MOVE", hash, host, out),
             Order::UserKick(name) => {
@@ -232,7 +233,7 @@ impl Order<'_> {
 /// All fields, or only address and weight. The tag of minor version 6 is always empty here, but its
 /// field is written: without it the state would be read as the tag.
 fn push_host(host: &Host<'_>, whole: bool, out: &mut Vec<u8>) {
-    address(host.ip, out);
+    address(host.ip.released_form(), out);
     number(host.vhosts.into(), out);
     if !whole {
         return;
@@ -288,21 +289,21 @@ fn push_killed(hash: super::Hash, out: &mut Vec<u8>) {
 fn push_moved(moved: &Moved, out: &mut Vec<u8>) {
     word(b"MOVED", out);
     number(moved.hash.get().into(), out);
-    address(moved.host, out);
+    address(moved.host.released_form(), out);
     number(moved.stamp, out);
     number(moved.is_held.into(), out);
 }
 
-fn push_gone(ip: IpAddr, when: u64, out: &mut Vec<u8>) {
+fn push_gone(ip: BackendId, when: u64, out: &mut Vec<u8>) {
     word(b"HOST-GONE", out);
-    address(ip, out);
+    address(ip.released_form(), out);
     number(when, out);
 }
 
 fn push_drain(drain: &Drain, out: &mut Vec<u8>) {
     named(b"DRAIN", drain.director, out);
     number(drain.number.into(), out);
-    address(drain.ip, out);
+    address(drain.ip.released_form(), out);
     number(drain.state.into(), out);
     number(drain.rate.into(), out);
     // 0: it had none.
@@ -321,7 +322,7 @@ fn push_options(out: &mut Vec<u8>) {
 
 fn push_user(
     hash: super::Hash,
-    host: IpAddr,
+    host: BackendId,
     time: Option<u64>,
     versions: Versions,
     out: &mut Vec<u8>,
@@ -329,7 +330,7 @@ fn push_user(
     let time = time.filter(|_| versions.peer >= MINOR_USER_TIME);
     word(b"USER", out);
     number(hash.get().into(), out);
-    address(host, out);
+    address(host.released_form(), out);
     if let Some(time) = time {
         number(time.min(u32::MAX.into()), out);
     }
@@ -401,7 +402,7 @@ fn push_hand_host(host: &Host<'_>, peer_minor: u32, out: &mut Vec<u8>) {
 
 fn push_users(name: &[u8], users: &HandUsers<'_>, out: &mut Vec<u8>) {
     word(name, out);
-    address(users.host, out);
+    address(users.host.released_form(), out);
     number(users.since.into(), out);
     raw(users.packed(), out);
 }
@@ -416,7 +417,7 @@ fn push_hand_user(user: &HandUser, peer_minor: u32, out: &mut Vec<u8>) {
         out,
     );
     number(user.hash.get().into(), out);
-    address(user.host, out);
+    address(user.host.released_form(), out);
     number(user.time.into(), out);
     if user.weak {
         raw(b"w", out);

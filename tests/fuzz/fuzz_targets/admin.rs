@@ -11,6 +11,7 @@ use homing::wire::admin::{
 };
 use homing::wire::line::{Splitter, escape_into, fields, strip_cr};
 use homing::wire::ring::MemberId;
+use homing::wire::identity::BackendId;
 use libfuzzer_sys::fuzz_target;
 
 // Input: the stream of a client. Its first line is the handshake, good or bad.
@@ -111,9 +112,9 @@ fn rows(data: &[u8]) {
     let number = u64::from_le_bytes(bytes[..8].try_into().expect("eight of them"));
     let small = u32::from_le_bytes(four);
     let ip = if bytes[20] & 1 == 1 {
-        IpAddr::from(big)
+        BackendId::from(big)
     } else {
-        IpAddr::from(four)
+        BackendId::from(four)
     };
     let replies = [
         Reply::Ok,

@@ -11,6 +11,7 @@ use homing::core::backends::BackendError;
 use homing::core::ring::{Answer, OrderError, RequestError};
 use homing::core::user_hash::Template;
 use homing::wire::admin::{Command, GREETING, Reply};
+use homing::wire::identity::BackendId;
 use homing_mail::name::Rules;
 use libfuzzer_sys::fuzz_target;
 
@@ -79,7 +80,7 @@ fn run(session: &mut Session, head: u8) -> usize {
 }
 
 fn answer(choice: u8) -> Answer {
-    let ip: IpAddr = [10, 0, 0, 1].into();
+    let ip: BackendId = [10, 0, 0, 1].into();
     let order = match choice % 6 {
         0 => return Answer::Done,
         1 => return Answer::Failed(RequestError::TimedOut),

@@ -11,6 +11,7 @@ use homing::wire::ring::{
     AnswerPart, Command, HOMING, HandUser, HandUsers, Hash, Host, Load, MemberId, Order as Line,
     Origin, Query, QueryId, Role, Stamps, Sync, Versions,
 };
+use homing::wire::identity::BackendId;
 use homing_fuzz::{Machine, Script, backend, director, user};
 use libfuzzer_sys::fuzz_target;
 
@@ -274,7 +275,7 @@ impl World<'_> {
         bytes.repeat(1 + self.script.below(8))
     }
 
-    fn host(&mut self) -> IpAddr {
+    fn host(&mut self) -> BackendId {
         backend(self.script.below(6))
     }
 
@@ -413,7 +414,7 @@ impl World<'_> {
         self.tell(conn, &[command]);
     }
 
-    fn told_host(&mut self, ip: IpAddr, number: u32) -> Host<'static> {
+    fn told_host(&mut self, ip: BackendId, number: u32) -> Host<'static> {
         let tag = match self.script.below(8) {
             0 => b"east".to_vec(),
             1 => self.name(),

@@ -14,6 +14,7 @@ use homing::core::user_hash::Template;
 use homing::core::users::{Decision, Note, SHARDS, Shard, shard_of};
 use homing::core::{Mono, Refusal, TagId, UserHash, UserKey, Via, Wall};
 use homing::wire::ring::{MemberId, Role};
+use homing::wire::identity::BackendId;
 
 use crate::Reader;
 
@@ -42,8 +43,8 @@ pub fn director(node: usize) -> MemberId {
 }
 
 /// The address of a backend.
-pub fn backend(n: usize) -> IpAddr {
-    IpAddr::from([10, 0, 0, n as u8 + 1])
+pub fn backend(n: usize) -> BackendId {
+    BackendId::from([10, 0, 0, n as u8 + 1])
 }
 
 /// One of a few users, in different shards.
@@ -255,7 +256,7 @@ impl Machine {
     }
 
     /// Where this machine thinks that an untagged user lives.
-    pub fn home(&self, hash: UserHash, wall: Wall) -> Option<IpAddr> {
+    pub fn home(&self, hash: UserHash, wall: Wall) -> Option<BackendId> {
         let key = UserKey {
             tag: TagId(0),
             hash,

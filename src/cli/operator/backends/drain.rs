@@ -1,7 +1,6 @@
 //! Drains: users leave a backend gradually. The director does it; here it is ordered and looked at.
 
 use std::io::IsTerminal;
-use std::net::IpAddr;
 use std::thread;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use serde::Serialize;
 
 use super::hosts::Changes;
 use crate::operator::connection::client::{Client, now};
-use crate::operator::connection::place::addresses;
+use crate::operator::connection::place::backend_ids;
 use crate::operator::display::output::{self, Table, cell};
 use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
@@ -23,6 +22,7 @@ use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
 use homing_net::clock;
 use homing_wire::admin::{Command, DrainRow, Host};
+use homing_wire::identity::BackendId;
 
 /// How often a drain is looked at: often enough for a bar, and nothing to a director.
 const LOOK_PAUSE: Duration = Duration::from_millis(300);
@@ -43,7 +43,7 @@ struct Shown<'a> {
 
 /// Begins, ends, shows or waits for drains.
 pub(crate) fn run(args: &DrainArgs) -> Done {
-    let targets = args.host.as_deref().map(addresses).transpose()?;
+    let targets = args.host.as_deref().map(backend_ids).transpose()?;
     let (rate, gentle) = (args.rate, args.gentle);
     let pace = DrainRequest { rate, gentle }.pace();
     let pace = pace.or(args.by.map(Pace::Within));
@@ -90,14 +90,14 @@ fn look(client: &mut Client) -> Result<(Vec<DrainRow>, Vec<Host>), Failure> {
 }
 
 /// Waits until no user is left, or a drain has ended otherwise.
-fn wait(mut client: Client, args: &DrainArgs, targets: &[IpAddr]) -> Done {
+fn wait(mut client: Client, args: &DrainArgs, targets: &[BackendId]) -> Done {
     let bar = bar();
     loop {
         let (drains, hosts) = look(&mut client)?;
-        let find = |ip: &IpAddr| drains.iter().find(|drain| drain.ip == *ip);
+        let find = |ip: &BackendId| drains.iter().find(|drain| drain.ip == *ip);
         let found: Vec<&DrainRow> = targets.iter().filter_map(find).collect();
         let moved: u64 = found.iter().map(|drain| drain.moved).sum();
-        let users = |ip: &IpAddr| users_of(&hosts, *ip);
+        let users = |ip: &BackendId| users_of(&hosts, *ip);
         let left: u64 = targets.iter().filter_map(users).sum();
         if let Some(bar) = &bar {
             let states: Vec<&str> = found.iter().map(|drain| drain.state.as_str()).collect();
@@ -153,13 +153,13 @@ fn bar() -> Option<ProgressBar> {
 /// The drains of these backends, those that are none included; without, all that there are.
 fn show(
     args: &DrainArgs,
-    targets: Option<&[IpAddr]>,
+    targets: Option<&[BackendId]>,
     drains: &[DrainRow],
     hosts: &[Host],
     unconfirmed_directors: Option<&[String]>,
 ) -> Result<(), Failure> {
-    let all: Vec<IpAddr> = drains.iter().map(|drain| drain.ip).collect();
-    let row = |ip: &IpAddr| Drain::of(*ip, drains, hosts, clock::wall().0);
+    let all: Vec<BackendId> = drains.iter().map(|drain| drain.ip).collect();
+    let row = |ip: &BackendId| Drain::of(*ip, drains, hosts, clock::wall().0);
     let rows: Vec<_> = targets.unwrap_or(&all).iter().map(row).collect();
     let shown = |drain| Shown {
         drain,

@@ -1,11 +1,10 @@
 //! Health of backends: what checks say, what was decided, and which backends are left alone.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use super::hosts::Changes;
 use crate::operator::connection::client::Client;
-use crate::operator::connection::place::addresses;
+use crate::operator::connection::place::backend_ids;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table};
 use crate::operator::failure::{Code, Failure, Outcome};
@@ -14,10 +13,11 @@ use crate::operator::{Done, connect};
 use homing_api::requests::OverruleFence;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, HealthRow};
+use homing_wire::identity::BackendId;
 
 /// Shows health, or says who decides about a backend.
 pub(crate) fn run(args: &HealthArgs) -> Done {
-    let (args, done, command): (_, _, fn(IpAddr) -> Command) = match &args.command {
+    let (args, done, command): (_, _, fn(BackendId) -> Command) = match &args.command {
         Some(HealthCommand::Hold(args)) => (args, "held", Command::HealthHold),
         Some(HealthCommand::Release(args)) => (args, "released", Command::HealthRelease),
         Some(HealthCommand::Overrule(args)) => return overrule(args),
@@ -28,7 +28,7 @@ pub(crate) fn run(args: &HealthArgs) -> Done {
     };
     let changes = Changes::new(connect_to_homing(&args.common)?, done);
     changes.make_all(
-        &addresses(&args.host)?,
+        &backend_ids(&args.host)?,
         command,
         Code::NotFound,
         &args.common,
@@ -40,7 +40,7 @@ fn overrule(args: &HostArgs) -> Done {
     let mut client = connect_to_homing(&args.common)?;
     let mut outcome = Outcome::default();
     let mut overruled = Vec::new();
-    for address in addresses(&args.host)? {
+    for address in backend_ids(&args.host)? {
         match client.call(OverruleFence { address })? {
             Ok(_) => overruled.push(ip_text(address)),
             Err(error) => outcome.report(&error.into()),

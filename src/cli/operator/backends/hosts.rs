@@ -2,11 +2,10 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use super::logins;
 use crate::operator::connection::client::{Client, now};
-use crate::operator::connection::place::addresses;
+use crate::operator::connection::place::backend_ids;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, cell, lossy};
 use crate::operator::display::sessions;
@@ -24,9 +23,13 @@ use homing_api::operator::flush::{self, Flush, FlushRequest, Flushed};
 use homing_api::shares::{Shares, balance};
 use homing_core::ip_text::{ip_order, ip_text};
 use homing_wire::admin::{Command, HealthRow, Host, PairRole, Reply};
+use homing_wire::identity::BackendId;
 
 /// Who has taken backends out of service, where directors check their health.
-fn takers(client: &mut Client, hosts: &[Host]) -> Result<BTreeMap<IpAddr, &'static str>, Failure> {
+fn takers(
+    client: &mut Client,
+    hosts: &[Host],
+) -> Result<BTreeMap<BackendId, &'static str>, Failure> {
     if !hosts.iter().any(|host| host.down) || !client.is_homing()? {
         return Ok(BTreeMap::new());
     }
@@ -40,7 +43,7 @@ fn takers(client: &mut Client, hosts: &[Host]) -> Result<BTreeMap<IpAddr, &'stat
 }
 
 /// All backends, or one.
-pub(crate) fn status(args: &StatusArgs, only: Option<IpAddr>) -> Done {
+pub(crate) fn status(args: &StatusArgs, only: Option<BackendId>) -> Done {
     let mut client = connect(&args.common)?;
     let all = client.hosts()?;
     let shares = Shares::of(&all);
@@ -79,7 +82,7 @@ fn warn_of_failing_checks(client: &mut Client, hosts: &[Host]) {
     if !client.is_homing().unwrap_or_default() {
         return;
     }
-    let shown: BTreeSet<IpAddr> = hosts.iter().map(|host| host.ip).collect();
+    let shown: BTreeSet<BackendId> = hosts.iter().map(|host| host.ip).collect();
     let rows = client.rows::<HealthRow>(&Command::HealthList);
     for row in rows.unwrap_or_default() {
         let stays = ["in-service", "floor"].contains(&row.decision.as_str());
@@ -119,7 +122,7 @@ fn table(
     args: &StatusArgs,
     hosts: &[Host],
     shares: &Shares<'_>,
-    takers: &BTreeMap<IpAddr, &str>,
+    takers: &BTreeMap<BackendId, &str>,
 ) -> Table {
     // Behind all others, and only where it says something: scripts read columns by their number.
     let by = match takers.is_empty() {
@@ -166,7 +169,7 @@ pub(crate) fn add(args: &AddArgs) -> Done {
     let (vhosts, tag) = (args.vhost_count, args.tag.clone());
     let new = NewBackend { vhosts, tag };
     let changes = Changes::new(connect(&args.common)?, "added");
-    let ips = addresses(&args.host)?;
+    let ips = backend_ids(&args.host)?;
     changes.make_all(&ips, |ip| new.command(ip), Code::Temporary, &args.common)
 }
 
@@ -175,16 +178,20 @@ pub(crate) fn update(args: &UpdateArgs) -> Done {
     let vhosts = args.vhost_count;
     let command = |ip| NewWeight { vhosts }.command(ip);
     let changes = Changes::new(connect(&args.common)?, "updated");
-    let ips = addresses(&args.host)?;
+    let ips = backend_ids(&args.host)?;
     // doveadm exits with 75 here and with 68 for the others; scripts may rely on it.
     changes.make_all(&ips, command, Code::Temporary, &args.common)
 }
 
 /// Sends a command that has no argument but the backend. `done`: what has happened to it then.
-pub(crate) fn change(args: &HostArgs, done: &'static str, command: fn(IpAddr) -> Command) -> Done {
+pub(crate) fn change(
+    args: &HostArgs,
+    done: &'static str,
+    command: fn(BackendId) -> Command,
+) -> Done {
     let changes = Changes::new(connect(&args.common)?, done);
     changes.make_all(
-        &addresses(&args.host)?,
+        &backend_ids(&args.host)?,
         command,
         Code::NotFound,
         &args.common,
@@ -222,8 +229,8 @@ impl Changes {
     /// Sends a command for each backend, and says what came of it. `unknown`: the status for a backend that is none.
     pub(crate) fn make_all(
         mut self,
-        ips: &[IpAddr],
-        command: impl Fn(IpAddr) -> Command,
+        ips: &[BackendId],
+        command: impl Fn(BackendId) -> Command,
         unknown: Code,
         common: &AdminOptions,
     ) -> Done {
@@ -235,7 +242,7 @@ impl Changes {
     }
 
     /// Says what was wrong with a command that was sent. `true`: nothing.
-    pub(crate) fn note(&mut self, ip: IpAddr, done: backends::Done, unknown: Code) -> bool {
+    pub(crate) fn note(&mut self, ip: BackendId, done: backends::Done, unknown: Code) -> bool {
         let answer = &done.ended.reply;
         if let Err(mut failure) = judge(ip, answer, unknown) {
             if *answer == Response::Status(Reply::NotFound) {
@@ -285,7 +292,7 @@ impl Changes {
 const UNKNOWN: &str = "doesn't exist: `homing status` shows the backends";
 
 /// Whether a director did what it was told about a backend.
-pub(crate) fn judge(ip: IpAddr, answer: &Response, unknown: Code) -> Result<(), Failure> {
+pub(crate) fn judge(ip: BackendId, answer: &Response, unknown: Code) -> Result<(), Failure> {
     let ip = ip_text(ip);
     let text = answer.text();
     let (code, text) = match *answer {
@@ -314,7 +321,7 @@ pub(crate) fn flush(args: &FlushArgs) -> Done {
     let mut client = connect(&args.common)?;
     let targets: Vec<_> = match args.host.as_str() {
         "all" => vec![None],
-        host => addresses(host)?.into_iter().map(Some).collect(),
+        host => backend_ids(host)?.into_iter().map(Some).collect(),
     };
     let mut outcome = Outcome::default();
     let (mut flushes, mut text) = (Vec::new(), String::new());
@@ -359,14 +366,14 @@ pub(crate) fn flush(args: &FlushArgs) -> Done {
 }
 
 /// A host may have several addresses: users who go from one to another count once, around all flushes.
-fn rows_of(mut flushes: Vec<(Option<IpAddr>, Flush)>) -> Vec<Flushed> {
+fn rows_of(mut flushes: Vec<(Option<BackendId>, Flush)>) -> Vec<Flushed> {
     let before = flushes.first().map(|it| it.1.before.clone());
     let after = flushes.last().map(|it| it.1.after.clone());
     for (_, flush) in &mut flushes {
         flush.before = before.clone().unwrap_or_default();
         flush.after = after.clone().unwrap_or_default();
     }
-    let rows = |(target, flush): &(Option<IpAddr>, Flush)| flush.of_each(*target);
+    let rows = |(target, flush): &(Option<BackendId>, Flush)| flush.of_each(*target);
     flushes.iter().flat_map(rows).collect()
 }
 

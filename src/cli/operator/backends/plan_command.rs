@@ -1,9 +1,7 @@
 //! The command `plan`: asks the director for its lists, and says what would move.
 
-use std::net::IpAddr;
-
 use crate::operator::connection::client::now;
-use crate::operator::connection::place::addresses;
+use crate::operator::connection::place::backend_ids;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, lossy};
 use crate::operator::failure::{Failure, Outcome};
@@ -13,6 +11,7 @@ use homing_api::operator;
 use homing_api::plan::{Change, Flow, Plan, PlanError};
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::MAX_VHOSTS;
+use homing_wire::identity::BackendId;
 
 /// Plans one of the changes.
 pub(crate) fn run(command: &PlanCommand) -> Done {
@@ -39,7 +38,7 @@ fn show(common: &AdminOptions, host: &str, change: &Change) -> Done {
         let what = format!("weight {vhosts} is too large: directors take at most {MAX_VHOSTS}");
         return Err(Failure::temporary(what));
     }
-    let ips = addresses(host)?;
+    let ips = backend_ids(host)?;
     let lists = now(operator::plan::lists(&mut connect(common)?))?;
     let document = lists.plan(&ips, change).map_err(|error| match error {
         PlanError::UnknownBackend(_) => Failure::not_found(error),
@@ -125,7 +124,7 @@ fn flows(flows: &[Flow], is_placement: bool, room: Option<usize>) -> String {
     if flows.is_empty() {
         return "(nobody)\n".to_owned();
     }
-    let name = |ip: Option<IpAddr>| ip.map_or_else(|| "nowhere".to_owned(), ip_text);
+    let name = |ip: Option<BackendId>| ip.map_or_else(|| "nowhere".to_owned(), ip_text);
     let both = |flow: &Flow| [name(flow.from), name(flow.to), lossy(&flow.tag)];
     let table = if is_placement {
         let mut table = Table::new(&["from@", "to@", "tag", "new users#", "of the active#"]);
@@ -160,9 +159,9 @@ mod tests {
     use super::*;
     use homing_api::plan::Load;
 
-    fn flow(to: Option<IpAddr>, users: u64, share: f64) -> Flow {
+    fn flow(to: Option<BackendId>, users: u64, share: f64) -> Flow {
         Flow {
-            from: Some(IpAddr::from([10, 0, 0, 1])),
+            from: Some(BackendId::from([10, 0, 0, 1])),
             to,
             tag: Vec::new(),
             users,
@@ -172,12 +171,12 @@ mod tests {
 
     #[test]
     fn a_plan_says_what_moves_when() {
-        let to = Some(IpAddr::from([10, 0, 0, 2]));
+        let to = Some(BackendId::from([10, 0, 0, 2]));
         let plan = Plan {
             failover: Vec::new(),
             active: 9,
             loads: vec![Load {
-                ip: IpAddr::from([10, 0, 0, 1]),
+                ip: BackendId::from([10, 0, 0, 1]),
                 tag: b"t".to_vec(),
                 users: 9,
                 flushed: 4,

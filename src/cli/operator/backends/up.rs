@@ -1,16 +1,15 @@
 //! A backend comes back.
 
-use std::net::IpAddr;
-
 use super::hosts::{Changes, judge};
 use crate::operator::connection::client::{Client, now};
-use crate::operator::connection::place::addresses;
+use crate::operator::connection::place::backend_ids;
 use crate::operator::failure::{Code, Failure};
 use crate::operator::options::args::UpArgs;
 use crate::operator::{Done, connect};
 use homing_api::operator::backends;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, HealthRow};
+use homing_wire::identity::BackendId;
 
 /// Puts backends into service, and says what still keeps users away or health out.
 pub(crate) fn up(args: &UpArgs) -> Done {
@@ -20,7 +19,7 @@ pub(crate) fn up(args: &UpArgs) -> Done {
     }
     let mut changes = Changes::new(client, "up");
     let mut done = Vec::new();
-    for ip in addresses(&args.host)? {
+    for ip in backend_ids(&args.host)? {
         let answer = now(backends::up(changes.client(), ip))?;
         if changes.note(ip, answer, Code::NotFound) {
             done.push(ip);
@@ -39,7 +38,11 @@ pub(crate) fn up(args: &UpArgs) -> Done {
     changes.end(&args.common)
 }
 
-fn remarks(client: &mut Client, done: &[IpAddr], released: bool) -> Result<Vec<String>, Failure> {
+fn remarks(
+    client: &mut Client,
+    done: &[BackendId],
+    released: bool,
+) -> Result<Vec<String>, Failure> {
     let mut lines = Vec::new();
     for host in client.hosts()? {
         if done.contains(&host.ip) && host.vhosts == 0 {

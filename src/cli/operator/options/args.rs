@@ -1,6 +1,5 @@
 //! The command lines. Arguments as `doveadm director` has them, and options.
 
-use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 
@@ -12,6 +11,7 @@ use crate::operator::failure::Failure;
 use crate::operator::proxy::requests::RequestCommand;
 use crate::operator::users::migrate::MigrateArgs;
 use crate::operator::users::suspensions::{ResumeArgs, SuspendArgs};
+use homing_wire::identity::BackendId;
 
 /// Largest weight that can be said; the next number means "not given" in the protocol
 /// (docs/protocol/admin.md, commands). The director has its own limit, 1000.
@@ -300,7 +300,7 @@ pub(crate) struct SessionsArgs {
     pub(crate) user: Option<String>,
     /// Only those at this backend.
     #[arg(long, value_name = "IP")]
-    pub(crate) backend: Option<IpAddr>,
+    pub(crate) backend: Option<BackendId>,
     /// Ask all proxies of the ring, through this one.
     #[arg(long)]
     pub(crate) ring: bool,

@@ -1,13 +1,12 @@
 //! Users: status, map, move, kick.
 
 use std::collections::{HashMap, HashSet};
-use std::net::IpAddr;
 
 use super::user_names;
 use crate::operator::backends::hosts;
 use crate::operator::backends::hosts::judge;
 use crate::operator::connection::client::{Client, now};
-use crate::operator::connection::place::addresses;
+use crate::operator::connection::place::backend_ids;
 use crate::operator::connection::source::{HashArgs, Source};
 use crate::operator::display::output::{self, Table, lossy};
 use crate::operator::display::sessions;
@@ -22,6 +21,7 @@ use homing_core::ip_text::ip_text;
 use homing_core::user_hash::Template;
 use homing_mail::name::{Rules, hashed};
 use homing_wire::admin::{Command, MAIL_ONLY, Reply, User, UserRow};
+use homing_wire::identity::BackendId;
 
 /// Whom somebody means with a word that may be a name or a user hash: the name, unless only the hash is known.
 fn meant(
@@ -67,7 +67,7 @@ fn name_obstacles(home: &UserTag) {
 pub(crate) fn status(args: &StatusArgs, user: &str, tag: Option<&str>) -> Done {
     let source = Source::new(&args.common);
     let mut client = source.connect()?;
-    if let Ok(ip) = user.parse::<IpAddr>() {
+    if let Ok(ip) = user.parse::<BackendId>() {
         if client.hosts()?.iter().any(|host| host.ip == ip) {
             return hosts::status(args, Some(ip));
         }
@@ -84,7 +84,7 @@ pub(crate) fn status(args: &StatusArgs, user: &str, tag: Option<&str>) -> Done {
     let whom = home.as_ref().map_or(whom, |it| User::Hash(it.hash));
     let (whom, tags) = ((&whom, home.as_ref()), (tag, &hosts[..]));
     let found = now(users::places_at_home(&mut client, whom, tags, false))?;
-    let text = |ip: Option<IpAddr>| ip.map(ip_text);
+    let text = |ip: Option<BackendId>| ip.map(ip_text);
     let rows: Vec<_> = found
         .iter()
         .map(|(tag, row, _)| UserLocation::of(user, tag, row))
@@ -151,7 +151,7 @@ pub(crate) fn map(args: &MapArgs) -> Done {
             outcome.failed(failure.code);
         }
     }
-    let wanted = args.host.as_deref().map(addresses).transpose()?;
+    let wanted = args.host.as_deref().map(backend_ids).transpose()?;
     if let Some(client) = &mut client {
         let names =
             user_names::of_sessions(client, args.ring, only(wanted.as_deref()), &mut outcome)?;
@@ -193,7 +193,7 @@ fn hash_at_named_director(
 }
 
 /// The filter for a director, which takes one backend or none.
-fn only(wanted: Option<&[IpAddr]>) -> Option<IpAddr> {
+fn only(wanted: Option<&[BackendId]>) -> Option<BackendId> {
     match wanted {
         Some([ip]) => Some(*ip),
         _ => None,
@@ -218,7 +218,7 @@ fn add_unlisted(
 fn list(
     args: &MapArgs,
     mut client: Client,
-    wanted: Option<&[IpAddr]>,
+    wanted: Option<&[BackendId]>,
     by_hash: &HashMap<u32, Vec<Vec<u8>>>,
 ) -> Result<(), Failure> {
     let mut users = client.rows::<UserRow>(&Command::UserList(only(wanted)))?;
@@ -259,7 +259,7 @@ pub(crate) fn move_user(args: &MoveArgs) -> Done {
     let template = source.template(&args.hash)?;
     let mut client = source.connect()?;
     let hash = source.hash(&mut client, (&args.hash, &template), &args.user)?;
-    let all = addresses(&args.host)?;
+    let all = backend_ids(&args.host)?;
     let Some(&host) = all.first() else {
         return Err(Failure::temporary(format!("{}: no address", args.host)));
     };

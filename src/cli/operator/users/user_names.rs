@@ -3,7 +3,6 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
-use std::net::IpAddr;
 use std::path::Path;
 
 use crate::operator::connection::client::Client;
@@ -14,6 +13,7 @@ use homing_api::requests::RingSessions;
 use homing_operator::auth_users::{self, next_line};
 use homing_settings::text_file;
 use homing_wire::admin::{Command, MailSessionRow};
+use homing_wire::identity::BackendId;
 use homing_wire::text;
 
 /// Most memory for names, in bytes: enough for 25 million users, more than one director is made for.
@@ -55,7 +55,7 @@ pub(crate) fn read(file: Option<&Path>, source: &Source<'_>) -> Result<Vec<Vec<u
 pub(crate) fn of_sessions(
     client: &mut Client,
     ring: bool,
-    host: Option<IpAddr>,
+    host: Option<BackendId>,
     outcome: &mut Outcome,
 ) -> Result<Vec<Vec<u8>>, Failure> {
     let mut rows: Vec<MailSessionRow> = Vec::new();

@@ -21,6 +21,7 @@ use homing_api::user_tag::TagSource;
 use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
 use homing_wire::admin::{FAILED, FailureRow};
+use homing_wire::identity::BackendId;
 
 /// Tells it.
 pub(crate) fn run(args: &WhyArgs) -> Done {
@@ -212,7 +213,7 @@ fn line(it: &FailureRow) -> String {
         it.protocol,
         part("from", it.client),
         part("at", it.proxy),
-        part("to", it.backend),
+        part("to", it.backend.map(BackendId::released_form)),
         it.text,
     );
     format!(

@@ -2,10 +2,9 @@
 //!
 //! Called by the machine of the ring; without a ring nobody says anything.
 
-use std::net::IpAddr;
-
 use super::{Backend, BackendError, Backends, NewBackend, names_fit};
 use crate::{BackendSlot, Wall};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Host, Stamps};
 
 /// For [`Backends::merge`]: the line counts, whatever is known here.
@@ -18,7 +17,7 @@ const MAX_NAME: usize = 255;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HostLine<'a> {
     /// The backend.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Its weight.
     pub vhosts: u32,
     /// Its tag; empty for none.

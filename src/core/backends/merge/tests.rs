@@ -3,8 +3,9 @@
 use proptest::prelude::*;
 
 use super::*;
+use homing_wire::identity::BackendId;
 
-fn ip(last: u8) -> IpAddr {
+fn ip(last: u8) -> BackendId {
     [10, 0, 0, last].into()
 }
 

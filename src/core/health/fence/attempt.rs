@@ -1,7 +1,6 @@
 //! One attempt of this director to fence a backend: it takes the lock, waits until a quorum has confirmed that, runs
 //! the command, and releases the lock.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use super::after;
@@ -11,6 +10,7 @@ use crate::health::{Health, Obstacle, Step, Verdict, View};
 use crate::ip_text::ip_text;
 use crate::ring::Level;
 use homing_wire::health::FenceOutcome;
+use homing_wire::identity::BackendId;
 
 /// The wait between the quorum's confirmation and the start. A rival's lock arrives meanwhile, even through a third
 /// director: each passes news on within a quarter of a second.
@@ -23,7 +23,7 @@ const TURN: Duration = Duration::from_secs(5);
 /// The work for which this director has taken the lock.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Attempt {
-    backend: IpAddr,
+    backend: BackendId,
     /// The version of the backend's mark when the attempt began.
     mark_version: u64,
     stage: Stage,
@@ -152,7 +152,7 @@ impl Health {
     }
 
     /// The backend with the fewest attempts goes first, so one that cannot be fenced does not starve the others.
-    fn next_to_fence(&self, view: &View, now: Mono) -> Option<IpAddr> {
+    fn next_to_fence(&self, view: &View, now: Mono) -> Option<BackendId> {
         let due = view.backends.iter().filter(|(ip, backend)| {
             self.awaits_fence(**ip, backend, now)
                 && self.fence_due_at(**ip) <= now
@@ -162,7 +162,7 @@ impl Health {
         addresses.min_by_key(|ip| self.fence_attempts(*ip))
     }
 
-    fn fence_due_at(&self, ip: IpAddr) -> Mono {
+    fn fence_due_at(&self, ip: BackendId) -> Mono {
         match self.fence.results.get(ip, &self.marks) {
             Some(known) => after(known.since, RETRY_PAUSE),
             None => self.marks.entry(ip).map_or(Mono(0), |mark| mark.since),
@@ -171,7 +171,7 @@ impl Health {
 
     /// The lowest director goes first, and after a failure the next one. It may have the route or the key that the other
     /// lacks.
-    fn turns_before_mine(&self, ip: IpAddr, view: &View, now: Mono) -> u32 {
+    fn turns_before_mine(&self, ip: BackendId, view: &View, now: Mono) -> u32 {
         let known = self.fence.results.get(ip, &self.marks);
         let last = known.map(|known| known.result.by);
         let place = |director| (Some(director) <= last, director);
@@ -183,7 +183,7 @@ impl Health {
 
     fn start_fence_when_confirmed(
         &mut self,
-        backend: IpAddr,
+        backend: BackendId,
         mut claim: Claim,
         view: &View,
         now: Mono,
@@ -210,7 +210,7 @@ impl Health {
         confirming.count() + 1 >= self.quorum(view) as usize
     }
 
-    fn report_fence(&mut self, ip: IpAddr, result: Result<(), String>, now: Mono) {
+    fn report_fence(&mut self, ip: BackendId, result: Result<(), String>, now: Mono) {
         let backend = ip_text(ip);
         let outcome = match result {
             Ok(()) => {

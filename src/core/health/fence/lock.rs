@@ -4,12 +4,12 @@
 //! sends a version back has confirmed it.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use super::after;
 use crate::Mono;
 use homing_wire::health::FenceLock;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 /// The holder starts its command within this time, or releases the lock. Directors repeat their news each second.
@@ -54,7 +54,7 @@ impl Lock {
     }
 
     /// Takes the lock for a command with this time limit.
-    pub(super) fn take(&mut self, me: MemberId, backend: IpAddr, limit: Duration, now: Mono) {
+    pub(super) fn take(&mut self, me: MemberId, backend: BackendId, limit: Duration, now: Mono) {
         let seconds = limit.as_millis().div_ceil(1000);
         let lock = FenceLock {
             version: self.next_version(),

@@ -17,7 +17,6 @@ mod lock;
 mod results;
 mod status;
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use super::decide::AGAIN;
@@ -27,6 +26,7 @@ use crate::ip_text::ip_text;
 use crate::pairs::PairRole;
 use crate::ring::Level;
 use homing_wire::health::{FenceLock, FenceOutcome, FenceResult};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 pub use status::FenceStatus;
@@ -85,14 +85,14 @@ impl Health {
     }
 
     /// Failed backends that are not fenced. Their users must not expire, or the hash ring could place them elsewhere.
-    pub fn unfenced_backends(&self, now: Mono) -> Vec<IpAddr> {
+    pub fn unfenced_backends(&self, now: Mono) -> Vec<BackendId> {
         let Some(view) = self.view.as_ref() else {
             return Vec::new();
         };
         if !self.tier_has_fence_command() {
             return Vec::new();
         }
-        let is_unfenced = |ip: IpAddr, backend: &Backend| match self.marks.get(ip).kind {
+        let is_unfenced = |ip: BackendId, backend: &Backend| match self.marks.get(ip).kind {
             Kind::Falling => true,
             // The floor, a shared failure or the lack of a quorum may keep it in service.
             Kind::Auto | Kind::Rising(_) => {
@@ -107,7 +107,7 @@ impl Health {
 
     /// An operator says that a backend cannot write any more. This counts as a success of the command, for the present
     /// failure only.
-    pub fn overrule_fence(&mut self, ip: IpAddr, now: Mono) {
+    pub fn overrule_fence(&mut self, ip: BackendId, now: Mono) {
         if self.marks.get(ip).kind == Kind::Falling {
             self.record_fence_outcome(ip, FenceOutcome::Overruled, now);
             let text = format!(
@@ -128,7 +128,7 @@ impl Health {
     }
 
     /// Whether the command has succeeded for the present failure of a backend, or was overruled.
-    pub(super) fn is_fenced(&self, ip: IpAddr, backend: &Backend, now: Mono) -> bool {
+    pub(super) fn is_fenced(&self, ip: BackendId, backend: &Backend, now: Mono) -> bool {
         let Some(known) = self.fence.results.get(ip, &self.marks) else {
             return false;
         };
@@ -138,12 +138,12 @@ impl Health {
 
     /// Such a backend is still up in the ring, perhaps for long. It counts as out of service, so that a later failure of
     /// another backend is not mistaken for one that both share.
-    pub(super) fn is_being_fenced(&self, ip: IpAddr) -> bool {
+    pub(super) fn is_being_fenced(&self, ip: BackendId) -> bool {
         self.marks.get(ip).kind == Kind::Falling && self.tier_has_fence_command()
     }
 
     /// The side of a pair that does not serve has no users to move, and is not fenced.
-    fn awaits_fence(&self, ip: IpAddr, backend: &Backend, now: Mono) -> bool {
+    fn awaits_fence(&self, ip: BackendId, backend: &Backend, now: Mono) -> bool {
         self.is_being_fenced(ip)
             && PairRole::serves(backend.role)
             && !self.is_fenced(ip, backend, now)
@@ -152,7 +152,7 @@ impl Health {
     /// Why the users of a backend must stay; `None`: the fence command does not hold them.
     pub(super) fn fence_status(
         &self,
-        ip: IpAddr,
+        ip: BackendId,
         backend: &Backend,
         now: Mono,
     ) -> Option<FenceStatus> {
@@ -181,7 +181,7 @@ impl Health {
     }
 
     /// The director at which the command may be running for this backend.
-    pub(super) fn fence_runs_at(&self, ip: IpAddr, now: Mono) -> Option<MemberId> {
+    pub(super) fn fence_runs_at(&self, ip: BackendId, now: Mono) -> Option<MemberId> {
         let lock = self.fence.lock.latest()?;
         let is_running = lock.backend == Some(ip) && self.is_fence_locked(now);
         is_running.then_some(lock.by)
@@ -211,12 +211,12 @@ impl Health {
     }
 
     /// How often the command has run for the present failure of a backend.
-    fn fence_attempts(&self, ip: IpAddr) -> u32 {
+    fn fence_attempts(&self, ip: BackendId) -> u32 {
         let known = self.fence.results.get(ip, &self.marks);
         known.map_or(0, |known| known.result.attempt)
     }
 
-    fn record_fence_outcome(&mut self, ip: IpAddr, outcome: FenceOutcome, now: Mono) {
+    fn record_fence_outcome(&mut self, ip: BackendId, outcome: FenceOutcome, now: Mono) {
         let (Some(me), Some(mark)) = (self.me, self.marks.entry(ip)) else {
             return;
         };

@@ -1,11 +1,11 @@
 //! The latest attempt to fence each failed backend. All directors pass these results on.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use crate::Mono;
 use crate::health::Marks;
 use homing_wire::health::{FenceOutcome, FenceResult};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 /// A result, and when this director learnt of it.
@@ -18,7 +18,7 @@ pub(super) struct KnownResult {
 /// A result belongs to one version of the backend's mark, and ends with it. So the marks bound their number, and each
 /// failure of a backend needs its own success.
 #[derive(Debug, Default)]
-pub(super) struct Results(BTreeMap<IpAddr, KnownResult>);
+pub(super) struct Results(BTreeMap<BackendId, KnownResult>);
 
 fn is_current(result: &FenceResult, marks: &Marks) -> bool {
     let mark = marks.entry(result.ip);
@@ -31,7 +31,7 @@ fn rank(result: &FenceResult) -> (u32, &FenceOutcome, MemberId) {
 
 impl Results {
     /// The result for the present failure of a backend.
-    pub(super) fn get(&self, ip: IpAddr, marks: &Marks) -> Option<&KnownResult> {
+    pub(super) fn get(&self, ip: BackendId, marks: &Marks) -> Option<&KnownResult> {
         let known = self.0.get(&ip);
         known.filter(|known| is_current(&known.result, marks))
     }

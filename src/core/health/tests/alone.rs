@@ -1,6 +1,7 @@
 //! One director.
 
 use super::*;
+use homing_wire::identity::BackendId;
 
 fn world(backends: u8) -> World {
     World::new(1, backends, &policy())
@@ -409,7 +410,7 @@ fn checks_are_for_their_tag_and_their_backends() {
         world.nodes[0].list.get_mut(&ip(n)).unwrap().tag = b"a".to_vec();
     }
     world.run(2);
-    let rows: Vec<(IpAddr, String)> = world.nodes[0]
+    let rows: Vec<(BackendId, String)> = world.nodes[0]
         .health
         .rows(world.now)
         .into_iter()

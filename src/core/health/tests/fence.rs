@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::pairs::PairRole;
+use homing_wire::identity::BackendId;
 
 /// The time limit of the command, in seconds.
 const LIMIT: u64 = 20;
@@ -12,7 +13,7 @@ const NONE: [u8; 0] = [];
 /// A command that runs.
 struct Run {
     at: usize,
-    backend: IpAddr,
+    backend: BackendId,
     until: Mono,
 }
 
@@ -20,13 +21,13 @@ struct Run {
 #[derive(Default)]
 pub(super) struct Commands {
     running: Option<Run>,
-    answers: BTreeMap<IpAddr, Result<(), String>>,
+    answers: BTreeMap<BackendId, Result<(), String>>,
     /// Each start: the director and the backend.
-    started: Vec<(usize, IpAddr)>,
+    started: Vec<(usize, BackendId)>,
 }
 
 impl Commands {
-    pub(super) fn start(&mut self, at: usize, backend: IpAddr, until: Mono, now: Mono) {
+    pub(super) fn start(&mut self, at: usize, backend: BackendId, until: Mono, now: Mono) {
         let other = self.running.replace(Run { at, backend, until });
         assert!(other.is_none_or(|run| run.until <= now), "two at a time");
         self.started.push((at, backend));

@@ -14,6 +14,7 @@ use super::weights::{is_step, share};
 use super::*;
 use crate::ring::{Level, Order};
 use homing_wire::health::{MINOR, STEPS};
+use homing_wire::identity::BackendId;
 use homing_wire::line::Splitter;
 
 mod alone;
@@ -58,17 +59,17 @@ fn director(n: usize) -> MemberId {
     MemberId::new([10, 0, 0, 41 + n as u8].into(), 9090)
 }
 
-fn ip(n: u8) -> IpAddr {
+fn ip(n: u8) -> BackendId {
     [10, 1, 0, n].into()
 }
 
 struct Node {
     health: Health,
-    list: BTreeMap<IpAddr, Backend>,
+    list: BTreeMap<BackendId, Backend>,
     /// Backends that its probes cannot reach.
-    blind: BTreeSet<IpAddr>,
+    blind: BTreeSet<BackendId>,
     /// This many of a hundred of its probes of a backend fail.
-    partly: BTreeMap<IpAddr, u64>,
+    partly: BTreeMap<BackendId, u64>,
     /// The second check fails at all backends.
     no_login: bool,
     /// Its version of the protocol is 1.0.
@@ -94,7 +95,7 @@ struct World {
     dovecot: bool,
     random: u64,
     /// Backends from which users were moved while one that could take them had failed.
-    misled: Vec<IpAddr>,
+    misled: Vec<BackendId>,
     /// Links that carry no votes, from one director to another.
     cut_links: BTreeSet<(usize, usize)>,
     commands: fence::Commands,
@@ -102,7 +103,7 @@ struct World {
 
 impl World {
     fn new(directors: usize, backends: u8, policy: &Policy) -> World {
-        let list: BTreeMap<IpAddr, Backend> = (1..=backends)
+        let list: BTreeMap<BackendId, Backend> = (1..=backends)
             .map(|n| {
                 let backend = Backend {
                     tag: Vec::new(),
@@ -251,7 +252,7 @@ impl World {
             .iter_mut()
             .filter(|it| it.ring == ring && it.alive)
         {
-            let (ip, change): (IpAddr, Change) = match &request {
+            let (ip, change): (BackendId, Change) = match &request {
                 Request::Order(Order::Down(ip)) => (*ip, state(true, wall)),
                 Request::Order(Order::Up(ip)) => (*ip, state(false, wall)),
                 Request::Order(Order::UpdateBackend { ip, vhosts, .. }) => {
@@ -350,7 +351,7 @@ impl World {
     fn down(&self, at: usize) -> Vec<u8> {
         let list = self.nodes[at].list.iter();
         let down = list.filter(|(_, it)| it.down);
-        down.map(|(ip, _)| match ip {
+        down.map(|(ip, _)| match ip.released_form() {
             IpAddr::V4(ip) => ip.octets()[3],
             IpAddr::V6(_) => 0,
         })

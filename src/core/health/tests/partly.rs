@@ -1,8 +1,9 @@
 //! Backends that fail partly, together and again.
 
 use super::*;
+use homing_wire::identity::BackendId;
 
-fn flushes(world: &World) -> Vec<IpAddr> {
+fn flushes(world: &World) -> Vec<BackendId> {
     let ordered = world.nodes.iter().flat_map(|node| &node.ordered);
     let host = |request: &Request| match request {
         Request::ResetUsers { host, .. } => *host,

@@ -5,6 +5,7 @@ mod rows;
 mod three;
 
 use super::*;
+use homing_wire::identity::BackendId;
 
 const SECOND: u64 = 1_000_000_000;
 const KICK_DELAY: u64 = 2 * SECOND;
@@ -26,7 +27,7 @@ const STRANGER: UserKey = UserKey {
     hash: UserHash(801),
 };
 
-fn host(last: u8) -> IpAddr {
+fn host(last: u8) -> BackendId {
     [10, 0, 0, last].into()
 }
 

@@ -1,12 +1,11 @@
 //! Operators' changes of one backend (docs/protocol/ring.md, hosts). The checks come in the order in which Dovecot makes
 //! them (docs/protocol/admin.md, commands).
 
-use std::net::IpAddr;
-
 use crate::backends::{BackendError, NewBackend};
 use crate::ring::driver::{Asker, Change, Event, OrderError};
 use crate::ring::tier::TierState;
 use homing_wire::admin::MAX_VHOSTS;
+use homing_wire::identity::BackendId;
 
 /// Weight of a backend that is added without one.
 const DEFAULT_VHOSTS: u32 = 100;
@@ -14,7 +13,7 @@ const DEFAULT_VHOSTS: u32 = 100;
 /// A command that gives a backend a weight.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SetWeight<'a> {
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// The tag of a new backend. A known one must have it.
     pub tag: Option<&'a [u8]>,
     /// `None`: as it is.
@@ -75,7 +74,7 @@ pub(crate) fn add_named(new: NewBackend<'_>, tier: &mut TierState) -> Result<(),
 
 /// Takes a backend out of service, or puts it back.
 pub(crate) fn set_down(
-    ip: IpAddr,
+    ip: BackendId,
     down: bool,
     by: Asker,
     tier: &mut TierState,
@@ -104,7 +103,7 @@ pub(crate) fn set_down(
 }
 
 /// Fails if the backend is unknown, or its last change is still on its way round the ring.
-pub(crate) fn check_changeable(ip: IpAddr, tier: &TierState) -> Result<(), OrderError> {
+pub(crate) fn check_changeable(ip: BackendId, tier: &TierState) -> Result<(), OrderError> {
     match tier.backends().find(ip) {
         None => Err(BackendError::Unknown(ip).into()),
         Some(backend) if backend.desynced => Err(OrderError::Updating(ip)),
@@ -113,7 +112,7 @@ pub(crate) fn check_changeable(ip: IpAddr, tier: &TierState) -> Result<(), Order
 }
 
 /// A backend was changed here. The others are told, and asked whether they agree.
-fn announce_change(ip: IpAddr, tier: &mut TierState) {
+fn announce_change(ip: BackendId, tier: &mut TierState) {
     tier.mark_stale();
     let backends = tier.builder.change_backends();
     backends.mark_ordered(ip, tier.mesh.has_neighbour());

@@ -3,14 +3,13 @@
 //! A director of a complete ring knows better than one that joins. Where neither does, as after a power cut, each brings
 //! what it remembers, and the later command counts.
 
-use std::net::IpAddr;
-
 use super::{BackendLines, Fate, announce_gone, contradict, pass_on};
 use crate::Wall;
 use crate::backends::{HostLine, SURE};
 use crate::ring::driver::ConnId;
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::tier::{TierState, host_line};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, HOMING_ROLL, Host};
 
 impl BackendLines {
@@ -84,7 +83,7 @@ impl BackendLines {
     }
 
     /// HOST-GONE. A director that joins a complete ring brings a later command forward when it has joined.
-    pub fn gone_received(&mut self, id: ConnId, ip: IpAddr, when: Wall, tier: &mut TierState) {
+    pub fn gone_received(&mut self, id: ConnId, ip: BackendId, when: Wall, tier: &mut TierState) {
         let now = tier.now().wall;
         let when = when.min(now);
         let Some(ordered) = tier.backends().find(ip).map(|backend| backend.ordered) else {

@@ -6,13 +6,12 @@
 //! | `recall`, `saved` | backends and users of before a restart; what is kept of them |
 //! | `commands` | operators' changes of one backend |
 
-use std::net::IpAddr;
-
 use super::driver::{Change, ConnId, Event, OrderError, Table};
 use super::tier::TierState;
 use crate::backends::{Announcer, BackendError, HostLine, Merged, NewerSide, SURE};
 use crate::users::{SHARDS, missed_flush};
 use crate::{BackendSlot, Mono, Wall};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, HOMING_STAMPS, Host, MemberId, Order, Origin};
 
 pub(crate) mod commands;
@@ -95,7 +94,7 @@ impl BackendLines {
     /// is ours. Returns false if the backend is unknown.
     pub fn drop_backend(
         &mut self,
-        ip: IpAddr,
+        ip: BackendId,
         fate: Fate,
         origin: Option<Origin>,
         sender: Option<MemberId>,
@@ -124,7 +123,7 @@ impl BackendLines {
     /// matter then.
     pub fn drop_by_command(
         &mut self,
-        ip: IpAddr,
+        ip: BackendId,
         fate: Fate,
         tier: &mut TierState,
     ) -> Result<(), OrderError> {
@@ -147,7 +146,7 @@ impl BackendLines {
             .map(|shard| table.with(shard, |shard| count(shard.users_per_backend())))
             .sum();
         tier.mesh.log(Event::Ordered(Change::AllForgotten(users)));
-        let all: Vec<IpAddr> = tier.backends().iter().map(|backend| backend.ip).collect();
+        let all: Vec<BackendId> = tier.backends().iter().map(|backend| backend.ip).collect();
         tier.begin_batch();
         for ip in all {
             self.drop_backend(ip, Fate::Emptied, None, None, tier);
@@ -156,7 +155,7 @@ impl BackendLines {
     }
 
     /// Forgets the users of a backend and perhaps the backend itself, here only.
-    fn forget(&mut self, ip: IpAddr, fate: Fate, tier: &mut TierState) {
+    fn forget(&mut self, ip: BackendId, fate: Fate, tier: &mut TierState) {
         let backends = tier.builder.change_backends();
         let slot = match fate {
             Fate::Removed => backends.remove(ip).map(|backend| backend.slot),
@@ -271,7 +270,7 @@ impl BackendLines {
 /// Tells the others what has come of a line about a backend.
 fn pass_on(
     merged: Option<Merged>,
-    ip: IpAddr,
+    ip: BackendId,
     origin: Option<Origin>,
     sender: Option<MemberId>,
     tier: &mut TierState,
@@ -290,7 +289,7 @@ fn pass_on(
 }
 
 /// A director has sent an outdated state of this backend. Sends the present one to all.
-fn contradict(ip: IpAddr, tier: &mut TierState) {
+fn contradict(ip: BackendId, tier: &mut TierState) {
     if tier.backends().find(ip).is_some() {
         tier.announce_backend(ip, None, None);
     } else if let Some(when) = tier.backends().gone_since(ip) {
@@ -298,7 +297,7 @@ fn contradict(ip: IpAddr, tier: &mut TierState) {
     }
 }
 
-fn announce_gone(ip: IpAddr, when: Wall, except: Option<MemberId>, tier: &mut TierState) {
+fn announce_gone(ip: BackendId, when: Wall, except: Option<MemberId>, tier: &mut TierState) {
     let mesh = &mut tier.mesh;
     mesh.broadcast(&Command::HostGone { ip, when: when.0 }, except);
     // Older directors know no such line, and no later command either.

@@ -1,7 +1,6 @@
 //! Backends and users of before a restart. What a complete ring says counts more than they do, and the settings count
 //! less (docs/protocol/ring.md, a start with saved backends).
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use super::saved::{Recall, SavedBackends, as_saved};
@@ -11,6 +10,7 @@ use crate::backends::{Merged, SURE};
 use crate::ring::driver::{Event, Table};
 use crate::ring::tier::TierState;
 use crate::state::SavedBackend;
+use homing_wire::identity::BackendId;
 
 /// After this long two directors that have met have told each other all users.
 const MEETING: Duration = Duration::from_secs(10);
@@ -30,7 +30,7 @@ impl BackendLines {
     pub fn remember(
         &mut self,
         mut backends: Vec<SavedBackend>,
-        gone: Vec<(IpAddr, Wall)>,
+        gone: Vec<(BackendId, Wall)>,
         tier: &mut TierState,
     ) {
         if tier.is_handshaked() {

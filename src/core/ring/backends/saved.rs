@@ -1,10 +1,9 @@
 //! What a director remembers of its backends from before a restart, and which of that still counts.
 
-use std::net::IpAddr;
-
 use crate::Wall;
 use crate::backends::{Backends, GONE_SECS};
 use crate::state::SavedBackend;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::Stamps;
 
 /// Whether users that were saved are taken in.
@@ -23,7 +22,7 @@ pub enum Recall {
 pub(super) struct SavedBackends {
     pub backends: Vec<SavedBackend>,
     /// Backends that had been removed, and when; 0: nobody knows.
-    pub gone: Vec<(IpAddr, Wall)>,
+    pub gone: Vec<(BackendId, Wall)>,
     /// A complete ring was found, so only commands that it has missed count.
     pub has_met_ring: bool,
 }

@@ -2,7 +2,6 @@
 //! (docs/protocol/ring.md, moves).
 
 use std::collections::{BTreeSet, VecDeque};
-use std::net::IpAddr;
 use std::time::Duration;
 
 use super::grace::{Backlog, GracePeriod};
@@ -19,6 +18,7 @@ use crate::ring::timers::Timer;
 use crate::users::{Entry, SHARDS};
 use crate::{Mono, UserHash, UserKey};
 use homing_wire::carry_over::{GracefulAction, WaitingCommand};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Hash, Order, Task};
 
 /// Most flushes at a time. An operator runs one, and each holds the users of a shard.
@@ -40,7 +40,7 @@ const QUIET_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct FlushOrder {
     pub ticket: Ticket,
     /// A backend that is not there has no users.
-    pub backends: Vec<IpAddr>,
+    pub backends: Vec<BackendId>,
     /// Most users that move at a time, those of others included.
     pub max_moves: usize,
     /// Users move when their sessions are quiet, and at this time in any case. `None`: they do not wait.
@@ -81,7 +81,7 @@ impl Flushes {
     }
 
     /// Whether the flush of this ticket is at this backend now.
-    pub fn is_at(&self, ticket: Ticket, backend: IpAddr) -> bool {
+    pub fn is_at(&self, ticket: Ticket, backend: BackendId) -> bool {
         self.find(ticket)
             .is_some_and(|flush| flush.backends.front() == Some(&backend))
     }
@@ -122,7 +122,7 @@ impl Flushes {
         if self.0.is_empty() && tier.builder.flushing().is_empty() {
             return;
         }
-        let backends: BTreeSet<IpAddr> = self
+        let backends: BTreeSet<BackendId> = self
             .0
             .iter()
             .flat_map(|flush| &flush.backends)
@@ -191,7 +191,7 @@ struct Findings {
 struct BackendFlush {
     ticket: Ticket,
     /// Backends whose users must still be looked at, the first one just now.
-    backends: VecDeque<IpAddr>,
+    backends: VecDeque<BackendId>,
     /// How many backends it began with.
     backend_count: usize,
     max_moves: usize,
@@ -216,7 +216,7 @@ struct BackendFlush {
     /// How many users have stayed when their wait was over, on the backends that it is done with.
     staying: usize,
     /// The backends that have such users.
-    not_emptied: Vec<IpAddr>,
+    not_emptied: Vec<BackendId>,
     /// The task of one such user, if a proxy has named one.
     staying_task: Option<Task>,
 }
@@ -320,7 +320,7 @@ impl BackendFlush {
     /// Users of a backend that is down must not wait for a task on another. That other one is begun again afterwards.
     /// A ring without tasks keeps the order of its backends.
     fn put_down_backends_first<T: Table>(&mut self, mover: &mut Mover<'_, T>) {
-        let is_up = |ip: &IpAddr| {
+        let is_up = |ip: &BackendId| {
             mover
                 .tier
                 .backends()
@@ -359,7 +359,7 @@ impl BackendFlush {
     }
 
     /// Returns false if some users must wait until a move ends, or an answer comes.
-    fn move_found_users<T: Table>(&mut self, backend: IpAddr, mover: &mut Mover<'_, T>) -> bool {
+    fn move_found_users<T: Table>(&mut self, backend: BackendId, mover: &mut Mover<'_, T>) -> bool {
         let grace = self.grace(mover.tier.limits().kick_delay);
         let grace = grace.filter(|grace| !grace.is_over(mover.tier.now().mono));
         let waits_for_tasks = grace.is_none() && mover.waits_for_tasks(backend);
@@ -431,7 +431,7 @@ impl BackendFlush {
         true
     }
 
-    fn find_users<T: Table>(&mut self, backend: IpAddr, mover: &mut Mover<'_, T>) {
+    fn find_users<T: Table>(&mut self, backend: BackendId, mover: &mut Mover<'_, T>) {
         if self.shard == 0 {
             self.changes_before = mover.tier.backends().changes();
         }
@@ -442,7 +442,7 @@ impl BackendFlush {
         self.shard += 1;
     }
 
-    fn move_one<T: Table>(&mut self, backend: IpAddr, key: UserKey, mover: &mut Mover<'_, T>) {
+    fn move_one<T: Table>(&mut self, backend: BackendId, key: UserKey, mover: &mut Mover<'_, T>) {
         // It may have gone, or come elsewhere, since it was found.
         let Some(entry) = still_on(backend, key, mover.tier, mover.table) else {
             return;
@@ -478,7 +478,7 @@ impl BackendFlush {
     /// All shards were looked through. Goes on to the next backend, or plans another pass.
     fn end_pass<T: Table>(
         &mut self,
-        backend: IpAddr,
+        backend: BackendId,
         lines: &mut BackendLines,
         mover: &mut Mover<'_, T>,
     ) {
@@ -532,7 +532,7 @@ impl BackendFlush {
     /// Whether somebody may have come to a backend that must be empty since it was looked through: by a move, a
     /// confirmation, or news that were on their way. When our SYNC is home, all lines that others have sent before it
     /// passed them are here too.
-    fn must_look_again(&mut self, backend: IpAddr, tier: &mut TierState) -> bool {
+    fn must_look_again(&mut self, backend: BackendId, tier: &mut TierState) -> bool {
         let is_occupied = std::mem::take(&mut self.findings.is_occupied);
         let is_confirming = std::mem::take(&mut self.findings.is_confirming);
         let must_be_empty = tier

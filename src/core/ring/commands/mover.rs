@@ -1,7 +1,5 @@
 //! How flushes and drains move a user: at once, after its tasks, or when it is quiet.
 
-use std::net::IpAddr;
-
 use super::grace::GracePeriod;
 use super::quiet::QuietQuestions;
 use super::task_waits::{TaskWaits, longest_wait};
@@ -11,6 +9,7 @@ use crate::ring::moves::leaving::{MoveStart, next_backend};
 use crate::ring::tier::TierState;
 use crate::ring::tier::questions::{Plan, QuietPurpose};
 use crate::{Mono, UserKey};
+use homing_wire::identity::BackendId;
 
 /// Shards that are looked through in one turn. At ten million users that is some 160,000 entries, and a few milliseconds
 /// in which the ring has to wait.
@@ -36,7 +35,7 @@ impl<T: Table> Mover<'_, T> {
     }
 
     /// Whether users wait for their tasks before they leave this backend.
-    pub fn waits_for_tasks(&self, backend: IpAddr) -> bool {
+    pub fn waits_for_tasks(&self, backend: BackendId) -> bool {
         self.task_waits.applies_to(backend, self.tier)
     }
 
@@ -46,7 +45,7 @@ impl<T: Table> Mover<'_, T> {
     }
 
     /// Moves a user to where the hash ring says, if that is another backend.
-    pub fn leave(&mut self, from: IpAddr, key: UserKey) -> MoveStart {
+    pub fn leave(&mut self, from: BackendId, key: UserKey) -> MoveStart {
         match next_backend(from, key, self.tier, self.table) {
             Ok(to) => {
                 self.moves.start(key, to, self.tier, self.table);
@@ -57,7 +56,12 @@ impl<T: Table> Mover<'_, T> {
     }
 
     /// Has a user of a drain wait for its tasks. Without `until` it is asked for once.
-    pub fn ask_to_leave(&mut self, from: IpAddr, key: UserKey, until: Option<Mono>) -> MoveStart {
+    pub fn ask_to_leave(
+        &mut self,
+        from: BackendId,
+        key: UserKey,
+        until: Option<Mono>,
+    ) -> MoveStart {
         if let Err(why_not) = next_backend(from, key, self.tier, self.table) {
             return why_not;
         }

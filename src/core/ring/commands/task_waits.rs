@@ -7,7 +7,6 @@
 //! Nobody asks until a proxy has said that it serves tasks, nor for users of a backend that is down.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use super::waitlist::Waitlist;
@@ -18,6 +17,7 @@ use crate::ring::tier::questions::{MayMoveSubject, Plan, SingleMove};
 use crate::ring::timers::Timer;
 use crate::{Mono, TagId, UserHash, UserKey};
 use homing_wire::carry_over::{GracefulAction, WaitingCommand};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, HOMING_TASKS, Hash, MayMove, Task};
 
 /// A user is waited for as long as `move_timeout`, and at most this long: operators' tools wait 70 s for a reply.
@@ -54,7 +54,7 @@ impl TaskWaits {
     }
 
     /// Whether users wait for their tasks before they leave this backend.
-    pub fn applies_to(&self, backend: IpAddr, tier: &TierState) -> bool {
+    pub fn applies_to(&self, backend: BackendId, tier: &TierState) -> bool {
         self.is_needed
             && tier
                 .backends()

@@ -1,7 +1,5 @@
 //! Operators' commands: what each waits for, and which part carries it out.
 
-use std::net::IpAddr;
-
 use crate::backends::{BackendError, NewBackend};
 use crate::ring::Ring;
 use crate::ring::backends::Fate;
@@ -14,6 +12,7 @@ use crate::ring::driver::{
 use crate::ring::moves::UserMoves;
 use crate::ring::tier::questions::SingleMove;
 use crate::{Mono, UserHash};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, Hash, MemberId, Order as FloodedLine};
 
 impl Ring {
@@ -111,7 +110,7 @@ impl Ring {
     pub(super) fn begin_flush(
         &mut self,
         ticket: Ticket,
-        backend: Option<IpAddr>,
+        backend: Option<BackendId>,
         max_moves: Option<usize>,
         until: Option<Mono>,
     ) -> Result<(), RequestError> {
@@ -203,7 +202,7 @@ impl Ring {
     fn move_user<T: Table>(
         &mut self,
         user: UserHash,
-        to: IpAddr,
+        to: BackendId,
         table: &mut T,
     ) -> Result<(), OrderError> {
         let (key, slot) = UserMoves::check_target(user, to, &mut self.tier, table)?;

@@ -1,14 +1,13 @@
 //! An operator's move of one user waits: for the user's tasks, for an upgrade of this process, and with fencing until the
 //! ring has closed again.
 
-use std::net::IpAddr;
-
 use crate::backends::Backend;
 use crate::ring::Ring;
 use crate::ring::commands::longest_wait;
 use crate::ring::driver::{Order, OrderError, RequestError, Staying, Table};
 use crate::ring::tier::questions::{Plan, SingleMove};
 use crate::{UserHash, UserKey};
+use homing_wire::identity::BackendId;
 
 /// Most moves of single users that wait. Each has a connection of an operator.
 const MAX_SINGLE_MOVES: usize = 1024;
@@ -22,7 +21,12 @@ impl Ring {
 
     /// Whether the move of a user waits: for the user's tasks, or for [`Ring::may_begin_move`]. False also if the move is
     /// rejected, or changes nothing.
-    pub(super) fn move_waits<T: Table>(&self, user: UserHash, to: IpAddr, table: &mut T) -> bool {
+    pub(super) fn move_waits<T: Table>(
+        &self,
+        user: UserHash,
+        to: BackendId,
+        table: &mut T,
+    ) -> bool {
         let tier = &self.tier;
         let is_possible = |target: &&Backend| {
             !tier.leases.is_fenced(&tier.mesh) && tier.must_serve(target).is_ok()

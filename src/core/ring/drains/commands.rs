@@ -1,6 +1,5 @@
 //! An operator begins, changes or cancels a drain.
 
-use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use super::MAX_RATE;
@@ -11,10 +10,11 @@ use crate::backends::{Backend, BackendError};
 use crate::ring::backends::commands::{SetWeight, check_changeable, set_weight};
 use crate::ring::driver::{Asker, Change, Event, OrderError};
 use crate::ring::tier::{TierState, takes_users};
+use homing_wire::identity::BackendId;
 
 /// Takes a backend's weight away and has its users leave, or changes how they do. `until`: as in [`Draining`].
 pub(crate) fn begin(
-    ip: IpAddr,
+    ip: BackendId,
     rate: NonZeroU32,
     until: Option<Wall>,
     by: Asker,
@@ -91,7 +91,7 @@ fn check_others(drained: &Backend, tier: &TierState) -> Result<(), OrderError> {
 }
 
 /// Ends a drain, and gives the backend the weight that it had. Users who have left stay away.
-pub(crate) fn cancel(ip: IpAddr, by: Asker, tier: &mut TierState) -> Result<(), OrderError> {
+pub(crate) fn cancel(ip: BackendId, by: Asker, tier: &mut TierState) -> Result<(), OrderError> {
     tier.end_void_drains();
     let at = tier
         .drains
@@ -115,7 +115,12 @@ pub(crate) fn cancel(ip: IpAddr, by: Asker, tier: &mut TierState) -> Result<(), 
     Ok(())
 }
 
-fn give_weight(ip: IpAddr, vhosts: u32, by: Asker, tier: &mut TierState) -> Result<(), OrderError> {
+fn give_weight(
+    ip: BackendId,
+    vhosts: u32,
+    by: Asker,
+    tier: &mut TierState,
+) -> Result<(), OrderError> {
     let command = SetWeight {
         ip,
         tag: None,

@@ -1,10 +1,10 @@
 //! One drain.
 
-use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use crate::ring::commands::Backlog;
 use crate::{Mono, UserKey, Wall};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Drain as DrainLine, MemberId};
 
 /// What a line has in place of a state if the drain is over.
@@ -42,7 +42,7 @@ pub enum DrainState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Draining {
     /// The backend.
-    pub ip: IpAddr,
+    pub ip: BackendId,
     /// Users a second.
     pub rate: NonZeroU32,
     /// How it is.

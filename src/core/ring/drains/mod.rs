@@ -10,13 +10,13 @@
 //! | `commands` | an operator begins or cancels one |
 //! | `turn` | users leave |
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use super::driver::Event;
 use super::mesh::Mesh;
 use super::timers::Timer;
 use crate::backends::Backends;
+use homing_wire::identity::BackendId;
 
 pub(crate) mod commands;
 mod drain;
@@ -49,32 +49,32 @@ impl Drains {
         assert!(self.0.len() <= MAX_DRAINS, "S7");
     }
 
-    fn position(&self, backend: IpAddr) -> Option<usize> {
+    fn position(&self, backend: BackendId) -> Option<usize> {
         self.0.iter().position(|drain| drain.shown.ip == backend)
     }
 
-    fn of_backend(&mut self, backend: IpAddr) -> impl Iterator<Item = &mut Drain> {
+    fn of_backend(&mut self, backend: BackendId) -> impl Iterator<Item = &mut Drain> {
         self.0
             .iter_mut()
             .filter(move |drain| drain.shown.ip == backend)
     }
 
     /// Whether this director is moving users away from this backend.
-    pub fn is_active(&self, backend: IpAddr) -> bool {
+    pub fn is_active(&self, backend: BackendId) -> bool {
         self.0
             .iter()
             .any(|drain| drain.shown.ip == backend && drain.next_turn.is_some())
     }
 
     /// One more user of a drain is on its way.
-    pub fn count_moved(&mut self, backend: IpAddr) {
+    pub fn count_moved(&mut self, backend: BackendId) {
         if let Some(drain) = self.of_backend(backend).next() {
             drain.shown.moved += 1;
         }
     }
 
     /// Gives an active drain a turn at once.
-    pub fn wake(&mut self, backend: IpAddr, mesh: &mut Mesh) {
+    pub fn wake(&mut self, backend: BackendId, mesh: &mut Mesh) {
         for drain in self.of_backend(backend) {
             drain.next_turn = drain.next_turn.map(|_| mesh.now().mono);
         }

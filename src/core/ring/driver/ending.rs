@@ -3,9 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use crate::{UserHash, UserKey};
+use homing_wire::identity::BackendId;
 
 /// The backend that a [`Kick::Hash`] spares when it must end all sessions.
-pub(crate) const NOWHERE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+pub(crate) const NOWHERE: BackendId = BackendId::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
 
 /// Whose sessions end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,7 +14,7 @@ pub enum Kick {
     /// Those of a user hash, because it moves. [`crate::ring::Input::Kicked`] is the answer, whatever came of it.
     Moved(UserKey),
     /// Those of a user hash on all backends but this one.
-    Hash(UserHash, IpAddr),
+    Hash(UserHash, BackendId),
     /// Those of a login name.
     User(Vec<u8>),
     /// Those of a mailbox that Dovecot's login processes relay. Homing's own proxy ends its sessions gracefully instead.
@@ -28,13 +29,13 @@ pub struct Flush {
     /// The user.
     pub key: UserKey,
     /// Backend that it left.
-    pub old: IpAddr,
+    pub old: BackendId,
     /// Whether that one was down when the move began.
     pub old_down: bool,
     /// Weight that it had then.
     pub old_vhosts: u32,
     /// Backend that it goes to.
-    pub new: IpAddr,
+    pub new: BackendId,
     /// Host name of that one, if it has one.
     pub new_name: Option<String>,
 }

@@ -10,6 +10,7 @@ use super::record_events::{HomesEvent, TagEvent};
 use crate::ip_text::ip_text;
 use crate::words::{Utc, counted};
 use crate::{Mono, UserHash, Wall};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 /// How much an operator should mind.
@@ -103,9 +104,9 @@ pub enum Event {
         /// The user.
         hash: UserHash,
         /// Where it was there.
-        theirs: IpAddr,
+        theirs: BackendId,
         /// Where it is now.
-        winner: IpAddr,
+        winner: BackendId,
     },
     /// A director's backends are others than ours, twice the same: all are told about again.
     Repair(MemberId),
@@ -127,13 +128,13 @@ pub enum Event {
     /// A command has ended that an upgrade had set aside, perhaps without its operator: which one, and why it has failed.
     Unattended(String, Option<String>),
     /// A drain is over, no user is left: users moved, seconds.
-    DrainOver(IpAddr, u64, u64),
+    DrainOver(BackendId, u64, u64),
     /// A drain has ended early, since its backend has gone or has a weight again: users moved.
-    DrainEnded(IpAddr, u64),
+    DrainEnded(BackendId, u64),
     /// A flush or drain has left a user where it is. True: it tries again later.
     Stays(Box<Staying>, bool),
     /// A flush or drain has left this many users on a backend, because not all proxies have answered for them.
-    TasksUnknown(IpAddr, usize),
+    TasksUnknown(BackendId, usize),
     /// PONG took long, in nanoseconds.
     SlowPong(MemberId, u64),
     /// A peer's clock is elsewhere, by this many seconds.
@@ -179,7 +180,7 @@ pub enum Change {
     /// A backend has another weight, or the same once more.
     Vhosts {
         /// The backend.
-        ip: IpAddr,
+        ip: BackendId,
         /// Its weight before, or what a new one would have had.
         from: u32,
         /// Its weight now.
@@ -190,7 +191,7 @@ pub enum Change {
     /// A backend is put into service, or taken out.
     UpDown {
         /// The backend.
-        ip: IpAddr,
+        ip: BackendId,
         /// It is down now.
         down: bool,
         /// Its weight.
@@ -203,14 +204,14 @@ pub enum Change {
     /// A backend is being drained, or at another rate: users a second.
     Drains {
         /// The backend.
-        ip: IpAddr,
+        ip: BackendId,
         /// Users a second.
         rate: NonZeroU32,
     },
     /// A drain was ended by an operator.
     DrainCancelled {
         /// The backend.
-        ip: IpAddr,
+        ip: BackendId,
         /// The weight that it has again; `None`: it stays without.
         vhosts: Option<u32>,
     },
@@ -415,7 +416,7 @@ fn before(since: Wall) -> String {
 }
 
 /// How a drain ended; `seconds`: nobody is left, after so long.
-fn drained(ip: IpAddr, users: u64, seconds: Option<u64>) -> String {
+fn drained(ip: BackendId, users: u64, seconds: Option<u64>) -> String {
     let ip = ip_text(ip);
     match seconds {
         Some(seconds) => {
@@ -430,7 +431,7 @@ fn drained(ip: IpAddr, users: u64, seconds: Option<u64>) -> String {
     }
 }
 
-fn placed_twice(hash: UserHash, theirs: IpAddr, winner: IpAddr) -> String {
+fn placed_twice(hash: UserHash, theirs: BackendId, winner: BackendId) -> String {
     format!(
         "user hash {} was placed by two directors on different hosts: one said {}; it is now on {}",
         hash.0,
@@ -549,7 +550,7 @@ impl fmt::Display for Event {
     }
 }
 
-fn tasks_unknown(ip: IpAddr, users: usize) -> String {
+fn tasks_unknown(ip: BackendId, users: usize) -> String {
     format!(
         "backend {ip} keeps {users} of its users: not all proxies have said whether a delivery or command is under way; \
          check `homing ring status`"

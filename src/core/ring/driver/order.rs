@@ -10,6 +10,7 @@ use crate::UserHash;
 use crate::backends::BackendError;
 use crate::ip_text::ip_text;
 use homing_wire::admin::MAX_VHOSTS;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{MemberId, Task};
 
 /// An operator's order.
@@ -18,7 +19,7 @@ pub enum Order {
     /// Adds a backend, or gives a known one another weight.
     SetBackend {
         /// Its address.
-        ip: IpAddr,
+        ip: BackendId,
         /// Tag of a new one; a known one keeps its tag, which must be this one if it is given.
         tag: Option<Vec<u8>>,
         /// Weight; `None`: as it is, 100 for a new one.
@@ -27,7 +28,7 @@ pub enum Order {
     /// Adds a backend of a host name; nothing happens if it is known.
     AddNamed {
         /// Its address.
-        ip: IpAddr,
+        ip: BackendId,
         /// The host name.
         name: String,
         /// Its tag; empty for none.
@@ -38,33 +39,33 @@ pub enum Order {
     /// Gives a known backend another weight.
     UpdateBackend {
         /// Its address.
-        ip: IpAddr,
+        ip: BackendId,
         /// Must be its tag if it is given.
         tag: Option<Vec<u8>>,
         /// Weight; `None`: as it is, but the others are told about it.
         vhosts: Option<u32>,
     },
     /// Puts a backend into service.
-    Up(IpAddr),
+    Up(BackendId),
     /// Takes a backend out of service; its users stay.
-    Down(IpAddr),
+    Down(BackendId),
     /// Removes a backend, and forgets its users.
-    Remove(IpAddr),
+    Remove(BackendId),
     /// Forgets the users of a backend. Ends no sessions.
-    ForgetUsers(IpAddr),
+    ForgetUsers(BackendId),
     /// Gives a backend no new users, and has its users leave it, this many a second, [`crate::ring::MAX_RATE`]
     /// at most. Of a backend that is being drained, only the rate changes.
-    Drain(IpAddr, NonZeroU32),
+    Drain(BackendId, NonZeroU32),
     /// Ends a drain, and gives the backend the weight that it had before.
-    CancelDrain(IpAddr),
+    CancelDrain(BackendId),
     /// Sends a user to another backend.
-    Move(UserHash, IpAddr),
+    Move(UserHash, BackendId),
     /// Ends the sessions of a login name.
     KickUser(Vec<u8>),
     /// Ends the sessions whose passdb field has a value.
     KickAlt(Vec<u8>, Vec<u8>),
     /// Ends the sessions of a user hash on all backends but one.
-    KickHash(UserHash, IpAddr),
+    KickHash(UserHash, BackendId),
     /// Adds a director to the ring, if it is not there. It is not dialled.
     AddDirector(MemberId),
     /// Removes a director from the ring.
@@ -76,7 +77,7 @@ pub enum Order {
 impl Order {
     /// The backend to which it gives another weight or state. Such changes can cross; that a backend
     /// goes, or its users, cannot.
-    pub(crate) fn changes_backend(&self) -> Option<IpAddr> {
+    pub(crate) fn changes_backend(&self) -> Option<BackendId> {
         match self {
             Order::SetBackend { ip, .. }
             | Order::UpdateBackend { ip, .. }
@@ -110,10 +111,10 @@ pub enum OrderError {
     TooManyVhosts(u32),
     /// The last change of this backend is still on its way round the ring.
     #[error("backend {} is being updated: try again later", ip_text(*.0))]
-    Updating(IpAddr),
+    Updating(BackendId),
     /// A backend's tag cannot be changed.
     #[error("backend {} has another tag", ip_text(*.0))]
-    OtherTag(IpAddr),
+    OtherTag(BackendId),
     /// The user is being moved.
     #[error("user is being moved: try again later")]
     Moving,
@@ -125,22 +126,22 @@ pub enum OrderError {
     TooManyDirectors,
     /// A backend cannot be drained.
     #[error("no other backend of its tag can take the users of backend {}", ip_text(*.0))]
-    NobodyElse(IpAddr),
+    NobodyElse(BackendId),
     /// A user cannot move to a standby.
     #[error(
         "backend {} is a standby, and gets users only when all others of its tag are down: `homing down PRIMARY` \
          switches the whole tag", ip_text(*.0)
     )]
-    IsStandby(IpAddr),
+    IsStandby(BackendId),
     /// A user cannot move to a primary after a failover.
     #[error(
         "the tag of backend {} has failed over to its standby: `homing failback TAG` switches the whole tag back",
         ip_text(*.0)
     )]
-    HasFailedOver(IpAddr),
+    HasFailedOver(BackendId),
     /// There is no drain of this backend.
     #[error("backend {} is not being drained", ip_text(*.0))]
-    NotDraining(IpAddr),
+    NotDraining(BackendId),
     /// [`crate::ring::MAX_DRAINS`].
     #[error("too many backends are being drained")]
     TooManyDrains,

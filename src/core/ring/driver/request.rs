@@ -1,6 +1,5 @@
 //! What operators ask for, and the answers (docs/protocol/admin.md, waiting).
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use thiserror::Error;
@@ -10,6 +9,7 @@ use super::order::{Order, OrderError};
 use crate::UserHash;
 use crate::homes::Unsupported;
 use crate::records::{RecordChange, RecordError};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 /// How long a synced ring is waited for: before a request runs, and once more after it.
@@ -44,7 +44,7 @@ pub enum Request {
     /// at; some may be moving still.
     ResetUsers {
         /// The backend; `None`: all.
-        host: Option<IpAddr>,
+        host: Option<BackendId>,
         /// Most users that move at a time, those of others included; `None`:
         /// [`crate::ring::Limits::max_parallel_moves`].
         max: Option<usize>,
@@ -156,7 +156,7 @@ impl Request {
         }
     }
 
-    pub(crate) fn changes_backend(&self) -> Option<IpAddr> {
+    pub(crate) fn changes_backend(&self) -> Option<BackendId> {
         match self {
             Request::Order(order) | Request::KickNoWait(order) => order.changes_backend(),
             Request::ForgetAll

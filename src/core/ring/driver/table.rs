@@ -1,12 +1,12 @@
 //! What the machine needs of the user table.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::homes::{HomeVerdict, LocalHomes};
 use crate::snapshot::Snapshot;
 use crate::users::Shard;
 use crate::{Refusal, UserHash, UserKey};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
 
 /// What this process knows of a task.
@@ -80,7 +80,7 @@ pub trait Table {
 
     /// Ends the sessions that this process has placed at a backend. `spares_tasks`: deliveries and commands go on. Returns
     /// whether any did.
-    fn end_sessions_at(&mut self, _backend: IpAddr, _spares_tasks: bool) -> bool {
+    fn end_sessions_at(&mut self, _backend: BackendId, _spares_tasks: bool) -> bool {
         false
     }
 

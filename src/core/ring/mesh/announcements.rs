@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 
 use crate::Wall;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{HandUsers, Hash, MAX_AGE, MemberId};
 
 /// Most users that are told about together: more than come in one turn of a busy ring, since short lines cost
@@ -19,7 +20,7 @@ const LAST: usize = 256;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct News {
     pub hash: Hash,
-    pub host: IpAddr,
+    pub host: BackendId,
     pub time: Wall,
     pub except: Option<MemberId>,
 }
@@ -45,8 +46,8 @@ impl News {
     }
 }
 
-fn last_byte(ip: IpAddr) -> u8 {
-    match ip {
+fn last_byte(ip: BackendId) -> u8 {
+    match ip.released_form() {
         IpAddr::V4(ip) => ip.octets()[3],
         IpAddr::V6(ip) => ip.octets()[15],
     }
@@ -156,8 +157,8 @@ mod tests {
 
     const TIME: u64 = 1_790_000_000;
 
-    fn host(n: u8) -> IpAddr {
-        IpAddr::V4(Ipv4Addr::new(10, 0, 0, n))
+    fn host(n: u8) -> BackendId {
+        BackendId::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, n)))
     }
 
     fn news(hash: u32, on: u8, time: u64) -> News {
@@ -172,7 +173,7 @@ mod tests {
     /// What a Homing director is written.
     fn written(all: &[News]) -> Vec<String> {
         let mut connections = Connections::default();
-        let mut peer = PeerConnection::new(Role::Acceptor, host(99), None, Mono(0));
+        let mut peer = PeerConnection::new(Role::Acceptor, [10, 0, 0, 99].into(), None, Mono(0));
         peer.is_greeted = true;
         peer.version.minor = MINOR;
         peer.version.homing = HOMING_USERS;

@@ -8,6 +8,7 @@ use super::flood::Meter;
 use super::tally::Tally;
 use crate::Mono;
 use crate::ring::driver::{ConnId, Now};
+use homing_wire::identity::BackendId;
 use homing_wire::line::Splitter;
 use homing_wire::ring::{Command, Context, DoesNotFit, MemberId, Role, Stage, Versions};
 
@@ -69,7 +70,7 @@ pub(crate) struct Exchange {
     /// The peer's block of backends does not count here.
     pub ignores_backends: bool,
     /// During a block of backends that replaces ours: those of ours that it has not named yet.
-    pub unnamed_backends: Option<BTreeSet<IpAddr>>,
+    pub unnamed_backends: Option<BTreeSet<BackendId>>,
     /// The peer's backends have replaced ours.
     pub has_replaced_backends: bool,
     /// The peer has been sent our backends, so that users follow.

@@ -1,11 +1,10 @@
 //! The users of a backend that is being emptied: who they are, and where they go.
 
-use std::net::IpAddr;
-
 use crate::ring::driver::Table;
 use crate::ring::tier::TierState;
 use crate::users::Entry;
 use crate::{BackendSlot, UserKey};
+use homing_wire::identity::BackendId;
 
 /// What became of one user who should leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +23,7 @@ pub(crate) enum MoveStart {
 
 /// The wanted users of a backend in one shard.
 pub(crate) fn users_of<T: Table>(
-    backend: IpAddr,
+    backend: BackendId,
     shard: usize,
     wanted: impl Fn(&Entry, BackendSlot) -> bool,
     tier: &mut TierState,
@@ -43,7 +42,7 @@ pub(crate) fn users_of<T: Table>(
 
 /// The entry of a user that was found on a backend, if it is still there.
 pub(crate) fn still_on<T: Table>(
-    backend: IpAddr,
+    backend: BackendId,
     key: UserKey,
     tier: &mut TierState,
     table: &mut T,
@@ -55,17 +54,17 @@ pub(crate) fn still_on<T: Table>(
 }
 
 /// Where the hash ring places a user.
-pub(crate) fn hashed_backend(key: UserKey, tier: &TierState) -> Option<IpAddr> {
+pub(crate) fn hashed_backend(key: UserKey, tier: &TierState) -> Option<BackendId> {
     tier.address_of(tier.snapshot().choose(key)?)
 }
 
 /// Where a user goes who leaves a backend now, or why it does not leave.
 pub(crate) fn next_backend<T: Table>(
-    from: IpAddr,
+    from: BackendId,
     key: UserKey,
     tier: &mut TierState,
     table: &mut T,
-) -> Result<IpAddr, MoveStart> {
+) -> Result<BackendId, MoveStart> {
     if still_on(from, key, tier, table).is_none_or(|entry| entry.is_killing()) {
         return Err(MoveStart::Passed);
     }

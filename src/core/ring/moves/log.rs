@@ -5,12 +5,12 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use crate::backends::Backend;
 use crate::ip_text::ip_order;
 use crate::users::shard_of;
 use crate::{TagId, UserHash, UserKey, Wall};
+use homing_wire::identity::BackendId;
 
 /// Most moves that are kept, the newest: some 20 MB. Older ones are mostly of flushes, and a backend that is out of
 /// service loses a conflict anyway.
@@ -24,7 +24,7 @@ type LogKey = (UserHash, TagId);
 /// Where a user was moved, and when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LoggedMove {
-    pub host: IpAddr,
+    pub host: BackendId,
     pub stamp: u64,
 }
 

@@ -1,7 +1,6 @@
 //! MOVED: moves that a director has missed, and lines that contradict a move (docs/protocol/ring.md, missed moves).
 
 use std::cmp::Ordering;
-use std::net::IpAddr;
 
 use super::log::LoggedMove;
 use super::{MoveLine, UserMoves, end_conflict, serving};
@@ -10,6 +9,7 @@ use crate::ring::mesh::PeerConnection;
 use crate::ring::tier::TierState;
 use crate::users::{Entry, StaleSide, shard_of};
 use crate::{BackendSlot, UserHash, UserKey};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, HOMING_ROLL, Hash, MemberId, Moved};
 
 /// A move that counts from now on, without USER-MOVE.
@@ -132,7 +132,7 @@ impl UserMoves {
         line: MoveLine,
         tier: &mut TierState,
         table: &mut T,
-    ) -> IpAddr {
+    ) -> BackendId {
         let Some(stamp) = line.stamp.filter(|_| tier.mesh.members().iter().len() > 1) else {
             self.log.remove(key);
             return line.to;

@@ -8,7 +8,6 @@
 //! | `leaving` | users who must leave a backend |
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use super::driver::{ConnId, Event, Flush, FlushResult, Kick, OrderError, Output, Table};
 use super::leases::EndingSessions;
@@ -19,6 +18,7 @@ use crate::backends::{Backend, BackendError};
 use crate::moves::{Begin, Context, Effect, Moves, Old};
 use crate::users::{Ordered, shard_of};
 use crate::{BackendSlot, UserHash, UserKey};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, Hash, MemberId, Order, Origin};
 use homing_wire::time::nanos;
 
@@ -35,7 +35,7 @@ use log::MoveLog;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MoveLine {
     pub user: UserHash,
-    pub to: IpAddr,
+    pub to: BackendId,
     /// Older directors send none.
     pub stamp: Option<u64>,
     /// `None`: its issuer is unknown, or this director.
@@ -98,7 +98,7 @@ impl UserMoves {
     /// Checks that an operator may move a user to this backend now. Returns the user's key and the backend's slot.
     pub fn check_target<T: Table>(
         user: UserHash,
-        to: IpAddr,
+        to: BackendId,
         tier: &mut TierState,
         table: &mut T,
     ) -> Result<(UserKey, BackendSlot), OrderError> {
@@ -121,7 +121,7 @@ impl UserMoves {
         &mut self,
         key: UserKey,
         slot: BackendSlot,
-        to: IpAddr,
+        to: BackendId,
         tier: &mut TierState,
         table: &mut T,
     ) -> Result<(), OrderError> {
@@ -141,7 +141,7 @@ impl UserMoves {
     pub fn start<T: Table>(
         &mut self,
         key: UserKey,
-        to: IpAddr,
+        to: BackendId,
         tier: &mut TierState,
         table: &mut T,
     ) {
@@ -222,7 +222,7 @@ impl UserMoves {
     pub fn end_stranded<T: Table>(
         &mut self,
         key: UserKey,
-        backend: IpAddr,
+        backend: BackendId,
         tier: &mut TierState,
         table: &mut T,
     ) {
@@ -450,7 +450,7 @@ fn old_backend(backend: &Backend) -> Old {
 }
 
 /// The backend with this address, if it may have users. A move to any other has crossed a switch, and is void.
-fn serving<T: Table>(ip: IpAddr, tier: &mut TierState, table: &mut T) -> Option<Backend> {
+fn serving<T: Table>(ip: BackendId, tier: &mut TierState, table: &mut T) -> Option<Backend> {
     tier.refresh(table);
     let backend = tier.backends().find(ip);
     backend

@@ -3,7 +3,6 @@
 //! Both are changes of one record. What follows from such a change is in `switches`.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use super::switches::{backends_of, log_tag};
@@ -16,6 +15,7 @@ use crate::ring::driver::{Answer, FailbackError, Output, RequestError, TagEvent,
 use crate::ring::mesh::Mesh;
 use crate::ring::records::RecordKeeper;
 use crate::ring::tier::{TierState, takes_users};
+use homing_wire::identity::BackendId;
 
 /// How long the answer to a failback waits for the switch. With the wait for a synced ring before it, that stays below
 /// the 70 s that operators' tools wait.
@@ -135,7 +135,7 @@ fn has_failed_over(tag: &[u8], tier: &TierState) -> bool {
 }
 
 /// A missing primary is not down: its host name may not be resolved yet. Neither is one without a weight.
-fn should_fail_over(tag: &[u8], standby: IpAddr, tier: &TierState) -> bool {
+fn should_fail_over(tag: &[u8], standby: BackendId, tier: &TierState) -> bool {
     let all = || backends_of(tag, tier.backends());
     let primaries = || all().filter(|backend| backend.ip != standby);
     !has_failed_over(tag, tier)

@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 use super::scripted::*;
 use super::*;
 use crate::backends::BackendError;
+use homing_wire::identity::BackendId;
 
 fn drain(n: u8, rate: u32) -> Request {
     Request::Order(Order::Drain(backend(n), NonZeroU32::new(rate).unwrap()))
@@ -161,7 +162,7 @@ fn a_drain_is_cancelled_and_resumed() {
 #[test]
 fn no_session_ends_when_nobody_can_take_its_user() {
     let mut s = crowded(10, 1000);
-    let all: Vec<IpAddr> = s.ring.backends().iter().map(|it| it.ip).collect();
+    let all: Vec<BackendId> = s.ring.backends().iter().map(|it| it.ip).collect();
     s.ask(1, &drain(1, 2));
     s.pass_ms(600);
     let left = on(&mut s, 1);

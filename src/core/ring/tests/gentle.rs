@@ -4,6 +4,7 @@ use std::num::NonZeroU32;
 
 use super::*;
 use crate::ring::Gently;
+use homing_wire::identity::BackendId;
 
 /// A user whom the hash ring places on the first backend.
 const ANN: u32 = 20_000_003;
@@ -26,7 +27,7 @@ fn busy(world: &mut World, node: usize, is_busy: bool) {
     };
 }
 
-fn elsewhere(world: &World) -> IpAddr {
+fn elsewhere(world: &World) -> BackendId {
     let home = world.home(0, ANN);
     let other = (1..=3).map(backend).find(|ip| Some(*ip) != home);
     other.unwrap()
@@ -224,7 +225,7 @@ fn a_later_order_counts() {
 #[test]
 fn a_mistyped_backend_is_refused_at_once() {
     let mut world = ring(2);
-    let nowhere = IpAddr::from([10, 0, 0, 99]);
+    let nowhere = BackendId::from([10, 0, 0, 99]);
     let order = gently(Request::Order(Order::Move(UserHash(ANN), nowhere)), 600);
     world.request(0, 1, &order);
     let unknown = crate::backends::BackendError::Unknown(nowhere);

@@ -4,6 +4,7 @@
 use super::scripted::*;
 use super::*;
 use crate::moves::State;
+use homing_wire::identity::BackendId;
 
 const NONE: Vec<String> = Vec::new();
 
@@ -83,7 +84,7 @@ fn a_director_that_restarts_takes_the_hosts_of_the_ring() {
             "HOST-HAND-END\t1",
         ],
     );
-    let list: Vec<(IpAddr, u32, bool)> = s
+    let list: Vec<(BackendId, u32, bool)> = s
         .ring
         .backends()
         .iter()

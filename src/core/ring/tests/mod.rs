@@ -12,6 +12,7 @@ use crate::snapshot_builder::{Config, Seed};
 use crate::user_hash::Template;
 use crate::users::{Decision, Note, SHARDS, Shard, shard_of};
 use crate::{DelayReason, Mono, Refusal, TagId, UserHash, Via};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::HomeQuestion;
 
 mod connections;
@@ -220,8 +221,8 @@ pub(super) fn id(node: usize) -> MemberId {
     MemberId::new(IpAddr::from([127, 0, 0, node as u8 + 1]), 9090)
 }
 
-fn backend(n: u8) -> IpAddr {
-    IpAddr::from([10, 0, 0, n])
+fn backend(n: u8) -> BackendId {
+    BackendId::from([10, 0, 0, n])
 }
 
 fn machine(node: usize, nodes: usize, backends: u8, now: Now) -> Ring {
@@ -505,7 +506,7 @@ impl World {
     }
 
     /// Where a node thinks that a user lives.
-    pub(super) fn home(&self, node: usize, hash: u32) -> Option<IpAddr> {
+    pub(super) fn home(&self, node: usize, hash: u32) -> Option<BackendId> {
         let Node { ring, users, .. } = &self.nodes[node];
         let snapshot = ring.snapshot();
         let entry =

@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 
 use super::*;
+use homing_wire::identity::BackendId;
 
 const ANN: u32 = 20_000_003;
 
@@ -25,7 +26,7 @@ fn end_tasks(world: &mut World) {
     tasks.for_each(BTreeSet::clear);
 }
 
-fn home(world: &World) -> IpAddr {
+fn home(world: &World) -> BackendId {
     world.home(0, ANN).unwrap()
 }
 
@@ -36,12 +37,12 @@ fn move_away(world: &World, hash: u32) -> Request {
     Request::Order(Order::Move(UserHash(hash), other.unwrap()))
 }
 
-fn flush(host: IpAddr) -> Request {
+fn flush(host: BackendId) -> Request {
     let (host, max) = (Some(host), None);
     Request::ResetUsers { host, max }
 }
 
-fn drain(host: IpAddr) -> Request {
+fn drain(host: BackendId) -> Request {
     Request::Order(Order::Drain(host, NonZeroU32::new(1000).unwrap()))
 }
 
@@ -55,7 +56,7 @@ fn gently(request: Request, seconds: u32) -> Request {
 }
 
 /// Takes the weight of Ann's backend away, after some of `users` more have come there. Returns it.
-fn emptied(world: &mut World, users: u32) -> IpAddr {
+fn emptied(world: &mut World, users: u32) -> BackendId {
     (1..=users).for_each(|user| _ = world.login(0, user.wrapping_mul(0x9e37_79b9)));
     let (ip, tag, vhosts) = (home(world), None, Some(0));
     world
@@ -64,7 +65,7 @@ fn emptied(world: &mut World, users: u32) -> IpAddr {
     ip
 }
 
-fn users_on(world: &World, ip: IpAddr) -> usize {
+fn users_on(world: &World, ip: BackendId) -> usize {
     let Node { ring, users, .. } = &world.nodes[0];
     let slot = ring.backends().find(ip).unwrap().slot;
     let all = users.shards.iter();

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::backends::BackendError;
+use homing_wire::identity::BackendId;
 
 fn ring(nodes: usize) -> World {
     let mut world = World::new(nodes, 3);
@@ -420,7 +421,7 @@ fn users_without_a_usable_backend_are_forgotten_everywhere() {
     for node in 0..3 {
         assert!((1..=50).all(|hash| world.home(node, hash * 80_000_023).is_none()));
         // Whose user is forgotten has no session left, wherever it is.
-        let nowhere = IpAddr::from([0, 0, 0, 0]);
+        let nowhere = BackendId::from([0, 0, 0, 0]);
         let kicks = &world.nodes[node].kicks;
         let ended = |hash: u32| kicks.contains(&Kick::Hash(UserHash(hash * 80_000_023), nowhere));
         assert!((1..=50).all(ended), "{node}");
@@ -572,7 +573,7 @@ fn recall(world: &mut World, node: usize) {
     ring.recall_backends(all, vec![(backend(3), Wall(0))]);
 }
 
-fn weights(world: &World, node: usize) -> Vec<(IpAddr, u32, bool)> {
+fn weights(world: &World, node: usize) -> Vec<(BackendId, u32, bool)> {
     let backends = world.nodes[node].ring.backends().iter();
     backends.map(|it| (it.ip, it.vhosts, it.down)).collect()
 }

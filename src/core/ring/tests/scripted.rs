@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::*;
 use crate::members::Member;
 use crate::moves::State;
+use homing_wire::identity::BackendId;
 
 /// Port of every director here.
 pub(super) const PORT: u16 = 17_790;
@@ -429,7 +430,7 @@ impl Scripted {
     }
 
     /// Where a user lives, how old it is, and whether it is weak.
-    pub(super) fn known(&self, hash: u32) -> Option<(IpAddr, u64, bool)> {
+    pub(super) fn known(&self, hash: u32) -> Option<(BackendId, u64, bool)> {
         let snapshot = self.ring.snapshot();
         let now = self.now().wall;
         let entry = self.users.shards[shard_of(UserHash(hash))].peek(key(hash), now, snapshot)?;

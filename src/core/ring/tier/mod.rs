@@ -21,12 +21,14 @@ use super::driver::{Event, Kick, Limits, Now, OrderError, Table};
 use super::leases::Leases;
 use super::mesh::{Mesh, News};
 use super::standbys::Switches;
+use crate::backends::BackendError;
 use crate::backends::{Backend, Backends};
 use crate::pairs::PairRole;
 use crate::snapshot::{RingState, Snapshot};
 use crate::snapshot_builder::SnapshotBuilder;
 use crate::users::{Entry, SHARDS, Shard, shard_of};
 use crate::{BackendSlot, Mono, UserKey};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, Hash, Host, MemberId, Order, Origin, Stamps, Sync};
 
 mod deciders;
@@ -241,8 +243,15 @@ impl TierState {
         std::mem::take(&mut self.has_lost_users)
     }
 
+    /// Gives a backend another locator, which the next snapshot shows.
+    pub fn relocate(&mut self, backend: BackendId, locator: IpAddr) -> Result<(), BackendError> {
+        self.builder.change_backends().relocate(backend, locator)?;
+        self.is_stale = true;
+        Ok(())
+    }
+
     /// The address of the backend that the snapshot has in a slot.
-    pub fn address_of(&self, slot: BackendSlot) -> Option<IpAddr> {
+    pub fn address_of(&self, slot: BackendSlot) -> Option<BackendId> {
         self.snapshot.backend(slot).map(|backend| backend.ip)
     }
 
@@ -302,7 +311,7 @@ impl TierState {
     /// Tells all directors but one of a backend as it is stored. Without an origin the command is ours.
     pub fn announce_backend(
         &mut self,
-        ip: IpAddr,
+        ip: BackendId,
         origin: Option<Origin>,
         except: Option<MemberId>,
     ) {
@@ -376,7 +385,7 @@ impl TierState {
     }
 
     /// Whether a change of this backend can cross no other one.
-    pub fn may_change(&self, ip: IpAddr) -> bool {
+    pub fn may_change(&self, ip: BackendId) -> bool {
         self.rounds.may_change(self.backends().find(ip), &self.mesh)
     }
 
@@ -410,7 +419,7 @@ impl TierState {
     /// Another director has other backends. Tells all of ours to everybody.
     fn repair(&mut self, differing: MemberId, repair: Repair) {
         self.mesh.log(Event::Repair(differing));
-        let all: Vec<IpAddr> = self.backends().iter().map(|backend| backend.ip).collect();
+        let all: Vec<BackendId> = self.backends().iter().map(|backend| backend.ip).collect();
         for ip in all {
             self.announce_backend(ip, None, None);
         }

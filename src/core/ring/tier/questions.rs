@@ -2,11 +2,11 @@
 //! HOMES. It numbers them, remembers what each was about, and finds those that were lost.
 
 use std::collections::VecDeque;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::ring::driver::Ticket;
 use crate::{Mono, UserHash, UserKey};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::QuietTest;
 
 /// A question that is not home by then was lost with a connection.
@@ -20,9 +20,9 @@ pub(crate) enum QuietPurpose {
     /// The command of this ticket.
     Command(Ticket),
     /// The drain of this backend.
-    Drain(IpAddr),
+    Drain(BackendId),
     /// The flush of this ticket, at this backend.
-    Flush(Ticket, IpAddr),
+    Flush(Ticket, BackendId),
     /// This director's proxy is about to end a session of the user.
     Inquiry,
 }
@@ -42,7 +42,7 @@ pub(crate) struct Proposal {
 pub(crate) struct SingleMove {
     pub ticket: Ticket,
     pub user: UserHash,
-    pub to: IpAddr,
+    pub to: BackendId,
 }
 
 /// What waits for the deliveries and commands of its users.
@@ -50,9 +50,9 @@ pub(crate) struct SingleMove {
 pub(crate) enum Plan {
     Move(SingleMove),
     /// The flush of this ticket, at this backend.
-    Flush(Ticket, IpAddr),
+    Flush(Ticket, BackendId),
     /// The drain of this backend.
-    Drain(IpAddr),
+    Drain(BackendId),
 }
 
 /// What a MAY-MOVE is about.

@@ -7,8 +7,6 @@
 //! | `confirming` | users near their expiry |
 //! | `feed` | our users for a director that joins |
 
-use std::net::IpAddr;
-
 use super::driver::{ConnId, Kick, Output, Table};
 use super::mesh::Mesh;
 use super::mesh::clocks::{ours, without_gain};
@@ -20,6 +18,7 @@ use crate::users::{
     Announcement, Outcome, Recipients, RemoteUpdate, StaleSide, UpdateResult, WeakCopy, shard_of,
 };
 use crate::{BackendSlot, Mono, UserHash, UserKey, Wall};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, HandUser, HandUsers, Hash, MemberId, Order, Origin};
 
 mod asking;
@@ -46,7 +45,7 @@ struct Placed {
 
 impl Placed {
     /// `None`: the backend is unknown, and the line is ignored.
-    fn new(hash: Hash, host: IpAddr, stamp: Option<Wall>, tier: &TierState) -> Option<Placed> {
+    fn new(hash: Hash, host: BackendId, stamp: Option<Wall>, tier: &TierState) -> Option<Placed> {
         let backend = tier.backends().find(host)?;
         Some(Placed {
             key: UserKey {
@@ -73,7 +72,7 @@ enum LineKind {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WeakLine {
     pub hash: Hash,
-    pub host: IpAddr,
+    pub host: BackendId,
     pub origin: Origin,
     pub seen: Seen,
 }

@@ -2,9 +2,10 @@
 
 use super::*;
 use crate::DelayReason;
+use homing_wire::identity::BackendId;
 
 /// What becomes of a login that this backend has accepted.
-fn claim(shard: &mut Shard, backend: IpAddr, snapshot: &Snapshot) -> Verdict {
+fn claim(shard: &mut Shard, backend: BackendId, snapshot: &Snapshot) -> Verdict {
     let login = shard.login(Via::Proxy, USER, Wall(NOW), snapshot, || Ok(()));
     Verdict::of(login.decision, backend, snapshot)
 }

@@ -4,6 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{DelayReason, Refusal};
+use homing_wire::identity::BackendId;
 
 fn admit() -> Result<(), Refusal> {
     Ok(())
@@ -400,16 +401,16 @@ proptest! {
                 1 => snapshot.synced = !snapshot.synced,
                 2 => {
                     let slot = seconds as usize % 4;
-                    let ip = IpAddr::from([10, 9, 9, 9]);
+                    let ip = BackendId::from([10, 9, 9, 9]);
                     std::sync::Arc::make_mut(&mut snapshot.backends)[slot] = match snapshot.backends[slot] {
                         Some(_) => None,
-                        None => Some(BackendView { ip, name: None, suffix: Box::default(), shown: Default::default() }),
+                        None => Some(BackendView { ip, locator: ip.default_locator(), name: None, suffix: Box::default(), shown: Default::default() }),
                     };
                     // The ring never chooses a backend that is not there.
                     let there = |slot: usize| snapshot.backends[slot].is_some();
                     let nodes = |slots: std::ops::Range<usize>| {
                         slots.filter(|&slot| there(slot)).map(|slot| {
-                            (IpAddr::from([10, 0, 0, slot as u8]), 10, BackendSlot(slot as u16))
+                            (BackendId::from([10, 0, 0, slot as u8]), 10, BackendSlot(slot as u16))
                         })
                     };
                     let rings = [0..3, 3..4, 0..0].map(|slots| {

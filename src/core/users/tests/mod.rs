@@ -8,15 +8,16 @@ mod remote_update;
 mod sessions;
 mod table;
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::*;
 use crate::backends::{Backends, NewBackend};
 use crate::expiry::Expiry;
+use crate::locators::Locators;
 use crate::snapshot::{BackendView, Snapshot, tag_ids};
 use crate::user_hash::Template;
 use crate::{BackendSlot, TagId, UserHash, UserKey, Via, Wall};
+use homing_wire::identity::BackendId;
 
 /// A time well behind the base of the stamps.
 const NOW: u64 = 1_795_459_438;
@@ -25,7 +26,7 @@ const NOW: u64 = 1_795_459_438;
 /// without a tag, 10.0.1.1 in slot 3 with tag `t`, and tag `none` without backends.
 fn ring() -> Snapshot {
     let mut backends = Backends::new();
-    let all: [(IpAddr, &[u8]); 4] = [
+    let all: [(BackendId, &[u8]); 4] = [
         ([10, 0, 0, 1].into(), b""),
         ([10, 0, 0, 2].into(), b""),
         ([10, 0, 0, 3].into(), b""),
@@ -45,12 +46,14 @@ fn ring() -> Snapshot {
     let view = |ip| {
         Some(BackendView {
             ip,
+            locator: ip.default_locator(),
             name: None,
             suffix: Box::default(),
             shown: Default::default(),
         })
     };
     Snapshot {
+        locators: Locators::default(),
         generation: 1,
         handshaked: true,
         synced: true,

@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::Refusal;
 use crate::members::Seen;
+use homing_wire::identity::BackendId;
 
 /// As [`ring`], with the expiry of the recorded lines.
 fn world() -> Snapshot {
@@ -291,10 +292,11 @@ fn a_user_is_remembered_until_it_logs_in() {
 #[test]
 fn addresses_are_compared_as_bytes() {
     let mut backends = Backends::new();
-    let ips: [IpAddr; 2] = [[10, 0, 0, 10].into(), [10, 0, 0, 9].into()];
+    let ips: [BackendId; 2] = [[10, 0, 0, 10].into(), [10, 0, 0, 9].into()];
     let view = |ip| {
         Some(BackendView {
             ip,
+            locator: ip.default_locator(),
             name: None,
             suffix: Box::default(),
             shown: Default::default(),

@@ -14,6 +14,7 @@ use homing_core::users::SHARDS;
 use homing_core::{TagId, UserHash};
 use homing_net::io::wait;
 use homing_wire::admin::{DirectorRow, RingStatus};
+use homing_wire::identity::BackendId;
 
 mod down;
 mod others;
@@ -83,7 +84,7 @@ impl Machine for Script {
         true
     }
 
-    fn has_backend(&self, _: IpAddr) -> bool {
+    fn has_backend(&self, _: BackendId) -> bool {
         false
     }
 

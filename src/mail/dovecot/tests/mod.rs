@@ -1,6 +1,5 @@
 //! Whole logins that a scripted auth decides. What readers read is what Dovecot's login processes say.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use crate::name::Rules;
 use crate::origin::Origin;
 use crate::sasl::{decode, encode};
 use crate::session::{Action, Destination, Policy, Session};
+use homing_wire::identity::BackendService;
 
 mod mechanisms;
 
@@ -147,7 +147,7 @@ impl Scene {
     fn backend(&mut self) -> String {
         assert!(matches!(self.session.next_action(), Some(Action::Place(_))));
         let place = Destination {
-            address: SocketAddr::from(([10, 0, 0, 9], 143)),
+            address: BackendService::from(([10, 0, 0, 9], 143)),
             starttls: StartTls::Never,
         };
         self.session.placed(Some(place), NOW);

@@ -4,7 +4,6 @@
 //! login process stands between them. It answers a close at once, whatever the process behind it does, and passes it on
 //! as abruptly as a reset. So on such a connection the open commands are answered first, and IDLE is ended.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use homing_core::log_limit::left_out;
@@ -13,6 +12,7 @@ use homing_mail::log::shown;
 use homing_mail::scanner::{END_OF_IDLE, Outstanding, Scanner};
 use homing_net::driver::{Driver, Event};
 use homing_net::{Stream, tcp};
+use homing_wire::identity::BackendService;
 
 use super::ClosingContext;
 use super::resets::{ResetReason, reset};
@@ -26,7 +26,7 @@ const MAX_AWAITED_BYTES: usize = 1 << 20;
 /// A connection that its owner has done with.
 pub(crate) struct EndedConnection {
     pub stream: Stream,
-    pub backend: SocketAddr,
+    pub backend: BackendService,
     /// The sessions that have used it. They stay in the registry until it is closed.
     pub sessions: Vec<Arc<SessionGuard>>,
     /// What follows its commands. `None`: it has no login, or its sending side is being closed already.
@@ -62,7 +62,7 @@ enum Step {
 
 pub(super) struct ClosingConnection {
     stream: Stream,
-    backend: SocketAddr,
+    backend: BackendService,
     sessions: Vec<Arc<SessionGuard>>,
     step: Step,
     sends_close_notify: bool,
@@ -95,7 +95,7 @@ impl ClosingConnection {
         }
     }
 
-    pub fn backend(&self) -> SocketAddr {
+    pub fn backend(&self) -> BackendService {
         self.backend
     }
 

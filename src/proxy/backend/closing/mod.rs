@@ -81,8 +81,8 @@ impl ClosingBackends {
         let backend = ended.backend;
         let token = Token::ClosingBackend(key);
         context.io.reassign(ended.stream.sock, token.into());
-        let is_hopeless = self.unresponsive.contains(backend.ip(), context.now)
-            && context.placement.is_down(backend.ip());
+        let is_hopeless = self.unresponsive.contains(backend.id(), context.now)
+            && context.placement.is_down(backend.id());
         let timeout = match is_hopeless {
             true => UNRESPONSIVE_TIMEOUT,
             false => CLOSE_TIMEOUT,
@@ -174,13 +174,13 @@ impl ClosingBackends {
             }
             Progress::Closed => {
                 let connection = self.entries.remove(key).connection;
-                self.unresponsive.note_close(connection.backend().ip());
+                self.unresponsive.note_close(connection.backend().id());
                 connection.close(context);
             }
             Progress::Reset(reason) => {
                 let connection = self.entries.remove(key).connection;
                 if reason == ResetReason::Timeout {
-                    let backend = connection.backend().ip();
+                    let backend = connection.backend().id();
                     self.unresponsive.note_timeout(backend, context.now);
                 }
                 if let Some(left_out) = self.log_limit.allow(context.now) {

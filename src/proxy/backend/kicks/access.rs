@@ -1,7 +1,6 @@
 //! How the doveadm port of a backend is reached: as for a command of a doveadm client.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use homing_mail::doveadm::{DoveadmClient, DoveadmPasswords};
@@ -15,7 +14,10 @@ use crate::backend::link::{BackendLink, Caller};
 use crate::backend::secured::Secured;
 use crate::backend::tls_choice::with_starttls;
 use crate::config::ServiceBuilder;
+use homing_core::snapshot::Snapshot;
 use homing_shared::backend::{DialPlan, Dialer};
+use homing_wire::identity::BackendId;
+use homing_wire::identity::BackendService;
 
 /// The ports, passwords and TLS of all backends, in one version of the configuration.
 pub(crate) struct DoveadmAccess {
@@ -67,26 +69,28 @@ impl DoveadmAccess {
         self.link_and_port(tag).is_some()
     }
 
-    /// Prepares a connection. `host_name`: that of the backend, if it was configured by one.
+    /// Prepares a connection. `snapshot` has the backend's locator and host name.
     ///
     /// # Errors
     /// The tag has no port or no password.
-    pub(super) fn dial(
-        &self,
-        backend: IpAddr,
+    pub(super) fn dial<'a>(
+        &'a self,
+        backend: BackendId,
         tag: &[u8],
-        host_name: Option<Box<str>>,
-    ) -> io::Result<DoveadmDial<'_>> {
+        snapshot: &'a Snapshot,
+    ) -> io::Result<DoveadmDial<'a>> {
         let unconfigured = || io::Error::other("its port or password is not configured");
         let (link, port) = self.link_and_port(tag).ok_or_else(unconfigured)?;
-        let address = SocketAddr::new(backend, port);
+        let address = BackendService::new(backend, port);
         let starttls = self.secured.starttls_by(link.config(), address);
         let destination = with_starttls(None, link.config(), Destination { address, starttls });
         let passwords = Arc::clone(&self.passwords);
         Ok(DoveadmDial {
             client: DoveadmClient::new(passwords, link.tag(), destination.starttls),
-            dialer: self.link.inquiry_dialer(),
-            plan: link.plan(address, Caller::Homing, || link.name(host_name)),
+            dialer: self.link.inquiry_dialer(&snapshot.locators),
+            plan: link.plan(address, Caller::Homing, || {
+                link.name(snapshot.host_name(backend))
+            }),
         })
     }
 

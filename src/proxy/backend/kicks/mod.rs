@@ -24,11 +24,11 @@ mod round;
 mod sweep;
 mod worker;
 
-use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
 use homing_net::mailbox::Mailbox;
+use homing_wire::identity::BackendId;
 
 use crate::registry::{LiveSession, Registry};
 pub(crate) use access::DoveadmAccess;
@@ -39,7 +39,7 @@ enum KickRequest {
     /// Kick the user of this session, and keep the session until the user's processes are gone.
     Leaving(Arc<LiveSession>),
     /// Kick all users of this backend who live elsewhere, and keep the guard until their processes are gone.
-    Return(IpAddr, Option<ReturnGuard>),
+    Return(BackendId, Option<ReturnGuard>),
 }
 
 /// The way to the thread, which starts when a doveadm port is first configured.

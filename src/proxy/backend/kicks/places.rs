@@ -1,6 +1,5 @@
 //! Whether a user lives at a backend, by the user table, the user map and the hash ring.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use homing_core::snapshot::Snapshot;
@@ -9,6 +8,7 @@ use homing_core::{BackendSlot, Mono, UserHash, UserKey};
 use homing_net::clock;
 use homing_user_table::UserTable;
 use homing_user_table::homes::suspension;
+use homing_wire::identity::BackendId;
 
 use crate::registry::{ListPosition, LiveSession, Registry};
 
@@ -30,7 +30,7 @@ pub(super) struct Places<'p> {
     pub registry: &'p Registry,
     pub user_table: &'p UserTable,
     pub snapshot: Arc<Snapshot>,
-    pub backend: IpAddr,
+    pub backend: BackendId,
     pub tag: &'p [u8],
 }
 

@@ -1,13 +1,13 @@
 //! The work at one backend: which users are kicked, and how long their moves wait for that.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::Mono;
 use homing_mail::doveadm::{UserList, UserMask};
 use homing_net::clock::nanos;
+use homing_wire::identity::BackendId;
 
 use super::places::Places;
 use super::report::KickReport;
@@ -64,7 +64,7 @@ pub(super) struct KickQueue {
 }
 
 impl KickQueue {
-    pub fn new(backend: IpAddr) -> KickQueue {
+    pub fn new(backend: BackendId) -> KickQueue {
         KickQueue {
             leaving: BTreeMap::new(),
             sweep: None,

@@ -1,12 +1,12 @@
 //! What the log and the metrics say of kicks at backends.
 
 use std::fmt::Display;
-use std::net::IpAddr;
 
 use homing_core::log_limit::{LogLimit, left_out};
 use homing_mail::shown;
 use homing_net::clock;
 use homing_net::metrics::Counter;
+use homing_wire::identity::BackendId;
 use homing_wire::words::counted;
 
 static KICKS: Counter = Counter::new(
@@ -23,7 +23,7 @@ pub(super) const RISK: &str = "can damage mailboxes that other backends have ope
 
 /// Logs and counts the outcomes at one backend. A backend's flood of lines does not hide those of another.
 pub(super) struct KickReport {
-    backend: IpAddr,
+    backend: BackendId,
     successes: LogLimit,
     failures: LogLimit,
 }
@@ -35,7 +35,7 @@ impl KickReport {
         FAILURES.publish();
     }
 
-    pub fn new(backend: IpAddr) -> KickReport {
+    pub fn new(backend: BackendId) -> KickReport {
         KickReport {
             backend,
             successes: LogLimit::default(),

@@ -1,7 +1,6 @@
 //! A backend that was out of service may still have the processes of users who have moved since.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use homing_core::pairs::PairRole;
 use homing_core::snapshot::{BackendState, BackendView, Snapshot};
 use homing_net::clock::{self, nanos};
 use homing_shared::local_proxy::ReturnCheck;
+use homing_wire::identity::BackendId;
 
 use super::KickRequest;
 use super::report::RISK;
@@ -23,7 +23,11 @@ pub(super) type ReturnGuard = Arc<()>;
 impl Registry {
     /// Begins to kick the users of a backend who live elsewhere, while it is still down. Without a doveadm port the
     /// check is over at once.
-    pub(crate) fn kick_before_return(&self, backend: IpAddr, snapshot: &Snapshot) -> ReturnCheck {
+    pub(crate) fn kick_before_return(
+        &self,
+        backend: BackendId,
+        snapshot: &Snapshot,
+    ) -> ReturnCheck {
         let guard = ReturnGuard::default();
         let check = ReturnCheck::new(&guard, clock::mono().after(nanos(RETURN_DELAY_LIMIT)));
         let tag = tag_of(backend, snapshot);
@@ -55,7 +59,7 @@ impl Registry {
 }
 
 /// The name of a backend's tag. `None`: the backend is not in the list.
-pub(super) fn tag_of(backend: IpAddr, snapshot: &Snapshot) -> Option<&[u8]> {
+pub(super) fn tag_of(backend: BackendId, snapshot: &Snapshot) -> Option<&[u8]> {
     let mut backends = snapshot.backends.iter().flatten();
     let id = backends.find(|view| view.ip == backend)?.shown.tag;
     let named = snapshot.tags.iter().find(|tag| *tag.1 == id);
@@ -63,8 +67,8 @@ pub(super) fn tag_of(backend: IpAddr, snapshot: &Snapshot) -> Option<&[u8]> {
 }
 
 /// The backends that are up again, were added again, or serve again after a failover.
-fn returned(previous: &Snapshot, current: &Snapshot) -> Vec<IpAddr> {
-    let earlier: BTreeMap<IpAddr, BackendState> = (previous.backends.iter().flatten())
+fn returned(previous: &Snapshot, current: &Snapshot) -> Vec<BackendId> {
+    let earlier: BTreeMap<BackendId, BackendState> = (previous.backends.iter().flatten())
         .map(|view| (view.ip, view.shown))
         .collect();
     let has_returned = |view: &&BackendView| match earlier.get(&view.ip) {

@@ -73,8 +73,7 @@ impl Round {
         io: &mut dyn Driver,
         now: Mono,
     ) -> Result<Round, RoundError> {
-        let host_name = places.snapshot.host_name(places.backend);
-        let dial = access.dial(places.backend, places.tag, host_name)?;
+        let dial = access.dial(places.backend, places.tag, &places.snapshot)?;
         let deadline = now.after(nanos(LIST_TIMEOUT));
         Ok(Round {
             running: RunningInquiry::start(

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +14,7 @@ use homing_net::sandbox::{self, Files};
 use homing_net::threads::{self, Cpus};
 use homing_net::wiping_allocator::wipe_freed_memory;
 use homing_user_table::UserTable;
+use homing_wire::identity::BackendId;
 
 use super::KickRequest;
 use super::places::Places;
@@ -61,7 +61,7 @@ struct Tier {
 }
 
 impl Tier {
-    fn places<'p>(&'p self, backend: IpAddr, tag: &'p [u8]) -> Places<'p> {
+    fn places<'p>(&'p self, backend: BackendId, tag: &'p [u8]) -> Places<'p> {
         Places {
             registry: &self.registry,
             user_table: &self.user_table,
@@ -74,7 +74,7 @@ impl Tier {
 
 /// A backend at which there is work.
 struct BackendWork {
-    backend: IpAddr,
+    backend: BackendId,
     /// It is kept, since the backend may have been removed.
     tag: Box<[u8]>,
     /// That of the socket of each round.
@@ -100,7 +100,7 @@ struct KickWorker {
     tier: Tier,
     io: driver::Any,
     requests: Arc<Mailbox<KickRequest>>,
-    backends: BTreeMap<IpAddr, BackendWork>,
+    backends: BTreeMap<BackendId, BackendWork>,
     last_token: u32,
 }
 
@@ -172,7 +172,7 @@ impl KickWorker {
         }
     }
 
-    fn add_backend(&mut self, backend: IpAddr, tag: &[u8]) -> &mut BackendWork {
+    fn add_backend(&mut self, backend: BackendId, tag: &[u8]) -> &mut BackendWork {
         let work = self.backends.entry(backend).or_insert_with(|| {
             // The last backend with this number had its work done long ago.
             self.last_token = self.last_token.wrapping_add(1);

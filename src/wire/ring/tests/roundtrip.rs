@@ -2,10 +2,12 @@
 //! stable.
 
 use std::borrow::Cow;
+use std::net::IpAddr;
 
 use proptest::prelude::*;
 
 use super::*;
+use crate::identity::BackendId;
 
 fn a_quiet_test() -> impl Strategy<Value = QuietTest> {
     prop_oneof![
@@ -39,7 +41,7 @@ fn a_host() -> impl Strategy<Value = Host<'static>> {
     let stamps = (a_time(), a_time()).prop_map(|(ordered, emptied)| Stamps { ordered, emptied });
     let stamps = prop::option::of(stamps);
     (
-        any::<IpAddr>(),
+        any::<BackendId>(),
         0..=MAX_VHOSTS,
         bytes(40),
         state,
@@ -58,12 +60,12 @@ fn a_host() -> impl Strategy<Value = Host<'static>> {
 
 // Boxed: a union of this many strategies is larger than a test's stack.
 fn an_order() -> BoxedStrategy<Order<'static>> {
-    let user = || (any::<Hash>(), any::<IpAddr>());
+    let user = || (any::<Hash>(), any::<BackendId>());
     prop_oneof![
         user().prop_map(|(hash, host)| Order::UserWeak { hash, host }),
         a_host().prop_map(Order::Host),
-        any::<IpAddr>().prop_map(Order::HostRemove),
-        any::<IpAddr>().prop_map(Order::HostFlush),
+        any::<BackendId>().prop_map(Order::HostRemove),
+        any::<BackendId>().prop_map(Order::HostFlush),
         (user(), prop::option::of(a_time())).prop_map(|((hash, host), stamp)| Order::UserMove {
             hash,
             host,
@@ -113,8 +115,13 @@ fn a_handshake_line() -> BoxedStrategy<(Command<'static>, Stage)> {
         any::<bool>().prop_map(|flag| (Command::HostHandStart(flag), Stage::Handshake)),
         any::<bool>().prop_map(|flag| (Command::HostHandEnd(flag), Stage::Hosts)),
         a_host().prop_map(|host| (Command::HandHost(host), Stage::Hosts)),
-        (any::<Hash>(), any::<IpAddr>(), any::<u32>(), any::<bool>()).prop_map(
-            |(hash, host, time, weak)| {
+        (
+            any::<Hash>(),
+            any::<BackendId>(),
+            any::<u32>(),
+            any::<bool>()
+        )
+            .prop_map(|(hash, host, time, weak)| {
                 let user = HandUser {
                     hash,
                     host,
@@ -122,11 +129,10 @@ fn a_handshake_line() -> BoxedStrategy<(Command<'static>, Stage)> {
                     weak,
                 };
                 (Command::HandUser(user), Stage::Handshake)
-            }
-        ),
+            }),
         Just((Command::Done, Stage::Handshake)),
         (
-            any::<IpAddr>(),
+            any::<BackendId>(),
             any::<u32>(),
             prop::collection::vec(any::<(Hash, u16)>(), 0..120)
         )
@@ -174,12 +180,13 @@ fn a_roll_entry() -> impl Strategy<Value = RollEntry> {
 
 /// As long as they can be, so that writing them shows that they fit.
 fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
-    let moved = any::<(Hash, IpAddr, u64, bool)>().prop_map(|(hash, host, stamp, is_held)| Moved {
-        hash,
-        host,
-        stamp,
-        is_held,
-    });
+    let moved =
+        any::<(Hash, BackendId, u64, bool)>().prop_map(|(hash, host, stamp, is_held)| Moved {
+            hash,
+            host,
+            stamp,
+            is_held,
+        });
     let directors = prop::collection::vec(a_roll_entry(), MAX_ROLL_DIRECTORS);
     let ending = prop::collection::vec(any::<Hash>(), MAX_ROLL_USERS);
     let numbers = any::<(u32, u32, [bool; 12], Option<u8>)>();
@@ -388,12 +395,12 @@ fn a_login_line() -> BoxedStrategy<Command<'static>> {
 
 fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
     let time = prop::option::of(0..=u64::from(u32::MAX));
-    let user = (any::<Hash>(), any::<IpAddr>(), time);
+    let user = (any::<Hash>(), any::<BackendId>(), time);
     let text = "[a-zA-Z: ]{0,40}".prop_map(|text| Cow::Owned(text.into_bytes()));
     prop_oneof![
         a_load().prop_map(Command::Ping),
         a_load().prop_map(Command::Pong),
-        (any::<IpAddr>(), a_time()).prop_map(|(ip, when)| Command::HostGone { ip, when }),
+        (any::<BackendId>(), a_time()).prop_map(|(ip, when)| Command::HostGone { ip, when }),
         (any::<u32>(), any::<u32>(), any::<Option<u8>>()).prop_map(|(hash, expire, separator)| {
             Command::Settings(Settings {
                 username_hash: hash,
@@ -435,7 +442,7 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
         }),
         (
             an_id(),
-            any::<(u32, IpAddr, u32, u32)>(),
+            any::<(u32, BackendId, u32, u32)>(),
             any::<Option<u16>>(),
             any::<(u32, u32, u32)>()
         )

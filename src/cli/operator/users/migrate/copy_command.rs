@@ -1,12 +1,13 @@
 //! The operator's command for one user.
 
 use std::io::{self, Write};
-use std::net::IpAddr;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use nix::sys::signal::SigSet;
 use nix::unistd::setsid;
+
+use homing_wire::identity::BackendId;
 
 /// Runs the command after a line on standard input. Without one, as when `migrate` is killed, nothing is run.
 const GATE: &str = r#"read -r _ && exec sh -c "$0" < /dev/null"#;
@@ -15,8 +16,8 @@ const GATE: &str = r#"read -r _ && exec sh -c "$0" < /dev/null"#;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Route {
     pub(super) old_tag: String,
-    pub(super) old_backend: IpAddr,
-    pub(super) new_backend: IpAddr,
+    pub(super) old_backend: BackendId,
+    pub(super) new_backend: BackendId,
 }
 
 /// The process exists before the user is suspended, so that the suspension can name it.
