@@ -1,7 +1,5 @@
 //! A director misses the flush of a backend, because it stands still or is cut off. It must not undo it when it returns.
 
-use std::net::IpAddr;
-
 use homing_core::ring::{Order, Request};
 use homing_wire::identity::BackendId;
 

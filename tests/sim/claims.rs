@@ -2,8 +2,6 @@
 //! chooses a backend and writes nothing. When that has accepted the password, the user is claimed for it, or the login
 //! is repeated where the user lives.
 
-use std::net::IpAddr;
-
 use homing_core::users::{Decision, Home, Verdict, shard_of};
 use homing_core::{DelayReason, Mono};
 use homing_wire::identity::BackendId;

@@ -1,7 +1,6 @@
 //! What `shell` does around the machine: it hands over one input, then carries out what came of it.
 
 use std::mem;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use homing_core::ring::{ConnId, Event as RingEvent, Input, Kick, Output};

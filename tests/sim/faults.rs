@@ -333,7 +333,10 @@ impl World {
         let source = if stranger {
             IpAddr::V4(Ipv4Addr::new(203, 0, 113, 7))
         } else {
-            self.nodes[(n + 1) % self.options.directors].id.ip
+            self.nodes[(n + 1) % self.options.directors]
+                .id
+                .default_locator()
+                .ip()
         };
         let at = self.nodes[n].at(n);
         let Some(process) = self.nodes[n].process.as_mut() else {

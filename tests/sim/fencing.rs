@@ -1,8 +1,6 @@
 //! Rings with `director_fencing`, and its promise: after a user's first login at a new backend, nothing more reaches the
 //! old one. No fault excuses anything here.
 
-use std::net::IpAddr;
-
 use homing_core::UserHash;
 use homing_core::ring::{Answer, Order, OrderError, Permission, RETRANSMIT, Request, RequestError};
 use homing_wire::identity::BackendId;
@@ -294,7 +292,7 @@ fn membership_changes_only_with_a_majority_that_remains_one() {
     world.isolate(2);
     world.run_until(world.now + 15 * SECOND);
     let ids = [0, 1, 2].map(|n| world.nodes[n].id);
-    let fourth = homing_wire::ring::MemberId { port: 1, ..ids[0] };
+    let fourth = homing_wire::ring::MemberId::new(ids[0].default_locator().ip(), 1);
     let refused = |error| Answer::Failed(RequestError::Order(error));
     for (at, order, expected) in [
         (

@@ -1,7 +1,5 @@
 //! A backend that is down is flushed: afterwards nobody is there, whatever was under way.
 
-use std::net::IpAddr;
-
 use homing_core::UserHash;
 use homing_core::ring::{Order, Request};
 use homing_wire::identity::BackendId;

@@ -2,7 +2,6 @@
 //! answer everybody (L2), carry out orders (S3), bring users of two backends back to one (L5), and fall silent (L4).
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use crate::net::SimConnection;
 use crate::node::{Node, Process, tag_name};

@@ -135,7 +135,7 @@ impl World {
             return;
         };
         let at = link.ends[1].at;
-        let source = self.nodes[link.ends[0].at.node].id.ip;
+        let source = self.nodes[link.ends[0].at.node].id.default_locator().ip();
         let node = &mut self.nodes[at.node];
         if node.boot != at.boot || !link.ends[1].open {
             return;

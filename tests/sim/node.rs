@@ -292,7 +292,7 @@ impl Node {
     }
 
     fn offset(&self) -> u64 {
-        u64::from(self.id.port) * 77 * SECOND + u64::from(self.boot)
+        u64::from(self.id.released_form().port()) * 77 * SECOND + u64::from(self.boot)
     }
 
     fn mono(&self, now: u64) -> u64 {

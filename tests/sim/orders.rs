@@ -1,6 +1,5 @@
 //! What operators do, one at a time and in storms.
 
-use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use homing_core::UserHash;

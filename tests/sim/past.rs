@@ -1,8 +1,6 @@
 //! All directors were off, one of them for longer, and start together from what each has on its disk: the
 //! later order counts (docs/protocol/ring.md, between Homing directors).
 
-use std::net::IpAddr;
-
 use homing_core::Wall;
 use homing_core::ring::Order;
 use homing_core::state::{SavedBackend, SavedUser};

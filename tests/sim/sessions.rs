@@ -1,7 +1,6 @@
 //! Users and their sessions: who is logged in where, and S1, which all of this is for.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use homing_core::UserKey;
 use homing_core::ring::{FlushResult, Input, Kick};

@@ -1,8 +1,6 @@
 //! A tag with a standby. Only one of its sides has sessions at any time, and after the first login at the standby nothing
 //! goes to a primary until a failback.
 
-use std::net::IpAddr;
-
 use homing_core::UserHash;
 use homing_core::homes::Unsupported;
 use homing_core::pairs::{PairRole, Standbys};

@@ -1,7 +1,6 @@
 //! Upgrades during commands: the command completes, logins go on, and fencing keeps its promise.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 

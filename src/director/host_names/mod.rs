@@ -123,7 +123,8 @@ impl Worker {
                     // We have a sender ourselves, so there is one.
                     if let Ok((at, result)) = result {
                         self.running.remove(&at);
-                        self.setup.names.resolved(at, result.map(|found| found.into_iter().map(BackendId::new).collect()), clock::mono());
+                        let ids = result.map(|found| found.into_iter().map(BackendId::new).collect());
+                        self.setup.names.resolved(at, ids, clock::mono());
                     }
                 }
                 recv(reloads) -> reload => match reload {

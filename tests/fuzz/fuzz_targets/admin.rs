@@ -9,9 +9,9 @@ use homing::wire::admin::{
     AdminError, Command, ConnKind, ConnStatus, DirectorRow, GREETING, Host, LookupRow, MAX_LINE,
     RemovedHost, Reply, RingStatus, Traffic, User, UserRow, handshake, parse,
 };
+use homing::wire::identity::BackendId;
 use homing::wire::line::{Splitter, escape_into, fields, strip_cr};
 use homing::wire::ring::MemberId;
-use homing::wire::identity::BackendId;
 use libfuzzer_sys::fuzz_target;
 
 // Input: the stream of a client. Its first line is the handshake, good or bad.
@@ -111,11 +111,12 @@ fn rows(data: &[u8]) {
     let four: [u8; 4] = bytes[16..20].try_into().expect("four of them");
     let number = u64::from_le_bytes(bytes[..8].try_into().expect("eight of them"));
     let small = u32::from_le_bytes(four);
-    let ip = if bytes[20] & 1 == 1 {
-        BackendId::from(big)
+    let address = if bytes[20] & 1 == 1 {
+        IpAddr::from(big)
     } else {
-        BackendId::from(four)
+        IpAddr::from(four)
     };
+    let ip = BackendId::new(address);
     let replies = [
         Reply::Ok,
         Reply::NotFound,
@@ -151,7 +152,7 @@ fn rows(data: &[u8]) {
         ip,
     };
     one_line(3, |out| user.write(out));
-    directors(&bytes, MemberId::new(ip, small as u16), number);
+    directors(&bytes, MemberId::new(address, small as u16), number);
 }
 
 fn directors(bytes: &[u8; 24], director: MemberId, number: u64) {

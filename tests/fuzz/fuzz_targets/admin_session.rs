@@ -3,7 +3,6 @@
 
 #![no_main]
 
-use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 use homing::api::{Context, Fault, Response, Session};

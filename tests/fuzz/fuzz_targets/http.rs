@@ -76,7 +76,7 @@ fn dump(data: &[u8]) {
         return;
     };
     let host = |last: u8| Host {
-        ip: IpAddr::from([10, 0, 0, last]),
+        ip: [10, 0, 0, last].into(),
         vhosts: 100,
         users: 0,
         tag: Vec::new(),

@@ -3,15 +3,13 @@
 
 #![no_main]
 
-use std::net::IpAddr;
-
 use homing::core::ring::{ConnId, FlushResult, Input, Kick, Now, Order, Output, Request, Tls};
 use homing::core::{Mono, TagId, UserKey, Wall};
+use homing::wire::identity::BackendId;
 use homing::wire::ring::{
     AnswerPart, Command, HOMING, HandUser, HandUsers, Hash, Host, Load, MemberId, Order as Line,
     Origin, Query, QueryId, Role, Stamps, Sync, Versions,
 };
-use homing::wire::identity::BackendId;
 use homing_fuzz::{Machine, Script, backend, director, user};
 use libfuzzer_sys::fuzz_target;
 

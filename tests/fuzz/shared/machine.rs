@@ -12,9 +12,9 @@ use homing::core::snapshot::Snapshot;
 use homing::core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing::core::user_hash::Template;
 use homing::core::users::{Decision, Note, SHARDS, Shard, shard_of};
-use homing::core::{Mono, Refusal, TagId, UserHash, UserKey, Via, Wall};
-use homing::wire::ring::{MemberId, Role};
+use homing::core::{Refusal, TagId, UserHash, UserKey, Via, Wall};
 use homing::wire::identity::BackendId;
+use homing::wire::ring::{MemberId, Role};
 
 use crate::Reader;
 
