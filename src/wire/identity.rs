@@ -3,12 +3,13 @@
 //! An id has the shape of an address, since lines, state files and JSON have always shown it so. It converts to one only by
 //! name: `released_form` to write or store it, `default_locator` for one that has never been given another locator.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
 use std::net::{AddrParseError, IpAddr, SocketAddr};
 use std::str::FromStr;
 
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
 use crate::ip_text::{AddressShaped, ip_order};
@@ -52,7 +53,7 @@ impl PartialOrd for MemberId {
 
 /// The identity of a backend, which also gives its points on the hash ring. It is ordered, hashed, written and stored as
 /// the address that it is made of.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct BackendId(IpAddr);
 
@@ -76,6 +77,21 @@ impl BackendId {
 impl AddressShaped for BackendId {
     fn shape(self) -> IpAddr {
         self.0
+    }
+}
+
+/// The API describes an id as the address that it is written as, without a schema of its own.
+impl JsonSchema for BackendId {
+    fn inline_schema() -> bool {
+        IpAddr::inline_schema()
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        IpAddr::schema_name()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        IpAddr::json_schema(generator)
     }
 }
 
