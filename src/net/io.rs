@@ -32,6 +32,11 @@ pub enum Read {
 
 /// Reads what is there from a socket, at most `buffer.len()` bytes.
 pub fn receive(fd: BorrowedFd<'_>, buffer: &mut [u8]) -> Read {
+    try_receive(fd, buffer).unwrap_or(Read::End)
+}
+
+/// As [`receive`], but a connection that has failed is an error. So a reset can be told from a half-close.
+pub(crate) fn try_receive(fd: BorrowedFd<'_>, buffer: &mut [u8]) -> io::Result<Read> {
     read_with(|| recv(fd, &mut *buffer, RecvFlags::DONTWAIT).map(|(count, _)| count))
 }
 
@@ -65,19 +70,19 @@ pub fn has_hung_up(fd: BorrowedFd<'_>) -> bool {
 
 /// As [`receive`], from a socket or a FIFO.
 pub fn read(fd: BorrowedFd<'_>, buffer: &mut [u8]) -> Read {
-    read_with(|| rustix::io::read(fd, &mut *buffer))
+    read_with(|| rustix::io::read(fd, &mut *buffer)).unwrap_or(Read::End)
 }
 
 /// rustix makes the system calls itself: in a process with threads those of glibc are made
 /// cancellable each time, which costs a fiftieth of a login.
-fn read_with(mut call: impl FnMut() -> Result<usize, Errno>) -> Read {
+fn read_with(mut call: impl FnMut() -> Result<usize, Errno>) -> io::Result<Read> {
     loop {
         match call() {
-            Ok(0) => return Read::End,
-            Ok(count) => return Read::Bytes(count),
+            Ok(0) => return Ok(Read::End),
+            Ok(count) => return Ok(Read::Bytes(count)),
             Err(Errno::INTR) => {}
-            Err(Errno::AGAIN) => return Read::Empty,
-            Err(_) => return Read::End,
+            Err(Errno::AGAIN) => return Ok(Read::Empty),
+            Err(errno) => return Err(errno.into()),
         }
     }
 }

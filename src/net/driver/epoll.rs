@@ -20,7 +20,7 @@ use super::{
     too_late, unread,
 };
 use crate::clock;
-use crate::io::{Read, accept, receive, write};
+use crate::io::{Read, accept, try_receive, write};
 use crate::wiping_allocator::make_slot;
 use homing_wire::time::Mono;
 
@@ -264,8 +264,8 @@ impl EpollDriver {
             slot.reads = false;
             return Some(Event::Readable(slot.owner));
         }
-        match receive(slot.fd.as_fd(), &mut self.buffer) {
-            Read::Bytes(count) => {
+        match try_receive(slot.fd.as_fd(), &mut self.buffer) {
+            Ok(Read::Bytes(count)) => {
                 self.filled = count;
                 slot.reads = false;
                 // The end that was told comes behind the bytes.
@@ -276,12 +276,13 @@ impl EpollDriver {
                 }
                 Some(Event::Received(owner))
             }
-            Read::Empty if slot.write_closed => self.end(sock, None),
-            Read::Empty => {
+            Ok(Read::Empty) if slot.write_closed => self.end(sock, None),
+            Ok(Read::Empty) => {
                 slot.readable = false;
                 None
             }
-            Read::End => self.end(sock, None),
+            Ok(Read::End) => self.end(sock, None),
+            Err(error) => self.end(sock, Some(error)),
         }
     }
 

@@ -214,6 +214,22 @@ fn what_nobody_asks_for_waits_in_order() {
 }
 
 #[test]
+fn a_reset_ends_with_an_error() {
+    both(|mut rig| {
+        let (sock, peer) = rig.pair(1);
+        SockRef::from(&peer)
+            .set_linger(Some(Duration::ZERO))
+            .unwrap();
+        drop(peer);
+        rig.read(sock);
+        let Event::Ended(1, Some(error)) = rig.next() else {
+            panic!("{}: it looks like a half-close", rig.name);
+        };
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionReset, "{}", rig.name);
+    });
+}
+
+#[test]
 fn who_cannot_be_written_to_has_ended_even_if_nobody_reads_it() {
     both(|mut rig| {
         let (sock, peer) = rig.pair(1);
