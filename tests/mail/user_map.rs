@@ -256,7 +256,8 @@ fn a_large_map_takes_60_bytes_a_user_and_logins_go_on_while_it_is_read() {
     // What the first logins and requests take is not the map's.
     (0..20).for_each(|_| assert_eq!(home(&ground, "ann"), "old"));
     assert_eq!(status(&homing.site)["names"], 1);
-    let (before, heartbeat, begin) = (homing.memory(), Heartbeat::start(), clock::now());
+    let before = homing.anonymous_memory();
+    let (heartbeat, begin) = (Heartbeat::start(), clock::now());
 
     homing.signal(Signal::SIGHUP);
     let (mut while_loading, mut slowest) = (0, Duration::ZERO);
@@ -272,7 +273,7 @@ fn a_large_map_takes_60_bytes_a_user_and_logins_go_on_while_it_is_read() {
         while_loading += u32::from(was_loading && status(&homing.site)["names"] == 1);
         std::thread::sleep(Duration::from_millis(count / 20_000));
     }
-    let bytes = (homing.memory() - before) * 1024 / count;
+    let bytes = (homing.anonymous_memory() - before) * 1024 / count;
     let took = clock::now() - begin;
     println!(
         "{count} users: {bytes} bytes each, read in {took:?}; {while_loading} logins, the slowest {slowest:?}"

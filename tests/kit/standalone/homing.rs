@@ -263,10 +263,19 @@ impl Homing {
 
     /// Resident memory in KiB.
     pub fn memory(&self) -> u64 {
+        self.status_number("VmRSS:")
+    }
+
+    /// Resident memory in KiB without the program's code, which the kernel drops and reads again under pressure.
+    pub fn anonymous_memory(&self) -> u64 {
+        self.status_number("RssAnon:")
+    }
+
+    fn status_number(&self, field: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
-        let line = status.lines().find(|line| line.starts_with("VmRSS:"));
+        let line = status.lines().find(|line| line.starts_with(field));
         let number = line.and_then(|line| line.split_whitespace().nth(1));
-        number.and_then(|text| text.parse().ok()).expect("VmRSS")
+        number.and_then(|text| text.parse().ok()).expect(field)
     }
 
     /// Open descriptors.
