@@ -90,7 +90,8 @@ impl Context {
     pub(super) fn refuse_if_suspended(
         &mut self,
         line: &[u8],
-        (found, asked): (&Found<'_>, ClientFields),
+        found: &Found<'_>,
+        asked: ClientFields,
         conn: &mut LoginConnection,
     ) -> bool {
         let name = found.name().filter(|_| found.proxy || found.proxy_maybe);

@@ -201,7 +201,7 @@ fn found_reply(
     }
     let local = || conn.requests.local(asked);
     let Some(demand) = LookupRequest::of(found, conn.socket(), local, &cx.snapshot) else {
-        if cx.has_homes && cx.refuse_if_suspended(line, (found, asked), conn) {
+        if cx.has_homes && cx.refuse_if_suspended(line, found, asked, conn) {
             return Line::Kept;
         }
         return Line::Passed;

@@ -263,7 +263,7 @@ impl<C: AdditionCount> Penalties<C> {
         }
         let before = self.delays(attempt.network, lane, asked).count();
         let delay = Duration::from_secs(DELAYS[before.min(DELAYS.len() - 1)]);
-        self.add_failure(attempt, (asked, delay), had_turn);
+        self.add_failure(attempt, asked, delay, had_turn);
         // Only now: from here on the attempt has another lane.
         if let Some(password) = attempt.password {
             self.refused.insert(password, asked);
@@ -275,19 +275,15 @@ impl<C: AdditionCount> Penalties<C> {
     pub fn refused_elsewhere(
         &mut self,
         attempt: &Attempt,
-        (asked, delay): (Duration, Duration),
+        asked: Duration,
+        delay: Duration,
         had_turn: bool,
     ) {
         self.failures.expire(asked);
-        self.add_failure(attempt, (asked, delay.min(MAX_DELAY)), had_turn);
+        self.add_failure(attempt, asked, delay.min(MAX_DELAY), had_turn);
     }
 
-    fn add_failure(
-        &mut self,
-        attempt: &Attempt,
-        (asked, delay): (Duration, Duration),
-        had_turn: bool,
-    ) {
+    fn add_failure(&mut self, attempt: &Attempt, asked: Duration, delay: Duration, had_turn: bool) {
         let earlier = self
             .delays(attempt.network, self.lane(attempt), asked)
             .max();

@@ -181,17 +181,17 @@ fn the_delays_of_checks_that_proxies_began_together_add_up() {
         ..attempt(BEN, 0)
     };
     // These began before anybody knew.
-    (0..5).for_each(|_| penalties.refused_elsewhere(&elsewhere, (at(0), at(2)), false));
+    (0..5).for_each(|_| penalties.refused_elsewhere(&elsewhere, at(0), at(2), false));
     assert_eq!(
         [1, 2].map(|now| checks(&penalties, attempt(ANN, 1), now)),
         [0, 1]
     );
-    penalties.refused_elsewhere(&elsewhere, (at(2), at(15)), true);
+    penalties.refused_elsewhere(&elsewhere, at(2), at(15), true);
     assert_eq!(
         penalties.refused(&attempt(ANN, 1), at(2), true),
         Some(at(15))
     );
-    penalties.refused_elsewhere(&elsewhere, (at(2), at(9999)), true);
+    penalties.refused_elsewhere(&elsewhere, at(2), at(9999), true);
     assert_eq!(
         [46, 47].map(|now| checks(&penalties, attempt(ANN, 2), now)),
         [0, 1]

@@ -143,7 +143,7 @@ impl SharedPenalties {
                 penalties.learn(user, now);
             }
             let delay = Duration::from_secs(wrong.delay.into());
-            penalties.refused_elsewhere(attempt, (asked, delay), wrong.had_address_turn);
+            penalties.refused_elsewhere(attempt, asked, delay, wrong.had_address_turn);
         }
         if !news.account.is_empty() {
             self.note_guess(&Guess {
