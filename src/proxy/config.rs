@@ -30,7 +30,7 @@ use crate::tls::certificates::Certificates;
 use crate::tls::client_authorities::{ClientAuthorities, CrlStatus};
 use crate::tls::own_certificate::{Pem, own_certificate};
 use crate::tls::tickets::{self, TicketKeys};
-use crate::upgrade::carry_over::InheritedServices;
+use crate::upgrade::inherited_services::InheritedServices;
 use homing_net::clock;
 use homing_net::io::UnixAddress;
 use homing_net::key_exchange::ServerConfigs;

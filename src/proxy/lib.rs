@@ -433,7 +433,8 @@ impl MailThreads {
         let stop = Arc::new(AtomicBool::new(false));
         let inherited = InheritedSessions::new(
             channel,
-            (Placement::new(user_table, &self.link), self.link.clone()),
+            Placement::new(user_table, &self.link),
+            self.link.clone(),
             self.listeners.clone(),
             Arc::clone(&self.is_succeeded),
         );

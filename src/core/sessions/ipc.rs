@@ -79,7 +79,8 @@ impl Ipc {
     }
 
     pub fn go_on(&mut self, now: Mono, common: &mut SharedKickState) {
-        let (mut bytes, until) = (Vec::new(), now.after(common.reply_limit));
+        let mut bytes = Vec::new();
+        let until = now.after(common.reply_limit);
         while self.asked.len() < PIPELINE {
             if let Some(More { id, hash, except }) = self.more.pop_front() {
                 let hash = hash.0;

@@ -437,8 +437,10 @@ impl Worker {
         let token = self.next_token();
         let timeout = target.check.timeout;
         match target.start(
-            (probe.ip, name.as_deref()),
-            (&mut *self.io, token),
+            probe.ip,
+            name.as_deref(),
+            &mut *self.io,
+            token,
             &self.setup.user_table.snapshot().locators,
             self.now,
         ) {

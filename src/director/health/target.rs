@@ -78,8 +78,10 @@ impl Target {
     /// The kernel refuses to begin, for want of something or since there is no way to the backend.
     pub(super) fn start(
         &self,
-        (ip, name): (BackendId, Option<&str>),
-        (io, owner): (&mut dyn Driver, u32),
+        backend: BackendId,
+        name: Option<&str>,
+        io: &mut dyn Driver,
+        owner: u32,
         locators: &Locators,
         now: Mono,
     ) -> io::Result<RunningInquiry<HealthDialogue>> {
@@ -89,7 +91,7 @@ impl Target {
             .renewed_client()
             .map(|config| UpstreamTls { config, name });
         let plan = DialPlan {
-            backend: ip,
+            backend,
             port: check.port,
             source: check.source,
             header: match check.haproxy {
@@ -115,7 +117,7 @@ fn marks(check: &HealthCheck) -> Vec<Mark> {
     let files = check
         .tls_certificate
         .iter()
-        .flat_map(|it| [&it.cert, &it.key]);
+        .flat_map(|pair| [&pair.cert, &pair.key]);
     files.cloned().map(mark).collect()
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A handler answers at once, or hands a ticket to the ring thread or to a job. `id` names the caller.
 
-use super::typed_requests::ReplyForm;
+use super::typed_replies::ReplyForm;
 use super::user_tags::{AwaitsTag, name_without_tag};
 use super::{AdminIo, SessionWatch};
 use homing_api::requests::ApiRequest;

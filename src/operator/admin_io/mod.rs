@@ -8,7 +8,7 @@
 //! | `setup` | what the thread can reach |
 //! | `commands` | the handler of each released command |
 //! | `handlers` | the handler of each typed request |
-//! | `typed_requests` | carries out what such a handler returns |
+//! | `typed_requests`, `typed_replies` | carries out what such a handler returns, and makes the response |
 //! | `ring_queries` | requests that go to all directors |
 //! | `query_answers`, `homes_query` | this director's answers to them |
 //! | `sessions` | how many sessions somebody has |
@@ -32,6 +32,7 @@ mod query_answers;
 mod ring_queries;
 mod sessions;
 mod setup;
+mod typed_replies;
 mod typed_requests;
 mod user_tags;
 
@@ -102,7 +103,7 @@ pub struct AdminIo {
     /// By their numbers.
     queries: BTreeMap<u64, ring_queries::PendingQuery>,
     /// What handlers have asked of the ring thread, until it answers.
-    changes: BTreeMap<Ticket, typed_requests::PendingChange>,
+    changes: BTreeMap<Ticket, typed_replies::PendingChange>,
     left: bool,
     looked: Mono,
     now: Mono,

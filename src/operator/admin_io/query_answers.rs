@@ -50,8 +50,8 @@ fn oldest_sessions(
     backend: Option<BackendId>,
     limit: usize,
 ) -> Vec<MailSessionRow> {
-    let filter = (user.map(str::as_bytes), backend);
+    let user = user.map(str::as_bytes);
     let index = &setup.daemon.mail.sessions;
-    let page = index.page(filter, &ListPosition::default(), limit + 1);
+    let page = index.page(user, backend, &ListPosition::default(), limit + 1);
     page.iter().map(|session| session.row()).collect()
 }

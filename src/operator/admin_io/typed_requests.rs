@@ -1,48 +1,12 @@
 //! Typed requests: calls the handler, and carries out the [`Outcome`] that it returns.
 
-use serde_json::json;
-
 use super::AdminIo;
 use super::handlers::Handlers;
+use super::typed_replies::{PendingChange, ReplyForm};
 use super::user_tags::AwaitsTag;
-use homing_api::outcome::{Outcome, RingChange};
-use homing_api::requests::{ApiRequest, ApiResult};
-use homing_api::{Response, released};
-use homing_core::ring::Answer;
+use homing_api::outcome::Outcome;
+use homing_api::requests::ApiRequest;
 use homing_director::messages::ring::Message;
-
-/// The form in which a caller expects the result of a typed request.
-#[derive(Clone, Copy)]
-pub(super) enum ReplyForm {
-    /// For `HOMING-REQUEST` and HTTP.
-    Json,
-    /// For a request's own admin line, such as `HOMING-BAN`. No query and no lookup in the user map has such a line.
-    ReleasedLine,
-}
-
-impl ReplyForm {
-    /// The response that carries this result.
-    pub(super) fn response(self, result: ApiResult) -> Response {
-        match self {
-            ReplyForm::Json => Response::Api(result),
-            ReplyForm::ReleasedLine => released::response(&result),
-        }
-    }
-}
-
-/// A change that waits for the answer of the ring thread.
-pub(super) struct PendingChange {
-    change: RingChange,
-    form: ReplyForm,
-}
-
-impl PendingChange {
-    /// The caller's response, from the answer of the ring thread.
-    pub(super) fn response(&self, answer: &Answer) -> Response {
-        let reply = self.change.reply(answer);
-        self.form.response(reply.map(|completed| json!(completed)))
-    }
-}
 
 impl AdminIo {
     /// Begins a typed request of the caller `id`. The log shows a change as `words`, also if its handler rejects it.

@@ -30,12 +30,10 @@ pub(super) async fn sessions(call: Call) -> Answer {
     let host = call.query("backend").map(|it| call.known_backend(it));
     // An empty name means all users, as on the admin socket.
     let user = call.query("user").map(TextArg::from);
-    let whose = (
-        user.as_deref().filter(|it| !it.is_empty()),
-        host.transpose()?,
-    );
+    let user = user.as_deref().filter(|name| !name.is_empty());
+    let host = host.transpose()?;
     let sessions = &call.app.daemon.mail.sessions;
-    let page = sessions.page(whose, &after.unwrap_or_default(), limit + 1);
+    let page = sessions.page(user, host, &after.unwrap_or_default(), limit + 1);
     let rows: Vec<_> = page.iter().take(limit).map(|it| it.row()).collect();
     let last = rows.last().filter(|_| page.len() > limit);
     json(&MailSessions {

@@ -75,8 +75,10 @@ pub struct BackendLink {
 type Authorities<'c> = (Option<&'c Path>, Option<&'c Path>);
 
 fn authorities(config: &Config) -> Authorities<'_> {
-    let (file, dir) = (&config.ssl_client_ca_file, &config.ssl_client_ca_dir);
-    (file.as_deref(), dir.as_deref())
+    (
+        config.ssl_client_ca_file.as_deref(),
+        config.ssl_client_ca_dir.as_deref(),
+    )
 }
 
 /// Whether a link is used at all. If not, its files are not read.
@@ -100,7 +102,7 @@ impl BackendLink {
         let marks = marks(tags.iter().map(|(_, own)| own).chain([config]));
         let mut general = BackendLink::new(config.clone(), None, None)?;
         for (tag, own) in tags {
-            let is_twin = |it: &&BackendLink| has_same_tls(&it.config, &own);
+            let is_twin = |link: &&BackendLink| has_same_tls(&link.config, &own);
             let mut known = general.tags.values().map(Arc::as_ref);
             let twin = Some(&general).filter(is_twin).or(known.find(is_twin));
             let link = BackendLink::new(own, Some(&tag.name), twin)?;
@@ -158,7 +160,7 @@ impl BackendLink {
     }
 
     fn configs(&self) -> impl Iterator<Item = &Config> {
-        let tags = self.tags.values().map(|it| &it.config);
+        let tags = self.tags.values().map(|link| &link.config);
         tags.chain([&self.config])
     }
 
@@ -168,7 +170,7 @@ impl BackendLink {
             return None;
         }
         let mut backends = snapshot.backends.iter().flatten();
-        let tag = backends.find(|it| it.ip == backend)?.shown.tag;
+        let tag = backends.find(|listed| listed.ip == backend)?.shown.tag;
         let (name, _) = snapshot.tags.iter().find(|(_, id)| **id == tag)?;
         self.tags.get(name)
     }
@@ -180,7 +182,7 @@ impl BackendLink {
 
     /// The link whose [`BackendLink::tag`] this is.
     pub(crate) fn of_tag(&self, tag: Option<&str>) -> &BackendLink {
-        let own = tag.and_then(|it| self.tags.get(it.as_bytes()));
+        let own = tag.and_then(|tag| self.tags.get(tag.as_bytes()));
         own.map_or(self, Arc::as_ref)
     }
 
@@ -299,13 +301,13 @@ fn marks<'c>(configs: impl Iterator<Item = &'c Config>) -> Vec<Mark> {
         file.map(Path::to_owned).into_iter().chain(files)
     };
     let configs = Vec::from_iter(configs);
-    let distinct = BTreeSet::from_iter(configs.iter().map(|it| authorities(it)));
+    let distinct = BTreeSet::from_iter(configs.iter().map(|config| authorities(config)));
     let own = BTreeSet::from_iter(
         configs
             .iter()
-            .filter_map(|it| it.certificate_for_backends()),
+            .filter_map(|config| config.certificate_for_backends()),
     );
-    let own = own.into_iter().flat_map(|it| [it.cert, it.key]);
+    let own = own.into_iter().flat_map(|pair| [pair.cert, pair.key]);
     distinct
         .into_iter()
         .flat_map(files)
@@ -317,7 +319,7 @@ fn marks<'c>(configs: impl Iterator<Item = &'c Config>) -> Vec<Mark> {
 fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(dir)?.take(MAX_FILES);
     let mut files = entries
-        .map(|entry| entry.map(|it| it.path()))
+        .map(|entry| entry.map(|entry| entry.path()))
         .collect::<io::Result<Vec<_>>>()?;
     files.retain(|path| path.is_file());
     files.sort();

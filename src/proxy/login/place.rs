@@ -346,7 +346,7 @@ impl Login {
             context
                 .link
                 .registry
-                .enter_with(owner, (about, extras), id, context.now),
+                .enter_with(owner, about, extras, id, context.now),
         )
     }
 

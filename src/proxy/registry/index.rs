@@ -314,7 +314,8 @@ impl SessionIndex {
     /// depends on the limit and on the number of backends.
     pub fn page(
         &self,
-        (user, host): (Option<&[u8]>, Option<BackendId>),
+        user: Option<&[u8]>,
+        host: Option<BackendId>,
         after: &ListPosition,
         limit: usize,
     ) -> Vec<Arc<LiveSession>> {

@@ -1,6 +1,7 @@
 //! What the mail threads share with operators and the ring: the live sessions, and the way to end them.
 
 mod expiring;
+mod guard;
 mod index;
 mod inquiries;
 mod local_proxy;
@@ -42,6 +43,7 @@ use crate::routed::RoutedCounts;
 use crate::test_builds::keeps_moved_sessions;
 use crate::upgrade::Predecessor;
 use crate::worker::link::{CommandQueue, KickCommand, ThreadCommand};
+pub(crate) use guard::SessionGuard;
 pub use index::SessionIndex;
 pub use inquiries::QuietInquiries;
 pub(crate) use logins::LoginGuard;
@@ -49,7 +51,7 @@ use logins::PendingLogins;
 pub(crate) use owner::SessionOwner;
 use quiet::QuietMarks;
 use session::GracefulEnd;
-pub(crate) use session::{Extras, PENDING_LOGIN, SessionGuard};
+pub(crate) use session::{Extras, PENDING_LOGIN};
 pub use session::{ListPosition, LiveSession, SessionInfo, SessionProtocol};
 use tasks::Gates;
 
@@ -161,41 +163,6 @@ impl Registry {
         alive.map(|live| live.about.hash).collect()
     }
 
-    #[cfg(test)]
-    pub(crate) fn enter(
-        self: &Arc<Self>,
-        owner: (usize, usize),
-        about: SessionInfo,
-        id: &str,
-        since: Mono,
-    ) -> SessionGuard {
-        self.enter_with(
-            tests::owner(owner.0, owner.1),
-            (about, Extras::default()),
-            id,
-            since,
-        )
-    }
-
-    /// A session has begun at `since`, and lasts as long as the guard.
-    pub(crate) fn enter_with(
-        self: &Arc<Self>,
-        owner: SessionOwner,
-        (about, extras): (SessionInfo, Extras<'_>),
-        id: &str,
-        since: Mono,
-    ) -> SessionGuard {
-        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        if about.protocol.is_task() {
-            self.has_had_task.store(true, Ordering::Relaxed);
-        }
-        let live = LiveSession::new(owner, about, (id, number), since);
-        let live = Arc::new(live.with_extras(extras));
-        self.sessions.insert(&live);
-        let registry = Arc::clone(self);
-        SessionGuard { live, registry }
-    }
-
     /// A login has been given a backend. Its owner confirms the place before it connects, and leaves the backend when
     /// it is kicked.
     pub(crate) fn enter_login(
@@ -207,7 +174,7 @@ impl Registry {
     ) -> LoginGuard {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         self.logins
-            .enter(LiveSession::new(owner, about, (id, number), since))
+            .enter(LiveSession::new(owner, about, id, number, since))
     }
 
     /// Kicks the logins of a user, or of all, that the user table has elsewhere or as being moved. Returns them.
@@ -250,16 +217,16 @@ impl Registry {
                 let hash = self.sessions.naming().hash(name);
                 self.commands.lock().kick_begins(hash, clock::mono());
                 let mut all = self.sessions.of_name(name);
-                all.retain(|it| !it.about.protocol.is_task());
+                all.retain(|live| !live.about.protocol.is_task());
                 Registry::mark_unwanted(&all);
                 all
             }
             // No passdb has told anything of them.
             Kick::Alt(..) | Kick::AtDovecot(_) => Vec::new(),
         };
-        let (graceful, others): (Vec<_>, Vec<_>) = meant
-            .into_iter()
-            .partition(|it| !it.about.protocol.is_task() && self.is_marked_quiet(it.about.hash));
+        let (graceful, others): (Vec<_>, Vec<_>) = meant.into_iter().partition(|live| {
+            !live.about.protocol.is_task() && self.is_marked_quiet(live.about.hash)
+        });
         for live in &graceful {
             live.set_graceful_end(GracefulEnd::Command);
         }
@@ -293,7 +260,7 @@ impl Registry {
         // Inherited sessions are checked every second.
         let Some(user) = user else {
             let own = 0..self.last_thread();
-            return own.for_each(|it| self.command(it, ThreadCommand::CheckPlace(None)));
+            return own.for_each(|live| self.command(live, ThreadCommand::CheckPlace(None)));
         };
         for live in self.sessions.of_hash(user) {
             if let SessionOwner::Thread { thread, client } = live.owner() {
@@ -318,8 +285,8 @@ impl Registry {
     /// whether any did.
     pub fn end_at_backend(&self, backend: BackendId, spares_tasks: bool) -> bool {
         let mut placed = self.sessions.at_backend(Some(backend));
-        placed.retain(|it| it.about.tag.is_some() && !it.is_kicked.load(Ordering::SeqCst));
-        let is_spared = |it: &Arc<LiveSession>| spares_tasks && it.about.protocol.is_task();
+        placed.retain(|live| live.about.tag.is_some() && !live.is_kicked.load(Ordering::SeqCst));
+        let is_spared = |live: &Arc<LiveSession>| spares_tasks && live.about.protocol.is_task();
         let (spared, others): (Vec<_>, Vec<_>) = placed.into_iter().partition(is_spared);
         self.end(&others);
         !spared.is_empty()

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use homing_core::{Mono, UserHash};
@@ -17,7 +16,6 @@ use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 use homing_wire::takeover::MailSession;
 
-use super::Registry;
 use super::owner::SessionOwner;
 
 /// Where a session is compressed nobody sees the end of a line. A backend that has said the last word and has been silent
@@ -137,8 +135,11 @@ pub struct ListPosition {
 impl ListPosition {
     /// Behind the session with this `since` and `session` in its row.
     pub fn behind(began: u64, id: &str) -> ListPosition {
-        let (id, number) = (id.into(), u64::MAX);
-        ListPosition { began, id, number }
+        ListPosition {
+            began,
+            id: id.into(),
+            number: u64::MAX,
+        }
     }
 }
 
@@ -200,15 +201,20 @@ impl LiveSession {
     pub(super) fn new(
         owner: SessionOwner,
         about: SessionInfo,
-        (id, number): (&str, u64),
+        id: &str,
+        number: u64,
         since: Mono,
     ) -> LiveSession {
         let age = clock::mono().since(since) / Mono::SECOND;
-        let (began, id) = (clock::wall().0.saturating_sub(age), id.into());
+        let began = clock::wall().0.saturating_sub(age);
         LiveSession {
             name_hash: AtomicU32::new(about.hash.0),
             about,
-            position: ListPosition { began, id, number },
+            position: ListPosition {
+                began,
+                id: id.into(),
+                number,
+            },
             since,
             active: AtomicU64::new(since.0),
             under_way: AtomicU8::new(Activity::Busy as u8),
@@ -244,7 +250,17 @@ impl LiveSession {
         self.graceful_end.fetch_max(cause as u8, Ordering::Relaxed);
     }
 
-    fn ends_gracefully(&self) -> bool {
+    pub(super) fn touch(&self, now: Mono, to_backend: u64, to_client: u64) {
+        self.active.store(now.0, Ordering::Relaxed);
+        self.to_backend.store(to_backend, Ordering::Relaxed);
+        self.to_client.store(to_client, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_activity(&self, activity: Activity) {
+        self.under_way.store(activity as u8, Ordering::Relaxed);
+    }
+
+    pub(super) fn ends_gracefully(&self) -> bool {
         self.graceful_end.load(Ordering::Relaxed) != 0
     }
 
@@ -293,7 +309,7 @@ impl LiveSession {
         let protocol = self.about.protocol.name();
         let is_pending = matches!(self.about.protocol, SessionProtocol::PendingLogin(_));
         let command = self.command().or(is_pending.then_some(PENDING_LOGIN));
-        command.map_or_else(|| protocol.to_owned(), |it| format!("{protocol} {it}"))
+        command.map_or_else(|| protocol.to_owned(), |name| format!("{protocol} {name}"))
     }
 
     /// When bytes last went either way.
@@ -340,13 +356,14 @@ impl LiveSession {
 
     /// Bytes sent to the backend, and to the client.
     pub fn bytes(&self) -> (u64, u64) {
-        let bytes = [&self.to_backend, &self.to_client].map(|it| it.load(Ordering::Relaxed));
+        let bytes = [&self.to_backend, &self.to_client].map(|count| count.load(Ordering::Relaxed));
         (bytes[0], bytes[1])
     }
 
     /// Its row in lists.
     pub fn row(&self) -> MailSessionRow {
-        let (about, (to_backend, to_client)) = (&self.about, self.bytes());
+        let about = &self.about;
+        let (to_backend, to_client) = self.bytes();
         let name = &about.user[..about.user.len().min(MAX_LISTED_NAME)];
         let cut = if name.len() < about.user.len() {
             "…"
@@ -386,63 +403,5 @@ impl LiveSession {
             active: self.active().0,
             bytes: self.bytes(),
         }
-    }
-}
-
-/// A session as its thread holds it. Dropping it ends the session in the registry.
-pub(crate) struct SessionGuard {
-    pub(super) live: Arc<LiveSession>,
-    pub(super) registry: Arc<Registry>,
-}
-
-impl SessionGuard {
-    /// Unique in this process.
-    pub fn number(&self) -> u64 {
-        self.live.position.number
-    }
-
-    /// Whether a kick is on its way, or has arrived.
-    pub fn is_kicked(&self) -> bool {
-        self.live.is_kicked()
-    }
-
-    /// Where it is.
-    pub fn backend(&self) -> BackendId {
-        self.live.about.backend
-    }
-
-    /// Bytes went either way: this many were sent to the backend, and to the client, since they are connected.
-    pub fn touch(&self, now: Mono, to_backend: u64, to_client: u64) {
-        let live = &self.live;
-        live.active.store(now.0, Ordering::Relaxed);
-        live.to_backend.store(to_backend, Ordering::Relaxed);
-        live.to_client.store(to_client, Ordering::Relaxed);
-    }
-
-    /// Whether a command may be finished though the user has moved: a graceful kick is under way.
-    pub fn may_finish(&self) -> bool {
-        // In this order: a kick says so here before it takes the user's mark away.
-        self.registry.is_marked_quiet(self.live.about.hash) || self.live.ends_gracefully()
-    }
-
-    /// What others see of it.
-    pub fn live(&self) -> &LiveSession {
-        &self.live
-    }
-
-    /// The same, for another thread. That does not keep the session in the registry.
-    pub fn share(&self) -> Arc<LiveSession> {
-        Arc::clone(&self.live)
-    }
-
-    /// Says what its scanner has found. Call it after [`SessionGuard::touch`], or an old silence would count.
-    pub fn set_activity(&self, activity: Activity) {
-        self.live.under_way.store(activity as u8, Ordering::Relaxed);
-    }
-}
-
-impl Drop for SessionGuard {
-    fn drop(&mut self) {
-        self.registry.sessions.remove(&self.live);
     }
 }

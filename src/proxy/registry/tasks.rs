@@ -61,14 +61,15 @@ impl Registry {
     pub(crate) fn enter_task(
         self: &Arc<Self>,
         owner: SessionOwner,
-        (about, extras): (SessionInfo, Extras<'_>),
+        about: SessionInfo,
+        extras: Extras<'_>,
         id: &str,
         since: Mono,
     ) -> Option<SessionGuard> {
         // Held throughout: either the ring's question sees the task, or the task sees the closed gate.
         let gates = self.gates.lock();
         let is_held_up = about.tag.is_some() && gates.is_closed(about.hash, clock::mono());
-        (!is_held_up).then(|| self.enter_with(owner, (about, extras), id, since))
+        (!is_held_up).then(|| self.enter_with(owner, about, extras, id, since))
     }
 
     /// A user is to move: no new task begins for a while. Returns the oldest task that is under way.

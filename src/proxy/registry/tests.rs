@@ -212,7 +212,7 @@ fn a_name_is_found_under_any_hash_and_after_new_rules() {
     assert_eq!((count("ann"), count("ann@example.org")), (2, 2));
     set_default_domain(&registry, "");
     assert_eq!((count("ann"), count("ann@example.org")), (2, 0));
-    let left = Arc::downgrade(&named_by_auth.live);
+    let left = Arc::downgrade(&named_by_auth.share());
     drop(named_by_auth);
     assert!(left.upgrade().is_none(), "no index keeps it");
 }
@@ -243,7 +243,7 @@ fn the_pages_are_the_list_whatever_ends_meanwhile() {
             assert_eq!(expected.len(), count);
             let mut after = ListPosition::default();
             for wanted in expected.chunks(limit) {
-                let page = registry.sessions.page(whose, &after, limit);
+                let page = registry.sessions.page(whose.0, whose.1, &after, limit);
                 assert!(
                     page.iter()
                         .map(Arc::as_ptr)
@@ -251,9 +251,14 @@ fn the_pages_are_the_list_whatever_ends_meanwhile() {
                 );
                 let last = page.last().unwrap().row();
                 after = ListPosition::behind(last.since, &last.session);
-                alive.retain(|it| it.live.position.id != after.id);
+                alive.retain(|it| it.live().position.id != after.id);
             }
-            assert!(registry.sessions.page(whose, &after, limit).is_empty());
+            assert!(
+                registry
+                    .sessions
+                    .page(whose.0, whose.1, &after, limit)
+                    .is_empty()
+            );
         }
     }
 }
@@ -300,7 +305,8 @@ fn purge(registry: &Arc<Registry>, user: &str) -> Option<SessionGuard> {
     let (command, mailbox) = (Some("purge\n"), None);
     registry.enter_task(
         owner(1, 4),
-        (about, Extras { command, mailbox }),
+        about,
+        Extras { command, mailbox },
         "SID",
         clock::mono(),
     )
@@ -385,7 +391,8 @@ fn sessions_end_gracefully_and_once_by_the_full_name_of_their_mailbox() {
     ];
     let all = usual.map(|it| (it, Extras::default())).into_iter();
     let all = all.chain([named("alias", "ann"), named("ann", "twin")]);
-    let enter = |(key, it)| registry.enter_with(owner(0, key), it, "SID", Mono(5));
+    let enter =
+        |(key, (about, extras))| registry.enter_with(owner(0, key), about, extras, "SID", Mono(5));
     let _sessions = Vec::from_iter((0..).zip(all).map(enter));
     let _task = purge(&registry, "ann").unwrap();
     let ended = || {

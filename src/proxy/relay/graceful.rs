@@ -9,25 +9,13 @@ use std::time::Duration;
 use homing_core::ring::GracePeriod;
 use homing_mail::Secret;
 
+use super::graceful_step::GracefulStep;
 use super::session::{Relay, RelayEnd};
 use crate::connection::lingering::untaken;
 use crate::worker::context::SessionContext;
 
 /// How long new commands wait if the hold is not extended, as after `homing join`.
 const HOLD: Duration = Duration::from_secs(3);
-
-/// What a session needs next on its way to a graceful end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GracefulStep {
-    /// It ends now.
-    End,
-    /// The time is nearly over: its new commands are held, and it ends with its open ones.
-    Hold,
-    /// It ends when the other proxies have found its user silent too.
-    AwaitRing,
-    /// It goes on undisturbed.
-    GoOn,
-}
 
 impl Relay {
     /// A graceful kick has arrived: the session stays where it is until it ends, though its user has moved. Returns the

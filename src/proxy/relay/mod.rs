@@ -8,19 +8,20 @@
 //! | `traffic` | passes bytes on, by copy or by splice |
 //! | `delivery` | watches whether the backend acknowledges them |
 //! | `place` | whether the session is still where its user lives |
-//! | `graceful` | when it may end without disturbing its user |
+//! | `graceful`, `graceful_step` | when it may end without disturbing its user |
 //! | `ending` | why and how it ends |
 //! | `moving` | the session as a value for the next process |
 
 mod delivery;
 mod ending;
 mod graceful;
+mod graceful_step;
 mod moving;
 mod place;
 mod session;
 mod traffic;
 
-pub(crate) use graceful::GracefulStep;
+pub(crate) use graceful_step::GracefulStep;
 pub(crate) use moving::Departing;
 pub(crate) use place::FOUND_BY_SWEEP;
 pub(crate) use session::{AcceptedLogin, Relay, RelayEnd};

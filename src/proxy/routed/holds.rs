@@ -270,14 +270,17 @@ impl Client {
                 has_sibling = true;
             }
         }
-        let task = (about, extras);
         let owner = env.link.owner(Token::RoutedClient(self.key));
         let registry = &env.link.registry;
         let id = &self.context.origin.session;
         // A planned move that waits for another name of this hash must not hold up the rest of its message.
         match has_sibling {
-            true => Some(Arc::new(registry.enter_with(owner, task, id, env.now))),
-            false => registry.enter_task(owner, task, id, env.now).map(Arc::new),
+            true => Some(Arc::new(
+                registry.enter_with(owner, about, extras, id, env.now),
+            )),
+            false => registry
+                .enter_task(owner, about, extras, id, env.now)
+                .map(Arc::new),
         }
     }
 

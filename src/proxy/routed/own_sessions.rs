@@ -26,7 +26,7 @@ impl Client {
         let Some(after) = self.listing.take() else {
             return;
         };
-        let page = env.link.registry.sessions.page((None, None), &after, PAGE);
+        let page = env.link.registry.sessions.page(None, None, &after, PAGE);
         self.listing = page.last().map(|it| it.position.clone());
         let logins = page.iter().filter(|it| !it.about.protocol.is_task());
         let values = logins.flat_map(|it| columns(it)).collect();

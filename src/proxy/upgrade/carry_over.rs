@@ -2,8 +2,6 @@
 //!
 //! Writing changes nothing, and also works after the mail threads have retired.
 
-use std::collections::BTreeMap;
-
 use homing_mail::features::Features;
 use homing_mail::routed::RoutedProtocol;
 use homing_mail::sasl::{Mechanism, Passed};
@@ -14,21 +12,10 @@ use homing_wire::carry_over::{
 };
 use zeroize::Zeroizing;
 
+use super::inherited_services::InheritedServices;
 use crate::MailThreads;
-use crate::auth::penalties::InheritedPenalties;
 use crate::backend::pool::Group;
 use crate::config::{Common, ServiceBuilder};
-
-/// What a [`ServiceBuilder`] begins with. It is empty at a start, and after an upgrade from a release without it.
-#[derive(Default)]
-pub struct InheritedServices {
-    pub(crate) penalties: InheritedPenalties,
-    /// By period.
-    pub(crate) ticket_secrets: BTreeMap<u64, Secret>,
-    /// In PEM, with its key.
-    pub(crate) own_certificate: Option<Zeroizing<String>>,
-    pub(crate) capabilities: Capabilities,
-}
 
 /// What the proxy of the process before this one has sent.
 #[derive(Default)]

@@ -10,11 +10,12 @@
 //! | `new_process` | knows the sessions, answers, and gives portions to its mail threads |
 //! | `answers` | where the user of a login in the old process lives |
 //! | `homes` | where the backend of a session comes from |
-//! | [`carry_over`] | bans, penalties, keys and capabilities for the next process |
+//! | [`carry_over`], [`inherited_services`] | bans, penalties, keys and capabilities for the next process |
 
 mod answers;
 pub mod carry_over;
 mod homes;
+pub mod inherited_services;
 mod new_process;
 mod old_process;
 

@@ -80,7 +80,8 @@ pub(crate) struct InheritedSessions {
 impl InheritedSessions {
     pub fn new(
         channel: Channel,
-        (placement, link): (Placement, ThreadLink),
+        placement: Placement,
+        link: ThreadLink,
         listeners: Option<Arc<Listeners>>,
         is_succeeded: Arc<AtomicBool>,
     ) -> InheritedSessions {
@@ -131,7 +132,7 @@ impl InheritedSessions {
         self.channel.allow(LIMIT);
         if self.channel.has_more(Duration::ZERO)? {
             let frame = self.channel.receive()?;
-            self.heed(frame)?;
+            self.handle(frame)?;
         }
         let mut ends = Vec::new();
         for command in self.link.commands.take() {
@@ -162,7 +163,8 @@ impl InheritedSessions {
         let now = clock::mono();
         // Read before the sessions are looked at. After a lapse they all are, before they may go on.
         let own = self.placement.permit();
-        let (until, is_lease) = (own.until(), own.is_lease());
+        let until = own.until();
+        let is_lease = own.is_lease();
         let renews = self.channel.knows_permits && now >= self.next_renewal;
         let has_lapsed = renews && self.sent_until <= clock::boot();
         if (now >= self.next_round || has_lapsed) && !self.is_succeeded.load(Ordering::Relaxed) {
@@ -173,7 +175,8 @@ impl InheritedSessions {
             self.end(&ends, now)?;
         }
         if renews {
-            (self.next_renewal, self.sent_until) = (now.after(RENEWAL), until);
+            self.next_renewal = now.after(RENEWAL);
+            self.sent_until = until;
             self.tell(Kind::Permit, &takeover::Permit { until, is_lease })?;
         }
         Ok(())
@@ -184,9 +187,9 @@ impl InheritedSessions {
         let registry = &self.link.registry;
         for name in self.kicked.drain(..) {
             let mut meant = registry.sessions.of_name(&name);
-            meant.retain(|it| {
-                matches!(it.owner(), SessionOwner::Predecessor { .. })
-                    && !it.about.protocol.is_task()
+            meant.retain(|live| {
+                matches!(live.owner(), SessionOwner::Predecessor { .. })
+                    && !live.about.protocol.is_task()
             });
             Registry::mark_unwanted(&meant);
             registry.end(&meant);
@@ -197,7 +200,7 @@ impl InheritedSessions {
         let is_unwanted = |number: &&u64| {
             self.sessions
                 .get(number)
-                .is_some_and(|it| it.entered.live().is_unwanted())
+                .is_some_and(|session| session.entered.live().is_unwanted())
         };
         let unwanted = Vec::from_iter(numbers.iter().filter(is_unwanted));
         if !unwanted.is_empty() && self.link.registry.predecessor.may_send() {
@@ -217,13 +220,15 @@ impl InheritedSessions {
         }
     }
 
-    fn heed(&mut self, frame: Frame) -> Result<(), ChannelError> {
+    fn handle(&mut self, frame: Frame) -> Result<(), ChannelError> {
         match frame.kind {
             Kind::Homes => learn(&mut self.homes, decode(frame.kind, &frame.payload)?),
             Kind::Sessions => {
                 let sessions: Vec<MailSession> = decode(frame.kind, &frame.payload)?;
                 let is_last = sessions.len() < AT_ONCE;
-                sessions.into_iter().for_each(|it| self.enter(it));
+                for session in sessions {
+                    self.enter(session);
+                }
                 if is_last && !std::mem::replace(&mut self.knows_all, true) {
                     self.link.registry.set_misses_tasks(false);
                     crash_point("listed");
@@ -261,11 +266,8 @@ impl InheritedSessions {
 
     fn take_portion(&mut self, mut frame: Frame) -> Result<(), Fault> {
         crash_point("received");
-        let (damaged, portion) = (
-            Fault::Damaged(frame.kind),
-            decode(frame.kind, &frame.payload),
-        );
-        let MovedPortion { sender, sessions } = portion?;
+        let damaged = Fault::Damaged(frame.kind);
+        let MovedPortion { sender, sessions } = decode(frame.kind, &frame.payload)?;
         let listeners = self.listeners.as_ref().ok_or(damaged)?;
         let mut arrived = Vec::new();
         for (number, state) in sessions {
@@ -295,8 +297,11 @@ impl InheritedSessions {
     }
 
     fn take_question(&mut self, serial: u64, mut question: MailboxQuestion) {
-        let session = question.place.session.and_then(|it| self.sessions.get(&it));
-        let live = session.map(|it| it.entered.share());
+        let session = question
+            .place
+            .session
+            .and_then(|number| self.sessions.get(&number));
+        let live = session.map(|session| session.entered.share());
         if let Some(live) = live.as_ref().filter(|_| question.mailbox.is_empty()) {
             let naming = self.link.registry.sessions.naming();
             question.mailbox = live.mailbox(&naming.rules).into_owned();
@@ -308,13 +313,13 @@ impl InheritedSessions {
     /// If a third process has taken over by now, that is asked in turn.
     fn answer_questions(&mut self) -> Result<(), ChannelError> {
         for mut open in std::mem::take(&mut self.questions) {
-            let (serial, is_succeeded) = (open.serial, self.is_succeeded.load(Ordering::Relaxed));
+            let serial = open.serial;
+            let is_succeeded = self.is_succeeded.load(Ordering::Relaxed);
             if let Some(successor) = self.link.successor.get() {
-                open.question.place.session = open.live.as_ref().map(|it| it.position.number);
-                let (thread, key) = (self.link.thread, 0);
+                open.question.place.session = open.live.as_ref().map(|live| live.position.number);
                 let asker = Asker {
-                    thread,
-                    key,
+                    thread: self.link.thread,
+                    key: 0,
                     serial,
                 };
                 successor.send(Outgoing::Question(asker, open.question, open.live));
@@ -334,7 +339,7 @@ impl InheritedSessions {
         if self.channel.knows_mailboxes {
             return self.tell(Kind::MailboxAnswer, &(serial, answer));
         }
-        let answer = answer.map_or(PlaceAnswer::Refused, |(_, it)| it);
+        let answer = answer.map_or(PlaceAnswer::Refused, |(_, place)| place);
         self.tell(Kind::Answer, &(serial, answer))
     }
 
@@ -345,9 +350,10 @@ impl InheritedSessions {
             return self.mailboxes.remove(&session.number);
         }
         let naming = self.link.registry.sessions.naming();
-        let (rules, user) = (&naming.rules, &session.user);
+        let rules = &naming.rules;
+        let user = &session.user;
         let mut forms = [rules.mailbox(user), rules.without_master(user)].into_iter();
-        let fitting = forms.find(|it| naming.hash_of_mailbox(it).0 == session.hash);
+        let fitting = forms.find(|form| naming.hash_of_mailbox(form).0 == session.hash);
         Some(fitting.unwrap_or_default())
     }
 
@@ -360,7 +366,8 @@ impl InheritedSessions {
         if !std::mem::replace(&mut session.is_ending, true)
             && let Some(cause) = self.placement.kick_cause(session.key, live, now)
         {
-            let (user, id) = (live.row().user, &live.position.id);
+            let user = live.row().user;
+            let id = &live.position.id;
             tracing::info!(
                 "upgrade: ending a session of the old process (cause: {cause}): user=<{user}>, session=<{id}>"
             );
@@ -368,7 +375,8 @@ impl InheritedSessions {
     }
 
     fn enter(&mut self, session: MailSession) {
-        let (hash, mailbox) = (UserHash(session.hash), self.mailbox(&session));
+        let hash = UserHash(session.hash);
+        let mailbox = self.mailbox(&session);
         let usual = BackendSource {
             tag: Some(Vec::new()),
             is_relayed: false,
@@ -378,8 +386,8 @@ impl InheritedSessions {
             .as_deref()
             .and_then(|tag| self.placement.identity(tag, hash));
         let mut activity = session.protocol.splitn(2, ' ');
-        let (protocol, command) = (activity.next(), activity.next());
-        let protocol = protocol.and_then(SessionProtocol::of);
+        let protocol = activity.next().and_then(SessionProtocol::of);
+        let command = activity.next();
         let protocol = match protocol.unwrap_or(Protocol::Imap.into()) {
             SessionProtocol::Login(protocol) if command == Some(PENDING_LOGIN) => {
                 SessionProtocol::PendingLogin(protocol)
@@ -415,7 +423,8 @@ impl InheritedSessions {
         let mailbox = mailbox.as_deref();
         let entered = registry.enter_with(
             owner,
-            (about, Extras { command, mailbox }),
+            about,
+            Extras { command, mailbox },
             &session.id,
             since,
         );
@@ -442,9 +451,10 @@ impl InheritedSessions {
             if refresh {
                 session.refreshed = now;
             }
-            let (Some(key), about) = (session.key, &session.entered.live().about) else {
+            let Some(key) = session.key else {
                 continue;
             };
+            let about = &session.entered.live().about;
             // Anyone can choose the name in a quota check or a RCPT. Logins and commands always had an entry.
             let may_be_unknown = matches!(
                 about.protocol,

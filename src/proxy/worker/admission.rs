@@ -1,6 +1,5 @@
 //! New clients: they wait in order of arrival, and get a slot, memory and CPU time only as far as sessions do not suffer.
 
-use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::{AsFd, OwnedFd};
@@ -18,6 +17,7 @@ use homing_net::{clock, refusal, tcp};
 use socket2::SockRef;
 
 use super::Worker;
+use super::newcomers::{ClientClass, Newcomer};
 use super::timers::since;
 use crate::config::Served;
 use crate::connection::Connection;
@@ -34,54 +34,19 @@ use crate::worker::link::ThreadCommand;
 const MAX_PREAUTH_CONNECTIONS: usize = 4096;
 /// The time for greetings in one turn of the loop, and for TLS handshakes. The last one may run over it: an RSA-4096
 /// signature takes 5 ms. A command and its answer need two turns.
-const GREETING_TIME: u64 = Mono::SECOND / 1000;
-const HANDSHAKE_TIME: u64 = 2 * Mono::SECOND / 1000;
+const GREETING_TIME: Duration = Duration::from_millis(1);
+const HANDSHAKE_TIME: Duration = Duration::from_millis(2);
 /// Connections that are closed for new ones in one turn. Each writes a line to the log.
 const MAX_EVICTIONS: usize = 512;
 /// A client that has waited this long for its greeting may have hung up.
-const STALE: u64 = Mono::SECOND / 20;
-/// After this long it gets a temporary failure. Clients give up near that time.
-const MAX_WAIT: u64 = 60 * Mono::SECOND;
+const STALE: Duration = Duration::from_millis(50);
+/// A client that has waited this long for its greeting gets a temporary failure. Clients give up near that time.
+const MAX_WAIT: Duration = Duration::from_secs(60);
 
 const NO_MEMORY: &str =
     "slow clients use all the memory for buffers; raise the memory limit, or add a proxy";
 /// Both ends of a connection to a Unix socket, as logs and backends name them.
 const ON_PATH: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-
-struct Newcomer {
-    client: Known,
-    arrived: Mono,
-    /// Its socket has narrow buffers.
-    is_narrow: bool,
-}
-
-/// Clients that wait for their greeting. Nothing is read from them, so they have no buffers here.
-#[derive(Default)]
-pub(super) struct Newcomers {
-    /// Those that need a slot, and those from networks without limits.
-    queues: [VecDeque<Newcomer>; 2],
-    /// This many connections must go, since the proxy has taken clients beyond its limit. When the last of these came.
-    owed: (usize, Duration),
-}
-
-const LIMITED: usize = 0;
-const UNLIMITED: usize = 1;
-
-impl Newcomers {
-    pub fn len(&self) -> usize {
-        self.queues.iter().map(VecDeque::len).sum()
-    }
-
-    /// How many connections could still make room: these, and `greeted` ones.
-    pub fn evictable(&self, greeted: usize) -> usize {
-        (greeted + self.queues[LIMITED].len()).saturating_sub(self.owed.0)
-    }
-
-    /// One more connection must go, for a client that has `arrived` then.
-    pub fn owe(&mut self, arrived: Mono) {
-        self.owed = (self.owed.0 + 1, since(arrived));
-    }
-}
 
 impl Worker {
     pub(super) fn cannot_accept(&mut self, error: &io::Error, now: Mono) {
@@ -118,12 +83,15 @@ impl Worker {
                 None => {
                     self.report_limit(limit, now);
                     let why = limit_reached(limit);
-                    return self.turn_away(&fd, &service, (TurnedAway::Limit, &why), now);
+                    return self.turn_away(&fd, &service, TurnedAway::Limit, &why, now);
                 }
             }
         }
-        let own = (self.thread.link.thread, self.load());
-        if let Some(fd) = self.balance.keep(own, fd, &service, arrived) {
+        let thread = self.thread.link.thread;
+        if let Some(fd) = self
+            .balance
+            .keep(thread, self.load(), fd, &service, arrived)
+        {
             self.serve(fd, service, arrived);
         }
     }
@@ -151,12 +119,13 @@ impl Worker {
         let Some(listener) = service.spec.address else {
             return true;
         };
-        let Some(client) = homing_net::peer(fd).map(|it| it.ip()) else {
+        let Some(client) = homing_net::peer(fd).map(|peer| peer.ip()) else {
             return false;
         };
         let is_allowed = is_in(&service.spec.allow, client);
         if !is_allowed && let Some(more) = self.log.allow(now) {
-            let (name, more) = (service.spec.protocol.name(), left_out(more));
+            let name = service.spec.protocol.name();
+            let more = left_out(more);
             tracing::warn!(
                 "{name}: a client at {client} was refused: it is not in allow of the listener {listener}{more}"
             );
@@ -166,12 +135,13 @@ impl Worker {
 
     /// Clients of `allow` need no slot, and wait in no queue.
     fn serve_routed(&mut self, fd: OwnedFd, service: Arc<RoutedService>) {
-        let (served, now) = (Served::Routed(Arc::clone(&service)), clock::mono());
+        let served = Served::Routed(Arc::clone(&service));
+        let now = clock::mono();
         if !self.state.is_open() {
             return say_full(&fd, &served);
         }
         if self.thread.budget.is_exceeded() {
-            return self.turn_away(&fd, &served, (TurnedAway::Memory, NO_MEMORY), now);
+            return self.turn_away(&fd, &served, TurnedAway::Memory, NO_MEMORY, now);
         }
         let addresses = match service.spec.address {
             Some(_) => addresses(&fd, &served),
@@ -209,7 +179,8 @@ impl Worker {
     /// A client whose address is known waits for its greeting.
     pub(super) fn enqueue(&mut self, client: Known, arrived: Mono) {
         let (fd, service, peer) = &client;
-        let (ip, link) = (peer.client.ip(), &self.thread.link);
+        let ip = peer.client.ip();
+        let link = &self.thread.link;
         if link.is_banned(ip) {
             return;
         }
@@ -224,33 +195,37 @@ impl Worker {
             arrived,
             is_narrow,
         };
-        self.newcomers.queues[if is_unlimited { UNLIMITED } else { LIMITED }].push_back(newcomer);
+        let class = match is_unlimited {
+            true => ClientClass::Unlimited,
+            false => ClientClass::Limited,
+        };
+        self.newcomers.push(class, newcomer);
     }
 
     /// The queue whose first client is greeted next. `None`: nobody waits, or there is no room.
-    pub(super) fn next_queue(&self) -> Option<usize> {
+    pub(super) fn next_queue(&self) -> Option<ClientClass> {
         if self.thread.budget.is_full_of_logins() {
             return None;
         }
         let has_slot = self.login_slots.taken() < MAX_PREAUTH_CONNECTIONS;
-        let queues = [LIMITED, UNLIMITED]
+        let classes = ClientClass::ALL
             .into_iter()
-            .filter(|&it| it == UNLIMITED || has_slot);
-        let first = |queue: usize| Some((self.newcomers.queues[queue].front()?.arrived, queue));
-        queues.filter_map(first).min().map(|(_, queue)| queue)
+            .filter(|&class| class == ClientClass::Unlimited || has_slot);
+        let first = |class| Some((self.newcomers.first_arrival(class)?, class));
+        classes.filter_map(first).min().map(|(_, class)| class)
     }
 
     /// The last work of a turn, when sessions and kicks have had theirs.
     pub(super) fn admit(&mut self) {
         if self.next_queue().is_some() {
-            self.greet_until(clock::mono().after(GREETING_TIME));
+            self.greet_until(clock::mono().after(clock::nanos(GREETING_TIME)));
         }
         self.make_owed_room();
         if self.thread.handshakes.is_empty() {
             return;
         }
         let mut now = clock::mono();
-        let end = now.after(HANDSHAKE_TIME);
+        let end = now.after(clock::nanos(HANDSHAKE_TIME));
         while now < end
             && let Some(key) = self.thread.handshakes.pop()
         {
@@ -263,10 +238,10 @@ impl Worker {
     /// Greets the clients that wait, as far as there is room, and at least one.
     pub(super) fn greet_until(&mut self, end: Mono) {
         let mut now = clock::mono();
-        while let Some(queue) = self.next_queue()
-            && let Some(newcomer) = self.newcomers.queues[queue].pop_front()
+        while let Some(class) = self.next_queue()
+            && let Some(newcomer) = self.newcomers.pop_oldest(class)
         {
-            self.greet(newcomer, queue == LIMITED, now);
+            self.greet(newcomer, class == ClientClass::Limited, now);
             now = clock::mono();
             if now >= end {
                 return;
@@ -282,14 +257,15 @@ impl Worker {
         } = newcomer;
         let client = peer.client.ip();
         let is_banned = || self.thread.link.is_banned(client);
-        if now.since(arrived) >= STALE && (has_gone(&fd) || is_banned()) {
+        if now.since(arrived) >= clock::nanos(STALE) && (has_gone(&fd) || is_banned()) {
             return;
         }
         if self.thread.budget.is_exceeded() {
             return self.turn_away(
                 &fd,
                 &Served::Login(service),
-                (TurnedAway::Memory, NO_MEMORY),
+                TurnedAway::Memory,
+                NO_MEMORY,
                 now,
             );
         }
@@ -317,16 +293,15 @@ impl Worker {
 
     /// Ten times a second: held logins and slow connections make room for clients that wait, or for memory.
     pub(super) fn make_room(&mut self, now: Mono) {
-        let is_late = |it: &mut Newcomer| now.since(it.arrived) >= MAX_WAIT;
-        for queue in [LIMITED, UNLIMITED] {
+        let is_late = |arrived: Mono| now.since(arrived) >= clock::nanos(MAX_WAIT);
+        for class in ClientClass::ALL {
             for _ in 0..MAX_EVICTIONS {
-                let queue = &mut self.newcomers.queues[queue];
-                if !queue.front_mut().is_some_and(is_late) {
+                if !self.newcomers.first_arrival(class).is_some_and(is_late) {
                     break;
                 }
-                let late = queue.pop_front();
+                let late = self.newcomers.pop_oldest(class);
                 let why = "it has waited a minute for other logins; check the backends and the auth service";
-                self.turn_away_waiting(late, (TurnedAway::Wait, why), now);
+                self.turn_away_waiting(late, TurnedAway::Wait, why, now);
             }
         }
         let wanted = match self.next_queue() {
@@ -334,30 +309,38 @@ impl Worker {
             None => self.newcomers.len(),
             Some(_) => 0,
         };
-        let left = wanted - self.evict_some(|it| &it.login_slots, Urgency::CanWait, wanted, now);
+        let left =
+            wanted - self.evict_some(|worker| &worker.login_slots, Urgency::CanWait, wanted, now);
         if self.thread.budget.is_exceeded() || self.thread.budget.is_full_of_logins() {
-            self.evict_some(|it| &it.unlimited_logins, Urgency::CanWait, left, now);
+            self.evict_some(
+                |worker| &worker.unlimited_logins,
+                Urgency::CanWait,
+                left,
+                now,
+            );
         }
     }
 
     /// Brings the proxy back to its limit of connections.
     fn make_owed_room(&mut self) {
-        let (owed, arrived) = self.newcomers.owed;
-        if owed == 0 {
+        let owed = self.newcomers.owed();
+        if owed.connections == 0 {
             return;
         }
         let now = clock::mono();
-        let urgency = Urgency::Arrived(arrived);
-        let mut left = owed - self.evict_some(|it| &it.login_slots, urgency, owed, now);
+        let urgency = Urgency::Arrived(owed.last_arrival);
+        let mut closed =
+            self.evict_some(|worker| &worker.login_slots, urgency, owed.connections, now);
         // While clients are being greeted, they are the victims of the next turn.
-        if self.next_queue().is_none() && left == owed {
+        if self.next_queue().is_none() && closed == 0 {
             let why = limit_reached(self.balance.limit());
-            for _ in 0..std::mem::take(&mut left) {
-                let last = self.newcomers.queues[LIMITED].pop_back();
-                self.turn_away_waiting(last, (TurnedAway::Limit, &why), now);
+            closed = owed.connections;
+            for _ in 0..closed {
+                let last = self.newcomers.pop_newest(ClientClass::Limited);
+                self.turn_away_waiting(last, TurnedAway::Limit, &why, now);
             }
         }
-        self.newcomers.owed.0 = left;
+        self.newcomers.repay(closed);
     }
 
     /// Returns how many have gone.
@@ -387,11 +370,8 @@ impl Worker {
 
     /// The process ends: clients that have no greeting yet get a temporary failure.
     pub(super) fn dismiss_newcomers(&mut self) {
-        for Newcomer {
-            client: (fd, service, _),
-            ..
-        } in self.newcomers.queues.iter_mut().flat_map(|it| it.drain(..))
-        {
+        for newcomer in self.newcomers.drain() {
+            let (fd, service, _) = newcomer.client;
             say_full(&fd, &Served::Login(service));
         }
     }
@@ -399,7 +379,8 @@ impl Worker {
     fn turn_away_waiting(
         &mut self,
         newcomer: Option<Newcomer>,
-        why: (TurnedAway, &str),
+        reason: TurnedAway,
+        why: &str,
         now: Mono,
     ) {
         if let Some(Newcomer {
@@ -407,7 +388,7 @@ impl Worker {
             ..
         }) = newcomer
         {
-            self.turn_away(&fd, &Served::Login(service), why, now);
+            self.turn_away(&fd, &Served::Login(service), reason, why, now);
         }
     }
 
@@ -415,7 +396,8 @@ impl Worker {
         &mut self,
         fd: &OwnedFd,
         service: &Served,
-        (reason, why): (TurnedAway, &str),
+        reason: TurnedAway,
+        why: &str,
         now: Mono,
     ) {
         self.thread.link.counts().turn_away(reason);
@@ -426,7 +408,8 @@ impl Worker {
     }
 }
 
-fn limit_reached(SessionLimit { most, set_by, .. }: SessionLimit) -> String {
+fn limit_reached(limit: SessionLimit) -> String {
+    let SessionLimit { most, set_by, .. } = limit;
     format!("{most} are connected, and {set_by} allows no more")
 }
 

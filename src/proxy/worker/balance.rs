@@ -99,7 +99,8 @@ impl Balance {
     /// Gives a connection that `thread`, which has `own`, has accepted to one with fewer. `None`: it was given.
     pub fn keep(
         &self,
-        (thread, own): (usize, usize),
+        thread: usize,
+        own: usize,
         fd: OwnedFd,
         served: &Served,
         arrived: Mono,

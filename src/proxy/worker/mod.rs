@@ -4,12 +4,13 @@
 //! |---|---|
 //! | `accepting` | the listeners of one thread |
 //! | `admission` | new clients, their slots and their TLS handshakes |
+//! | `newcomers` | the queues of clients that wait for their greeting |
 //! | `closing` | connections to backends whose session has ended |
 //! | `ending` | kicks, `homing leave`, the end of the process |
 //! | `service_state` | how far the thread is from the end of its service |
 //! | `moving`, `departures` | sessions that go to the next process, or come from the last |
 //! | `permit` | pauses and fencing |
-//! | `sweep` | sessions that are not where their user lives |
+//! | `sweep`, `sweep_plan` | sessions that are not where their user lives |
 //! | `link` | the seam: what goes into a mail thread, and what comes out |
 //! | `context` | what a connection needs of its thread |
 //! | `token`, `timers` | what each socket belongs to; when its owner has something to do |
@@ -25,10 +26,12 @@ mod departures;
 mod ending;
 pub(crate) mod link;
 mod moving;
+mod newcomers;
 mod permit;
 mod service_state;
 pub(crate) mod shutdown;
 mod sweep;
+mod sweep_plan;
 #[cfg(test)]
 mod tests;
 pub(crate) mod timers;
@@ -51,13 +54,13 @@ use homing_net::wiping_allocator::wipe_freed_memory;
 use slab::Slab;
 
 use self::accepting::ThreadListeners;
-use self::admission::Newcomers;
 use self::balance::Balance;
 use self::context::{HandshakeQueue, SessionContext, ThreadResources};
 use self::link::{KickCommand, ThreadCommand, ThreadLink};
+use self::newcomers::Newcomers;
 use self::service_state::{DrainCause, ServiceState};
 use self::shutdown::GracefulKick;
-use self::sweep::Sweep;
+use self::sweep_plan::SweepPlan;
 use self::timers::{Timer, TimerQueue, since};
 use self::token::Token;
 use crate::auth::checks::Checks;
@@ -92,7 +95,7 @@ pub(super) struct Worker {
     routed: RoutedClients,
     /// No connection ever had this key, or a higher one.
     keys_used: usize,
-    sweep: Sweep,
+    sweep: SweepPlan,
     /// Sessions that are to end.
     kicks: VecDeque<KickCommand>,
     /// Connections of load balancers that have not named their client yet.
@@ -126,7 +129,7 @@ impl Worker {
         balance: &Arc<Balance>,
     ) -> Worker {
         let now = clock::mono();
-        let sweep = Sweep::new(
+        let sweep = SweepPlan::new(
             placement.snapshot(),
             link.registry.sessions.naming().version,
         );

@@ -317,8 +317,8 @@ impl BackendFlush {
         false
     }
 
-    /// Users of a backend that is down must not wait for a task on another. That other one is begun again afterwards.
-    /// A ring without tasks keeps the order of its backends.
+    /// Flushes the backends that are down before the current one, so that their users do not wait for a delivery there.
+    /// The current backend begins again afterwards. Nothing changes if its moves wait for no task.
     fn put_down_backends_first<T: Table>(&mut self, mover: &mut Mover<'_, T>) {
         let is_up = |ip: &BackendId| {
             mover

@@ -37,7 +37,7 @@ struct PendingAnswer {
     until: Mono,
 }
 
-/// All queues are in order of arrival, and no command passes one that waits.
+/// Operators' commands that wait to be applied or answered. Each queue is first in, first out.
 #[derive(Debug, Default)]
 pub(crate) struct CommandQueue {
     waiting: VecDeque<QueuedCommand>,

@@ -13,7 +13,8 @@ const VALID_FOR: Duration = Duration::from_secs(3);
 /// Most users who wait in one list. No new delivery begins for any of them.
 const MAX_WAITING: usize = 2000;
 
-/// Each user is in an open question, or in one of the queues. These are in the order of their times.
+/// Users whose move waits for the end of a delivery or command. Each is either being asked for, or in exactly one of the
+/// queues, which are sorted by time.
 #[derive(Debug, Default)]
 pub(super) struct Waitlist {
     /// With the time from which the user stays. `None`: it is asked for once, and leaves the list if it is busy.

@@ -206,7 +206,8 @@ pub struct Staying {
 
 impl fmt::Display for Staying {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (task, user) = (&self.task, &self.task.user);
+        let task = &self.task;
+        let user = &task.user;
         match self.count {
             1 => write!(f, "user {user} was not moved")?,
             count => write!(f, "{count} users were not moved, among them {user}")?,

@@ -110,8 +110,8 @@ impl Places<'_> {
 
     /// Whether this proxy has a session at the backend that began before `time`.
     pub fn has_session_before(&self, time: Mono) -> bool {
-        let filter = (None, Some(self.backend));
-        let oldest = (self.registry.sessions).page(filter, &ListPosition::default(), 1);
+        let oldest =
+            (self.registry.sessions).page(None, Some(self.backend), &ListPosition::default(), 1);
         oldest.iter().any(|session| session.since < time)
     }
 
